@@ -1,12 +1,12 @@
-// What it costs two replicas with 10⁶ keys to find and repair K keys that differ, compared with
-// sending a list of all keys and versions.
+// Measures the cost for two replicas with 10⁶ keys to find and repair K differing keys, compared
+// with sending a list of all keys and versions.
 //
 //   npm run bench -- anti-entropy [--keys 1000000] [--write]
 //
-// Two storage engines on the disk of this machine, each with a replica and one side of the
-// comparison. Their messages are encoded, decoded and counted as on the wire, but cross no socket.
-// CPU time is that of both sides with all their threads. The differing keys are new versions
-// on one side only, spread over all slots.
+// Two storage engines run on the local disk, each with a replica and one side of the comparison.
+// Their messages are encoded, decoded and counted as on the wire, but do not cross a socket. CPU
+// time covers all threads of both sides. The differing keys have new versions on one side only and
+// are spread over all slots.
 
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -129,7 +129,7 @@ async function measure(local: Side, remote: Side, keys: number): Promise<string[
   ];
 }
 
-/** Nanoseconds to update the digests of a key and of its slot. */
+/** Returns the time in nanoseconds to update the digests of a key and its slot. */
 function measureDigestUpdateNs(writes: number): number {
   const digests = new SlotDigests();
   const keys = Array.from({ length: 1_024 }, (_, n) => keyAt(n));
@@ -199,7 +199,7 @@ function keyAt(n: number): KeyAt {
   return { keyspace: KEYSPACE.number, slot: slotOf(key), key };
 }
 
-/** Size of a complete list of keys and versions on the wire. */
+/** Returns the wire size of a complete list of keys and versions. */
 async function listBytes(side: Side): Promise<number> {
   let bytes = 0;
   const request = { kind: 'list-slots', keyspace: KEYSPACE.number, count: 10_000 } as const;

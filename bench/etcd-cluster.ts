@@ -133,7 +133,7 @@ export class EtcdClient implements KeyClient {
 
   constructor(port: number) {
     this.#session = connect(`http://127.0.0.1:${port}`);
-    this.#session.on('error', () => undefined); // its requests fail too
+    this.#session.on('error', () => undefined); // pending requests report the failure
   }
 
   /** PutRequest: key = 1, value = 2. */

@@ -43,7 +43,7 @@ const OPERATIONS: Readonly<Record<string, Operation>> = {
 };
 
 export function run(print: (line: string) => void, args?: readonly string[]): Promise<void> {
-  const title = 'A linearizable keyspace beside etcd';
+  const title = 'A linearizable keyspace compared with etcd';
   return runTimed({ name: 'etcd', title, help: HELP, seconds: '2', measure }, print, args);
 }
 

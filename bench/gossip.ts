@@ -16,7 +16,7 @@ import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { GOSSIP_PRESETS, type GossipPreset } from '../src/membership/gossip-preset.ts';
 import { GossipNet } from '../src/membership/test-gossip-net.ts';
-import { diceOf } from '../src/ring/quota.ts';
+import { createSeededRng } from '../src/ring/quota.ts';
 import { growthPlot, type Panel } from './engine/growth-plot.ts';
 import { FiguresPage } from './figures-page.ts';
 import { median } from './median.ts';
@@ -90,7 +90,13 @@ export async function run(print: (line: string) => void, args: readonly string[]
 }
 
 function measure(preset: GossipPreset, nodes: number, lossRate: number): Figures {
-  const net = new GossipNet({ nodes, preset, dice: diceOf(nodes), lossRate, delayMsMax: 3 });
+  const net = new GossipNet({
+    nodes,
+    preset,
+    rng: createSeededRng(nodes),
+    lossRate,
+    delayMsMax: 3,
+  });
   net.run(20 * preset.intervalMs);
   const rounds = spreadRounds(net, preset);
   const seconds = QUIET_NODE_SECONDS / nodes;
@@ -103,7 +109,10 @@ function measure(preset: GossipPreset, nodes: number, lossRate: number): Figures
   return { nodes, lossRate, values };
 }
 
-/** Rounds until all nodes have the next heartbeat of each of ten nodes. */
+/**
+ * Returns the median number of rounds until the next heartbeat of each of ten nodes has reached all
+ * nodes.
+ */
 function spreadRounds(net: GossipNet, { intervalMs }: GossipPreset): number {
   const tracked = net.nodes.slice(0, TRACKED_NODES).map((node, member) => {
     return { member, version: (node?.heartbeat(member).version ?? 0) + 1, fromMs: 0, toMs: 0 };

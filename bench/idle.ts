@@ -1,5 +1,5 @@
-// The CPU time of three nodes without clients, as a percentage of one core. The figure does
-// not depend on the number of keys.
+// Measures the CPU time of three nodes without clients, as a percentage of one core. The figure
+// does not depend on the number of keys.
 //
 //   npm run bench -- idle [--seconds 60] [--write]
 

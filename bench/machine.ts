@@ -7,7 +7,10 @@ import { cpus, loadavg, release, tmpdir, totalmem, type } from 'node:os';
 const GIB = 1024 ** 3;
 /** The file system type that Linux reports for tmpfs. */
 const TMPFS = 0x0102_1994;
-/** Read once, because later values include the load of the benchmarks themselves. */
+/**
+ * The load average, read once at startup because later values include the load of the benchmarks
+ * themselves.
+ */
 const LOAD_AT_START = (loadavg()[0] as number).toFixed(1);
 
 /** For example `8 × Processor X, 24 GiB, Linux 6.1, Node.js 26.10.0, Kvorum 0.1.0 (1a2b3c4), …`. */

@@ -47,8 +47,8 @@ interface Benchmark {
 
 /** These benchmarks run when none is named. */
 const STANDARD: Readonly<Record<string, Benchmark>> = {
-  applications: onCluster(applications, 'YCSB, a session store and a cache, beside Valkey'),
-  commands: onCluster(commands, 'single commands on 3 and 6 nodes, beside Valkey'),
+  applications: onCluster(applications, 'YCSB, a session store and a cache, compared with Valkey'),
+  commands: onCluster(commands, 'single commands on 3 and 6 nodes, compared with Valkey'),
   aging: onCluster(aging, 'SET on a new cluster, a used cluster, and with more keys'),
   'node-down': onCluster(nodeDown, 'SET and GET with one of six nodes down'),
   expiry: onCluster(expiry, 'disk usage after values have expired, with one node down'),
@@ -56,7 +56,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
-  etcd: { run: etcd, summary: 'a linearizable keyspace beside etcd' },
+  etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },
   profile: { run: profile, summary: 'the CPU time of a request by subsystem' },
   idle: { run: idle, summary: 'the CPU time of three nodes without clients' },
   overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },
@@ -65,7 +65,7 @@ const OTHERS: Readonly<Record<string, Benchmark>> = {
   rebuild: { run: rebuild, summary: 'a node joins, or loses its disk, under load' },
   scale: { run: scale, summary: 'autoscaling after the traffic doubles' },
   restart: { run: restart, summary: 'the time from kill -9 to the first reply' },
-  engine: { run: engine, summary: 'the storage engine beside LevelDB, LMDB and RocksDB' },
+  engine: { run: engine, summary: 'the storage engine compared with LevelDB, LMDB and RocksDB' },
   growth: { run: growth, summary: 'the cost of storage operations by number of keys' },
   filters: { run: filters, summary: 'membership filters for tables', usage: '' },
   versions: { run: versions, summary: 'the cost of versions and contexts', usage: '[--write]' },

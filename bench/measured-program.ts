@@ -8,7 +8,10 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url));
-/** Two levels below the root, where the program looks for its compile cache. */
+/**
+ * The build folder. It is two levels below the root because the program finds its compile cache by
+ * a relative path.
+ */
 const BUILD = join(ROOT, '.kvorum/program');
 
 /** The command-line arguments without --program. */

@@ -1,4 +1,4 @@
-// What the outage of a node costs, and how long the cluster takes to recover from it.
+// Measures the cost of a node outage and how long the cluster takes to recover from it.
 //
 //   npm run bench -- outage                        3 and 5 nodes, N=3, one node down for a minute
 //   npm run bench -- outage --outage 600           ten minutes

@@ -9,9 +9,9 @@
 //   late        answered after the deadline, or not at all
 //   downs       how often a node marked a peer as down; these are all false positives
 //
-// If taskset is installed, the load generator has the last core for itself, and the nodes share the
-// others, so the generator takes nothing from them. Without it they have less CPU time at
-// three times the peak than at the peak.
+// If taskset is installed, the load generator runs alone on the last core and the nodes share the
+// other cores. Without taskset, the generator competes with the nodes, which then get less CPU time
+// at three times the peak rate than at the peak.
 
 import { spawnSync } from 'node:child_process';
 import { availableParallelism } from 'node:os';
@@ -138,7 +138,10 @@ class OverloadBenchmark {
     return peak;
   }
 
-  /** Seconds from the end of the overload until a moderate load is served normally for a second. */
+  /**
+   * Measures the seconds from the end of the overload until a moderate load is served normally for
+   * one second.
+   */
   async #recoverySeconds(rate: number): Promise<string> {
     for (let second = 1; second <= RECOVERY_SECONDS_MAX; second++) {
       const result = await this.#load(rate, 1);
@@ -170,7 +173,7 @@ class OverloadBenchmark {
       const refused = (kind: string) => metrics(`kvorum_requests_refused_total{class="${kind}"}`);
       const limit = metrics('kvorum_requests_under_way_limit');
       downs += metrics('kvorum_member_downs_total');
-      const counts = `refused ${refused('read')} reads, ${refused('write')} writes`;
+      const counts = `rejected ${refused('read')} reads, ${refused('write')} writes`;
       this.#print(`${node.name}         ${counts}; concurrency limit ${limit}`);
     }
     this.#print(`downs      ${downs}`);
@@ -183,8 +186,8 @@ class OverloadBenchmark {
 }
 
 /**
- * Moves this process to the last core, and returns sites that run the nodes on the others;
- * undefined without taskset.
+ * Pins this process to the last core, and returns sites that run the nodes on the other cores.
+ * Returns undefined without taskset.
  */
 function pinToCores(nodes: number): NodeSite[] | undefined {
   const last = availableParallelism() - 1;

@@ -1,5 +1,5 @@
-// The CPU time of a request by subsystem. A three-node cluster and a single node are profiled
-// under load, and the samples of their main threads are summed by subsystem.
+// Measures the CPU time of a request by subsystem. A three-node cluster and a single node are
+// profiled under load, and the samples of their main threads are summed by subsystem.
 //
 //   npm run bench -- profile [--seconds 5] [--write]
 //

@@ -1,4 +1,5 @@
-// How long a node takes to receive its data from its peers, and the client latency meanwhile.
+// Measures how long a node takes to receive its data from its peers, and the client latency during
+// the transfer.
 //
 //   npm run bench -- rebuild                       a fourth node joins; one million keys
 //   npm run bench -- rebuild --keys 10000000
@@ -162,7 +163,7 @@ class Rebuild {
     this.#row('  client p99 meanwhile', formatIntervals(intervals));
   }
 
-  /** Loads the first two nodes until `isDone`, or for at most `intervalsMax` intervals. */
+  /** Sends load to the first two nodes until `isDone`, or for at most `intervalsMax` intervals. */
   async #loadUntil(
     isDone: () => Promise<boolean>,
     intervalsMax = Number.POSITIVE_INFINITY,

@@ -1,5 +1,5 @@
-// Time from the start of a killed node to its first reply, compared with Valkey on the same
-// data.
+// Measures the time from restarting a killed node to its first reply, compared with Valkey on the
+// same data.
 //
 //   npm run bench -- restart                              a log of 1 GB, then tables of 10 GB
 //   npm run bench -- restart --log 0 --tables 1gb         tables only
@@ -50,7 +50,7 @@ const GB = 1e9;
 interface Restartable {
   readonly port: number;
   kill(): Promise<void>;
-  /** May resolve after the first reply. */
+  /** Starts the server. The promise may resolve only after the server's first reply. */
   start(): Promise<void>;
 }
 
@@ -193,7 +193,7 @@ async function untilPong(port: number, failed: AbortSignal): Promise<void> {
 async function ping(port: number): Promise<unknown> {
   try {
     const connection = await BatchConnection.open(port);
-    const [reply] = await connection.ask([['PING']]);
+    const [reply] = await connection.sendBatch([['PING']]);
     connection.close();
     return reply;
   } catch {

@@ -1,5 +1,5 @@
-// Quality of the rings that src/ring plans, and the time to plan them. All figures but the times
-// are exact and the same on every machine. For figures `a / b`, 1 is the best.
+// Measures the quality of the rings that src/ring plans, and the planning time. All figures except
+// the times are exact and the same on every machine. For ratios `a / b`, 1 is the best value.
 //
 //   rows       runs of consecutive slots per node: rows of CLUSTER SLOTS
 //   primary    most slots owned / share by capacity
@@ -147,8 +147,8 @@ function countMoved(before: Ring, after: Ring): number {
 }
 
 /**
- * Fewest slots that must move: the share of a joining member, or the slots of a leaving
- * member.
+ * Returns the minimum number of slots that must move: the share of a joining member, or the slots
+ * of a leaving member.
  */
 function fewestMoves(before: Ring, members: readonly Member[]): number {
   const remainingIds = new Set(members.map(({ id }) => id));
@@ -178,7 +178,10 @@ function countCopied(before: Ring, after: Ring): number {
   return copied;
 }
 
-/** Fewest replicas that must be copied: the sum of the load that members gain. */
+/**
+ * Returns the minimum number of replicas that must be copied: the sum of the load that members
+ * gain.
+ */
 function fewestCopies(before: Ring, after: Ring): number {
   const held = replicasByMember(before, preferenceLists(before, N));
   let fewest = 0;
@@ -219,7 +222,7 @@ function qualityCells(ring: Ring): string[] {
   ];
 }
 
-/** Replica load of each member, divided by its ideal load. */
+/** Returns the replica load of each member divided by its ideal load. */
 function replicaLoads(ring: Ring, table: PreferenceTable): number[] {
   const ideal = idealLoads(ring.members, table.n);
   const loads = new Float64Array(ring.members.length);

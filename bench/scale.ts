@@ -1,4 +1,4 @@
-// How long a cluster takes to grow when its traffic doubles.
+// Measures how long a cluster takes to scale out when its traffic doubles.
 //
 //   npm run bench -- scale
 //
@@ -151,7 +151,10 @@ class Doubling {
     return (await (await fetch(`${httpUrl}/v1/${path}`)).json()) as Body;
   }
 
-  /** Loads the nodes that are ready in each interval, and formats the latency and failures. */
+  /**
+   * Sends load to the nodes that are ready in each interval, and returns the formatted latency and
+   * failures.
+   */
   async #load(perSecond: number, isDone: () => boolean): Promise<string> {
     const p99s: number[] = [];
     let failed = 0;

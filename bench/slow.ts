@@ -1,6 +1,6 @@
-// Client latency on two nodes while the third node is faulty: it freezes (SIGSTOP leaves its
-// connections open), resumes, and then replies up to 100 ms late (frozen for 100 of every 120 ms).
-// The faults are injected with signals, so the product needs no test hooks.
+// Measures client latency on two nodes while the third node is faulty: it freezes (SIGSTOP leaves
+// its connections open), resumes, and then replies up to 100 ms late (frozen for 100 of every 120
+// ms). The faults are injected with signals, so the product needs no test hooks.
 //
 //   npm run bench -- slow
 //   npm run bench -- slow --rate 2000 --seconds 6

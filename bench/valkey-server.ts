@@ -11,7 +11,9 @@ import { UsageError } from './usage-error.ts';
 
 export interface ValkeyProgram {
   readonly path: string;
-  /** Such as `Valkey 9.0.1`, or `Redis 8.2.0` if the path leads to redis-server. */
+  /**
+   * Name and version, such as `Valkey 9.0.1`, or `Redis 8.2.0` if the path leads to redis-server.
+   */
   readonly name: string;
 }
 
@@ -40,7 +42,7 @@ export class ValkeyServer {
   readonly #command: readonly string[];
   #process: ChildProcess | undefined;
 
-  /** Snapshots are disabled. The server is not started yet. */
+  /** Creates a server with snapshots disabled, without starting it. */
   static async create({ path }: ValkeyProgram, flags: readonly string[]): Promise<ValkeyServer> {
     const directory = await mkdtemp(join(tmpdir(), 'valkey-bench-'));
     return new ValkeyServer(await freePorts(1), directory, [path, '--save', '', ...flags]);

@@ -1,12 +1,12 @@
-// The cost of versions: the bytes of a stored object in addition to its values, and the time of a
-// write with a context compared with a blind write.
+// Measures the cost of versioning: the bytes of a stored object in addition to its values, and the
+// time of a write with a context compared with a blind write.
 //
 //   npm run bench -- versions [--write]
 //
-// A context has one entry for each node that ever coordinated a write of the key, however many
-// clients there are. Bytes are those of the real encoding. Times are those of a real node (N=1,
-// synced) with REQUESTS_IN_FLIGHT commands in flight on one connection, and CPU time alone
-// for the pure code.
+// A context has one entry for each node that ever coordinated a write of the key, regardless of the
+// number of clients. Sizes come from the real encoding. Rates are measured on a real node (N=1,
+// synced) with REQUESTS_IN_FLIGHT commands in flight on one connection; for the pure code, only CPU
+// time is measured.
 
 import { parseArgs } from 'node:util';
 import type { KeyspaceNumber } from '../src/base/ids.ts';
@@ -180,7 +180,7 @@ async function putWithContext(connection: RespConnection, key: number, contexts:
   if (reply.isApplied) contexts[key] = reply.context;
 }
 
-/** Writes per second. Each concurrent writer has its own keys. */
+/** Returns the writes per second. Each concurrent writer has its own keys. */
 async function measureRate(write: (key: number) => Promise<unknown>): Promise<number> {
   const startMs = performance.now();
   const rounds = WRITES_PER_ROUND / REQUESTS_IN_FLIGHT;

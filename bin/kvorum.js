@@ -6,32 +6,35 @@ import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { isAbleNode, NODE_MIN } from './node-version.js';
-import { endWithNpm, hearSignalsAsFirst } from './parent.js';
+import { endWithNpm, handleSignalsAsInit } from './parent.js';
 
 const SOURCE = fileURLToPath(new URL('../src/cli/kvorum.ts', import.meta.url));
-/** Next to the packages, so that only users who may change the packages can write there. */
+/**
+ * The compile cache is inside node_modules, so that only users who may change the packages can
+ * write to it.
+ */
 const COMPILE_CACHE = fileURLToPath(new URL('../../.cache/kvorum', import.meta.url));
 
-hearSignalsAsFirst();
+handleSignalsAsInit();
 endWithNpm();
 if (existsSync(SOURCE)) {
   const { runProgram } = await import('../scripts/program.js');
   await runProgram(SOURCE, process.argv.slice(2));
 } else if (isAbleNode()) {
-  withoutSqliteWarning();
+  suppressSqliteWarning();
   process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
   nodeModule.enableCompileCache(process.env.NODE_COMPILE_CACHE);
   await import('../dist/program/kvorum.js');
 } else {
   const what = `kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}`;
   process.stderr.write(`error: ${what}
-  fix:  install a newer Node.js, or borrow one:  npx -p node@26 -p kvorum kvorum …
+  fix:  install a newer Node.js, or run one with npx:  npx -p node@26 -p kvorum kvorum …
         (programs that import 'kvorum/client' run on Node.js 20 too)\n`);
   process.exitCode = 1;
 }
 
 /** Hides the warning of Node.js 22 that SQLite is experimental. */
-function withoutSqliteWarning() {
+function suppressSqliteWarning() {
   const { emitWarning } = process;
   process.emitWarning = (warning, ...rest) => {
     if (!String(warning).startsWith('SQLite is an experimental')) emitWarning(warning, ...rest);

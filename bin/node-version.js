@@ -1,6 +1,5 @@
-// Decides which versions of Node.js can run a node or a command of Kvorum. They need SQLite, which
-// locks data directories, and type stripping for merge functions in TypeScript, both without a
-// flag.
+// Decides which Node.js versions can run Kvorum. Kvorum needs SQLite, which locks data directories,
+// and type stripping for TypeScript merge functions. Both must be available without a flag.
 
 export const NODE_MIN = '22.18';
 

@@ -1,15 +1,17 @@
-// Ends processes together with their parents.
+// Terminates a process when its parent exits.
 //
-// A process that works for another one must end with it, however that one ended. The first process
-// of a container is a special case: the kernel ignores every signal to it for which it has no
-// handler.
+// A child process must exit with its parent, however the parent ended. Process 1 of a container is
+// a special case, because the kernel ignores every signal for which that process has no handler.
 
 import { constants } from 'node:os';
 
-/** Long enough to cost nothing. A node that is restarted meanwhile waits for its data directory. */
+/**
+ * Interval between checks of the parent, long enough to have negligible cost. A node that is
+ * restarted within this interval waits for the lock on its data directory.
+ */
 const POLL_MS = 200;
 
-/** Stops this process as by SIGTERM as soon as `parent` has ended. */
+/** Sends SIGTERM to this process as soon as `parent` has exited. */
 export function endWithParent(parent = process.ppid) {
   const timer = setInterval(() => {
     if (process.ppid === parent) return;
@@ -20,8 +22,9 @@ export function endWithParent(parent = process.ppid) {
 }
 
 /**
- * Does the same for a process that npm started: npm runs a shell in between, and SIGTERM ends only
- * these two. A process that a script put into the background must continue.
+ * Terminates this process with its parent if npm started it, because npm runs it through a shell,
+ * and SIGTERM stops only npm and that shell. A process that a script started in the background
+ * keeps running.
  */
 export function endWithNpm() {
   const script = process.env.npm_lifecycle_script ?? '';
@@ -30,9 +33,10 @@ export function endWithNpm() {
 }
 
 /**
- * As process 1 of a container: ends on SIGTERM and SIGINT until the program has handlers for them.
+ * If this is process 1 of a container, exits on SIGTERM and SIGINT until the program installs its
+ * own handlers.
  */
-export function hearSignalsAsFirst() {
+export function handleSignalsAsInit() {
   if (process.pid !== 1) return;
   for (const signal of ['SIGTERM', 'SIGINT']) {
     process.on(signal, () => {

@@ -1,11 +1,12 @@
-// `node bin/run.js FILE args…`: any TypeScript file of the checkout, on the pinned Node.js.
+// `node bin/run.js FILE args…` runs any TypeScript file of the checkout on the pinned Node.js
+// version.
 
 import * as nodeModule from 'node:module';
 import { resolve } from 'node:path';
 import { runProgram, SOURCE_CONDITION } from '../scripts/program.js';
 
-// For examples, which import 'kvorum/client' like their readers. If this Node.js has no hooks,
-// runProgram() starts another one.
+// Resolves 'kvorum/client' to the source, because examples import it as users do. If this Node.js
+// does not support hooks, runProgram() starts a version that does.
 nodeModule.registerHooks?.({
   resolve(specifier, context, next) {
     if (specifier !== 'kvorum/client') return next(specifier, context);

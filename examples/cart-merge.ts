@@ -1,6 +1,6 @@
-// A merge function for shopping carts such as `{ "milk": 2, "eggs": 12 }`: it keeps the greater
-// count of each item. So when two browsers change a cart at the same time, both see the items of
-// both.
+// A merge function for shopping carts such as `{ "milk": 2, "eggs": 12 }`. It keeps the greater
+// count of each item, so when two browsers change a cart concurrently, the merged cart contains the
+// items from both.
 //
 //   kvorum keyspace check examples/cart-merge.ts      # tries it on the values of cart-merge.corpus
 //
@@ -12,7 +12,7 @@
 // The merge cannot know that an item was removed: the item comes back from the other sibling. To
 // avoid that, store more, for example one count of items added and one of items removed.
 
-/** `merge` gets the values after JSON.parse(), and returns such a value. */
+/** Declares that `merge` receives and returns parsed JSON values. */
 export const values = 'json';
 
 type Cart = Record<string, number>;

@@ -15,17 +15,18 @@ async function main(): Promise<void> {
   const phone = await connect({ nodes: ['127.0.0.1:7001'], keyspace: 'siblings' });
   const laptop = await connect({ nodes: ['127.0.0.1:7002'], keyspace: 'siblings' });
   try {
-    // Both have seen the empty cart. As in a partition, neither sees the write of the other.
+    // Both clients write with the context of the empty cart. As in a partition, neither client sees
+    // the other's write.
     const { context } = await phone.get(CART);
     await phone.put(CART, JSON.stringify(['milk']), { context });
     await laptop.put(CART, JSON.stringify(['eggs']), { context });
 
     const { values } = await phone.get(CART);
-    console.log('both carts are there:', values.map(String).join(' and '));
+    console.log('concurrent carts (siblings):', values.map(String).join(' and '));
 
     await add(laptop, 'bread');
     const { values: merged } = await phone.get(CART);
-    console.log('after the next change there is one:', merged.map(String).join(' and '));
+    console.log('merged cart after the next update:', merged.map(String).join(' and '));
   } finally {
     await Promise.all([phone.close(), laptop.close()]);
   }

@@ -27,15 +27,20 @@ const DECLARATIONS = [
   'client/kvorum-client.d.ts',
 ];
 /**
- * Matches `new URL('../bin/x.ts', import.meta.url)`, which names a module for a worker thread or
- * for the browser, or another file that the browser gets.
+ * Matches `new URL('../bin/x.ts', import.meta.url)`, which refers to a module for a worker thread
+ * or the browser, or to another browser asset.
  */
 const FILE_URL = /new URL\('(\.[^']+\.(?:ts|html|css))', import\.meta\.url\)/g;
 
-/** Imported where they are used: as globals they are getters, which are called for each use. */
+/**
+ * Globals that the bundle imports explicitly, because as globals they are getters that run on every
+ * access.
+ */
 const GLOBALS = { Buffer: ['node:buffer', 'Buffer'] };
 
-/** Makes files of their own of what is named by such a URL, and adapts the URLs. */
+/**
+ * A plugin that emits each file matched by FILE_URL as a separate output file and rewrites the URL.
+ */
 const namedFiles = {
   name: 'named-files',
   transform(code, id) {
@@ -70,7 +75,7 @@ async function buildPackage() {
   writeFileSync(join(DIST, 'licenses.txt'), licensesOf(program));
 }
 
-/** Builds kvorum.js and what it loads; returns the paths of all bundled modules. */
+/** Builds kvorum.js and its dependencies. Returns the paths of all bundled modules. */
 function buildProgram(dir) {
   const names = {
     entryFileNames: '[name].js',
@@ -99,8 +104,8 @@ async function bundle(entry, output) {
 }
 
 /**
- * Writes the declarations into one file, because files that import each other would be for import
- * only, or for require only.
+ * Merges the type declarations into one file, because files that import each other would work only
+ * with import or only with require.
  */
 async function clientDeclarations() {
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-types-'));
@@ -108,19 +113,19 @@ async function clientDeclarations() {
     const tsc = join(ROOT, 'node_modules/typescript/bin/tsc');
     const args = [tsc, '-p', join(ROOT, 'tsconfig.client.json'), '--outDir', folder];
     const { code } = await runChild(process.execPath, args);
-    if (code !== 0) throw new Error('the declarations of the client could not be made');
+    if (code !== 0) throw new Error('could not generate the type declarations of the client');
     const texts = DECLARATIONS.map((file) => readFileSync(join(folder, file), 'utf8'));
-    return asOneModule(texts, texts.at(-1));
+    return mergeDeclarations(texts, texts.at(-1));
   } finally {
     rmSync(folder, { recursive: true });
   }
 }
 
-/** Joins `texts` into one module, which exports only the exports of `door`, one of them. */
-function asOneModule(texts, door) {
-  const declared = [...door.matchAll(/^export (?:declare \w+|interface|type) (\w+)/gm)];
-  const types = [...door.matchAll(/^export type \{(.*)\} from/gm)];
-  const mixed = [...door.matchAll(/^export \{(.*)\} from/gm)];
+/** Joins `texts` into one module that exports only what `entryText`, one of the texts, exports. */
+function mergeDeclarations(texts, entryText) {
+  const declared = [...entryText.matchAll(/^export (?:declare \w+|interface|type) (\w+)/gm)];
+  const types = [...entryText.matchAll(/^export type \{(.*)\} from/gm)];
+  const mixed = [...entryText.matchAll(/^export \{(.*)\} from/gm)];
   const names = [
     ...[...declared, ...mixed].flatMap(([, found]) => found.split(',')),
     ...types.flatMap(([, found]) => found.split(',').map((name) => `type ${name.trim()}`)),

@@ -1,4 +1,4 @@
-// The files of this checkout, and whether its packages and its Node.js are installed.
+// Paths within this checkout, and checks for whether its packages and its Node.js are installed.
 
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
@@ -13,8 +13,8 @@ export const LOCK_FILE = join(ROOT, 'package-lock.json');
 /** Environment variable for `npm ci`: tells scripts/prepare.js that a checkout is being set up. */
 export const IN_SETUP = 'KVORUM_IN_SETUP';
 /**
- * From this version on, Node.js runs Kvorum as well as the pinned one, which would need another
- * process.
+ * Node.js from this major version on runs Kvorum as well as the pinned version does, so no extra
+ * process is needed.
  */
 const RECENT_NODE_MAJOR = 24;
 
@@ -26,14 +26,17 @@ export const PINNED_NODE = join(
 );
 
 export function isSetUp(withTools) {
-  // Without a lock file, the program was copied by hand, packages included.
+  // A missing lock file means that the program was copied by hand together with its packages.
   if (!existsSync(LOCK_FILE)) return true;
   if (!existsSync(PINNED_NODE) && !isAbleNode()) return false;
   const stamp = readIfThere(STAMP);
   return stamp === stampFor(true) || (!withTools && stamp === stampFor(false));
 }
 
-/** The stamp for the packages that should be installed: the lock file, for this platform. */
+/**
+ * Returns the stamp that identifies the required packages: the hash of the lock file and the
+ * platform.
+ */
 export function stampFor(withTools) {
   const digest = createHash('sha256').update(readFileSync(LOCK_FILE)).digest('hex');
   return `${digest} ${process.platform}-${process.arch}${withTools ? '' : ' to run'}\n`;

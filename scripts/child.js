@@ -1,5 +1,5 @@
-// Runs a child process in place of this one: it shares the terminal and gets the signals of this
-// process. Its end is reported as `{ code, signal }`.
+// Runs a child process on behalf of this process: the child shares the terminal and receives this
+// process's signals. Its exit status is reported as `{ code, signal }`.
 
 import { spawn } from 'node:child_process';
 import { constants } from 'node:os';
@@ -7,9 +7,9 @@ import { constants } from 'node:os';
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP'];
 
 /**
- * Starts `command` and resolves when it has ended; rejects when it cannot be started.
- * `options` are those of spawn; the default is to inherit standard input, output and error.
- * `onStart(child)` is called at once, for callers that read its output.
+ * Starts `command` and resolves when it exits; rejects if it cannot be started. `options` are
+ * passed to spawn; by default the child inherits standard input, output and error. `onStart(child)`
+ * is called immediately, for callers that read the child's output.
  */
 export function runChild(command, args, options = {}, onStart = () => {}) {
   return new Promise((resolve, reject) => {
@@ -31,17 +31,17 @@ export function runChild(command, args, options = {}, onStart = () => {}) {
   });
 }
 
-/** Ends this process with the exit code or signal of the child. */
+/** Exits this process with the exit code or signal of the child. */
 export function endAs({ code, signal }) {
   if (signal === null) process.exit(code);
   process.kill(process.pid, signal);
-  // Process 1 of a container survives that signal.
+  // Exit explicitly, because PID 1 of a container survives the signal.
   process.exit(128 + constants.signals[signal]);
 }
 
 function forward(child, signal) {
-  // Ctrl-C reaches every process in the terminal's foreground group anyway. Sent again, it would
-  // look like an impatient second Ctrl-C.
+  // Ctrl-C already reaches every process in the terminal's foreground group. Forwarding it would
+  // look like a second Ctrl-C.
   if (signal === 'SIGINT' && process.stdin.isTTY) return;
   child.kill(signal);
 }

@@ -14,52 +14,54 @@ import { delimiter, join } from 'node:path';
 import { isAbleNode, NODE_MIN } from '../bin/node-version.js';
 import * as checkout from './checkout.js';
 import { endAs, runChild } from './child.js';
-import { explain } from './install-trouble.js';
+import { explain } from './install-failure.js';
 import { showProgress } from './progress.js';
 import { withSetupLock } from './setup-lock.js';
 
 const OUTPUT_CHARS_MAX = 64 * 1024;
 
 export async function install(withTools) {
-  if (tookOver(withTools)) return;
+  if (adoptInstalledPackages(withTools)) return;
   if (!withTools && isImage()) {
-    say(`error: Kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}
+    printError(`error: Kvorum needs Node.js ${NODE_MIN} or newer, and this is ${process.version}
   fix:  build the image on a newer Node.js, or install its packages without --omit=dev, which
         brings one`);
     process.exit(1);
   }
-  const onWait = (pid) => say(`Waiting for the set-up that process ${pid} is doing …`);
+  const onWait = (pid) => printError(`Waiting for process ${pid} to finish the set-up …`);
   try {
     await withSetupLock(join(checkout.ROOT, '.kvorum'), () => installHere(withTools), onWait);
   } catch (error) {
-    say(`\nKvorum could not set itself up: ${error.message}`);
+    printError(`\nKvorum could not set itself up: ${error.message}`);
     process.exit(1);
   }
 }
 
 async function installHere(withTools) {
-  if (checkout.isSetUp(withTools) || tookOver(withTools)) return; // the other one did it
+  // another process has finished the set-up
+  if (checkout.isSetUp(withTools) || adoptInstalledPackages(withTools)) return;
   await npmCi();
   requireRuntime();
   writeFileSync(checkout.STAMP, checkout.stampFor(true));
 }
 
-/** Whether packages that were installed by hand are sufficient; if so, writes the stamp. */
-function tookOver(withTools) {
-  if (!isInstalledByHand(withTools) || !(isAbleNode() || pinnedTrouble() === undefined))
+/** Returns whether manually installed packages are sufficient, and writes the stamp if they are. */
+function adoptInstalledPackages(withTools) {
+  if (!isInstalledByHand(withTools) || !(isAbleNode() || checkPinnedNode() === undefined))
     return false;
   try {
     writeFileSync(checkout.STAMP, checkout.stampFor(withTools));
   } catch (error) {
-    // An image may be read-only. Then the packages are checked again at the next start.
+    // A container image may be read-only. In that case the packages are checked again at the next
+    // start.
     if (!['EACCES', 'EPERM', 'EROFS'].includes(error.code)) throw error;
   }
   return true;
 }
 
 /**
- * Whether only the packages for running were installed, on purpose. Then no start replaces them,
- * least of all without a network.
+ * Whether only the production packages were installed deliberately, as in a container image. Such
+ * packages are never replaced at startup, because there may be no network.
  */
 function isImage() {
   return isInstalledByHand(false) && !existsSync(join(checkout.ROOT, 'node_modules/node'));
@@ -70,14 +72,14 @@ function isInstalledByHand(withTools) {
   const record = checkout.readIfThere(join(checkout.ROOT, 'node_modules', '.package-lock.json'));
   if (record === undefined) return false;
   const installed = JSON.parse(record).packages;
-  return wantedPackages(withTools).every(([path, wanted]) => {
+  return requiredPackages(withTools).every(([path, wanted]) => {
     const found = installed[path];
     return found?.version === wanted.version && existsSync(join(checkout.ROOT, path));
   });
 }
 
-/** [path, entry] of every package of the lock file that this kind of machine needs. */
-function wantedPackages(withTools) {
+/** Returns [path, entry] for every package in the lock file that this platform needs. */
+function requiredPackages(withTools) {
   const packages = JSON.parse(readFileSync(checkout.LOCK_FILE, 'utf8')).packages;
   return Object.entries(packages).filter(([path, entry]) => {
     if (path === '' || (entry.dev === true && !withTools)) return false;
@@ -96,12 +98,12 @@ function libcHere() {
 }
 
 async function npmCi() {
-  const done = showProgress('Setting up (once)', describeProgress(wantedPackages(true)));
+  const done = showProgress('Setting up (once)', describeProgress(requiredPackages(true)));
   let output = '';
   const keep = (chunk) => {
     output = (output + chunk).slice(-OUTPUT_CHARS_MAX);
   };
-  // --include=dev: the runtime and the compiler are needed whatever NODE_ENV says.
+  // --include=dev: the runtime and the compiler are needed regardless of NODE_ENV.
   const args = ['ci', '--include=dev', '--no-audit', '--no-fund'];
   const options = {
     cwd: checkout.ROOT,
@@ -128,7 +130,7 @@ function describeProgress(wanted) {
   const manifests = wanted.map(([path]) => join(checkout.ROOT, path, 'package.json'));
   return () => {
     const there = manifests.filter((manifest) => existsSync(manifest)).length;
-    if (there === 0) return 'asking npm for the packages';
+    if (there === 0) return 'requesting the packages from npm';
     if (there < manifests.length) return `${there} of ${manifests.length} packages unpacked`;
     return existsSync(checkout.PINNED_NODE)
       ? 'finishing'
@@ -137,13 +139,13 @@ function describeProgress(wanted) {
 }
 
 function requireRuntime() {
-  const trouble = pinnedTrouble();
+  const trouble = checkPinnedNode();
   if (trouble === undefined) return;
   const what = existsSync(checkout.PINNED_NODE)
     ? `the Node.js in node_modules/.bin does not work here (${trouble}).`
     : 'npm installed the packages, but not the Node.js runtime (node_modules/.bin/node).';
   if (isAbleNode()) {
-    say(`Note: ${what} Going on with this machine's own Node.js ${process.version}.`);
+    printError(`Note: ${what} Continuing with this machine's own Node.js ${process.version}.`);
     return;
   }
   throw new Error(`${what}
@@ -152,14 +154,14 @@ function requireRuntime() {
               your own that is ${NODE_MIN} or newer (this one is ${process.version}).`);
 }
 
-/** Why the pinned Node.js does not start; undefined if it does. */
-function pinnedTrouble() {
+/** Returns the reason why the pinned Node.js does not start, or undefined if it starts. */
+function checkPinnedNode() {
   const { status, error, stderr } = spawnSync(checkout.PINNED_NODE, ['--version'], {
     encoding: 'utf8',
   });
   return status === 0 ? undefined : (error?.message ?? stderr.trim().split('\n')[0]);
 }
 
-function say(text) {
+function printError(text) {
   process.stderr.write(`${text}\n`);
 }

@@ -8,7 +8,7 @@ const LICENSE_FILE = /^(licen[cs]e|notice|copying)/i;
 const PACKAGE_FOLDER = /^.*[\\/]node_modules[\\/](@[^\\/]+[\\/])?[^\\/]+/;
 const LINE = `\n${'─'.repeat(80)}\n\n`;
 
-/** For packages that name this licence without its text. */
+/** The MIT licence text, for packages that declare this licence but do not include its text. */
 const MIT = `Permission is hereby granted, free of charge, to any person obtaining a copy of
 this software and associated documentation files (the "Software"), to deal in
 the Software without restriction, including without limitation the rights to
@@ -29,7 +29,7 @@ CONNECTION WITH THE SOFTWARE OR THE USE OR OTHER DEALINGS IN THE SOFTWARE.`;
 /** `modules` are the paths of the bundled files. Throws if the text of a licence is missing. */
 export function licensesOf(modules) {
   const folders = new Set(modules.flatMap((path) => PACKAGE_FOLDER.exec(path)?.[0] ?? []));
-  const title = 'The program of Kvorum contains these packages, each under its own licence.\n';
+  const title = 'Kvorum bundles the following packages, each under its own licence.\n';
   return [title, ...[...folders].sort().map(licenseOf)].join(LINE);
 }
 
@@ -44,5 +44,5 @@ function licenseOf(folder) {
 function namedLicense({ name, license, author }) {
   const owner = typeof author === 'object' ? author.name : author;
   if (license === 'MIT' && owner !== undefined) return `Copyright (c) ${owner}\n\n${MIT}`;
-  throw new Error(`the package ${name} has no licence that could be carried along`);
+  throw new Error(`the package ${name} has no licence text to include`);
 }

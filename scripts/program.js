@@ -1,7 +1,7 @@
-// Runs a TypeScript file of this checkout: in this process if its Node.js is recent enough, which
-// costs nothing, otherwise in a child process with another Node.js.
+// Runs a TypeScript file of this checkout: in this process if its Node.js is recent enough, and
+// otherwise in a child process with the pinned Node.js.
 //
-// The file does its work when it is imported, and reads its arguments from process.argv.
+// The file must do its work when it is imported, and read its arguments from process.argv.
 
 import { existsSync } from 'node:fs';
 import * as nodeModule from 'node:module';
@@ -24,8 +24,8 @@ export async function runProgram(file, args) {
   }
   await ensureSetUp({ withTools: false });
   if (mayRunHere()) {
-    // Without the cache every start strips the types of all files again, which takes longer than
-    // the rest.
+    // Without the cache, every start strips the types of all files again, which takes longer than
+    // the rest of the startup.
     nodeModule.enableCompileCache(CACHE);
     process.argv = [process.execPath, file, ...args];
     await import(pathToFileURL(file).href);

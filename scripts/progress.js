@@ -5,8 +5,8 @@ const TERMINAL_MS = 250;
 const PLAIN_MS = 10_000;
 
 /**
- * Shows `title`, the elapsed seconds and what `describe()` says, until the returned function is
- * called; that one leaves `title` and its argument as the last word.
+ * Shows `title`, the elapsed seconds and the result of `describe()` until the returned function is
+ * called. That function prints a final line with `title` and its argument.
  */
 export function showProgress(title, describe) {
   const startedAt = Date.now();
@@ -18,11 +18,11 @@ export function showProgress(title, describe) {
   };
   draw();
   const timer = setInterval(draw, isTerminal ? TERMINAL_MS : PLAIN_MS);
-  return (lastWord) => {
+  return (finalStatus) => {
     clearInterval(timer);
     const seconds = ((Date.now() - startedAt) / 1000).toFixed(1);
     const start = isTerminal ? '\r\x1b[K' : '';
-    process.stderr.write(`${start}${title}: ${lastWord} (${seconds} s)\n`);
+    process.stderr.write(`${start}${title}: ${finalStatus} (${seconds} s)\n`);
   };
 }
 

@@ -35,7 +35,10 @@ async function acquire(directory, lock, onWait) {
       continue;
     }
     if (performance.now() > giveUpAt) {
-      throw new Error(`process ${owner} has held ${lock} for too long; if it is gone, delete that`);
+      throw new Error(
+        `process ${owner} has held ${lock} for too long; if the process no longer exists, ` +
+          'delete the lock',
+      );
     }
     if (waits === 0) onWait(owner);
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
@@ -56,8 +59,9 @@ function tryAcquire(directory, lock) {
 }
 
 function moveAside(directory, lock, deadPid) {
-  // The target is named after the dead owner. So only one of several waiting processes succeeds,
-  // and a late one cannot move the lock of a living successor, because the target exists already.
+  // The rename target is named after the dead owner, so only one of several waiting processes
+  // succeeds. A late process cannot move the lock of a live successor, because the target already
+  // exists.
   try {
     renameSync(lock, join(directory, `setup-lock-dead-${deadPid}`));
   } catch (error) {
@@ -77,6 +81,6 @@ function isAlive(pid) {
     process.kill(pid, 0);
     return true;
   } catch (error) {
-    return error.code === 'EPERM'; // it lives, and is someone else's
+    return error.code === 'EPERM'; // the process is alive and belongs to another user
   }
 }

@@ -10,7 +10,7 @@
 
 import { isSetUp } from './checkout.js';
 
-/** Resolves when the checkout is ready; prints why and exits when it cannot be made ready. */
+/** Resolves when the checkout is ready. If it cannot be set up, prints the reason and exits. */
 export async function ensureSetUp({ withTools }) {
   if (isSetUp(withTools)) return;
   const { install } = await import('./install.js');

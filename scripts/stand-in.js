@@ -1,5 +1,5 @@
-// `node stand-in.js PID FILE args…` runs FILE in place of process PID, whose Node.js cannot run it;
-// see program.js.
+// `node stand-in.js PID FILE args…` runs FILE on behalf of process PID, whose Node.js is too old to
+// run it; see program.js.
 
 import { pathToFileURL } from 'node:url';
 import { endWithParent } from '../bin/parent.js';

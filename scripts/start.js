@@ -1,5 +1,5 @@
-// `npm start`: a cluster of real processes on this machine. It accepts the options of `kvorum dev`:
-// `npm start -- --nodes 5`.
+// `npm start` runs a cluster of real processes on this machine. It accepts the options of `kvorum
+// dev`: `npm start -- --nodes 5`.
 
 import { join } from 'node:path';
 import { endWithNpm } from '../bin/parent.js';

@@ -5,17 +5,20 @@ import { join } from 'node:path';
 import { ROOT } from './checkout.js';
 
 const FOLDERS = ['src', 'sim', 'bench', 'test'];
-/** Imported by the files that try more cases in the release suite. */
+/** Test files that import this module run more cases in the release suite. */
 const REPEATS = '/test-repeats.ts';
-/** Tests of these folders reach the machine itself, so each file gets a process of its own. */
+/** Tests in these folders use real machine resources, so each file gets its own process. */
 const ISOLATED = /^(test|bench|src\/(host|cli|client|merge))\//;
 /** Top-level hooks and await, mocks and the allocation guard affect all files of a process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^(const .* = )?await |\bmock\.|refuseLargeAllocations/m;
-/** Enough to share the cost of a start, and few enough to keep all processors busy. */
+/** Large enough to amortize process startup, and small enough to keep all processors busy. */
 const FILES_PER_PROCESS = 12;
 
-/** Returns sorted paths: all that contain one of `words`, or without words those of `suite`. */
+/**
+ * Returns the sorted paths of the test files that contain one of `words`, or of all files of
+ * `suite` if `words` is empty.
+ */
 export function testFiles({ words, suite }) {
   const tests = FOLDERS.flatMap(filesUnder)
     .filter((file) => file.endsWith('.test.ts'))
@@ -31,7 +34,10 @@ export function usesRealProcesses(file) {
   return file.startsWith('test/') && !file.startsWith('test/tidy');
 }
 
-/** Whether the file uses simulated time or none, so that a slow processor cannot fail it. */
+/**
+ * Whether the file uses only simulated time or no time at all, so that a slow processor cannot make
+ * it fail.
+ */
 export function isSimulated(file) {
   return /^(sim|src\/(causality|consensus|membership|ring|storage|topology))\//.test(file);
 }

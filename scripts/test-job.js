@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url';
 import { ROOT, runtime } from './checkout.js';
 import { CACHE } from './program.js';
 
-/** Longer than any healthy job takes, even on a busy machine. */
+/** Job timeout: longer than any healthy job takes, even on a busy machine. */
 const JOB_MS_MAX = 15 * 60 * 1000;
 const RELEASE_JOB_MS_MAX = 60 * 60 * 1000;
 /** The totals that the spec reporter prints for each process. */
@@ -24,8 +24,8 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
 }
 
 /**
- * Returns the counts of passed, failed and skipped tests, the output, and the milliseconds of each
- * file. A job `inBackground` yields the processors to all others.
+ * Returns the counts of passed, failed and skipped tests, the output, and the duration of each file
+ * in milliseconds. With `inBackground`, the job runs at a lower priority.
  */
 export async function runJob(files, { inBackground = false } = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'kvorum-test-'));
@@ -38,12 +38,13 @@ export async function runJob(files, { inBackground = false } = {}) {
     `--test-reporter-destination=${reportFile}`,
     files.length === 1 ? files[0] : writeEntry(directory, files),
   ];
-  // A file, not a pipe: a process that a test left behind would keep a pipe open.
+  // Output goes to a file, because a process leaked by a test would keep a pipe open.
   const descriptor = openSync(outputFile, 'a');
   const startedAt = Date.now();
   const child = spawn(runtime(), args, {
     cwd: ROOT,
-    // Most test files take less time than stripping the types of what they import.
+    // Use the compile cache, because stripping the types of imports takes longer than most test
+    // files.
     env: { ...process.env, NODE_COMPILE_CACHE: CACHE },
     stdio: ['ignore', descriptor, descriptor],
     timeout: files[0].endsWith('.release.test.ts') ? RELEASE_JOB_MS_MAX : JOB_MS_MAX,
@@ -60,7 +61,8 @@ export async function runJob(files, { inBackground = false } = {}) {
   rmSync(directory, { recursive: true, force: true });
 
   const { passed = 0, failed = 0, cancelled = 0, skipped = 0, todo = 0 } = counts ?? {};
-  // A process that ends before its report has not run all of its tests, whatever its exit code.
+  // A process that exits before writing its report has not run all of its tests, regardless of its
+  // exit code.
   const isClean = code === 0 && counts !== undefined;
   const ending = `✖ ${files.join(' ')}: ended with ${signal ?? `code ${code}`} after ${ms} ms\n`;
   const shares = Object.entries(msByFile).map(([file, each]) => [relative(ROOT, file), each]);
@@ -73,7 +75,10 @@ export async function runJob(files, { inBackground = false } = {}) {
   };
 }
 
-/** Static imports, so that every file has declared its tests before the process may end. */
+/**
+ * Writes an entry module with static imports, so that every file declares its tests before the
+ * process can exit.
+ */
 function writeEntry(directory, files) {
   const entry = join(directory, 'entry.mjs');
   writeFileSync(entry, files.map((file) => `import ${JSON.stringify(urlOf(file))};\n`).join(''));

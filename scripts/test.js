@@ -8,8 +8,8 @@
 // Files with real nodes run one at a time, because the nodes have real deadlines. Simulations use
 // the processor time that those files leave, at a lower priority.
 //
-// Every stage runs, whatever the earlier ones found. The last line is `N passed, N failed, N
-// skipped`, counted by node:test; types and lint count as one each.
+// Every stage runs, even if an earlier stage failed. The last line is `N passed, N failed, N
+// skipped`, counted by node:test; types and lint count as one test each.
 
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
@@ -47,9 +47,13 @@ if (real.length + simulated.length > 0) {
 }
 finish();
 
-/** Lets tests start nodes from a build, as users do. That halves the time of each start. */
+/**
+ * Builds the program so that tests start nodes from the bundle, as users do. This halves the
+ * startup time of a node.
+ */
 async function buildProgram() {
-  // Two levels below the root, where the program looks for its compile cache.
+  // The folder must be two levels below the root, because the program finds its compile cache by a
+  // relative path.
   const folder = join(ROOT, '.kvorum/program');
   if (await check('build', 'scripts/build.js', [folder])) {
     process.env.TESTED_PROGRAM = join(folder, 'kvorum.js');
@@ -86,7 +90,7 @@ function check(name, script, args) {
   });
 }
 
-/** Returns whether nothing failed. */
+/** Runs a stage and returns whether it had no failures. */
 async function stage(name, run) {
   console.log(`\n── ${name}`);
   const [stageStartedAt, failedBefore] = [Date.now(), total('failed')];
@@ -99,7 +103,7 @@ async function stage(name, run) {
 function finish() {
   if (files.length === 0) console.log(`There is no test file ${words.join(' ')}`.trim());
   if (files.length > 1) printSlowest();
-  // Of thousands of lines, a log often keeps only the last.
+  // Repeat the failures at the end, because logs often keep only the last lines.
   if (files.length > 1 && total('failed') > 0) printFailures();
   console.log(`\n${seconds(Date.now() - startedAt)} s in all`);
   console.log(`${total('passed')} passed, ${total('failed')} failed, ${total('skipped')} skipped`);

@@ -23,7 +23,7 @@ import { huntMutant, orderFor } from './runs/mutant-hunt.ts';
 import { POWER_CUTS } from './runs/power-cuts.ts';
 import type { Report } from './runs/scenario.ts';
 import { lineOf, Tally } from './runs/tally.ts';
-import type { WorkerOrder } from './runs/worker.ts';
+import type { WorkerRequest } from './runs/worker.ts';
 import { runWorkers } from './runs/worker-pool.ts';
 
 interface Options {
@@ -44,16 +44,18 @@ const PROGRESS_EVERY = 50;
 const MOVES = { faultProfile: { hasMoves: true } };
 
 const program = new Command('sim')
-  .description('Runs whole clusters on virtual time, hurts them, and checks every promise.')
+  .description(
+    'Simulates whole clusters in virtual time, injects faults and checks all guarantees.',
+  )
   .option('--seed <n>', 'run this one seed and print its trace hash')
-  .option('--seeds <n>', 'how many seeds to run (500); for mutants: at most, for each (40)')
+  .option('--seeds <n>', 'number of seeds (default: 500; for mutants, at most 40 each)')
   .option('--from <n>', 'the first seed (default: a number from the clock, printed)')
-  .option('--power-cuts', 'power cuts of the whole cluster only, many in each run')
-  .option('--moves', 'members come and go in every run, beside the faults that its seed draws')
-  .option('--short', 'much shorter runs: few clients use a linearizable keyspace, and count')
+  .option('--power-cuts', 'inject only whole-cluster power cuts, many per run')
+  .option('--moves', 'add membership changes to the random faults of every run')
+  .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
-  .option('--mutant <name>', 'put this known bug into the code first')
-  .option('--mutants', 'try all known bugs, and print what noticed each')
+  .option('--mutant <name>', 'inject this known bug into the code first')
+  .option('--mutants', 'try all known bugs, and print what detected each')
   .option('--test <file>', 'with --mutant: look for a failing test in this file first')
   .option('--write', 'with --mutant or --mutants: update sim/mutants/killers.json');
 
@@ -63,16 +65,16 @@ const isHunt = options.mutants || options.mutant !== undefined;
 const count = Number(options.seeds ?? (isHunt ? 40 : 500));
 const from = Number(options.from ?? Date.now() % 1_000_000_000);
 const huntsFrom = Number(options.from ?? 1);
-const order: WorkerOrder = {
+const order: WorkerRequest = {
   mutant: options.mutant,
   scenario: options.powerCuts ? POWER_CUTS : options.moves ? MOVES : undefined,
   isShort: options.short,
   isRedis: options.redis,
   ...(options.mutant === undefined ? {} : orderFor(mutantNamed(options.mutant))),
 };
-if (options.mutants) await tryMutants(MUTANTS);
+if (options.mutants) await runMutants(MUTANTS);
 else if (options.seed !== undefined) await runOne(Number(options.seed));
-else if (options.mutant !== undefined) await tryMutants([mutantNamed(options.mutant)]);
+else if (options.mutant !== undefined) await runMutants([mutantNamed(options.mutant)]);
 else await runMany();
 
 async function runOne(seed: number): Promise<void> {
@@ -115,7 +117,7 @@ function print(report: Report): void {
   console.log(`  replay: ${order.join(' ')}`);
 }
 
-async function tryMutants(mutants: readonly Mutant[]): Promise<void> {
+async function runMutants(mutants: readonly Mutant[]): Promise<void> {
   const left = [...mutants];
   let killed = 0;
   const work = async () => {

@@ -1,4 +1,4 @@
-// The rate of SET on one cluster when it is new, after a mixed load, and with many more keys.
+// Measures the SET rate of one cluster when it is new, after a mixed load, and with many more keys.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { command, expectOk } from '../load/request.ts';
@@ -27,7 +27,7 @@ export const aging: ClusterBenchmark = {
     const waitMs = 1_000 * options.integer('wait-seconds', 0);
     const system = await run.startKvorum();
     const trial = { system, workload: uniformWrites(await run.loadRecords(system)) };
-    // Without this, the new cluster alone would pay for JIT compilation.
+    // Warm up first; otherwise only the first measurement would pay for JIT compilation.
     await run.prepare('warm-up', trial, { pipeline, seconds: options.positive('seconds') });
     const rows = [['cluster', ...COLUMNS, 'peak resident MB', 'disk MB', '÷ new']];
     let newRate: number | undefined;

@@ -1,5 +1,6 @@
-// Application workloads (YCSB, a session store and a cache) on used clusters that hold more data
-// than their --memory, beside Valkey. All workloads share the clusters and the records.
+// Runs application workloads (YCSB, a session store and a cache) on aged clusters that hold more
+// data than their --memory, and compares them with Valkey. All workloads share the clusters and the
+// records.
 
 import { ReplyError } from '../../src/client/reply-parser.ts';
 import { take } from '../load/request.ts';

@@ -1,5 +1,5 @@
-// What the cluster benchmarks have in common: they start systems, run loads on them in alternating
-// rounds, report failed operations and wrong replies, and stop the systems.
+// Shared code of the cluster benchmarks: it starts systems, runs loads on them in alternating
+// rounds, reports failed operations and wrong replies, and stops the systems.
 
 import { showProgress } from '../../scripts/progress.js';
 import { FiguresPage } from '../figures-page.ts';

@@ -1,4 +1,5 @@
-// Single commands on new clusters of different sizes, beside Valkey. The data fits in memory.
+// Measures single commands on new clusters of different sizes, compared with Valkey. The data fits
+// in memory.
 
 import { take, type Workload } from '../load/request.ts';
 import { uniform } from '../workloads/distributions.ts';

@@ -1,4 +1,4 @@
-// How soon the disk space of expired values is reclaimed while one node is down.
+// Measures how soon the disk space of expired values is reclaimed while one node is down.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { command, expectOk } from '../load/request.ts';

@@ -18,7 +18,7 @@ const SETTLE_SHARE_MAX = 0.25;
 
 export class Measurement {
   readonly system: System;
-  /** The sum over all rounds. */
+  /** Load figures summed over all rounds. */
   figures = new LoadFigures();
   readonly #rates: number[] = [];
   #serverMs = 0;

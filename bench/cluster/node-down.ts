@@ -1,4 +1,4 @@
-// The rates of SET and GET on one cluster before and after one of its nodes is killed.
+// Measures the SET and GET rates of one cluster before and after one of its nodes is killed.
 
 import type { ClusterBenchmark } from './benchmark-run.ts';
 import { PLAIN_DEFAULTS, plainConditions, uniformReads, uniformWrites } from './commands.ts';
@@ -17,7 +17,7 @@ export const nodeDown: ClusterBenchmark = {
       { label: '`SET`', system, workload: uniformWrites(records) },
       { label: '`GET`', system, workload: uniformReads(records) },
     ];
-    // Without this, the healthy cluster alone would pay for JIT compilation.
+    // Warm up first; otherwise only the healthy measurement would pay for JIT compilation.
     for (const trial of trials) {
       await run.prepare('warm-up', trial, { pipeline, seconds: run.options.positive('seconds') });
     }

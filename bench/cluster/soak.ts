@@ -1,5 +1,5 @@
-// The session store for many minutes at a fixed rate (open loop). It shows whether throughput,
-// latency, disk usage and memory stay level while sessions are created and expire.
+// Runs the session store workload for many minutes at a fixed rate (open loop). It shows whether
+// throughput, latency, disk usage and memory stay constant while sessions are created and expire.
 
 import { LoadFigures } from '../load/load-figures.ts';
 import { runOpenLoop } from '../load/open-loop.ts';

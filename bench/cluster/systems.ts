@@ -114,7 +114,7 @@ export class KvorumSystem extends System {
 export class ValkeySystem extends System {
   readonly name: string;
   readonly waitsForReplica = true;
-  /** The primary is first. */
+  /** The server processes, with the primary first. */
   readonly servers: ValkeyServer[] = [];
 
   static async start(program: ValkeyProgram): Promise<ValkeySystem> {

@@ -63,7 +63,10 @@ function createWriter(
   };
 }
 
-/** Measures the space repeatedly. The returned function stops that and returns the maximum. */
+/**
+ * Samples the disk usage periodically. The returned function stops the sampling and returns the
+ * maximum.
+ */
 function watchSpace(directory: string): () => number {
   let worstBytes = 0;
   const timer = setInterval(async () => {

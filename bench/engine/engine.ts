@@ -89,7 +89,7 @@ function parsePhases(text: string): Phase[] {
   });
 }
 
-/** The engines named in `only`, or all that run on this machine. */
+/** Returns the engines named in `only`, or all engines that run on this machine. */
 export async function selectEngines(print: Print, only: string | undefined): Promise<string[]> {
   const requested = only?.split(',');
   return (await installedRivals(print)).filter((name) => requested?.includes(name) ?? true);

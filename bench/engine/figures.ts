@@ -36,12 +36,12 @@ export class Figures {
     }
   }
 
-  /** Measurements of a phase, of all engines. */
+  /** Returns the measurements of all engines for a phase. */
   ofPhase(phase: string): Measured[] {
     return [...this.#byEngine.values()].flatMap((phases) => phases.get(phase) ?? []);
   }
 
-  /** Median of the rounds; NaN if the engine does not support the phase. */
+  /** Returns the median over the rounds, or NaN if the engine does not support the phase. */
   median(
     engine: string,
     phase: string,
@@ -51,7 +51,7 @@ export class Figures {
     return median(each.filter((value) => value !== undefined));
   }
 
-  /** Maximum of the rounds; -Infinity if the engine does not support the phase. */
+  /** Returns the maximum over the rounds, or -Infinity if the engine does not support the phase. */
   worst(engine: string, phase: string, select: (measured: Measured) => number): number {
     return Math.max(...(this.#byEngine.get(engine)?.get(phase) ?? []).map(select));
   }

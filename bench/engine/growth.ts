@@ -1,4 +1,5 @@
-// How the cost of an operation grows with the number of keys, as a table and a chart.
+// Measures how the cost of an operation grows with the number of keys, and reports a table and a
+// chart.
 //
 //   npm run bench -- growth from 100,000 to 10,000,000 keys npm run bench -- growth --to 1000000
 //   --only kvorum,classic-level
@@ -53,7 +54,7 @@ const COSTS: readonly Cost[] = [
 interface Row {
   readonly engine: string;
   readonly keys: number;
-  /** In the order of COSTS; NaN if unknown. */
+  /** The measured costs, in the order of COSTS; NaN if unknown. */
   readonly costs: readonly number[];
 }
 

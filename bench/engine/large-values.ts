@@ -14,11 +14,14 @@ import type { Trial } from './trial-context.ts';
 import { MEMTABLE_BYTES } from './unsynced-phases.ts';
 import { LARGE_VALUE_BYTES, Workload } from './workload.ts';
 
-/** 1.3 GB: several times the size of the caches, and compacted within a minute. */
+/**
+ * Number of keys. Their 1.3 GB are several times the size of the caches and are compacted within a
+ * minute.
+ */
 export const LARGE_KEYS = 20_000;
 const OVERWRITES = 2;
 const CACHE_BYTES = 128 * 1024 * 1024;
-/** 2 MiB in flight. */
+/** Number of operations in flight, which amounts to 2 MiB. */
 export const LARGE_IN_FLIGHT = 32;
 
 export async function measureLargeValues(trial: Trial): Promise<void> {

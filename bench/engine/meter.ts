@@ -17,7 +17,10 @@ export interface Measured {
   readonly extra?: Readonly<Record<string, number>>;
 }
 
-/** Longer than any pause of a flush or compaction. */
+/**
+ * An engine counts as idle after this time without writes, which is longer than any pause within a
+ * flush or compaction.
+ */
 const QUIET_MS = 2_000;
 const QUIET_MS_MAX = 600_000;
 const POLL_MS = 100;
@@ -26,7 +29,7 @@ export class Meter {
   readonly #stalls = new StallMeter();
   readonly #endProgress: (status: string) => void;
   #phase = 'start';
-  /** Operations of the phase so far. */
+  /** Number of operations in the current phase so far. */
   done = 0;
 
   /** `title` is shown before the progress on standard error. */
@@ -109,7 +112,7 @@ export async function bytesWritten(): Promise<number> {
 export async function allocatedBytes(directory: string): Promise<number> {
   const names = await readdir(directory, { recursive: true });
   const sizes = names.map(async (name) => {
-    // A compaction may have removed the file since.
+    // A compaction may have removed the file since the directory was listed.
     const found = await stat(join(directory, name)).catch(() => undefined);
     return (found?.blocks ?? 0) * 512;
   });

@@ -160,7 +160,7 @@ function machine(figures: Figures): string[] {
   const loopRates = figures.ofPhase('machine').map(({ perSecond }) => perSecond);
   const slowest = ((100 * Math.min(...loopRates)) / Math.max(...loopRates)).toFixed(0);
   return [
-    `noise of the machine: in the slowest of ${loopRates.length} trials a fixed CPU loop`,
+    `machine noise: in the slowest of ${loopRates.length} trials a fixed CPU loop`,
     `ran at ${slowest} % of the fastest; "spread" is fastest over slowest round of one engine`,
   ];
 }

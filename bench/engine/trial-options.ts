@@ -12,14 +12,14 @@ export const PHASES = [
   'large',
 ] as const;
 
-/** All phases but the last three begin with a fill. */
+/** A benchmark phase. All phases except the last three begin with a fill. */
 export type Phase = (typeof PHASES)[number] | 'fill';
 
 export interface TrialOptions {
   readonly keys: number;
   readonly seed: number;
   readonly phases: readonly Phase[];
-  /** Shown before the progress. */
+  /** The title of the progress line. */
   readonly title: string;
   /** Time limit of phases that can end early; a fill is always complete. */
   readonly secondsMax: number;

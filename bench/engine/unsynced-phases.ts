@@ -10,9 +10,9 @@ import type { Phase } from './trial-options.ts';
 import { ENTRY_BYTES } from './workload.ts';
 
 const MIB = 1024 * 1024;
-/** For writing phases: the default of RocksDB and Kvorum. */
+/** Memtable size for the write phases: the default of RocksDB and Kvorum. */
 export const MEMTABLE_BYTES = 64 * MIB;
-/** For phases with a small cache, so that memtables do not serve the reads instead. */
+/** Memtable size for phases with a small cache, so that memtables do not serve the reads. */
 const SMALL_MEMTABLE_BYTES = MIB;
 const READS_IN_FLIGHT = 32;
 const READS_MAX = 1_000_000;
@@ -114,13 +114,13 @@ class UnsyncedPhases {
     });
   }
 
-  /** All data fits into the cache, and was read before. */
+  /** Measures reads when all data fits into the cache and has been read before. */
   async #readCached(store: Store): Promise<void> {
     await this.#reads('warming up', store);
     await this.#reads('readrandom cached', store);
   }
 
-  /** The data is four times as large as the memory of the engine. */
+  /** Measures reads when the data is four times as large as the memory of the engine. */
   async #readWithSmallCache(): Promise<void> {
     const { keys } = this.#trial.options;
     const cacheBytes = (keys * ENTRY_BYTES) / 4;
@@ -153,7 +153,10 @@ class UnsyncedPhases {
     if (missing > 0) throw new Error(`${rival.name} has lost ${missing} of ${count} keys`);
   }
 
-  /** One write for every nine reads, from the same thread. The latency is that of reads only. */
+  /**
+   * Measures reads with one write for every nine reads, on the same thread. Only read latency is
+   * recorded.
+   */
   async #readWhileWriting(store: Store): Promise<void> {
     const { workload, options } = this.#trial;
     const count = Math.min(READS_MAX, options.keys);

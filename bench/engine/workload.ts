@@ -69,7 +69,7 @@ export class Workload {
     return { key: this.randomKey(), value: this.value() };
   }
 
-  /** Every number below `keys` once, in random order. */
+  /** Returns every number below `keys` once, in random order. */
   shuffled(): Uint32Array {
     const order = Uint32Array.from({ length: this.keys }, (_, number) => number);
     for (let last = order.length - 1; last > 0; last--) {

@@ -22,7 +22,7 @@ const LOADERS: Readonly<Record<string, () => Rival>> = {
   'rocksdb-native': () => rocksdbNative(require('rocksdb-native') as RocksModule),
 };
 
-/** Throws if its package is missing or does not run on this machine. */
+/** Loads an engine by name. Throws if its package is missing or does not run on this machine. */
 export function loadRival(name: string): Rival {
   const load = LOADERS[name];
   if (load === undefined) throw new Error(`unknown engine ${name}`);

@@ -99,7 +99,10 @@ function syncedStore(engine: Engine): Store {
   };
 }
 
-/** Undefined if the engine refuses writes because flushes are behind. */
+/**
+ * Writes the puts. Returns undefined if the engine rejects writes because flushes have fallen
+ * behind.
+ */
 function tryWrite(engine: Engine, puts: readonly Put[]): Written | undefined {
   try {
     return engine.write(puts);

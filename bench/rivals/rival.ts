@@ -4,7 +4,7 @@
 
 export interface Rival {
   readonly name: string;
-  /** Remark for readers of its figures; may be empty. */
+  /** A remark that is printed with the engine's results; may be empty. */
   readonly remark: string;
   /** Number of promises in flight that gave the highest rate. */
   readonly writesInFlight: number;
@@ -13,11 +13,11 @@ export interface Rival {
 }
 
 export interface OpenOptions {
-  /** Size of its block cache, if it has one. All engines use the page cache as well. */
+  /** Size of the engine's block cache, if it has one. All engines use the page cache as well. */
   readonly cacheBytes: number;
-  /** Size of its memtable, if it has one. */
+  /** Size of the engine's memtable, if it has one. */
   readonly memtableBytes: number;
-  /** Every write is on the disk before its promise resolves. */
+  /** Whether every write must be on disk before its promise resolves. */
   readonly isSynced: boolean;
 }
 
@@ -37,9 +37,9 @@ export interface MemoryFigures {
 }
 
 export interface Store {
-  /** Returns a promise if the engine must be waited for. */
+  /** Writes one key. Returns a promise if the caller must wait for the engine. */
   put(key: Buffer, value: Buffer): Promise<unknown> | undefined;
-  /** Many writes in one call, if the engine supports it. */
+  /** Writes many keys in one call, if the engine supports batches. */
   putMany(puts: readonly KeyValue[]): Promise<unknown> | undefined;
   get(key: Buffer): Uint8Array | null | undefined | Promise<Uint8Array | null | undefined>;
   /**
@@ -47,10 +47,10 @@ export interface Store {
    * entries.
    */
   scan(): Promise<number>;
-  /** Resolves when all writes are as durable as `isSynced` asks, or in the log. */
+  /** Resolves when all writes are synced (with `isSynced`) or at least in the log. */
   flush(): Promise<unknown>;
   close(): Promise<unknown>;
-  /** The engine's own figures on its memory, if it has any. */
+  /** Returns the memory statistics that the engine reports, if any. */
   memory?(): MemoryFigures;
 }
 

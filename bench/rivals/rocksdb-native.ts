@@ -26,7 +26,7 @@ export type RocksModule = new (
 export function rocksdbNative(RocksDB: RocksModule): Rival {
   return {
     name: 'rocksdb-native',
-    remark: 'its reads are promises, its cache is always 32 MiB, it cannot sync a write',
+    remark: 'its reads are asynchronous, its cache is fixed at 32 MiB, and it cannot sync a write',
     writesInFlight: 256,
     canSync: false,
     async open(directory, { memtableBytes }) {

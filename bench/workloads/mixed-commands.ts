@@ -15,7 +15,7 @@ return count`;
 
 export class MixedCommands {
   readonly #random: Random;
-  /** By key: the number of increments that were sent, and that were acknowledged. */
+  /** Maps each key to the numbers of sent and acknowledged increments. */
   readonly #counters = new Map<string, { sent: number; acknowledged: number }>();
   #nextId = 0;
 

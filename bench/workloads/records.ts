@@ -14,13 +14,15 @@ export class Records {
   /** All ids below this count exist. Inserts raise it. */
   count: number;
   readonly #prefix: string;
-  /** By id: the version of the most recent write that was sent. */
+  /** For each id, the version of the most recent write that was sent. */
   readonly #newest: number[];
-  /** By id: the oldest version that a read may return; 0 if no write was acknowledged. */
+  /** For each id, the oldest version that a read may return; 0 if no write was acknowledged. */
   readonly #oldest: number[];
-  /** By id: the number of unacknowledged writes. A failed write may still take effect later. */
+  /**
+   * For each id, the number of unacknowledged writes. A failed write may still take effect later.
+   */
   readonly #pending: number[];
-  /** By id: the first version in the current series of overlapping writes. */
+  /** For each id, the first version in the current series of overlapping writes. */
   readonly #seriesStart: number[];
   readonly #failedInserts: number[] = [];
 

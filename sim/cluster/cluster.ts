@@ -16,7 +16,7 @@ import { type Node, startNode } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
-import { joined, replaced } from '../../src/topology/steps.ts';
+import { withJoinedMember, withReplacedMember } from '../../src/topology/steps.ts';
 import {
   type Addresses,
   type AgreedTopology,
@@ -25,7 +25,7 @@ import {
   nodeNumberOf as numberOf,
   PlacedTopology,
 } from '../../src/topology/topology.ts';
-import { Chronicle, holdersIn, readersIn } from '../oracles/topology-history.ts';
+import { readSetsOf, replicasOf, TopologyHistory } from '../oracles/topology-history.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import { type DiskImage, type DiskOwner, readImage } from './disk-image.ts';
 
@@ -40,8 +40,8 @@ const REQUEST_MS = 1_000;
  * Idle time before a slot is purged. It is short enough that slots are purged while clients write
  * to them.
  */
-const PURGE_REST_MS = 200;
-/** Shorter than `PURGE_REST_MS`, so that expired values are stripped before they are purged. */
+const PURGE_PAUSE_MS = 200;
+/** Shorter than `PURGE_PAUSE_MS`, so that expired values are stripped before they are purged. */
 const EXPIRY_GRACE_MS = 50;
 const ANTI_ENTROPY_MS = 700;
 /** Storage limits small enough that a few hundred writes cause constant flushes and compactions. */
@@ -56,7 +56,7 @@ export const TINY_STORAGE: EngineOptions = {
   reserve: { kind: 'bytes', bytes: 100 },
   scrubPeriodMs: 2_000,
   // The delay is long enough for crashes and returning slots to occur before the flush.
-  givenUpWaitMs: 1_500,
+  releasedWaitMs: 1_500,
 };
 
 /** Marks the names of machines that run no node and are used only to read a copy of a disk. */
@@ -70,7 +70,7 @@ export interface ClusterOptions {
   /** Interval between anti-entropy rounds in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
   /** Idle time in milliseconds before a slot is purged; 200 by default. */
-  readonly purgeRestMs?: number;
+  readonly purgePauseMs?: number;
   /** Time in milliseconds for which an expired value keeps its bytes; 50 by default. */
   readonly expiryGraceMs?: number;
   /** Replaces the two default keyspaces. */
@@ -99,11 +99,11 @@ export interface ClusterOptions {
 export class SimCluster {
   /** Names of the current members, whether up or down. */
   readonly names: string[];
-  readonly chronicle: Chronicle;
+  readonly topologyHistory: TopologyHistory;
   readonly #world: SimWorld;
   readonly #topology: PlacedTopology;
   /** Names of all current and former members. */
-  readonly #everybody: Set<string>;
+  readonly #allMembers: Set<string>;
   readonly #saboteur: Saboteur;
   readonly #storage: EngineOptions;
   readonly #antiEntropyMs: number;
@@ -124,22 +124,22 @@ export class SimCluster {
     const keyspaces = options.keyspaces ?? KEYSPACES;
     const stated = { clusterId: CLUSTER_ID, epoch: 1, members, keyspaces };
     this.#topology = new PlacedTopology(stated);
-    this.#everybody = new Set(this.names);
-    this.chronicle = new Chronicle(this.#topology);
+    this.#allMembers = new Set(this.names);
+    this.topologyHistory = new TopologyHistory(this.#topology);
   }
 
   /** Records the topology that each running node has currently adopted. */
-  look(): void {
+  recordTopologies(): void {
     for (const [name, { topology }] of this.#nodes) {
-      this.chronicle.note(name, topology, this.#world.nowMs);
+      this.topologyHistory.note(name, topology, this.#world.nowMs);
     }
-    for (const { name } of this.chronicle.latest.members) this.#everybody.add(name);
+    for (const { name } of this.topologyHistory.latest.members) this.#allMembers.add(name);
   }
 
   /** The latest topology that any node has adopted. */
   get topology(): PlacedTopology {
-    this.look();
-    return this.chronicle.latest;
+    this.recordTopologies();
+    return this.topologyHistory.latest;
   }
 
   /**
@@ -147,7 +147,7 @@ export class SimCluster {
    * slot these are its primaries.
    */
   holders(name: string): string[] {
-    return holdersIn(this.topology, name);
+    return replicasOf(this.topology, name);
   }
 
   /**
@@ -155,11 +155,11 @@ export class SimCluster {
    * slot is migrating.
    */
   readers(name: string): string[][] {
-    return readersIn(this.topology, name);
+    return readSetsOf(this.topology, name);
   }
 
   /** Whether the node serves reads for at least one slot. */
-  isRead(name: string): boolean {
+  servesReads(name: string): boolean {
     const { members, slotCounts, layouts } = this.topology;
     const index = members.findIndex((each) => each.name === name);
     return layouts.length === 1 || (slotCounts[index] ?? 0) > 0;
@@ -168,9 +168,9 @@ export class SimCluster {
   /** Whether there is a slot of which all the named nodes are primaries. */
   shareSlots(...names: readonly string[]): boolean {
     const { members, layouts } = this.topology;
-    const places = names.map((name) => members.findIndex((each) => each.name === name));
+    const indices = names.map((name) => members.findIndex((each) => each.name === name));
     const isShared = (primaries: readonly number[]) =>
-      places.every((each) => primaries.includes(each));
+      indices.every((each) => primaries.includes(each));
     return layouts.some((layout) => {
       return layout.keyspaces.some((keyspace) => {
         return layout.listsOf(keyspace).some(({ primaries }) => isShared(primaries));
@@ -179,12 +179,12 @@ export class SimCluster {
   }
 
   nameOf(id: NodeId): string {
-    return this.everybody().find((name) => nodeId(name) === id) as string;
+    return this.allMembers().find((name) => nodeId(name) === id) as string;
   }
 
   /** Returns the names of all members, including members that have left or are lost. */
-  everybody(): string[] {
-    return [...this.#everybody];
+  allMembers(): string[] {
+    return [...this.#allMembers];
   }
 
   idOf(name: string): NodeId {
@@ -194,7 +194,7 @@ export class SimCluster {
   /** Name of the node that created the dot. */
   writerOf({ actor }: Dot): string {
     const number = nodeNumberOf(actor);
-    return this.everybody().find((name) => numberOf(nodeId(name)) === number) as string;
+    return this.allMembers().find((name) => numberOf(nodeId(name)) === number) as string;
   }
 
   /** Returns the running node with this name, or undefined while it is down or starting. */
@@ -210,10 +210,10 @@ export class SimCluster {
   /** Proposes a topology change through a running node and returns the outcome. */
   async change(
     change: (topology: AgreedTopology) => AgreedTopology,
-    asked = this.running()[0],
+    viaNode = this.running()[0],
   ): Promise<Outcome> {
-    assert(asked !== undefined, 'a node is up');
-    return await asked.changeTopology(change);
+    assert(viaNode !== undefined, 'a node is up');
+    return await viaNode.changeTopology(change);
   }
 
   /**
@@ -223,16 +223,16 @@ export class SimCluster {
   async join(
     name: string,
     { dataCenter, replaces }: { readonly dataCenter?: string; readonly replaces?: string } = {},
-    asked = this.running()[0],
+    viaNode = this.running()[0],
   ): Promise<boolean> {
     const newcomer = member(name, dataCenter);
     const outcome = await this.change((known) => {
       const old = known.members.find((each) => each.name === replaces);
       const isLeft = old === undefined || !isPresent(old);
       return isLeft
-        ? joined(known, newcomer)
-        : replaced(known, newcomer, { id: old.id, to: 'leaving' });
-    }, asked);
+        ? withJoinedMember(known, newcomer)
+        : withReplacedMember(known, newcomer, { id: old.id, to: 'leaving' });
+    }, viaNode);
     // An earlier join request for the same member may also have been decided and may have started
     // the node already.
     if (outcome.kind !== 'decided' || this.#world.node(name).isUp) return false;
@@ -244,7 +244,7 @@ export class SimCluster {
 
   /** Removes a member that has left or is lost from the run. Its machine keeps running. */
   dismiss(name: string): void {
-    this.#end(name);
+    this.#detach(name);
     this.names.splice(this.names.indexOf(name), 1);
   }
 
@@ -264,7 +264,7 @@ export class SimCluster {
       requestMs: REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
       storage: this.#storage,
-      purgeRestMs: this.#options.purgeRestMs ?? PURGE_REST_MS,
+      purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,
       expiryGraceMs: this.#options.expiryGraceMs ?? EXPIRY_GRACE_MS,
       hintLimits: this.#options.hintLimits,
       scaling: this.#options.scaling,
@@ -281,7 +281,7 @@ export class SimCluster {
       const node = await startNode(host, options);
       if (this.#options.onStart !== undefined) await this.#options.onStart(node, name, host);
       this.#nodes.set(name, node);
-      this.look();
+      this.recordTopologies();
       return true;
     } catch (error) {
       host.log.error('start failed', { why: messageOf(error) });
@@ -292,7 +292,7 @@ export class SimCluster {
 
   /** Restarts a node with an empty directory, as `kvorum start` does. */
   async #rejoin(name: string, host: Host, rejoin: Rejoin): Promise<void> {
-    await this.#end(name)?.close();
+    await this.#detach(name)?.close();
     await beginRejoin(host, rejoin, 'set-aside');
     this.#world.node(name).crash();
     await this.start(name);
@@ -304,12 +304,12 @@ export class SimCluster {
   }
 
   crash(name: string): void {
-    this.#end(name);
+    this.#detach(name);
     this.#world.node(name).crash();
   }
 
   /** Closes the node. Returns whether it closed without an error of the disk. */
-  async stop(name: string, node = this.#end(name)): Promise<boolean> {
+  async stop(name: string, node = this.#detach(name)): Promise<boolean> {
     try {
       await node?.close();
       return true;
@@ -321,7 +321,7 @@ export class SimCluster {
   }
 
   /** Removes the node from the set of nodes that clients can reach, and returns it. */
-  #end(name: string): Node | undefined {
+  #detach(name: string): Node | undefined {
     const node = this.#nodes.get(name);
     this.#nodes.delete(name);
     if (node !== undefined) this.#options.onEnd?.(node, name);
@@ -329,7 +329,7 @@ export class SimCluster {
   }
 
   /** Whether the running node `name` considers `other` reachable and would send requests to it. */
-  wouldAsk(name: string, other: string): boolean {
+  wouldSendTo(name: string, other: string): boolean {
     const state = this.#nodes.get(name)?.metrics().health.get(other)?.state;
     return state === 'alive' || state === 'suspect';
   }
@@ -377,9 +377,11 @@ export class SimCluster {
 
   #ownerOf(name: string): DiskOwner {
     const isFirst = this.#topology.members.some((each) => each.name === name);
-    const first = isFirst ? this.#topology : (this.#joined.get(name) ?? this.chronicle.latest);
+    const first = isFirst
+      ? this.#topology
+      : (this.#joined.get(name) ?? this.topologyHistory.latest);
     const topologyOf = (encoded: Buffer | undefined) => {
-      return encoded === undefined ? first : this.chronicle.placed(encoded);
+      return encoded === undefined ? first : this.topologyHistory.placed(encoded);
     };
     const storage = this.#storage;
     return { clusterId: CLUSTER_ID, nodeId: nodeId(name), topologyOf, storage };

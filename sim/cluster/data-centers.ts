@@ -11,7 +11,7 @@ import type { HintLimits } from '../../src/replication/replica/hint-store.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, LATEST, SimCluster } from './cluster.ts';
 
-export interface PlacesOptions {
+export interface DataCenterOptions {
   /**
    * Maps each data center to its number of nodes. The nodes are named `n1`, `n2` … in that order.
    * Default: two data centers with three nodes each.
@@ -32,7 +32,7 @@ export const NEVER_MS = 3_600_000;
 export const LINK_MS = 4;
 const LOCAL = { ...DEFAULT_KEYSPACE, r: 'local-quorum', w: 'local-quorum' } as const;
 
-export class SimPlaces {
+export class SimDataCenters {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   /**
@@ -42,7 +42,7 @@ export class SimPlaces {
   readonly crossings = new Map<string, number>();
   readonly #siteOf = new Map<string, string>();
 
-  constructor(seed: number, options: PlacesOptions = {}) {
+  constructor(seed: number, options: DataCenterOptions = {}) {
     const { sites = { east: 3, west: 3 }, keyspace, antiEntropyMs = 700, hintLimits } = options;
     const dataCenters = Object.entries(sites).flatMap(([site, size]) => Array(size).fill(site));
     const size = dataCenters.length;
@@ -78,13 +78,13 @@ export class SimPlaces {
       }
     }
     await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
-    await this.seeEachOther();
+    await this.waitForMembership();
     // Wait until the nodes have measured the round-trip times of the links.
     await this.world.runFor(3_000);
     this.crossings.clear();
   }
 
-  async seeEachOther(): Promise<void> {
+  async waitForMembership(): Promise<void> {
     const { names } = this.cluster;
     await this.world.runUntil(() =>
       names.every((name) => this.cluster.node(name)?.metrics().membersAlive === names.length),
@@ -121,7 +121,7 @@ export class SimPlaces {
   async bringBack(names: readonly string[], how: 'crash' | 'cut'): Promise<void> {
     if (how === 'cut') this.world.network.healAll();
     else await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
-    await this.seeEachOther();
+    await this.waitForMembership();
   }
 
   /** Waits until all hints are delivered and all replicas are equal. */
@@ -134,9 +134,9 @@ export class SimPlaces {
     const since = cluster.running().map((node) => node.wallMs());
     await world.runUntil(
       () =>
-        cluster.running().every((node, place) => {
+        cluster.running().every((node, index) => {
           const states = [...node.metrics().sync.values()];
-          return states.every(({ inSyncMs }) => inSyncMs >= (since[place] as number));
+          return states.every(({ inSyncMs }) => inSyncMs >= (since[index] as number));
         }),
       120_000,
     );

@@ -7,12 +7,12 @@ import type { Dot } from '../../src/causality/dot.ts';
 import { decodeObject } from '../../src/causality/object-format.ts';
 import type { StoredObject } from '../../src/causality/stored-object.ts';
 import { covers } from '../../src/causality/version-vector.ts';
-import { voteOn } from '../../src/consensus/acceptor.ts';
+import { loadVote } from '../../src/consensus/acceptor.ts';
 import type { Host } from '../../src/host/host.ts';
 import { GOSSIP_PRESETS } from '../../src/membership/gossip-preset.ts';
 import { ClusterMap } from '../../src/node/cluster-map.ts';
 import { baseContext } from '../../src/node/stored-state.ts';
-import { HintBook } from '../../src/replication/replica/hint-store.ts';
+import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { loadPurgeState } from '../../src/replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import type { Engine, ScanPage, ScanRange } from '../../src/storage/engine.ts';
@@ -74,14 +74,18 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
     }
   }
   const hinted = new Set<string>();
-  for await (const { at } of new HintBook({ clock, engine, keyspaces: topology.keyspaces }).all()) {
+  for await (const { at } of new HintStore({
+    clock,
+    engine,
+    keyspaces: topology.keyspaces,
+  }).all()) {
     hinted.add(nameOf(at.keyspace, at.key));
   }
   const absent = (name: string) => watermarks.objectAt(slotAtOf(name));
-  const vote = await voteOn(engine);
+  const vote = await loadVote(engine);
   const accepted = vote?.accepted && decodeTopology(vote.accepted.value);
   const hasFlushed = (keyspace: KeyspaceNumber, dot: Dot) => {
-    return covers(watermarks.wholeOf(keyspace), dot);
+    return covers(watermarks.keyspaceWatermarkOf(keyspace), dot);
   };
   return { objects, absent, counts, hinted, topology, birth: vote?.birth, accepted, hasFlushed };
 }

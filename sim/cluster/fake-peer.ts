@@ -19,7 +19,7 @@ import { nodeNumberOf } from '../../src/topology/topology.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimCluster } from './cluster.ts';
 
-export class PlayedNode {
+export class FakePeer {
   readonly number: number;
   /** The replies that the fake node has received. */
   readonly replies: Reply[] = [];
@@ -33,7 +33,7 @@ export class PlayedNode {
     this.number = nodeNumberOf(cluster.idOf(name));
     this.#cluster = cluster;
     const { network } = world.node(name).boot();
-    const onFrame = (frame: Buffer) => this.#hear(Buffer.from(frame));
+    const onFrame = (frame: Buffer) => this.#handleFrame(Buffer.from(frame));
     this.#opening = network.open(addressOf(name), { onFrame, onLost: () => undefined });
   }
 
@@ -46,7 +46,7 @@ export class PlayedNode {
     (await this.#opening).send(addressOf(name), frame.view());
   }
 
-  #hear(frame: Buffer): void {
+  #handleFrame(frame: Buffer): void {
     const r = new ByteReader(frame);
     readHeader(r);
     while (r.left > 0) {

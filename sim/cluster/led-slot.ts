@@ -36,17 +36,20 @@ export async function textOf(node: Node, key: Buffer = KEY): Promise<string> {
   return found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
 }
 
-type Setting = Awaited<ReturnType<typeof started>>;
+type Fixture = Awaited<ReturnType<typeof started>>;
 
-/** The name of the node that leads the slot of the key, if `asked` is asked. */
-export async function leaderFor({ cluster, node, world }: Setting, asked: string, key = KEY) {
-  const read = await world.settle(node(asked).get({ keyspace: LINEAR.number, key }));
+/**
+ * Returns the name of the leader of the key's slot, as observed by a read through the node
+ * `viaNode`.
+ */
+export async function leaderFor({ cluster, node, world }: Fixture, viaNode: string, key = KEY) {
+  const read = await world.settle(node(viaNode).get({ keyspace: LINEAR.number, key }));
   ok(read.kind !== 'no-answer');
   return cluster.nameOf(read.receipt.nodes[0] as NodeId);
 }
 
 /** Returns the names of the leader of `KEY`'s slot and of the two other nodes. */
-export async function rolesIn(setting: Setting) {
+export async function findRoles(setting: Fixture) {
   const { cluster, node, world } = setting;
   // Writing through every node also lets each node learn the leader's clock.
   for (const name of cluster.names) await world.settle(node(name).write(put(KEY, 'first')));

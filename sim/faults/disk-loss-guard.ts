@@ -5,35 +5,34 @@
 // disk may be destroyed only when enough other primaries have a durable copy of each acknowledged
 // write, or of a write that replaced it:
 //
-//   lost         1 copy. The node knows that its disk is empty, and votes in no read until it has
-//                been rebuilt.
-//   old          N − R + 1 copies. At first the node does not know that its disk went back in time.
-//                Until another node shows it, this node and one that the write has not reached yet
-//                would form a read quorum.
+// - lost: 1 copy. The node knows that its disk is empty, and does not count toward read quorums
+//   until it has been rebuilt.
+// - old: N − R + 1 copies. At first the node does not know that its disk was rolled back. Until
+//   another node reveals the rollback, this node and a node that the write has not reached could
+//   form a read quorum.
 //
-// Bit rot may strike a file when all data of the node, acknowledged or not, is on other disks too.
-// Its slots are dropped under the same condition (replication/repair/corruption-repair.ts):
+// Bit rot may be injected into a file when all of the node's data, acknowledged or not, is also on
+// other disks. The node drops corrupt slots under the same condition
+// (replication/repair/corruption-repair.ts):
 //
-//   rotten       1 copy. Damage is detected by checksums; if it keeps the node from starting, its
-//                disk is replaced.
-//   rotten-log   N − R + 1 copies. Rot in the last batch cannot be told from a torn write
-//                (log-recovery.ts).
+// - rotten: 1 copy. Checksums detect the corruption; if it prevents startup, the disk is replaced.
+// - rotten-log: N − R + 1 copies. Corruption in the last batch is indistinguishable from a torn
+//   write (log-recovery.ts).
 //
-// No second disk is destroyed, and no bit flips, while a node has rot or is being rebuilt, or went
-// down in that state. Two such nodes of three would count in reads when the third is away
-// (quorum-requirement.ts), and a node that is being rebuilt and one with rot would wait for each
-// other.
+// No second disk is destroyed and no bit is flipped while a node is corrupt or rebuilding, or went
+// down in that state. Two such nodes out of three would count toward read quorums when the third is
+// down (quorum-requirement.ts), and a rebuilding node and a corrupt node would wait for each other.
 //
-// A majority of the voters must keep their votes, which are on the same disks: without it no
-// topology is decided until an operator names new ones (`kvorum recover`). That holds also for a
-// topology that voters have accepted and nobody has taken yet.
+// A majority of the voters must keep their votes, which are stored on the same disks. Without a
+// majority, no topology can be decided until an operator names new voters (`kvorum recover`). This
+// also applies to a topology that voters have accepted but no node has adopted yet.
 //
 // The guard reads what a power cut would leave on the disks at this moment, not what nodes report.
 // The node has been down for longer than any request lasts, so every write that was acknowledged
 // with its copy is in the history by then.
 
 import { isBehind } from '../../src/causality/siblings.ts';
-import { UNKNOWN_BIRTH } from '../../src/consensus/acceptor.ts';
+import { UNKNOWN_DISK_ID } from '../../src/consensus/acceptor.ts';
 import { quorumOf } from '../../src/consensus/proposer.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows, objectOn } from '../cluster/disk-image.ts';
@@ -49,18 +48,18 @@ const COPIES_LEFT_MIN = { lost: 1, old: 2, rotten: 1, 'rotten-log': 2 };
  * flips.
  */
 export type DiskFate = keyof typeof COPIES_LEFT_MIN;
-/** By the names of the nodes. */
+/** Maps node names to disk images. */
 type Images = ReadonlyMap<string, DiskImage>;
 
-/** Longer than a client waits for an answer. */
+/** Delay before each redundancy check. It is longer than a client's request timeout. */
 const CHECK_MS = 2_000;
 const CHECKS_MAX = 4;
 
 export interface DiskLoss {
   readonly name: string;
   readonly fate: DiskFate;
-  /** Whether the time for faults has ended. */
-  readonly isOver: () => boolean;
+  /** Returns whether the fault injection phase has ended. */
+  readonly isFinished: () => boolean;
   readonly destroy: () => void;
   /**
    * Set when no client reads until all nodes are rebuilt: other nodes may then be rebuilding as
@@ -69,7 +68,7 @@ export interface DiskLoss {
   readonly isCalm?: true;
 }
 
-export interface GuardParts {
+export interface GuardDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly history: History;
@@ -81,16 +80,16 @@ export class DiskLossGuard {
   readonly #cluster: SimCluster;
   readonly #history: History;
   readonly #inspector: DiskInspector;
-  /**
-   * Names of nodes whose disks were damaged or that were being rebuilt, and that were not seen
-   * complete since.
-   */
+  /** Names of nodes that were corrupt or rebuilding and have not been seen healthy since. */
   readonly #incomplete = new Set<string>();
-  /** By name: see History.forgetful(). */
+  /**
+   * Maps the name of a node that may have lost data to the time of the loss. See
+   * History.forgetful().
+   */
   readonly #forgetful = new Map<string, number>();
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #lastCheck: Promise<unknown> = Promise.resolve();
 
-  constructor({ world, cluster, history, inspector }: GuardParts) {
+  constructor({ world, cluster, history, inspector }: GuardDependencies) {
     this.#world = world;
     this.#cluster = cluster;
     this.#history = history;
@@ -100,7 +99,7 @@ export class DiskLossGuard {
 
   #forgetfulById(): ReadonlyMap<string, number> {
     for (const name of this.#forgetful.keys()) {
-      if (isSound(this.#cluster, this.#world, name)) this.#forgetful.delete(name);
+      if (isHealthy(this.#cluster, this.#world, name)) this.#forgetful.delete(name);
     }
     return new Map([...this.#forgetful].map(([name, ms]) => [this.#cluster.idOf(name), ms]));
   }
@@ -112,70 +111,77 @@ export class DiskLossGuard {
   async destroyWhenRedundant(loss: DiskLoss): Promise<boolean> {
     for (let check = 0; check < CHECKS_MAX; check++) {
       await this.#world.sleep(CHECK_MS);
-      if (await this.#checkInTurn(loss)) return true;
+      if (await this.#enqueueCheck(loss)) return true;
     }
     return false;
   }
 
-  /** The same for one file of the node, up or down. Checks once. */
+  /**
+   * Like destroyWhenRedundant(), but for one file of a running or stopped node, and with a single
+   * check.
+   */
   destroyIfRedundant(loss: DiskLoss): Promise<boolean> {
-    return this.#checkInTurn(loss);
+    return this.#enqueueCheck(loss);
   }
 
-  /** Checks run one after the other, so that none counts a copy that another one destroys. */
-  #checkInTurn(loss: DiskLoss): Promise<boolean> {
-    const turn = this.#lastTurn.then(() => this.#check(loss));
-    this.#lastTurn = turn;
+  /** Runs checks serially, so that no check counts a copy that another check destroys. */
+  #enqueueCheck(loss: DiskLoss): Promise<boolean> {
+    const turn = this.#lastCheck.then(() => this.#check(loss));
+    this.#lastCheck = turn;
     return turn;
   }
 
-  async #check({ name, fate, isOver, destroy, isCalm }: DiskLoss): Promise<boolean> {
+  async #check({ name, fate, isFinished, destroy, isCalm }: DiskLoss): Promise<boolean> {
     const isRebuilt = this.#isAnotherIncomplete(name) || this.#isAnyRebuilding();
-    if (isOver() || (isRebuilt && isCalm !== true)) return false;
+    if (isFinished() || (isRebuilt && isCalm !== true)) return false;
     const isReplaced = fate === 'lost' || fate === 'old';
     const copiesMin = COPIES_LEFT_MIN[fate];
     const images = await this.#inspector.inspectAll();
     const isRedundant = isReplaced
       ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
       : this.#hasCopiesOfAll(images, name, copiesMin);
-    if (!isRedundant || !this.#canDecideWithout(images, name) || isOver()) return false;
+    if (!isRedundant || !this.#canDecideWithout(images, name) || isFinished()) return false;
     this.#incomplete.add(name);
-    // With more copies left, each write quorum has one of them. Rot makes the node forget later.
+    // Other fates leave enough copies for every write quorum to include one. A corrupt node loses
+    // its data at an unknown later time.
     if (fate === 'lost') this.#forgetful.set(name, this.#world.nowMs);
     else if (fate === 'rotten') this.#forgetful.set(name, Number.POSITIVE_INFINITY);
     if (fate === 'lost') this.#inspector.forget(name);
-    // The node may drop the slots of damaged files, and an old copy may contain such damage.
-    else this.#inspector.spoil(name);
+    // The node may drop the slots of corrupt files, and a restored backup may contain such files.
+    else this.#inspector.markCorrupt(name);
     destroy();
     return true;
   }
 
-  /** To be called when a node stops while it is being rebuilt. */
+  /** Records that a node stopped while it was being rebuilt. */
   noteRebuilding(name: string): void {
-    if (this.#cluster.isRead(name)) this.#incomplete.add(name);
+    if (this.#cluster.servesReads(name)) this.#incomplete.add(name);
   }
 
-  /** To be called when a node drops what it cannot read. A failing read may be the reason, too. */
-  noteDamaged(name: string): void {
+  /**
+   * Records that a node dropped data that it could not read, because of corruption or a read error.
+   */
+  recordCorruption(name: string): void {
     this.#incomplete.add(name);
-    this.#inspector.spoil(name);
+    this.#inspector.markCorrupt(name);
     this.#history.droppedMs.set(name, this.#world.nowMs);
   }
 
   /**
-   * Such a node needs the data that rot would hide from it, and rot is repaired only from complete
-   * nodes. A node that has joined and gets its first slots is not needed by anybody yet.
+   * Returns whether a node that serves reads is rebuilding. A rebuilding node needs the data that
+   * corruption would hide, and corruption is repaired only from complete nodes. A new member that
+   * is receiving its first slots does not count, because no node depends on it yet.
    */
   #isAnyRebuilding(): boolean {
     const cluster = this.#cluster;
-    return cluster.names.some((name) => cluster.slotsRebuilding(name) && cluster.isRead(name));
+    return cluster.names.some((name) => cluster.slotsRebuilding(name) && cluster.servesReads(name));
   }
 
   #isAnotherIncomplete(lost: string): boolean {
     for (const name of this.#incomplete) {
-      if (!isSound(this.#cluster, this.#world, name)) continue;
+      if (!isHealthy(this.#cluster, this.#world, name)) continue;
       this.#incomplete.delete(name);
-      this.#inspector.mend(name);
+      this.#inspector.markRepaired(name);
     }
     return [...this.#incomplete].some((name) => name !== lost);
   }
@@ -188,7 +194,7 @@ export class DiskLossGuard {
     return [topology, ...open].every(({ members, voters }) => {
       const left = voters.filter(({ member, birth }) => {
         const name = members[member]?.name as string;
-        return birth === UNKNOWN_BIRTH || (name !== lost && images.get(name)?.birth === birth);
+        return birth === UNKNOWN_DISK_ID || (name !== lost && images.get(name)?.birth === birth);
       });
       return left.length >= quorumOf(voters);
     });
@@ -198,7 +204,8 @@ export class DiskLossGuard {
     const acknowledged = this.#history.writes.filter((write) => write.outcome === 'ok');
     return acknowledged.every(({ keyspace, key, dot }) => {
       const name = `${keyspace}/${key}`;
-      // Only nodes that lag read the other side. After a cancelled plan it may never have filled.
+      // Only lagging nodes read from the other replica set of a migration. After a cancelled plan,
+      // that set may never have received the data.
       const sides = this.#othersThan(lost, name).slice(0, isCalm ? 1 : 2);
       return sides.every((others) => {
         const left = others.filter((holder) => {
@@ -209,7 +216,7 @@ export class DiskLossGuard {
     });
   }
 
-  /** Whether `copiesMin` other primaries know everything that the node has. */
+  /** Returns whether `copiesMin` other primaries have all the data that the node has. */
   #hasCopiesOfAll(images: Images, spoiled: string, copiesMin: number): boolean {
     const own = images.get(spoiled) as DiskImage;
     return [...own.objects].every(([name, object]) => {
@@ -222,7 +229,10 @@ export class DiskLossGuard {
     });
   }
 
-  /** The other nodes that may be read, or could be if they were up. */
+  /**
+   * Returns, for each replica set of the key, the other nodes that serve reads or would if they
+   * were up.
+   */
   #othersThan(name: string, key: string): string[][] {
     const { names } = this.#cluster;
     return this.#cluster.readers(key).map((readers) => {
@@ -231,9 +241,10 @@ export class DiskLossGuard {
   }
 }
 
-/** Whether the node is up and complete, and its disk has no damage. */
-export function isSound(cluster: SimCluster, world: SimWorld, name: string): boolean {
+/** Returns whether the node is up, fully rebuilt and free of disk corruption. */
+export function isHealthy(cluster: SimCluster, world: SimWorld, name: string): boolean {
   const metrics = cluster.node(name)?.metrics();
-  if (metrics === undefined || world.node(name).directory.rottenNames().length > 0) return false;
+  if (metrics === undefined || world.node(name).directory.corruptFileNames().length > 0)
+    return false;
   return metrics.slotsRebuilding === 0 && metrics.engine.damaged.length === 0;
 }

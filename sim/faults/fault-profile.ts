@@ -34,7 +34,7 @@ export interface FaultProfile {
   readonly hasReadErrors: boolean;
   /** The same one or two nodes are cut off from the others repeatedly. */
   readonly hasIslands: boolean;
-  /** Members join, leave, are lost for good and change their capacity (moves.ts). */
+  /** Members join, leave, fail permanently and change their capacity (moves.ts). */
   readonly hasMoves: boolean;
   /** Mean milliseconds between two power cuts. */
   readonly powerCutMs: number;
@@ -69,17 +69,17 @@ const FAULT_KINDS = [
 ] as const;
 
 /**
- * Kinds with random streams of their own, so that drawing them does not change what a seed draws
- * for the other kinds.
+ * Fault kinds that use their own RNG streams, so that choosing them does not change what a seed
+ * generates for the other kinds.
  */
-const KINDS_WITH_OWN_DICE: readonly string[] = [
+const KINDS_WITH_OWN_RNG: readonly string[] = [
   ...['hasRot', 'hasReadErrors', 'hasIslands', 'hasMoves'],
 ];
 
-/** Has each kind of fault with probability 0.4. */
-export function drawFaultProfile(random: SimRandom): FaultProfile {
+/** Returns a random profile that enables each kind of fault with probability 0.4. */
+export function generateFaultProfile(random: SimRandom): FaultProfile {
   return faultProfileOf((kind) => {
-    return (KINDS_WITH_OWN_DICE.includes(kind) ? random.fork(kind) : random).chance(0.4);
+    return (KINDS_WITH_OWN_RNG.includes(kind) ? random.fork(kind) : random).chance(0.4);
   });
 }
 
@@ -88,7 +88,7 @@ function faultProfileOf(has: (kind: FaultKind) => boolean): FaultProfile {
   return { ...(Object.fromEntries(kinds) as Record<FaultKind, boolean>), ...USUAL };
 }
 
-/** Has these kinds of faults and no others. */
+/** Returns a profile that enables only the given kinds of faults. */
 export function onlyFaults(...kinds: readonly FaultKind[]): FaultProfile {
   return faultProfileOf((kind) => kinds.includes(kind));
 }
@@ -99,12 +99,12 @@ export function describeFaults(faultProfile: FaultProfile): string {
 }
 
 /**
- * The data centers of the nodes of one run. Six of ten runs have one data center, the others two.
- * In half of those, keyspaces count copies per data center and clients choose consistency levels.
- * All promises hold in each case.
+ * The data center layout of one run. 60% of runs have one data center and the rest have two. In
+ * half of the two-data-center runs, keyspaces set copies per data center and clients choose
+ * consistency levels. All guarantees hold in every layout.
  */
 
-export interface Places extends Pick<ClusterOptions, 'dataCenters'> {
+export interface DataCenterLayout extends Pick<ClusterOptions, 'dataCenters'> {
   readonly keyspaces: readonly Keyspace[];
   /** Consistency levels that clients may use. */
   readonly levels?: readonly ConsistencyLevel[];
@@ -113,10 +113,10 @@ export interface Places extends Pick<ClusterOptions, 'dataCenters'> {
 /** Copies per data center. `AT_LEAST` gives each data center enough nodes for them. */
 const COPIES = { east: 2, west: 1 };
 export const AT_LEAST = ['east', 'east', 'west'] as const;
-/** A read at any of these levels sees every write at any of them. */
+/** A read at any of these consistency levels sees every write made at any of these levels. */
 const LEVELS = ['quorum', 'each-quorum', 'all'] as const;
 
-export function drawPlaces(random: SimRandom, size: number): Places {
+export function generateLayout(random: SimRandom, size: number): DataCenterLayout {
   const keyspaces = [...KEYSPACES, LINEAR, COUNTERS];
   if (random.chance(0.6)) return { keyspaces };
   const dataCenters = Array.from({ length: size }, (_, index) => {

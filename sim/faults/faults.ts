@@ -1,5 +1,5 @@
-// The faults of one run: when each occurs, on which node, and when it ends. Kinds of faults that
-// the profile lacks never occur.
+// Injects the faults of one run: decides when each fault occurs, on which node, and when it ends.
+// Only the kinds of faults that the profile enables occur.
 //
 // Only data that Kvorum must be able to lose is destroyed: bytes that no sync has confirmed, and
 // disks and files that the disk-loss guard releases (disk-loss-guard.ts). So every lost write is a
@@ -12,26 +12,26 @@ import { type SimDirectory, SSD, THE_DIRECTORY } from '../world/sim-directory.ts
 import type { SimWorld } from '../world/sim-host.ts';
 import type { LinkQuality } from '../world/sim-link.ts';
 import type { SimRandom } from '../world/sim-random.ts';
+import { isLogSegment, isStillThere, mayPreventStartup, pickBitToFlip } from './bit-rot.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import { Moves } from './moves.ts';
-import { drawRotPlace, isOfLog, isStillThere, mayRefuse } from './rot.ts';
 
-/** How often each fault occurred. */
+/** Number of times that each fault occurred. */
 export interface FaultCounts {
   powerCuts: number;
   crashes: number;
   disksLost: number;
   disksRestored: number;
-  /** Disks that were to be replaced, but that the disk-loss guard did not release. */
+  /** Number of planned disk replacements that the disk-loss guard did not allow. */
   disksSpared: number;
-  /** Bits that flipped. */
+  /** Number of flipped bits. */
   bitsRotten: number;
-  /** Disks that were replaced because a flipped bit kept the node from starting. */
+  /** Number of disks that were replaced because a flipped bit prevented the node from starting. */
   disksRotten: number;
 }
 
-export interface FaultParts {
+export interface FaultDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly lossGuard: DiskLossGuard;
@@ -47,8 +47,8 @@ export interface FaultParts {
 const SKEW_MS_MAX = 30_000;
 const JUMP_MS_MAX = 60_000;
 /** Chance that the disk of a node is inspected right before a crash and again after the restart. */
-const CRASH_LOOK_CHANCE = 0.3;
-/** Chance that a node crashes again while it starts, which takes about so long. */
+const CRASH_INSPECTION_CHANCE = 0.3;
+/** Probability that a node crashes again during startup, which takes about `START_MS`. */
 const START_CRASH_CHANCE = 0.3;
 const START_MS = 5;
 
@@ -63,30 +63,30 @@ export class Faults {
     disksRotten: 0,
   };
   readonly moves: Moves;
-  readonly #parts: FaultParts;
+  readonly #dependencies: FaultDependencies;
   readonly #faultProfile: FaultProfile;
   readonly #random: SimRandom;
-  readonly #lateDice: SimRandom;
+  readonly #secondaryRandom: SimRandom;
   /** Names of nodes whose disk was inspected before their last crash. */
-  readonly #noted = new Set<string>();
+  readonly #inspectedBeforeCrash = new Set<string>();
   readonly #copies = new Map<string, DiskCopy>();
   /** Names of machines that are down while their disk is replaced. */
   readonly #inRepair = new Set<string>();
   /** Names of nodes whose disk was replaced by an empty one. */
   readonly wiped = new Set<string>();
-  #isOver = false;
+  #isFinished = false;
 
-  constructor(parts: FaultParts, faultProfile: FaultProfile) {
-    this.#parts = parts;
+  constructor(parts: FaultDependencies, faultProfile: FaultProfile) {
+    this.#dependencies = parts;
     this.#faultProfile = faultProfile;
     this.#random = parts.world.random.fork('faults');
-    this.#lateDice = this.#random.fork('late');
+    this.#secondaryRandom = this.#random.fork('late');
     this.moves = new Moves({ ...parts, startLater: (name) => this.#restartLater(name) });
   }
 
   /**
-   * Whether any durable data was destroyed so far: by the loss of a disk, an old copy, or a flipped
-   * bit; or by a member that never came back.
+   * Whether any durable data has been destroyed by a lost disk, a restored backup, a flipped bit or
+   * a permanently lost member.
    */
   get hasDestroyed(): boolean {
     const { disksLost, disksRestored, bitsRotten } = this.counts;
@@ -96,15 +96,17 @@ export class Faults {
   /** Sets clocks and link quality, and schedules faults until `stop()`. */
   start(): void {
     const random = this.#random;
-    const { world, cluster } = this.#parts;
-    world.network.setQuality(this.#drawQuality());
+    const { world, cluster } = this.#dependencies;
+    world.network.setQuality(this.#generateLinkQuality());
     for (const name of cluster.names) {
       if (!this.#faultProfile.hasSkewedClocks) break;
       world.node(name).quartz.setSkew(random.between(-SKEW_MS_MAX, SKEW_MS_MAX));
     }
-    const island = this.#lateDice.shuffle(cluster.names).slice(0, this.#lateDice.pick([1, 2]));
+    const island = this.#secondaryRandom
+      .shuffle(cluster.names)
+      .slice(0, this.#secondaryRandom.pick([1, 2]));
     const kinds: [isOn: boolean, meanMs: number, strike: () => void][] = [
-      [this.#faultProfile.hasCrashes, 1_500, () => this.#crash([this.#someName()])],
+      [this.#faultProfile.hasCrashes, 1_500, () => this.#crash([this.#pickNode()])],
       [this.#faultProfile.hasPowerCuts, this.#faultProfile.powerCutMs, () => this.#cutPower()],
       [this.#faultProfile.hasPartitions, 1_500, () => this.#partition()],
       [this.#faultProfile.hasClogs, 1_000, () => this.#clog()],
@@ -117,7 +119,7 @@ export class Faults {
       [
         this.#faultProfile.hasLostDisks,
         2_000,
-        () => this.#replaceDisk(this.#someName(), undefined),
+        () => this.#replaceDisk(this.#pickNode(), undefined),
       ],
       [this.#faultProfile.hasOldDisks, 1_500, () => this.#copyOrRestore()],
       [this.#faultProfile.hasRot, 1_000, () => this.#rot()],
@@ -130,9 +132,9 @@ export class Faults {
 
   /** Ends all current faults and prevents new ones. Machines that are down stay down. */
   stop(): void {
-    this.#isOver = true;
+    this.#isFinished = true;
     this.moves.stop();
-    const { world } = this.#parts;
+    const { world } = this.#dependencies;
     world.network.healAll();
     world.network.setQuality({});
     for (const machine of world.nodes()) {
@@ -143,7 +145,7 @@ export class Faults {
     }
   }
 
-  #drawQuality(): Partial<LinkQuality> {
+  #generateLinkQuality(): Partial<LinkQuality> {
     const random = this.#random;
     const { hasLossyNetwork, hasSlowNetwork } = this.#faultProfile;
     return {
@@ -158,8 +160,8 @@ export class Faults {
     };
   }
 
-  #someName(): string {
-    return this.#random.pick(this.#parts.cluster.names);
+  #pickNode(): string {
+    return this.#random.pick(this.#dependencies.cluster.names);
   }
 
   #repeat(meanMs: number, strike: () => void): void {
@@ -171,15 +173,16 @@ export class Faults {
 
   #cutPower(): void {
     this.counts.powerCuts += 1;
-    this.#crash([...this.#parts.cluster.names]);
+    this.#crash([...this.#dependencies.cluster.names]);
   }
 
   #crash(names: readonly string[]): void {
-    const { world, cluster, inspector } = this.#parts;
+    const { world, cluster, inspector } = this.#dependencies;
     for (const name of names) {
       if (!world.node(name).isUp) continue;
-      if (this.#lateDice.chance(CRASH_LOOK_CHANCE)) this.#noted.add(name);
-      if (this.#noted.has(name)) inspector.note(name);
+      if (this.#secondaryRandom.chance(CRASH_INSPECTION_CHANCE))
+        this.#inspectedBeforeCrash.add(name);
+      if (this.#inspectedBeforeCrash.has(name)) inspector.note(name);
       this.counts.crashes += 1;
       cluster.crash(name);
       this.#restartLater(name);
@@ -187,7 +190,7 @@ export class Faults {
   }
 
   #restartLater(name: string): void {
-    const { world, cluster, inspector } = this.#parts;
+    const { world, cluster, inspector } = this.#dependencies;
     this.#later(
       this.#random.exponential(this.#faultProfile.downMs),
       `restart ${name}`,
@@ -196,26 +199,31 @@ export class Faults {
         if (!cluster.names.includes(name)) return;
         this.#maybeCrashInStart(name);
         if (await cluster.start(name)) {
-          if (this.#noted.delete(name)) inspector.note(name);
+          if (this.#inspectedBeforeCrash.delete(name)) inspector.note(name);
           return;
         }
-        if (this.isRefusing(name)) await this.#repairDisk(name, undefined);
+        if (this.mayFailToStart(name)) await this.#repairDisk(name, undefined);
         else this.#restartLater(name);
       },
     );
   }
 
-  /** A start that is interrupted leaves other things behind than a life that was at work. */
+  /**
+   * May crash the node during startup, because an interrupted startup leaves different files on
+   * disk than a crash during normal operation.
+   */
   #maybeCrashInStart(name: string): void {
     const { hasCrashes, hasPowerCuts } = this.#faultProfile;
-    const isHit = this.#lateDice.chance(START_CRASH_CHANCE);
+    const isHit = this.#secondaryRandom.chance(START_CRASH_CHANCE);
     if (!isHit || !(hasCrashes || hasPowerCuts)) return;
-    this.#later(this.#lateDice.exponential(START_MS), 'in its start', () => this.#crash([name]));
+    this.#later(this.#secondaryRandom.exponential(START_MS), 'crash during startup', () =>
+      this.#crash([name]),
+    );
   }
 
   #partition(): void {
-    const { network } = this.#parts.world;
-    const names = this.#random.shuffle([...this.#parts.cluster.names]);
+    const { network } = this.#dependencies.world;
+    const names = this.#random.shuffle([...this.#dependencies.cluster.names]);
     const [first, second] = names as [string, string];
     const begin = this.#random.pick([
       () => network.cut(first, second),
@@ -231,15 +239,15 @@ export class Faults {
   }
 
   /**
-   * Either cuts the island off from all other nodes, so that its nodes act as fallback
-   * coordinators; or cuts one node of it off from one other node, whose writes then reach it
-   * through the rest.
+   * Either partitions the island from all other nodes, so that its nodes act as fallback
+   * coordinators, or cuts the link between one island node and one other node, whose writes then
+   * arrive through the remaining nodes.
    */
   #cutOff(island: readonly string[]): void {
-    const { network } = this.#parts.world;
-    const others = this.#parts.cluster.names.filter((name) => !island.includes(name));
-    if (this.#lateDice.chance(0.5)) network.partition(island, others);
-    else network.partition(island.slice(0, 1), [this.#lateDice.pick(others)]);
+    const { network } = this.#dependencies.world;
+    const others = this.#dependencies.cluster.names.filter((name) => !island.includes(name));
+    if (this.#secondaryRandom.chance(0.5)) network.partition(island, others);
+    else network.partition(island.slice(0, 1), [this.#secondaryRandom.pick(others)]);
     this.#later(this.#random.between(1_000, 4_000), 'lands', () => network.healAll());
   }
 
@@ -247,8 +255,8 @@ export class Faults {
    * Slows down one direction of one link, or all links to or from one node, by up to two seconds.
    */
   #clog(): void {
-    const { network } = this.#parts.world;
-    const names = this.#random.shuffle(this.#parts.cluster.names);
+    const { network } = this.#dependencies.world;
+    const names = this.#random.shuffle(this.#dependencies.cluster.names);
     const [first, ...others] = names as [string, ...string[]];
     const links = this.#random.pick([
       [[first, others[0]]],
@@ -263,35 +271,35 @@ export class Faults {
   }
 
   #pause(): void {
-    const machine = this.#parts.world.node(this.#someName());
+    const machine = this.#dependencies.world.node(this.#pickNode());
     machine.pause();
     this.#later(this.#random.exponential(1_500), 'resume', () => machine.resume());
   }
 
   #failSync(): void {
-    const { world, cluster } = this.#parts;
-    const name = this.#someName();
-    const what = this.#lateDice.chance(0.3) ? THE_DIRECTORY : undefined;
+    const { world, cluster } = this.#dependencies;
+    const name = this.#pickNode();
+    const what = this.#secondaryRandom.chance(0.3) ? THE_DIRECTORY : undefined;
     if (world.node(name).isUp) world.node(name).directory.failNextSync(what);
-    this.#later(500, 'operator looks', () => {
+    this.#later(500, 'operator checks the node', () => {
       if (cluster.isPoisoned(name)) this.#crash([name]);
     });
   }
 
   #fillDisk(): void {
-    const { directory } = this.#parts.world.node(this.#someName());
+    const { directory } = this.#dependencies.world.node(this.#pickNode());
     directory.setCapacity(directory.usedBytes() + this.#random.between(0, 200));
     this.#later(this.#random.exponential(1_500), 'space', () => directory.setCapacity(undefined));
   }
 
   #jumpClock(): void {
-    const { quartz } = this.#parts.world.node(this.#someName());
+    const { quartz } = this.#dependencies.world.node(this.#pickNode());
     quartz.setSkew(this.#random.between(-JUMP_MS_MAX, JUMP_MS_MAX));
   }
 
   async #restart(): Promise<void> {
-    const { cluster } = this.#parts;
-    const name = this.#someName();
+    const { cluster } = this.#dependencies;
+    const name = this.#pickNode();
     if (cluster.node(name) === undefined) return;
     await cluster.stop(name);
     this.#restartLater(name);
@@ -299,16 +307,16 @@ export class Faults {
 
   /** Syncs take seconds and reads are slow, as on a dying or throttled disk. */
   #stallDisk(): void {
-    const { directory } = this.#parts.world.node(this.#someName());
-    const readMs = this.#lateDice.between(1, 50);
+    const { directory } = this.#dependencies.world.node(this.#pickNode());
+    const readMs = this.#secondaryRandom.between(1, 50);
     directory.setPace({ syncMs: this.#random.between(500, 5_000), readMs });
     this.#later(this.#random.exponential(1_500), 'pace', () => directory.setPace(SSD));
   }
 
   /** Copies the disk of a stopped node, or replaces the disk by such a copy. */
   async #copyOrRestore(): Promise<void> {
-    const { world, cluster } = this.#parts;
-    const name = this.#someName();
+    const { world, cluster } = this.#dependencies;
+    const name = this.#pickNode();
     const copy = this.#copies.get(name);
     if (copy !== undefined && this.#random.chance(0.5)) {
       await this.#replaceDisk(name, copy);
@@ -322,11 +330,12 @@ export class Faults {
   }
 
   /**
-   * Stops the node and replaces its disk by `copy`, or by an empty one if undefined, as soon as the
-   * disk-loss guard releases it. If that takes too long, the node restarts with its old disk.
+   * Stops the node and replaces its disk with `copy`, or with an empty disk if `copy` is undefined,
+   * as soon as the disk-loss guard allows it. If that takes too long, the node restarts with its
+   * old disk.
    */
   async #replaceDisk(name: string, copy: DiskCopy | undefined): Promise<void> {
-    const { cluster } = this.#parts;
+    const { cluster } = this.#dependencies;
     if (this.#inRepair.has(name) || cluster.node(name) === undefined) return;
     cluster.crash(name);
     await this.#repairDisk(name, copy);
@@ -335,71 +344,73 @@ export class Faults {
   /** Like #replaceDisk() for a node that is down. */
   async #repairDisk(name: string, copy: DiskCopy | undefined): Promise<void> {
     this.#inRepair.add(name);
-    const isDone = await this.#parts.lossGuard.destroyWhenRedundant({
+    const isDone = await this.#dependencies.lossGuard.destroyWhenRedundant({
       name,
       fate: copy === undefined ? 'lost' : 'old',
-      isOver: () => this.#isOver,
+      isFinished: () => this.#isFinished,
       destroy: () => (copy === undefined ? this.#wipeDisk(name) : this.#restoreDisk(name, copy)),
     });
-    if (this.#isOver) return;
+    if (this.#isFinished) return;
     if (!isDone) this.counts.disksSpared += 1;
     this.#inRepair.delete(name);
     this.#restartLater(name);
   }
 
-  /** Whether a flipped bit on its disk may keep the node from starting. */
-  isRefusing(name: string): boolean {
-    return this.#parts.world.node(name).directory.rottenNames().some(mayRefuse);
+  /** Returns whether a flipped bit on the node's disk may prevent the node from starting. */
+  mayFailToStart(name: string): boolean {
+    return this.#dependencies.world.node(name).directory.corruptFileNames().some(mayPreventStartup);
   }
 
   /**
-   * Gives an empty disk to a node that is down and may not start, after all faults have ended.
-   * Returns whether the guard released the old disk.
+   * Gives an empty disk to a stopped node that may be unable to start, after all faults have ended.
+   * Returns whether the guard allowed the old disk to be destroyed.
    */
   replaceRotten(name: string): Promise<boolean> {
     const destroy = () => this.#wipeDisk(name);
-    const loss = { name, fate: 'lost', isOver: () => false, isCalm: true, destroy } as const;
-    return this.#parts.lossGuard.destroyWhenRedundant(loss);
+    const loss = { name, fate: 'lost', isFinished: () => false, isCalm: true, destroy } as const;
+    return this.#dependencies.lossGuard.destroyWhenRedundant(loss);
   }
 
-  /** Flips one bit in one file of one node, if the node has a file of the drawn kind. */
+  /**
+   * Flips one bit in one file of a random node, if the node has a file of the randomly chosen kind.
+   */
   async #rot(): Promise<void> {
-    const name = this.#someName();
-    const { directory } = this.#parts.world.node(name);
-    const place = drawRotPlace(directory, this.#random);
+    const name = this.#pickNode();
+    const { directory } = this.#dependencies.world.node(name);
+    const place = pickBitToFlip(directory, this.#random);
     if (place === undefined) return;
-    await this.#parts.lossGuard.destroyIfRedundant({
+    await this.#dependencies.lossGuard.destroyIfRedundant({
       name,
-      fate: isOfLog(place.name) ? 'rotten-log' : 'rotten',
-      isOver: () => this.#isOver || !isStillThere(directory, place),
+      fate: isLogSegment(place.name) ? 'rotten-log' : 'rotten',
+      isFinished: () => this.#isFinished || !isStillThere(directory, place),
       destroy: () => {
         this.counts.bitsRotten += 1;
-        directory.rot(place.name, place.offset, place.bit);
+        directory.flipBit(place.name, place.offset, place.bit);
       },
     });
   }
 
   #failRead(): void {
-    const { directory } = this.#parts.world.node(this.#someName());
+    const { directory } = this.#dependencies.world.node(this.#pickNode());
     const names = directory.names();
     if (names.length > 0) directory.failNextRead(this.#random.pick(names));
   }
 
   #wipeDisk(name: string): void {
     this.counts.disksLost += 1;
-    if (this.isRefusing(name)) this.counts.disksRotten += 1;
+    if (this.mayFailToStart(name)) this.counts.disksRotten += 1;
     this.wiped.add(name);
-    this.#parts.world.node(name).wipeDisk();
+    this.#dependencies.world.node(name).wipeDisk();
   }
 
   #restoreDisk(name: string, copy: DiskCopy): void {
     this.counts.disksRestored += 1;
-    this.#parts.world.node(name).directory.restore(copy);
+    this.#dependencies.world.node(name).directory.restore(copy);
   }
 
   #later(ms: number, label: string, run: () => void): void {
-    this.#parts.world.after(ms, label, () => {
-      if (!this.#isOver) run();
+    this.#dependencies.world.after(ms, label, () => {
+      if (!this.#isFinished) run();
     });
   }
 }

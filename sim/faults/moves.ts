@@ -1,25 +1,26 @@
-// Members that come and go while clients work: they join, leave, are replaced, lost for good or
-// change their capacity, and plans are cancelled. The cluster decides each change and moves the
-// slots itself; this is the operator who asks for it, and asks again until it is done.
+// Changes the membership while clients are running: members join, leave, are replaced, fail
+// permanently or change their capacity, and plans are cancelled. The cluster decides each change
+// and migrates the slots itself. This module plays the operator, who requests a change and retries
+// until it is decided.
 //
-// A member is lost for good only when the disk-loss guard releases its disk. Half of those machines
-// are not off but hang, and go on later, when nobody may listen to them any more.
+// A member fails permanently only when the disk-loss guard allows its disk to be destroyed. Half of
+// these machines hang instead of crashing and resume later, when all other nodes must ignore them.
 //
-// O15, left behind: who has left keeps no copies.
+// O15, left behind: a member that has left keeps no copies.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/node/node.ts';
-import { cancelled, changed, isBalanced } from '../../src/topology/steps.ts';
+import { changed, isBalanced, withCancelledMigration } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
-import { restart } from '../runs/healing.ts';
+import { restart } from '../runs/recovery.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
 import { AT_LEAST } from './fault-profile.ts';
 
-/** How often each change was decided. */
+/** Number of times that each kind of change was decided. */
 export interface MoveCounts {
   joined: number;
   replaced: number;
@@ -29,28 +30,33 @@ export interface MoveCounts {
   cancelled: number;
 }
 
-export interface MoveParts {
+export interface MoveDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly history: History;
   readonly lossGuard: DiskLossGuard;
   /** Data center of each of the first nodes; undefined if there is only one. */
   readonly dataCenters: readonly string[] | undefined;
-  /** Starts a node again that is down, after a while. */
+  /** Restarts a stopped node after a delay. */
   readonly startLater: (name: string) => void;
 }
 
 /** Mean time between two changes. */
 const CHANGE_MS = 1_000;
-/** Pause before a change is asked for again that was not decided. */
-const AGAIN_MS = 500;
-/** Longer than Steward.change() takes; an asked node may crash. */
+/** Delay before an undecided change is requested again. */
+const RETRY_MS = 500;
+/**
+ * Timeout of a change request, needed because the contacted node may crash. It is longer than
+ * Controller.change() takes.
+ */
 const DECIDE_MS_MAX = 15_000;
 const MEMBERS_MAX = 6;
-/** Limit for all that is still to move when the faults have ended. */
-const REST_MS_MAX = 240_000;
+/** Maximum time for the remaining migrations to finish after the faults have ended. */
+const SETTLE_MS_MAX = 240_000;
 const STEP_MS = 500;
-/** Stands in the list of open changes for the member of which there is none. */
+/**
+ * The key in the map of pending changes for a plan cancellation, which concerns no single member.
+ */
 const PLAN = 'a plan';
 
 type Change = (topology: AgreedTopology) => AgreedTopology;
@@ -59,50 +65,58 @@ export class Moves {
   readonly counts: MoveCounts = {
     ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0 },
   };
-  readonly #parts: MoveParts;
+  readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
-  /** Names with the data center of each member that there ever was. */
-  readonly #places: Map<string, string | undefined>;
-  /** Changes that were asked for and have not come to an end, by the name of the member. */
-  readonly #open = new Map<string, Promise<void>>();
-  /** Members of whom is asked that they leave, until it is decided. */
+  /** Maps the name of every past or current member to its data center. */
+  readonly #dataCenterByName: Map<string, string | undefined>;
+  /** Maps a member's name to its pending change. */
+  readonly #pending = new Map<string, Promise<void>>();
+  /** Members whose departure has been requested but not yet decided. */
   readonly #leaving = new Set<string>();
   readonly #gone: string[] = [];
-  #isOver = false;
+  #isFinished = false;
   #isSettled = false;
 
-  constructor(parts: MoveParts) {
-    this.#parts = parts;
+  constructor(parts: MoveDependencies) {
+    this.#dependencies = parts;
     this.#random = parts.world.random.fork('moves');
     const { cluster, dataCenters } = parts;
-    this.#places = new Map(cluster.names.map((name, index) => [name, dataCenters?.[index]]));
+    this.#dataCenterByName = new Map(
+      cluster.names.map((name, index) => [name, dataCenters?.[index]]),
+    );
   }
 
   start(): void {
-    this.#parts.world.after(this.#random.exponential(CHANGE_MS), 'members change', () => {
+    this.#dependencies.world.after(this.#random.exponential(CHANGE_MS), 'membership change', () => {
       if (this.#isSettled) return;
       this.#dismissGone();
-      if (!this.#isOver) this.#strike();
+      if (!this.#isFinished) this.#startRandomChange();
       this.start();
     });
   }
 
-  /** No change is asked for from here on. Those that are open come to their end. */
+  /** Stops requesting changes. Pending changes run to completion. */
   stop(): void {
-    this.#isOver = true;
+    this.#isFinished = true;
   }
 
-  /** After all faults have ended: waits until all changes are decided and all slots rest. */
+  /**
+   * Waits until all changes are decided and all migrations have finished. Call this after all
+   * faults have ended.
+   */
   async settle(): Promise<void> {
-    const { world, cluster, history } = this.#parts;
-    for (let waitedMs = 0; this.#open.size > 0 || !this.#isAtRest(); waitedMs += STEP_MS) {
-      if (waitedMs > REST_MS_MAX) {
+    const { world, cluster, history } = this.#dependencies;
+    for (let waitedMs = 0; this.#pending.size > 0 || !this.#isStable(); waitedMs += STEP_MS) {
+      if (waitedMs > SETTLE_MS_MAX) {
         const states = cluster.running().map(({ topology }) => stateOf(topology));
-        const open = [...this.#open.keys()];
-        history.violations.push(`never at rest: [${open}] ${JSON.stringify(states)}`);
+        const open = [...this.#pending.keys()];
+        history.violations.push(
+          `never at rest: pending changes [${open}], topologies ${JSON.stringify(states)}`,
+        );
         break;
       }
-      // Who was to be lost and was spared comes back only here, and the others may wait for it.
+      // A node that the guard saved from permanent loss is restarted only here, and other nodes may
+      // be waiting for it.
       await restart({ world, cluster, names: cluster.names });
       await world.runFor(STEP_MS);
       this.#dismissGone();
@@ -110,8 +124,8 @@ export class Moves {
     this.#isSettled = true;
   }
 
-  #isAtRest(): boolean {
-    const { cluster } = this.#parts;
+  #isStable(): boolean {
+    const { cluster } = this.#dependencies;
     const { epoch, members } = cluster.topology;
     if (members.some((member) => isGone(member) && cluster.names.includes(member.name)))
       return false;
@@ -122,10 +136,10 @@ export class Moves {
     });
   }
 
-  #strike(): void {
-    const { cluster } = this.#parts;
+  #startRandomChange(): void {
+    const { cluster } = this.#dependencies;
     const free = cluster.names.filter((name) => {
-      return !this.#open.has(name) && stays(cluster.topology, name);
+      return !this.#pending.has(name) && stays(cluster.topology, name);
     });
     const changes = [() => this.#join(), () => this.#join(), () => this.#cancel()];
     if (free.length > 0) {
@@ -138,20 +152,22 @@ export class Moves {
     this.#random.pick(changes)();
   }
 
-  /** Whether the others are enough for all copies, whatever is decided meanwhile. */
+  /**
+   * Returns whether the other members can hold all copies, whichever pending changes are decided.
+   */
   #isDispensable(name: string): boolean {
-    if (this.#open.has(PLAN)) return false;
-    return this.#areEnough(this.#parts.cluster.topology, [name, ...this.#leaving]);
+    if (this.#pending.has(PLAN)) return false;
+    return this.#areEnough(this.#dependencies.cluster.topology, [name, ...this.#leaving]);
   }
 
-  /** Whether the members that stay are enough for all copies. */
+  /** Returns whether the remaining members can hold all copies. */
   #areEnough(topology: AgreedTopology, without: readonly string[] = []): boolean {
-    const { cluster, dataCenters } = this.#parts;
+    const { cluster, dataCenters } = this.#dependencies;
     const staying = cluster.names.filter(
       (name) => stays(topology, name) && !without.includes(name),
     );
     if (dataCenters === undefined) return staying.length >= AT_LEAST.length;
-    const places = staying.map((each) => this.#places.get(each));
+    const places = staying.map((each) => this.#dataCenterByName.get(each));
     return ['east', 'west'].every((dataCenter) => {
       const countIn = (list: readonly unknown[]) => list.filter((at) => at === dataCenter).length;
       return countIn(places) >= countIn(AT_LEAST);
@@ -159,40 +175,41 @@ export class Moves {
   }
 
   #join(): void {
-    const { cluster, dataCenters } = this.#parts;
-    if (cluster.names.length + this.#open.size >= MEMBERS_MAX) return;
+    const { cluster, dataCenters } = this.#dependencies;
+    if (cluster.names.length + this.#pending.size >= MEMBERS_MAX) return;
     const isBack = this.#gone.length > 0 && this.#random.chance(0.5);
     const name = isBack ? (this.#gone.shift() as string) : this.#newName();
-    const dataCenter = this.#places.get(name) ?? (dataCenters && this.#random.pick(AT_LEAST));
+    const dataCenter =
+      this.#dataCenterByName.get(name) ?? (dataCenters && this.#random.pick(AT_LEAST));
     this.#begin(name, async () => {
       await this.#add(name, { dataCenter });
       this.counts.joined += 1;
     });
   }
 
-  /** A new member takes the place of this one. */
+  /** Replaces the member `old` with a new member. */
   #replace(old: string): void {
     const name = this.#newName();
     this.#begin(name, async () => {
-      await this.#add(name, { dataCenter: this.#places.get(old), replaces: old });
+      await this.#add(name, { dataCenter: this.#dataCenterByName.get(old), replaces: old });
       this.counts.replaced += 1;
     });
   }
 
   #newName(): string {
-    return `n${this.#places.size + 1}`;
+    return `n${this.#dataCenterByName.size + 1}`;
   }
 
-  /** Asks until the member is there, and starts it. */
+  /** Retries the join until the member is in the topology, then starts its node. */
   async #add(
     name: string,
     at: { readonly dataCenter: string | undefined; readonly replaces?: string },
   ): Promise<void> {
-    const { cluster, startLater, world } = this.#parts;
-    this.#places.set(name, at.dataCenter);
+    const { cluster, startLater, world } = this.#dependencies;
+    this.#dataCenterByName.set(name, at.dataCenter);
     while (!cluster.names.includes(name)) {
-      const joining = this.#asking((asked) => cluster.join(name, at, asked));
-      if ((await joining) === undefined) await world.sleep(AGAIN_MS);
+      const joining = this.#requestFromAnyNode((asked) => cluster.join(name, at, asked));
+      if ((await joining) === undefined) await world.sleep(RETRY_MS);
     }
     if (!world.node(name).isUp) startLater(name);
   }
@@ -215,31 +232,31 @@ export class Moves {
 
   #cancel(): void {
     const change: Change = (topology) => {
-      const next = cancelled(topology);
+      const next = withCancelledMigration(topology);
       if (!this.#areEnough(next)) throw tooFew();
       return next;
     };
     this.#begin(PLAN, async () => {
-      const outcome = await this.#asking((asked) => asked.changeTopology(change));
+      const outcome = await this.#requestFromAnyNode((asked) => asked.changeTopology(change));
       if (outcome?.kind === 'decided') this.counts.cancelled += 1;
     });
   }
 
-  /** The member never comes back, and the others are told so. */
+  /** Fails the member permanently and declares it lost. */
   #lose(name: string): void {
-    const { cluster, lossGuard, startLater, world } = this.#parts;
+    const { cluster, lossGuard, startLater, world } = this.#dependencies;
     if (cluster.node(name) === undefined) return;
     const machine = world.node(name);
     if (this.#random.chance(0.5)) machine.pause();
     else cluster.crash(name);
     cluster.dismiss(name);
     this.#begin(name, async () => {
-      const isOver = () => this.#isOver;
+      const isFinished = () => this.#isFinished;
       let isLost = false;
       const destroy = () => {
         isLost = true;
       };
-      await lossGuard.destroyWhenRedundant({ name, fate: 'lost', isOver, destroy });
+      await lossGuard.destroyWhenRedundant({ name, fate: 'lost', isFinished, destroy });
       if (!isLost) {
         machine.crash();
         cluster.names.push(name);
@@ -252,13 +269,17 @@ export class Moves {
     });
   }
 
-  /** Asks for the change until the cluster has decided it, or too few would stay. */
+  /**
+   * Retries the change until the cluster has decided it, or until it would leave too few members.
+   */
   async #decide(name: string, to: Parameters<typeof changed>[2]): Promise<void> {
-    const { cluster, world } = this.#parts;
+    const { cluster, world } = this.#dependencies;
     let isDecided = false;
-    // A node that was asked before may still try when another one has long done it.
+    // A node that received an earlier request may still be retrying long after another node has
+    // applied the change.
     const change: Change = (topology) => {
-      if (isDecided) throw new KvorumError('BAD_OPTION', 'it is done already', 'Nothing.');
+      if (isDecided)
+        throw new KvorumError('BAD_OPTION', 'the change has already been applied', 'Nothing.');
       const next = changed(topology, cluster.idOf(name), to);
       if ('membership' in to && to.membership === 'leaving' && !this.#areEnough(next)) {
         isDecided = true;
@@ -267,20 +288,25 @@ export class Moves {
       return next;
     };
     while (!isDecided) {
-      const outcome = await this.#asking((asked) => asked.changeTopology(change));
+      const outcome = await this.#requestFromAnyNode((asked) => asked.changeTopology(change));
       if (outcome?.kind === 'decided') isDecided = true;
-      else if (!isDecided) await world.sleep(AGAIN_MS);
+      else if (!isDecided) await world.sleep(RETRY_MS);
     }
   }
 
-  /** Undefined if no node is up, or the asked one does not answer or refuses. */
-  async #asking<T>(ask: (node: Node) => Promise<T>): Promise<T | undefined> {
-    const { cluster, history, world } = this.#parts;
+  /**
+   * Sends a request to a random running node. Returns undefined if no node is up, or if the node
+   * times out or rejects the request.
+   */
+  async #requestFromAnyNode<T>(sendRequest: (node: Node) => Promise<T>): Promise<T | undefined> {
+    const { cluster, history, world } = this.#dependencies;
     const running = cluster.running();
     if (running.length === 0) return undefined;
-    const answered = ask(this.#random.pick(running)).catch((error: unknown) => {
+    const answered = sendRequest(this.#random.pick(running)).catch((error: unknown) => {
       if (!(error instanceof KvorumError)) {
-        history.violations.push(`a change of members was rejected: ${String(error)}`);
+        history.violations.push(
+          `a membership change failed with an unexpected error: ${String(error)}`,
+        );
       }
       return undefined;
     });
@@ -288,28 +314,30 @@ export class Moves {
   }
 
   #begin(name: string, run: () => Promise<void>): void {
-    if (this.#open.has(name)) return;
-    const running = run().finally(() => this.#open.delete(name));
-    this.#open.set(name, running);
+    if (this.#pending.has(name)) return;
+    const running = run().finally(() => this.#pending.delete(name));
+    this.#pending.set(name, running);
   }
 
-  /** Stops the machines of members that have left in order. They must have nothing any more. */
+  /** Stops the machines of members that have left gracefully, and checks that they hold no data. */
   #dismissGone(): void {
-    const { cluster, history, world } = this.#parts;
+    const { cluster, history, world } = this.#dependencies;
     const { members } = cluster.topology;
     for (const member of members) {
       const { name } = member;
-      if (!isGone(member) || !cluster.names.includes(name) || this.#open.has(name)) continue;
+      if (!isGone(member) || !cluster.names.includes(name) || this.#pending.has(name)) continue;
       const node = cluster.node(name);
       cluster.dismiss(name);
       this.counts.left += 1;
       this.#begin(name, async () => {
         await cluster.stop(name, node);
-        // Nobody can tell what a rotten disk holds, and it does not join again.
-        if (world.node(name).directory.rottenNames().length > 0) return;
+        // The contents of a corrupt disk cannot be checked, and its node does not rejoin.
+        if (world.node(name).directory.corruptFileNames().length > 0) return;
         const { objects } = await cluster.contents(name);
         if (objects.size > 0) {
-          history.violations.push(`left behind: ${name} has left with [${[...objects.keys()]}]`);
+          history.violations.push(
+            `left behind: ${name} has left but still holds [${[...objects.keys()]}]`,
+          );
         }
         this.#gone.push(name);
       });
@@ -322,7 +350,7 @@ function stays({ members }: AgreedTopology, name: string): boolean {
 }
 
 function tooFew(): KvorumError {
-  return new KvorumError('BAD_OPTION', 'too few members would stay', 'Add one first.');
+  return new KvorumError('BAD_OPTION', 'too few members would remain', 'Add a member first.');
 }
 
 function isLeaving({ membership }: AgreedTopology['members'][number]): boolean {
@@ -333,7 +361,7 @@ function isGone({ membership }: AgreedTopology['members'][number]): boolean {
   return membership === 'gone';
 }
 
-/** What is known of a topology, in a few words. */
+/** Returns a short summary of a topology. */
 function stateOf({ epoch, members, placement, voters }: AgreedTopology) {
   const stages = placement.moving && [...new Set(placement.moving.stages)];
   const names = members.map(({ name, membership = 'in' }) => `${name} ${membership}`);

@@ -1,5 +1,5 @@
-// The faults of short runs, one after the other: nodes crash, freeze and lose their disks, the
-// network breaks and clocks jump. Each fault but a clock's ends before the next begins.
+// Injects faults one at a time, for short runs: nodes crash, freeze and lose their disks, the
+// network partitions and clocks jump. Each fault except a clock jump ends before the next begins.
 
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { SimWorld } from '../world/sim-host.ts';
@@ -17,12 +17,12 @@ const FAULTS = [
 ] as const;
 const JUMP_MS = 50_000;
 
-export interface SerialFaultParts {
+export interface SerialFaultDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly random: SimRandom;
   readonly mayLoseDisks: boolean;
-  /** Called when all nodes are back after they were down together. */
+  /** Called when all nodes have restarted after a cluster-wide power cut. */
   readonly afterPowerCut?: () => Promise<void>;
 }
 
@@ -31,14 +31,14 @@ export class SerialFaults {
     ...{ powerCuts: 0, crashes: 0, disksLost: 0, disksRestored: 0 },
     ...{ disksSpared: 0, bitsRotten: 0, disksRotten: 0 },
   };
-  readonly #parts: SerialFaultParts;
+  readonly #parts: SerialFaultDependencies;
 
-  constructor(parts: SerialFaultParts) {
+  constructor(parts: SerialFaultDependencies) {
     this.#parts = parts;
   }
 
-  /** Begins faults for `ms` of virtual time, and resolves when the last one has ended. */
-  async strikeFor(ms: number): Promise<void> {
+  /** Injects faults for `ms` of virtual time, and resolves when the last fault has ended. */
+  async injectFor(ms: number): Promise<void> {
     const { cluster, world, random } = this.#parts;
     const endMs = world.nowMs + ms;
     while (world.nowMs < endMs) {
@@ -73,7 +73,7 @@ export class SerialFaults {
         world.network.healAll();
         return;
     }
-    // Two of three copies must be whole.
+    // Two of the three copies must remain intact.
     const mayLoseDisk = cluster.isRebuilt() && cluster.running().length === names.length;
     if (fault === 'lost disk' && !mayLoseDisk) return;
     const lost = fault === 'power cut' ? names : [name];
@@ -89,10 +89,11 @@ export class SerialFaults {
     if (fault === 'power cut') await this.#parts.afterPowerCut?.();
   }
 
-  /** Starts a node, unless it is up or the member has gone. */
+  /** Starts a node, unless it is already up or has left the cluster. */
   async start(name: string): Promise<void> {
     const { cluster, world } = this.#parts;
     const isWanted = cluster.names.includes(name) && !world.node(name).isUp;
-    if (isWanted && !(await cluster.start(name))) throw new Error(`${name} refuses its disk`);
+    if (isWanted && !(await cluster.start(name)))
+      throw new Error(`${name} failed to start from its disk`);
   }
 }

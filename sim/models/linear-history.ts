@@ -1,27 +1,34 @@
-// Whether a history of one key is linearizable: whether all operations could have happened one
-// after the other, each at a moment between its begin and its end, with the answers that they got.
-// One whose outcome is unknown happened at any later time, or never. If its client was told so, the
-// next read decides (docs/concepts/linearizable.md): what that does not show never happens.
+// Checks whether the history of one key is linearizable: whether all operations could have taken
+// effect one at a time, each between its invocation and its response, with the results that they
+// returned. An operation with an unknown outcome may take effect at any later time, or never. If
+// the client received an "outcome unknown" error, the next read decides
+// (docs/concepts/linearizable.md): an operation that this read does not reflect never takes effect.
 //
-// After Wing, Gong: "Testing and Verifying Concurrent Objects" (1993), with the memory of Lowe:
-// "Testing for Linearizability" (2017). The search takes exponential time in the worst case, so
-// histories must be short.
+// The algorithm follows Wing, Gong: "Testing and Verifying Concurrent Objects" (1993), with the
+// memoization of Lowe: "Testing for Linearizability" (2017). The search takes exponential time in
+// the worst case, so histories must be short.
 
 export interface Operation {
-  /** `write` and `delete` also return the value before, but `overwrite` does not. */
+  /** `write` and `delete` also return the previous value, but `overwrite` does not. */
   readonly kind: 'read' | 'write' | 'overwrite' | 'delete';
-  /** Written by a `write` or an `overwrite`. */
+  /** The value that a `write` or an `overwrite` stores. */
   readonly id: number;
   readonly begun: number;
   ended: number;
   outcome: 'open' | 'ok' | 'failed' | 'unknown';
-  /** When the client was told that the outcome is unknown; undefined if it was told nothing. */
-  toldUnknown?: number;
-  /** The value that it found. */
+  /**
+   * The time at which the client received an "outcome unknown" error, or undefined if it received
+   * no response.
+   */
+  reportedUnknown?: number;
+  /** The value that the operation returned. */
   found: number | undefined;
 }
 
-/** At most 31 operations that did not fail, without writes that nobody has seen. */
+/**
+ * Returns whether the history is linearizable. Supports at most 31 operations, not counting failed
+ * operations and unobserved writes with an unknown outcome.
+ */
 export function isLinearizable(operations: readonly Operation[]): boolean {
   const seen = new Set(operations.map(({ found }) => found));
   const all = operations.filter(({ id, kind, outcome }) => {
@@ -32,9 +39,9 @@ export function isLinearizable(operations: readonly Operation[]): boolean {
     return all.reduce((set, operation, i) => (has(operation) ? set | (1 << i) : set), 0);
   };
   const certain = setOf(({ outcome }) => outcome === 'ok');
-  /** For each operation the reads that rule it out, unless it came before them. */
-  const decidedBy = all.map(({ toldUnknown = Number.POSITIVE_INFINITY }) => {
-    return setOf(({ begun, kind }) => kind === 'read' && begun > toldUnknown);
+  /** For each operation, the set of reads after which it can no longer take effect. */
+  const decidedBy = all.map(({ reportedUnknown = Number.POSITIVE_INFINITY }) => {
+    return setOf(({ begun, kind }) => kind === 'read' && begun > reportedUnknown);
   });
   const tried = new Set<string>();
   const canEnd = (done: number, value: number | undefined): boolean => {

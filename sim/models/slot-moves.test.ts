@@ -1,5 +1,6 @@
-// With all rules nothing goes wrong, whatever the schedule. Without any one of them something does:
-// a named seed shows it or, where random schedules rarely do, a schedule made for it.
+// Checks that no schedule causes a violation when all migration rules are enabled, and that
+// disabling any one rule causes a violation. A known seed shows each violation, or a handwritten
+// schedule where random schedules rarely do.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +11,7 @@ import { runSchedule, SHAPE_NAMES, SHAPES, type ShapeName } from './slot-schedul
 import { firstTopology, type NodeSet } from './slot-topology.ts';
 
 for (const name of SHAPE_NAMES) {
-  test(`slots change hands and lose nothing: ${name}`, () => {
+  test(`slot migrations lose no data: ${name}`, () => {
     let moves = 0;
     const seeds = seedsFrom(1, 300);
     for (const seed of seeds) {
@@ -18,11 +19,14 @@ for (const name of SHAPE_NAMES) {
       equal(run.violation, undefined, `seed ${seed}`);
       moves += run.moves;
     }
-    ok(moves > seeds.length / 2, `${moves} moves of ${seeds.length} seeds`);
+    ok(moves > seeds.length / 2, `only ${moves} migrations in ${seeds.length} seeds`);
   });
 }
 
-/** After a change of the schedules other seeds show it: try them from 1 on. */
+/**
+ * Maps each rule to a shape and seed that fail without it. If schedule generation changes, search
+ * for new seeds starting at 1.
+ */
 const FOUND_BY: Partial<Record<Rule, readonly [ShapeName, number]>> = {
   switching: ['all replaced', 13],
   'cancel in steps': ['all replaced', 563],
@@ -41,9 +45,9 @@ const ONE_NEW = 0b001110;
 const ALL_NEW = 0b111000;
 const ALL = [0, 1, 2, 3, 4, 5];
 
-/** Schedules that need more luck than 10,000 seeds have. */
-const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
-  // A late answer comes from a node that has dropped the slot.
+/** Handwritten schedules for violations that 10,000 random seeds do not find. */
+const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
+  // A late response arrives from a node that has dropped the slot.
   'requests over': (play) => {
     play.write(B, [C]);
     play.model.read(A);
@@ -52,7 +56,7 @@ const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
     play.deliver(({ from, to }) => from === A && to === B);
     play.deliver(({ from }) => from === B);
   },
-  // The write of a node that still knows only the owners comes after the comparisons.
+  // A write from a node that still knows only the old owners arrives after the comparisons.
   'late comparisons': (play) => {
     play.propose({ kind: 'plan', next: ALL_NEW }, ALL);
     play.propose({ kind: 'advance' }, [3, 4, 5]);
@@ -62,7 +66,8 @@ const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
     play.propose({ kind: 'advance' }, ALL);
     play.readAll(3);
   },
-  // The same, of a node that is declared lost, to one that does not know that yet.
+  // A late write from a node that has been declared lost reaches a node that does not know about
+  // the loss yet.
   'anew without lost': (play) => {
     play.propose({ kind: 'plan', next: ONE_NEW }, ALL);
     play.propose({ kind: 'advance' }, [1, 2, 3, 4, 5]);
@@ -90,7 +95,7 @@ const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
     play.propose({ kind: 'advance' }, ALL);
     play.readAll(3);
   },
-  // Only A has a write that nobody confirmed, and shows it before it gives up the slot.
+  // Only A has an unacknowledged write, and returns it to a read before dropping the slot.
   'level drop': (play) => {
     play.propose({ kind: 'plan', next: ONE_NEW }, ALL);
     play.propose({ kind: 'advance' }, ALL);
@@ -103,7 +108,7 @@ const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
     play.model.drop(A, B);
     play.model.settle();
   },
-  // A forgets its write, and names another one that seems to have replaced it.
+  // A drops its write, then issues a new write whose dot appears to supersede the dropped write.
   'another actor': (play) => {
     play.write(A, [B, C]);
     play.move(ALL_NEW);
@@ -115,12 +120,12 @@ const SCHEDULES: Partial<Record<Rule, (play: Play) => void>> = {
 };
 
 for (const rule of Object.keys(RULES) as Rule[]) {
-  test(`it is noticed when this is left out: ${RULES[rule]}`, () => {
+  test(`the model detects a violation without this rule: ${RULES[rule]}`, () => {
     const found = FOUND_BY[rule];
     const schedule = SCHEDULES[rule];
     const violationOf = (without?: Rule): Violation | undefined => {
       if (found !== undefined) return runSchedule(found[1], SHAPES[found[0]], without).violation;
-      const play = new Play(without);
+      const play = new ScheduleDriver(without);
       schedule?.(play);
       return play.model.violation;
     };
@@ -129,8 +134,11 @@ for (const rule of Object.keys(RULES) as Rule[]) {
   });
 }
 
-/** The events of a schedule, several at a time. Messages arrive only when told to. */
-class Play {
+/**
+ * Drives the model through a handwritten schedule, several events per call. Messages are delivered
+ * only on request.
+ */
+class ScheduleDriver {
   readonly model: SlotMoves;
 
   constructor(without: Rule | undefined) {
@@ -138,31 +146,31 @@ class Play {
     this.model = new SlotMoves(ALL.length, firstTopology(FIRST), quorums, without);
   }
 
-  /** These nodes take the latest topology, and all hear of it. */
+  /** Makes the given nodes adopt the latest topology, then sends heartbeats from all nodes. */
   take(nodes: readonly number[]): void {
     for (const node of nodes) this.model.take(node, this.model.latest);
     for (const node of ALL) this.model.heartbeat(node, -1);
   }
 
   propose(change: Change, takenBy: readonly number[]): void {
-    for (const steward of ALL) {
+    for (const controller of ALL) {
       const { epoch } = this.model.latest;
-      this.model.propose(steward, change);
+      this.model.propose(controller, change);
       if (this.model.latest.epoch > epoch) break;
     }
     this.take(takenBy);
   }
 
-  handOver(givers: NodeSet, takers: NodeSet, moments = 3): void {
+  handOver(sources: NodeSet, receivers: NodeSet, moments = 3): void {
     for (let moment = 0; moment < moments; moment++) {
-      for (const from of membersOf(givers)) {
-        for (const to of membersOf(takers)) this.model.handOver(from, to);
+      for (const from of membersOf(sources)) {
+        for (const to of membersOf(receivers)) this.model.handOver(from, to);
       }
     }
     for (const node of ALL) this.model.heartbeat(node, -1);
   }
 
-  /** The slot moves from the first list to another one. */
+  /** Migrates the slot from the first preference list to `next`. */
   move(next: NodeSet): void {
     this.propose({ kind: 'plan', next }, ALL);
     this.propose({ kind: 'advance' }, ALL);
@@ -171,7 +179,7 @@ class Play {
     this.propose({ kind: 'advance' }, ALL);
   }
 
-  /** The copies reach only these nodes. */
+  /** Performs a write that is replicated only to `others`. */
   write(coordinator: number, others: readonly number[], isDelete = false): void {
     this.model.write(coordinator, isDelete);
     this.deliver(({ kind, from, to }) => {

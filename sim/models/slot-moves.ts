@@ -1,14 +1,15 @@
-// A model of one key in one slot whose replicas change again and again (slot-topology.ts). Each
-// method is one event: a node takes a topology, a message arrives, a comparison ends. Whoever calls
-// them decides what happens when (slot-schedules.ts). Any rule of the protocol can be left out, to
-// see that it is needed.
+// A model of one key in one slot whose replica set changes repeatedly (slot-topology.ts). Each
+// method is one event: a node adopts a topology, a message arrives, a comparison ends. The caller
+// decides the order of events (slot-schedules.ts). Any rule of the protocol can be disabled to show
+// that it is needed.
 //
-// Writes are bits of a number, so a run of a thousand events takes a fraction of a millisecond.
-// Whole clusters need a second, and some faults show in one of 100,000 runs.
+// Writes are represented as bits of a number, so a run of a thousand events takes a fraction of a
+// millisecond. A whole-cluster simulation takes a second, and some bugs appear in only one of
+// 100,000 runs.
 //
-// What is checked, as soon as a read ends: it knows every write that was acknowledged before it
-// began; it shows nothing that such a write replaced; and such a write has its value, unless it was
-// replaced itself.
+// The model checks each completed read: the read knows every write that was acknowledged before it
+// began; it returns no value that such a write replaced; and it returns the value of each such
+// write, unless that write was itself replaced.
 
 import { assert } from '../../src/base/assert.ts';
 import {
@@ -42,12 +43,12 @@ import {
 } from './slot-topology.ts';
 
 export interface Quorums {
-  /** Capped by the length of the list. */
+  /** Quorum sizes, capped at the length of the preference list. */
   readonly read: number;
   readonly write: number;
 }
 
-/** What a steward may propose. */
+/** A topology change that a controller may propose. */
 export type Change =
   | { readonly kind: 'plan'; readonly next: NodeSet }
   | { readonly kind: 'lose'; readonly lost: NodeSet }
@@ -67,18 +68,21 @@ interface Message {
 export class SlotMoves {
   readonly nodes: readonly ModelNode[];
   readonly messages: Message[] = [];
-  /** All topologies that were decided, in their order. */
+  /** All decided topologies, in epoch order. */
   readonly topologies: SlotTopology[];
   violation: Violation | undefined;
-  /** How many writes there were, and which ones are deletes. */
+  /** Number of writes so far. `#deletes` is the set of writes that are deletes. */
   #writes = 0;
   #deletes: WriteSet = 0;
   #acknowledged: WriteSet = 0;
-  /** What each write replaced; what acknowledged ones replaced; what any of them did. */
+  /**
+   * The writes replaced by each write, by any acknowledged write, and by any write at all,
+   * respectively.
+   */
   readonly #replacedBy: WriteSet[] = [];
   #replacedForSure: WriteSet = 0;
   #replaced: WriteSet = 0;
-  /** What any read has shown. */
+  /** The writes that any read has returned. */
   #shown: WriteSet = 0;
   #round: PurgeRound | undefined;
   readonly #quorums: Quorums;
@@ -101,13 +105,14 @@ export class SlotMoves {
 
   // Topologies
 
-  /** A node hears of the next epoch, writes it down and routes by it. */
+  /** A node learns of a newer topology, persists it and routes by it. */
   take(index: number, topology: SlotTopology): void {
     const node = this.#node(index);
     if (topology.epoch <= node.topology.epoch) return;
     const before = node.topology;
     node.topology = topology;
-    if (!isResting(node, topology.readers) && this.#keeps('purge at rest')) node.round = undefined;
+    if (!isResting(node, topology.readers) && this.#isRuleEnabled('purge at rest'))
+      node.round = undefined;
     if (topology.since === before.since) return;
     node.handedOverBy = 0;
     node.handOvers.length = 0;
@@ -118,35 +123,42 @@ export class SlotMoves {
     const { topology, handedOverBy } = sender;
     const needed = topology.owners & ~topology.lost & ~sender.bit;
     const isFilled = topology.stage === FILLING && isWithin(needed, handedOverBy);
-    const heartbeat = { taken: this.#takenBy(sender), filledSince: isFilled ? topology.since : 0 };
+    const heartbeat = {
+      taken: this.#adoptedEpochOf(sender),
+      filledSince: isFilled ? topology.since : 0,
+    };
     for (const node of this.nodes) {
       if (((to | sender.bit) & node.bit) !== 0) node.heard[from] = heartbeat;
     }
   }
 
-  #takenBy({ topology, requests }: ModelNode): number {
+  #adoptedEpochOf({ topology, requests }: ModelNode): number {
     let taken = topology.epoch;
-    if (!this.#keeps('requests over')) return taken;
+    if (!this.#isRuleEnabled('requests over')) return taken;
     for (const request of requests) taken = Math.min(taken, request.topology.epoch);
     return taken;
   }
 
-  /** Whether the node knows that everybody in `awaited` has taken the epoch. */
-  #knowsTaken(node: ModelNode, epoch: number, awaited: NodeSet): boolean {
+  /** Returns whether the node knows that every node in `awaited` has adopted the epoch. */
+  #knowsAdopted(node: ModelNode, epoch: number, awaited: NodeSet): boolean {
     return this.nodes.every((other) => {
       return (awaited & other.bit) === 0 || (node.heard[other.index] as Heartbeat).taken >= epoch;
     });
   }
 
-  /** A steward proposes the next topology, if it has the latest and knows that it may. */
-  propose(steward: number, change: Change): void {
-    const node = this.#node(steward);
+  /**
+   * A controller proposes the next topology, if it has the latest topology and knows that the
+   * preconditions hold.
+   */
+  propose(controller: number, change: Change): void {
+    const node = this.#node(controller);
     const { latest } = this;
     if (node.topology !== latest) return;
     const next = this.#changed(latest, change);
-    // Who is declared lost by this very topology will never take the one before.
+    // A node that the new topology declares lost will never adopt the previous topology, so do not
+    // wait for it.
     const awaited = latest.awaited & ~next.lost;
-    if (this.#keeps('taken') && !this.#knowsTaken(node, latest.epoch, awaited)) return;
+    if (this.#isRuleEnabled('taken') && !this.#knowsAdopted(node, latest.epoch, awaited)) return;
     const isFilled = latest.stage === FILLING && change.kind === 'advance';
     if (isFilled && !this.#isHandedOver(node)) return;
     this.topologies.push(next);
@@ -158,65 +170,70 @@ export class SlotMoves {
         return planned(latest, change.next);
       case 'lose': {
         const next = changed(latest, { lost: change.lost });
-        return this.#keeps('anew without lost') ? next : { ...next, since: latest.since };
+        return this.#isRuleEnabled('anew without lost') ? next : { ...next, since: latest.since };
       }
       case 'other slot':
         return unchanged(latest);
       case 'cancel':
-        if (this.#keeps('cancel in steps')) return cancelled(latest);
+        if (this.#isRuleEnabled('cancel in steps')) return cancelled(latest);
         return changed(latest, { next: latest.owners, stage: RESTING });
       case 'advance':
-        if (latest.stage !== FILLING || this.#keeps('switching')) return advanced(latest);
+        if (latest.stage !== FILLING || this.#isRuleEnabled('switching')) return advanced(latest);
         return changed(latest, { stage: ARRIVED });
     }
   }
 
-  #isHandedOver(steward: ModelNode): boolean {
-    if (!this.#keeps('handed over')) return true;
-    const { owners, next, lost, since } = steward.topology;
-    const needed = next & ~lost & (this.#keeps('owners too') ? next : ~owners);
+  #isHandedOver(controller: ModelNode): boolean {
+    if (!this.#isRuleEnabled('handed over')) return true;
+    const { owners, next, lost, since } = controller.topology;
+    const needed = next & ~lost & (this.#isRuleEnabled('owners too') ? next : ~owners);
     return this.nodes.every(({ index, bit }) => {
-      return (needed & bit) === 0 || (steward.heard[index] as Heartbeat).filledSince === since;
+      return (needed & bit) === 0 || (controller.heard[index] as Heartbeat).filledSince === since;
     });
   }
 
   /**
-   * The next of three moments in which `from` hands over the slot to `to`: its watermark is read, a
-   * comparison finds what it has, and both are taken.
+   * Performs the next of the three steps in which `from` hands the slot over to `to`: read the
+   * sender's watermark, compare the copies, then apply both results.
    */
   handOver(from: number, to: number): void {
-    const [giver, taker] = [this.#node(from), this.#node(to)];
-    const { topology } = taker;
-    const isMeant = topology.stage === FILLING && (topology.next & taker.bit) !== 0;
-    if (!isMeant || (topology.owners & ~topology.lost & giver.bit) === 0 || from === to) return;
-    const begun = taker.handOvers[from];
+    const [source, receiver] = [this.#node(from), this.#node(to)];
+    const { topology } = receiver;
+    const isMeant = topology.stage === FILLING && (topology.next & receiver.bit) !== 0;
+    if (!isMeant || (topology.owners & ~topology.lost & source.bit) === 0 || from === to) return;
+    const begun = receiver.handOvers[from];
     if (begun === undefined) {
-      const isLate = this.#knowsTaken(taker, topology.since, topology.awaited);
-      if (!isLate && this.#keeps('late comparisons')) return;
-      taker.handOvers[from] = { watermark: giver.watermark, found: undefined };
+      const isLate = this.#knowsAdopted(receiver, topology.since, topology.awaited);
+      if (!isLate && this.#isRuleEnabled('late comparisons')) return;
+      receiver.handOvers[from] = { watermark: source.watermark, found: undefined };
     } else if (begun.found === undefined) {
-      begun.found = { isPresent: giver.copy !== undefined, ...giver.content };
+      begun.found = { isPresent: source.copy !== undefined, ...source.content };
     } else {
-      taker.learn(begun.found);
-      if (this.#keeps('watermark')) taker.watermark |= begun.watermark;
-      taker.handedOverBy |= giver.bit;
-      taker.handOvers[from] = undefined;
+      receiver.learn(begun.found);
+      if (this.#isRuleEnabled('watermark')) receiver.watermark |= begun.watermark;
+      receiver.handedOverBy |= source.bit;
+      receiver.handOvers[from] = undefined;
     }
   }
 
-  /** A node that does not hold the slot any more forgets it, if it may. `heir` holds the slot. */
-  drop(index: number, heir: number): void {
+  /**
+   * A node that is no longer a replica drops the slot, if that is safe. `successor` is a current
+   * replica of the slot.
+   */
+  drop(index: number, successor: number): void {
     const node = this.#node(index);
     const { topology } = node;
     if ((topology.writers & node.bit) !== 0) return;
-    if ((topology.readers & ~topology.lost & (1 << heir)) === 0) return;
-    // Until all have taken the epoch, some writes still count this copy.
-    if (!this.#knowsTaken(node, topology.epoch, topology.awaited)) return;
-    if (node.copy !== undefined && this.#keeps('level drop')) this.#node(heir).store(node.copy);
+    if ((topology.readers & ~topology.lost & (1 << successor)) === 0) return;
+    // Until all nodes have adopted the epoch, some writes still count this copy toward their
+    // quorum.
+    if (!this.#knowsAdopted(node, topology.epoch, topology.awaited)) return;
+    if (node.copy !== undefined && this.#isRuleEnabled('level drop'))
+      this.#node(successor).store(node.copy);
     node.copy = undefined;
     node.watermark = 0;
     node.round = undefined;
-    if (this.#keeps('another actor')) node.namedAsActor = 0;
+    if (this.#isRuleEnabled('another actor')) node.namedAsActor = 0;
   }
 
   // Requests
@@ -226,7 +243,7 @@ export class SlotMoves {
     if (!isCoordinator(node) || this.#writes === WRITES_MAX) return;
     const write = 1 << this.#writes++;
     if (isDelete) this.#deletes |= write;
-    // The name of a write is a counter, so it covers all that this actor has named before.
+    // A write's dot is a counter, so it covers all earlier writes of the same actor.
     const seen = node.content.known;
     const before = seen | node.namedAsActor;
     this.#replacedBy.push(seen);
@@ -239,8 +256,8 @@ export class SlotMoves {
   }
 
   /**
-   * A node that does not hold the slot coordinates a write, because it can reach no primary. Its
-   * copies travel as hints, and nobody waits for them here. Purge rounds leave its name out.
+   * A fallback node coordinates a write because it cannot reach any primary. The copies are sent as
+   * hints, and the model does not wait for them. Purge rounds do not cover this write's dot.
    */
   writeAsFallback(index: number): void {
     const node = this.#node(index);
@@ -250,7 +267,7 @@ export class SlotMoves {
     const write = 1 << this.#writes++;
     this.#replacedBy.push(0);
     const hint = { known: node.namedAsActor | write, alive: write };
-    if (!this.#keeps('another actor')) node.namedAsActor |= write;
+    if (!this.#isRuleEnabled('another actor')) node.namedAsActor |= write;
     const request = this.#requestOf(node, write, hint);
     this.#send(request, 'store', topology.readers, hint);
   }
@@ -290,14 +307,14 @@ export class SlotMoves {
     const { kind, from, to, epoch, request } = message;
     const node = this.#node(to);
     const { topology } = node;
-    if ((topology.lost & (1 << from)) !== 0 && this.#keeps('lost unheard')) return;
+    if ((topology.lost & (1 << from)) !== 0 && this.#isRuleEnabled('lost unheard')) return;
     if (kind === 'store') {
       const isHolder = (topology.writers & node.bit) !== 0 || epoch > topology.epoch;
-      if (!isHolder && this.#keeps('copies refused')) return;
+      if (!isHolder && this.#isRuleEnabled('copies refused')) return;
       node.store(message.copy);
-      this.#answer(message, 'stored', NOTHING);
+      this.#respond(message, 'stored', NOTHING);
     } else if (kind === 'read') {
-      this.#answer(message, 'version', node.content);
+      this.#respond(message, 'version', node.content);
     } else if (node.requests.has(request)) {
       request.answered |= 1 << from;
       if (kind === 'version') request.found = merged(request.found, message.copy);
@@ -305,7 +322,7 @@ export class SlotMoves {
     }
   }
 
-  #answer({ from, to, request }: Message, kind: Message['kind'], copy: Copy): void {
+  #respond({ from, to, request }: Message, kind: Message['kind'], copy: Copy): void {
     const { epoch } = this.#node(to).topology;
     this.messages.push({ kind, from: to, to: from, epoch, request, copy });
   }
@@ -314,7 +331,7 @@ export class SlotMoves {
     const { topology, write, answered, coordinator } = request;
     const isWrite = write !== 0;
     const lists = isWrite ? topology.writeLists : [topology.readers];
-    const counted = isWrite && !this.#keeps('both lists') ? [topology.owners] : lists;
+    const counted = isWrite && !this.#isRuleEnabled('both lists') ? [topology.owners] : lists;
     const most = isWrite ? this.#quorums.write : this.#quorums.read;
     for (const list of counted) {
       if (sizeOf(answered & list) < Math.min(most, sizeOf(list))) return;
@@ -323,10 +340,10 @@ export class SlotMoves {
     if (isWrite) {
       this.#acknowledged |= write;
       this.#replacedForSure |= this.#replacedBy[31 - Math.clz32(write)] as WriteSet;
-    } else this.#judge(request);
+    } else this.#checkRead(request);
   }
 
-  #judge({ found, acknowledged, replaced }: Request): void {
+  #checkRead({ found, acknowledged, replaced }: Request): void {
     const mustLive = acknowledged & ~this.#deletes & ~this.#replaced;
     if (!isWithin(acknowledged, found.known)) this.violation ??= 'stale';
     else if ((found.alive & replaced) !== 0) this.violation ??= 'came back';
@@ -334,7 +351,7 @@ export class SlotMoves {
     this.#shown |= found.alive;
   }
 
-  /** The process of a node ends and starts again: what it had only in memory is gone. */
+  /** Restarts a node, which loses its in-memory state. */
   restart(index: number): void {
     const node = this.#node(index);
     node.requests.clear();
@@ -344,14 +361,14 @@ export class SlotMoves {
     node.round = undefined;
   }
 
-  /** The requests of a node reach their time limit. */
+  /** Times out all pending requests of a node. */
   timeOut(index: number): void {
     this.#node(index).requests.clear();
   }
 
   // Repair and purging
 
-  /** An ordinary comparison, which brings two holders level. */
+  /** An ordinary anti-entropy comparison, which brings two replicas in sync. */
   compare(one: number, other: number): void {
     const [a, b] = [this.#node(one), this.#node(other)];
     if (a.topology.epoch !== b.topology.epoch) return;
@@ -374,7 +391,7 @@ export class SlotMoves {
     this.#round = { primaries, covered: 0, found: NOTHING, step: 'open', done: 0 };
   }
 
-  /** A primary does its part in the present step of the purge round. */
+  /** A primary performs its part of the current step of the purge round. */
   continuePurge(index: number): void {
     const round = this.#round;
     const node = this.#node(index);
@@ -383,7 +400,10 @@ export class SlotMoves {
       if (!isResting(node, round.primaries)) return;
       node.round = round;
       round.covered |= node.named | node.watermark;
-    } else if (node.round !== round && (round.step === 'raise' || this.#keeps('purge at rest'))) {
+    } else if (
+      node.round !== round &&
+      (round.step === 'raise' || this.#isRuleEnabled('purge at rest'))
+    ) {
       this.#round = undefined;
       return;
     } else if (round.step === 'list') round.found = merged(round.found, node.content);
@@ -391,14 +411,14 @@ export class SlotMoves {
     else this.#raise(node, round);
     round.done |= node.bit;
     if (round.done !== round.primaries) return;
-    if (round.step === 'sync') this.#coverStrangers(round);
+    if (round.step === 'sync') this.#coverFormerReplicas(round);
     if (round.step === 'raise') this.#round = undefined;
     round.step = NEXT_STEP[round.step];
     round.done = 0;
   }
 
-  /** Nodes that hold the slot no more have named writes as well. */
-  #coverStrangers(round: PurgeRound): void {
+  /** Extends the round's watermark to the writes of former replicas of the slot. */
+  #coverFormerReplicas(round: PurgeRound): void {
     for (const { bit, named } of this.nodes) {
       if ((round.primaries & bit) === 0) round.covered |= named;
     }
@@ -412,9 +432,12 @@ export class SlotMoves {
     if (isWithin(copy.known, node.watermark)) node.copy = undefined;
   }
 
-  // In the end
+  // Final checks
 
-  /** Everything arrives and every node takes the last epoch: who keeps what it does not hold? */
+  /**
+   * Delivers all messages, makes every node adopt the latest epoch, and checks that no write is
+   * lost and that only replicas keep a copy.
+   */
   settle(): void {
     const { latest, nodes } = this;
     for (const { index } of nodes) {
@@ -422,8 +445,8 @@ export class SlotMoves {
       this.take(index, latest);
     }
     for (const { index } of nodes) this.heartbeat(index, -1);
-    const heir = nodes.findIndex(({ bit }) => (latest.readers & ~latest.lost & bit) !== 0);
-    for (const { index } of nodes) this.drop(index, heir);
+    const successor = nodes.findIndex(({ bit }) => (latest.readers & ~latest.lost & bit) !== 0);
+    for (const { index } of nodes) this.drop(index, successor);
     for (const message of [...this.messages]) this.deliver(message);
     const isLeft = nodes.some(({ bit, copy }) => {
       return ((latest.writers | latest.lost) & bit) === 0 && copy !== undefined;
@@ -435,7 +458,7 @@ export class SlotMoves {
     if (!isWithin(mustLive, all.alive)) this.violation ??= 'shown and gone';
   }
 
-  #keeps(rule: Rule): boolean {
+  #isRuleEnabled(rule: Rule): boolean {
     return this.#without !== rule;
   }
 

@@ -1,5 +1,5 @@
-// One node in the model of slot-moves.ts: its copy of the key, and what it knows of the others.
-// Writes are bits of a number, and so are nodes.
+// One node in the model of slot-moves.ts: its copy of the key and its knowledge of the other nodes.
+// Sets of writes and sets of nodes are bit masks.
 
 import type { NodeSet, SlotTopology } from './slot-topology.ts';
 
@@ -8,7 +8,10 @@ export type WriteSet = number;
 
 export const WRITES_MAX = 30;
 
-/** `known` covers everything that the copy has ever received, `alive` what nothing has replaced. */
+/**
+ * `known` contains every write that the copy has ever received; `alive` contains the writes that
+ * have not been replaced.
+ */
 export interface Copy {
   readonly known: WriteSet;
   readonly alive: WriteSet;
@@ -19,32 +22,40 @@ export const NOTHING: Copy = { known: 0, alive: 0 };
 export interface Request {
   readonly coordinator: ModelNode;
   readonly topology: SlotTopology;
-  /** 0: a read. */
+  /** The write's bit, or 0 for a read. */
   readonly write: WriteSet;
   answered: NodeSet;
-  /** What the answers to a read add up to. */
+  /** The merge of the responses to a read. */
   found: Copy;
-  /** What had been acknowledged when the request began, and what that had replaced. */
+  /**
+   * The writes that were acknowledged when the request began, and the writes that they replaced.
+   */
   readonly acknowledged: WriteSet;
   readonly replaced: WriteSet;
 }
 
-/** What a node says of itself by heartbeats. */
+/** The state that a node reports in its heartbeats. */
 export interface Heartbeat {
   readonly taken: number;
-  /** The epoch since which it was handed over the slot by all owners; 0 if it was not. */
+  /**
+   * The epoch of the stage in which all owners handed the slot over to the node, or 0 if they have
+   * not.
+   */
   readonly filledSince: number;
 }
 
 export const SILENCE: Heartbeat = { taken: 0, filledSince: 0 };
 
-/** One node that hands over the slot to another one: three moments. */
-export interface HandOver {
+/** The state of a three-step handover of the slot from one node to another. */
+export interface Handover {
   readonly watermark: WriteSet;
   found: FoundCopy | undefined;
 }
 
-/** What a comparison finds on the other side: perhaps only what its watermark says. */
+/**
+ * The peer's copy as found by a comparison. If the peer does not have the key, the copy only
+ * reflects its watermark.
+ */
 export interface FoundCopy extends Copy {
   readonly isPresent: boolean;
 }
@@ -54,14 +65,20 @@ export class ModelNode {
   readonly bit: NodeSet;
   topology: SlotTopology;
   copy: Copy | undefined;
-  /** In every merge, an absent key stands for a copy that knows this much and has no value. */
+  /**
+   * The purge watermark. In every merge, a missing key counts as a copy that knows these writes and
+   * has no value.
+   */
   watermark: WriteSet = 0;
-  /** The writes that it named, in all lives and in its present one. */
+  /**
+   * The writes that the node issued: `named` under all of its actors, `namedAsActor` under the
+   * current actor.
+   */
   named: WriteSet = 0;
   namedAsActor: WriteSet = 0;
   readonly requests = new Set<Request>();
   readonly heard: Heartbeat[];
-  readonly handOvers: (HandOver | undefined)[] = [];
+  readonly handOvers: (Handover | undefined)[] = [];
   handedOverBy: NodeSet = 0;
   round: PurgeRound | undefined;
 
@@ -76,7 +93,10 @@ export class ModelNode {
     return this.copy ?? { known: this.watermark, alive: 0 };
   }
 
-  /** Takes what a comparison found. It finds no difference where neither side has the key. */
+  /**
+   * Merges the result of a comparison. A comparison finds no difference if neither side has the
+   * key.
+   */
   learn(found: FoundCopy): void {
     if (found.isPresent || this.copy !== undefined) this.store(found);
   }
@@ -92,7 +112,7 @@ export interface PurgeRound {
   readonly primaries: NodeSet;
   covered: WriteSet;
   found: Copy;
-  /** The step that comes next, and who has done it. */
+  /** The current step. `done` contains the nodes that have completed it. */
   step: 'open' | 'list' | 'sync' | 'raise';
   done: NodeSet;
 }
@@ -108,7 +128,7 @@ export function isWithin(some: number, all: number): boolean {
   return (some & ~all) === 0;
 }
 
-/** The number of bits that are 1. */
+/** Returns the number of set bits. */
 export function sizeOf(set: number): number {
   let count = 0;
   for (let rest = set; rest !== 0; rest &= rest - 1) count++;

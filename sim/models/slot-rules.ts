@@ -1,23 +1,27 @@
-// The rules by which a slot changes hands, each of which the model of slot-moves.ts can leave out.
-// slot-moves.test.ts shows for each what goes wrong without it.
+// The rules of slot migration, each of which can be disabled in the model of slot-moves.ts.
+// slot-moves.test.ts shows the violation that occurs without each rule.
 
 export const RULES = {
   switching: 'reads move to the next list before writes leave the old one',
-  'cancel in steps': 'a slot goes back as it came, by swapping the lists',
-  taken: 'a slot takes a step only when all its holders have taken the step before',
-  'requests over': 'a node has taken an epoch when its requests of earlier epochs are over',
-  'both lists': 'while a slot moves, writes need W of the next list as well',
+  'cancel in steps': 'a cancelled migration is reversed step by step, by swapping the lists',
+  taken: 'a slot advances a stage only after all its replicas have adopted the previous stage',
+  'requests over':
+    'a node reports an epoch as adopted only after its requests from earlier epochs have ' +
+    'finished',
+  'both lists': 'during a migration, writes also need W acknowledgements from the next list',
   'handed over':
-    'reads move to the next list when each of it was handed over the slot by each owner',
-  'owners too': 'that holds for nodes that are in both lists as well',
-  'late comparisons': 'comparisons count that began after all holders had taken the epoch',
-  'anew without lost': 'when a member is lost, comparisons from before do not count',
-  watermark: 'who is handed over a slot takes the purge watermark',
-  'lost unheard': 'who has taken an epoch ignores the members that are lost in it',
-  'copies refused': 'who does not hold the slot refuses copies, except from a newer epoch',
-  'level drop': 'who drops a slot first gives one of the new holders what only it has',
-  'another actor': 'who drops a slot goes on as another actor',
-  'purge at rest': 'a purge round ends when the slot moves',
+    'reads move to the next list only after every owner has handed the slot over to every ' +
+    'node in it',
+  'owners too': 'a handover is also required for nodes that are in both lists',
+  'late comparisons':
+    'a comparison counts only if it began after all replicas had adopted ' + 'the epoch',
+  'anew without lost': 'when a member is lost, earlier comparisons do not count',
+  watermark: 'a node that receives a slot also adopts its purge watermark',
+  'lost unheard': 'a node ignores the members that its current epoch declares lost',
+  'copies refused': 'a non-replica rejects copies, unless they come from a newer epoch',
+  'level drop': 'before dropping a slot, a node sends its unreplicated writes to a new replica',
+  'another actor': 'a node that drops a slot continues as a new actor',
+  'purge at rest': 'a purge round is aborted when the slot migrates',
 } as const;
 
 export type Rule = keyof typeof RULES;

@@ -1,6 +1,6 @@
-// Random schedules for the model of slot-moves.ts: a seed decides what happens, in which order, and
-// how often each kind of event happens in this run. Some rules are only needed when nodes learn
-// slowly, others when much is deleted, so the rates differ from run to run by a factor of ten.
+// Random schedules for the model of slot-moves.ts. A seed decides which events occur, in which
+// order, and at which rates. Some rules matter only when nodes learn slowly and other rules only
+// when deletes are frequent, so the rates vary between runs by a factor of ten.
 
 import { SimRandom } from '../world/sim-random.ts';
 import { type Change, type Quorums, SlotMoves, type Violation } from './slot-moves.ts';
@@ -9,10 +9,10 @@ import type { Rule } from './slot-rules.ts';
 import { firstTopology, isMoving, type NodeSet, type SlotTopology } from './slot-topology.ts';
 
 export interface Shape {
-  /** The lists on which the slot is to rest, one after the other. */
+  /** The sequence of preference lists to which the slot migrates. */
   readonly lists: readonly NodeSet[];
   readonly quorums: Quorums;
-  /** Whether one member is declared lost, although it lives on. */
+  /** Whether one member is declared lost while it is still running. */
   readonly hasLost?: boolean;
 }
 
@@ -35,7 +35,7 @@ export const SHAPE_NAMES = Object.keys(SHAPES) as ShapeName[];
 export interface Outcome {
   readonly violation: Violation | undefined;
   readonly epochs: number;
-  /** How many times the slot came to rest on another list. */
+  /** Number of completed migrations. */
   readonly moves: number;
   readonly acknowledged: number;
 }
@@ -43,7 +43,7 @@ export interface Outcome {
 const NODES = 6;
 const EVENTS = 2_000;
 
-/** How often each kind of event is tried, relative to the others. */
+/** Candidate relative rates for each kind of event. */
 const RATES = {
   request: [20, 50, 100],
   fallback: [0, 2],
@@ -76,7 +76,7 @@ class Schedule {
   readonly #repeatRate: number;
   readonly #cancelRate: number;
   readonly #deleteRate: number;
-  #place = 0;
+  #listIndex = 0;
 
   constructor(seed: number, shape: Shape, without?: Rule) {
     const random = new SimRandom(seed);
@@ -97,7 +97,7 @@ class Schedule {
     for (let n = 0; n < EVENTS && model.violation === undefined; n++) this.#event();
     if (model.violation === undefined) model.settle();
     const { violation, latest, acknowledged } = model;
-    return { violation, epochs: latest.epoch, moves: this.#place, acknowledged };
+    return { violation, epochs: latest.epoch, moves: this.#listIndex, acknowledged };
   }
 
   #event(): void {
@@ -149,9 +149,9 @@ class Schedule {
 
   #kind(): EventKind {
     let left = this.#random.unit() * this.#sum;
-    let place = 0;
-    while (left >= (this.#rates[place] as number)) left -= this.#rates[place++] as number;
-    return KINDS[place] as EventKind;
+    let index = 0;
+    while (left >= (this.#rates[index] as number)) left -= this.#rates[index++] as number;
+    return KINDS[index] as EventKind;
   }
 
   #memberOf(set: NodeSet): number {
@@ -162,7 +162,7 @@ class Schedule {
     return 31 - Math.clz32(rest & -rest);
   }
 
-  /** A node that is behind fetches the newest topology, or one that another node has. */
+  /** A lagging node adopts either the latest topology or the next one in sequence. */
   #take(): void {
     const { topologies, latest, nodes } = this.#model;
     let behind = 0;
@@ -170,7 +170,7 @@ class Schedule {
     behind &= ~latest.lost;
     if (behind === 0) return;
     const index = this.#memberOf(behind);
-    // Epoch 1 is the first of the list, so this is the one after that of the node.
+    // Epoch 1 is at index 0, so this is the topology after the node's current one.
     const following = topologies[(nodes[index] as (typeof nodes)[number]).topology.epoch];
     this.#model.take(index, this.#random.chance(0.5) ? latest : (following as SlotTopology));
   }
@@ -180,28 +180,28 @@ class Schedule {
     const { latest } = this.#model;
     const { lists, hasLost = false } = this.#shape;
     const chance = random.unit();
-    // The lists that follow do without node 0.
+    // Node 0 is declared lost, because the later lists do not contain it.
     if (hasLost && latest.lost === 0 && chance < 0.02) return { kind: 'lose', lost: 1 };
     if (chance < 0.02) return { kind: 'other slot' };
     if (isMoving(latest)) {
       return { kind: chance > 1 - this.#cancelRate ? 'cancel' : 'advance' };
     }
-    if (latest.owners === lists[this.#place + 1]) this.#place += 1;
-    const next = lists[this.#place + 1];
+    if (latest.owners === lists[this.#listIndex + 1]) this.#listIndex += 1;
+    const next = lists[this.#listIndex + 1];
     return next === undefined ? { kind: 'other slot' } : { kind: 'plan', next };
   }
 
-  /** Any message arrives. Copies are lost or arrive twice more often than answers. */
+  /** Delivers a random message. Copies are lost or duplicated more often than responses. */
   #deliver(): void {
     const { messages } = this.#model;
     if (messages.length === 0) return;
     const random = this.#random;
-    const place = random.between(0, messages.length - 1);
-    const message = messages[place] as (typeof messages)[number];
+    const index = random.between(0, messages.length - 1);
+    const message = messages[index] as (typeof messages)[number];
     const isCopy = message.kind === 'store';
     const isLost = random.chance(isCopy ? this.#lossRate : 0.03);
     if (isLost || !isCopy || !random.chance(this.#repeatRate)) {
-      messages[place] = messages[messages.length - 1] as (typeof messages)[number];
+      messages[index] = messages[messages.length - 1] as (typeof messages)[number];
       messages.pop();
     }
     if (!isLost) this.#model.deliver(message);

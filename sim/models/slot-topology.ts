@@ -1,6 +1,7 @@
-// What successive topologies say of one slot: who holds it, whom reads ask, and whose confirmations
-// a write needs. A slot moves from its owners to the next list in steps, and a plan is cancelled by
-// swapping the two lists. Each function here makes the topology of the next epoch.
+// The placement of one slot in successive topologies: which nodes store it, which serve reads, and
+// whose acknowledgements a write needs. A slot migrates from its owners to the next list in stages,
+// and a plan is cancelled by swapping the two lists. Each transition function returns the topology
+// of the next epoch.
 //
 //   stage        reads and coordinates   writes need
 //   0 resting    R of owners             W of owners
@@ -20,7 +21,7 @@ export type Stage = typeof RESTING | typeof FILLING | typeof SWITCHING | typeof 
 
 interface Placement {
   readonly owners: NodeSet;
-  /** The same as `owners` while no plan is under way. */
+  /** The target preference list. Equal to `owners` while no migration is in progress. */
   readonly next: NodeSet;
   readonly stage: Stage;
   /** Members that were declared dead. */
@@ -29,15 +30,18 @@ interface Placement {
 
 export interface SlotTopology extends Placement {
   readonly epoch: number;
-  /** The epoch in which this stage began, or in which a member was lost since. */
+  /** The epoch in which this stage began, or a later epoch in which a member was lost. */
   readonly since: number;
-  /** Who coordinates requests and answers reads. */
+  /** The nodes that coordinate requests and serve reads. */
   readonly readers: NodeSet;
-  /** The lists of which a write needs W confirmations each. */
+  /** The lists from each of which a write needs W acknowledgements. */
   readonly writeLists: readonly NodeSet[];
-  /** Who gets the writes. */
+  /** The nodes that receive writes. */
   readonly writers: NodeSet;
-  /** Who must take this epoch before the next one is proposed: nobody if no plan is under way. */
+  /**
+   * The nodes that must adopt this epoch before the next is proposed. Empty if no migration is in
+   * progress.
+   */
   readonly awaited: NodeSet;
 }
 
@@ -49,25 +53,28 @@ export function isMoving({ owners, next }: SlotTopology): boolean {
   return owners !== next;
 }
 
-/** The slot is to move to another list. */
+/** Returns a topology that plans the slot's migration to `next`. */
 export function planned(topology: SlotTopology, next: NodeSet): SlotTopology {
   return changed(topology, { next });
 }
 
-/** The slot takes its next step; after the last one, the next list becomes that of the owners. */
+/** Advances the slot by one stage. After the last stage, the next list becomes the owner list. */
 export function advanced(topology: SlotTopology): SlotTopology {
   const { stage, next } = topology;
   if (stage === ARRIVED) return changed(topology, { owners: next, stage: RESTING });
   return changed(topology, { stage: (stage + 1) as Stage });
 }
 
-/** The slot returns to its owners. What follows are the usual steps, seen from the other side. */
+/**
+ * Cancels the migration by swapping the lists. The slot then returns to its owners through the
+ * usual stages.
+ */
 export function cancelled({ owners, next, stage, ...rest }: SlotTopology): SlotTopology {
   const back = (ARRIVED - stage) as Stage;
   return changed({ owners, next, stage, ...rest }, { owners: next, next: owners, stage: back });
 }
 
-/** Another slot takes a step. */
+/** Returns the next epoch for a change that affects only another slot. */
 export function unchanged(topology: SlotTopology): SlotTopology {
   return topologyOf(topology.epoch + 1, topology.since, topology);
 }

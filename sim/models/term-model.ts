@@ -1,59 +1,61 @@
-// A model of one key in a linearizable keyspace: terms and leaders as in
-// src/replication/leader/, and beside them all that copies objects behind their back
-// (anti-entropy, hints, read repair), purging, lost disks, and replicas that change. Each method is
-// one event; term-schedules.ts decides what happens when. Any rule can be left out, to see that it
-// is needed.
+// A model of one key in a linearizable keyspace. It covers terms and leaders as in
+// src/replication/leader/, together with everything that copies objects without the leader
+// (anti-entropy, hints, read repair), purging, lost disks and replica changes. Each method is one
+// event; term-schedules.ts decides the order. Any rule can be disabled to show that it is needed.
 //
-// Sets of writes and of nodes are bits of a number, so a run takes a fraction of a millisecond.
+// Sets of writes and sets of nodes are bit masks, so a run takes a fraction of a millisecond.
 
 import type { Operation } from './linear-history.ts';
 
 export type TermRule =
-  /** Who has promised a term keeps no write of an earlier one. */
+  /** A node that has promised a term rejects writes from earlier terms. */
   | 'promise'
-  /** What was written before a reign is learned from nodes that have promised its term. */
+  /** A leader learns earlier writes only from nodes that have promised its term. */
   | 'learned from promisers'
-  /** In a reign that is not settled, a key is written anew before it is read. */
+  /** Until a leadership is settled, the leader rewrites a key before reading it. */
   | 'renew'
-  /** A read asks whether the term still holds. */
+  /** A read confirms that the leader's term is still current. */
   | 'confirm'
-  /** A node without its disk has no vote before it was rebuilt. */
+  /** A node that lost its disk does not vote until it has been rebuilt. */
   | 'rebuilt';
 
 type NodeSet = number;
 type WriteSet = number;
 
-/** Ordered by term, then by the number of the write in it. */
+/**
+ * A version of the key. Versions are ordered by term, then by the write's sequence number within
+ * the term.
+ */
 interface Copy {
   readonly term: number;
   readonly place: number;
-  /** The write that made it; 0: the key was never written. */
+  /** The write that created this copy, or 0 if the key was never written. */
   readonly write: WriteSet;
   /** All writes that this copy covers. */
   readonly known: WriteSet;
-  /** Undefined: deleted. */
+  /** The value, or undefined if the key is deleted. */
   readonly value: number | undefined;
 }
 
 const NEVER: Copy = { term: 0, place: 0, write: 0, known: 0, value: undefined };
 
-interface Reign {
+interface Leadership {
   readonly term: number;
   readonly step: Step;
-  /** How many writes it has named. */
+  /** Number of writes issued in this leadership. */
   places: number;
-  /** All holders had the same copy when it began. */
+  /** Whether all replicas had the same copy when the leadership began. */
   isSettled: boolean;
-  /** The last write that has no outcome yet. */
+  /** The most recent write, if its outcome is still pending. */
   pending: Commit | undefined;
 }
 
-/** How the slot is placed. Each step differs from the one before in one stage. */
+/** The placement of the slot. Consecutive steps differ by one migration stage. */
 export interface Step {
   readonly number: number;
-  /** They lead, and answer reads. */
+  /** The nodes that may lead and that serve reads. */
   readonly readers: NodeSet;
-  /** The other side of a slot that moves; 0 if it does not. */
+  /** The other replica set of a migrating slot, or 0 if the slot is not migrating. */
   readonly others: NodeSet;
   readonly isFilling: boolean;
 }
@@ -64,16 +66,19 @@ class TermNode {
   step: Step;
   promised = 0;
   copy: Copy = NEVER;
-  /** Purge watermark: these writes it has, or they are obsolete. */
+  /** The purge watermark: each of these writes is present on the node or obsolete. */
   watermark: WriteSet = 0;
-  /** All writes that it has named since it has its disk. */
+  /** All writes that the node has issued with its current disk. */
   named: WriteSet = 0;
-  reign: Reign | undefined;
-  /** The others with which it still has to be compared since it lost its disk, or got the slot. */
-  lacks: NodeSet = 0;
-  /** Requests that were open when that began. */
+  leadership: Leadership | undefined;
+  /**
+   * The peers with which the node must still be compared after losing its disk or receiving the
+   * slot.
+   */
+  unsyncedPeers: NodeSet = 0;
+  /** The requests that were in flight when the rebuild began. */
   before: readonly Request[] = [];
-  /** The old holders from which it has taken the slot over, while it is filling. */
+  /** The old replicas that have handed the slot over to this node during the filling stage. */
   handedOverBy: NodeSet = 0;
   readonly requests = new Set<Request>();
 
@@ -94,7 +99,7 @@ class TermNode {
   }
 }
 
-/** As mergeObjects() and keepLatest(). */
+/** Merges two copies in the same way as mergeObjects() and keepLatest(). */
 function newer(one: Copy, other: Copy): Copy {
   const known = one.known | other.known;
   if (one.write === other.write) return { ...one, known };
@@ -107,16 +112,16 @@ function newer(one: Copy, other: Copy): Copy {
   return { ...(isLater > 0 ? one : other), known };
 }
 
-/** One request of a client, run by the node that it takes for the leader. */
+/** A client request, run by the node that the client believes to be the leader. */
 interface Request {
   readonly node: TermNode;
   readonly operation: Operation;
   readonly step: Step;
-  /** Whether a write was sent: then only an answer tells whether it was done. */
+  /** Whether a write was sent to replicas. If so, the outcome is unknown until they respond. */
   wasSent: boolean;
 }
 
-/** A write on its way to the others. */
+/** A write that is being replicated. */
 interface Commit {
   readonly copy: Copy;
   acks: NodeSet;
@@ -147,7 +152,7 @@ const NEXT_PART = {
   raise: 'raise',
 } as const;
 
-/** A set of writes has so many members at most. */
+/** Maximum number of writes that a `WriteSet` can hold. */
 export const WRITES_MAX = 30;
 
 export class TermModel {
@@ -155,12 +160,15 @@ export class TermModel {
   readonly steps: readonly Step[];
   readonly messages: Message[] = [];
   readonly operations: Operation[] = [];
-  /** Whether a reign begins with a majority, without waiting for the others. */
+  /**
+   * Whether a leadership begins as soon as a majority has promised, without waiting for the other
+   * nodes.
+   */
   isHurried = false;
   /** Number of the latest step that was decided. */
   latest = 0;
-  /** How often something happened that a schedule may want to know. */
-  readonly counters = { reigns: 0, settled: 0, erased: 0 };
+  /** Event counts that a schedule may inspect. */
+  readonly counters = { leaderships: 0, settled: 0, erased: 0 };
   #writes = 0;
   #clock = 0;
   #round: PurgeRound | undefined;
@@ -177,7 +185,7 @@ export class TermModel {
     return this.#writes >= WRITES_MAX - 4;
   }
 
-  #keeps(rule: TermRule): boolean {
+  #isRuleEnabled(rule: TermRule): boolean {
     return this.#without !== rule;
   }
 
@@ -203,155 +211,161 @@ export class TermModel {
     if (outcome === 'ok') operation.ended = ++this.#clock;
   }
 
-  /** The time limit of the requests of a node, or the end of its process. */
+  /** Times out the pending requests of a node, or crashes the node. */
   giveUp(index: number, isCrash: boolean): void {
     const node = this.nodes[index] as TermNode;
     for (const request of [...node.requests]) {
       this.#end(request, request.wasSent ? 'unknown' : 'failed');
     }
-    const { reign } = node;
-    const isUnknown = reign?.pending !== undefined;
-    if (isUnknown) this.#decide(node, reign, reign.pending as Commit, false);
-    if (isCrash) node.reign = undefined;
+    const { leadership } = node;
+    const isUnknown = leadership?.pending !== undefined;
+    if (isUnknown) this.#decide(node, leadership, leadership.pending as Commit, false);
+    if (isCrash) node.leadership = undefined;
   }
 
   #run(request: Request, tries: number): void {
     const { node, step } = request;
     if (!node.requests.has(request)) return;
     const isReader = (step.readers & node.bit) !== 0 && node.step === step;
-    if (tries === 0 || this.isFull || !isReader || !this.#isWhole(node)) {
+    if (tries === 0 || this.isFull || !isReader || !this.#isComplete(node)) {
       this.#end(request, 'failed');
       return;
     }
     const again = () => this.#run(request, tries - 1);
-    const { reign } = node;
-    if (reign === undefined || reign.step !== node.step) {
+    const { leadership } = node;
+    if (leadership === undefined || leadership.step !== node.step) {
       this.#claim(node, (isDone) => (isDone ? this.#run(request, tries) : again()));
     } else if (request.operation.kind === 'read') {
-      this.#read(request, reign, again);
-    } else if (reign.isSettled || node.content.term === reign.term) {
-      this.#write(request, reign);
+      this.#read(request, leadership, again);
+    } else if (leadership.isSettled || node.content.term === leadership.term) {
+      this.#write(request, leadership);
     } else {
-      // What another node wrote before this reign may be missing here.
-      this.#learn(node, reign, () => {
-        if (node.reign === reign) this.#write(request, reign);
+      // Writes of earlier leaders may be missing on this node.
+      this.#learn(node, leadership, () => {
+        if (node.leadership === leadership) this.#write(request, leadership);
         else again();
       });
     }
   }
 
-  #read(request: Request, reign: Reign, again: () => void): void {
+  #read(request: Request, leadership: Leadership, again: () => void): void {
     const { node } = request;
     const { content } = node;
-    const { pending } = reign;
-    const answer = () => this.#end(request, 'ok', content.value);
+    const { pending } = leadership;
+    const respond = () => this.#end(request, 'ok', content.value);
     const answerIfStill = () => {
-      if (this.#keeps('confirm')) this.#confirm(node, reign, (is) => (is ? answer() : again()));
-      else answer();
+      if (this.#isRuleEnabled('confirm'))
+        this.#confirm(node, leadership, (is) => (is ? respond() : again()));
+      else respond();
     };
     if (pending !== undefined) {
       pending.waiting.push((isDone) => (isDone ? answerIfStill() : again()));
       return;
     }
-    const isKnown = reign.isSettled || content.term === reign.term;
-    if (isKnown || !this.#keeps('renew')) {
+    const isKnown = leadership.isSettled || content.term === leadership.term;
+    if (isKnown || !this.#isRuleEnabled('renew')) {
       answerIfStill();
       return;
     }
-    this.#learn(node, reign, () => {
-      if (node.reign !== reign) return again();
+    this.#learn(node, leadership, () => {
+      if (node.leadership !== leadership) return again();
       const { value } = node.content;
-      this.#commit(node, reign, value, (isDone) => {
+      this.#commit(node, leadership, value, (isDone) => {
         if (isDone) this.#end(request, 'ok', value);
         else again();
       });
     });
   }
 
-  #write(request: Request, reign: Reign): void {
+  #write(request: Request, leadership: Leadership): void {
     const { node, operation } = request;
-    // The client may have been told that nothing was written.
+    // Do not write if the request has ended, because the client may have been told that nothing was
+    // written.
     if (!node.requests.has(request)) return;
     const before = node.content.value;
     const value = operation.kind === 'delete' ? undefined : operation.id;
     request.wasSent = true;
-    this.#commit(node, reign, value, (isDone) => {
+    this.#commit(node, leadership, value, (isDone) => {
       this.#end(request, isDone ? 'ok' : 'unknown', before);
     });
   }
 
-  /** Names a write, keeps it here, and sends it to all others. */
+  /** Issues a write, stores it locally and sends it to all other replicas. */
   #commit(
     node: TermNode,
-    reign: Reign,
+    leadership: Leadership,
     value: number | undefined,
     done: (isDone: boolean) => void,
   ): void {
     const { content } = node;
-    const isOver = node.promised > reign.term || content.term > reign.term;
-    if (isOver || node.reign !== reign || this.#writes >= WRITES_MAX) {
-      if (isOver) node.reign = undefined;
+    const isFinished = node.promised > leadership.term || content.term > leadership.term;
+    if (isFinished || node.leadership !== leadership || this.#writes >= WRITES_MAX) {
+      if (isFinished) node.leadership = undefined;
       done(false);
       return;
     }
     const write = 1 << this.#writes++;
-    reign.places += 1;
+    leadership.places += 1;
     const known = content.known | write;
-    const copy = { term: reign.term, place: reign.places, write, known, value };
+    const copy = { term: leadership.term, place: leadership.places, write, known, value };
     node.named |= write;
     node.copy = copy;
     const commit: Commit = { copy, acks: node.bit, outcome: 'open', waiting: [done] };
-    reign.pending = commit;
-    const { step } = reign;
-    this.#ask(node, step.readers | step.others, (other) => {
-      const answer = this.#keep(other, reign, copy);
+    leadership.pending = commit;
+    const { step } = leadership;
+    this.#broadcast(node, step.readers | step.others, (other) => {
+      const response = this.#keep(other, leadership, copy);
       return () => {
-        if (answer === 'outbid' && node.reign === reign) node.reign = undefined;
+        if (response === 'outbid' && node.leadership === leadership) node.leadership = undefined;
         if (commit.outcome !== 'open') return;
-        if (answer === 'kept') commit.acks |= other.bit;
-        if (this.#isEnough(commit.acks, step, 'write')) this.#decide(node, reign, commit, true);
+        if (response === 'kept') commit.acks |= other.bit;
+        if (this.#isQuorum(commit.acks, step, 'write'))
+          this.#decide(node, leadership, commit, true);
       };
     });
-    if (this.#isEnough(commit.acks, step, 'write')) this.#decide(node, reign, commit, true);
+    if (this.#isQuorum(commit.acks, step, 'write')) this.#decide(node, leadership, commit, true);
   }
 
-  #decide(node: TermNode, reign: Reign, commit: Commit, isDone: boolean): void {
+  #decide(node: TermNode, leadership: Leadership, commit: Commit, isDone: boolean): void {
     if (commit.outcome !== 'open') return;
     commit.outcome = isDone ? 'done' : 'unknown';
-    if (reign.pending === commit) reign.pending = undefined;
-    if (!isDone && node.reign === reign) node.reign = undefined;
+    if (leadership.pending === commit) leadership.pending = undefined;
+    if (!isDone && node.leadership === leadership) node.leadership = undefined;
     for (const wait of commit.waiting) wait(isDone);
   }
 
-  #keep(node: TermNode, reign: Reign, copy: Copy): 'kept' | 'outbid' | 'not' {
+  #keep(node: TermNode, leadership: Leadership, copy: Copy): 'kept' | 'outbid' | 'not' {
     const isHolder = ((node.step.readers | node.step.others) & node.bit) !== 0;
     if (!isHolder) return 'not';
-    if (node.promised > reign.term && this.#keeps('promise')) return 'outbid';
-    node.promised = Math.max(node.promised, reign.term);
+    if (node.promised > leadership.term && this.#isRuleEnabled('promise')) return 'outbid';
+    node.promised = Math.max(node.promised, leadership.term);
     node.merge(copy);
-    if (node.content.term > reign.term && this.#keeps('promise')) return 'outbid';
-    return this.#isWhole(node) || this.#isFilling(node) ? 'kept' : 'not';
+    if (node.content.term > leadership.term && this.#isRuleEnabled('promise')) return 'outbid';
+    return this.#isComplete(node) || this.#isFilling(node) ? 'kept' : 'not';
   }
 
-  /** Whether the node gets the slot at the moment: the old side answers for what was before. */
+  /**
+   * Returns whether the node is currently receiving the slot. The old replicas are then responsible
+   * for earlier writes.
+   */
   #isFilling({ step, bit }: TermNode): boolean {
     return step.isFilling && (step.readers & bit) === 0;
   }
 
-  /** Asks those who promise the term what they have of the key, until a majority has answered. */
-  #learn(node: TermNode, reign: Reign, done: () => void): void {
-    const { step, term } = reign;
+  /** Reads the key from the nodes that promise the term, until a majority has responded. */
+  #learn(node: TermNode, leadership: Leadership, done: () => void): void {
+    const { step, term } = leadership;
     let heard = node.bit;
-    let isOver = false;
+    let isFinished = false;
     const conclude = () => {
-      if (isOver || !this.#isEnough(heard, step, 'claim')) return;
-      isOver = true;
+      if (isFinished || !this.#isQuorum(heard, step, 'claim')) return;
+      isFinished = true;
       done();
     };
-    this.#ask(node, this.#askedFor(step), (other) => {
+    this.#broadcast(node, this.#votersOf(step), (other) => {
       const { content } = other;
-      const counts = other.promised <= term && this.#isWhole(other);
-      if (counts && this.#keeps('learned from promisers')) other.promised = term;
+      const counts = other.promised <= term && this.#isComplete(other);
+      if (counts && this.#isRuleEnabled('learned from promisers')) other.promised = term;
       return () => {
         node.merge(content);
         if (counts) heard |= other.bit;
@@ -361,14 +375,14 @@ export class TermModel {
     conclude();
   }
 
-  /** Whether the node has all that it ever confirmed. */
-  #isWhole({ lacks }: TermNode): boolean {
-    return lacks === 0 || !this.#keeps('rebuilt');
+  /** Returns whether the node has every write that it ever acknowledged. */
+  #isComplete({ unsyncedPeers }: TermNode): boolean {
+    return unsyncedPeers === 0 || !this.#isRuleEnabled('rebuilt');
   }
 
   // Terms
 
-  /** Asks for a term, and begins a reign when enough have promised it. */
+  /** Requests promises for a new term, and begins a leadership once a quorum has promised. */
   #claim(node: TermNode, done: (isDone: boolean) => void): void {
     const { step } = node;
     const term = node.promised + 1;
@@ -376,33 +390,33 @@ export class TermModel {
     let promised = node.bit;
     let answered = node.bit;
     let same = node.bit;
-    let isOver = false;
-    const all = this.#askedFor(step);
+    let isFinished = false;
+    const all = this.#votersOf(step);
     const conclude = () => {
       const isByAll = (answered & all) === all;
-      if (isOver || !this.#isEnough(promised, step, 'claim')) return;
+      if (isFinished || !this.#isQuorum(promised, step, 'claim')) return;
       if (!isByAll && !this.isHurried) return;
-      isOver = true;
+      isFinished = true;
       if (node.promised !== term || node.step !== step) return done(false);
       const isSettled = isByAll && (same & all) === all;
-      this.counters.reigns += 1;
+      this.counters.leaderships += 1;
       if (isSettled) this.counters.settled += 1;
-      node.reign = { term, step, places: 0, isSettled, pending: undefined };
+      node.leadership = { term, step, places: 0, isSettled, pending: undefined };
       done(true);
     };
-    this.#ask(node, all, (other) => {
+    this.#broadcast(node, all, (other) => {
       if (other.promised >= term) {
         const { promised: higher } = other;
         return () => {
-          if (isOver) return;
-          isOver = true;
+          if (isFinished) return;
+          isFinished = true;
           node.promised = Math.max(node.promised, higher);
           done(false);
         };
       }
       other.promised = term;
       const { content } = other;
-      const isWhole = this.#isWhole(other);
+      const isWhole = this.#isComplete(other);
       return () => {
         answered |= other.bit;
         if (isWhole) promised |= other.bit;
@@ -413,60 +427,67 @@ export class TermModel {
     conclude();
   }
 
-  /** Asks whether the term still holds, and finds out whether all have the same copy by now. */
-  #confirm(node: TermNode, reign: Reign, done: (isDone: boolean) => void): void {
-    const { step, term } = reign;
-    const all = this.#askedFor(step);
+  /**
+   * Confirms that the term is still current, and marks the leadership as settled if all replicas
+   * have the same copy.
+   */
+  #confirm(node: TermNode, leadership: Leadership, done: (isDone: boolean) => void): void {
+    const { step, term } = leadership;
+    const all = this.#votersOf(step);
     let promised = node.promised === term ? node.bit : 0;
     let same = node.bit;
-    let isOver = false;
+    let isFinished = false;
     const conclude = () => {
-      if ((same & all) === all && !reign.isSettled) {
+      if ((same & all) === all && !leadership.isSettled) {
         this.counters.settled += 1;
-        reign.isSettled = true;
+        leadership.isSettled = true;
       }
-      if (isOver || !this.#isEnough(promised, step, 'claim')) return;
-      isOver = true;
-      done(node.reign === reign);
+      if (isFinished || !this.#isQuorum(promised, step, 'claim')) return;
+      isFinished = true;
+      done(node.leadership === leadership);
     };
-    this.#ask(node, all, (other) => {
+    this.#broadcast(node, all, (other) => {
       const isOutbid = other.promised > term;
-      const counts = !isOutbid && this.#isWhole(other);
+      const counts = !isOutbid && this.#isComplete(other);
       if (counts) other.promised = term;
       const { content } = other;
       return () => {
         if (counts) promised |= other.bit;
         if (counts && isSame(content, node.content)) same |= other.bit;
         if (!isOutbid) return conclude();
-        if (node.reign === reign) node.reign = undefined;
-        if (!isOver) done(false);
-        isOver = true;
+        if (node.leadership === leadership) node.leadership = undefined;
+        if (!isFinished) done(false);
+        isFinished = true;
       };
     });
     conclude();
   }
 
-  /** While a slot is filling, no reign can begin without a majority of the old side. */
-  #askedFor(step: Step): NodeSet {
+  /**
+   * Returns the nodes from which a leader requests promises. During the filling stage the old
+   * replicas suffice, because no leadership can begin without a majority of them.
+   */
+  #votersOf(step: Step): NodeSet {
     return step.isFilling ? step.readers : step.readers | step.others;
   }
 
-  #isEnough(nodes: NodeSet, step: Step, purpose: 'write' | 'claim'): boolean {
+  #isQuorum(nodes: NodeSet, step: Step, purpose: 'write' | 'claim'): boolean {
     if (!isMajority(nodes, step.readers)) return false;
     const isOwn = purpose === 'claim' && step.isFilling;
     const needsOthers = step.others !== 0 && !isOwn;
     return !needsOthers || isMajority(nodes, step.others);
   }
 
-  // What happens behind the back of reigns
+  // Events that bypass the leader
 
-  /** Anti-entropy, a hint or read repair: the copy arrives later, perhaps much later. */
+  /** Sends a copy by anti-entropy, a hint or read repair. The copy may arrive much later. */
   copy(from: number, to: number): void {
-    const [giver, taker] = [this.nodes[from] as TermNode, this.nodes[to] as TermNode];
-    const { copy } = giver;
+    const [source, receiver] = [this.nodes[from] as TermNode, this.nodes[to] as TermNode];
+    const { copy } = source;
     if (copy === NEVER) return;
     const deliver = () => {
-      if (((taker.step.readers | taker.step.others) & taker.bit) !== 0) taker.merge(copy);
+      if (((receiver.step.readers | receiver.step.others) & receiver.bit) !== 0)
+        receiver.merge(copy);
     };
     this.messages.push({ to, deliver });
   }
@@ -475,7 +496,7 @@ export class TermModel {
     const node = this.nodes[index] as TermNode;
     this.giveUp(index, true);
     const { step } = node;
-    if (step.others !== 0 || this.nodes.some(({ lacks }) => lacks !== 0)) return;
+    if (step.others !== 0 || this.nodes.some(({ unsyncedPeers }) => unsyncedPeers !== 0)) return;
     this.#rebuild(node, step);
     node.named = 0;
   }
@@ -484,11 +505,11 @@ export class TermModel {
     node.promised = 0;
     node.copy = NEVER;
     node.watermark = 0;
-    node.lacks = (readers | others) & ~node.bit;
+    node.unsyncedPeers = (readers | others) & ~node.bit;
     node.before = this.nodes.flatMap(({ requests }) => [...requests]);
   }
 
-  /** Two nodes are compared, and each gets what the other has. */
+  /** Compares two nodes and brings them in sync. */
   compare(index: number, otherIndex: number): void {
     const node = this.nodes[index] as TermNode;
     const other = this.nodes[otherIndex] as TermNode;
@@ -499,13 +520,13 @@ export class TermModel {
     const [ours, theirs] = [node.content, other.content];
     if (theirs.write !== 0) node.merge(theirs);
     if (ours.write !== 0) other.merge(ours);
-    if (node.lacks !== 0 && isLate) {
+    if (node.unsyncedPeers !== 0 && isLate) {
       node.promised = Math.max(node.promised, other.promised);
-      node.lacks &= ~other.bit;
+      node.unsyncedPeers &= ~other.bit;
     }
     const isGiven = step.isFilling && (step.others & node.bit) !== 0;
-    if (!isGiven || (step.readers & other.bit) === 0 || other.lacks !== 0) return;
-    if (!this.#isTaken(step.number)) return;
+    if (!isGiven || (step.readers & other.bit) === 0 || other.unsyncedPeers !== 0) return;
+    if (!this.#isAdopted(step.number)) return;
     node.watermark |= other.watermark;
     node.handedOverBy |= other.bit;
   }
@@ -528,7 +549,7 @@ export class TermModel {
     const round = this.#round;
     const node = this.nodes[index] as TermNode;
     if (round === undefined || (round.readers & ~round.done & node.bit) === 0) return;
-    const isAble = node.lacks === 0 && node.step.readers === round.readers;
+    const isAble = node.unsyncedPeers === 0 && node.step.readers === round.readers;
     if (!isAble || node.step.others !== 0) {
       this.#round = undefined;
       return;
@@ -541,8 +562,8 @@ export class TermModel {
     round.done |= node.bit;
     if (round.done !== round.readers) return;
     const areSame = round.terms.every((term) => term === round.terms[0]);
-    const isOver = round.part === 'raise' || !areSame;
-    if (isOver) this.#round = undefined;
+    const isFinished = round.part === 'raise' || !areSame;
+    if (isFinished) this.#round = undefined;
     round.part = NEXT_PART[round.part];
     round.done = 0;
   }
@@ -555,29 +576,32 @@ export class TermModel {
     this.counters.erased += 1;
   }
 
-  // Moves
+  // Migrations
 
-  /** The next step of the slot, if it may be taken. */
+  /** Advances the migration by one step, if the preconditions hold. */
   advance(): void {
     const step = this.steps[this.latest] as Step;
-    if (this.latest + 1 === this.steps.length || !this.#isTaken(step.number)) return;
-    const isHandedOver = this.nodes.every(({ bit, lacks, handedOverBy }) => {
+    if (this.latest + 1 === this.steps.length || !this.#isAdopted(step.number)) return;
+    const isHandedOver = this.nodes.every(({ bit, unsyncedPeers, handedOverBy }) => {
       if ((step.others & bit) === 0) return true;
-      return lacks === 0 && (step.readers & ~bit & ~handedOverBy) === 0;
+      return unsyncedPeers === 0 && (step.readers & ~bit & ~handedOverBy) === 0;
     });
     if (step.isFilling && !isHandedOver) return;
     this.latest += 1;
   }
 
-  /** Whether all nodes route by the step, and have ended what they began before. */
-  #isTaken(number: number): boolean {
+  /**
+   * Returns whether all nodes route by the step and have finished their requests from earlier
+   * steps.
+   */
+  #isAdopted(number: number): boolean {
     return this.nodes.every(({ step, requests }) => {
       if (step.number < number) return false;
       return [...requests].every((request) => request.step.number >= number);
     });
   }
 
-  /** A node hears of the next step. */
+  /** A node learns of the next step and adopts it. */
   take(index: number): void {
     const node = this.nodes[index] as TermNode;
     if (node.step.number >= this.latest) return;
@@ -587,24 +611,27 @@ export class TermModel {
     node.handedOverBy = 0;
     const [was, is] = [before.readers | before.others, step.readers | step.others];
     if ((is & ~was & node.bit) !== 0) this.#rebuild(node, step);
-    node.lacks &= is;
+    node.unsyncedPeers &= is;
   }
 
-  /** A node forgets the slot that it has given up. */
+  /** A node drops the slot after it has stopped being a replica. */
   drop(index: number): void {
     const node = this.nodes[index] as TermNode;
     const { step } = node;
-    if (((step.readers | step.others) & node.bit) !== 0 || !this.#isTaken(step.number)) return;
+    if (((step.readers | step.others) & node.bit) !== 0 || !this.#isAdopted(step.number)) return;
     node.copy = NEVER;
     node.watermark = 0;
     node.promised = 0;
   }
 
-  /** `hear` runs at the other node, and what it returns at this one. */
-  #ask(node: TermNode, others: NodeSet, hear: (other: TermNode) => () => void): void {
+  /**
+   * Sends a request to `others`. `handle` runs on each receiver, and the function that it returns
+   * runs on the sender.
+   */
+  #broadcast(node: TermNode, others: NodeSet, handle: (other: TermNode) => () => void): void {
     for (const other of this.nodes) {
       if ((others & ~node.bit & other.bit) === 0) continue;
-      const deliver = () => this.messages.push({ to: node.index, deliver: hear(other) });
+      const deliver = () => this.messages.push({ to: node.index, deliver: handle(other) });
       this.messages.push({ to: other.index, deliver });
     }
   }

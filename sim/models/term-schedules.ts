@@ -1,5 +1,5 @@
-// Random schedules for term-model.ts: which of its events happen, and how often. Each shape makes
-// some of them frequent, because faults need several rare events in a row.
+// Random schedules for term-model.ts, which decide which events occur and how often. Each shape
+// makes certain events frequent, because a bug needs several rare events in a row.
 
 import { isLinearizable } from './linear-history.ts';
 import { type Step, TermModel, type TermRule } from './term-model.ts';
@@ -9,11 +9,11 @@ export interface TermShape {
   readonly steps: readonly Step[];
   readonly operations: number;
   readonly kinds: readonly ('read' | 'write' | 'delete')[];
-  /** Share of the requests that go to the first reader. */
+  /** Fraction of requests that go to the first reader. */
   readonly sticky: number;
-  /** Share of the messages that are lost. */
+  /** Fraction of messages that are lost. */
   readonly loss: number;
-  /** Chances of an event in each step of the schedule. */
+  /** This field and the following ones give the probability of each event per schedule step. */
   readonly request: number;
   readonly copy: number;
   readonly compare: number;
@@ -56,7 +56,7 @@ export const TERM_SHAPES = {
 
 export type TermShapeName = keyof typeof TERM_SHAPES;
 
-/** The slot moves from list to list. */
+/** Returns the steps that migrate the slot through the given preference lists. */
 function movesOf(lists: readonly number[]): Step[] {
   const steps: Step[] = [];
   const add = (readers: number, others: number, isFilling: boolean) => {
@@ -75,7 +75,10 @@ function movesOf(lists: readonly number[]): Step[] {
 
 const STEPS_MAX = 1_500;
 
-/** Returns whether the history is linearizable, and the model for what else it tells. */
+/**
+ * Runs one schedule. Returns whether the history is linearizable, and the model for further
+ * inspection.
+ */
 export function runTermSchedule(
   seed: number,
   shape: TermShape,
@@ -123,7 +126,7 @@ export function runTermSchedule(
   return { isSound: isLinearizable(model.operations), model };
 }
 
-/** mulberry32 */
+/** Returns a seeded RNG (mulberry32). */
 function randomOf(seed: number): () => number {
   let state = seed >>> 0;
   return () => {

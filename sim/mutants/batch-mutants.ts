@@ -1,9 +1,9 @@
-// Mutants of the batches in which plain reads and writes travel.
+// Mutants of the batches that carry fast-path reads and writes.
 
 import type { Load } from '../runs/scenario.ts';
 import type { Mutant } from './mutant.ts';
 
-/** Pipelines that follow each other so quickly that batches meet on the same keys. */
+/** A load whose pipelines follow each other so quickly that batches overlap on the same keys. */
 const MANY_PIPELINES: Partial<Load> = {
   clients: 1,
   sessions: 0,
@@ -32,7 +32,7 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that has lost a batch counts as a copy',
     file: 'src/replication/batch/put-batch.ts',
-    text: '} else this.#replace(member, answer);',
+    text: '} else this.#replace(member, response);',
     becomes: '} else this.#quorum.addAck(member);',
     load: MANY_PIPELINES,
   },
@@ -80,8 +80,8 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch of reads needs one answer less than R',
     file: 'src/replication/batch/get-batch.ts',
-    text: 'this.#answered < this.#terms.needed) return;',
-    becomes: 'this.#answered < this.#terms.needed - 1) return;',
+    text: 'this.#responseCount < this.#options.needed)\n      return;',
+    becomes: 'this.#responseCount < this.#options.needed - 1) return;',
     faultProfile: ['hasSlowNetwork'],
     load: MANY_PIPELINES,
   },

@@ -86,7 +86,7 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
     name: 'a node in a new incarnation distrusts its healthy disk',
     oracle: /^distrustful:/,
     file: 'src/replication/replica/own-actor.ts',
-    text: '      this.#actorBefore = actorOf(this.#nodeNumber, incarnationBefore);\n',
+    text: '      this.#previousActor = actorOf(this.#nodeNumber, incarnationBefore);\n',
     becomes: '',
     faultProfile: ['hasIslands', 'hasCrashes'],
     nodes: 5,

@@ -1,5 +1,5 @@
-// Mutants of consensus. They are rare to show in a whole cluster, which decides little. So
-// models/decrees.test.ts hunts them in a world of its own.
+// Mutants of the consensus code. A whole-cluster simulation makes too few decisions to detect them
+// reliably, so they are tested against the dedicated consensus model in sim/models/.
 
 import type { Mutant } from './mutant.ts';
 
@@ -10,7 +10,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
   {
     name: 'a voter that lost its disk votes',
     file: ACCEPTOR,
-    text: 'if (request.birth !== UNKNOWN_BIRTH && request.birth !== vote.birth) {',
+    text: 'if (request.birth !== UNKNOWN_DISK_ID && request.birth !== vote.birth) {',
     becomes: 'if (request.birth < 0) {',
   },
   {
@@ -29,15 +29,17 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     name: 'a majority of any members decides, not one of the voters',
     file: PROPOSER,
     text: 'const { epoch, voters } = proposal;',
-    becomes: `const { epoch } = proposal;
-    const voters = proposal.voters.map(({ member }) => {
-      return { member: (member + this.#parts.number) % proposal.followers.length, birth: 0 };
-    });`,
+    becomes:
+      'const { epoch } = proposal;\n' +
+      '    const voters = proposal.voters.map(({ member }) => {\n' +
+      '      return { member: (member + this.#dependencies.number) % ' +
+      'proposal.followers.length, birth: 0 };\n' +
+      '    });',
   },
   {
     name: 'a proposer ignores what was accepted',
     file: PROPOSER,
-    text: 'latestOf(promises.granted)?.value ?? proposal.value',
+    text: 'highestAccepted(promises.granted)?.value ?? proposal.value',
     becomes: 'proposal.value',
   },
   {
@@ -47,9 +49,9 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     becomes: 'Math.max(1, Math.floor(voters.length / 2))',
   },
   {
-    name: 'a majority decides while births are unknown',
+    name: 'a majority decides while acceptor disk ids are unknown',
     file: PROPOSER,
-    text: 'const areNamed = voters.every(({ birth }) => birth !== UNKNOWN_BIRTH);',
-    becomes: 'const areNamed = true;',
+    text: 'const haveDiskIds = voters.every(({ birth }) => birth !== UNKNOWN_DISK_ID);',
+    becomes: 'const haveDiskIds = true;',
   },
 ];

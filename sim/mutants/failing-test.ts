@@ -1,5 +1,5 @@
-// Runs a test file with a known bug in the product, to see whether a test fails. With an empty name
-// the product is left as it is.
+// Runs a test file against a mutant of the product, to see whether a test fails. An empty mutant
+// name runs the unmodified product.
 //
 //   node bin/run.js sim/mutants/failing-test.ts "NAME OF THE BUG" sim/tests/leaders.long.test.ts
 

@@ -1,4 +1,4 @@
-// Mutants of the batches for keys that a node does not hold, for fallbacks, and for moving slots.
+// Mutants of the batches for forwarded keys, fallbacks and migrating slots.
 
 import type { Mutant } from './mutant.ts';
 
@@ -22,8 +22,8 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a forwarded put that may have arrived is sent again',
     file: `${BATCH}/forwarded-batch.ts`,
-    text: "if (answer.kind === 'lost') return answer.wasSent;",
-    becomes: "if (answer.kind === 'lost') return false;",
+    text: "if (reply.kind === 'lost') return reply.wasSent;",
+    becomes: "if (reply.kind === 'lost') return false;",
     nodes: 6,
   },
   {

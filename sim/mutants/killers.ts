@@ -4,7 +4,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 
 export interface TestKiller {
-  /** From the root of the project. */
+  /** Path of the test file, relative to the project root. */
   readonly file: string;
   /** The name of a top-level test or suite in the file. */
   readonly test: string;
@@ -12,7 +12,7 @@ export interface TestKiller {
 
 export interface SeedKiller {
   readonly seed: number;
-  /** How the finding of the oracle begins. */
+  /** The prefix of the violation that the oracle reports. */
   readonly oracle: string;
 }
 
@@ -20,7 +20,7 @@ export type Killer = TestKiller | SeedKiller;
 
 const TABLE = new URL('killers.json', import.meta.url);
 
-/** By the names of the mutants. */
+/** Returns a map from each mutant's name to its killer. */
 export function readKillers(): Map<string, Killer> {
   return new Map(Object.entries(JSON.parse(readFileSync(TABLE, 'utf8'))));
 }

@@ -1,17 +1,18 @@
-// Mutants of linearizable keyspaces: of terms, reigns, and what a leader relies on.
+// Mutants of linearizable keyspaces: terms, leaderships, and the guarantees that a leader relies
+// on.
 
 import type { Mutant } from './mutant.ts';
 
 const KEYS = 'src/replication/leader/linear-keys.ts';
-const REIGNS = 'src/replication/leader/reigns.ts';
+const LEADERSHIPS = 'src/replication/leader/leaderships.ts';
 const VOTER = 'src/replication/leader/term-voter.ts';
 
 export const LINEAR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a term is promised before that is durable',
     file: VOTER,
-    text: '    await Promise.all(open);\n    const answers',
-    becomes: '    Promise.all(open).catch(() => {});\n    const answers',
+    text: '    await Promise.all(pending);\n    const replies',
+    becomes: '    Promise.all(pending).catch(() => {});\n    const replies',
     isShort: true,
   },
   {
@@ -25,8 +26,8 @@ export const LINEAR_MUTANTS: readonly Mutant[] = [
     name: 'a read does not ask whether its node still leads',
     oracle: /^not linearizable:/,
     isCostly: true,
-    file: REIGNS,
-    text: 'if (confirmed.areAll()) return true;',
+    file: LEADERSHIPS,
+    text: 'if (confirmed.isUnanimous()) return true;',
     becomes: 'if (confirmed !== undefined) return true;',
     isShort: true,
   },
@@ -46,15 +47,18 @@ export const LINEAR_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a leader reads what an earlier one has left as it is',
-    file: REIGNS,
-    text: 'const areSame = this.#same.areAll();',
+    file: LEADERSHIPS,
+    text: 'const areSame = this.#same.isUnanimous();',
     becomes: 'const areSame = this.#same.isEnough();',
     isShort: true,
   },
   {
     name: 'a leader writes a key anew without asking what others have of it',
     file: KEYS,
-    text: 'if (!reign.isSettled && !(await this.#learn(reign, at, deadlineMs))) return undefined;',
+    text:
+      'if (!leadership.isSettled && !(await this.#readFromMajority(leadership, at, ' +
+      'deadlineMs)))\n' +
+      '      return undefined;',
     becomes: '',
     isShort: true,
   },
@@ -68,14 +72,14 @@ export const LINEAR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read does not wait for the write that it shows',
     file: KEYS,
-    text: 'const are = await Promise.all([open.done, this.reigns.confirm(reign)]);',
-    becomes: 'const are = await Promise.all([this.reigns.confirm(reign)]);',
+    text: 'const results = await Promise.all([open.done, this.leaderships.confirm(leadership)]);',
+    becomes: 'const results = await Promise.all([this.leaderships.confirm(leadership)]);',
     isShort: true,
   },
   {
     name: 'a refused condition does not ask whether its node still leads',
     file: KEYS,
-    text: '    return await this.reigns.confirm(reign);\n',
+    text: '    return await this.leaderships.confirm(leadership);\n',
     becomes: '    return true;\n',
     isShort: true,
   },

@@ -1,16 +1,18 @@
-// Mutants of members that come and go, and of slots that move.
+// Mutants of membership changes and slot migration.
 //
-// That a slot waits until all nodes have taken a topology is checked twice, by the steward and by
-// the hand-over, so that no single change removes it. The model has it as one rule, and also the
-// bugs that need a schedule of their own (sim/models/). What random runs seldom reach has its test
-// in move-rules.long.test.ts.
+// Both the controller and the handover check that a slot waits until all nodes have adopted a
+// topology, so no single mutation removes that rule. The model in sim/models/ tests it as one rule,
+// along with the bugs that need a handwritten schedule. Cases that random runs rarely reach are
+// tested in move-rules.long.test.ts.
 
 import type { Mutant } from './mutant.ts';
 
-const HAND_OVER = 'src/replication/repair/hand-over.ts';
-const STEWARD = 'src/node/control/controller.ts';
+const HANDOVER = 'src/replication/repair/handover.ts';
+const CONTROLLER = 'src/node/control/controller.ts';
 
-/** Many requests of few keys, so that some of them meet each step of a slot. */
+/**
+ * A load with many requests on few keys, so that some requests overlap with each migration stage.
+ */
 const BUSY = { operations: [100, 150], thinkMs: [5, 40], flushChance: 0 } as const;
 
 export const MOVE_MUTANTS: readonly Mutant[] = [
@@ -33,7 +35,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'nobody waits until the next primaries have what the old ones had',
-    file: STEWARD,
+    file: CONTROLLER,
     text: 'handedOver: SlotSet.ALL.without(open),',
     becomes: 'handedOver: SlotSet.ALL,',
     faultProfile: ['hasMoves', 'hasPartitions', 'hasIslands'],
@@ -41,9 +43,9 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'purge watermarks are not handed over',
-    file: HAND_OVER,
-    text: 'return level.has(slot) && !descends(known, watermark);',
-    becomes: 'return level.has(slot) && descends(known, watermark);',
+    file: HANDOVER,
+    text: 'return inSync.has(slot) && !descends(known, watermark);',
+    becomes: 'return inSync.has(slot) && descends(known, watermark);',
     faultProfile: ['hasMoves', 'hasCrashes', 'hasPartitions'],
     load: BUSY,
   },

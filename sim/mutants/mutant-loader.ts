@@ -1,16 +1,17 @@
-// Loads the product with a mutant in it.
+// Loads the product with a mutation applied.
 
 import { registerHooks } from 'node:module';
-import { type Mutant, mutated } from './mutant.ts';
+import { applyMutation, type Mutant } from './mutant.ts';
 
 /**
- * Makes this process load the product with the bug. Modules that are already loaded stay unchanged.
+ * Applies the mutation to the modules that this process loads from now on. Modules that are already
+ * loaded stay unchanged.
  */
 export function loadWithMutant(mutant: Mutant): void {
   changeSource(urlOf(mutant), mutant);
 }
 
-/** Loads the file once more, with the bug. All that it imports is the product. */
+/** Imports a second, mutated instance of the file. The modules that it imports are not mutated. */
 export async function importMutant(mutant: Mutant): Promise<Readonly<Record<string, unknown>>> {
   const url = `${urlOf(mutant)}?${encodeURIComponent(mutant.name)}`;
   changeSource(url, mutant);
@@ -21,12 +22,12 @@ function urlOf({ file }: Mutant): string {
   return new URL(`../../${file}`, import.meta.url).href;
 }
 
-function changeSource(place: string, mutant: Mutant): void {
+function changeSource(targetUrl: string, mutant: Mutant): void {
   registerHooks({
     load(url, context, nextLoad) {
       const loaded = nextLoad(url, context);
-      if (url !== place) return loaded;
-      return { ...loaded, source: mutated(String(loaded.source), mutant) };
+      if (url !== targetUrl) return loaded;
+      return { ...loaded, source: applyMutation(String(loaded.source), mutant) };
     },
   });
 }

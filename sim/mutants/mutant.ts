@@ -1,10 +1,9 @@
-// A mutant is a known bug that is put into the product to see whether the simulator finds it: a
-// change to the text of one file, made while that file is loaded. So the product needs no switches.
-// mutants.test.ts checks that the text of each mutant still exists, and killers.json says which
-// test or seed notices it.
+// A mutant is a known bug that is injected into the product to see whether the simulator detects
+// it. It is a text replacement in one file, applied when the file is loaded, so the product needs
+// no test switches. mutants.test.ts checks that each mutant's target text still exists, and
+// killers.json records which test or seed kills each mutant.
 //
-// A mutant that is not found shows that an oracle misses something, or that no seed reaches the
-// code.
+// A surviving mutant shows that an oracle is incomplete, or that no seed reaches the code.
 //
 // Source: DeMillo, Lipton, Sayward: "Hints on Test Data Selection" (IEEE Computer, 1978).
 
@@ -13,33 +12,43 @@ import type { Load } from '../runs/scenario.ts';
 
 export interface Mutant {
   readonly name: string;
-  /** From the root of the project. */
+  /** Path of the file to mutate, relative to the project root. */
   readonly file: string;
-  /** Occurs in the file exactly once. */
+  /** The source text to replace. It must occur exactly once in the file. */
   readonly text: string;
   readonly becomes: string;
   /**
-   * Makes the mutant the canary of an oracle: only a seed with such a finding counts as its killer,
-   * and CI hunts it.
+   * Makes the mutant the canary of an oracle: only a seed with a matching finding counts as its
+   * killer, and CI searches for such a seed.
    */
   readonly oracle?: RegExp;
-  /** Leaves such a canary to the release suite, because CI has no time for it. */
+  /** Whether this canary is too slow for CI and runs only in the release suite. */
   readonly isCostly?: boolean;
-  /** Whether it is hunted in runs of short-run.ts. These have no faults or load of their own. */
+  /** Whether the mutant is tested with short-run.ts, which ignores `faultProfile` and `load`. */
   readonly isShort?: boolean;
-  /** The same for runs of redis/redis-run.ts. */
+  /**
+   * Whether the mutant is tested with redis/redis-run.ts, which ignores `faultProfile` and `load`.
+   */
   readonly isRedis?: boolean;
-  /** The only faults of its runs, for bugs that runs with all kinds rarely reach. */
+  /**
+   * Restricts the mutant's runs to these faults, for bugs that runs with all kinds of faults rarely
+   * reach.
+   */
   readonly faultProfile?: readonly FaultKind[];
-  /** Differences from the usual load in its runs. */
+  /** Overrides of the default load for the mutant's runs. */
   readonly load?: Partial<Load>;
-  /** Number of nodes in its runs, for bugs that need more than usual. */
+  /** Number of nodes in the mutant's runs, for bugs that need more nodes than the default. */
   readonly nodes?: number;
 }
 
-/** The source with the bug. Throws unless its text occurs exactly once. */
-export function mutated(source: string, { name, file, text, becomes }: Mutant): string {
-  const places = source.split(text).length - 1;
-  if (places !== 1) throw new Error(`mutant "${name}": its text stands ${places} times in ${file}`);
+/**
+ * Returns the source with the mutation applied. Throws unless the target text occurs exactly once.
+ */
+export function applyMutation(source: string, { name, file, text, becomes }: Mutant): string {
+  const occurrences = source.split(text).length - 1;
+  if (occurrences !== 1)
+    throw new Error(
+      `mutant "${name}": its target text occurs ${occurrences} times in ${file}, expected once`,
+    );
   return source.replace(text, () => becomes);
 }

@@ -1,4 +1,5 @@
-// Every mutant is killed, by what killers.json records or by another test or seed.
+// Checks that every mutant is killed, either by the killer recorded in killers.json or by another
+// test or seed.
 
 import { ok } from 'node:assert/strict';
 import { availableParallelism } from 'node:os';
@@ -10,12 +11,12 @@ import { MUTANTS } from './mutants.ts';
 const KILLERS = readKillers();
 const SEEDS = 120;
 
-describe('it is noticed when', { concurrency: availableParallelism() }, () => {
+describe('a test or seed kills the mutant', { concurrency: availableParallelism() }, () => {
   for (const mutant of MUTANTS) {
     it(mutant.name, async () => {
       const recorded = KILLERS.get(mutant.name);
       const killer = await huntMutant(mutant, { recorded, fromSeed: 1, seedsMax: SEEDS });
-      ok(killer, `neither a test nor one of ${SEEDS} seeds notices it; write a directed test`);
+      ok(killer, `no test and none of ${SEEDS} seeds kills this mutant; write a directed test`);
     });
   }
 });

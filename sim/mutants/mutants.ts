@@ -1,4 +1,4 @@
-// All mutants, by the part of the product that they change.
+// All mutants, grouped by the part of the product that they change.
 
 import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';

@@ -21,7 +21,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a replica that does not answer counts as a copy',
     file: 'src/replication/quorum/replicated-write.ts',
-    text: 'this.#askFallbackFor(member);',
+    text: 'this.#sendToFallbackFor(member);',
     becomes: 'this.#count(member, true);',
   },
   {
@@ -36,7 +36,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'the copy of the coordinator counts before it is durable',
     file: 'src/replication/quorum/replicated-write.ts',
-    text: 'this.#minted.durable.then(',
+    text: 'this.#localWrite.durable.then(',
     becomes: 'Promise.resolve().then(',
   },
   {
@@ -62,13 +62,13 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'one answer less than R is enough',
     file: 'src/replication/quorum/read-quorum.ts',
-    text: 'return Math.max(0, share.needed - this.#gotOf(share));',
-    becomes: 'return Math.max(0, share.needed - 1 - this.#gotOf(share));',
+    text: 'return Math.max(0, share.needed - this.#responseCountOf(share));',
+    becomes: 'return Math.max(0, share.needed - 1 - this.#responseCountOf(share));',
   },
   {
     name: 'a read returns the copy of the coordinator, even if it is behind',
     file: 'src/replication/quorum/quorum-reader.ts',
-    text: 'if (sources.length > 0) return this.#fetchAll(gathering, own, sources);',
+    text: 'if (sources.length > 0) return this.#fetchAll(collector, own, sources);',
     becomes: '',
   },
   {
@@ -80,7 +80,7 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write is carried out after its deadline',
     file: 'src/replication/replica/replica.ts',
-    text: 'if (this.#clock.monotonicMs() >= terms.deadlineMs) return TOO_LATE;',
+    text: 'if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;',
     becomes: '',
   },
   {
@@ -94,8 +94,8 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a write without an answer is reported as not applied',
     file: 'src/replication/quorum/forwarder.ts',
-    text: "return { kind: 'indeterminate', ...noProgress(terms.need) };",
-    becomes: "return { kind: 'not-applied', ...noProgress(terms.need) };",
+    text: "return { kind: 'indeterminate', ...noProgress(options.need) };",
+    becomes: "return { kind: 'not-applied', ...noProgress(options.need) };",
   },
   {
     name: 'no member is ever taken for down',
@@ -107,7 +107,9 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
     name: 'a member that was down stays down',
     file: 'src/membership/failure-detector.ts',
     text: "if (isBroken || phi >= DOWN_PHI) return 'down';",
-    becomes: "if (isBroken || phi >= DOWN_PHI || this.#of(member).state === 'down') return 'down';",
+    becomes:
+      "if (isBroken || phi >= DOWN_PHI || this.#recordOf(member).state === 'down') return " +
+      "'down';",
   },
   {
     name: 'a member that sends but answers nothing is taken for alive',

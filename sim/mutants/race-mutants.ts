@@ -1,4 +1,5 @@
-// Mutants of the order of commands that race on one key, and of deletes that miss their value.
+// Mutants that affect the ordering of commands that race on one key, and deletes that do not see
+// the value they should remove.
 
 import type { Mutant } from './mutant.ts';
 

@@ -1,4 +1,5 @@
-// Mutants of the local removal of dead bytes: stubs, their horizon, estimates and rewrites.
+// Mutants of local disk space reclamation: stubs, the expiry horizon, garbage estimates and table
+// rewrites.
 
 import type { Mutant } from './mutant.ts';
 
@@ -29,7 +30,7 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'values are stripped before their expiry is published',
-    file: 'src/replication/replica/ended-keys.ts',
+    file: 'src/replication/replica/expiry-notifier.ts',
     text: '    return untilMs;\n',
     becomes: '    return Number.POSITIVE_INFINITY;\n',
   },

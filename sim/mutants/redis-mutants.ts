@@ -1,15 +1,15 @@
-// Mutants of the Redis server. Those with an oracle are the canaries of the workloads in redis/.
+// Mutants of the Redis server. Mutants with an `oracle` are the canaries of the workloads in
+// redis/.
 
 import type { Mutant } from './mutant.ts';
 
 const ATTEMPTS = 'src/server/resp/transactions/attempts.ts';
 const STAGED = 'src/server/resp/transactions/staged-store.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
-const NEWS = 'src/server/resp/notify/write-news.ts';
+const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
 const SETTINGS = 'src/server/resp/session/shared-settings.ts';
 const TRANSACT = 'return await this.#store.transact({ keyspace, items }, willRetry);';
-const PUBLISH_HERE = 'const here = server.channels.publish(scope, channel, message);';
 
 const MUTANTS: readonly Mutant[] = [
   {
@@ -42,25 +42,30 @@ const MUTANTS: readonly Mutant[] = [
     file: ATTEMPTS,
     text: '    session.lastReceipt = receiptBefore;\n',
     becomes:
-      'session.lastReceipt = receiptBefore; for (const act of staged.later.splice(0)) act();',
+      'session.lastReceipt = receiptBefore; for (const act of staged.afterCommit.splice(0)) ' +
+      'act();',
   },
   {
     name: 'a message reaches the subscribers of its own node twice',
     oracle: /^delivered twice:/,
     isCostly: true,
     file: PUBSUB,
-    text: PUBLISH_HERE,
-    becomes: `server.channels.publish(scope, channel, message); ${PUBLISH_HERE}`,
+    text: 'const local = server.channels.publish(scope, channel, message);',
+    becomes:
+      'server.channels.publish(scope, channel, message); const local = ' +
+      'server.channels.publish(scope, channel, message);',
   },
   {
     name: 'some messages reach the subscribers of their own node late',
     oracle: /^out of order:/,
     isCostly: true,
     file: PUBSUB,
-    text: PUBLISH_HERE,
-    becomes: `const kept = [channel, message].map((each) => Buffer.from(each));
-      server.clock.after(server.random.u32() % 3, () => server.channels.publish(scope, ...kept));
-      const here = 1;`,
+    text: 'const local = server.channels.publish(scope, channel, message);',
+    becomes:
+      'const kept = [channel, message].map((each) => Buffer.from(each));\n' +
+      '      server.clock.after(server.random.u32() % 3, () => ' +
+      'server.channels.publish(scope, ...kept));\n' +
+      '      const local = 1;',
   },
   {
     name: 'a refused write has its keyspace event',
@@ -68,13 +73,16 @@ const MUTANTS: readonly Mutant[] = [
     isCostly: true,
     file: 'src/server/resp/commands/key-access.ts',
     text: "    if (outcome.kind !== 'ok') return;\n",
-    becomes: "if (outcome.kind !== 'ok') return this.#events.tell('set', this.#keyspace, key);",
+    becomes:
+      "if (outcome.kind !== 'ok') return this.#events.publish('set', this.#keyspace, " + 'key);',
   },
   {
     name: 'keyspace events stay on the node of the writer',
     oracle: /^not delivered:/,
     file: 'src/server/resp/notify/keyspace-events.ts',
-    text: "this.#servers.ask(encodeQuestion({ kind: 'events', said: this.#said }));",
+    text:
+      "this.#servers.broadcast(encodeServerRequest({ kind: 'events', messages: " +
+      'this.#pending }));',
     becomes: '',
   },
   {
@@ -95,8 +103,8 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'BCAST reports a write only for the first replica that has it',
     file: TRACKING,
-    text: 'if (tracking.prefixes === undefined) this.#know(tracking, name, write);',
-    becomes: 'this.#know(tracking, name, write);',
+    text: 'if (tracking.prefixes === undefined) this.#recordKnownWrite(tracking, name, write);',
+    becomes: 'this.#recordKnownWrite(tracking, name, write);',
   },
   {
     name: 'caches are not reset when changes may have been missed',
@@ -107,7 +115,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a node that restarts does not learn what CONFIG SET has changed',
     file: SETTINGS,
-    text: '          this.#mergeAll(answer);\n',
+    text: '          this.#mergeAll(response);\n',
     becomes: '',
   },
   {

@@ -1,10 +1,10 @@
-// Bugs that the product once had, each found by one seed among hundreds. Any change of the wire
-// changes what a seed does, so a directed test stands in for the seed, and CI checks with these
-// mutants that the test still notices its bug (scenario.long.test.ts).
+// Bugs that the product once had, each found by one seed among hundreds. Any change to the wire
+// protocol changes what a seed does, so a directed test replaces the seed. CI uses these mutants to
+// check that each test still detects its bug (scenario.long.test.ts).
 
 import type { Mutant } from './mutant.ts';
 
-const DAMAGE_HEALER = 'src/replication/repair/corruption-repair.ts';
+const CORRUPTION_REPAIR = 'src/replication/repair/corruption-repair.ts';
 
 export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
@@ -27,8 +27,8 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a damaged slot never heals if other replicas have newer versions of its keys',
-    file: DAMAGE_HEALER,
-    text: 'return (await bringReadable(this.#context, at, copies)) ? before : undefined;',
+    file: CORRUPTION_REPAIR,
+    text: 'return (await pushReadableEntries(this.#context, at, copies)) ? before : undefined;',
     becomes: 'return undefined;',
   },
   {
@@ -46,7 +46,9 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction that a failing disk interrupts is refused, and carried out later',
     file: 'src/replication/leader/transactor.ts',
-    text: 'if (isOnlyTold && error instanceof KvorumError) return this.#indeterminate(at);',
+    text:
+      'if (isOnlyIntentStored && error instanceof KvorumError) return ' +
+      'this.#indeterminate(at);',
     becomes: '',
   },
   {
@@ -58,13 +60,13 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'a read accepts a copy that is older than the version that its node reported',
     file: 'src/replication/quorum/quorum-reader.ts',
-    text: 'if (!fetched || !task.quorum.isAsTold(member, fetched)) {',
+    text: 'if (!fetched || !task.quorum.coversReportedVersion(member, fetched)) {',
     becomes: 'if (!fetched) {',
   },
   {
     name: 'a leader that drops its damaged slot goes on answering from it',
-    file: 'src/replication/leader/reigns.ts',
-    text: ' || rebuild.isRebuilding(reign.at))',
+    file: 'src/replication/leader/leaderships.ts',
+    text: ' || rebuild.isRebuilding(leadership.at))',
     becomes: ')',
   },
   {
@@ -106,7 +108,7 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a node forgets a purged delete when it drops the empty slot for damage',
-    file: DAMAGE_HEALER,
+    file: CORRUPTION_REPAIR,
     text: "if (how === 'giveUp' || !isEmpty) watermarks.lower(",
     becomes: 'watermarks.lower(',
   },

@@ -33,8 +33,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a hint is removed although its target did not answer',
     file: 'src/replication/repair/hint-delivery.ts',
-    text: 'if (!isKept) {',
-    becomes: 'if (!isKept && answer.kind === undefined) {',
+    text: 'if (!isStored) {',
+    becomes: 'if (!isStored && response.kind === undefined) {',
     faultProfile: ['hasFullDisks'],
     nodes: 5,
   },
@@ -109,7 +109,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'keys that change during a comparison of snapshots are not exchanged',
     file: 'src/replication/repair/snapshot-comparison.ts',
-    text: 'uneven.push(...keys);',
+    text: 'differingKeys.push(...keys);',
     becomes: '',
   },
   {
@@ -127,7 +127,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a watermark covers the dots of a fallback coordinator that still has hints',
     file: 'src/replication/tombstone-gc/round-member.ts',
-    text: 'else if (!(await hints.isAny(slot))) confirmed',
+    text: 'else if (!(await hints.mayHaveHints(slot))) confirmed',
     becomes: 'else confirmed',
   },
   {

@@ -125,7 +125,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'two writers work on a key at the same time',
     file: 'src/replication/replica/replica.ts',
-    text: 'const result = before === undefined ? turn() : before.then(turn, turn);',
-    becomes: 'const result = turn();',
+    text:
+      'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
+    becomes: 'const result = operation();',
   },
 ];

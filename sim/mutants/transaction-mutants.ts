@@ -1,10 +1,11 @@
-// Mutants of transactions, and of the leases that keep two leaders of a slot apart.
+// Mutants of transactions, and of the leases that prevent two leaders of a slot from acting
+// concurrently.
 
 import type { Mutant } from './mutant.ts';
 
 const TRANSACTOR = 'src/replication/leader/transactor.ts';
 
-/** Many transactions, and few other requests. */
+/** Faults and a load with many transactions and few other requests. */
 const FAULTS: Pick<Mutant, 'faultProfile' | 'load'> = {
   faultProfile: ['hasCrashes', 'hasPartitions', 'hasPauses', 'hasClogs'],
   load: {
@@ -21,7 +22,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'two nodes carry out transactions of a slot at the same time',
     file: 'src/replication/leader/leases.ts',
-    text: 'if (isOthers || this.isSilent) return false;',
+    text: 'if (isHeldByOther || this.isSilent) return false;',
     becomes: 'if (this.isSilent) return false;',
     ...FAULTS,
   },
@@ -36,15 +37,15 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'nobody ends the transaction that a lost leader has begun',
     file: TRANSACTOR,
-    text: 'await this.#complete(at, last.object, deadlineMs)',
+    text: 'await this.#completeIntent(at, last.object, deadlineMs)',
     becomes: 'true',
     ...FAULTS,
   },
   {
     name: 'the next leader of a linearizable slot ignores what the last one was about to write',
     file: 'src/replication/leader/linear-keys.ts',
-    text: 'if (told === undefined || told.isTombstone || isOurs) return true;',
-    becomes: 'if (told !== null) return true;',
+    text: 'if (intended === undefined || intended.isTombstone || isOurs) return true;',
+    becomes: 'if (intended !== null) return true;',
     ...FAULTS,
   },
 ];

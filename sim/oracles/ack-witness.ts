@@ -1,11 +1,11 @@
 // Checks acknowledgements on the disks of all nodes at the moment a client gets its `ok`,
 // independently of what the nodes report.
 //
-//   O5   dishonest: W nodes have the write durably, or a write that replaced it; while its slot
-//        moves, W on each side. So has each
-//        primary in the receipt, and at least one primary, unless a fallback coordinator made the
-//        write (write-quorum.ts).
-//   O6   unaccounted: each fallback in the receipt keeps its copy with a hint (hint-ledger.ts).
+// - O5, dishonest: W nodes durably store the write or a write that replaced it; during a slot
+//   migration, W nodes of each replica set do. Every primary in the receipt stores it, and so does
+//   at least one primary unless a fallback coordinated the write (write-quorum.ts).
+// - O6, unaccounted: each fallback in the receipt keeps its copy together with a hint
+//   (hint-ledger.ts).
 //
 // Reading all disks costs as much as a hundred writes. So only some acknowledgements are checked,
 // more often those that name fallbacks or arrive during a flush.
@@ -19,12 +19,14 @@ import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import type { HintLedger } from './hint-ledger.ts';
 import type { History, WriteRecord } from './history.ts';
-import { holdersIn, writersIn } from './topology-history.ts';
+import { replicasOf, writeSetsOf } from './topology-history.ts';
 
-/** W of both keyspaces. */
+/** The write quorum of both keyspaces. */
 const W = 2;
 const RARE_CASE_CHANCE = 0.3;
-/** Writes that are acknowledged within this time after a flush count as writes during it. */
+/**
+ * Writes that are acknowledged within this time after a flush count as concurrent with the flush.
+ */
 const AFTER_FLUSH_MS = 50;
 
 /** An acknowledged write, with the names of the nodes in its receipt. */
@@ -35,7 +37,7 @@ interface Acknowledged {
   readonly epoch: number;
 }
 
-export interface WitnessParts {
+export interface AckWitnessDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly history: History;
@@ -45,20 +47,21 @@ export interface WitnessParts {
 }
 
 export class AckWitness {
-  readonly #parts: WitnessParts;
+  readonly #dependencies: AckWitnessDependencies;
   readonly #inspectionChance: number;
   readonly #checks: Promise<void>[] = [];
 
-  constructor(parts: WitnessParts, inspectionChance: number) {
-    this.#parts = parts;
+  constructor(parts: AckWitnessDependencies, inspectionChance: number) {
+    this.#dependencies = parts;
     this.#inspectionChance = inspectionChance;
   }
 
   /**
-   * To be called synchronously when the acknowledgement arrives, since the receipt may still grow.
+   * Checks an acknowledgement. Must be called synchronously when it arrives, because nodes may
+   * still be added to the receipt.
    */
   check(write: WriteRecord, receipt: WriteReceipt): void {
-    const { cluster, ledger, random } = this.#parts;
+    const { cluster, ledger, random } = this.#dependencies;
     const { epoch } = receipt;
     const [counted, fallbacks] = [receipt.nodes, receipt.fallbacks].map((ids) => {
       return ids.map((id) => cluster.nameOf(id));
@@ -80,14 +83,14 @@ export class AckWitness {
   }
 
   #isDuringFlush({ keyspace }: WriteRecord): boolean {
-    const { world, history } = this.#parts;
+    const { world, history } = this.#dependencies;
     return history.flushes.some((flush) => {
       return flush.keyspace === keyspace && world.nowMs <= flush.lastMs + AFTER_FLUSH_MS;
     });
   }
 
   async #checkDisks(acknowledged: Acknowledged): Promise<void> {
-    const { history, ledger, inspector } = this.#parts;
+    const { history, ledger, inspector } = this.#dependencies;
     const debts = ledger.open();
     try {
       const disks = await inspector.inspectAll();
@@ -95,7 +98,9 @@ export class AckWitness {
       history.violations.push(...this.#findings(acknowledged, disks));
       ledger.check(debts, disks);
     } catch (error) {
-      history.violations.push(`unreadable: a power cut would leave a disk with ${error}`);
+      history.violations.push(
+        `unreadable: a power cut would leave a disk that fails with ${error}`,
+      );
     }
   }
 
@@ -103,39 +108,41 @@ export class AckWitness {
     { write, counted, fallbacks, epoch }: Acknowledged,
     disks: ReadonlyMap<string, DiskImage>,
   ): string[] {
-    const { cluster, history } = this.#parts;
+    const { cluster, history } = this.#dependencies;
     const { keyspace, key, value, dot, startMs } = write;
     if (dot === undefined) return [];
     const name = `${keyspace}/${key}`;
     const writer = cluster.writerOf(dot);
-    // A node may drop its damaged slots while its confirmation is on its way.
+    // A node may drop its corrupt slots while its acknowledgement is in flight.
     const hasDropped = (node: string) => {
       return counted.includes(node) && (history.droppedMs.get(node) ?? -1) >= startMs;
     };
-    // Somebody may have joined while the disks were read.
+    // A node may have joined while the disks were being read.
     const held = [...disks].flatMap(([node, disk]) => {
-      // A flush beside the write may have removed the copy of a fallback since.
+      // A concurrent flush may have removed a fallback's copy in the meantime.
       const isFlushed = fallbacks.includes(node) && disk.hasFlushed(keyspace, dot);
       return knows(disk, name, dot) || hasDropped(node) || isFlushed ? [node] : [];
     });
-    const liars = counted.filter((node) => !fallbacks.includes(node) && !held.includes(node));
-    const mayBeBy = (topology: PlacedTopology) => {
-      const holders = holdersIn(topology, name);
+    const falselyCounted = counted.filter(
+      (node) => !fallbacks.includes(node) && !held.includes(node),
+    );
+    const hasRequiredPrimary = (topology: PlacedTopology) => {
+      const holders = replicasOf(topology, name);
       return holders.some((node) => held.includes(node)) || !holders.includes(writer);
     };
-    // While the slot moves, W copies on each side.
+    // During a slot migration, each replica set needs W copies.
     const isEnough = (topology: PlacedTopology) => {
-      return writersIn(topology, name).every((side) => {
+      return writeSetsOf(topology, name).every((side) => {
         const counts = (node: string) =>
-          side.includes(node) || !holdersIn(topology, name).includes(node);
+          side.includes(node) || !replicasOf(topology, name).includes(node);
         return held.filter(counts).length >= W;
       });
     };
-    // The coordinator may have taken another topology meanwhile.
-    const topologies = cluster.chronicle.during(writer, startMs, epoch);
-    const isHonest = topologies.some((each) => mayBeBy(each) && isEnough(each));
-    if (isHonest && liars.length === 0) return [];
+    // The coordinator may have adopted a newer topology during the write.
+    const topologies = cluster.topologyHistory.during(writer, startMs, epoch);
+    const isHonest = topologies.some((each) => hasRequiredPrimary(each) && isEnough(each));
+    if (isHonest && falselyCounted.length === 0) return [];
     const what = `${name} = ${value ?? 'a delete'} was acknowledged by [${counted}]`;
-    return [`dishonest: ${what} while [${held}] had it durably`];
+    return [`dishonest: ${what}, but only [${held}] had it durably`];
   }
 }

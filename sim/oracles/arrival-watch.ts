@@ -1,47 +1,47 @@
-// O14, not handed over: when a slot begins to be read from its next primaries, these have all that
-// was acknowledged before. Nobody but a quorum of them is asked from then on, so enough of them
-// must know each write, on their disks, for every quorum to meet it.
+// O14, not handed over: when reads of a slot switch to its new primaries, those primaries have
+// every write that was acknowledged earlier. Reads contact only a quorum of the new primaries from
+// then on, so each write must be durable on enough of them to intersect every read quorum.
 //
-// O17, two steps apart: a slot takes its next step only after all nodes with slots have taken the
-// one before. Requests of two neighbouring steps meet each other, those of others need not. A node
-// without slots coordinates none.
+// O17, two steps apart: a slot advances to its next migration stage only after all nodes with slots
+// have adopted the previous stage. Quorums of adjacent stages intersect, but quorums of stages
+// further apart may not. A node without slots coordinates no requests.
 //
-// Both are checked for the slots of all written keys, at the moment in which the first node takes
-// the topology.
+// Both invariants are checked for the slots of all written keys, at the moment when the first node
+// adopts a topology.
 
 import { FILLING, type PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import type { History, WriteRecord } from './history.ts';
-import { holdersIn, readersIn } from './topology-history.ts';
+import { readSetsOf, replicasOf } from './topology-history.ts';
 
 /** N − R + 1 of both keyspaces. */
 const COPIES_MIN = 2;
 
-export interface ArrivalWatchParts {
+export interface ArrivalWatchDependencies {
   readonly cluster: SimCluster;
   readonly history: History;
   readonly inspector: DiskInspector;
-  /** Whether no disk was damaged or replaced so far. */
+  /** Returns whether no disk has been corrupted or replaced so far. */
   readonly areDisksIntact: () => boolean;
 }
 
 export class ArrivalWatch {
-  readonly #parts: ArrivalWatchParts;
+  readonly #dependencies: ArrivalWatchDependencies;
   readonly #checks: Promise<void>[] = [];
   #epoch = 1;
 
-  constructor(parts: ArrivalWatchParts) {
-    this.#parts = parts;
+  constructor(parts: ArrivalWatchDependencies) {
+    this.#dependencies = parts;
   }
 
-  /** To be called whenever a node has taken a topology. */
-  look(): void {
-    const { cluster, history, areDisksIntact } = this.#parts;
+  /** Checks the invariants. Must be called whenever a node adopts a topology. */
+  handleTopologyChange(): void {
+    const { cluster, history, areDisksIntact } = this.#dependencies;
     const { topology } = cluster;
     if (topology.epoch === this.#epoch) return;
-    const [before] = cluster.chronicle.between(this.#epoch, this.#epoch);
+    const [before] = cluster.topologyHistory.between(this.#epoch, this.#epoch);
     this.#epoch = topology.epoch;
     if (before === undefined || !areDisksIntact()) return;
     this.#compareNodes();
@@ -54,19 +54,19 @@ export class ArrivalWatch {
   }
 
   #compareNodes(): void {
-    const { cluster, history } = this.#parts;
+    const { cluster, history } = this.#dependencies;
     const names = new Set(history.writes.map(nameOf));
     const latest = cluster.topology.epoch;
     for (const node of cluster.names) {
       const epoch = cluster.node(node)?.topology.epoch ?? latest;
-      const passed = cluster.chronicle.between(epoch, latest);
+      const passed = cluster.topologyHistory.between(epoch, latest);
       if (!passed.some((each) => hasSlots(each, node))) continue;
       for (const name of names) {
-        const steps = passed.map((each) => stepIn(each, name));
+        const steps = passed.map((each) => describeStage(each, name));
         const taken = steps.filter((step, place) => place > 0 && step !== steps[place - 1]);
         if (taken.length < 2) continue;
         const what = `${name} in epochs ${epoch} and ${latest}`;
-        history.violations.push(`two steps apart: nodes have ${what}`);
+        history.violations.push(`two steps apart: running nodes route ${what}`);
         return;
       }
     }
@@ -78,12 +78,12 @@ export class ArrivalWatch {
   }
 
   async #check(writes: readonly WriteRecord[]): Promise<void> {
-    const { cluster, history, inspector } = this.#parts;
+    const { cluster, history, inspector } = this.#dependencies;
     const { topology } = cluster;
     const disks = await inspector.inspectAll();
     for (const write of writes) {
       const name = nameOf(write);
-      const [readers = []] = readersIn(topology, name);
+      const [readers = []] = readSetsOf(topology, name);
       const { dot } = write;
       if (dot === undefined) continue;
       const have = readers.filter((node) => knows(disks.get(node) as DiskImage, name, dot));
@@ -100,9 +100,12 @@ function hasSlots({ members, slotHolders }: PlacedTopology, node: string): boole
   return slotHolders.some((member) => members[member]?.name === node);
 }
 
-/** Who is asked for the key, and who must get its writes. */
-function stepIn(topology: PlacedTopology, name: string): string {
-  return `${readersIn(topology, name)[0]} | ${holdersIn(topology, name).sort()}`;
+/**
+ * Returns a string that identifies the migration stage: the nodes that serve reads of the key and
+ * the nodes that must receive its writes.
+ */
+function describeStage(topology: PlacedTopology, name: string): string {
+  return `${readSetsOf(topology, name)[0]} | ${replicasOf(topology, name).sort()}`;
 }
 
 function nameOf({ keyspace, key }: WriteRecord): string {

@@ -43,92 +43,92 @@ export interface Canary {
 
 export const CANARIES: readonly Canary[] = [
   {
-    name: 'a disk that confirms syncs and does not sync',
+    name: 'a disk that acknowledges syncs without syncing',
     caughtAs: /^lost:/,
     options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults('hasPowerCuts') },
   },
   {
-    name: 'a disk that confirms syncs and does not sync, looked at when it does',
+    name: 'a disk that acknowledges syncs without syncing, checked at acknowledgement',
     caughtAs: /^dishonest:/,
     options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults() },
   },
   {
-    name: 'a replica that keeps nothing of what it is sent',
+    name: 'a replica that discards all writes it receives',
     caughtAs: /^differs:/,
     options: { saboteur: onlyOn('n2', (host) => tampering(host, { hear: storedElsewhere })) },
   },
   {
-    name: 'a fallback that keeps copies and forgets for whom',
+    name: 'a fallback that stores copies without hints',
     caughtAs: /^left behind:/,
     options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
   },
   {
-    name: 'a fallback that keeps copies and forgets for whom, looked at when it counts',
+    name: 'a fallback that stores copies without hints, checked at acknowledgement',
     caughtAs: /^unaccounted:/,
     options: { saboteur: (host) => tampering(host, { hear: withoutHint }) },
   },
   {
-    name: 'coordinators that never know how a write ended',
+    name: 'coordinators that report every write as indeterminate',
     caughtAs: /^not served:/,
     options: { saboteur: (host) => tampering(host, { say: asIndeterminate }) },
   },
   {
-    name: 'nodes that find everything the same',
+    name: 'nodes whose anti-entropy never finds a difference',
     caughtAs: /^differs:/,
     options: { saboteur: (host) => tampering(host, { hear: withoutDifferences }) },
   },
   {
-    name: 'a node that takes no copies',
+    name: 'a node that stores no copies',
     caughtAs: /^undelivered:/,
     options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: notStored })) },
   },
   {
-    name: 'a cluster that never gets to the end of a round',
+    name: 'a cluster that never completes a purge round',
     caughtAs: /^not forgotten:/,
     options: { saboteur: (host) => tampering(host, { hear: withoutRound }) },
   },
   {
-    name: 'a client that claims contexts and sends none: false siblings',
+    name: 'a client that records contexts but sends none: false siblings',
     caughtAs: /^false siblings:/,
     options: { sends: () => [] },
   },
   {
-    name: 'a client that claims contexts and sends none: what it replaced stands',
+    name: 'a client that records contexts but sends none: replaced values survive',
     caughtAs: /^came back:/,
     options: { sends: () => [] },
   },
   {
-    name: 'a disk that forgets a table',
+    name: 'a disk that loses a table',
     caughtAs: /^forgotten:/,
     options: { saboteur: onlyOn('n1', withoutFirstTable) },
   },
   {
-    name: 'nodes that say that they have nothing',
+    name: 'nodes that report every key as missing',
     caughtAs: /^stale:/,
     options: { saboteur: (host) => tampering(host, { say: withoutVersion }) },
   },
   {
-    name: 'a disk that confirms syncs and does not sync, looked at when somebody reads',
+    name: 'a disk that acknowledges syncs without syncing, checked on reads',
     caughtAs: /^premature:/,
     options: { saboteur: lyingDisk, storage: UNFLUSHED, faultProfile: onlyFaults('hasClogs') },
   },
   {
-    name: 'a node whose counts do not follow its keys',
+    name: 'a node whose key counts are wrong',
     caughtAs: /^miscounted:/,
     options: { saboteur: onlyOn('n1', miscounting) },
   },
   {
-    name: 'a client that claims a session and hands nothing back',
+    name: 'a client that claims a session but sends no session token',
     caughtAs: /^session:/,
     options: { after: () => undefined },
   },
   {
-    name: 'a client that writes a key while its pipeline still reads it',
+    name: 'a client that writes a key while its pipeline is still reading it',
     caughtAs: /^out of order:.* wrote later/,
     options: { isHasty: true, load: { pipelines: 6, thinkMs: [5, 30] } },
   },
   {
-    name: 'nodes that never say what else they know',
+    name: 'nodes that never report other writes they know of',
     caughtAs: /^(came back|stale): .*1\/blind/,
     options: {
       saboteur: (host) => tampering(host, { say: withoutContexts }),
@@ -137,7 +137,7 @@ export const CANARIES: readonly Canary[] = [
     },
   },
   {
-    name: 'a node that takes other topologies than were decided',
+    name: 'a node that adopts topologies other than the decided ones',
     caughtAs: /^two topologies:/,
     options: {
       saboteur: onlyOn('n2', (host) => tampering(host, { hear: withOtherTopology })),
@@ -145,7 +145,7 @@ export const CANARIES: readonly Canary[] = [
     },
   },
   {
-    name: 'a coordinator that denies what it did',
+    name: 'a coordinator that reports applied writes as not applied',
     caughtAs: /^phantom:/,
     options: { saboteur: (host) => tampering(host, { say: asNotApplied }) },
   },
@@ -238,11 +238,11 @@ interface Tampering {
 
 /** Returns a host that alters the messages that the node receives (`hear`) or sends (`say`). */
 export function tampering(host: Host, { hear, say }: Tampering): Host {
-  const heard = (receiver: Receiver): Receiver => ({
+  const wrapReceiver = (receiver: Receiver): Receiver => ({
     onFrame: (frame, from) => receiver.onFrame(changed(frame, hear), from),
     onLost: (peer) => receiver.onLost(peer),
   });
-  const spoken = (endpoint: Endpoint): Endpoint => ({
+  const wrapEndpoint = (endpoint: Endpoint): Endpoint => ({
     address: endpoint.address,
     send: (to, frame, lane) => endpoint.send(to, changed(Buffer.from(frame), say), lane),
     reconnect: (...silent) => endpoint.reconnect(...silent),
@@ -251,7 +251,8 @@ export function tampering(host: Host, { hear, say }: Tampering): Host {
   return {
     ...host,
     network: {
-      open: async (address, receiver) => spoken(await host.network.open(address, heard(receiver))),
+      open: async (address, receiver) =>
+        wrapEndpoint(await host.network.open(address, wrapReceiver(receiver))),
     },
   };
 }
@@ -328,7 +329,7 @@ export class FrameReplay {
   readonly #frames: [frame: Buffer, from: Sender][] = [];
   #receiver: Receiver | undefined;
   readonly saboteur = (host: Host): Host => {
-    const heard = (receiver: Receiver): Receiver => ({
+    const wrapReceiver = (receiver: Receiver): Receiver => ({
       onFrame: (frame, from) => {
         this.#frames.push([Buffer.from(frame), from]);
         receiver.onFrame(frame, from);
@@ -337,13 +338,13 @@ export class FrameReplay {
     });
     const open = (address: Address, receiver: Receiver) => {
       this.#receiver = receiver;
-      return host.network.open(address, heard(receiver));
+      return host.network.open(address, wrapReceiver(receiver));
     };
     return { ...host, network: { open } };
   };
 
   replay(): void {
-    for (const heard of this.#frames.splice(0)) this.#receiver?.onFrame(...heard);
+    for (const wrapReceiver of this.#frames.splice(0)) this.#receiver?.onFrame(...wrapReceiver);
   }
 }
 

@@ -1,11 +1,11 @@
 // Reads what a power cut would leave on the disk of a node at this moment, and compares it with the
 // previous inspection of that disk.
 //
-//   O9   forgotten: a node that holds a slot never loses what it had durably. It still has the
-//        value, or one that replaced it, or a purge watermark that covers it. Other replicas would
-//        soon repair such a loss, so it must be checked on each disk alone.
-//   O6   unaccounted: each hint has the copy that it refers to, except after a flush or a drop
-//        of damaged slots. They remove the copies and leave the hints until their delivery.
+// - O9, forgotten: a replica of a slot never loses durable data. It still has the value, a value
+//   that replaced it, or a purge watermark that covers it. Other replicas would soon repair such a
+//   loss, so each disk must be checked in isolation.
+// - O6, unaccounted: every hint has the copy that it refers to, except after a flush or a drop of
+//   corrupt slots, which remove the copies but leave the hints until they are delivered.
 
 import { isSameDot } from '../../src/causality/dot.ts';
 import { subsumes } from '../../src/causality/siblings.ts';
@@ -14,12 +14,12 @@ import { covers } from '../../src/causality/version-vector.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, objectOn, slotAtOf } from '../cluster/disk-image.ts';
 import type { History } from './history.ts';
-import { holdersIn } from './topology-history.ts';
+import { replicasOf } from './topology-history.ts';
 
 interface Inspection {
   /**
-   * Number of the inspection. Images are read while the run goes on, and may be complete out of
-   * order.
+   * Sequence number of the inspection. Images are read while the run continues and may complete out
+   * of order.
    */
   readonly number: number;
   readonly image: DiskImage;
@@ -29,9 +29,9 @@ export class DiskInspector {
   readonly #cluster: SimCluster;
   readonly #history: History;
   readonly #seen = new Map<string, Inspection>();
-  /** By node: number of the first inspection of its present disk. */
+  /** Maps a node's name to the number of the first inspection of its current disk. */
   readonly #replaced = new Map<string, number>();
-  readonly #spoiled = new Set<string>();
+  readonly #corrupt = new Set<string>();
   readonly #notes: Promise<unknown>[] = [];
   #count = 0;
 
@@ -40,7 +40,10 @@ export class DiskInspector {
     this.#history = history;
   }
 
-  /** What a power cut would leave at this moment. Rejects if a node could not open that disk. */
+  /**
+   * Returns the disk image that a power cut would leave at this moment. Rejects if a node could not
+   * open that image.
+   */
   async inspect(name: string): Promise<DiskImage> {
     const number = this.#nextNumber();
     const image = await this.#cluster.durableContents(name);
@@ -48,46 +51,53 @@ export class DiskInspector {
     return image;
   }
 
-  /** The same for all nodes at the same moment, by their names. */
+  /** Inspects all nodes at the same moment. Returns the images by node name. */
   async inspectAll(): Promise<ReadonlyMap<string, DiskImage>> {
-    const inspections = this.#cluster.everybody().map(async (name) => {
+    const inspections = this.#cluster.allMembers().map(async (name) => {
       return [name, await this.inspect(name)] as const;
     });
     return new Map(await Promise.all(inspections));
   }
 
-  /** Records the present state for later comparisons, without waiting until it is read. */
+  /**
+   * Records the current disk state for later comparisons, without waiting for the read to finish.
+   */
   note(name: string): void {
     const noted = this.inspect(name).catch((error) => {
-      this.#history.violations.push(`unreadable: a power cut would leave a disk with ${error}`);
+      this.#history.violations.push(
+        `unreadable: a power cut would leave a disk that fails with ${error}`,
+      );
     });
     this.#notes.push(noted);
   }
 
-  /** The disk of a node that is down for good. */
+  /** Inspects the disk of a node that has stopped permanently. */
   async inspectFinal(name: string): Promise<DiskImage> {
     const image = await this.#cluster.contents(name);
     this.#compare(name, { number: this.#nextNumber(), image });
     return image;
   }
 
-  /** Excludes the disk from comparisons until mend(): the node drops slots that it cannot read. */
-  spoil(name: string): void {
-    this.#spoiled.add(name);
+  /**
+   * Excludes the disk from comparisons until markRepaired(), because the node drops slots that it
+   * cannot read.
+   */
+  markCorrupt(name: string): void {
+    this.#corrupt.add(name);
   }
 
-  /** The node has repaired the damage that spoil() announced. */
-  mend(name: string): void {
-    if (this.#spoiled.delete(name)) this.forget(name);
+  /** Records that the node has repaired the corruption reported by markCorrupt(). */
+  markRepaired(name: string): void {
+    if (this.#corrupt.delete(name)) this.forget(name);
   }
 
-  /** The node has another disk from now on. */
+  /** Discards earlier inspections of the node, because its disk was replaced. */
   forget(name: string): void {
     this.#replaced.set(name, this.#nextNumber());
     this.#seen.delete(name);
   }
 
-  /** Resolves when all states are read that note() was called for. */
+  /** Resolves when all inspections started by note() have finished. */
   async finish(): Promise<void> {
     await Promise.all(this.#notes);
   }
@@ -98,21 +108,23 @@ export class DiskInspector {
   }
 
   #compare(name: string, now: Inspection): void {
-    if (this.#spoiled.has(name) || now.number < (this.#replaced.get(name) ?? 0)) return;
+    if (this.#corrupt.has(name) || now.number < (this.#replaced.get(name) ?? 0)) return;
     const before = this.#seen.get(name);
     if (before !== undefined && before.number > now.number) return;
     this.#seen.set(name, now);
-    const hollow = [...now.image.hinted].filter((key) => {
-      return isNothing(objectOn(now.image, key)) && !this.#history.isFlushed(key);
+    const hintsWithoutCopy = [...now.image.hinted].filter((key) => {
+      return isEmptyObject(objectOn(now.image, key)) && !this.#history.isFlushed(key);
     });
-    if (hollow.length > 0 && !this.#history.droppedMs.has(name)) {
-      this.#history.violations.push(`unaccounted: ${name} has hints of [${hollow}], and no copies`);
+    if (hintsWithoutCopy.length > 0 && !this.#history.droppedMs.has(name)) {
+      this.#history.violations.push(
+        `unaccounted: ${name} has hints for [${hintsWithoutCopy}] but no copies`,
+      );
     }
     if (before === undefined) return;
     const [from, to] = [before.image.topology.epoch, now.image.topology.epoch];
-    const topologies = this.#cluster.chronicle.between(from, to);
+    const topologies = this.#cluster.topologyHistory.between(from, to);
     const isHolder = (key: string) =>
-      topologies.every((each) => holdersIn(each, key).includes(name));
+      topologies.every((each) => replicasOf(each, key).includes(name));
     const keys = new Set([...before.image.objects.keys(), ...now.image.objects.keys()]);
     for (const key of keys) {
       const [was, is] = [objectOn(before.image, key), objectOn(now.image, key)];
@@ -120,15 +132,15 @@ export class DiskInspector {
       const isNew = !before.image.objects.has(key) && now.image.objects.has(key);
       if (isNew && this.#keepsPurged(key, was, is)) continue;
       this.#history.violations.push(
-        `forgotten: ${name} had ${list(was)} of ${key}, has ${list(is)}`,
+        `forgotten: ${name} had ${list(was)} for ${key}, but now has ${list(is)}`,
       );
     }
   }
 
   /**
-   * Whether a key that was absent still hides the acknowledged writes that its watermark covered.
-   * It may lack the rest: a flush of the memtable can put a watermark on the disk before the log
-   * does, and until then the node goes by the one before.
+   * Returns whether a previously absent key still hides the acknowledged writes that its watermark
+   * covered. The key's context may be missing the rest of the watermark: a memtable flush can make
+   * a watermark durable before the log does, and until then the node uses the previous watermark.
    */
   #keepsPurged(name: string, was: StoredObject, is: StoredObject): boolean {
     const { keyspace } = slotAtOf(name);
@@ -140,7 +152,7 @@ export class DiskInspector {
   }
 }
 
-function isNothing({ context }: StoredObject): boolean {
+function isEmptyObject({ context }: StoredObject): boolean {
   return context.length === 0;
 }
 

@@ -2,17 +2,18 @@
 // the write and a hint for that primary, both durable, until the primary has the write. This is
 // checked at each inspection of the disks, for all such writes acknowledged by then.
 //
-// When the slot of a write moves, its copies may go to others than the absent primary, and the debt
-// is struck off.
+// When the slot of a write migrates, its copies may go to nodes other than the absent primary, so
+// the debt is cancelled.
 //
-// A receipt does not say which fallback replaced which primary. So numbers are compared: no more
-// fallbacks of a write may be without copy and hint than absent primaries have got the write since.
+// A receipt does not record which fallback replaced which primary, so the ledger compares counts:
+// the number of fallbacks that have dropped their copy or hint must not exceed the number of absent
+// primaries that have since received the write.
 
 import type { Dot } from '../../src/causality/dot.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows } from '../cluster/disk-image.ts';
 import type { History, WriteRecord } from './history.ts';
-import { holdersIn } from './topology-history.ts';
+import { replicasOf } from './topology-history.ts';
 
 interface Debt {
   readonly write: WriteRecord;
@@ -21,7 +22,7 @@ interface Debt {
   readonly fallbacks: readonly string[];
   /** Primaries that had not confirmed the write when it was acknowledged. */
   readonly lacking: readonly string[];
-  /** In which it was acknowledged. */
+  /** The epoch in which the write was acknowledged. */
   readonly epoch: number;
 }
 
@@ -29,7 +30,10 @@ type Images = ReadonlyMap<string, DiskImage>;
 
 export class HintLedger {
   readonly #history: History;
-  /** Whether no disk was damaged or replaced so far. A fallback that lost its disk owes nothing. */
+  /**
+   * Returns whether no disk has been corrupted or replaced so far. A fallback that lost its disk
+   * has no obligations.
+   */
   readonly #areDisksIntact: () => boolean;
   readonly #cluster: SimCluster;
   #debts: readonly Debt[] = [];
@@ -45,20 +49,23 @@ export class HintLedger {
     this.#debts = [...this.#debts, debt];
   }
 
-  /** The open debts. To be read at the same moment as the disks that check() gets. */
+  /**
+   * Returns the outstanding debts. Must be called at the same moment as the disk images for check()
+   * are taken.
+   */
   open(): readonly Debt[] {
     return this.#debts;
   }
 
   check(debts: readonly Debt[], images: Images): void {
-    const isOver = (debt: Debt) => {
+    const isFinished = (debt: Debt) => {
       return isPaid(debt, images) || this.#history.mayBeFlushed(debt.write) || this.#hasMoved(debt);
     };
-    const unpaid = this.#areDisksIntact() ? debts.filter((debt) => !isOver(debt)) : [];
+    const unpaid = this.#areDisksIntact() ? debts.filter((debt) => !isFinished(debt)) : [];
     const forgotten = unpaid.filter((debt) => isForgotten(debt, images));
     for (const { name, write, fallbacks } of forgotten) {
       const what = `${name} = ${write.value ?? 'a delete'}`;
-      const why = 'and keeps no hint with a copy for whoever lacks it';
+      const why = 'but kept no hint and copy for a primary that is missing it';
       this.#history.violations.push(`unaccounted: [${fallbacks}] counted for ${what}, ${why}`);
     }
     const done = new Set(
@@ -68,8 +75,10 @@ export class HintLedger {
   }
 
   #hasMoved({ epoch, name }: Debt): boolean {
-    const { chronicle, topology } = this.#cluster;
-    const lists = chronicle.between(epoch, topology.epoch).map((each) => holdersIn(each, name));
+    const { topologyHistory, topology } = this.#cluster;
+    const lists = topologyHistory
+      .between(epoch, topology.epoch)
+      .map((each) => replicasOf(each, name));
     return lists.some((list) => list.join() !== lists[0]?.join());
   }
 }

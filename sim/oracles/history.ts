@@ -74,8 +74,8 @@ export function isAfter(write: WriteRecord, other: WriteRecord): boolean {
  */
 export function mayHaveMissed(write: WriteRecord, other: WriteRecord): boolean {
   const shared = write.nodes.filter((node) => other.nodes.includes(node));
-  const hasForgotten = (node: string) => other.endMs < (write.forgetful.get(node) ?? 0);
-  return shared.length > 0 && shared.every(hasForgotten);
+  const hasLostData = (node: string) => other.endMs < (write.forgetful.get(node) ?? 0);
+  return shared.length > 0 && shared.every(hasLostData);
 }
 
 export interface FlushRecord {
@@ -105,7 +105,7 @@ export interface SessionRead {
 }
 
 /** Counts how the provisional results of fast-path requests were finalized. */
-export interface PlainAnswerCounts {
+export interface PlainResponseCounts {
   getsConfirmed: number;
   /**
    * Number of reads that the coordinator retried because another replica had a different version.
@@ -118,7 +118,7 @@ export interface PlainAnswerCounts {
   deletes: number;
 }
 
-const NOBODY: ReadonlyMap<string, number> = new Map();
+const NO_NODES: ReadonlyMap<string, number> = new Map();
 
 export class History {
   /**
@@ -126,8 +126,8 @@ export class History {
    * Each node may have lost the writes that it acknowledged before that time. The disk-loss guard
    * replaces this function.
    */
-  forgetful: () => ReadonlyMap<string, number> = () => NOBODY;
-  readonly plainAnswers: PlainAnswerCounts = {
+  forgetful: () => ReadonlyMap<string, number> = () => NO_NODES;
+  readonly plainResponses: PlainResponseCounts = {
     getsConfirmed: 0,
     getsRepeated: 0,
     putsConfirmed: 0,
@@ -201,7 +201,7 @@ export class History {
    * Records the outcome that the writer received at `endMs`. `outcome` is undefined if there was no
    * response.
    */
-  conclude(record: WriteRecord, outcome: WriteOutcome | undefined, endMs: number): void {
+  recordOutcome(record: WriteRecord, outcome: WriteOutcome | undefined, endMs: number): void {
     if (outcome?.kind === 'ok') {
       const { nodes, fallbacks } = outcome.receipt;
       const isSloppy = fallbacks.length > 0;
@@ -219,7 +219,7 @@ export class History {
    * because their value may come from an unacknowledged write of an incarnation that the primaries
    * have since closed.
    */
-  show({ values, receipt }: Pick<Found, 'values' | 'receipt'>): void {
+  recordRead({ values, receipt }: Pick<Found, 'values' | 'receipt'>): void {
     if (values.length > 1) this.siblingsSeen += 1;
     if (receipt.fallbacks.length > 0) return;
     for (const { value, dot } of values) {
@@ -231,7 +231,7 @@ export class History {
   }
 
   /** Records a value that a client has read from primaries, without its dot. */
-  showValue(value: string): void {
+  recordReadValue(value: string): void {
     const record = this.#byValue.get(value);
     if (record !== undefined) record.isShown = true;
   }

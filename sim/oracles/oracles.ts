@@ -1,7 +1,8 @@
-// The oracles that judge a run at its end: they compare the disks of all nodes with what the
-// clients were told. Each finding is one sentence. A run without findings has kept every promise.
+// The oracles that check a run at its end. They compare the disks of all nodes with the responses
+// that clients received. Each finding is one sentence. A run without findings has met every
+// guarantee.
 //
-// A write covers another one if its writer sent a context that contains the dot of the other.
+// A write covers another write if its client sent a context that contains the other write's dot.
 
 import { isSameDot } from '../../src/causality/dot.ts';
 import { isBehind, mergeObjects } from '../../src/causality/siblings.ts';
@@ -12,17 +13,17 @@ import { deadFrom } from '../../src/replication/replica/purge-watermarks.ts';
 import { LATEST, SIBLINGS } from '../cluster/cluster.ts';
 import { type DiskContents, objectOn, slotAtOf } from '../cluster/disk-image.ts';
 import { type History, isAfter, mayHaveMissed, type WriteRecord } from './history.ts';
-import { sessionsBroken } from './session-oracle.ts';
+import { findSessionViolations } from './session-oracle.ts';
 
 export interface Evidence {
   readonly history: History;
-  /** By the name of the node. */
+  /** Maps node names to disk contents. */
   readonly disks: ReadonlyMap<string, DiskContents>;
-  /** Names of the primaries of a `keyspace/key`. */
+  /** Returns the names of the primaries of a `keyspace/key`. */
   readonly holders: (name: string) => readonly string[];
   /**
-   * Whether no disk was damaged or replaced. Then every value that a client has read must be there
-   * too, acknowledged or not.
+   * Whether no disk was corrupted or replaced. If so, every value that a client has read must also
+   * survive, acknowledged or not.
    */
   readonly areDisksIntact: boolean;
   /**
@@ -36,17 +37,17 @@ export function judge(evidence: Evidence): string[] {
   const { history } = evidence;
   const findings = [...history.violations, ...replicasDiffer(evidence), ...miscounted(evidence)];
   findings.push(...leftBehind(evidence));
-  findings.push(...sessionsBroken(history));
-  findings.push(...notForgotten(evidence));
+  findings.push(...findSessionViolations(history));
+  findings.push(...notPurged(evidence));
   const isJudgedHere = ({ keyspace }: WriteRecord) => keyspace === LATEST || keyspace === SIBLINGS;
   for (const [name, writes] of byKey(history.writes.filter(isJudgedHere))) {
     const object = mergedObject(evidence, name);
-    findings.push(...flushedBack(name, writes, object, history));
+    findings.push(...flushedButPresent(name, writes, object, history));
     findings.push(...neverIssued(name, writes, object));
     const isBlind = writes.every(({ seen }) => seen === undefined);
     if (name.startsWith(`${SIBLINGS}/`) && isBlind) {
       findings.push(...blindLost(name, writes, object, evidence));
-      findings.push(...blindReturned(name, writes, object));
+      findings.push(...blindResurrected(name, writes, object));
     } else if (name.startsWith(`${SIBLINGS}/`)) {
       findings.push(
         ...acknowledgedLost(name, writes, object, evidence),
@@ -62,8 +63,8 @@ export function judge(evidence: Evidence): string[] {
 }
 
 /**
- * O1: of each acknowledged write, the value or one that covers it is there. The same holds for
- * values that a client has read.
+ * O1: each acknowledged write is present, or a write that covers it is. The same holds for values
+ * that a client has read.
  */
 function acknowledgedLost(
   name: string,
@@ -74,14 +75,15 @@ function acknowledgedLost(
   const findings: string[] = [];
   for (const write of writes) {
     const { dot } = write;
-    const known = mustStay(write, evidence);
+    const known = reasonToSurvive(write, evidence);
     if (known === undefined || dot === undefined) continue;
-    const heirs = writes.filter(
+    const successors = writes.filter(
       (other) => other.outcome !== 'not-applied' && other.seen && covers(other.seen, dot),
     );
     if (
-      [write, ...heirs].some(
-        (heir) => isPresent(heir, object) || mayBePurged(heir, object, evidence.history),
+      [write, ...successors].some(
+        (successor) =>
+          isPresent(successor, object) || mayBePurged(successor, object, evidence.history),
       )
     )
       continue;
@@ -90,8 +92,8 @@ function acknowledgedLost(
   return findings;
 }
 
-/** Why the write must not be lost; undefined if it may be. */
-function mustStay({ outcome, isShown }: WriteRecord, { areDisksIntact }: Evidence) {
+/** Returns the reason why the write must not be lost, or undefined if it may be lost. */
+function reasonToSurvive({ outcome, isShown }: WriteRecord, { areDisksIntact }: Evidence) {
   if (outcome === 'ok') return 'acknowledged';
   return isShown && areDisksIntact ? 'shown' : undefined;
 }
@@ -110,23 +112,26 @@ function replacedButPresent(name: string, writes: WriteRecord[], object: StoredO
 }
 
 /**
- * O1 for siblings that are written without a context: an acknowledged write is there, or one that
- * may have replaced it.
+ * O1 for siblings that are written without a context: each acknowledged write is present, or a
+ * write that may have replaced it is.
  */
 function blindLost(name: string, writes: WriteRecord[], object: StoredObject, evidence: Evidence) {
-  const present = object.siblings.flatMap((sibling) => issuedAs(writes, sibling) ?? []);
+  const present = object.siblings.flatMap((sibling) => findWriteOf(writes, sibling) ?? []);
   return writes
-    .filter((write) => mustStay(write, evidence) !== undefined)
+    .filter((write) => reasonToSurvive(write, evidence) !== undefined)
     .filter((write) => !evidence.history.mayBeFlushed(write))
     .filter((write) => present.every((other) => other !== write && isAfter(write, other)))
-    .map(({ value }) => `lost: ${name} = ${value} is gone, and nothing later is there`);
+    .map(({ value }) => `lost: ${name} = ${value} is gone, and no later write is present`);
 }
 
-/** O2 for the same: such a write replaces all that primaries had acknowledged before it. */
-function blindReturned(name: string, writes: WriteRecord[], object: StoredObject) {
+/**
+ * O2 for siblings that are written without a context: such a write replaces everything that
+ * primaries had acknowledged before it.
+ */
+function blindResurrected(name: string, writes: WriteRecord[], object: StoredObject) {
   const acknowledged = writes.filter(({ outcome, isSloppy }) => outcome === 'ok' && !isSloppy);
   return object.siblings.flatMap((sibling) => {
-    const write = acknowledged.find((each) => each === issuedAs(writes, sibling));
+    const write = acknowledged.find((each) => each === findWriteOf(writes, sibling));
     const killer =
       write && acknowledged.find((other) => isAfter(other, write) && !mayHaveMissed(other, write));
     if (killer === undefined) return [];
@@ -143,7 +148,7 @@ function falseSiblings(name: string, writes: WriteRecord[], object: StoredObject
       return other !== sibling && hasValue && other.value.equals(sibling.value);
     });
     if (isTwice) findings.push(`false siblings: ${name} = ${describe(sibling)}, twice`);
-    const write = issuedAs(writes, sibling);
+    const write = findWriteOf(writes, sibling);
     if (write?.seen === undefined || (sibling.isTombstone && write.dot === undefined)) continue;
     for (const other of object.siblings) {
       if (other === sibling || !covers(write.seen, other.dot)) continue;
@@ -154,39 +159,48 @@ function falseSiblings(name: string, writes: WriteRecord[], object: StoredObject
   return findings;
 }
 
-/** O2: what was acknowledged before a flush began is gone after it. */
-function flushedBack(name: string, writes: WriteRecord[], object: StoredObject, history: History) {
+/** O2: writes that were acknowledged before a flush began are gone after the flush. */
+function flushedButPresent(
+  name: string,
+  writes: WriteRecord[],
+  object: StoredObject,
+  history: History,
+) {
   return object.siblings.flatMap((sibling) => {
-    const write = issuedAs(writes, sibling);
+    const write = findWriteOf(writes, sibling);
     if (write === undefined || !history.mustBeFlushed(write)) return [];
     return [`came back: ${name} = ${describe(sibling)}, which was flushed`];
   });
 }
 
-/** O2: every value was written by somebody, and not by a write that certainly failed. */
+/** O2: every value was written by a client, and not by a write that was reported as not applied. */
 function neverIssued(name: string, writes: WriteRecord[], object: StoredObject) {
   const findings: string[] = [];
   for (const sibling of object.siblings) {
-    if (issuedAs(writes, sibling) === undefined)
-      findings.push(`phantom: ${name} = ${describe(sibling)} was not to be applied`);
+    if (findWriteOf(writes, sibling) === undefined)
+      findings.push(
+        `phantom: ${name} = ${describe(sibling)} matches no write that could have been applied`,
+      );
   }
   for (const { outcome, isShown, value } of writes) {
     if (isShown && outcome === 'not-applied')
-      findings.push(`phantom: ${name} = ${value} was shown, and was not to be applied`);
+      findings.push(
+        `phantom: ${name} = ${value} was read, although its write was reported as not applied`,
+      );
   }
   return findings;
 }
 
 /**
- * O1 for the rule `latest`: no acknowledged write began after the end of the write that won,
- * whatever the clocks say. If clocks differ, this holds only for writes whose W copies were on
- * primaries: two writes with fallbacks need not share a replica.
+ * O1 for the conflict rule `latest`: no acknowledged write began after the winning write ended,
+ * regardless of the clocks. If clocks differ, this holds only for writes whose W copies were on
+ * primaries, because two writes with fallbacks need not share a replica.
  */
 function latestLost(name: string, writes: WriteRecord[], object: StoredObject, evidence: Evidence) {
   const { history, areClocksRight } = evidence;
-  const acknowledged = writes.filter((write) => mustStay(write, evidence) !== undefined);
+  const acknowledged = writes.filter((write) => reasonToSurvive(write, evidence) !== undefined);
   const winner = object.siblings[0];
-  const won = winner === undefined ? undefined : issuedAs(writes, winner);
+  const won = winner === undefined ? undefined : findWriteOf(writes, winner);
   if (won === undefined && winner !== undefined) return [];
   // If no value is left, the winner was purged. It may be any write that may have been purged.
   const winners =
@@ -204,10 +218,10 @@ function latestLost(name: string, writes: WriteRecord[], object: StoredObject, e
     .filter((write) => endMs + 1 < write.startMs || (won !== undefined && isAfter(write, won)))
     .filter(mustBeInOrder)
     .filter((write) => areClocksRight || !winners.some((other) => mayHaveMissed(write, other)))
-    .map((write) => `lost: ${name} = ${write.value}, newer than ${won?.value}, which stands`);
+    .map((write) => `lost: ${name} = ${write.value}, newer than ${won?.value}, which survived`);
 }
 
-/** O3: after healing, all primaries of a key have equal copies. */
+/** O3: after all faults have ended and repair has run, all primaries of a key have equal copies. */
 function replicasDiffer(evidence: Evidence): string[] {
   const findings: string[] = [];
   const { disks } = evidence;
@@ -218,18 +232,23 @@ function replicasDiffer(evidence: Evidence): string[] {
       const own = objectOn(disks.get(node) as DiskContents, name);
       if (!isBehind(own, object)) continue;
       findings.push(
-        `differs: ${node} has ${list(own)} of ${name}, together they know ${list(object)}`,
+        `differs: ${node} has ${list(own)} for ${name}, but all copies merge to ${list(object)}`,
       );
     }
   }
   return findings;
 }
 
-/** O8: deleted and expired keys are purged when all nodes are up and know of it. */
-function notForgotten({ disks }: Evidence): string[] {
+/**
+ * O8: deleted and expired keys are purged once all nodes are up and know about the deletion or
+ * expiry.
+ */
+function notPurged({ disks }: Evidence): string[] {
   return [...disks].flatMap(([node, { objects }]) => {
     const dead = [...objects].filter(([, object]) => deadFrom(object) < Number.POSITIVE_INFINITY);
-    return dead.map(([name, object]) => `not forgotten: ${node} has ${list(object)} of ${name}`);
+    return dead.map(
+      ([name, object]) => `not forgotten: ${node} still has ${list(object)} ` + `for ${name}`,
+    );
   });
 }
 
@@ -237,11 +256,13 @@ function notForgotten({ disks }: Evidence): string[] {
 function leftBehind({ disks, holders }: Evidence): string[] {
   return [...disks].flatMap(([node, { objects }]) => {
     const names = [...objects.keys()].filter((name) => !holders(name).includes(node));
-    return names.map((name) => `left behind: ${node} still has ${name}, which is not its own`);
+    return names.map(
+      (name) => `left behind: ${node} still has ${name}, although it is not a replica`,
+    );
   });
 }
 
-/** The count of live keys that each node keeps per slot is right. */
+/** Checks each node's per-slot count of live keys. */
 function miscounted({ disks }: Evidence): string[] {
   const findings: string[] = [];
   for (const [node, { objects, counts }] of disks) {
@@ -251,14 +272,15 @@ function miscounted({ disks }: Evidence): string[] {
       return `${keyspace}/${slot}`;
     });
     for (const slot of new Set([...slots.keys(), ...counts.keys()])) {
-      const [has, says] = [slots.get(slot)?.length ?? 0, counts.get(slot) ?? 0];
-      if (has !== says) findings.push(`miscounted: ${node} says ${says} of ${has} keys in ${slot}`);
+      const [has, counted] = [slots.get(slot)?.length ?? 0, counts.get(slot) ?? 0];
+      if (has !== counted)
+        findings.push(`miscounted: ${node} counts ${counted} keys in ${slot}, but has ${has}`);
     }
   }
   return findings;
 }
 
-/** The merged copies of all nodes. */
+/** Returns the merge of all nodes' copies of the key. */
 function mergedObject({ disks }: Evidence, name: string): StoredObject {
   const all = [...disks.values()].map((disk) => objectOn(disk, name));
   return all.reduce((one, other) => mergeObjects(one, other));
@@ -280,14 +302,14 @@ function mayBePurged(write: WriteRecord, object: StoredObject, history: History)
 }
 
 /**
- * The write that made the sibling. Writes with a known dot are matched first, because that is
- * certain.
+ * Returns the write that created the sibling. Writes with a known dot are matched first, because
+ * such a match is certain.
  *
  * A delete may leave a second tombstone: if a forwarded delete lost its coordinator, it was
  * repeated, and another node created the dot of the second attempt
  * (replication/quorum/forwarder.ts).
  */
-function issuedAs(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
+function findWriteOf(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord | undefined {
   const tried = writes.filter((write) => write.outcome !== 'not-applied');
   const possible = tried.filter((write) => isValueOf(write, sibling));
   return (
@@ -301,12 +323,13 @@ function issuedAs(writes: readonly WriteRecord[], sibling: Sibling): WriteRecord
 }
 
 /**
- * Whether the sibling is the value of the write. A delete with unknown outcome matches any
- * tombstone. Of a put with unknown outcome a read may have shown the first of two attempts.
+ * Returns whether the sibling is the value of the write. A delete with an unknown outcome matches
+ * any tombstone. For a put with an unknown outcome, the recorded dot may be that of the first of
+ * two attempts, as returned by a read.
  */
 function isValueOf(write: WriteRecord, sibling: Sibling): boolean {
   const { dot, outcome, value } = write;
-  // Only a value that expires may have become a stub, which is then known by its dot alone.
+  // Only a value with an expiry can have become a stub, which is then identified by its dot alone.
   if (isStub(sibling) && write.expiresAt === 0) return false;
   const isSameValue = isStub(sibling) || value === String(sibling.value);
   const mayBeSecond = outcome === 'unknown' && isSameValue;

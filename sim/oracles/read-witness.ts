@@ -1,4 +1,4 @@
-// Checks each answer to a read at the moment it arrives.
+// Checks each read response at the moment it arrives.
 //
 //   O2   came back: no read that begins after a flush returns a value that was flushed.
 //   O10  stale: because R + W > N, a quorum read knows every write that primaries acknowledged
@@ -20,11 +20,11 @@ export interface Read {
   readonly keyspace: KeyspaceNumber;
   readonly key: string;
   readonly startMs: number;
-  /** Whether the read quorum shares a node with every write quorum. */
+  /** Whether the read quorum intersects every write quorum. */
   readonly isQuorum: boolean;
 }
 
-export interface ReadWitnessParts {
+export interface ReadWitnessDependencies {
   readonly cluster: SimCluster;
   readonly history: History;
   readonly random: SimRandom;
@@ -35,35 +35,38 @@ export interface ReadWitnessParts {
   readonly areClocksRight: boolean;
 }
 
-type Answered = Exclude<GetOutcome, { kind: 'no-answer' }>;
+type AnsweredRead = Exclude<GetOutcome, { kind: 'no-answer' }>;
 type Found = Extract<GetOutcome, { kind: 'found' }>;
 
-/** Chance of a check, for answers with a value whose write has no known outcome. */
+/**
+ * Probability of a disk inspection for a response that contains a value whose write has an unknown
+ * outcome.
+ */
 const INSPECTION_CHANCE = 0.2;
 
 export class ReadWitness {
-  readonly #parts: ReadWitnessParts;
+  readonly #dependencies: ReadWitnessDependencies;
   readonly #checks: Promise<void>[] = [];
 
-  constructor(parts: ReadWitnessParts) {
-    this.#parts = parts;
+  constructor(parts: ReadWitnessDependencies) {
+    this.#dependencies = parts;
   }
 
-  /** To be called synchronously when the answer arrives. */
+  /** Checks a read response. Must be called synchronously when the response arrives. */
   check(read: Read, outcome: GetOutcome): void {
     if (outcome.kind === 'no-answer' || outcome.receipt.fallbacks.length > 0) return;
-    const { violations } = this.#parts.history;
+    const { violations } = this.#dependencies.history;
     if (read.isQuorum) violations.push(...this.#staleness(read, outcome));
     if (outcome.kind !== 'found') return;
-    if (read.isQuorum) violations.push(...this.#flushedBack(read, outcome));
+    if (read.isQuorum) violations.push(...this.#flushedButReturned(read, outcome));
     this.#maybeCheckDisks(read, outcome);
   }
 
-  /** The same for the answer to a plain read: the value, or undefined if there is none. */
+  /** Checks the response to a fast-path read. `value` is undefined if the key was not found. */
   checkValue(read: Omit<Read, 'isQuorum'>, value: string | undefined): void {
-    const { history, areClocksRight } = this.#parts;
+    const { history, areClocksRight } = this.#dependencies;
     const { keyspace, key, startMs } = read;
-    const what = `stale: a plain read of ${keyspace}/${key}`;
+    const what = `stale: a fast-path read of ${keyspace}/${key}`;
     const acknowledged = this.#acknowledgedBefore(read);
     if (value === undefined) {
       const lacking = acknowledged.find((write) => !this.#mayBeGone(write));
@@ -73,7 +76,7 @@ export class ReadWitness {
     }
     const shown = history.writeOf(value);
     if (shown === undefined) {
-      history.violations.push(`phantom: ${keyspace}/${key} = ${value}, which nobody wrote`);
+      history.violations.push(`phantom: ${keyspace}/${key} = ${value}, which was never written`);
       return;
     }
     if (history.mustBeFlushed(shown, startMs)) {
@@ -90,16 +93,18 @@ export class ReadWitness {
     await Promise.all(this.#checks);
   }
 
-  /** The writes that a quorum of primaries had acknowledged before the read began. */
+  /** Returns the writes that a quorum of primaries had acknowledged before the read began. */
   #acknowledgedBefore({ keyspace, key, startMs }: Omit<Read, 'isQuorum'>): WriteRecord[] {
-    return this.#parts.history.writesOf(keyspace, key).filter(({ outcome, isSloppy, endMs }) => {
-      return outcome === 'ok' && !isSloppy && endMs < startMs;
-    });
+    return this.#dependencies.history
+      .writesOf(keyspace, key)
+      .filter(({ outcome, isSloppy, endMs }) => {
+        return outcome === 'ok' && !isSloppy && endMs < startMs;
+      });
   }
 
   /** Whether a delete, an expiry or a flush may be why the key has no value after this write. */
   #mayBeGone(write: WriteRecord): boolean {
-    const { history, areClocksRight } = this.#parts;
+    const { history, areClocksRight } = this.#dependencies;
     if (history.mayBeFlushed(write)) return true;
     return history.writesOf(write.keyspace, write.key).some((other) => {
       if (other.outcome === 'not-applied') return false;
@@ -109,16 +114,17 @@ export class ReadWitness {
     });
   }
 
-  #staleness(read: Read, outcome: Answered): string[] {
-    const { history, areClocksRight } = this.#parts;
+  #staleness(read: Read, outcome: AnsweredRead): string[] {
+    const { history, areClocksRight } = this.#dependencies;
     const { keyspace, key } = read;
     const acknowledged = this.#acknowledgedBefore(read);
     const what = `stale: a read of ${keyspace}/${key}`;
     const unknown = acknowledged.filter(({ dot }) => !covers(outcome.context, dot!));
-    const findings = unknown.map(({ value }) => `${what} knew nothing of ${value ?? 'a delete'}`);
+    const findings = unknown.map(({ value }) => `${what} missed ${value ?? 'a delete'}`);
     if (outcome.kind === 'missing') return findings;
     const isLatest = keyspace === LATEST;
-    // Otherwise siblings may stand beside each other because their writers said so.
+    // Writes with a context may legitimately leave concurrent siblings, so only blind writes are
+    // checked for order.
     const isBlind = history.writesOf(keyspace, key).every(({ seen }) => seen === undefined);
     if (!isLatest && !isBlind) return findings;
     for (const { value } of outcome.values) {
@@ -130,8 +136,8 @@ export class ReadWitness {
     return findings;
   }
 
-  #flushedBack({ keyspace, key, startMs }: Read, { values }: Found): string[] {
-    const { history } = this.#parts;
+  #flushedButReturned({ keyspace, key, startMs }: Read, { values }: Found): string[] {
+    const { history } = this.#dependencies;
     const back = values.filter(({ value }) => {
       const write = history.writeOf(String(value));
       return write !== undefined && history.mustBeFlushed(write, startMs);
@@ -141,13 +147,13 @@ export class ReadWitness {
 
   /** Whether `write` must have replaced `other`, and no flush can have deleted it. */
   #isNewer(write: WriteRecord, other: WriteRecord): boolean {
-    const { history, areClocksRight } = this.#parts;
+    const { history, areClocksRight } = this.#dependencies;
     if (!isAfter(write, other) || history.mayBeFlushed(write)) return false;
     return (write.keyspace === LATEST && areClocksRight) || !mayHaveMissed(write, other);
   }
 
   #maybeCheckDisks(read: Read, found: Found): void {
-    const { history, random } = this.#parts;
+    const { history, random } = this.#dependencies;
     const isOpen = ({ value }: Found['values'][number]) => {
       return history.writeOf(String(value))?.outcome === 'unknown';
     };
@@ -156,7 +162,7 @@ export class ReadWitness {
   }
 
   async #checkDisks({ keyspace, key }: Read, { values, receipt }: Found): Promise<void> {
-    const { cluster, history, inspector } = this.#parts;
+    const { cluster, history, inspector } = this.#dependencies;
     const name = `${keyspace}/${key}`;
     const nodes = receipt.nodes.map((id) => cluster.nameOf(id));
     try {
@@ -164,11 +170,13 @@ export class ReadWitness {
       for (const { value, dot } of values) {
         if (nodes.some((node) => knows(disks.get(node)!, name, dot))) continue;
         history.violations.push(
-          `premature: ${name} = ${value} was shown by [${nodes}], not durable`,
+          `premature: ${name} = ${value} was returned by [${nodes}] before it was durable`,
         );
       }
     } catch (error) {
-      history.violations.push(`unreadable: a power cut would leave a disk with ${error}`);
+      history.violations.push(
+        `unreadable: a power cut would leave a disk that fails with ${error}`,
+      );
     }
   }
 }

@@ -1,54 +1,54 @@
-// O12, distrustful: a node with a healthy disk does not rebuild its slots. As long as no disk was
-// damaged or replaced, no node that was complete may be rebuilding later in the same incarnation.
-// Its answers would be right, but it would vote in no read until it had compared its slots with all
-// other primaries.
+// O12, distrustful: a node with a healthy disk does not rebuild its slots. As long as no disk has
+// been corrupted or replaced, a node that was complete must not start rebuilding in the same
+// incarnation. Its responses would still be correct, but it would not count toward read quorums
+// until it had compared its slots with all other primaries.
 
 import type { Node } from '../../src/node/node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { History } from './history.ts';
 
-/** Shorter than any rebuild. */
+/** Interval between checks. It is shorter than any rebuild. */
 const CHECK_MS = 200;
 
-export interface RebuildWatchParts {
+export interface RebuildWatchDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly history: History;
-  /** Whether no disk was damaged or replaced so far. */
+  /** Returns whether no disk has been corrupted or replaced so far. */
   readonly areDisksIntact: () => boolean;
 }
 
-interface Life {
+interface ProcessRun {
   readonly node: Node;
   readonly epoch: number;
 }
 
 export class RebuildWatch {
-  readonly #parts: RebuildWatchParts;
-  /** By name, the incarnation and topology of the node that was last seen complete. */
-  readonly #complete = new Map<string, Life>();
+  readonly #dependencies: RebuildWatchDependencies;
+  /** Maps a node's name to the process run and epoch in which it was last seen complete. */
+  readonly #complete = new Map<string, ProcessRun>();
   readonly #reported = new Set<string>();
-  #isOver = false;
+  #isFinished = false;
 
-  constructor(parts: RebuildWatchParts) {
-    this.#parts = parts;
+  constructor(parts: RebuildWatchDependencies) {
+    this.#dependencies = parts;
   }
 
   start(): void {
-    this.#parts.world.after(CHECK_MS, 'who is rebuilt', () => {
-      if (this.#isOver) return;
+    this.#dependencies.world.after(CHECK_MS, 'check for rebuilds', () => {
+      if (this.#isFinished) return;
       this.#check();
       this.start();
     });
   }
 
   stop(): void {
-    this.#isOver = true;
+    this.#isFinished = true;
   }
 
   #check(): void {
-    const { cluster, history, areDisksIntact } = this.#parts;
+    const { cluster, history, areDisksIntact } = this.#dependencies;
     if (!areDisksIntact()) return;
     for (const name of cluster.names) {
       const node = cluster.node(name);
@@ -57,11 +57,14 @@ export class RebuildWatch {
       const { epoch } = node.topology;
       if (slots === 0) this.#complete.set(name, { node, epoch });
       const complete = this.#complete.get(name);
-      // With another topology it may have got more slots.
+      // A new topology may have assigned more slots to the node, which is a valid reason to
+      // rebuild.
       if (!slots || complete?.node !== node || complete.epoch !== epoch) continue;
       if (this.#reported.has(name)) continue;
       this.#reported.add(name);
-      history.violations.push(`distrustful: ${name} rebuilds ${slots} slots, and its disk is well`);
+      history.violations.push(
+        `distrustful: ${name} is rebuilding ${slots} slots although its disk is healthy`,
+      );
     }
   }
 }

@@ -5,23 +5,24 @@ import { covers, descends } from '../../src/causality/version-vector.ts';
 import { SIBLINGS } from '../cluster/cluster.ts';
 import type { History, SessionRead, WriteRecord } from './history.ts';
 
-export function sessionsBroken(history: History): string[] {
+export function findSessionViolations(history: History): string[] {
   const { sessionReads, writes } = history;
   const mayBeGone = (write: WriteRecord) => history.mayBeFlushed(write);
   return sessionReads.flatMap((read) => [
-    ...wentBack(read),
+    ...nonMonotonicReads(read),
     ...(read.keyspace === SIBLINGS ? ownWritesMissing(read, writes, mayBeGone) : []),
   ]);
 }
 
-function wentBack({ keyspace, key, known, context, values }: SessionRead): string[] {
+function nonMonotonicReads({ keyspace, key, known, context, values }: SessionRead): string[] {
   if (descends(context, known)) return [];
   return [`session: ${keyspace}/${key} = [${values}] is older than what its reader had seen`];
 }
 
 /**
- * A context may cover writes whose values are not shown. A missing own write is allowed only if a
- * later write had seen it.
+ * Finds the session's own writes that a read did not return. A context may cover writes whose
+ * values are not returned, so this checks the values: a write may be missing only if a later write
+ * had seen it.
  */
 function ownWritesMissing(
   read: SessionRead,
@@ -34,8 +35,13 @@ function ownWritesMissing(
       const { value, dot } = write;
       if (value === undefined || dot === undefined || values.includes(value)) return false;
       if (mayBeGone(write)) return false;
-      const heirs = writes.filter((other) => other.seen && covers(other.seen, dot));
-      return heirs.every((heir) => heir.key !== key || heir.outcome === 'not-applied');
+      const successors = writes.filter((other) => other.seen && covers(other.seen, dot));
+      return successors.every(
+        (successor) => successor.key !== key || successor.outcome === 'not-applied',
+      );
     })
-    .map(({ value }) => `session: ${keyspace}/${key} = [${values}] lacks ${value} of its reader`);
+    .map(
+      ({ value }) =>
+        `session: ${keyspace}/${key} = [${values}] is missing the reader's own write ` + `${value}`,
+    );
 }

@@ -10,25 +10,25 @@ import { FILLING, PlacedTopology } from '../../src/topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../src/topology/topology-codec.ts';
 import { slotAtOf } from '../cluster/disk-image.ts';
 
-interface Known {
+interface KnownTopology {
   readonly topology: PlacedTopology;
   readonly text: string;
   /** Name of the first node that adopted the topology. */
   readonly by: string;
 }
 
-interface Taken {
+interface Adoption {
   readonly epoch: number;
   readonly atMs: number;
 }
 
-export class Chronicle {
+export class TopologyHistory {
   readonly violations: string[] = [];
   readonly #keyspaces: readonly Keyspace[];
   /** Maps an epoch to its topology. */
-  readonly #known = new Map<number, Known>();
+  readonly #known = new Map<number, KnownTopology>();
   /** Maps a node name to the epochs that the node adopted, in chronological order. */
-  readonly #taken = new Map<string, Taken[]>();
+  readonly #adoptions = new Map<string, Adoption[]>();
   #latest: PlacedTopology;
 
   constructor(first: PlacedTopology) {
@@ -44,8 +44,8 @@ export class Chronicle {
   /** Records that the node routes by this topology from now on. */
   note(name: string, topology: PlacedTopology, atMs: number): void {
     const { epoch } = topology;
-    const taken = this.#taken.get(name) ?? [];
-    this.#taken.set(name, taken);
+    const taken = this.#adoptions.get(name) ?? [];
+    this.#adoptions.set(name, taken);
     if (taken.at(-1)?.epoch === epoch) return;
     taken.push({ epoch, atMs });
     const known = this.#known.get(epoch);
@@ -71,7 +71,7 @@ export class Chronicle {
    * `startMs` and completed in `epoch`.
    */
   during(name: string, startMs: number, epoch: number): PlacedTopology[] {
-    const taken = this.#taken.get(name)?.findLast(({ atMs }) => atMs <= startMs);
+    const taken = this.#adoptions.get(name)?.findLast(({ atMs }) => atMs <= startMs);
     return this.between(taken?.epoch ?? 1, epoch);
   }
 
@@ -90,7 +90,7 @@ function textOf(topology: PlacedTopology): string {
 }
 
 /** Returns the names of the nodes that must receive the writes of `keyspace/key`. */
-export function holdersIn(topology: PlacedTopology, key: string): string[] {
+export function replicasOf(topology: PlacedTopology, key: string): string[] {
   const { keyspace, slot } = slotAtOf(key);
   return namesIn(topology, topology.holders(topology.keyspace(keyspace, slot), slot));
 }
@@ -99,19 +99,23 @@ export function holdersIn(topology: PlacedTopology, key: string): string[] {
  * Returns the replica sets, as node names, from which a read quorum may come: one set for a stable
  * slot, or both the old and the new set while the slot is switching.
  */
-export function readersIn(topology: PlacedTopology, key: string): string[][] {
+export function readSetsOf(topology: PlacedTopology, key: string): string[][] {
   const { keyspace, slot } = slotAtOf(key);
   const isFilling = topology.stageOf(slot) === FILLING;
-  return sidesIn(topology, keyspace, slot).slice(0, isFilling ? 1 : 2);
+  return replicaSetsOf(topology, keyspace, slot).slice(0, isFilling ? 1 : 2);
 }
 
 /** Returns the replica sets in each of which a write needs a quorum. */
-export function writersIn(topology: PlacedTopology, key: string): string[][] {
+export function writeSetsOf(topology: PlacedTopology, key: string): string[][] {
   const { keyspace, slot } = slotAtOf(key);
-  return sidesIn(topology, keyspace, slot);
+  return replicaSetsOf(topology, keyspace, slot);
 }
 
-function sidesIn(topology: PlacedTopology, number: Keyspace['number'], slot: Slot): string[][] {
+function replicaSetsOf(
+  topology: PlacedTopology,
+  number: Keyspace['number'],
+  slot: Slot,
+): string[][] {
   const keyspace = topology.keyspace(number, slot);
   const other = topology.otherSide(keyspace, slot);
   const sides = [topology.primaries(keyspace, slot), ...(other ? [other.primaries] : [])];

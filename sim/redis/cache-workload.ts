@@ -1,5 +1,5 @@
-// Client tracking. Caches keep reading whatever they lack, while each key is written only once. So
-// no later write hides an invalidation that was missed.
+// A workload for client tracking. Caching clients keep reading the keys that they have not cached,
+// while each key is written only once, so no later write can hide a missed invalidation.
 //
 //   stale cache    a cache differs from the cluster although the cluster is healthy and at rest
 //   useless cache  a cache loses its entries although nothing changes
@@ -14,7 +14,10 @@ const PREFIX = 'cached:';
 const KEYS_UNDER_FAULTS = 30;
 const WRITE_PAUSE_MS = 300;
 const TTL_MS = 300;
-/** Ample for an invalidation in a healthy cluster, and too short for the periodic reset. */
+/**
+ * Time to wait for invalidations. It is ample in a healthy cluster, but shorter than the interval
+ * of the periodic cache reset.
+ */
 const SETTLE_MS = 600;
 
 export class CacheWorkload implements Workload {
@@ -38,10 +41,10 @@ export class CacheWorkload implements Workload {
     await this.#checkHealthy('before');
   }
 
-  async run(isOver: () => boolean): Promise<void> {
+  async run(isFinished: () => boolean): Promise<void> {
     const { world } = this.#cluster;
     const keepFilled = async (cache: CachingClient) => {
-      while (!isOver()) {
+      while (!isFinished()) {
         await cache.fill(this.#keys);
         await world.sleep(this.#random.exponential(200));
       }

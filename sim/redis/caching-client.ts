@@ -28,7 +28,7 @@ export class CachingClient {
     this.name = `the ${options.broadcast ? 'BCAST ' : ''}cache on ${options.node}`;
   }
 
-  /** Reads the keys that the cache lacks. A read that fails is not repeated. */
+  /** Reads the keys that are missing from the cache. A failed read is not retried. */
   async fill(keys: readonly string[]): Promise<void> {
     const reader = await this.#connect();
     const read = (key: string) => {

@@ -1,5 +1,5 @@
-// Pub/sub and keyspace events. A subscriber on each node listens to a channel and to the events of
-// the keys `event:*`, while a client on each node publishes and writes.
+// A workload for pub/sub and keyspace events. A subscriber on each node listens to a channel and to
+// the events of the keys `event:*`, while a client on each node publishes and writes.
 //
 //   delivered twice     a subscriber got a message or an event more than once
 //   out of order        messages of one connection overtook each other
@@ -22,7 +22,7 @@ export class ChannelWorkload implements Workload {
   readonly findings: string[] = [];
   readonly #cluster: RedisCluster;
   readonly #random: SimRandom;
-  /** The latest subscriber of each node, with what it has received. */
+  /** Maps each node to its latest subscriber and the messages that the subscriber has received. */
   readonly #subscribers = new Map<string, { client: RedisClient; received: Set<string> }>();
   readonly #everReceived = new Set<string>();
   readonly #refusedKeys: string[] = [];
@@ -38,16 +38,19 @@ export class ChannelWorkload implements Workload {
     await this.#checkDelivery();
   }
 
-  /** Needed again only after all nodes have been down together. */
+  /**
+   * Enables keyspace events. Must be called again only after all nodes have been down at the same
+   * time.
+   */
   async enableEvents(): Promise<void> {
     const client = this.#cluster.connect(this.#random.pick(this.#cluster.names));
     await client.send('CONFIG', 'SET', 'notify-keyspace-events', 'K$x');
     client.close();
   }
 
-  async run(isOver: () => boolean): Promise<void> {
+  async run(isFinished: () => boolean): Promise<void> {
     const runClient = async (name: string) => {
-      while (!isOver()) {
+      while (!isFinished()) {
         const client = this.#cluster.connect(name);
         const publisher = this.#nextNumber++;
         do {
@@ -58,7 +61,7 @@ export class ChannelWorkload implements Workload {
             client.send('PUBLISH', CHANNEL, `${publisher} ${this.#nextNumber++}`);
           const [written] = await Promise.all([client.send('SET', key, 'x'), publish(), publish()]);
           if (outcomeOf(written) === 'refused') this.#refusedKeys.push(key);
-        } while (!client.isClosed && !isOver());
+        } while (!client.isClosed && !isFinished());
       }
     };
     await Promise.all(this.#cluster.names.map(runClient));
@@ -79,7 +82,8 @@ export class ChannelWorkload implements Workload {
       const client = this.#cluster.connect(name);
       const message = `${this.#nextNumber++} 1`;
       const count = await client.send('PUBLISH', CHANNEL, message);
-      if (count !== names.length) this.findings.push(`not delivered: ${name} counts ${count}`);
+      if (count !== names.length)
+        this.findings.push(`not delivered: PUBLISH on ${name} counted ${count} subscribers`);
       expected.push(message);
       // Several keys, so that every node leads the slot of some key.
       for (let n = 0; n < 4; n++) {
@@ -92,11 +96,12 @@ export class ChannelWorkload implements Workload {
     await world.sleep(TTL_MS + DELIVERY_MS);
     for (const name of names) {
       const missed = expected.filter((each) => !this.#subscribers.get(name)?.received.has(each));
-      if (missed.length > 0) this.findings.push(`not delivered: ${name} misses ${missed}`);
+      if (missed.length > 0)
+        this.findings.push(`not delivered: the subscriber on ${name} missed ${missed}`);
     }
   }
 
-  /** Connects a subscriber to the node, unless it has one. */
+  /** Connects a subscriber to the node, unless the node already has a connected subscriber. */
   async #subscribe(name: string): Promise<void> {
     if (this.#subscribers.get(name)?.client.isClosed === false) return;
     const client = this.#cluster.connect(name);

@@ -2,10 +2,10 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Story } from './test-story.ts';
+import { RedisScenario } from './test-scenario.ts';
 
-test('a key that expires is reported once, also if written before events were on', async () => {
-  const story = await Story.begin();
+test('an expiry is reported once, even for keys written before events were on', async () => {
+  const story = await RedisScenario.begin();
   const subscriber = await story.connect('n3', 'SUBSCRIBE __keyevent@0__:expired');
   const [earlier, later] = ['earlier', 'later'].map((prefix) => {
     return Array.from({ length: 50 }, (_, n) => `${prefix}${n}`);
@@ -16,12 +16,12 @@ test('a key that expires is reported once, also if written before events were on
   await story.connect('n2', 'SET kept x PX 1000', 'SET prolonged x PX 1000');
   await story.connect('n1', 'PERSIST kept', 'PEXPIRE prolonged 1500');
   await story.world.runFor(3_000);
-  const heard = subscriber.pushes.map((push) => push[2]);
-  deepEqual(heard.sort(), [...earlier, ...later, 'prolonged'].sort());
+  const received = subscriber.pushes.map((push) => push[2]);
+  deepEqual(received.sort(), [...earlier, ...later, 'prolonged'].sort());
 });
 
-test('messages go on when a node dies, and that node takes part again', async () => {
-  const story = await Story.begin();
+test('pub/sub survives a node crash, and the restarted node rejoins', async () => {
+  const story = await RedisScenario.begin();
   const subscriber = await story.connect('n1', 'SUBSCRIBE news');
   story.cluster.crash('n3');
   const messages = Array.from({ length: 100 }, (_, n) => String(n));

@@ -1,4 +1,4 @@
-// Requests for copies that must be read from the disk travel in batches too.
+// Checks that requests are also batched when their keys must be read from disk.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -14,7 +14,7 @@ const OPTIONS = {
   antiEntropyMs: 3_600_000,
 };
 
-test('reads, puts and deletes of keys on the disk wait for it, and then join a batch', async () => {
+test('reads, puts and deletes of cold keys wait for the disk and then join a batch', async () => {
   const world = new SimWorld(1);
   const cluster = await RedisCluster.started(world, 4, OPTIONS);
   const client = cluster.connect('n1');
@@ -55,7 +55,7 @@ test('reads, puts and deletes of keys on the disk wait for it, and then join a b
   await world.settle(cluster.closeAll());
 });
 
-test('a read finds a write that its coordinator lacks on the disk of a replica', async () => {
+test('a read finds a write that is only on the disks of other replicas', async () => {
   const world = new SimWorld(1);
   const cluster = await RedisCluster.started(world, 3, OPTIONS);
   const sendAll = async (name: string, command: (key: string) => Word[]) => {

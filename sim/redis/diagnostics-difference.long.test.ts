@@ -1,5 +1,5 @@
-// Sends the same commands to redis-server and to a simulated cluster, and compares what MONITOR,
-// SLOWLOG, INFO, OBJECT and WATCH make of them. Where the two must differ, the test states both
+// Sends the same commands to redis-server and to a simulated cluster, and compares the results of
+// MONITOR, SLOWLOG, INFO, OBJECT and WATCH. Where the two must differ, the test states both
 // results; docs/reference/redis.md lists these differences.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
@@ -17,12 +17,14 @@ import { RedisClient, ReplyError, type Value } from './redis-client.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import type { SimSocket } from './sim-socket.ts';
 
-/** Redis or Kvorum. */
+/** The common interface of redis-server and the simulated Kvorum cluster. */
 interface Server {
   /** `node` matters only to Kvorum. */
   connect(node?: string): RedisClient;
-  /** Sends one line, quoted as for redis-cli. Errors become their first word. */
-  ask(client: RedisClient, line: string): Promise<Value>;
+  /**
+   * Sends one command line, quoted as for redis-cli. An error reply is reduced to its first word.
+   */
+  sendLine(client: RedisClient, line: string): Promise<Value>;
   pass(ms: number): Promise<void>;
 }
 
@@ -36,7 +38,7 @@ const SCRIPT =
   `"redis.call('set', KEYS[1], 'x') redis.pcall('incr', KEYS[1]) ` +
   `return redis.call('get', '{k}no')"`;
 
-/** A little of everything that the diagnostics treat in a special way. */
+/** Sample traffic with every kind of command that the diagnostics treat specially. */
 const TRAFFIC = [
   ...[
     'CLIENT SETNAME app',
@@ -88,7 +90,7 @@ const TRAFFIC = [
   ],
 ];
 
-/** Each runs once on keys that exist and once on keys that do not. */
+/** Commands that each run once on existing keys and once on missing keys. */
 const KEY_COMMANDS = [
   ...['GET k', 'MGET k {k}2', 'EXISTS k', 'TYPE k', 'TTL k', 'PTTL k', 'EXPIRETIME k', 'STRLEN k'],
   ...['GETRANGE k 0 1', 'TOUCH k', 'GETSET k 1', 'GETDEL k', 'GETEX k', 'GETEX k EX 100', 'DUMP k'],
@@ -115,7 +117,10 @@ const KEY_COMMANDS = [
   ...['MEMORY USAGE k', 'SCAN 0', 'KEYS *', 'DBSIZE', 'FLUSHDB', 'FLUSHALL'],
 ];
 
-/** Fields of Redis about forks, replicas, its allocator and its other internals. */
+/**
+ * INFO fields that Kvorum omits because they describe Redis internals such as forks, replication
+ * and the allocator.
+ */
 const ABSENT_FIELDS = [
   /^(atomicvar_api|gcc_version|multiplexing_api|monotonic_clock|lru_clock|(configured_)?hz)$/,
   /^(redis_git_\w+|redis_build_id|process_supervised|executable|config_file|io_thread\w+)$/,
@@ -126,7 +131,7 @@ const ABSENT_FIELDS = [
   /^(dump_payload_sanitizations|total_(reads|writes)_processed|used_cpu_\w+_main_thread)$/,
 ];
 
-describe('diagnostics beside redis-server', requires('redis7'), () => {
+describe('diagnostics compared with redis-server', requires('redis7'), () => {
   const world = new SimWorld(1);
   let process: TestRedisServer;
   let cluster: RedisCluster;
@@ -146,28 +151,31 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
       });
       return opened(client);
     },
-    ask: send,
+    sendLine: send,
     pass: sleep,
   };
   const kvorum: Server = {
     connect: (node = 'n1') => opened(cluster.connect(node)),
-    ask: (client, line) => world.settle(send(client, line)),
+    sendLine: (client, line) => world.settle(send(client, line)),
     pass: (ms) => world.runFor(ms),
   };
 
-  async function askAll(server: Server, client: RedisClient, lines: readonly string[]) {
+  async function sendLines(server: Server, client: RedisClient, lines: readonly string[]) {
     const replies: Value[] = [];
-    for (const line of lines) replies.push(await server.ask(client, line));
+    for (const line of lines) replies.push(await server.sendLine(client, line));
     return replies;
   }
 
-  /** The results of Kvorum and of Redis, each of which starts without keys and statistics. */
+  /**
+   * Runs `run` against Kvorum and Redis, each with keys and statistics cleared, and returns both
+   * results.
+   */
   async function onBoth<Result>(run: (server: Server, client: RedisClient) => Promise<Result>) {
     const results: Result[] = [];
     for (const server of [kvorum, redis]) {
       const client = server.connect();
       const threshold = 'CONFIG SET slowlog-log-slower-than 10000';
-      await askAll(server, client, ['FLUSHALL', threshold, 'SLOWLOG RESET', 'CONFIG RESETSTAT']);
+      await sendLines(server, client, ['FLUSHALL', threshold, 'SLOWLOG RESET', 'CONFIG RESETSTAT']);
       results.push(await run(server, client));
       for (const each of clients) each.close();
       clients = [];
@@ -176,14 +184,16 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
   }
 
   async function info(server: Server, client: RedisClient, section: string) {
-    const lines = String(await server.ask(client, `INFO ${section}`)).matchAll(/^(.+?):(.*)\r$/gm);
+    const lines = String(await server.sendLine(client, `INFO ${section}`)).matchAll(
+      /^(.+?):(.*)\r$/gm,
+    );
     return Object.fromEntries([...lines].map(([, name, value]) => [name as string, value]));
   }
 
   before(async () => {
     process = await TestRedisServer.start();
     // A purge of tombstones aborts the transactions that watch a missing key of its slot.
-    const options = { keyspaces: KEYSPACES, purgeRestMs: 3_600_000 };
+    const options = { keyspaces: KEYSPACES, purgePauseMs: 3_600_000 };
     cluster = await RedisCluster.started(world, 3, options);
   });
   after(() => process.stop());
@@ -191,25 +201,25 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
   it('MONITOR shows the same lines', async () => {
     const [ours, theirs] = await onBoth(async (server, client) => {
       const monitor = server.connect();
-      await server.ask(monitor, 'MONITOR');
-      await askAll(server, client, TRAFFIC);
-      const replies = await askAll(server, monitor, ['RESET']);
+      await server.sendLine(monitor, 'MONITOR');
+      await sendLines(server, client, TRAFFIC);
+      const replies = await sendLines(server, monitor, ['RESET']);
       const lines = monitor.pushes.map(([line]) => {
         return String(line)
           .replace(/^\d+\.\d{6} (\[\d+) \S+:\d+\]/, '$1 client]')
           .replace(/^[\d.]+ /, '');
       });
-      await server.ask(client, 'ECHO unseen');
-      await server.ask(monitor, 'PING');
+      await server.sendLine(client, 'ECHO unseen');
+      await server.sendLine(monitor, 'PING');
       return { lines, replies, afterReset: monitor.pushes.length - lines.length };
     });
     ok(theirs.lines.includes('[0 lua] "incr" "k"'));
     deepEqual(ours, theirs);
   });
 
-  it('MONITOR shows a transaction once although it ran again, and cuts large values', async () => {
+  it('MONITOR shows a retried transaction once and truncates large values', async () => {
     const [monitor, one, other] = [kvorum.connect(), kvorum.connect(), kvorum.connect('n2')];
-    await kvorum.ask(monitor, 'MONITOR');
+    await kvorum.sendLine(monitor, 'MONITOR');
     const increment = (client: RedisClient) =>
       send(client, `EVAL "redis.call('incr',KEYS[1])" 1 n`);
     await world.settle(
@@ -219,21 +229,25 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     equal(monitor.pushes.filter(([line]) => String(line).includes('lua] "incr"')).length, 20);
     const large = monitorLine([Buffer.alloc(257 * 1024, 'x'), Buffer.from('y')], '0 lua', 0);
     match(large, /xx\.\.\. \(1024 more bytes\)" "\.\.\. \(1 more arguments\)"$/);
-    equal(await kvorum.ask(monitor, 'GET n'), '40', 'Redis refuses that on this connection');
+    equal(
+      await kvorum.sendLine(monitor, 'GET n'),
+      '40',
+      'unlike Redis, Kvorum accepts GET on a MONITOR connection',
+    );
     monitor.close();
   });
 
   it('SLOWLOG has the same entries', async () => {
     const [ours, theirs] = await onBoth(async (server, client) => {
-      await server.ask(client, 'CONFIG SET slowlog-log-slower-than 0');
-      await askAll(server, client, TRAFFIC);
-      const entries = (await server.ask(client, 'SLOWLOG GET -1')) as Value[][];
+      await server.sendLine(client, 'CONFIG SET slowlog-log-slower-than 0');
+      await sendLines(server, client, TRAFFIC);
+      const entries = (await server.sendLine(client, 'SLOWLOG GET -1')) as Value[][];
       const newest = entries[0]?.[0] as number;
       const shown = entries.map(([id, , , words]) => [newest - (id as number), words]);
       const name = entries.find(([, , , words]) => String(words) === 'PING')?.[5];
-      await server.ask(client, 'CONFIG SET slowlog-max-len 2');
-      const length = await server.ask(client, 'SLOWLOG LEN');
-      await server.ask(client, 'CONFIG SET slowlog-max-len 128');
+      await server.sendLine(client, 'CONFIG SET slowlog-max-len 2');
+      const length = await server.sendLine(client, 'SLOWLOG LEN');
+      await server.sendLine(client, 'CONFIG SET slowlog-max-len 128');
       return { shown, name, length };
     });
     ok(theirs.shown.length > 40);
@@ -241,12 +255,12 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     deepEqual(ours, theirs);
   });
 
-  it('SLOWLOG has every slow SET that is not pipelined, a slow EXEC, no password', async () => {
+  it('SLOWLOG records slow unpipelined SETs and a slow EXEC, but no password', async () => {
     const client = kvorum.connect();
-    await askAll(kvorum, client, ['CONFIG SET slowlog-log-slower-than 10000', 'SLOWLOG RESET']);
+    await sendLines(kvorum, client, ['CONFIG SET slowlog-log-slower-than 10000', 'SLOWLOG RESET']);
     const lines = ['SET a 1', 'set b 2 EX 100', 'SET c 3', 'EXEC'];
     for (const line of lines) {
-      if (line === 'EXEC') await askAll(kvorum, client, ['MULTI', 'SET d 4']);
+      if (line === 'EXEC') await sendLines(kvorum, client, ['MULTI', 'SET d 4']);
       for (const name of ['n2', 'n3']) world.node(name).pause();
       const reply = send(client, line);
       await world.runFor(100);
@@ -254,11 +268,11 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
       await world.settle(reply);
     }
     const logged = async (count: number) => {
-      const entries = (await kvorum.ask(client, `SLOWLOG GET ${count}`)) as string[][][];
+      const entries = (await kvorum.sendLine(client, `SLOWLOG GET ${count}`)) as string[][][];
       return entries.map((entry) => entry[3]?.join(' ')).reverse();
     };
     deepEqual(await logged(-1), lines);
-    await askAll(kvorum, client, [
+    await sendLines(kvorum, client, [
       'CONFIG SET slowlog-log-slower-than 0',
       'CONFIG SET requirepass x',
     ]);
@@ -267,7 +281,7 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
 
   it('INFO counts the same calls and errors', async () => {
     const [ours, theirs] = await onBoth(async (server, client) => {
-      await askAll(server, client, TRAFFIC);
+      await sendLines(server, client, TRAFFIC);
       const fields = Object.entries(await info(server, client, 'everything'));
       const counted =
         /^(cmdstat|errorstat|latency_percentiles)_|^total_(commands|error)|^keyspace_/;
@@ -282,12 +296,12 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     deepEqual(ours, theirs);
   });
 
-  it('INFO has the same sections, and the fields that are not about internals', async () => {
+  it('INFO has the same sections and fields, except for Redis internals', async () => {
     const [ours, theirs] = await onBoth(async (server, client) => {
-      await server.ask(server.connect(), 'SUBSCRIBE a b');
-      await server.ask(server.connect(), 'PSUBSCRIBE c*');
-      await askAll(server, client, ['SET k 1', 'SET {k}2 1 EX 100']);
-      const texts = await askAll(server, client, ['INFO', 'INFO all', 'INFO CPU stats nosuch']);
+      await server.sendLine(server.connect(), 'SUBSCRIBE a b');
+      await server.sendLine(server.connect(), 'PSUBSCRIBE c*');
+      await sendLines(server, client, ['SET k 1', 'SET {k}2 1 EX 100']);
+      const texts = await sendLines(server, client, ['INFO', 'INFO all', 'INFO CPU stats nosuch']);
       const sections = texts.map((text) => String(text).match(/^# (?!Kvorum)\w+/gm));
       return { sections, fields: await info(server, client, 'default') };
     });
@@ -314,7 +328,7 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     equal((await info(kvorum, client, 'stats')).instantaneous_ops_per_sec, '0');
   });
 
-  /** The result of `observe` for each of the KEY_COMMANDS. */
+  /** Returns the result of `observe` for each of the KEY_COMMANDS, on both servers. */
   function forKeyCommands<Result>(
     observe: (server: Server, client: RedisClient, line: string) => Promise<Result>,
   ) {
@@ -322,7 +336,7 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
       const results: Record<string, Result> = {};
       for (const state of ['MSET k 1 {k}2 2', 'DEL k {k}2']) {
         for (const line of KEY_COMMANDS) {
-          await askAll(server, client, ['DEL {k}3', state]);
+          await sendLines(server, client, ['DEL {k}3', state]);
           results[`${state}; ${line}`] = await observe(server, client, line);
         }
       }
@@ -332,7 +346,7 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
 
   it('each command counts the same keyspace hits and misses', async () => {
     const [ours, theirs] = await forKeyCommands(async (server, client, line) => {
-      await askAll(server, client, ['CONFIG RESETSTAT', line]);
+      await sendLines(server, client, ['CONFIG RESETSTAT', line]);
       const { keyspace_hits: hits, keyspace_misses: misses } = await info(server, client, 'stats');
       return `${hits} ${misses}`;
     });
@@ -340,17 +354,18 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
   });
 
   const execResult = async (server: Server, client: RedisClient) => {
-    const reply = (await askAll(server, client, ['MULTI', 'SET {k}done 1', 'EXEC'])).at(-1);
+    const reply = (await sendLines(server, client, ['MULTI', 'SET {k}done 1', 'EXEC'])).at(-1);
     return reply === null ? 'aborted' : String(reply);
   };
 
   it('each command aborts the same transactions', async () => {
     const [ours, theirs] = await forKeyCommands(async (server, client, line) => {
-      await server.ask(client, 'WATCH k');
-      await server.ask(server.connect('n2'), line);
+      await server.sendLine(client, 'WATCH k');
+      await server.sendLine(server.connect('n2'), line);
       return await execResult(server, client);
     });
-    // These write although nothing changes, so the client must try again.
+    // In Kvorum these commands write even though nothing changes, so they also abort the
+    // transaction.
     const alsoAborted = [
       ...['MSET k 1 {k}2 2; SETBIT k 0 0', 'MSET k 1 {k}2 2; BITFIELD k INCRBY u8 0 0'],
       ...['DEL k {k}2; FLUSHDB', 'DEL k {k}2; FLUSHALL'],
@@ -359,7 +374,7 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     deepEqual(ours, theirs);
   });
 
-  it('WATCH treats expiry, deleted keys and other databases alike', async () => {
+  it('WATCH treats expiry, deleted keys and other databases as Redis does', async () => {
     const cases = [
       'SET k 1 PX 200; WATCH k; wait',
       'SET k 1 PX 1; wait; WATCH k',
@@ -385,17 +400,17 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
         for (const line of ['FLUSHALL', ...steps.split('; ')]) {
           await (line === 'wait'
             ? server.pass(steps.includes('200') ? 250 : 5)
-            : server.ask(client, line));
+            : server.sendLine(client, line));
         }
         results[steps] = await execResult(server, client);
       }
       return results;
     });
-    // A transaction has one keyspace.
+    // A Kvorum transaction is limited to one keyspace.
     deepEqual(ours, { ...theirs, 'WATCH k; SELECT 1': '-ERR' });
   });
 
-  it('OBJECT describes a value by its content, whereas Redis knows its history', async () => {
+  it('OBJECT derives the encoding from the value, not from its history as in Redis', async () => {
     const writes = [
       ...['SET k 12345', 'SET k -1', 'SET k 012', 'SET k 1.5', 'SET k ""', 'INCRBY k 12345'],
       ...['SET k 9223372036854775807', 'SET k 9223372036854775808', `SET k ${'x'.repeat(44)}`],
@@ -404,8 +419,8 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     const [ours, theirs] = await onBoth(async (server, client) => {
       const results: Record<string, string> = {};
       for (const line of writes) {
-        const questions = ['ENCODING', 'REFCOUNT', 'FREQ'].map((each) => `OBJECT ${each} k`);
-        results[line] = (await askAll(server, client, ['DEL k', line, ...questions]))
+        const queries = ['ENCODING', 'REFCOUNT', 'FREQ'].map((each) => `OBJECT ${each} k`);
+        results[line] = (await sendLines(server, client, ['DEL k', line, ...queries]))
           .slice(2)
           .join();
       }
@@ -414,8 +429,8 @@ describe('diagnostics beside redis-server', requires('redis7'), () => {
     const byContent = { 'SETRANGE k 0 ab': 'embstr,1,-ERR', 'SETBIT k 1 1': 'embstr,1,-ERR' };
     deepEqual(ours, { ...theirs, ...byContent, 'SET k 1': 'int,1,-ERR' });
     const client = kvorum.connect();
-    await kvorum.ask(client, 'SET k 1');
+    await kvorum.sendLine(client, 'SET k 1');
     await kvorum.pass(3_000);
-    equal(await kvorum.ask(client, 'OBJECT IDLETIME k'), 0);
+    equal(await kvorum.sendLine(client, 'OBJECT IDLETIME k'), 0);
   });
 });

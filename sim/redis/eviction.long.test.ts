@@ -1,5 +1,6 @@
-// Eviction on six nodes while one crashes, returns, and another joins. Clients write keys with an
-// expiry through all nodes, and make some permanent again. The oracle checks at each rest:
+// Tests eviction on six nodes while one node crashes and returns and another node joins. Clients
+// write keys with an expiry through all nodes and make some of them permanent. Whenever the cluster
+// is idle, the oracle checks for these violations:
 //
 //   lost        a permanent key is missing, or a key is missing of which no eviction was announced
 //   back        a key is there although its eviction was announced after its last write
@@ -13,28 +14,31 @@ import { seedsFrom } from '../../src/base/test-repeats.ts';
 import { DEFAULT_RESP_LIMITS } from '../../src/server/resp/protocol/limits.ts';
 import { TINY_STORAGE } from '../cluster/cluster.ts';
 import type { RedisClient } from './redis-client.ts';
-import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
+import { CacheScenario, KEY_BYTES, keysNamed, VALUE } from './test-cache-scenario.ts';
 
 const LIMIT_KEYS = 150;
 const KEYS_PER_STEP = 10;
 
 class EvictionOracle {
-  readonly #story: CacheStory;
+  readonly #story: CacheScenario;
   readonly #subscriber: RedisClient;
   readonly #unused = keysNamed('k', 9_999);
   readonly #volatile = new Set<string>();
   readonly #permanent = new Set<string>();
-  /** Keys with a write of unknown outcome. */
+  /** Keys with a write whose outcome is unknown. */
   readonly #doubtful = new Set<string>();
-  /** Evictions that nodes had counted when they crashed. */
+  /** Number of evictions that nodes had counted before they crashed. */
   #countedBefore = 0;
 
-  constructor(story: CacheStory, subscriber: RedisClient) {
+  constructor(story: CacheScenario, subscriber: RedisClient) {
     this.#story = story;
     this.#subscriber = subscriber;
   }
 
-  /** Each step also writes the key that is next to be evicted again, without an expiry. */
+  /**
+   * Writes new keys with an expiry. Each step also rewrites the next eviction candidate without an
+   * expiry.
+   */
   async flood(steps: number): Promise<void> {
     const { cluster, world } = this.#story;
     for (let step = 0; step < steps; step++) {
@@ -55,7 +59,10 @@ class EvictionOracle {
     }
   }
 
-  /** Call it at rest, since the announcements of a node are lost with it. */
+  /**
+   * Crashes a node. Call this only while the cluster is idle, because the node's unsent eviction
+   * events are lost in the crash.
+   */
   async crash(name: string): Promise<void> {
     this.#countedBefore += await this.#story.info(name, 'evicted_keys');
     this.#story.cluster.crash(name);
@@ -65,7 +72,7 @@ class EvictionOracle {
     const story = this.#story;
     await story.world.runFor(3_000);
     const all = [...this.#volatile, ...this.#permanent, ...this.#doubtful];
-    const present = new Set(await story.present(all));
+    const present = new Set(await story.existingKeys(all));
     const announced = this.#announced();
     const evicted = new Set(announced);
     const [counted, usedBytes] = [await story.evictedKeys(), await story.info('n2', 'used_memory')];
@@ -91,12 +98,12 @@ class EvictionOracle {
   }
 }
 
-test('six nodes keep their limit while a node is down and slots move', async () => {
+test('six nodes enforce the size limit while a node is down and slots migrate', async () => {
   for (const seed of seedsFrom(1, 1)) {
     const storage = { ...TINY_STORAGE, memtableBytesMax: 16_384, segmentBytesMax: 65_536 };
-    // Keys on disk and frequent purges cost several times as much.
-    const options = seed === 1 ? { antiEntropyMs: 5_000 } : { storage, purgeRestMs: 2_000 };
-    const story = await CacheStory.begin(options, 6, seed);
+    // Seed 1 avoids keys on disk and frequent purges, which make the run several times slower.
+    const options = seed === 1 ? { antiEntropyMs: 5_000 } : { storage, purgePauseMs: 2_000 };
+    const story = await CacheScenario.begin(options, 6, seed);
     const { cluster, world } = story;
     await story.configure('n4', 'maxmemory', LIMIT_KEYS * KEY_BYTES);
     await story.configure('n5', 'maxmemory-policy', 'volatile-lru', 'notify-keyspace-events', 'Ee');
@@ -105,7 +112,7 @@ test('six nodes keep their limit while a node is down and slots move', async () 
     await oracle.flood(25);
     await oracle.check('all up');
     await oracle.crash('n6');
-    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n6')));
+    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldSendTo(name, 'n6')));
     await oracle.flood(12);
     await oracle.check('one down');
     await world.settle(cluster.start('n6'));
@@ -121,8 +128,8 @@ test('six nodes keep their limit while a node is down and slots move', async () 
   }
 });
 
-test('a long pipeline of large values is accepted, and overshoots within its bound', async () => {
-  const story = await CacheStory.begin();
+test('a long pipeline of large values is accepted with a bounded overshoot', async () => {
+  const story = await CacheScenario.begin();
   const limit = 2 * 1024 * 1024;
   await story.configure('n1', 'maxmemory', limit, 'maxmemory-policy', 'allkeys-lru');
   const value = 'v'.repeat(15_000);
@@ -145,7 +152,7 @@ test('a long pipeline of large values is accepted, and overshoots within its bou
 });
 
 test('a slot that is too large for a key list loses its oldest keys', async () => {
-  const story = await CacheStory.begin();
+  const story = await CacheScenario.begin();
   const keys = keysNamed('{tag}'.padEnd(200, '.'), 600);
   for (let from = 0; from < keys.length; from += 100) {
     await story.write('n1', keys.slice(from, from + 100));
@@ -154,7 +161,7 @@ test('a slot that is too large for a key list loses its oldest keys', async () =
   const keyBytes = KEY_BYTES + 199;
   await story.configure('n1', 'maxmemory', 505 * keyBytes, 'maxmemory-policy', 'allkeys-lru');
   await story.world.runFor(1_000);
-  const present = await story.present(keys);
+  const present = await story.existingKeys(keys);
   ok(present.length >= 495 && present.length <= 505, `${present.length} keys`);
   ok(keys.slice(200).every((key) => present.includes(key)));
 });

@@ -1,17 +1,17 @@
-// Size limits and eviction, as clients of the Redis servers see them. eviction.long.test.ts has the
-// runs with faults.
+// Tests size limits and eviction as Redis clients see them. The runs with faults are in
+// eviction.long.test.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { KEYSPACES } from '../cluster/cluster.ts';
-import { CacheStory, KEY_BYTES, keysNamed, VALUE } from './test-cache-story.ts';
+import { CacheScenario, KEY_BYTES, keysNamed, VALUE } from './test-cache-scenario.ts';
 
 const OOM = /^OOM command not allowed when used memory > 'maxmemory'\./;
 
-test('the limit outlasts restarts, and reaches nodes that were down or join', async () => {
-  const story = await CacheStory.begin();
+test('the size limit survives restarts and reaches returning and new nodes', async () => {
+  const story = await CacheScenario.begin();
   story.cluster.crash('n3');
   await story.configure('n2', 'maxmemory', '1g', 'maxmemory-policy', 'AllKeys-LFU');
   await story.configure('n1', 'maxmemory-samples', 10);
@@ -28,8 +28,8 @@ test('the limit outlasts restarts, and reaches nodes that were down or join', as
   }
 });
 
-test('noeviction refuses new data until keys are deleted, expire or are flushed', async () => {
-  const story = await CacheStory.begin();
+test('noeviction rejects new data until keys are deleted, expire or are flushed', async () => {
+  const story = await CacheScenario.begin();
   await story.configure('n1', 'maxmemory', 20 * KEY_BYTES);
   const keys = keysNamed('k', 20);
   await story.write('n1', keys);
@@ -50,7 +50,7 @@ test('noeviction refuses new data until keys are deleted, expire or are flushed'
   match(await story.errorOf('n1', 'SET', 'a', 'b'), OOM);
   await story.world.runFor(2_000);
   await story.write('n2', ['k0000']);
-  deepEqual(await story.present(keys), keys);
+  deepEqual(await story.existingKeys(keys), keys);
   equal(await story.send('n1', 'FLUSHALL'), 'OK');
   await story.write('n3', keys);
   equal(await story.evictedKeys(), 0);
@@ -58,7 +58,7 @@ test('noeviction refuses new data until keys are deleted, expire or are flushed'
 
 test('keys that are read through any node survive a flood of new keys', async () => {
   for (const policy of ['allkeys-lru', 'allkeys-lfu']) {
-    const story = await CacheStory.begin();
+    const story = await CacheScenario.begin();
     await story.configure('n1', 'maxmemory', 90 * KEY_BYTES, 'maxmemory-policy', policy);
     const hot = keysNamed('h', 20);
     await story.write('n1', hot);
@@ -69,7 +69,7 @@ test('keys that are read through any node survive a flood of new keys', async ()
       await story.world.runFor(30);
     }
     await story.world.runFor(500);
-    deepEqual(await story.present(hot), hot, policy);
+    deepEqual(await story.existingKeys(hot), hot, policy);
     const size = (await story.send('n1', 'DBSIZE')) as number;
     ok(size >= 85 && size <= 90, `${size} keys`);
     equal(await story.evictedKeys(), 220 - size);
@@ -77,7 +77,7 @@ test('keys that are read through any node survive a flood of new keys', async ()
 });
 
 test('volatile policies evict only keys with an expiry, and then answer OOM', async () => {
-  const story = await CacheStory.begin();
+  const story = await CacheScenario.begin();
   const lasting = keysNamed('p', 40);
   for (const policy of ['volatile-lru', 'volatile-lfu', 'volatile-random', 'volatile-ttl']) {
     await story.send('n1', 'FLUSHALL');
@@ -88,16 +88,16 @@ test('volatile policies evict only keys with an expiry, and then answer OOM', as
     await story.write('n2', soon, 'EX', 100);
     await story.world.runFor(300);
     ok((await story.info('n3', 'used_memory')) <= 40 * KEY_BYTES, policy);
-    if (policy === 'volatile-ttl') deepEqual(await story.present(late), late);
+    if (policy === 'volatile-ttl') deepEqual(await story.existingKeys(late), late);
     await story.write('n1', lasting.slice(10));
     await story.world.runFor(300);
     match(await story.errorOf('n2', 'SET', 'a', 'b', 'EX', 9), OOM);
-    deepEqual(await story.present([...lasting, ...late, ...soon]), lasting, policy);
+    deepEqual(await story.existingKeys([...lasting, ...late, ...soon]), lasting, policy);
   }
 });
 
 test('expired keys make room before any live key is evicted', async () => {
-  const story = await CacheStory.begin();
+  const story = await CacheScenario.begin();
   await story.configure('n1', 'maxmemory', 100 * KEY_BYTES, 'maxmemory-policy', 'allkeys-lru');
   const live = keysNamed('k', 90);
   await story.write('n1', live.slice(0, 40));
@@ -105,15 +105,15 @@ test('expired keys make room before any live key is evicted', async () => {
   await story.world.runFor(25);
   await story.write('n2', live.slice(40));
   await story.world.runFor(500);
-  deepEqual(await story.present(live), live);
+  deepEqual(await story.existingKeys(live), live);
 });
 
-test('maxmemory leaves other keyspaces alone, which may have limits of their own', async () => {
+test('maxmemory does not affect other keyspaces, which may have their own limits', async () => {
   const keyspace = (number: number, name: string, own: Partial<Keyspace> = {}): Keyspace => {
     return { ...DEFAULT_KEYSPACE, number: number as KeyspaceNumber, name, ...own };
   };
   const sizeLimit = { bytes: 30 * KEY_BYTES, policy: 'allkeys-random', samples: 5 } as const;
-  const story = await CacheStory.begin({
+  const story = await CacheScenario.begin({
     keyspaces: [
       ...KEYSPACES,
       keyspace(2, 'locks', { isLinearizable: true, isSloppy: false }),
@@ -138,13 +138,13 @@ test('maxmemory leaves other keyspaces alone, which may have limits of their own
 });
 
 test('an eviction loses to a write that its node has not received', async () => {
-  const story = await CacheStory.begin({ antiEntropyMs: 5_000 });
+  const story = await CacheScenario.begin({ antiEntropyMs: 5_000 });
   const keys = keysNamed('k', 60);
   await story.write('n1', keys, 'EX', 9_000);
   await story.configure('n1', 'maxmemory', 80 * KEY_BYTES, 'maxmemory-policy', 'volatile-lru');
   story.world.network.isolate('n1');
   await story.world.runFor(8_000);
-  // The majority makes the keys permanent. Then n1, which still has them with an expiry, evicts.
+  // The majority makes the keys permanent. Then n1, whose copies still have an expiry, evicts them.
   await story.write('n2', keys);
   await story.world.runFor(1_000);
   await story.configure('n1', 'maxmemory', 10 * KEY_BYTES);
@@ -152,11 +152,11 @@ test('an eviction loses to a write that its node has not received', async () => 
   ok((await story.info('n1', 'evicted_keys')) >= 50);
   story.world.network.rejoin('n1');
   await story.world.runFor(10_000);
-  deepEqual(await story.present(keys), keys);
+  deepEqual(await story.existingKeys(keys), keys);
 });
 
-test('evictions invalidate client caches, and OBJECT tells what they go by', async () => {
-  const story = await CacheStory.begin();
+test('evictions invalidate client caches, and OBJECT reports idle time and frequency', async () => {
+  const story = await CacheScenario.begin();
   await story.configure('n1', 'maxmemory-policy', 'allkeys-lru');
   await story.write('n1', ['k']);
   await story.world.runFor(3_100);

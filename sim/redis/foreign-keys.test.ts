@@ -1,4 +1,4 @@
-// What Redis clients get from a node that holds only some of their keys.
+// Tests what Redis clients receive from a node that is a replica for only some of their keys.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -11,7 +11,7 @@ import { RedisCluster } from './redis-cluster.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`);
 
-test('a node serves keys that it does not hold', async (t) => {
+test('a node serves keys for which it is not a replica', async (t) => {
   const world = new SimWorld(1);
   const cluster = await RedisCluster.started(world, 5, { storage: {}, antiEntropyMs: 3_600_000 });
   const { counters } = (cluster.node('n1') as Node).plain;
@@ -20,7 +20,8 @@ test('a node serves keys that it does not hold', async (t) => {
     const replies = await world.settle(Promise.all(commands.map((words) => to.send(...words))));
     return replies.map((reply) => (reply instanceof ReplyError ? reply.text : String(reply)));
   };
-  const countAlone = () => Object.values(counters.unbatched).reduce((sum, count) => sum + count);
+  const countUnbatched = () =>
+    Object.values(counters.unbatched).reduce((sum, count) => sum + count);
   const foreign = KEYS.filter((key) => !cluster.holders(`0/${key}`).includes('n1'));
   const writeAndRead = async (value: string) => {
     const commands = foreign.flatMap((key) => [
@@ -36,15 +37,15 @@ test('a node serves keys that it does not hold', async (t) => {
   // The first requests make the node read the clocks of its peers.
   await writeAndRead('first');
 
-  await t.test('in batches for a plain client, also with MSET, MGET and an expiry', async () => {
-    const [alone, forwarded] = [countAlone(), counters.batched.forwarded];
+  await t.test('in batches for a non-cluster client, including MSET, MGET and expiry', async () => {
+    const [alone, forwarded] = [countUnbatched(), counters.batched.forwarded];
     await writeAndRead('second');
     assert.equal(counters.batched.forwarded - forwarded, 2 * foreign.length);
     assert.match((await sendAll([['TTL', foreign[0] as string]])).join(), /^(99|100)$/);
     assert.deepEqual(await sendAll([['MSET', ...KEYS.flatMap((key) => [key, key])]]), ['OK']);
     await world.runFor(100);
     assert.deepEqual(await sendAll([['MGET', ...KEYS]]), [KEYS.join()]);
-    assert.equal(countAlone(), alone);
+    assert.equal(countUnbatched(), alone);
     const [info = ''] = await sendAll([['INFO', 'kvorum']]);
     const batched = counters.batched.local + counters.batched.forwarded;
     assert.ok(
@@ -66,7 +67,7 @@ test('a node serves keys that it does not hold', async (t) => {
   });
 
   await t.test('with single requests to peers of the previous release', async (previous) => {
-    const { supports, ask } = RemotePeers.prototype;
+    const { supports, sendRequest } = RemotePeers.prototype;
     const kinds = new Set<string>();
     previous.mock.method(
       RemotePeers.prototype,
@@ -77,15 +78,15 @@ test('a node serves keys that it does not hold', async (t) => {
     );
     previous.mock.method(
       RemotePeers.prototype,
-      'ask',
-      function (this: RemotePeers, ...args: Parameters<typeof ask>) {
+      'sendRequest',
+      function (this: RemotePeers, ...args: Parameters<typeof sendRequest>) {
         kinds.add(args[1].request.kind);
-        ask.apply(this, args);
+        sendRequest.apply(this, args);
       },
     );
     await writeAndRead('third');
     cluster.crash('n2');
-    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n2')));
+    await world.runUntil(() => cluster.names.every((name) => !cluster.wouldSendTo(name, 'n2')));
     assert.deepEqual(
       await sendAll(KEYS.map((key) => ['SET', key, 'v'])),
       KEYS.map(() => 'OK'),

@@ -1,7 +1,7 @@
-// Transactions and scripts. A ledger is two keys of one slot, and each operation appends its unique
-// id to both: by MULTI … EXEC, by WATCH and SET, or by a script. Each operation also reads both
-// keys, so the final value shows the order, and every read must be a prefix of it (the list-append
-// workload of Kingsbury and Alvaro, "Elle", VLDB 2020).
+// A workload for transactions and scripts. A ledger is two keys in one slot, and each operation
+// appends its unique id to both: by MULTI … EXEC, by WATCH and SET, or by a script. Each operation
+// also reads both keys. The final value shows the order of operations, and every read must be a
+// prefix of it (the list-append workload of Kingsbury and Alvaro, "Elle", VLDB 2020).
 //
 //   torn                   an operation saw or left different values in the two keys
 //   not exactly once       an acknowledged id is missing, a refused id is there, or an id repeats
@@ -26,12 +26,12 @@ const KINDS = ['multi', 'watch', 'script', 'read'] as const;
 
 interface Operation {
   readonly kind: (typeof KINDS)[number];
-  /** What it appends; ends with a comma. */
+  /** The text that the operation appends. It ends with a comma. */
   readonly id: string;
   readonly startMs: number;
   readonly endMs: number;
   readonly outcome: Outcome;
-  /** The two keys before its writes, if the outcome is `ok`. */
+  /** The values of the two keys before the operation's writes, if the outcome is `ok`. */
   readonly seen: readonly string[];
 }
 
@@ -58,10 +58,10 @@ export class LedgerWorkload implements Workload {
     await Promise.all(this.#subscribers.map((each) => each.send('SUBSCRIBE', this.#keys[0])));
   }
 
-  async run(isOver: () => boolean): Promise<void> {
+  async run(isFinished: () => boolean): Promise<void> {
     const runClient = async () => {
       let client: RedisClient | undefined;
-      while (!isOver()) {
+      while (!isFinished()) {
         await this.#cluster.world.sleep(this.#random.exponential(200));
         if (client?.isClosed !== false) client = await this.#connect();
         await this.#operate(client, this.#random.pick(KINDS));
@@ -73,15 +73,17 @@ export class LedgerWorkload implements Workload {
   async check(): Promise<void> {
     const last = await this.#operate(await this.#connect(), 'multi');
     if (last.outcome !== 'ok') {
-      this.findings.push(`not served: a transaction is ${last.outcome} in a healthy cluster`);
+      this.findings.push(
+        `not served: a transaction had the outcome "${last.outcome}" in a healthy cluster`,
+      );
       return;
     }
     const final = `${last.seen[0]}${last.id}`;
     const ids: readonly string[] = final.match(/[^,]+,/g) ?? [];
     for (const operation of this.operations) this.#checkOperation(operation, final, ids);
     for (const { pushes } of this.#subscribers) {
-      const heard = pushes.map((push) => String(push[2]));
-      const wrong = heard.find((id, at) => !ids.includes(id) || heard.indexOf(id) < at);
+      const received = pushes.map((push) => String(push[2]));
+      const wrong = received.find((id, at) => !ids.includes(id) || received.indexOf(id) < at);
       if (wrong !== undefined) this.findings.push(`published too early: ${wrong}`);
     }
   }
@@ -94,7 +96,7 @@ export class LedgerWorkload implements Workload {
     const count = ids.filter((each) => each === id).length;
     const allowed = kind === 'read' ? [0] : { ok: [1], refused: [0], unknown: [0, 1] }[outcome];
     if (!allowed.includes(count))
-      report('not exactly once', `is ${outcome}, and ${count} times in`);
+      report('not exactly once', `had the outcome "${outcome}" but appears ${count} times`);
     if (outcome !== 'ok') return;
     const [first = '', second = ''] = seen;
     if (first !== second) report('torn', `saw …${first.slice(-30)} and …${second.slice(-30)}`);
@@ -119,7 +121,7 @@ export class LedgerWorkload implements Workload {
     const id = `#${this.#nextId++},`;
     const startMs = world.nowMs;
     const reply = await this.#send(client, kind, id);
-    // Null says that a watched key has changed.
+    // A null reply means that a watched key has changed.
     const outcome = reply === null ? 'refused' : outcomeOf(reply);
     const seen = Array.isArray(reply) ? reply.slice(0, 2).map((each) => String(each ?? '')) : [];
     const operation = { kind, id, startMs, endMs: world.nowMs, outcome, seen };

@@ -1,12 +1,13 @@
-// The commands that races.ts lets race on one key, at least one of each family, and the states in
-// which the key begins. Values differ by `side`, so that an outcome shows whose write stayed.
+// The commands that races.ts runs concurrently on one key (at least one from each command family),
+// and the initial states of the key. Values differ by `side`, so that the outcome shows which
+// command's write survived.
 
 import type { RedisClient, Value, Word } from './redis-client.ts';
 
 export interface RaceKeys {
   /** The key on which the commands race. */
   readonly key: string;
-  /** A key of another slot that only this command uses. It begins with the value 7. */
+  /** A key in another slot that only this command uses. Its initial value is 7. */
   readonly other: string;
   /** 1 for the first command of the pair, 2 for the second. */
   readonly side: number;
@@ -31,7 +32,7 @@ async function transaction(client: RedisClient, commands: readonly Word[][]): Pr
   return (await Promise.all(replies)).at(-1) as Value;
 }
 
-/** The optimistic loop of client libraries. */
+/** Runs the optimistic WATCH retry loop that client libraries use. */
 async function watchAndSet(client: RedisClient, { key, side }: RaceKeys): Promise<Value> {
   for (;;) {
     await client.send('WATCH', key);

@@ -1,4 +1,4 @@
-// The oracle in races.ts, for all pairs of commands and for each kind of keyspace.
+// Runs the oracle of races.ts for all pairs of commands and for each kind of keyspace.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -36,7 +36,7 @@ test('any two commands that race on one key end in a serial order', async () => 
 });
 
 for (const [where, cluster] of Object.entries(CLUSTERS)) {
-  test(`the same ${where}`, async () => {
+  test(`racing commands end in a serial order ${where}`, async () => {
     const only = (race: Race) => isThorough || hasSet(race);
     deepEqual(await findRaceAnomalies(2, { ...cluster, repeats: 1, only }), []);
   });

@@ -1,4 +1,5 @@
-// The quick part of the oracle in races.ts. races.long.test.ts has all pairs, and other clusters.
+// Runs a quick subset of the oracle in races.ts. races.long.test.ts covers all pairs and other
+// cluster configurations.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';

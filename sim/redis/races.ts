@@ -1,9 +1,9 @@
-// Oracle "no serial order": on a healthy cluster, two commands that race on one key end as one of
-// their two serial orders would. The replies, the final values and their expiries are compared with
-// those of running the commands one after the other on a single node. That a single node answers as
-// Redis does is tested elsewhere (redis-difference.test.ts).
+// Oracle "no serial order": on a healthy cluster, two commands that race on one key must give the
+// same result as one of their two serial orders. The replies, final values and expiries are
+// compared with those from running the commands sequentially on a single node.
+// redis-difference.test.ts checks that a single node behaves like Redis.
 //
-// Healthy means that no node or message is lost. Links are slow at random and clocks disagree, so
+// Healthy means that no node or message is lost. Links have random delays and clocks are skewed, so
 // that each step of one command can fall between any two steps of the other.
 
 import type { Keyspace } from '../../src/protocol/keyspace.ts';
@@ -24,19 +24,25 @@ export interface RaceOptions {
   /** The keyspace with the number 0; the default keyspace if undefined. */
   readonly keyspace?: Keyspace;
   readonly dataCenters?: readonly string[];
-  /** How often each pair with SET races in each state, beside one race of every pair. */
+  /**
+   * Number of times that each pair with SET races in each state, in addition to one race for every
+   * pair.
+   */
   readonly repeats: number;
-  /** Which pairs race; all by default. */
+  /** Selects the races to run. All races run by default. */
   readonly only?: (race: Race) => boolean;
 }
 
-/** Races run side by side, so that they share batches. */
+/** Number of races that run concurrently, so that they share batches. */
 const LANES = 12;
 const JITTERY_LINK = { delayMsMean: 0.3, tailChance: 0.05, tailMs: 4 };
 const CLOCK_OFFSET_MS_MAX = 2_000;
 /** The mean time between the starts of two commands: about one round trip with a sync. */
 const STAGGER_MS = 1.5;
-/** Long enough for late replicas, comparisons and purge rounds to change an outcome. */
+/**
+ * Wait before the final reads. It is long enough for late replicas, comparisons and purge rounds to
+ * change an outcome.
+ */
 const REST_MS = 1_000;
 /** Expiries are multiples of 1000 seconds, so the duration of a run does not matter. */
 const TTL_UNIT = 1_000;
@@ -45,7 +51,7 @@ const ROOMY_STORAGE = {
   reserve: { kind: 'bytes', bytes: 100 },
 } as const;
 
-/** Returns one sentence for each race that ended in no serial order. */
+/** Returns one finding for each race whose result matches no serial order. */
 export async function findRaceAnomalies(seed: number, options: RaceOptions): Promise<string[]> {
   const world = new SimWorld(seed);
   const random = world.random.fork('races');
@@ -75,12 +81,18 @@ export async function findRaceAnomalies(seed: number, options: RaceOptions): Pro
   });
 }
 
-/** Whether one command is a plain SET, which no leader orders against the other. */
+/**
+ * Returns whether one of the commands is a plain SET, which no leader orders against the other
+ * command.
+ */
 export function hasSet({ commands }: Pick<Race, 'commands'>): boolean {
   return commands.some(({ name }) => name === 'SET');
 }
 
-/** Every pair once in a random state, and pairs with SET `repeats` times in each state. */
+/**
+ * Plans one race in a random state for every pair, plus `repeats` races in each state for pairs
+ * with SET.
+ */
 function planRaces(random: SimRandom, { repeats, only = () => true }: RaceOptions): Race[] {
   const states = Object.keys(RACE_STATES);
   const races: Race[] = [];
@@ -101,7 +113,7 @@ function startCluster(world: SimWorld, { nodes, keyspace, dataCenters }: RaceOpt
   return RedisCluster.started(world, nodes, { keyspaces, dataCenters, storage: ROOMY_STORAGE });
 }
 
-/** For each race, the outcomes of its two serial orders. */
+/** Returns the outcomes of both serial orders for each race. */
 async function serialOutcomes(races: readonly Race[], { keyspace }: RaceOptions) {
   const nameOf = ({ commands: [first, second], state }: Race) => {
     return `${first.name}/${second.name}/${state}`;
@@ -122,13 +134,13 @@ async function serialOutcomes(races: readonly Race[], { keyspace }: RaceOptions)
   return races.map((race) => outcomes.get(nameOf(race)));
 }
 
-/** Which command runs to its end before the other begins. */
+/** The command that finishes before the other begins, or `together` if they run concurrently. */
 type Schedule = 'first' | 'second' | 'together';
 
 interface RaceResult {
   readonly key: string;
   readonly replies: string;
-  /** Of the key and the two other keys, as soon as both commands have been answered. */
+  /** The values of the key and the two other keys, read as soon as both commands have returned. */
   readonly values: string;
 }
 
@@ -151,7 +163,10 @@ class RaceRunner {
     return this.#inLanes(keys, (key, connect) => readValues(connect(0), key));
   }
 
-  /** `connect(side)` returns the lane's connection of that side to a random node. */
+  /**
+   * Runs the items in `LANES` concurrent lanes. `connect(side)` returns the lane's connection for
+   * that side to a random node.
+   */
   async #inLanes<Item, Result>(
     items: readonly Item[],
     run: (item: Item, connect: (side: number) => RedisClient) => Promise<Result>,

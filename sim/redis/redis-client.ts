@@ -1,7 +1,7 @@
 // One connection of a Redis client in a simulated world. It sends commands, pipelined if the caller
-// does not wait, and returns the replies as plain values. It never reconnects and never retries,
-// because a new connection would silently lack the state of MULTI, WATCH, SUBSCRIBE and tracking.
-// After a crash the caller connects again.
+// does not wait, and returns the replies as JavaScript values. It never reconnects or retries,
+// because a new connection would silently lose the state of MULTI, WATCH, SUBSCRIBE and tracking.
+// After a crash, the caller must reconnect.
 
 import { assert } from '../../src/base/assert.ts';
 import { ReplyError, ReplyParser, type RespValue } from '../../src/client/reply-parser.ts';
@@ -23,12 +23,18 @@ export type Value =
 
 export type Word = string | number | Buffer;
 
-/** The reply to a command that was sent on a connection that then closed: it may have run. */
+/** The reply to a command whose connection closed after it was sent. The command may have run. */
 export const CONNECTION_LOST = new ReplyError('LOST the connection closed before the reply');
-/** The reply to a command on a connection that was closed or refused: it has not run. */
+/**
+ * The reply to a command on a connection that was already closed or refused. The command has not
+ * run.
+ */
 export const NOT_SENT = new ReplyError('NOTSENT the connection is closed');
 
-/** A failure takes time too, so that a client that retries in a loop lets the world advance. */
+/**
+ * Delay before a command on a closed connection fails, so that simulated time advances even if a
+ * client retries in a loop.
+ */
 const NOT_SENT_MS = 1;
 const SUBSCRIPTION = /^[ps]?(un)?subscribe$/;
 const MONITOR_LINE = /^\d+\.\d{6} \[\d+ /;
@@ -43,7 +49,7 @@ interface Pending {
 
 export class RedisClient {
   readonly node: string;
-  /** Messages of channels, invalidations and lines of MONITOR, in the order of arrival. */
+  /** Pub/sub messages, invalidations and MONITOR lines, in order of arrival. */
   readonly pushes: (readonly Value[])[] = [];
   /** Called for each push, in order with the `onReply` calls of request(). */
   onPush: (push: readonly Value[]) => void = () => undefined;
@@ -75,8 +81,9 @@ export class RedisClient {
   }
 
   /**
-   * Resolves with the reply; errors are values. SUBSCRIBE and its relatives resolve with their last
-   * confirmation, and must name their channels.
+   * Sends a command and resolves with its reply; error replies are returned as values. SUBSCRIBE
+   * and related commands resolve with their last confirmation, and must list their channels
+   * explicitly.
    */
   send(...words: readonly Word[]): Promise<Value> {
     return new Promise((resolve) => this.request(words, resolve));
@@ -117,7 +124,7 @@ export class RedisClient {
       this.onPush(items);
       return;
     }
-    assert(first !== undefined, 'a reply answers a command');
+    assert(first !== undefined, 'every reply belongs to a pending command');
     this.#pending.shift();
     first.resolve(value);
   }

@@ -6,7 +6,7 @@ import { RedisCluster } from './redis-cluster.ts';
 
 const RANDOM_SCRIPT = "return redis.call('SET', KEYS[1], math.random(1000000000))";
 
-async function converse(seed: number) {
+async function runSession(seed: number) {
   const world = new SimWorld(seed);
   const cluster = await RedisCluster.started(world, 3);
   const [one, other] = [cluster.connect('n1'), cluster.connect('n2')];
@@ -25,12 +25,12 @@ async function converse(seed: number) {
 }
 
 test('the same seed gives the same replies and the same trace', async () => {
-  const first = await converse(1);
-  deepEqual(await converse(1), first);
-  notEqual((await converse(2)).drawn, first.drawn);
+  const first = await runSession(1);
+  deepEqual(await runSession(1), first);
+  notEqual((await runSession(2)).drawn, first.drawn);
 });
 
-test('a client waits for a paused node, notices a crash, and connects again', async () => {
+test('a client waits for a paused node, detects a crash and reconnects', async () => {
   const world = new SimWorld(3);
   const cluster = await RedisCluster.started(world, 3);
   const client = cluster.connect('n1');

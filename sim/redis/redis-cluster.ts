@@ -76,7 +76,7 @@ export class RedisCluster extends SimCluster {
     return cluster;
   }
 
-  /** Opens a connection. If the node is down, the client is closed from the start. */
+  /** Opens a connection. If the node is down, the returned client is already closed. */
   connect(name: string): RedisClient {
     return new RedisClient(this.world, name, (client) => {
       const running = this.#servers.get(name);
@@ -89,12 +89,12 @@ export class RedisCluster extends SimCluster {
     });
   }
 
-  /** The Redis server of a node; undefined while the node is down. */
+  /** Returns the Redis server of a node, or undefined while the node is down. */
   server(name: string): RespServer | undefined {
     return this.#servers.get(name)?.server;
   }
 
-  /** Closes the server before the node, as a process does that is asked to stop. */
+  /** Closes the server before the node, as a real process does during a graceful shutdown. */
   override async stop(name: string, node?: Node): Promise<boolean> {
     await this.server(name)?.close();
     return await super.stop(name, node);
@@ -140,7 +140,10 @@ class SimListener implements Listening {
     return this;
   }
 
-  /** As with a kernel's backlog, the connection exists before the node, perhaps paused, sees it. */
+  /**
+   * Queues a connection. As with a kernel's listen backlog, the connection exists before the node,
+   * which may be paused, accepts it.
+   */
   add(socket: SimSocket): void {
     this.#sockets.add(socket);
     socket.once('close', () => {

@@ -1,4 +1,4 @@
-// Redis clients keep their guarantees, whatever fails: redis-run.ts.
+// Checks that the guarantees to Redis clients hold under faults. See redis-run.ts.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';

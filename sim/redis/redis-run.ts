@@ -1,11 +1,12 @@
-// A run in which clients speak RESP to three nodes: transactions, scripts, pub/sub, keyspace events
-// and client caches, while one fault follows the other. Each workload states its oracles.
+// A simulation run in which clients speak RESP to three nodes and use transactions, scripts,
+// pub/sub, keyspace events and client caches, while faults are injected one at a time. Each
+// workload defines its own oracles.
 
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
 import { History } from '../oracles/history.ts';
 import { Coverage } from '../runs/coverage.ts';
-import { deliverHints, heal } from '../runs/healing.ts';
+import { deliverHints, heal } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -16,12 +17,15 @@ import { RedisCluster } from './redis-cluster.ts';
 import type { Workload } from './workload.ts';
 
 const FAULTS_MS = 8_000;
-/** A cluster that has just started grants no lease for three seconds. */
+/**
+ * Wait before the workloads begin, because a newly started cluster grants no lease for three
+ * seconds.
+ */
 const WARM_UP_MS = 3_000;
 
 export async function runRedis(seed: number): Promise<Report> {
   const coverage = new Coverage();
-  const world = new SimWorld(seed, { hear: (line) => coverage.hearLine(line) });
+  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
   const cluster = await RedisCluster.started(world, 3, {
     keyspaces: [DEFAULT_KEYSPACE, LINEAR],
     storage: {},
@@ -38,13 +42,15 @@ export async function runRedis(seed: number): Promise<Report> {
   });
   const history = new History();
   const findings: string[] = [];
-  const strikeAndCheck = async () => {
-    let isOver = false;
-    const strike = async () => {
-      await faults.strikeFor(FAULTS_MS);
-      isOver = true;
+  const runWithFaultsAndCheck = async () => {
+    let isFinished = false;
+    const injectFaults = async () => {
+      await faults.injectFor(FAULTS_MS);
+      isFinished = true;
     };
-    await world.settle(Promise.all([strike(), ...workloads.map((each) => each.run(() => isOver))]));
+    await world.settle(
+      Promise.all([injectFaults(), ...workloads.map((each) => each.run(() => isFinished))]),
+    );
     const nodes = { world, cluster, history, names: cluster.names };
     await heal(nodes);
     await deliverHints(nodes);
@@ -53,7 +59,7 @@ export async function runRedis(seed: number): Promise<Report> {
   try {
     await world.runFor(WARM_UP_MS);
     await world.settle(Promise.all(workloads.map((each) => each.prepare())));
-    if (workloads.every((each) => each.findings.length === 0)) await strikeAndCheck();
+    if (workloads.every((each) => each.findings.length === 0)) await runWithFaultsAndCheck();
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);

@@ -39,7 +39,7 @@ export class SimSocket extends Duplex {
   readonly localAddress: string;
   readonly localPort = 7000;
   readonly #options: SocketOptions;
-  /** What is on its way in each direction, oldest first. Null is the end of the stream. */
+  /** Bytes in flight in each direction, oldest first. Null marks the end of the stream. */
   readonly #inbound: (Buffer | null)[] = [];
   readonly #outbound: (Buffer | null)[] = [];
   #hasEnded = false;
@@ -52,7 +52,7 @@ export class SimSocket extends Duplex {
     this.localAddress = options.node;
   }
 
-  /** Sends bytes of the client; null closes its side. */
+  /** Sends bytes from the client to the server; null closes the client's side. */
   toServer(bytes: Buffer | null): void {
     this.#inbound.push(bytes);
     this.#options.clock.after(this.#delayMs(), () => {

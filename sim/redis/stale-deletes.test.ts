@@ -1,4 +1,5 @@
-// A delete holds although the read before it has missed the value, in every form that it can take.
+// Tests that every kind of delete takes effect even if the read that precedes it has missed the
+// value.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -69,7 +70,7 @@ test('a key that has not arrived from the other data center stays deleted', asyn
   deepEqual(await survivors(keys), []);
 });
 
-test('the same with W = 1', async () => {
+test('a key that has not arrived because of W = 1 stays deleted', async () => {
   const keyspaces = [{ ...DEFAULT_KEYSPACE, r: 1, w: 1 }];
   const { world, send, partition, survivors } = await startCluster(3, { keyspaces });
   await partition(['n1']);
@@ -82,7 +83,7 @@ test('the same with W = 1', async () => {
   deepEqual(await survivors(Object.keys(SINGLE_DELETES)), []);
 });
 
-test('the same for a single write with W = 1', async () => {
+test('a key stays deleted after a single unseen write with W = 1', async () => {
   const { world, send, partition, survivors } = await startCluster(3, {});
   await send('n2', [['SET', 'key', 'old']]);
   await partition(['n1']);
@@ -92,7 +93,7 @@ test('the same for a single write with W = 1', async () => {
   deepEqual(await survivors(['key']), []);
 });
 
-test('the same for a write that fallbacks have acknowledged', async () => {
+test('a key stays deleted after an unseen write that fallbacks acknowledged', async () => {
   const { world, cluster, send, partition, survivors } = await startCluster(5, {});
   const [overwritten, created] = ['{slot}overwritten', '{slot}created'];
   const [first, second, third] = cluster.holders(`0/${created}`) as [string, string, string];
@@ -105,8 +106,8 @@ test('the same for a write that fallbacks have acknowledged', async () => {
   deepEqual(await survivors([overwritten, created]), []);
 });
 
-test('where reads see all writes, the delete of a missing key writes nothing', async () => {
-  const { world, cluster, send } = await startCluster(3, { purgeRestMs: 60_000 });
+test('deleting a missing key writes nothing if reads see all writes', async () => {
+  const { world, cluster, send } = await startCluster(3, { purgePauseMs: 60_000 });
   await world.runFor(2_000);
   for (const [key, commands] of Object.entries(ALL_DELETES)) await send('n1', commands(key));
   await world.settle(cluster.closeAll());

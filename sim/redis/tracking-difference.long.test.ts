@@ -1,5 +1,6 @@
-// The invalidations of a cluster are those of redis-server, command by command. The cluster is
-// simulated, so that "no further message comes" does not depend on the speed of the machine.
+// Tests that a cluster sends the same invalidations as redis-server, command by command. The
+// cluster is simulated, so that checking for the absence of further messages does not depend on the
+// speed of the machine.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -7,9 +8,9 @@ import type { Address } from '../../src/base/ids.ts';
 import { RespConnection } from '../../src/client/resp-connection.ts';
 import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
 import { requires } from '../../test/support/tools.ts';
-import { Story } from './test-story.ts';
+import { RedisScenario } from './test-scenario.ts';
 
-/** `2>` is another connection, of another node. */
+/** Command sequences. The prefix `2>` sends a command on a second connection, to another node. */
 const CONVERSATIONS: readonly (readonly string[])[] = [
   ['CLIENT TRACKING ON', 'GET a', '2> SET a 1', '2> SET a 2', 'GET a', '2> DEL a', 'MGET a b'],
   ['CLIENT TRACKING ON', 'MGET a b c', '2> MSET a 1 c 1', 'SET b 1', '2> INCR b', 'GET b'],
@@ -36,28 +37,30 @@ const SETUP = ['2> FLUSHDB', '2> SET z x'];
 /** Sends a command on one of two connections, and resolves when all its messages have arrived. */
 type Send = (isSecond: boolean, words: readonly string[]) => Promise<void>;
 
-/** Each line with the messages that it has added to `heard`. */
-async function transcript(lines: readonly string[], heard: unknown[], send: Send) {
+/**
+ * Runs the commands and returns each line together with the messages that it added to `received`.
+ */
+async function transcript(lines: readonly string[], received: unknown[], send: Send) {
   const all: string[] = [];
   for (const line of [...SETUP, ...lines]) {
     await send(line.startsWith('2> '), line.replace('2> ', '').split(' '));
-    all.push(`${line}: ${heard.splice(0).map(String).sort().join(' ')}`);
+    all.push(`${line}: ${received.splice(0).map(String).sort().join(' ')}`);
   }
   return all;
 }
 
 async function transcriptOfRedis(port: number, lines: readonly string[]): Promise<string[]> {
-  const heard: unknown[] = [];
+  const received: unknown[] = [];
   const address = `127.0.0.1:${port}` as Address;
-  const onPush = (push: unknown) => heard.push(push);
+  const onPush = (push: unknown) => received.push(push);
   const first = await RespConnection.open(address, { protocol: 3, onPush });
   const second = await RespConnection.open(address, { protocol: 3 });
   let isQueueing = false;
-  const all = await transcript(lines, heard, async (isSecond, [name = '', ...words]) => {
+  const all = await transcript(lines, received, async (isSecond, [name = '', ...words]) => {
     await (isSecond ? second : first).send(name, ...words);
     isQueueing = name === 'MULTI' || (isQueueing && name !== 'EXEC');
-    // Redis sends invalidations before its event loop sleeps, at the latest.
-    // A PING must not become the command that CLIENT CACHING is about.
+    // Redis sends invalidations before its event loop sleeps, at the latest, so a PING flushes
+    // them. Skip the PING after CLIENT CACHING, which would otherwise apply to the PING.
     if (!isQueueing && name !== 'CLIENT')
       for (const each of [second, first]) await each.send('PING');
   });
@@ -65,24 +68,30 @@ async function transcriptOfRedis(port: number, lines: readonly string[]): Promis
   return all;
 }
 
-async function transcriptOfCluster(story: Story, lines: readonly string[]): Promise<string[]> {
-  const first = await story.connect('n1', 'HELLO 3');
-  const second = await story.connect('n2', 'HELLO 3');
+async function transcriptOfCluster(
+  scenario: RedisScenario,
+  lines: readonly string[],
+): Promise<string[]> {
+  const first = await scenario.connect('n1', 'HELLO 3');
+  const second = await scenario.connect('n2', 'HELLO 3');
   const all = await transcript(lines, first.pushes, async (isSecond, words) => {
-    await story.send(isSecond ? second : first, ...words);
-    await story.world.runFor(150);
+    await scenario.send(isSecond ? second : first, ...words);
+    await scenario.world.runFor(150);
   });
   for (const each of [first, second]) each.close();
   return all;
 }
 
-test('invalidations are those of redis-server', requires('redis7'), async (t) => {
+test('invalidations match those of redis-server', requires('redis7'), async (t) => {
   const redis = await TestRedisServer.start();
   t.after(() => redis.stop());
-  const story = await Story.begin();
+  const scenario = await RedisScenario.begin();
   // Transactions need a lease, and a new cluster grants none at first.
-  await story.world.runFor(3_000);
+  await scenario.world.runFor(3_000);
   for (const lines of CONVERSATIONS) {
-    deepEqual(await transcriptOfCluster(story, lines), await transcriptOfRedis(redis.port, lines));
+    deepEqual(
+      await transcriptOfCluster(scenario, lines),
+      await transcriptOfRedis(redis.port, lines),
+    );
   }
 });

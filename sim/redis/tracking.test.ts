@@ -1,51 +1,53 @@
-// Clients with caches hear what is out of date, whichever node it was written or read through.
+// Tests that caching clients receive invalidations, regardless of the node through which a key was
+// written or read.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { PlacedTopology } from '../../src/topology/topology.ts';
 import { CachingClient } from './caching-client.ts';
-import { Story } from './test-story.ts';
+import { RedisScenario } from './test-scenario.ts';
 
-function isAtRest({ placement, slotCounts }: PlacedTopology): boolean {
+function isStable({ placement, slotCounts }: PlacedTopology): boolean {
   return placement.moving === undefined && slotCounts.every((count) => count > 0);
 }
 
 const BROADCAST = ['HELLO 3', 'CLIENT TRACKING ON BCAST PREFIX a:'];
 
-test('BCAST reports each expiry once, of keys that this connection has never read', async () => {
-  // Erasing an expired key invalidates it again, which is allowed.
-  const story = await Story.begin({ purgeRestMs: 60_000 });
-  const { cluster, world } = story;
+test('BCAST reports each expiry once, even for keys that the connection never read', async () => {
+  // Purging an expired key invalidates it again, which is allowed, so delay purging.
+  const scenario = await RedisScenario.begin({ purgePauseMs: 60_000 });
+  const { cluster, world } = scenario;
   // The fourth node has no copy of some keys.
   ok(await world.settle(cluster.join('n4')));
-  await world.runUntil(() => isAtRest(cluster.topology));
+  await world.runUntil(() => isStable(cluster.topology));
   const keys = Array.from({ length: 20 }, (_, n) => `a:${n}`);
-  for (const key of [...keys, 'b:1']) await story.send('n2', 'SET', key, 'x', 'PX', 1_000);
+  for (const key of [...keys, 'b:1']) await scenario.send('n2', 'SET', key, 'x', 'PX', 1_000);
   await world.runFor(100);
-  // The node is watching the others already, but not for expiry.
-  await story.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON');
-  const listener = await story.connect('n1', ...BROADCAST);
+  // With this connection, the node already watches the other nodes for writes, but not for
+  // expiries.
+  await scenario.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON');
+  const listener = await scenario.connect('n1', ...BROADCAST);
   await world.runFor(1_500);
   deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), keys.sort());
 });
 
 test('BCAST reports an expiry although the leader of the slot has just died', async () => {
-  const story = await Story.begin();
+  const scenario = await RedisScenario.begin();
   const keys = Array.from({ length: 20 }, (_, n) => `a:${n}`);
-  for (const key of keys) await story.send('n1', 'SET', key, 'x', 'PX', 500);
-  await story.world.runFor(100);
-  const listener = await story.connect('n1', ...BROADCAST);
-  story.world.node('n2').pause();
-  await story.world.runFor(900);
+  for (const key of keys) await scenario.send('n1', 'SET', key, 'x', 'PX', 500);
+  await scenario.world.runFor(100);
+  const listener = await scenario.connect('n1', ...BROADCAST);
+  scenario.world.node('n2').pause();
+  await scenario.world.runFor(900);
   deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), keys.sort());
 });
 
 test('a BCAST cache that reads through another node does not keep a replaced value', async () => {
-  const story = await Story.begin();
-  const { cluster, world } = story;
+  const scenario = await RedisScenario.begin();
+  const { cluster, world } = scenario;
   const broadcast = { prefix: 'a:', readNode: 'n2' };
   const client = new CachingClient(cluster, { node: 'n1', broadcast });
-  await story.send('n1', 'SET', 'a:1', 'old');
+  await scenario.send('n1', 'SET', 'a:1', 'old');
   await world.runFor(100);
   await world.settle(client.fill(['a:1']));
   // The write reaches the copy on n1 long before the two copies that answer the reads.
@@ -60,11 +62,11 @@ test('a BCAST cache that reads through another node does not keep a replaced val
   equal(client.cache.get('a:1'), 'new');
 });
 
-test('a cache is reset when a node fails, and helps again while that node is down', async () => {
-  const story = await Story.begin();
-  const { cluster, world } = story;
+test('a cache is reset when a node fails, and works again while that node is down', async () => {
+  const scenario = await RedisScenario.begin();
+  const { cluster, world } = scenario;
   const client = new CachingClient(cluster, { node: 'n1' });
-  await story.send('n2', 'SET', 'k', 'old');
+  await scenario.send('n2', 'SET', 'k', 'old');
   await world.runFor(100);
   await world.settle(client.fill(['k']));
   world.network.isolate('n3');
@@ -73,6 +75,6 @@ test('a cache is reset when a node fails, and helps again while that node is dow
   await world.settle(client.fill(['k']));
   await world.runFor(3_000);
   equal(client.cache.get('k'), 'old');
-  await story.send('n2', 'SET', 'k', 'new');
+  await scenario.send('n2', 'SET', 'k', 'new');
   await world.runUntil(() => client.cache.size === 0, 10);
 });

@@ -1,25 +1,27 @@
-// What the workloads of a Redis run (redis-run.ts) have in common.
+// The interface and helpers shared by the workloads of a Redis run (redis-run.ts).
 
 import { ReplyError, type Value } from './redis-client.ts';
 
 export interface Workload {
-  /** Broken promises, each beginning with the name of its oracle. */
+  /** Violated guarantees, each beginning with the name of its oracle. */
   readonly findings: readonly string[];
   /** Runs before the faults begin. */
   prepare(): Promise<void>;
-  /** Runs clients while faults strike, until `isOver` returns true. */
-  run(isOver: () => boolean): Promise<void>;
-  /** Checks the outcome, and what a healthy cluster promises, after the cluster has healed. */
+  /** Runs clients during fault injection, until `isFinished` returns true. */
+  run(isFinished: () => boolean): Promise<void>;
+  /**
+   * After the cluster has recovered, checks the outcome and the guarantees of a healthy cluster.
+   */
   check(): Promise<void>;
 }
 
-/** `refused`: the reply promises that nothing was written. */
+/** The outcome of a command. `refused` means that the reply guarantees that nothing was written. */
 export type Outcome = 'ok' | 'refused' | 'unknown';
 
 const REFUSED = /^(NOTSENT|NOREPLICAS|TRYAGAIN|CLUSTERDOWN|NOSCRIPT|EXECABORT) /;
 const UNKNOWN = /^LOST |\[INDETERMINATE\]$/;
 
-/** Throws for an error that no fault explains. */
+/** Classifies a reply. Throws for an error that no injected fault explains. */
 export function outcomeOf(reply: Value): Outcome {
   if (!(reply instanceof ReplyError)) return 'ok';
   if (REFUSED.test(reply.text)) return 'refused';

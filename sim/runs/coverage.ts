@@ -58,7 +58,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'a watermark is raised': ({ purging }) => purging.watermarksRaised,
   'something dead is erased': ({ purging }) => purging.erased,
   'purging waits for a member': ({ purgeWaits }) => purgeWaits.size,
-  'a question is lost': ({ peers }) => peers.questionsLost,
+  'a question is lost': ({ peers }) => peers.requestsLost,
   'gossip is lost': ({ gossipExchangesLost }) => gossipExchangesLost,
   'a memtable is flushed': ({ engine }) => engine.flushes,
   'tables are compacted': ({ engine }) => engine.compactions,
@@ -108,10 +108,10 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a keyspace is flushed': ({ history }) => history.flushes.filter((f) => f.isDone).length,
   'a flush is refused': ({ history }) => history.flushes.filter((f) => !f.isDone).length,
   'an acknowledgement is checked on the disks': ({ history }) => history.inspections,
-  'a plain read is confirmed': ({ history }) => history.plainAnswers.getsConfirmed,
-  'a plain read is repeated': ({ history }) => history.plainAnswers.getsRepeated,
-  'a plain put is confirmed': ({ history }) => history.plainAnswers.putsConfirmed,
-  'a plain put leaves its batch': ({ history }) => history.plainAnswers.putsResumed,
+  'a plain read is confirmed': ({ history }) => history.plainResponses.getsConfirmed,
+  'a plain read is repeated': ({ history }) => history.plainResponses.getsRepeated,
+  'a plain put is confirmed': ({ history }) => history.plainResponses.putsConfirmed,
+  'a plain put leaves its batch': ({ history }) => history.plainResponses.putsResumed,
   'a session reads': ({ history }) => history.sessionReads.length,
 };
 
@@ -128,7 +128,7 @@ export const SITUATIONS: readonly string[] = [
 export class Coverage {
   readonly counts: CoverageCounts = Object.fromEntries(SITUATIONS.map((name) => [name, 0]));
 
-  hearLine({ event, fields }: LogLine): void {
+  addLogLine({ event, fields }: LogLine): void {
     const name = LINES[event];
     if (name !== undefined) this.#add(name, 1);
     if (event === 'compacted' && fields.kind === 'reclaim') this.#add(RECLAIMED, 1);

@@ -1,6 +1,7 @@
-// Phase 2 of a run: all nodes recover but one, which stays broken in a way that an operator would
-// not notice at once. The others must find each other, become equal and serve every request. Faults
-// that always end would hide a cluster that only waits for them to end.
+// Phase 2 of a run: all nodes recover except one, which stays broken in a way that an operator
+// would not notice immediately. The other nodes must find each other, converge and serve every
+// request. If all faults eventually ended, the test would miss a cluster that makes progress only
+// after they end.
 //
 // At most one node stays broken: with two, some preference lists would have fewer than R live
 // primaries.
@@ -12,14 +13,14 @@ import type { LinearClients } from '../workloads/linearizable-clients.ts';
 import { PipelineClient } from '../workloads/pipeline-client.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
-import { compareAll, deliverHints, heal } from './healing.ts';
+import { compareAll, deliverHints, heal } from './recovery.ts';
 
-export interface LivenessParts {
+export interface LivenessDependencies {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly history: History;
-  readonly dice: SimRandom;
-  /** Whether a client with pipelines must be served too. */
+  readonly rng: SimRandom;
+  /** Whether a pipelining client must also be served. */
   readonly hasPipelines: boolean;
   readonly linear: LinearClients;
   /** See Load. */
@@ -33,35 +34,35 @@ const NOTICE_STEP_MS = 500;
 
 interface Break {
   readonly begin: (world: SimWorld, broken: string, others: readonly string[]) => void;
-  /** Only one of the other nodes gets no answers from the broken node. */
+  /** Whether only one of the other nodes gets no responses from the broken node. */
   readonly isForOne?: true;
 }
 
-/** The ways in which a node can be useless to the others. */
+/** The failure modes that make a node useless to the other nodes. */
 const BREAKS: readonly Break[] = [
   { begin: (world, broken) => world.node(broken).pause() },
   { begin: (world, broken) => world.network.isolate(broken) },
-  // It receives everything, and nobody receives anything from it.
+  // The broken node receives everything, but its own messages are lost.
   { begin: (world, broken, others) => world.network.cutAll([broken], others) },
-  // One of the others cannot reach it, but hears from the rest that it is alive.
+  // One node cannot reach the broken node, but learns through gossip that it is alive.
   {
     begin: (world, broken, others) => world.network.cut(others[0] as string, broken),
     isForOne: true,
   },
-  // It sends, and receives nothing.
+  // The broken node can send, but receives nothing.
   { begin: (world, broken, others) => world.network.cutAll(others, [broken]) },
 ];
 
-export async function liveOnWithoutOne(parts: LivenessParts): Promise<void> {
-  const { world, cluster, history, dice } = parts;
-  const [broken, ...names] = dice.shuffle(cluster.names) as [string, ...string[]];
-  if (dice.chance(0.3)) cluster.crash(broken);
-  const { begin, isForOne } = dice.pick(BREAKS);
+export async function checkLivenessWithBrokenNode(parts: LivenessDependencies): Promise<void> {
+  const { world, cluster, history, rng } = parts;
+  const [broken, ...names] = rng.shuffle(cluster.names) as [string, ...string[]];
+  if (rng.chance(0.3)) cluster.crash(broken);
+  const { begin, isForOne } = rng.pick(BREAKS);
   begin(world, broken, names);
   const core = { world, cluster, history, names };
   await heal(core);
   await serve(parts, names);
-  await giveUp(parts, broken, isForOne ? names.slice(0, 1) : names);
+  await waitUntilMarkedDown(parts, broken, isForOne ? names.slice(0, 1) : names);
   await deliverHints(core);
   await compareAll(core);
   world.network.healAll();
@@ -69,49 +70,57 @@ export async function liveOnWithoutOne(parts: LivenessParts): Promise<void> {
 }
 
 /**
- * Waits until every node that gets no answers from the broken node takes it for down, even if
- * others report it alive.
+ * Waits until every node that gets no responses from the broken node marks it as down, even if
+ * other nodes report it as alive.
  */
-async function giveUp(parts: LivenessParts, broken: string, asking: readonly string[]) {
+async function waitUntilMarkedDown(
+  parts: LivenessDependencies,
+  broken: string,
+  asking: readonly string[],
+) {
   const { world, cluster, history } = parts;
-  const stillAsking = () => asking.filter((name) => cluster.wouldAsk(name, broken));
+  const stillAsking = () => asking.filter((name) => cluster.wouldSendTo(name, broken));
   for (let waitedMs = 0; waitedMs < NOTICE_MS_MAX; waitedMs += NOTICE_STEP_MS) {
     if (stillAsking().length === 0) return;
     await world.runFor(NOTICE_STEP_MS);
   }
-  const what = `[${stillAsking()}] still ask ${broken}, which answers them nothing`;
+  const what = `[${stillAsking()}] still send requests to ${broken}, which does not respond to them`;
   history.violations.push(`not noticed: ${what}`);
 }
 
 /**
- * Checks that every request to the healthy nodes gets an outcome. Repeats for a while, because a
- * sync that began on a stalled disk may still delay some.
+ * Checks that every request to the healthy nodes completes. Retries for a while, because a sync
+ * that began on a stalled disk may still delay some requests.
  */
-async function serve(parts: LivenessParts, asks: readonly string[]): Promise<void> {
+async function serve(parts: LivenessDependencies, asks: readonly string[]): Promise<void> {
   const { world, history } = parts;
   const fromMs = world.nowMs;
-  let unserved = await unservedOf(parts, asks);
+  let unserved = await countUnserved(parts, asks);
   while (unserved > 0 && world.nowMs - fromMs < SERVE_MS_MAX) {
-    unserved = await unservedOf(parts, asks);
+    unserved = await countUnserved(parts, asks);
   }
-  // A node that is being rebuilt waits for the broken one, and does not vote until then.
+  // A node that is being rebuilt waits for the broken node, and does not vote until the rebuild is
+  // complete.
   const isRebuilding = asks.some((name) => (parts.cluster.slotsRebuilding(name) ?? 0) > 0);
   if (unserved === 0 || isRebuilding) return;
-  const what = `${unserved} requests had no outcome though all of [${asks}] were well`;
+  const what = `${unserved} requests did not complete although all of [${asks}] were healthy`;
   history.violations.push(`not served: ${what}`);
 }
 
-/** Number of requests of a new client that had no outcome. */
-async function unservedOf(parts: LivenessParts, asks: readonly string[]): Promise<number> {
-  const { world, cluster, history, dice, hasPipelines, isLasting, linear } = parts;
+/** Runs a new client and returns the number of its requests that did not complete. */
+async function countUnserved(
+  parts: LivenessDependencies,
+  asks: readonly string[],
+): Promise<number> {
+  const { world, cluster, history, rng, hasPipelines, isLasting, linear } = parts;
   const [writes, failed] = [history.writes.length, history.readsFailed];
-  const pace = { operations: dice.between(5, 15), thinkMsMean: 20 };
+  const pace = { operations: rng.between(5, 15), thinkMsMean: 20 };
   const work = { name: 'healthy', ...pace, asks, isLasting };
   const clients = [new SimClient(world, cluster, history, work)];
   const pipelines = hasPipelines ? [new PipelineClient(world, cluster, history, work)] : [];
   await world.settle(Promise.all([...clients, ...pipelines].map((client) => client.run())));
-  // A delete that finds nothing is served, although the history cannot tell whether it has written
-  // a tombstone. Only a request with a definite reply has an end.
+  // A delete that finds nothing counts as served, although the history cannot tell whether it wrote
+  // a tombstone. Only a request with a definite reply has a finite end time.
   const unserved = history.writes.slice(writes).filter(({ endMs, outcome, value }) => {
     return value === undefined ? !Number.isFinite(endMs) : outcome !== 'ok';
   });

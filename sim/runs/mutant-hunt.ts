@@ -1,18 +1,18 @@
-// Finds what kills a mutant. A directed test is preferred to a seed, because every change of the
-// wire changes what a seed does. The order of the search:
+// Finds a test or seed that kills a mutant. A directed test is preferred to a seed, because every
+// change of the wire protocol changes what a seed does. The search order is:
 //
 //   1. the killer that the table records
 //   2. the other tests of its file, and the tests beside the mutated file
 //   3. seeds
 //
-// A new killer counts only if it finds nothing without the mutant.
+// A new killer counts only if it passes without the mutant.
 
 import { existsSync } from 'node:fs';
 import { onlyFaults } from '../faults/fault-profile.ts';
 import type { Killer, SeedKiller, TestKiller } from '../mutants/killers.ts';
 import type { Mutant } from '../mutants/mutant.ts';
 import { firstFailure } from './test-run.ts';
-import type { WorkerOrder } from './worker.ts';
+import type { WorkerRequest } from './worker.ts';
 import { runWorkers } from './worker-pool.ts';
 
 export interface HuntOptions {
@@ -23,7 +23,10 @@ export interface HuntOptions {
   readonly seedsMax: number;
 }
 
-/** Resolves with undefined if the mutant survives. Rejects if a killer fails without it too. */
+/**
+ * Resolves with the killer, or with undefined if the mutant survives. Rejects if the killer also
+ * fails without the mutant.
+ */
 export async function huntMutant(mutant: Mutant, options: HuntOptions) {
   const { recorded, file, fromSeed, seedsMax } = options;
   if (file === undefined && recorded && (await isKilledBy(mutant, recorded))) return recorded;
@@ -74,7 +77,7 @@ async function firstKillingSeed(mutant: Mutant, seeds: readonly number[]) {
   return killer;
 }
 
-async function findingsOf(seed: number, order: WorkerOrder): Promise<readonly string[]> {
+async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly string[]> {
   const seeds = [seed];
   const findings: string[] = [];
   await runWorkers(
@@ -84,8 +87,8 @@ async function findingsOf(seed: number, order: WorkerOrder): Promise<readonly st
   return findings;
 }
 
-/** The kind of run in which the mutant is hunted. */
-export function orderFor({ faultProfile, isShort, isRedis, load, nodes }: Mutant): WorkerOrder {
+/** Returns the worker options for the kind of run that should detect the mutant. */
+export function orderFor({ faultProfile, isShort, isRedis, load, nodes }: Mutant): WorkerRequest {
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
   return { scenario, isShort, isRedis };
 }

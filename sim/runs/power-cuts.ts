@@ -1,6 +1,6 @@
-// Runs with power cuts as the only fault: the whole cluster loses power about once a second,
-// clients write as fast as they are answered, and no keyspace is flushed. So every acknowledged
-// write must be there at the end.
+// Options for runs with power cuts as the only fault: the whole cluster loses power about once a
+// second, clients write as fast as they get replies, and no keyspace is flushed. Every acknowledged
+// write must therefore exist at the end.
 
 import { onlyFaults } from '../faults/fault-profile.ts';
 import { manyKeys } from '../workloads/shared-keys.ts';

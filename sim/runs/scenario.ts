@@ -9,13 +9,13 @@ import type { Node } from '../../src/node/node.ts';
 import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
 import { type Saboteur, SimCluster, TINY_STORAGE } from '../cluster/cluster.ts';
-import { DiskLossGuard, isSound } from '../faults/disk-loss-guard.ts';
+import { DiskLossGuard, isHealthy } from '../faults/disk-loss-guard.ts';
 import {
+  type DataCenterLayout,
   describeFaults,
-  drawFaultProfile,
-  drawPlaces,
   type FaultProfile,
-  type Places,
+  generateFaultProfile,
+  generateLayout,
 } from '../faults/fault-profile.ts';
 import { type FaultCounts, Faults } from '../faults/faults.ts';
 import { AckWitness } from '../oracles/ack-witness.ts';
@@ -37,16 +37,16 @@ import { SimWorld } from '../world/sim-host.ts';
 import type { LogLine } from '../world/sim-machine.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { Coverage, type CoverageCounts } from './coverage.ts';
+import { checkLivenessWithBrokenNode } from './liveness.ts';
 import {
   compareAll,
   deliverHints,
-  forgetDead,
-  type HealedNodes,
   heal,
+  type RecoveredNodes,
   readAll,
   restart,
-} from './healing.ts';
-import { liveOnWithoutOne } from './liveness.ts';
+  waitForPurge,
+} from './recovery.ts';
 
 /** The client workload of a run. */
 export interface Load {
@@ -88,7 +88,7 @@ export interface ScenarioOptions {
   readonly sends?: ClientOptions['sends'];
   readonly after?: SessionOptions['after'];
   readonly isHasty?: PipelineOptions['isHasty'];
-  /** Differences from USUAL_LOAD. */
+  /** Overrides for `DEFAULT_LOAD`. */
   readonly load?: Partial<Load> | undefined;
   /** Overrides the randomly chosen number of nodes. */
   readonly nodes?: number | undefined;
@@ -118,7 +118,7 @@ export interface Report {
   readonly tail: readonly string[];
 }
 
-const USUAL_LOAD: Load = {
+const DEFAULT_LOAD: Load = {
   clients: 4,
   sessions: 2,
   pipelines: 2,
@@ -139,7 +139,7 @@ const USUAL_LOAD: Load = {
 const RECORD_MS = 50;
 /** Time limit for rebuilding a few dozen keys. */
 const REBUILD_MS_MAX = 60_000;
-const SOUND_STEP_MS = 100;
+const POLL_INTERVAL_MS = 100;
 /**
  * Allows more sealed memtables, because a rebuilding node writes one record per keyspace at once
  * and each record fills a tiny memtable. With a lower limit the node would repeatedly reject its
@@ -159,28 +159,28 @@ const HINT_WINDOW_MS = HINT_LIMITS.windowMs;
 export async function runScenario(seed: number, options: ScenarioOptions = {}): Promise<Report> {
   const coverage = new Coverage();
   const hear = (line: LogLine) => {
-    coverage.hearLine(line);
-    if (line.event === 'topology') arrivals.look();
-    if (line.event === 'damaged slots dropped') lossGuard.noteDamaged(line.node);
+    coverage.addLogLine(line);
+    if (line.event === 'topology') arrivals.handleTopologyChange();
+    if (line.event === 'damaged slots dropped') lossGuard.recordCorruption(line.node);
     if (line.event === 'node started' || line.event === 'incarnation-renewed') {
       history.noteIncarnation(line.node, Number(line.fields?.incarnation));
     }
   };
   const world = new SimWorld(seed, { hear });
-  const dice = world.random.fork('scenario');
-  const faultProfile = { ...drawFaultProfile(dice), ...options.faultProfile };
+  const rng = world.random.fork('scenario');
+  const faultProfile = { ...generateFaultProfile(rng), ...options.faultProfile };
   const onEnd = (node: Node, name: string) => {
     const metrics = node.metrics();
     coverage.addMetrics(metrics);
     if (metrics.slotsRebuilding > 0) lossGuard.noteRebuilding(name);
   };
   const hintLimits = {
-    bytesMax: dice.pick([SMALL_HINT_BYTES, HINT_LIMITS.bytesMax]),
+    bytesMax: rng.pick([SMALL_HINT_BYTES, HINT_LIMITS.bytesMax]),
     windowMs: HINT_WINDOW_MS,
   };
-  const drawn = dice.pick([3, 3, 4, 5]);
+  const drawn = rng.pick([3, 3, 4, 5]);
   const size = options.nodes ?? drawn;
-  const places = drawPlaces(world.random.fork('places'), size);
+  const places = generateLayout(world.random.fork('places'), size);
   const { storage = STORAGE } = options;
   const cluster = new SimCluster(world, size, {
     ...options,
@@ -193,8 +193,8 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const inspector = new DiskInspector(cluster, history);
   const lossGuard = new DiskLossGuard({ world, cluster, history, inspector });
   const { dataCenters, levels } = places;
-  const faultParts = { world, cluster, lossGuard, inspector, history, dataCenters };
-  const faults = new Faults(faultParts, faultProfile);
+  const faultDependencies = { world, cluster, lossGuard, inspector, history, dataCenters };
+  const faults = new Faults(faultDependencies, faultProfile);
   const areClocksRight = !faultProfile.hasSkewedClocks && !faultProfile.hasClockJumps;
   const areDisksIntact = () => !faults.hasDestroyed;
   const arrivals = new ArrivalWatch({ cluster, history, inspector, areDisksIntact });
@@ -206,7 +206,7 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const transactions = new TransactionClients({ world, cluster, history }, LINEAR.number);
   const plainTransactions = new TransactionClients({ world, cluster, history }, COUNTERS.number);
   const run: Run = {
-    ...{ world, cluster, history, inspector, faults, dice, options, levels, areClocksRight },
+    ...{ world, cluster, history, inspector, faults, rng, options, levels, areClocksRight },
     ...{ isLasting, linear, counters, transactions, plainTransactions },
   };
   const findings: string[] = [];
@@ -215,15 +215,17 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
     await rebuildAll(run);
     if (faultProfile.hasMoves) await settleMembers(run);
     await world.settle(arrivals.finish());
-    const hasPipelines = (options.load?.pipelines ?? USUAL_LOAD.pipelines) > 0;
-    await liveOnWithoutOne({ ...run, hasPipelines });
+    const hasPipelines = (options.load?.pipelines ?? DEFAULT_LOAD.pipelines) > 0;
+    await checkLivenessWithBrokenNode({ ...run, hasPipelines });
     await healAndStop(run);
     const holders = (name: string) => cluster.holders(name);
     const disks = await disksOf(run);
     const areDisksIntact = !faults.hasDestroyed;
-    history.violations.push(...cluster.chronicle.violations);
+    history.violations.push(...cluster.topologyHistory.violations);
     findings.push(...judge({ history, disks, holders, areClocksRight, areDisksIntact }));
-    findings.push(...linear.wrong().map((name) => `not linearizable: ${LINEAR.number}/${name}`));
+    findings.push(
+      ...linear.nonLinearizableKeys().map((name) => `not linearizable: ${LINEAR.number}/${name}`),
+    );
     const { counts, moves, wiped } = faults;
     coverage.addEvidence({ history, faults: counts, disks, wiped, moves: moves.counts });
   } catch (error) {
@@ -256,9 +258,9 @@ interface Run {
   readonly history: History;
   readonly inspector: DiskInspector;
   readonly faults: Faults;
-  readonly dice: SimRandom;
+  readonly rng: SimRandom;
   readonly options: ScenarioOptions;
-  readonly levels: Places['levels'];
+  readonly levels: DataCenterLayout['levels'];
   readonly areClocksRight: boolean;
   readonly isLasting: boolean;
   readonly linear: LinearClients;
@@ -269,7 +271,7 @@ interface Run {
 
 /** Phase 1: clients work while the faults of the profile occur. */
 async function runUnderFaults(run: Run): Promise<void> {
-  const { world, cluster, history, inspector, faults, dice, options, levels, isLasting } = run;
+  const { world, cluster, history, inspector, faults, rng, options, levels, isLasting } = run;
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().hasQuorum));
   await world.runUntil(() => isRebuilt(cluster));
@@ -279,15 +281,18 @@ async function runUnderFaults(run: Run): Promise<void> {
   const watch = new RebuildWatch({ world, cluster, history, areDisksIntact });
   watch.start();
   const { sends, after, isHasty } = options;
-  const load: Load = { ...USUAL_LOAD, ...options.load };
+  const load: Load = { ...DEFAULT_LOAD, ...options.load };
   const { keys, flushChance } = load;
   const ledger = new HintLedger(cluster, history, areDisksIntact);
-  const witnessParts = { ...run, random: dice.fork('witness') };
-  const ackWitness = new AckWitness({ ...witnessParts, ledger }, load.inspectionChance);
-  const readWitness = new ReadWitness({ ...witnessParts, random: dice.fork('read witness') });
+  const witnessDependencies = { ...run, random: rng.fork('witness') };
+  const ackWitness = new AckWitness({ ...witnessDependencies, ledger }, load.inspectionChance);
+  const readWitness = new ReadWitness({
+    ...witnessDependencies,
+    random: rng.fork('read witness'),
+  });
   const pace = () => ({
-    operations: dice.between(...load.operations),
-    thinkMsMean: dice.between(...load.thinkMs),
+    operations: rng.between(...load.operations),
+    thinkMsMean: rng.between(...load.thinkMs),
   });
   const clients = Array.from({ length: load.clients }, (_, n) => {
     const work = { name: `${n}`, ...pace(), keys, flushChance, isLasting, levels, sends };
@@ -309,12 +314,12 @@ async function runUnderFaults(run: Run): Promise<void> {
     { count: load.plainTransactions, clients: plainTransactions },
     { count: load.transactions, clients: transactions },
   ];
-  const asking = others.flatMap(({ count, clients }) => {
+  const running = others.flatMap(({ count, clients }) => {
     return Array.from({ length: count }, () => clients.run());
   });
   await world.settle(Promise.all(all.map((client) => client.run())));
   for (const { clients } of others) clients.isOpen = false;
-  await world.settle(Promise.all(asking));
+  await world.settle(Promise.all(running));
   faults.stop();
   watch.stop();
   await world.settle(
@@ -329,7 +334,7 @@ async function runUnderFaults(run: Run): Promise<void> {
 async function rebuildAll({ world, cluster, history, faults }: Run): Promise<void> {
   if (!faults.hasDestroyed) return;
   const { names } = cluster;
-  for (const name of names.filter((each) => faults.isRefusing(each))) {
+  for (const name of names.filter((each) => faults.mayFailToStart(each))) {
     cluster.crash(name);
     const replace = async () => {
       await heal({ world, cluster, history, names: names.filter((each) => each !== name) });
@@ -341,19 +346,23 @@ async function rebuildAll({ world, cluster, history, faults }: Run): Promise<voi
     if (!isReplaced) history.violations.push(`lost: ${name} had the last copy of something`);
   }
   await heal({ world, cluster, history, names });
-  await soundness({ world, cluster, names });
+  await waitUntilIntact({ world, cluster, names });
 }
 
 /** Waits until all nodes are rebuilt and no disk has corruption. */
-async function soundness({ world, cluster, names }: Omit<HealedNodes, 'history'>): Promise<void> {
-  const areSound = () => names.every((name) => isSound(cluster, world, name));
-  for (let waitedMs = 0; !areSound(); waitedMs += SOUND_STEP_MS) {
+async function waitUntilIntact({
+  world,
+  cluster,
+  names,
+}: Omit<RecoveredNodes, 'history'>): Promise<void> {
+  const areIntact = () => names.every((name) => isHealthy(cluster, world, name));
+  for (let waitedMs = 0; !areIntact(); waitedMs += POLL_INTERVAL_MS) {
     if (waitedMs > REBUILD_MS_MAX) {
       const slots = names.map((name) => `${name}: ${cluster.slotsRebuilding(name)} slots`);
       throw new Error(`not rebuilt: ${slots}`);
     }
     await restart({ world, cluster, names });
-    await world.runFor(SOUND_STEP_MS);
+    await world.runFor(POLL_INTERVAL_MS);
   }
 }
 
@@ -365,7 +374,7 @@ async function settleMembers({ world, cluster, history, faults }: Run): Promise<
   const { names } = cluster;
   await heal({ world, cluster, history, names });
   await faults.moves.settle();
-  await soundness({ world, cluster, names });
+  await waitUntilIntact({ world, cluster, names });
 }
 
 function isRebuilt(cluster: SimCluster): boolean {
@@ -374,17 +383,17 @@ function isRebuilt(cluster: SimCluster): boolean {
 
 /** Phase 3: ends all faults, lets the replicas converge and stops the nodes. */
 async function healAndStop(run: Run): Promise<void> {
-  const { world, cluster, history, dice, linear, counters } = run;
+  const { world, cluster, history, rng, linear, counters } = run;
   const nodes = { world, cluster, history, names: cluster.names };
   await heal(nodes);
   await world.settle(linear.readAll());
   await world.settle(run.transactions.finish());
   await world.settle(run.plainTransactions.finish());
   await deliverHints(nodes);
-  if (dice.chance(0.5)) await readAll(nodes);
+  if (rng.chance(0.5)) await readAll(nodes);
   else await compareAll(nodes);
-  await forgetDead(nodes);
-  history.violations.push(...(await world.settle(counters.miscounted())));
+  await waitForPurge(nodes);
+  history.violations.push(...(await world.settle(counters.checkSums())));
   await world.settle(cluster.closeAll());
 }
 

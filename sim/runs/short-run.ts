@@ -18,7 +18,7 @@ import { LINEAR, LinearClients } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { Coverage } from './coverage.ts';
-import { deliverHints, heal } from './healing.ts';
+import { deliverHints, heal } from './recovery.ts';
 import type { Report } from './scenario.ts';
 
 const CLIENTS = 6;
@@ -29,7 +29,7 @@ const MOVES_CHANCE = 0.1;
  * matter here.
  */
 const TINY_CHANCE = 0.25;
-const PEACE_MS = 1_500;
+const FAULT_FREE_MS = 1_500;
 
 export class ShortRun {
   readonly clients: LinearClients;
@@ -45,7 +45,7 @@ export class ShortRun {
 
   constructor(seed: number, hasMoves?: boolean) {
     const coverage = this.#coverage;
-    this.#world = new SimWorld(seed, { hear: (line) => coverage.hearLine(line) });
+    this.#world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
     this.#random = this.#world.random.fork('faults');
     this.hasMoves = hasMoves ?? this.#random.chance(MOVES_CHANCE);
     this.#cluster = new SimCluster(this.#world, 3, {
@@ -55,15 +55,15 @@ export class ShortRun {
     });
     this.clients = new LinearClients(this.#world, this.#cluster, this.#history);
     this.#counters = new CounterClients(this.#world, this.#cluster, this.#history);
-    const parts = { world: this.#world, cluster: this.#cluster, history: this.#history };
+    const dependencies = { world: this.#world, cluster: this.#cluster, history: this.#history };
     this.#faults = new SerialFaults({
-      ...parts,
+      ...dependencies,
       random: this.#random,
       mayLoseDisks: !this.hasMoves,
     });
     const inspector = new DiskInspector(this.#cluster, this.#history);
     this.#moves = new Moves({
-      ...{ ...parts, lossGuard: new DiskLossGuard({ ...parts, inspector }) },
+      ...{ ...dependencies, lossGuard: new DiskLossGuard({ ...dependencies, inspector }) },
       ...{ dataCenters: undefined, startLater: (name) => this.#startLater(name) },
     });
   }
@@ -71,9 +71,11 @@ export class ShortRun {
   async report(): Promise<Report> {
     const findings: string[] = [];
     try {
-      await this.#happen();
-      findings.push(...this.clients.wrong().map((name) => `not linearizable: ${name}`));
-      findings.push(...this.#history.violations, ...this.#cluster.chronicle.violations);
+      await this.#simulate();
+      findings.push(
+        ...this.clients.nonLinearizableKeys().map((name) => `not linearizable: ${name}`),
+      );
+      findings.push(...this.#history.violations, ...this.#cluster.topologyHistory.violations);
     } catch (error) {
       findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
     }
@@ -102,26 +104,26 @@ export class ShortRun {
   }
 
   /** Runs the clients under faults, then repairs the cluster and checks the counters. */
-  async #happen(): Promise<void> {
+  async #simulate(): Promise<void> {
     const [clients, cluster, world] = [this.clients, this.#cluster, this.#world];
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
     await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
     await world.runUntil(() => cluster.isRebuilt());
     const [counters, moves, { names }] = [this.#counters, this.#moves, cluster];
-    const asking = Array.from({ length: CLIENTS }, () => clients.run());
-    asking.push(counters.run());
+    const running = Array.from({ length: CLIENTS }, () => clients.run());
+    running.push(counters.run());
     if (this.hasMoves) moves.start();
-    await world.settle(this.#faults.strikeFor(FAULTS_MS));
+    await world.settle(this.#faults.injectFor(FAULTS_MS));
     moves.stop();
-    await world.runFor(PEACE_MS);
+    await world.runFor(FAULT_FREE_MS);
     for (const each of [clients, counters]) each.isOpen = false;
-    await world.settle(Promise.all(asking));
+    await world.settle(Promise.all(running));
     const nodes = { world, cluster, history: this.#history, names };
     await heal(nodes);
     if (this.hasMoves) await moves.settle();
     await world.settle(clients.readAll());
     await deliverHints(nodes);
-    this.#history.violations.push(...(await world.settle(counters.miscounted())));
+    this.#history.violations.push(...(await world.settle(counters.checkSums())));
     await world.settle(cluster.closeAll());
   }
 

@@ -1,4 +1,4 @@
-// Sums up the reports of many runs, and formats them.
+// Aggregates and formats the reports of many runs.
 
 import { type CoverageCounts, SITUATIONS } from './coverage.ts';
 import type { Report } from './scenario.ts';
@@ -39,7 +39,7 @@ export class Tally {
     }
   }
 
-  /** One line on progress and speed after `seconds`. */
+  /** Returns one line with the progress and speed after `seconds`. */
   progress(count: number, seconds: number): string {
     return `${this.seeds} of ${count} seeds, ${this.failed} failed; ${this.#rate(seconds)}`;
   }
@@ -57,7 +57,9 @@ export class Tally {
     ];
   }
 
-  /** How often each situation occurred, and which never did. */
+  /**
+   * Returns lines that show how often each situation occurred and which situations never occurred.
+   */
   coverage(): string[] {
     const hit = SITUATIONS.filter((name) => (this.#coverage[name] as number) > 0);
     const missed = SITUATIONS.filter((name) => !hit.includes(name));
@@ -76,7 +78,7 @@ export class Tally {
   }
 }
 
-/** One line on a run. */
+/** Returns a one-line summary of a run. */
 export function lineOf(report: Report): string {
   const { seed, hash, faultProfile, nodes, acknowledged, writes } = report;
   const result = report.findings.length === 0 ? 'ok' : 'FAILED';

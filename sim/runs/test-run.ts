@@ -1,11 +1,11 @@
-// Runs tests in a process of their own, with a mutant or without, and reports the first failure.
+// Runs tests in a separate process, with or without a mutant, and reports the first failure.
 
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 
 export interface TestRun {
-  /** From the root of the project. */
+  /** Path of the test file, relative to the project root. */
   readonly file: string;
   /** The only top-level test to run; by default all of them. */
   readonly test?: string | undefined;
@@ -13,7 +13,10 @@ export interface TestRun {
 }
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-/** A mutant may make a test loop for ever. That does not count as a kill. */
+/**
+ * Timeout for a run, because a mutant may make a test loop forever. A timeout does not count as a
+ * kill.
+ */
 const RUN_MS_MAX = 300_000;
 
 /** Resolves with the name of the first top-level test that fails; undefined if none does. */
@@ -21,7 +24,8 @@ export async function firstFailure({ file, test, mutant = '' }: TestRun) {
   const pattern = test?.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&');
   const only = pattern === undefined ? [] : [`--test-name-pattern=^${pattern}$`];
   const args = ['--test-reporter=tap', ...only, 'sim/mutants/failing-test.ts', mutant, file];
-  // The process must not report to the test runner above it. Long tests exist from factor 2 on.
+  // The process must not report to the parent test runner. Long tests are enabled from
+  // KVORUM_FUZZ=2 on.
   const env = { ...process.env, NODE_TEST_CONTEXT: undefined, KVORUM_FUZZ: '2' };
   const child = spawn(process.execPath, args, {
     ...{ cwd: ROOT, env, timeout: RUN_MS_MAX, killSignal: 'SIGKILL' },

@@ -1,19 +1,20 @@
-// Processes that run seeds, one per core. Each gets the next seed when it has finished one.
+// A pool of processes that run seeds, one process per core. Each process gets the next seed when it
+// finishes its current seed.
 
 import { fork } from 'node:child_process';
 import { availableParallelism } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import type { Report } from './scenario.ts';
-import type { WorkerOrder } from './worker.ts';
+import type { WorkerRequest } from './worker.ts';
 
 const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url));
 
 /**
- * Work for all processes: `take` gives the next seed, or undefined when there is none left; `done`
- * gets each report.
+ * The work for the pool: `take` returns the next seed, or undefined if none is left; `done`
+ * receives each report.
  */
 export interface Work {
-  readonly order: WorkerOrder;
+  readonly order: WorkerRequest;
   readonly take: () => number | undefined;
   readonly done: (report: Report) => void;
 }
@@ -26,19 +27,19 @@ export async function runWorkers(work: Work, processes = availableParallelism())
 function runWorker({ order, take, done }: Work): Promise<void> {
   const worker = fork(WORKER, [JSON.stringify(order)]);
   return new Promise((resolve, reject) => {
-    const goOn = () => {
+    const sendNextSeed = () => {
       const seed = take();
       if (seed !== undefined) worker.send(seed);
       else worker.disconnect();
     };
     worker.on('message', (report: Report) => {
       done(report);
-      goOn();
+      sendNextSeed();
     });
     worker.on('exit', (code, signal) => {
       if (code === 0) resolve();
       else reject(new Error(`a worker ended with ${signal ?? `exit code ${code}`}`));
     });
-    goOn();
+    sendNextSeed();
   });
 }

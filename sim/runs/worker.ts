@@ -1,22 +1,22 @@
-// A process that runs seeds: it answers each seed with its report, until its channel is closed. Its
-// argument says what all its runs have in common. A mutant must change the code before the product
-// is loaded, so this file must not import the product statically.
+// A worker process that runs seeds: it responds to each seed with a report until its channel is
+// closed. Its argument holds the options common to all its runs. A mutant must change the code
+// before the product is loaded, so this file must not import the product statically.
 
 import { loadWithMutant } from '../mutants/mutant-loader.ts';
 import { mutantNamed } from '../mutants/mutants.ts';
 import type { Report, ScenarioOptions } from './scenario.ts';
 
-export interface WorkerOrder {
+export interface WorkerRequest {
   /** Name of the mutant. */
   readonly mutant?: string;
   readonly scenario?: Pick<ScenarioOptions, 'load' | 'faultProfile' | 'nodes'>;
-  /** Whether the runs are those of short-run.ts. */
+  /** Whether to use the short runs of short-run.ts. */
   readonly isShort?: boolean | undefined;
-  /** Whether they are those of redis/redis-run.ts. */
+  /** Whether to use the Redis runs of redis/redis-run.ts. */
   readonly isRedis?: boolean | undefined;
 }
 
-const order = JSON.parse(process.argv[2] as string) as WorkerOrder;
+const order = JSON.parse(process.argv[2] as string) as WorkerRequest;
 if (order.mutant !== undefined) loadWithMutant(mutantNamed(order.mutant));
 const run = await loadRun();
 
@@ -30,7 +30,7 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   return (seed) => runScenario(seed, order.scenario);
 }
 
-/** Errors that no code of a node has caught. They would end a real process. */
+/** Errors that no node code has caught. They would terminate a real process. */
 let uncaught: string[] = [];
 const noteUncaught = (error: unknown) => {
   uncaught.push(`uncaught: ${error instanceof Error ? error.stack : error}`);

@@ -41,12 +41,12 @@ class Site {
   async open(): Promise<this> {
     const { world, cluster } = this;
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-    await this.seen(cluster.names.length);
+    await this.waitForMembers(cluster.names.length);
     return this;
   }
 
   /** Waits until every running node sees `count` members alive. */
-  async seen(count: number): Promise<void> {
+  async waitForMembers(count: number): Promise<void> {
     const { running } = this.cluster;
     const nodes = () => running.call(this.cluster);
     await this.world.runUntil(() => nodes().every((n) => n.metrics().membersAlive === count));
@@ -56,14 +56,14 @@ class Site {
     return this.cluster.node(name) as Node;
   }
 
-  async write(key: string, change: Change, how: object = {}, name = 'n1'): Promise<string> {
-    const request = { keyspace: LATEST, key: Buffer.from(key), change, ...how };
+  async write(key: string, change: Change, options: object = {}, name = 'n1'): Promise<string> {
+    const request = { keyspace: LATEST, key: Buffer.from(key), change, ...options };
     return (await this.world.settle(this.node(name).write(request), 5_000)).kind;
   }
 
-  put(key: string, value: string, how: object = {}, name = 'n1'): Promise<string> {
+  put(key: string, value: string, options: object = {}, name = 'n1'): Promise<string> {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
-    return this.write(key, change, how, name);
+    return this.write(key, change, options, name);
   }
 
   async read(key: string, keyspace = LATEST, name = 'n1'): Promise<[string[], VersionVector]> {
@@ -116,12 +116,12 @@ test('a backup has all acknowledged writes, even via a node that was down', asyn
   const site = await new Site(3).open();
   for (let i = 0; i < 30; i++) equal(await site.put(`k${i}`, 'old'), 'ok');
   site.cluster.crash('n3');
-  await site.seen(2);
+  await site.waitForMembers(2);
   for (let i = 0; i < 10; i++) equal(await site.put(`k${i}`, 'new'), 'ok');
   for (let i = 10; i < 20; i++) equal(await site.write(`k${i}`, { kind: 'delete' }), 'ok');
   equal(keysIn(await site.backup()), 20);
   await site.world.settle(site.cluster.start('n3'));
-  await site.seen(3);
+  await site.waitForMembers(3);
   const saved = await site.backup(LATEST, 'n3');
   equal(keysIn(saved), 20);
 
@@ -237,9 +237,9 @@ test('a backup under load has every write that was acknowledged before it began'
     const { world } = site;
     await world.runUntil(() => site.cluster.isRebuilt(), 60_000);
     const acknowledged = new Map<string, number>();
-    let isOver = false;
+    let isFinished = false;
     const client = async (number: number) => {
-      for (let i = 1; !isOver; i++) {
+      for (let i = 1; !isFinished; i++) {
         const key = `k${number}-${i % 5}`;
         const node = site.cluster.running()[number % 3] as Node;
         const change = { kind: 'put', value: Buffer.from(`${i}`), expiresAt: 0 } as const;
@@ -259,7 +259,7 @@ test('a backup under load has every write that was acknowledged before it began'
       copying.catch(() => site.copies(LATEST, name)),
       60_000,
     );
-    isOver = true;
+    isFinished = true;
     await world.settle(Promise.all(clients), 60_000);
 
     const other = await new Site(3, seed).open();
@@ -267,7 +267,7 @@ test('a backup under load has every write that was acknowledged before it began'
     ok(before.size > 50);
     for (const [key, value] of before) {
       const [found] = (await other.read(key))[0];
-      ok(Number(found) >= value, `seed ${seed}: ${key} is ${found}, and ${value} was written`);
+      ok(Number(found) >= value, `seed ${seed}: ${key} is ${found}, but ${value} was acknowledged`);
     }
   }
 });

@@ -42,7 +42,7 @@ class Deletes {
     const pipeline = new PlainPipeline(this.cluster.node(name)!);
     for (const key of keys) assert.ok(pipeline.delete(LATEST, key), key);
     await pipeline.done();
-    return pipeline.answers.map((each) => (each.kind === 'corrected' ? each.outcome.kind : ''));
+    return pipeline.replies.map((each) => (each.kind === 'corrected' ? each.outcome.kind : ''));
   }
 
   async liveKeys(name: string, keys: readonly string[]): Promise<string[]> {

@@ -1,5 +1,5 @@
 // Tests that the fast-path requests of one event-loop tick are sent as one batch
-// (replication/batch/turn-batches.ts).
+// (replication/batch/fast-path.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -35,15 +35,17 @@ test('a pipeline reads its own writes, and another node reads them too', async (
   assert.ok(first.get(LATEST, 'nothing'));
   await world.settle(first.done());
   assert.ok(frames() - framesBefore <= 6, `${frames() - framesBefore} frames`);
-  const kinds = first.answers.map(({ kind }) => kind);
+  const kinds = first.replies.map(({ kind }) => kind);
   assert.deepEqual(kinds.slice(0, 100), new Array(100).fill('written'));
-  const values = first.answers.slice(100).map((answer) => answer.kind === 'value' && answer.value);
+  const values = first.replies
+    .slice(100)
+    .map((response) => response.kind === 'value' && response.value);
   assert.deepEqual(values, [...Array.from({ length: 100 }, (_, i) => `v${i}`), undefined]);
   const second = new PlainPipeline(n2);
   for (let i = 0; i < 100; i++) assert.ok(second.get(LATEST, `k${i}`), `k${i}`);
   await world.settle(second.done());
   assert.deepEqual(
-    second.answers.map((answer) => answer.kind === 'value' && answer.value),
+    second.replies.map((response) => response.kind === 'value' && response.value),
     Array.from({ length: 100 }, (_, i) => `v${i}`),
   );
   await world.settle(cluster.closeAll());
@@ -66,7 +68,7 @@ test('large read batches are sent mid-tick, but never before a put they observed
   await world.runFor(10);
   assert.equal(readAll(), 2);
   await world.settle(pipeline.done());
-  const values = pipeline.answers.slice(300).map((each) => each.kind === 'value' && each.value);
+  const values = pipeline.replies.slice(300).map((each) => each.kind === 'value' && each.value);
   assert.deepEqual(
     values,
     Array.from({ length: 600 }, (_, i) => `v${i % 300}`),
@@ -85,12 +87,12 @@ test('a batched request gets the same context and receipt as an unbatched one', 
   await world.settle(Promise.resolve(node.write(deletion as WriteRequest)));
   for (const key of ['here', 'gone', 'never']) assert.ok(pipeline.get(LATEST, key));
   await world.settle(pipeline.done());
-  const contexts = pipeline.answers.map((answer) => {
-    assert.ok(answer.kind !== 'corrected');
-    const { nodes, fallbacks, durability, epoch } = answer.known.receipt;
+  const contexts = pipeline.replies.map((response) => {
+    assert.ok(response.kind !== 'corrected');
+    const { nodes, fallbacks, durability, epoch } = response.known.receipt;
     assert.ok(nodes.length >= 2 && nodes.includes(node.cluster.status().self), String(nodes));
     assert.deepEqual([fallbacks, durability, epoch], [[], 'fsync', 1]);
-    return answer.known.context;
+    return response.known.context;
   });
   assert.equal(contexts[3], contexts[2]);
   for (const [at, name] of ['here', 'gone', 'never'].entries()) {
@@ -172,7 +174,7 @@ test('batched values with a TTL are counted, replaced and expired normally', asy
   const reader = new PlainPipeline(cluster.node('n2')!);
   for (let i = 0; i < 20; i++) assert.ok(reader.get(LATEST, key(i)), key(i));
   await world.settle(reader.done());
-  const values = reader.answers.map((answer) => answer.kind === 'value' && answer.value);
+  const values = reader.replies.map((response) => response.kind === 'value' && response.value);
   assert.deepEqual(values, [...new Array(10).fill('w'), ...new Array(10).fill(undefined)]);
   await world.settle(cluster.closeAll());
 });
@@ -193,10 +195,10 @@ test('a put replaces earlier acknowledged writes despite clock skew', async () =
       assert.ok(pipeline.put(LATEST, `${name}-${pair}`, 'of nobody else'));
       assert.ok(pipeline.put(LATEST, `k${pair}`, value));
       await world.settle(pipeline.done());
-      const answer = pipeline.answers[1];
-      if (answer?.kind === 'corrected') {
+      const response = pipeline.replies[1];
+      if (response?.kind === 'corrected') {
         corrected += 1;
-        assert.equal(answer.outcome.kind, 'ok');
+        assert.equal(response.outcome.kind, 'ok');
       }
     }
     const got = await world.settle(
@@ -206,7 +208,7 @@ test('a put replaces earlier acknowledged writes despite clock skew', async () =
     if (value !== 'second') wrong.push(`k${pair}: ${value}`);
   }
   assert.deepEqual(wrong, []);
-  assert.ok(corrected > 10, `${corrected} puts became writes of their own`);
+  assert.ok(corrected > 10, `${corrected} puts were retried individually`);
   await world.settle(cluster.closeAll());
 });
 
@@ -225,14 +227,14 @@ test('a read sees the previous put of its pipeline, even if the put is retried',
     const pipeline = new PlainPipeline(cluster.node('n2')!);
     assert.ok(pipeline.put(LATEST, `k${i}`, 'own') && pipeline.get(LATEST, `k${i}`));
     await world.settle(pipeline.done());
-    const read = pipeline.answers[1];
+    const read = pipeline.replies[1];
     if (read?.kind === 'value') seen.push(read.value);
     if (read?.kind !== 'corrected') continue;
     corrected += 1;
     seen.push(read.outcome.kind === 'found' && String(read.outcome.values[0]?.value));
   }
   assert.deepEqual(seen, new Array(20).fill('own'));
-  assert.ok(corrected > 5, `${corrected} reads were repeated`);
+  assert.ok(corrected > 5, `${corrected} reads were retried`);
   await world.settle(cluster.closeAll());
 });
 
@@ -261,7 +263,7 @@ test('the last of several puts in a pipeline wins, even if all are retried', asy
       if (round % 2 === 1) await world.runFor(0.5);
     }
     await world.settle(pipeline.done());
-    corrected += pipeline.answers.filter(({ kind }) => kind === 'corrected').length;
+    corrected += pipeline.replies.filter(({ kind }) => kind === 'corrected').length;
     const got = await world.settle(
       cluster.node('n3')!.get({ keyspace: LATEST, key: Buffer.from(key) }),
     );
@@ -269,7 +271,7 @@ test('the last of several puts in a pipeline wins, even if all are retried', asy
     if (value !== 'third') wrong.push(`${key}: ${value}`);
   }
   assert.deepEqual(wrong, []);
-  assert.ok(corrected > 10, `${corrected} puts became writes of their own`);
+  assert.ok(corrected > 10, `${corrected} puts were retried individually`);
   await world.settle(cluster.closeAll());
 });
 
@@ -277,7 +279,7 @@ test('the last of several puts in a pipeline wins, even if all are retried', asy
  * Writes `value` through n1 in a batch that is delayed by 50 ms, so that n1's next messages
  * overtake it.
  */
-async function overtakenPut(world: SimWorld, node: Node, value: string): Promise<PlainPipeline> {
+async function sendDelayedPut(world: SimWorld, node: Node, value: string): Promise<PlainPipeline> {
   const setDelay = (delayMsMin: number) => {
     for (const to of ['n2', 'n3'])
       world.network.setLink('n1', to, { delayMsMin, reorderChance: 1 });
@@ -290,12 +292,12 @@ async function overtakenPut(world: SimWorld, node: Node, value: string): Promise
   return pipeline;
 }
 
-async function textOfK(world: SimWorld, node: Node): Promise<string> {
+async function readTestKey(world: SimWorld, node: Node): Promise<string> {
   const got = await world.settle(node.get({ keyspace: LATEST, key: Buffer.from('k'), r: 3 }));
   return got.kind === 'found' ? String(got.values[0]?.value) : got.kind;
 }
 
-function putOfK(text: string): WriteRequest {
+function putRequest(text: string): WriteRequest {
   const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
   return { keyspace: LATEST, key: Buffer.from('k'), change };
 }
@@ -306,32 +308,32 @@ test('a put replaces an earlier value even if a w=1 write overtakes the put', as
   const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
   world.node('n2').quartz.setSkew(120_000);
   world.network.setLink('n2', 'n1', { delayMsMin: 200 });
-  assert.equal((await world.settle(n2.write(putOfK('before')))).kind, 'ok');
-  const pipeline = await overtakenPut(world, n1, 'put');
-  await world.settle(n1.write({ ...putOfK('hasty'), w: 1 }));
+  assert.equal((await world.settle(n2.write(putRequest('before')))).kind, 'ok');
+  const pipeline = await sendDelayedPut(world, n1, 'put');
+  await world.settle(n1.write({ ...putRequest('hasty'), w: 1 }));
   await world.settle(pipeline.done());
-  assert.equal(await textOfK(world, n2), 'put');
+  assert.equal(await readTestKey(world, n2), 'put');
   await world.settle(cluster.closeAll());
 });
 
 for (const isRepeated of [false, true]) {
-  const how = isRepeated ? 'was written again' : 'was confirmed';
+  const how = isRepeated ? 'was retried' : 'was confirmed';
   test(`a delayed put does not override the next pipelined put, which ${how}`, async () => {
     const world = new SimWorld(6);
     const cluster = await readyCluster(world);
     const [n1, n2] = [cluster.node('n1')!, cluster.node('n2')!];
     if (isRepeated) {
       world.network.setLink('n2', 'n1', { delayMsMin: 200 });
-      await world.settle(n2.write(putOfK('before')));
+      await world.settle(n2.write(putRequest('before')));
     }
-    const pipeline = await overtakenPut(world, n1, 'first');
+    const pipeline = await sendDelayedPut(world, n1, 'first');
     assert.ok(pipeline.put(LATEST, 'k', 'second'));
     await world.runUntil(() => pipeline.isFinal(1));
-    assert.equal(pipeline.answers[1]?.kind, isRepeated ? 'corrected' : 'written');
-    assert.equal((await world.settle(n2.write(putOfK('third')))).kind, 'ok');
+    assert.equal(pipeline.replies[1]?.kind, isRepeated ? 'corrected' : 'written');
+    assert.equal((await world.settle(n2.write(putRequest('third')))).kind, 'ok');
     assert.ok(!pipeline.isFinal(0));
     await world.settle(pipeline.done());
-    assert.equal(await textOfK(world, n2), 'third');
+    assert.equal(await readTestKey(world, n2), 'third');
     await world.settle(cluster.closeAll());
   });
 }
@@ -351,9 +353,9 @@ test('a batched read is as fresh as an unbatched read', async () => {
     const pipeline = new PlainPipeline(cluster.node('n1')!);
     assert.ok(pipeline.get(LATEST, 'never written') && pipeline.get(LATEST, `k${i}`));
     await world.settle(pipeline.done());
-    const answer = pipeline.answers[1];
-    assert.equal(answer?.kind, 'corrected');
-    const outcome = answer?.kind === 'corrected' ? answer.outcome : undefined;
+    const response = pipeline.replies[1];
+    assert.equal(response?.kind, 'corrected');
+    const outcome = response?.kind === 'corrected' ? response.outcome : undefined;
     assert.equal(outcome?.kind === 'found' && String(outcome.values[0]?.value), `v${i}`);
   }
   await world.settle(cluster.closeAll());
@@ -388,9 +390,9 @@ test('hints are stored for a node that crashes while a batch is in flight', asyn
   assert.ok(taken > 50 && taken < 200, `n1 is a primary of ${taken} keys`);
   await cluster.crash('n3');
   await world.settle(before.done());
-  for (const answer of before.answers) {
-    const isOk = answer.kind !== 'corrected' || answer.outcome.kind === 'ok';
-    assert.ok(isOk, answer.kind);
+  for (const response of before.replies) {
+    const isOk = response.kind !== 'corrected' || response.outcome.kind === 'ok';
+    assert.ok(isOk, response.kind);
   }
   const { admission } = cluster.node('n1')!.metrics();
   assert.equal((admission as Admission).inFlightBytes, 0);
@@ -411,7 +413,7 @@ test('puts are batched while a node is down, and leave hints for it', async () =
   for (let i = 0; i < 64; i++) assert.ok(pipeline.put(LATEST, 'same', `v${i}`), `put ${i}`);
   for (let i = 0; i < 20; i++) assert.ok(pipeline.put(LATEST, `k${i}`, 'v'), `k${i}`);
   await world.settle(pipeline.done());
-  assert.ok(pipeline.answers.every(({ kind }) => kind === 'written'));
+  assert.ok(pipeline.replies.every(({ kind }) => kind === 'written'));
   await world.runFor(100);
   const pending = [...n1.metrics().hintsPending.values()];
   assert.deepEqual(
@@ -428,10 +430,13 @@ test('puts are batched while a node is down, and leave hints for it', async () =
   // As the only running node, n3 cannot reach a quorum and reports that to its clients.
   await cluster.crash('n2');
   const alone = new PlainPipeline(cluster.node('n3')!);
-  const isTaken = alone.put(LATEST, 'same', 'lost');
+  const isAccepted = alone.put(LATEST, 'same', 'lost');
   await world.settle(alone.done());
-  const [answer] = alone.answers;
-  assert.equal(isTaken && answer?.kind === 'corrected' && answer.outcome.kind, 'indeterminate');
+  const [response] = alone.replies;
+  assert.equal(
+    isAccepted && response?.kind === 'corrected' && response.outcome.kind,
+    'indeterminate',
+  );
   await world.settle(cluster.closeAll());
 });
 
@@ -459,8 +464,8 @@ test('a put that waits only for a hanging disk is indeterminate after its deadli
   assert.ok(pipeline.put(LATEST, 'k', 'v'));
   const done = pipeline.done().then(() => 'done');
   assert.equal(await world.settle(Promise.race([done, world.sleep(3_000)])), 'done');
-  const [answer] = pipeline.answers;
-  assert.equal(answer?.kind === 'corrected' && answer.outcome.kind, 'indeterminate');
+  const [response] = pipeline.replies;
+  assert.equal(response?.kind === 'corrected' && response.outcome.kind, 'indeterminate');
 });
 
 test('puts that cannot be batched send no batch to other nodes', async () => {

@@ -12,6 +12,6 @@ for (const canary of CANARIES) {
       const { findings } = await runScenario(seed, canary.options);
       if (findings.some((finding) => canary.caughtAs.test(finding))) return;
     }
-    assert.fail(`40 seeds did not catch it: the oracle of ${canary.caughtAs} is blind`);
+    assert.fail(`the oracle for ${canary.caughtAs} did not detect the fault in 40 seeds`);
   });
 }

@@ -4,7 +4,7 @@ import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
 import { SimCluster } from '../cluster/cluster.ts';
-import { PlayedNode } from '../cluster/fake-peer.ts';
+import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const PREVIOUS = CapabilitySet.of(['long-frames', 'batches', 'decrees', 'edits', 'transactions']);
@@ -15,10 +15,10 @@ test("a peer gets its release's frame format after a downgrade and an upgrade", 
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runFor(1_000);
   cluster.crash('n3');
-  const peer = new PlayedNode(world, cluster, 'n3');
+  const peer = new FakePeer(world, cluster, 'n3');
   await world.runFor(1_000);
-  for (const [questionId, capabilities] of [PREVIOUS, OWN_CAPABILITIES, PREVIOUS].entries()) {
-    const message = { kind: 'request', questionId, request: { kind: 'read-clock' } } as const;
+  for (const [requestId, capabilities] of [PREVIOUS, OWN_CAPABILITIES, PREVIOUS].entries()) {
+    const message = { kind: 'request', requestId, request: { kind: 'read-clock' } } as const;
     await world.settle(peer.send('n1', message, capabilities));
     await world.runFor(500);
   }

@@ -13,7 +13,7 @@ const KEYS = 4;
  * Uses full-size memtables and infrequent repairs, because background work would only slow these
  * tests down.
  */
-const QUIET = { storage: {}, antiEntropyMs: 60_000, purgeRestMs: 60_000 };
+const QUIET = { storage: {}, antiEntropyMs: 60_000, purgePauseMs: 60_000 };
 const SCRIPT = "return redis.call('INCR', KEYS[1])";
 
 /** Lets all nodes race for locks and counters, and checks every reply. */

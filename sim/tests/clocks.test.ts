@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { millisOf } from '../../src/causality/hybrid-clock.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
-import { rolesIn, started } from '../cluster/led-slot.ts';
+import { findRoles, started } from '../cluster/led-slot.ts';
 import { WALL_MS_AT_START } from '../world/sim-clock.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -59,10 +59,10 @@ class Cluster {
   /** Reads the key from all replicas through each node and returns the results. */
   async values(): Promise<string[]> {
     const { names } = this.#cluster;
-    const asked = names.map((name) =>
+    const reads = names.map((name) =>
       this.#nodeOf(name).get({ keyspace: LATEST, key: KEY, r: names.length }),
     );
-    const outcomes = await this.world.settle(Promise.all(asked));
+    const outcomes = await this.world.settle(Promise.all(reads));
     return outcomes.map((got) => (got.kind === 'found' ? String(got.values[0]?.value) : got.kind));
   }
 
@@ -106,7 +106,7 @@ test('linearizable terms do not advance the timestamps of other writes', async (
   const { cluster, node, world } = setting;
   // Each new term is 16 seconds later than the one before.
   for (let term = 0; term < 3; term++) {
-    const { leader } = await rolesIn(setting);
+    const { leader } = await findRoles(setting);
     cluster.crash(leader);
     await world.settle(cluster.start(leader));
     await world.runFor(2_000);

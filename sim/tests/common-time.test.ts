@@ -11,7 +11,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const HOUR_MS = 3_600_000;
 const KEY = Buffer.from('k');
 
-class Story {
+class Scenario {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly warnings: string[] = [];
@@ -42,28 +42,28 @@ class Story {
   }
 
   /** Reads the key through each running node and returns the outcome kinds. */
-  async answers(): Promise<string> {
-    const asked = this.cluster.running().map((node) => node.get({ keyspace: LATEST, key: KEY }));
-    return (await this.world.settle(Promise.all(asked))).map(({ kind }) => kind).join(' ');
+  async replies(): Promise<string> {
+    const reads = this.cluster.running().map((node) => node.get({ keyspace: LATEST, key: KEY }));
+    return (await this.world.settle(Promise.all(reads))).map(({ kind }) => kind).join(' ');
   }
 }
 
 test('a clock that is off by an hour does not affect expiry', async () => {
   for (const skewMs of [HOUR_MS, -HOUR_MS]) {
-    const story = new Story(3);
-    const { world, cluster } = story;
+    const scenario = new Scenario(3);
+    const { world, cluster } = scenario;
     world.node('n2').quartz.setSkew(skewMs);
-    await story.start();
+    await scenario.start();
     for (const writer of cluster.names) {
-      await story.set(writer, 8);
-      equal(await story.answers(), 'found found found', writer);
+      await scenario.set(writer, 8);
+      equal(await scenario.replies(), 'found found found', writer);
       await world.runFor(6_000);
-      equal(await story.answers(), 'found found found', writer);
+      equal(await scenario.replies(), 'found found found', writer);
       await world.runFor(4_000);
-      equal(await story.answers(), 'missing missing missing', writer);
+      equal(await scenario.replies(), 'missing missing missing', writer);
     }
     const warned = cluster.names.map((name) => `${name}: clock differs, n2`);
-    deepEqual(story.warnings.toSorted(), warned, 'each node names it, once');
+    deepEqual(scenario.warnings.toSorted(), warned, 'each node warns about n2 exactly once');
     const named = cluster.running().map((node) =>
       node
         .warnings()
@@ -76,30 +76,30 @@ test('a clock that is off by an hour does not affect expiry', async () => {
 });
 
 test('a clock jump on a running node does not hide keys, even briefly', async () => {
-  const story = new Story(3);
-  await story.start();
-  await story.set('n1', 60);
-  story.world.node('n3').quartz.jump(HOUR_MS);
-  equal(await story.answers(), 'found found found');
-  await story.world.settle(story.cluster.closeAll());
+  const scenario = new Scenario(3);
+  await scenario.start();
+  await scenario.set('n1', 60);
+  scenario.world.node('n3').quartz.jump(HOUR_MS);
+  equal(await scenario.replies(), 'found found found');
+  await scenario.world.settle(scenario.cluster.closeAll());
 });
 
 test('a node that starts alone with a wrong clock purges nothing', async () => {
-  const story = new Story(2, 1);
-  const { world, cluster } = story;
-  await story.start();
-  await story.set('n1', 600);
+  const scenario = new Scenario(2, 1);
+  const { world, cluster } = scenario;
+  await scenario.start();
+  await scenario.set('n1', 600);
   await world.settle(cluster.stop('n1'));
   await world.settle(cluster.stop('n2'));
   for (const name of cluster.names) world.node(name).quartz.setSkew(HOUR_MS);
   // Run each node alone in turn, because the test does not know which node has the only copy.
   for (const name of cluster.names) {
-    await story.start([name]);
+    await scenario.start([name]);
     await world.runFor(30_000);
     await world.settle(cluster.stop(name));
   }
   for (const name of cluster.names) world.node(name).quartz.setSkew(0);
-  await story.start();
-  equal(await story.answers(), 'found found');
+  await scenario.start();
+  equal(await scenario.replies(), 'found found');
   await world.settle(cluster.closeAll());
 });

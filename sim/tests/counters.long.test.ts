@@ -43,10 +43,10 @@ class Counts {
   async open(): Promise<void> {
     const { world, cluster } = this;
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-    await this.isWhole();
+    await this.waitUntilConnected();
   }
 
-  isWhole(): Promise<void> {
+  waitUntilConnected(): Promise<void> {
     const { world, cluster } = this;
     return world.runUntil(() => cluster.running().every((n) => n.metrics().membersAlive === 3));
   }
@@ -61,12 +61,12 @@ class Counts {
     const { cluster, world } = this;
     const adding = Array.from({ length: CLIENTS }, async (_, client) => {
       const names = cluster.names.filter((name) => cluster.node(name) !== undefined);
-      const place = client % KEYS.length;
+      const keyIndex = client % KEYS.length;
       const words = [Buffer.from(String(client + 1))];
       const change = { kind: 'edit', name: 'add', words } as const;
-      const outcome = await this.write(names[client % names.length]!, KEYS[place]!, change);
-      if (outcome.kind === 'ok') this.acknowledged[place]! += client + 1;
-      else if (outcome.kind === 'indeterminate') this.unknown[place]! += client + 1;
+      const outcome = await this.write(names[client % names.length]!, KEYS[keyIndex]!, change);
+      if (outcome.kind === 'ok') this.acknowledged[keyIndex]! += client + 1;
+      else if (outcome.kind === 'indeterminate') this.unknown[keyIndex]! += client + 1;
       else equal(outcome.kind, 'not-applied');
     });
     await world.settle(Promise.all(adding), 10_000);
@@ -102,12 +102,12 @@ for (const seed of seedsFrom(1, 3)) {
       if (round % 5 < 4) continue;
       world.network.healAll();
       if (split === 'crash') await world.settle(cluster.start('n2'));
-      await counts.isWhole();
+      await counts.waitUntilConnected();
     }
     const values = await counts.valuesOn('n1');
     for (const name of ['n2', 'n3']) deepEqual(await counts.valuesOn(name), values);
-    for (const [place, value] of values.entries()) {
-      const [least, more] = [counts.acknowledged[place]!, counts.unknown[place]!];
+    for (const [keyIndex, value] of values.entries()) {
+      const [least, more] = [counts.acknowledged[keyIndex]!, counts.unknown[keyIndex]!];
       ok(least <= value && value <= least + more, `${least} ≤ ${value} ≤ ${least + more}`);
     }
     t.diagnostic(`${values} of ${counts.acknowledged}, unknown ${counts.unknown}`);
@@ -121,12 +121,12 @@ test('increments add up on a node that knows a member only through gossip', asyn
   cluster.crash('n1');
   world.network.partition(['n1'], ['n3']);
   await world.settle(cluster.start('n1'));
-  await world.runUntil(() => cluster.wouldAsk('n1', 'n3'));
+  await world.runUntil(() => cluster.wouldSendTo('n1', 'n3'));
   const keys = Array.from({ length: 20 }, (_, n) => Buffer.from(`key-${n}`));
   const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
   const adding = Promise.all(keys.map((key) => counts.write('n1', key, change)));
   const outcomes = await world.settle(adding, 10_000);
-  const counted = keys.filter((_, place) => outcomes[place]?.kind === 'ok');
+  const counted = keys.filter((_, keyIndex) => outcomes[keyIndex]?.kind === 'ok');
   ok(counted.length > 0);
   world.network.healAll();
   await world.runFor(10_000);

@@ -10,11 +10,11 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import {
+  type DataCenterOptions,
   kindsIn,
   LINK_MS,
   NEVER_MS,
-  type PlacesOptions,
-  SimPlaces,
+  SimDataCenters,
 } from '../cluster/data-centers.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -24,7 +24,7 @@ const FEW_HINTS = { ...HINT_LIMITS, bytesMax: 200 };
 const QUIET = { antiEntropyMs: NEVER_MS };
 
 test('a write crosses the link once at every level; a local read does not', async () => {
-  const places = new SimPlaces(1, QUIET);
+  const places = new SimDataCenters(1, QUIET);
   await places.start();
   const levels = ['local-quorum', 'each-quorum', 'quorum', 'all', 1] as const;
   for (const [count, w] of levels.entries()) {
@@ -49,7 +49,10 @@ test('a write crosses the link once at every level; a local read does not', asyn
 });
 
 test('a node forwards requests to a primary in its own data center', async () => {
-  const places = new SimPlaces(9, { ...QUIET, keyspace: { n: 4, copies: { east: 2, west: 2 } } });
+  const places = new SimDataCenters(9, {
+    ...QUIET,
+    keyspace: { n: 4, copies: { east: 2, west: 2 } },
+  });
   await places.start();
   for (let key = 0; key < 10; key++) {
     for (const name of EAST) {
@@ -73,27 +76,28 @@ test('a node forwards requests to a primary in its own data center', async () =>
  * Ways in which the delegate can fail after it has received a write and before it forwards the
  * write.
  */
-const ENDS: Readonly<Record<string, (places: SimPlaces, name: string) => void>> = {
+const DELEGATE_FAULTS: Readonly<Record<string, (places: SimDataCenters, name: string) => void>> = {
   crashes: ({ cluster }, name) => cluster.crash(name),
   freezes: ({ world }, name) => world.node(name).pause(),
   'is cut off': ({ world }, name) => world.network.isolate(name),
 };
 
-for (const [what, how] of Object.entries(ENDS)) {
+for (const [what, how] of Object.entries(DELEGATE_FAULTS)) {
   test(`a delegate that ${what} before forwarding a write is bypassed`, async () => {
-    for (const seed of seedsFrom(2, 1)) await writeWithoutDelegate(new SimPlaces(seed, QUIET), how);
+    for (const seed of seedsFrom(2, 1))
+      await writeWithoutDelegate(new SimDataCenters(seed, QUIET), how);
   });
 }
 
 test('a crashed delegate is bypassed when a fallback replaces it', async () => {
   const spare = { sites: { east: 3, west: 4 }, keyspace: { n: 6, copies: { east: 3, west: 3 } } };
-  const places = new SimPlaces(1, { ...QUIET, ...spare });
+  const places = new SimDataCenters(1, { ...QUIET, ...spare });
   await writeWithoutDelegate(places, ({ cluster }, name) => cluster.crash(name));
 });
 
 async function writeWithoutDelegate(
-  places: SimPlaces,
-  how: (places: SimPlaces, name: string) => void,
+  places: SimDataCenters,
+  how: (places: SimDataCenters, name: string) => void,
 ) {
   await places.start();
   let victim: string | undefined;
@@ -118,16 +122,16 @@ async function writeWithoutDelegate(
  * Ways to lose a data center. In the case with `hintLimits`, anti-entropy must find the missed
  * writes.
  */
-const LOSSES: readonly (readonly [how: 'crash' | 'cut', what: string, PlacesOptions])[] = [
+const LOSSES: readonly (readonly [how: 'crash' | 'cut', what: string, DataCenterOptions])[] = [
   ['crash', 'its nodes crash', {}],
   ['cut', 'it is cut off', {}],
-  ['crash', 'its nodes crash, and hints have no room', { hintLimits: FEW_HINTS }],
+  ['crash', 'its nodes crash, hint store full', { hintLimits: FEW_HINTS }],
 ];
 
 for (const [how, what, options] of LOSSES) {
   test(`a data center is lost (${what}): the other serves, and both converge`, async () => {
     for (const seed of seedsFrom(5, 1)) {
-      const places = new SimPlaces(seed, options);
+      const places = new SimDataCenters(seed, options);
       await places.start();
       equal((await places.put('n1', 'before', 'b')).kind, 'ok');
       await places.world.runFor(1_000);
@@ -154,13 +158,13 @@ for (const [how, what, options] of LOSSES) {
         for (const [key, value] of kept) equal(await places.value(name, key, 'one'), value);
       }
       equal((await places.put('n4', 'after', 'a', 'each-quorum')).kind, 'ok');
-      await sameDisks(places);
+      await assertSameDisks(places);
     }
   });
 }
 
 test('one of three data centers is lost: quorums of all replicas still work', async () => {
-  const places = new SimPlaces(10, { sites: { east: 2, west: 2, north: 2 } });
+  const places = new SimDataCenters(10, { sites: { east: 2, west: 2, north: 2 } });
   await places.start();
   equal((await places.put('n1', 'key', 'a', 'each-quorum')).kind, 'ok');
   deepEqual([...places.crossings].sort(), [
@@ -182,11 +186,11 @@ test('one of three data centers is lost: quorums of all replicas still work', as
   await places.bringBack(north, 'cut');
   await places.converge();
   for (const name of places.cluster.names) equal(await places.value(name, 'key', 'one'), 'c');
-  await sameDisks(places);
+  await assertSameDisks(places);
 });
 
 /** Checks that all disks are equal: here every node is a replica of every key. */
-async function sameDisks({ world, cluster }: SimPlaces): Promise<void> {
+async function assertSameDisks({ world, cluster }: SimDataCenters): Promise<void> {
   await world.runFor(2_000);
   await world.settle(cluster.closeAll());
   const disks: string[] = [];
@@ -201,11 +205,11 @@ async function sameDisks({ world, cluster }: SimPlaces): Promise<void> {
 }
 
 test('an impossible consistency level is rejected with a suggested fix', async () => {
-  const places = new SimPlaces(7, { ...QUIET, keyspace: { n: 3, copies: { east: 3 } } });
+  const places = new SimDataCenters(7, { ...QUIET, keyspace: { n: 3, copies: { east: 3 } } });
   await places.start();
-  const says = /"west" has no replicas of keyspace "default"/;
+  const expectedMessage = /"west" has no replicas of keyspace "default"/;
   const refusal = (error: unknown) =>
-    hasCode(error, 'LEVEL_IMPOSSIBLE') && says.test(error.message);
+    hasCode(error, 'LEVEL_IMPOSSIBLE') && expectedMessage.test(error.message);
   throws(() => places.node('n4').get({ keyspace: LATEST, key: Buffer.from('k') }), refusal);
   // The consistency level of a forwarded request is checked by the node that the client contacted.
   equal((await places.put('n5', 'k', 'v', 'each-quorum')).kind, 'ok');
@@ -216,12 +220,14 @@ test('an impossible consistency level is rejected with a suggested fix', async (
   const dataCenters = ['east', 'east', 'west'];
   throws(
     () => new SimCluster(new SimWorld(1), 3, { keyspaces: [anywhere], dataCenters }),
-    (error) => hasCode(error, 'LEVEL_IMPOSSIBLE') && /wherever they fall/.test(error.message),
+    (error) =>
+      hasCode(error, 'LEVEL_IMPOSSIBLE') &&
+      /not a replica count per data center/.test(error.message),
   );
 });
 
 test('one data center of a new cluster serves before the other one starts', async () => {
-  const places = new SimPlaces(8);
+  const places = new SimDataCenters(8);
   await places.world.settle(Promise.all(EAST.map((name) => places.cluster.start(name))));
   const isTogether = (name: string) => places.node(name).metrics().membersAlive === EAST.length;
   await places.world.runUntil(() => EAST.every(isTogether));
@@ -231,7 +237,7 @@ test('one data center of a new cluster serves before the other one starts', asyn
   const page = { keyspace: LATEST, from: { slot: 0 as Slot, hash: 0 }, count: 100 };
   equal((await places.world.settle(places.node('n3').listKeys(page))).kind, 'page');
   await places.world.settle(Promise.all(WEST.map((name) => places.cluster.start(name))));
-  await places.seeEachOther();
+  await places.waitForMembership();
   await places.converge();
   equal(await places.value('n5', 'key', 'one'), 'value');
   await places.world.settle(places.cluster.closeAll());
@@ -241,8 +247,8 @@ test('scale-down keeps a node that its data center needs for its replica count',
   const world = new SimWorld(1);
   let leaver = 'n4';
   const machines = {
-    ...{ want: () => undefined, problem: undefined, close: async () => undefined },
-    leaverAmong: () => leaver,
+    ...{ reconcile: () => undefined, problem: undefined, close: async () => undefined },
+    chooseLeaver: () => leaver,
   };
   const cluster = new SimCluster(world, 4, {
     dataCenters: ['east', 'west', 'west', 'east'],

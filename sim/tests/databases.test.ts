@@ -15,7 +15,7 @@ const KEYS = Array.from({ length: 20 }, (_, i) => Buffer.from(`key-${i}`));
 /** Limits that allow no hints. */
 const NO_HINTS = { bytesMax: 0, windowMs: 0 };
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
 
@@ -41,7 +41,7 @@ class Story {
   }
 
   /** Number of keys of the database on the disk of n3. */
-  keysOfThird(): number {
+  countKeysOnN3(): number {
     const node = this.cluster.node('n3') as Node;
     let keys = 0;
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
@@ -52,43 +52,43 @@ class Story {
 }
 
 test('a node that was down during the first writes to a database receives them', async () => {
-  const story = new Story();
-  await story.start('n1', 'n2', 'n3');
-  await story.world.settle(story.cluster.stop('n3'));
-  await story.putAll();
-  await story.start('n3');
-  await story.world.runUntil(() => story.keysOfThird() === KEYS.length, 60_000);
-  assert.equal(story.keysOfThird(), KEYS.length);
+  const scenario = new Scenario();
+  await scenario.start('n1', 'n2', 'n3');
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  await scenario.putAll();
+  await scenario.start('n3');
+  await scenario.world.runUntil(() => scenario.countKeysOnN3() === KEYS.length, 60_000);
+  assert.equal(scenario.countKeysOnN3(), KEYS.length);
 });
 
 test('a wiped node counts for no read quorum until it has rebuilt the database', async () => {
-  const story = new Story();
-  const empty = story.world.node('n3').directory.backup();
-  await story.start('n1', 'n2', 'n3');
-  await story.putAll();
-  await story.world.settle(story.cluster.stop('n3'));
-  story.world.node('n3').directory.restore(empty);
-  await story.world.settle(story.cluster.start('n3'));
-  const node = story.cluster.node('n3') as Node;
+  const scenario = new Scenario();
+  const empty = scenario.world.node('n3').directory.backup();
+  await scenario.start('n1', 'n2', 'n3');
+  await scenario.putAll();
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  scenario.world.node('n3').directory.restore(empty);
+  await scenario.world.settle(scenario.cluster.start('n3'));
+  const node = scenario.cluster.node('n3') as Node;
   // The node has no data yet: besides the two default keyspaces, the database must be rebuilt too.
   assert.equal(node.metrics().slotsRebuilding, 3 * SLOT_COUNT);
-  await story.world.runUntil(() => node.metrics().slotsRebuilding === 0, 60_000);
-  assert.equal(story.keysOfThird(), KEYS.length);
+  await scenario.world.runUntil(() => node.metrics().slotsRebuilding === 0, 60_000);
+  assert.equal(scenario.countKeysOnN3(), KEYS.length);
 });
 
 test('a keyspace missing on one node is reported; the rest are still compared', async () => {
   const [first, siblings] = KEYSPACES as [Keyspace, Keyspace];
   const own = { ...siblings, number: 3 as KeyspaceNumber, name: 'own' };
-  const story = new Story({
+  const scenario = new Scenario({
     hintLimits: NO_HINTS,
     strayKeyspaces: { n3: [first, own, PLAIN] },
   });
-  await story.start('n1', 'n2', 'n3');
-  await story.world.settle(story.cluster.stop('n3'));
-  await story.putAll();
-  await story.start('n3');
-  await story.world.runUntil(() => story.keysOfThird() === KEYS.length, 60_000);
-  const named = story.cluster.running().map((node) => {
+  await scenario.start('n1', 'n2', 'n3');
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  await scenario.putAll();
+  await scenario.start('n3');
+  await scenario.world.runUntil(() => scenario.countKeysOnN3() === KEYS.length, 60_000);
+  const named = scenario.cluster.running().map((node) => {
     return node.warnings().flatMap(({ kind, name }) => (kind === 'keyspace' ? [name] : []));
   });
   assert.deepEqual(named, [
@@ -100,25 +100,26 @@ test('a keyspace missing on one node is reported; the rest are still compared', 
 
 test('a write to a keyspace unknown to a node is rejected, but not its frame', async () => {
   const own = { ...DEFAULT_KEYSPACE, number: 20 as KeyspaceNumber, name: 'own' };
-  const story = new Story({ strayKeyspaces: { n1: [...KEYSPACES, PLAIN, own] } });
-  await story.start('n1', 'n2', 'n3');
-  const node = story.cluster.node('n1') as Node;
+  const scenario = new Scenario({ strayKeyspaces: { n1: [...KEYSPACES, PLAIN, own] } });
+  await scenario.start('n1', 'n2', 'n3');
+  const node = scenario.cluster.node('n1') as Node;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
   const writes = KEYS.map(async (key) => {
     return (await node.write({ keyspace: own.number, key, change })).kind;
   });
-  const kinds = await story.world.settle(Promise.all(writes), 10_000);
+  const kinds = await scenario.world.settle(Promise.all(writes), 10_000);
   assert.deepEqual(new Set(kinds), new Set(['indeterminate']));
   // Rejecting the whole frame would also fail all other requests of the same event-loop tick.
-  for (const each of story.cluster.running()) assert.equal(each.metrics().peers.framesRefused, 0);
+  for (const each of scenario.cluster.running())
+    assert.equal(each.metrics().peers.framesRefused, 0);
 });
 
 test('hints for a removed keyspace do not block the delivery of other hints', async () => {
   const own = { ...DEFAULT_KEYSPACE, number: 20 as KeyspaceNumber, name: 'own' };
   const strayKeyspaces: Record<string, readonly Keyspace[]> = {};
-  const story = new Story({ keyspaces: [...KEYSPACES, own], strayKeyspaces });
-  const { cluster, world } = story;
-  await story.start('n1', 'n2', 'n3');
+  const scenario = new Scenario({ keyspaces: [...KEYSPACES, own], strayKeyspaces });
+  const { cluster, world } = scenario;
+  await scenario.start('n1', 'n2', 'n3');
   await world.settle(cluster.stop('n3'));
   const node = cluster.node('n1') as Node;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
@@ -131,9 +132,9 @@ test('hints for a removed keyspace do not block the delivery of other hints', as
   assert.equal(hintsOf('n1'), 2 * KEYS.length);
   for (const name of ['n1', 'n2']) await world.settle(cluster.stop(name));
   for (const name of cluster.names) strayKeyspaces[name] = KEYSPACES;
-  await story.start('n1', 'n2');
+  await scenario.start('n1', 'n2');
   assert.equal(hintsOf('n1'), KEYS.length);
-  await story.start('n3');
+  await scenario.start('n3');
   await world.runFor(5_000);
   assert.equal(hintsOf('n1'), undefined);
 });

@@ -6,10 +6,10 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-const HASTY = 2 as KeyspaceNumber;
-const hasty = {
+const INTERVAL_KEYSPACE = 2 as KeyspaceNumber;
+const intervalKeyspace = {
   ...DEFAULT_KEYSPACE,
-  number: HASTY,
+  number: INTERVAL_KEYSPACE,
   name: 'hasty',
   durability: 'interval',
 } as const;
@@ -17,7 +17,7 @@ const key = Buffer.from('k');
 
 async function startedCluster(): Promise<[SimWorld, SimCluster]> {
   const world = new SimWorld(1);
-  const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE, hasty] });
+  const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE, intervalKeyspace] });
   await startAll(world, cluster);
   return [world, cluster];
 }
@@ -46,10 +46,10 @@ test('"interval" writes are acknowledged and readable while all disks hang', asy
   const [world, cluster] = await startedCluster();
   for (const machine of world.nodes()) machine.directory.setPace({ syncMs: 1e9 });
   const [first, , third] = cluster.running() as [Node, Node, Node];
-  const outcome = await world.settle(put(first, HASTY, 'v'), 5_000);
+  const outcome = await world.settle(put(first, INTERVAL_KEYSPACE, 'v'), 5_000);
   assert.equal(outcome.kind, 'ok');
   if (outcome.kind === 'ok') assert.equal(outcome.receipt.durability, 'interval');
-  const read = await readFrom(world, third, HASTY);
+  const read = await readFrom(world, third, INTERVAL_KEYSPACE);
   assert.deepEqual(read, { value: 'v', durability: 'interval' });
   assert.equal((await world.settle(put(first, LATEST, 'v'), 5_000)).kind, 'indeterminate');
 });
@@ -57,10 +57,10 @@ test('"interval" writes are acknowledged and readable while all disks hang', asy
 test('an "interval" write survives a power cut shortly afterwards', async () => {
   const [world, cluster] = await startedCluster();
   const [first] = cluster.running() as [Node];
-  assert.equal((await world.settle(put(first, HASTY, 'v'))).kind, 'ok');
+  assert.equal((await world.settle(put(first, INTERVAL_KEYSPACE, 'v'))).kind, 'ok');
   await world.runFor(100);
   for (const name of cluster.names) cluster.crash(name);
   await startAll(world, cluster);
-  const read = await readFrom(world, cluster.running()[0] as Node, HASTY);
+  const read = await readFrom(world, cluster.running()[0] as Node, INTERVAL_KEYSPACE);
   assert.equal(read?.value, 'v');
 });

@@ -46,8 +46,8 @@ test('setting an expiry keeps the siblings of a key, and they expire together', 
   await world.runFor(2_000);
   const [node, other] = cluster.running() as [Node, Node];
   const at = { keyspace: SIBLINGS, key: Buffer.from('cart') };
-  const write = async (change: Change, terms: Partial<WriteRequest> = {}) => {
-    return (await world.settle(node.write({ ...at, change, w: 3, ...terms }), 5_000)).kind;
+  const write = async (change: Change, options: Partial<WriteRequest> = {}) => {
+    return (await world.settle(node.write({ ...at, change, w: 3, ...options }), 5_000)).kind;
   };
   const values = async () => {
     const read = await world.settle((async () => other.get(at))(), 5_000);

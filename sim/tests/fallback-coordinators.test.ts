@@ -26,15 +26,15 @@ class Outage {
 
   async start(names: readonly string[]): Promise<void> {
     await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
-    await this.#agreed();
+    await this.#waitForMembership();
   }
 
   async crashPrimaries(): Promise<void> {
     for (const name of this.primaries) this.cluster.crash(name);
-    await this.#agreed();
+    await this.#waitForMembership();
   }
 
-  async #agreed(): Promise<void> {
+  async #waitForMembership(): Promise<void> {
     const running = this.cluster.running();
     await this.world.runUntil(() =>
       running.every((node) => node.metrics().membersAlive === running.length),
@@ -72,7 +72,7 @@ class Outage {
     return read.kind === 'found' ? read.values.map(({ value }) => `${value}`).toSorted() : [];
   }
 
-  async delivered(): Promise<void> {
+  async waitForHintDelivery(): Promise<void> {
     await this.world.runUntil(
       () => this.cluster.running().every((node) => node.metrics().hintsPending.size === 0),
       60_000,
@@ -99,7 +99,7 @@ test('puts and reads continue without primaries, which catch up on return', asyn
   assert.deepEqual(await outage.put(one, 'during'), outage.others);
   assert.deepEqual(await outage.values(other), ['during']);
   await outage.start(outage.primaries);
-  await outage.delivered();
+  await outage.waitForHintDelivery();
   for (const name of outage.cluster.names) {
     assert.deepEqual(await outage.values(name, 3), ['before', 'during'], name);
   }
@@ -133,7 +133,7 @@ test("a fallback coordinator's new write does not supersede a delivered write", 
     await outage.crashPrimaries();
     await outage.put(outage.others[0], value);
     await outage.start(outage.primaries);
-    await outage.delivered();
+    await outage.waitForHintDelivery();
   }
   assert.deepEqual(await outage.values(outage.primaries[1], 3), ['first', 'second']);
 });
@@ -156,7 +156,7 @@ test('a key that only fallback coordinators wrote is purged like any other', asy
   await outage.crashPrimaries();
   await outage.put(outage.others[1], 'v');
   await outage.start(outage.primaries);
-  await outage.delivered();
+  await outage.waitForHintDelivery();
   assert.equal((await outage.change(outage.primaries[0], { kind: 'delete' })).kind, 'ok');
   await outage.world.runUntil(
     () => outage.cluster.running().every((node) => node.metrics().purging.slots === 0),

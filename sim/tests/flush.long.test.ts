@@ -11,7 +11,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 40 }, (_, i) => `key-${i}`);
 
-class Story {
+class Scenario {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
 
@@ -32,10 +32,10 @@ class Story {
 
   async start(name: string): Promise<void> {
     await this.world.settle(this.cluster.start(name));
-    await this.together();
+    await this.waitForMembership();
   }
 
-  async together(): Promise<void> {
+  async waitForMembership(): Promise<void> {
     const { length } = this.cluster.running();
     await this.world.runUntil(() =>
       this.cluster.running().every((node) => node.metrics().membersAlive === length),
@@ -83,51 +83,51 @@ class Story {
 
 for (const nodes of [1, 3, 5]) {
   test(`a flush on ${nodes} nodes removes all keys of only that keyspace`, async () => {
-    const story = await new Story(nodes).begin();
-    await story.put('key-0', 'other', SIBLINGS);
-    assert.ok(await story.flush());
-    assert.equal(await story.world.settle(story.node('n1').countKeys(LATEST)), 0);
-    assert.deepEqual(await story.found(), []);
-    assert.equal((await story.found(SIBLINGS)).length, nodes);
-    for (const [name, keys, count] of await story.disks()) {
-      const isHolder = story.cluster.holders(`${SIBLINGS}/key-0`).includes(name);
+    const scenario = await new Scenario(nodes).begin();
+    await scenario.put('key-0', 'other', SIBLINGS);
+    assert.ok(await scenario.flush());
+    assert.equal(await scenario.world.settle(scenario.node('n1').countKeys(LATEST)), 0);
+    assert.deepEqual(await scenario.found(), []);
+    assert.equal((await scenario.found(SIBLINGS)).length, nodes);
+    for (const [name, keys, count] of await scenario.disks()) {
+      const isHolder = scenario.cluster.holders(`${SIBLINGS}/key-0`).includes(name);
       assert.deepEqual([keys, count], isHolder ? [[`${SIBLINGS}/key-0`], 1] : [[], 0]);
     }
   });
 }
 
 test('an immediate flush is rejected while a node is down', async () => {
-  const story = await new Story().begin();
-  story.cluster.crash('n3');
-  await story.together();
-  assert.equal(await story.flush(), false);
-  assert.equal((await story.found()).length, 2 * KEYS.length);
+  const scenario = await new Scenario().begin();
+  scenario.cluster.crash('n3');
+  await scenario.waitForMembership();
+  assert.equal(await scenario.flush(), false);
+  assert.equal((await scenario.found()).length, 2 * KEYS.length);
 });
 
 test('restoring a disk from before a flush resurrects no keys', async () => {
-  const story = await new Story().begin();
-  await story.world.runFor(1_000);
-  await story.world.settle(story.cluster.stop('n3'));
-  const backup = story.world.node('n3').directory.backup();
-  await story.start('n3');
-  assert.ok(await story.flush());
-  await story.world.settle(story.cluster.stop('n3'));
-  story.world.node('n3').directory.restore(backup);
-  await story.start('n3');
-  assert.deepEqual(await story.found(), []);
-  await story.world.runFor(10_000);
-  for (const [, keys] of await story.disks()) assert.deepEqual(keys, []);
+  const scenario = await new Scenario().begin();
+  await scenario.world.runFor(1_000);
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  const backup = scenario.world.node('n3').directory.backup();
+  await scenario.start('n3');
+  assert.ok(await scenario.flush());
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  scenario.world.node('n3').directory.restore(backup);
+  await scenario.start('n3');
+  assert.deepEqual(await scenario.found(), []);
+  await scenario.world.runFor(10_000);
+  for (const [, keys] of await scenario.disks()) assert.deepEqual(keys, []);
 });
 
 test('a disk from before a flush resurrects no keys after slots have moved', async () => {
-  const story = await new Story(5).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(5).begin();
+  const { cluster, world } = scenario;
   await world.settle(cluster.stop('n1'));
   const backup = world.node('n1').directory.backup();
-  await story.start('n1');
-  assert.ok(await story.flush());
+  await scenario.start('n1');
+  assert.ok(await scenario.flush());
   for (const name of ['n2', 'n3']) {
-    const left = world.settle(story.node('n5').members.leave(name, { isLost: false }), 20_000);
+    const left = world.settle(scenario.node('n5').members.leave(name, { isLost: false }), 20_000);
     assert.equal((await left).kind, 'decided');
     const hasLeft = ({ topology }: Node) => {
       return topology.members.some((each) => each.name === name && each.membership === 'gone');
@@ -139,23 +139,23 @@ test('a disk from before a flush resurrects no keys after slots have moved', asy
   world.node('n1').directory.restore(backup);
   await world.settle(cluster.start('n1'));
   await world.runFor(20_000);
-  assert.deepEqual(await story.found(), []);
+  assert.deepEqual(await scenario.found(), []);
 });
 
 test('a flush survives a power cut as soon as it is confirmed', async () => {
-  const story = await new Story().begin();
-  assert.ok(await story.flush());
-  for (const name of story.cluster.names) story.cluster.crash(name);
-  for (const name of story.cluster.names) await story.start(name);
-  assert.deepEqual(await story.found(), []);
+  const scenario = await new Scenario().begin();
+  assert.ok(await scenario.flush());
+  for (const name of scenario.cluster.names) scenario.cluster.crash(name);
+  for (const name of scenario.cluster.names) await scenario.start(name);
+  assert.deepEqual(await scenario.found(), []);
 });
 
 test('a write concurrent with a flush is ordered entirely before or after it', async () => {
   for (const seed of seedsFrom(1, 3)) {
-    const story = await new Story(3, seed).begin();
-    const { world } = story;
+    const scenario = await new Scenario(3, seed).begin();
+    const { world } = scenario;
     let endMs = Number.POSITIVE_INFINITY;
-    const flushed = story
+    const flushed = scenario
       .node('n2')
       .flush(LATEST)
       .then((isDone) => {
@@ -168,15 +168,15 @@ test('a write concurrent with a flush is ordered entirely before or after it', a
       await world.sleep(i < 30 ? i / 12 : i);
       const startMs = world.nowMs;
       const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
-      const node = story.node(`n${1 + (i % 3)}`);
+      const node = scenario.node(`n${1 + (i % 3)}`);
       const outcome = await node.write({ keyspace: LATEST, key: Buffer.from(key), change });
       if (outcome.kind === 'ok' && startMs > endMs) later.push(key);
     };
     await world.settle(Promise.all(KEYS.map(write)));
     assert.ok(await world.settle(flushed));
     await world.runFor(2_000);
-    const found = await story.found();
-    assert.ok(later.length > 0, 'some were written after it');
+    const found = await scenario.found();
+    assert.ok(later.length > 0, 'some writes started after the flush');
     for (const key of later) {
       assert.equal(found.filter((text) => text === `${key} = new`).length, 3, key);
     }
@@ -185,22 +185,22 @@ test('a write concurrent with a flush is ordered entirely before or after it', a
       [],
     );
     const counts = KEYS.filter((key) => found.includes(`${key} = new`)).length;
-    assert.equal(await world.settle(story.node('n1').countKeys(LATEST)), counts);
+    assert.equal(await world.settle(scenario.node('n1').countKeys(LATEST)), counts);
   }
 });
 
 test('a flush that starts while another waits for the disk drops no later write', async () => {
   // Use a single node, so that no other replica can restore the write.
-  const story = await new Story(1).begin();
-  const { world } = story;
+  const scenario = await new Scenario(1).begin();
+  const { world } = scenario;
   world.node('n1').directory.setPace({ syncMs: 20 });
   const flushes: Promise<boolean>[] = [];
   for (let flush = 0; flush < 2; flush++) {
-    flushes.push(story.node('n1').flush(LATEST));
+    flushes.push(scenario.node('n1').flush(LATEST));
     await world.runFor(2);
   }
   // At this point both flushes have chosen their last dot, and neither has dropped anything.
-  assert.equal(await story.put('key-0', 'new'), 'ok');
+  assert.equal(await scenario.put('key-0', 'new'), 'ok');
   assert.deepEqual(await world.settle(Promise.all(flushes), 5_000), [true, true]);
-  assert.deepEqual(await story.found(), ['key-0 = new']);
+  assert.deepEqual(await scenario.found(), ['key-0 = new']);
 });

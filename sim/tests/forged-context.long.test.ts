@@ -15,10 +15,7 @@ const key = Buffer.from('k');
 /** Ways to forge a context to which three nodes have contributed. */
 const FORGERIES: readonly (readonly [what: string, forge: (v: VersionVector) => VersionVector])[] =
   [
-    [
-      'writes that are still to come',
-      (v) => v.map(({ actor, counter }) => ({ actor, counter: counter + 9 })),
-    ],
+    ['future writes', (v) => v.map(({ actor, counter }) => ({ actor, counter: counter + 9 }))],
     [
       'later incarnations',
       (v) => v.map(({ actor, counter }) => ({ actor: later(actor), counter })),
@@ -27,8 +24,8 @@ const FORGERIES: readonly (readonly [what: string, forge: (v: VersionVector) => 
       'all incarnations up to later ones',
       (v) => v.map(({ actor, counter }) => ({ actor: later(actor), counter, isClosed: true })),
     ],
-    ['that much was cut', (v) => [{ actor: CUT, counter: 1_000_000 }, ...v]],
-    ['nodes that there are not', () => [{ actor: actorOf(77, 7), counter: 7 }]],
+    ['a large truncation', (v) => [{ actor: CUT, counter: 1_000_000 }, ...v]],
+    ['nonexistent nodes', () => [{ actor: actorOf(77, 7), counter: 7 }]],
   ];
 
 function later(actor: VersionVector[0]['actor']) {

@@ -8,15 +8,15 @@ import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Admission } from '../../src/replication/load/admission.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';
-import { SimPlaces } from '../cluster/data-centers.ts';
-import { type PlainAnswer, PlainPipeline } from '../workloads/plain-pipeline.ts';
+import { SimDataCenters } from '../cluster/data-centers.ts';
+import { PlainPipeline, type PlainResponse } from '../workloads/plain-pipeline.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 200 }, (_, i) => `k${i}`);
 /** Disables anti-entropy, so that only the requests themselves replicate data. */
 const QUIET: ClusterOptions = { storage: {}, keyspaces: [DEFAULT_KEYSPACE], antiEntropyMs: 1e9 };
 
-class Rig {
+class Fixture {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
 
@@ -25,15 +25,15 @@ class Rig {
     this.cluster = cluster;
   }
 
-  static async start(size: number, options: ClusterOptions = {}): Promise<Rig> {
+  static async start(size: number, options: ClusterOptions = {}): Promise<Fixture> {
     const world = new SimWorld(1);
     const cluster = new SimCluster(world, size, { ...QUIET, ...options });
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
     await world.runUntil(() => cluster.isRebuilt());
     await world.runFor(2_000);
-    const rig = new Rig(world, cluster);
-    await rig.warmUp();
-    return rig;
+    const fixture = new Fixture(world, cluster);
+    await fixture.warmUp();
+    return fixture;
   }
 
   get n1(): Node {
@@ -49,41 +49,41 @@ class Rig {
   }
 
   /** Writes all keys in one pipeline, and returns the answers. */
-  async putAll(value: string, node = this.n1): Promise<readonly PlainAnswer[]> {
+  async putAll(value: string, node = this.n1): Promise<readonly PlainResponse[]> {
     const pipeline = new PlainPipeline(node);
     for (const key of KEYS) assert.ok(pipeline.put(LATEST, key, value), key);
     await this.world.settle(pipeline.done());
-    assert.deepEqual(new Set(pipeline.answers.map(resultOf)), new Set(['ok']));
-    return pipeline.answers;
+    assert.deepEqual(new Set(pipeline.replies.map(resultOf)), new Set(['ok']));
+    return pipeline.replies;
   }
 
   async expectAll(value: string, node = this.n1): Promise<void> {
     const pipeline = new PlainPipeline(node);
     for (const key of KEYS) assert.ok(pipeline.get(LATEST, key), key);
     await this.world.settle(pipeline.done());
-    assert.deepEqual(new Set(pipeline.answers.map(resultOf)), new Set([value]));
+    assert.deepEqual(new Set(pipeline.replies.map(resultOf)), new Set([value]));
   }
 
   /** Runs `work` and asserts that no node handled an unbatched request in the meantime. */
-  async inBatches(work: () => Promise<unknown>): Promise<void> {
+  async assertBatched(work: () => Promise<unknown>): Promise<void> {
     const read = () => this.cluster.running().map((node) => ({ ...node.plain.counters.unbatched }));
     const before = read();
     await work();
     assert.deepEqual(read(), before);
   }
 
-  holdersOf(key: string): string[] {
+  replicasOf(key: string): string[] {
     return this.cluster.holders(`${LATEST}/${key}`);
   }
 
   /** Returns a key of which n1 is not a replica, and the node to which n1 forwards that key. */
   async findForwarded(): Promise<{ key: string; coordinator: string }> {
-    const key = KEYS.find((each) => !this.holdersOf(each).includes('n1')) as string;
+    const key = KEYS.find((each) => !this.replicasOf(each).includes('n1')) as string;
     const pipeline = new PlainPipeline(this.n1);
     assert.ok(pipeline.put(LATEST, key, 'first'));
     await this.world.settle(pipeline.done());
     await this.world.runFor(100);
-    return { key, coordinator: this.cluster.writerOf(writtenIn(pipeline.answers[0]).dot) };
+    return { key, coordinator: this.cluster.writerOf(expectWritten(pipeline.replies[0]).dot) };
   }
 
   async read(key: string): Promise<string> {
@@ -101,22 +101,22 @@ class Rig {
 }
 
 /** Returns the value that was read or, if there is none, the kind of the outcome. */
-function resultOf(answer: PlainAnswer): string {
-  if (answer.kind === 'written') return 'ok';
-  if (answer.kind === 'value') return answer.value ?? 'missing';
-  const { outcome } = answer;
+function resultOf(response: PlainResponse): string {
+  if (response.kind === 'written') return 'ok';
+  if (response.kind === 'value') return response.value ?? 'missing';
+  const { outcome } = response;
   return outcome.kind === 'found' ? String(outcome.values[0]?.value) : outcome.kind;
 }
 
-function writtenIn(answer: PlainAnswer | undefined) {
-  if (answer?.kind === 'written') return answer;
-  assert.ok(answer?.kind === 'corrected' && answer.outcome.kind === 'ok');
-  return answer.outcome;
+function expectWritten(response: PlainResponse | undefined) {
+  if (response?.kind === 'written') return response;
+  assert.ok(response?.kind === 'corrected' && response.outcome.kind === 'ok');
+  return response.outcome;
 }
 
 test('requests for keys that a node does not replicate are batched', async (t) => {
-  const rig = await Rig.start(6);
-  const { cluster, n1, world } = rig;
+  const fixture = await Fixture.start(6);
+  const { cluster, n1, world } = fixture;
 
   await t.test('they use few frames, have receipts and count on the receiving node', async () => {
     const counted = () => {
@@ -126,16 +126,16 @@ test('requests for keys that a node does not replicate are batched', async (t) =
       n1.metrics().peers.framesSent,
       n1.plain.counters.batched.forwarded,
     ];
-    await rig.inBatches(async () => {
-      for (const [index, answer] of (await rig.putAll('a')).entries()) {
-        const names = writtenIn(answer).receipt.nodes.map((id) => cluster.nameOf(id));
-        const holders = rig.holdersOf(KEYS[index] as string);
+    await fixture.assertBatched(async () => {
+      for (const [index, response] of (await fixture.putAll('a')).entries()) {
+        const names = expectWritten(response).receipt.nodes.map((id) => cluster.nameOf(id));
+        const holders = fixture.replicasOf(KEYS[index] as string);
         assert.ok(names.length >= 2 && names.every((name) => holders.includes(name)), `${names}`);
       }
       await world.runFor(100);
-      await rig.expectAll('a');
+      await fixture.expectAll('a');
     });
-    const foreign = KEYS.filter((key) => !rig.holdersOf(key).includes('n1'));
+    const foreign = KEYS.filter((key) => !fixture.replicasOf(key).includes('n1'));
     assert.ok(foreign.length > 50);
     assert.equal(n1.plain.counters.batched.forwarded - forwarded, 2 * foreign.length);
     assert.ok(n1.metrics().peers.framesSent - frames <= 12);
@@ -146,12 +146,12 @@ test('requests for keys that a node does not replicate are batched', async (t) =
     }
   });
 
-  const { key, coordinator } = await rig.findForwarded();
+  const { key, coordinator } = await fixture.findForwarded();
 
   await t.test("they keep the client's order even if frames are reordered", async () => {
     const pipeline = new PlainPipeline(n1);
     world.network.setLink('n1', coordinator, { delayMsMean: 3, reorderChance: 1 });
-    await rig.inBatches(async () => {
+    await fixture.assertBatched(async () => {
       for (let i = 0; i < 30; i++) {
         assert.ok(pipeline.put(LATEST, key, `v${i}`));
         await world.runFor(0.5);
@@ -160,12 +160,14 @@ test('requests for keys that a node does not replicate are batched', async (t) =
       await world.settle(pipeline.done());
     });
     world.network.setLink('n1', coordinator, {});
-    const counters = pipeline.answers.slice(0, 30).map((answer) => writtenIn(answer).dot.counter);
+    const counters = pipeline.replies
+      .slice(0, 30)
+      .map((response) => expectWritten(response).dot.counter);
     assert.deepEqual(
       counters,
       counters.toSorted((a, b) => a - b),
     );
-    assert.equal(resultOf(pipeline.answers[30] as PlainAnswer), 'v29');
+    assert.equal(resultOf(pipeline.replies[30] as PlainResponse), 'v29');
   });
 
   await t.test('no request overtakes a put that the coordinator declines', async () => {
@@ -175,8 +177,8 @@ test('requests for keys that a node does not replicate are batched', async (t) =
     for (const value of ['x', 'y', 'z']) assert.ok(pipeline.put(LATEST, key, value));
     assert.ok(pipeline.get(LATEST, key));
     await world.settle(pipeline.done());
-    assert.deepEqual(pipeline.answers.map(resultOf), ['ok', 'ok', 'ok', 'z']);
-    assert.equal(await rig.read(key), 'z');
+    assert.deepEqual(pipeline.replies.map(resultOf), ['ok', 'ok', 'ok', 'z']);
+    assert.equal(await fixture.read(key), 'z');
   });
 
   await t.test('a put is applied once if the network duplicates its frame', async () => {
@@ -188,7 +190,7 @@ test('requests for keys that a node does not replicate are batched', async (t) =
     await world.settle(pipeline.done());
     await world.runFor(100);
     world.network.setLink('n1', coordinator, {});
-    assert.equal(coordinated.counter, writtenIn(pipeline.answers[0]).dot.counter);
+    assert.equal(coordinated.counter, expectWritten(pipeline.replies[0]).dot.counter);
     assert.ok(coordinated.counter > before);
   });
 
@@ -200,39 +202,39 @@ test('requests for keys that a node does not replicate are batched', async (t) =
       const fromMs = world.nowMs;
       world.node(coordinator).pause();
       assert.ok(pipeline.put(LATEST, key, 'late'));
-      await rig.inBatches(async () => {
+      await fixture.assertBatched(async () => {
         assert.ok(reader.get(LATEST, key));
         await world.settle(reader.done());
       });
-      assert.deepEqual(reader.answers.map(resultOf), ['once']);
+      assert.deepEqual(reader.replies.map(resultOf), ['once']);
       assert.ok(world.nowMs - fromMs < 200, `${world.nowMs - fromMs} ms`);
       await world.settle(pipeline.done());
-      assert.deepEqual(pipeline.answers.map(resultOf), ['indeterminate']);
+      assert.deepEqual(pipeline.replies.map(resultOf), ['indeterminate']);
       // The batch reaches the coordinator only after its client has given up.
       world.node(coordinator).resume();
       await world.runFor(5_000);
-      assert.equal(await rig.read(key), 'once');
+      assert.equal(await fixture.read(key), 'once');
     },
   );
 
   await t.test('a put is resent if its coordinator has restarted unnoticed', async () => {
-    await rig.warmUp();
+    await fixture.warmUp();
     cluster.crash(coordinator);
     await world.settle(cluster.start(coordinator));
     await world.runFor(3_000);
     const pipeline = new PlainPipeline(n1);
     assert.ok(pipeline.put(LATEST, key, 'again'));
     await world.settle(pipeline.done());
-    assert.deepEqual(pipeline.answers.map(resultOf), ['ok']);
-    assert.equal(await rig.read(key), 'again');
+    assert.deepEqual(pipeline.replies.map(resultOf), ['ok']);
+    assert.equal(await fixture.read(key), 'again');
   });
 });
 
 test('a non-replica reads what is durable on a quorum', async (t) => {
-  const rig = await Rig.start(6);
-  const { cluster, n1, world } = rig;
-  const { key, coordinator: first } = await rig.findForwarded();
-  const others = rig.holdersOf(key).filter((name) => name !== first);
+  const fixture = await Fixture.start(6);
+  const { cluster, n1, world } = fixture;
+  const { key, coordinator: first } = await fixture.findForwarded();
+  const others = fixture.replicasOf(key).filter((name) => name !== first);
   const put = (value: string) => {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
     return cluster
@@ -243,17 +245,17 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
     const pipeline = new PlainPipeline(n1);
     assert.ok(pipeline.get(LATEST, key));
     await world.settle(pipeline.done());
-    return pipeline.answers[0] as PlainAnswer;
+    return pipeline.replies[0] as PlainResponse;
   };
 
   await t.test('it gets the same context and dot as an unbatched read', async () => {
     const single = await world.settle(n1.get({ keyspace: LATEST, key: Buffer.from(key) }));
-    const answer = await get();
-    assert.ok(answer.kind === 'corrected' && answer.outcome.kind === 'found');
+    const response = await get();
+    assert.ok(response.kind === 'corrected' && response.outcome.kind === 'found');
     assert.ok(single.kind === 'found');
-    assert.deepEqual(answer.outcome.context, single.context);
-    assert.deepEqual(answer.outcome.values, single.values);
-    assert.equal(answer.outcome.receipt.nodes.length, 2);
+    assert.deepEqual(response.outcome.context, single.context);
+    assert.deepEqual(response.outcome.values, single.values);
+    assert.equal(response.outcome.receipt.nodes.length, 2);
   });
 
   await t.test('it does not return the value of a replica that missed a write', async () => {
@@ -265,7 +267,7 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
   });
 
   await t.test('it does not return a value before the value is durable', async () => {
-    const disks = rig.holdersOf(key).map((name) => world.node(name).directory);
+    const disks = fixture.replicasOf(key).map((name) => world.node(name).directory);
     for (const disk of disks) disk.setPace({ syncMs: 500 });
     const fromMs = world.nowMs;
     const writing = put('third');
@@ -289,36 +291,38 @@ test('a non-replica reads what is durable on a quorum', async (t) => {
     for (const name of others) cluster.crash(name);
     world.node(wiped).wipeDisk();
     await world.settle(cluster.start(wiped));
-    await world.runUntil(() => cluster.wouldAsk('n1', wiped) && !cluster.wouldAsk('n1', writer));
-    await rig.warmUp();
+    await world.runUntil(
+      () => cluster.wouldSendTo('n1', wiped) && !cluster.wouldSendTo('n1', writer),
+    );
+    await fixture.warmUp();
     const pipeline = new PlainPipeline(n1);
     assert.ok(pipeline.get(LATEST, fresh));
     await world.settle(pipeline.done());
-    assert.deepEqual(pipeline.answers.map(resultOf), ['no-answer']);
+    assert.deepEqual(pipeline.replies.map(resultOf), ['no-answer']);
   });
 });
 
 test('fallbacks of a down replica get batches with hints and count towards W', async () => {
-  const rig = await Rig.start(6, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
-  const { cluster, world } = rig;
+  const fixture = await Fixture.start(6, { keyspaces: [{ ...DEFAULT_KEYSPACE, w: 3 }] });
+  const { cluster, world } = fixture;
   cluster.crash('n2');
-  await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n2')));
-  for (const node of cluster.running()) await rig.warmUp(node);
-  const affected = KEYS.filter((key) => rig.holdersOf(key).includes('n2'));
+  await world.runUntil(() => cluster.names.every((name) => !cluster.wouldSendTo(name, 'n2')));
+  for (const node of cluster.running()) await fixture.warmUp(node);
+  const affected = KEYS.filter((key) => fixture.replicasOf(key).includes('n2'));
   const fallbacksOfBatch = new Map<string, readonly string[]>();
-  await rig.inBatches(async () => {
-    for (const [index, answer] of (await rig.putAll('a')).entries()) {
-      const { nodes, fallbacks } = writtenIn(answer).receipt;
+  await fixture.assertBatched(async () => {
+    for (const [index, response] of (await fixture.putAll('a')).entries()) {
+      const { nodes, fallbacks } = expectWritten(response).receipt;
       assert.equal(nodes.length, 3);
       fallbacksOfBatch.set(KEYS[index] as string, fallbacks);
     }
-    await rig.expectAll('a');
+    await fixture.expectAll('a');
   });
-  assert.equal(rig.countHints(), affected.length);
+  assert.equal(fixture.countHints(), affected.length);
   // An unbatched write chooses the same fallback.
   for (const key of affected.slice(0, 30)) {
     const change = { kind: 'put', value: Buffer.from('a'), expiresAt: 0 } as const;
-    const writing = rig.n1.write({ keyspace: LATEST, key: Buffer.from(key), change });
+    const writing = fixture.n1.write({ keyspace: LATEST, key: Buffer.from(key), change });
     const outcome = await world.settle(Promise.resolve(writing));
     assert.deepEqual(outcome.kind === 'ok' && outcome.receipt.fallbacks, fallbacksOfBatch.get(key));
   }
@@ -327,29 +331,29 @@ test('fallbacks of a down replica get batches with hints and count towards W', a
   };
   const batchesBefore = countBatches();
   await world.settle(cluster.start('n2'));
-  await world.runUntil(() => rig.countHints() === 0);
+  await world.runUntil(() => fixture.countHints() === 0);
   const batches = countBatches() - batchesBefore;
   assert.ok(batches > 0 && batches < affected.length / 2, `${batches} batches of hints`);
   await world.runFor(1_000);
-  for (const node of cluster.running()) await rig.warmUp(node);
-  await rig.inBatches(() => rig.expectAll('a', cluster.node('n2')));
+  for (const node of cluster.running()) await fixture.warmUp(node);
+  await fixture.assertBatched(() => fixture.expectAll('a', cluster.node('n2')));
 });
 
 test('a batch counts a fallback only with durable hints, and prefers a slow primary', async () => {
-  const rig = await Rig.start(4);
-  const { cluster, n1, world } = rig;
-  const key = KEYS.find((each) => !rig.holdersOf(each).includes('n4')) as string;
+  const fixture = await Fixture.start(4);
+  const { cluster, n1, world } = fixture;
+  const key = KEYS.find((each) => !fixture.replicasOf(each).includes('n4')) as string;
   const put = async () => {
     const pipeline = new PlainPipeline(n1);
     const fromMs = world.nowMs;
     assert.ok(pipeline.put(LATEST, key, 'v'));
     await world.settle(pipeline.done());
-    const names = writtenIn(pipeline.answers[0]).receipt.nodes.map((id) => cluster.nameOf(id));
+    const names = expectWritten(pipeline.replies[0]).receipt.nodes.map((id) => cluster.nameOf(id));
     return { names: names.toSorted(), tookMs: world.nowMs - fromMs };
   };
   cluster.crash('n2');
-  await world.runUntil(() => !cluster.wouldAsk('n1', 'n2'));
-  await rig.warmUp();
+  await world.runUntil(() => !cluster.wouldSendTo('n1', 'n2'));
+  await fixture.warmUp();
   world.network.setLink('n1', 'n3', { delayMsMin: 50 });
   assert.deepEqual((await put()).names, ['n1', 'n3', 'n4']);
   world.network.setLink('n1', 'n3', { delayMsMin: 900 });
@@ -361,26 +365,26 @@ test('a batch counts a fallback only with durable hints, and prefers a slow prim
 });
 
 test('a fallback that rejects a batch is replaced by the next, or by local hints', async () => {
-  const rig = await Rig.start(5, { hintLimits: { bytesMax: 200, windowMs: 1e9 } });
-  const { cluster, world } = rig;
+  const fixture = await Fixture.start(5, { hintLimits: { bytesMax: 200, windowMs: 1e9 } });
+  const { cluster, world } = fixture;
   cluster.crash('n2');
-  await world.runUntil(() => cluster.names.every((name) => !cluster.wouldAsk(name, 'n2')));
-  await rig.warmUp();
-  await rig.inBatches(async () => {
-    for (const value of ['a', 'b']) await rig.putAll(value);
+  await world.runUntil(() => cluster.names.every((name) => !cluster.wouldSendTo(name, 'n2')));
+  await fixture.warmUp();
+  await fixture.assertBatched(async () => {
+    for (const value of ['a', 'b']) await fixture.putAll(value);
     await world.runFor(100);
   });
   assert.ok(cluster.running().every((node) => node.metrics().hints.refused > 0));
 });
 
 test('while slots move, batches need a quorum on both sides', async () => {
-  const rig = await Rig.start(3, { antiEntropyMs: 700 });
-  const { cluster, n1, world } = rig;
-  await rig.putAll('a');
+  const fixture = await Fixture.start(3, { antiEntropyMs: 700 });
+  const { cluster, n1, world } = fixture;
+  await fixture.putAll('a');
   await world.settle(cluster.join('n4'));
-  const isMoving = (key: string) => rig.holdersOf(key).length === 4;
+  const isMoving = (key: string) => fixture.replicasOf(key).length === 4;
   let [rounds, moving] = [0, 0];
-  await world.runUntil(() => cluster.wouldAsk('n1', 'n4') && KEYS.some(isMoving));
+  await world.runUntil(() => cluster.wouldSendTo('n1', 'n4') && KEYS.some(isMoving));
   while (cluster.topology.placement.moving !== undefined) {
     const value = `v${rounds++}`;
     const pipeline = new PlainPipeline(n1);
@@ -388,50 +392,53 @@ test('while slots move, batches need a quorum on both sides', async () => {
     const sides = keys.map((key) => cluster.readers(`${LATEST}/${key}`));
     const isCurrent = n1.topology.epoch === cluster.topology.epoch;
     const receipts: string[][] = [];
-    const watched = new PlainPipeline(n1, (index, answer) => {
-      receipts[index] = writtenIn(answer).receipt.nodes.map((id) => cluster.nameOf(id));
+    const watched = new PlainPipeline(n1, (index, response) => {
+      receipts[index] = expectWritten(response).receipt.nodes.map((id) => cluster.nameOf(id));
     });
-    const taken = keys.filter((key) => isCurrent && watched.put(LATEST, key, value));
+    const accepted = keys.filter((key) => isCurrent && watched.put(LATEST, key, value));
     await world.settle(watched.done());
-    for (const [index, key] of taken.entries()) {
+    for (const [index, key] of accepted.entries()) {
       for (const side of sides[keys.indexOf(key)] ?? []) {
         const copies = side.filter((name) => receipts[index]?.includes(name));
-        assert.ok(copies.length >= 2, `${key} is on ${receipts[index]}, and read on ${side}`);
+        assert.ok(
+          copies.length >= 2,
+          `${key} was written to ${receipts[index]} but is read from ${side}`,
+        );
       }
     }
-    const read = taken.filter((key) => pipeline.get(LATEST, key));
+    const read = accepted.filter((key) => pipeline.get(LATEST, key));
     await world.settle(pipeline.done());
     assert.deepEqual(
-      pipeline.answers.map(resultOf),
+      pipeline.replies.map(resultOf),
       read.map(() => value),
     );
-    moving += taken.length;
+    moving += accepted.length;
     await world.runFor(100);
   }
   const alone = Object.values(n1.plain.counters.unbatched).reduce((sum, count) => sum + count);
   assert.ok(
     moving > 200 && alone < moving / 4,
-    `${alone} requests ran alone, ${moving} puts did not`,
+    `${alone} requests were unbatched, ${moving} puts were batched`,
   );
 });
 
 test('a write batch crosses the data center link once; local reads never do', async () => {
   const keyspace = { n: 4, copies: { east: 2, west: 2 } };
-  const places = new SimPlaces(1, { antiEntropyMs: 1e9, keyspace, storage: {} });
+  const places = new SimDataCenters(1, { antiEntropyMs: 1e9, keyspace, storage: {} });
   await places.start();
-  const rig = new Rig(places.world, places.cluster);
+  const fixture = new Fixture(places.world, places.cluster);
   await places.world.runFor(2_000);
-  await rig.warmUp();
+  await fixture.warmUp();
   places.crossings.clear();
-  await rig.inBatches(async () => {
-    await rig.putAll('a');
+  await fixture.assertBatched(async () => {
+    await fixture.putAll('a');
     await places.world.runFor(500);
-    await rig.expectAll('a');
+    await fixture.expectAll('a');
   });
-  assert.ok(rig.n1.plain.counters.batched.forwarded > 0);
+  assert.ok(fixture.n1.plain.counters.batched.forwarded > 0);
   assert.deepEqual([...places.crossings.keys()], ['east>west relay']);
   assert.ok((places.crossings.get('east>west relay') as number) <= 12);
   const west = places.node('n6');
-  await rig.warmUp(west);
-  await rig.inBatches(() => rig.expectAll('a', west));
+  await fixture.warmUp(west);
+  await fixture.assertBatched(() => fixture.expectAll('a', west));
 });

@@ -15,7 +15,7 @@ const AFTER_MS = 10_000;
 const REQUEST_MS = 50;
 const PER_SECOND = 16;
 
-interface Course {
+interface Workload {
   readonly keys: readonly string[];
   readonly dataCenters?: readonly string[];
   /** Returns the nodes to which clients send a request, given the owner of the key's slot. */
@@ -23,7 +23,7 @@ interface Course {
 }
 
 /** Runs the workload and returns the names of the nodes that gave away a share of their slots. */
-async function reliefsIn({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: Course) {
+async function findRebalancedNodes({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: Workload) {
   const world = new SimWorld(1);
   const meters = new Map<string, Meter>();
   const cluster = new SimCluster(world, dataCenters.length, {
@@ -40,8 +40,8 @@ async function reliefsIn({ keys, dataCenters = ['dc1', 'dc1', 'dc1'], asked }: C
     const { members, placement } = cluster.topology;
     return members[placement.owners[slotOf(key)] as number]?.name ?? '';
   };
-  for (let turn = 0; turn < (PER_SECOND * 3 * AFTER_MS) / 1_000; turn++) {
-    const key = Buffer.from(keys[turn % keys.length] as string);
+  for (let step = 0; step < (PER_SECOND * 3 * AFTER_MS) / 1_000; step++) {
+    const key = Buffer.from(keys[step % keys.length] as string);
     for (const name of asked(ownerOf(key))) {
       meters.get(name)?.work(REQUEST_MS, () => {
         cluster.node(name)?.get({ keyspace: LATEST, key });
@@ -59,14 +59,14 @@ const MANY = Array.from({ length: 100 }, (_, at) => `k${at}`);
 test('a node with a hot key gives away slots', async () => {
   const owners = new Set<string>();
   const asked = (owner: string) => [...owners.add(owner)];
-  deepEqual(await reliefsIn({ keys: ['k1'], asked }), [...owners]);
+  deepEqual(await findRebalancedNodes({ keys: ['k1'], asked }), [...owners]);
 });
 
 test('a node that receives all requests for all keys has no hot slots', async () => {
-  deepEqual(await reliefsIn({ keys: MANY, asked: () => ['n2'] }), []);
+  deepEqual(await findRebalancedNodes({ keys: MANY, asked: () => ['n2'] }), []);
 });
 
 test('a data center with all the clients keeps its slots', async () => {
   const dataCenters = ['east', 'east', 'west', 'west', 'west'];
-  deepEqual(await reliefsIn({ keys: MANY, dataCenters, asked: () => ['n1', 'n2'] }), []);
+  deepEqual(await findRebalancedNodes({ keys: MANY, dataCenters, asked: () => ['n1', 'n2'] }), []);
 });

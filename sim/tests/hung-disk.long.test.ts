@@ -15,23 +15,26 @@ const KEYS = 400;
 const LIMIT_MS = 2_000;
 const value = Buffer.from('a value that is not large');
 
-const keyOf = (place: number) => Buffer.from(`{slot}${place}`);
+const keyOf = (index: number) => Buffer.from(`{slot}${index}`);
 
-async function unansweredOn(name: string, { number: keyspace }: Keyspace): Promise<string[]> {
+async function findHangingRequests(
+  name: string,
+  { number: keyspace }: Keyspace,
+): Promise<string[]> {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE, LINEAR] });
   await world.settle(Promise.all(cluster.names.map((each) => cluster.start(each))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
   const node = cluster.node(name) as Node;
-  const write = async (place: number, change: Change) => {
-    return (await node.write({ keyspace, key: keyOf(place), change })).kind;
+  const write = async (index: number, change: Change) => {
+    return (await node.write({ keyspace, key: keyOf(index), change })).kind;
   };
   const put = { kind: 'put', value, expiresAt: 0 } as const;
-  for (let place = 0; place < KEYS; place++) await world.settle(write(place, put), 5_000);
+  for (let index = 0; index < KEYS; index++) await world.settle(write(index, put), 5_000);
   world.node(name).directory.setPace({ readMs: 1e9 });
 
-  const items = [4, 5].map((place) => ({ key: keyOf(place), context: [], change: put }));
+  const items = [4, 5].map((index) => ({ key: keyOf(index), context: [], change: put }));
   const requests: Record<string, () => Promise<string>> = {
     get: async () => (await node.get({ keyspace, key: keyOf(6) })).kind,
     put: () => write(0, put),
@@ -52,7 +55,7 @@ async function unansweredOn(name: string, { number: keyspace }: Keyspace): Promi
 for (const keyspace of [DEFAULT_KEYSPACE, LINEAR]) {
   for (const name of ['n1', 'n2', 'n3']) {
     test(`${name} responds although its disk hangs: ${keyspace.name}`, async () => {
-      deepEqual(await unansweredOn(name, keyspace), []);
+      deepEqual(await findHangingRequests(name, keyspace), []);
     });
   }
 }

@@ -25,7 +25,7 @@ const SLOW = 'n3';
 const NEWCOMER = 'n4';
 
 /** Starts a cluster and joins one more node, which is about to receive slots. */
-async function growing(size = 3) {
+async function startGrowingCluster(size = 3) {
   const world = new SimWorld(1);
   const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
   const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
@@ -43,7 +43,7 @@ function isForNewcomer({ topology }: Node, key: string): boolean {
 }
 
 test('a leader elected before a migration sends writes to pending replicas', async () => {
-  const { world, cluster } = await growing();
+  const { world, cluster } = await startGrowingCluster();
   const leader = cluster.node(LEADER) as Node;
   const send = async (key: string, text: string) => {
     const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
@@ -74,18 +74,18 @@ test('a leader elected before a migration sends writes to pending replicas', asy
   }
   const moving = tags.slice(-SLOTS).filter((tag) => isForNewcomer(leader, tag));
   ok(moving.length > 10, `${moving.length} slots move`);
-  const texts = moving.map((_, place) => `text-${place};`);
-  const writes = moving.map((tag, place) => send(`${tag}b`, texts[place] as string));
+  const texts = moving.map((_, index) => `text-${index};`);
+  const writes = moving.map((tag, index) => send(`${tag}b`, texts[index] as string));
   const outcomes = await world.settle(Promise.all(writes), 20_000);
   deepEqual([...new Set(outcomes)], ['ok']);
-  const unheard = texts.filter((text) => !arrived.has(text));
-  deepEqual(unheard, []);
+  const undelivered = texts.filter((text) => !arrived.has(text));
+  deepEqual(undelivered, []);
   await world.settle(Promise.all(first), 20_000);
   await world.settle(cluster.closeAll());
 });
 
 test('a write that no read returned does not reappear from a pending replica', async () => {
-  const { world, cluster } = await growing();
+  const { world, cluster } = await startGrowingCluster();
   const { network } = world;
   const leader = cluster.node(LEADER) as Node;
   const names = Array.from({ length: 60 }, (_, i) => `key-${i}`);
@@ -122,7 +122,7 @@ test('a write that no read returned does not reappear from a pending replica', a
 });
 
 test('a write is rejected while too few pending replicas seem alive', async () => {
-  const { world, cluster } = await growing(1);
+  const { world, cluster } = await startGrowingCluster(1);
   const [node] = cluster.running() as [Node];
   await world.runUntil(() => node.topology.isFilling(slotOf(KEY)), 60_000);
   equal((await world.settle(node.write(put(KEY, 'first')))).kind, 'ok');
@@ -134,12 +134,12 @@ test('a write is rejected while too few pending replicas seem alive', async () =
 });
 
 test("reads succeed although one node learns late of a slot's new leader", async () => {
-  const { world, cluster } = await growing(2);
+  const { world, cluster } = await startGrowingCluster(2);
   const { members, voters } = cluster.topology;
   // The controller adopts each topology first.
-  const steward = members[voters[0]?.member as number]?.name as string;
-  for (const late of cluster.names.filter((name) => name !== steward && name !== NEWCOMER)) {
-    world.network.setLink(steward, late, { delayMsMin: 60 });
+  const controller = members[voters[0]?.member as number]?.name as string;
+  for (const late of cluster.names.filter((name) => name !== controller && name !== NEWCOMER)) {
+    world.network.setLink(controller, late, { delayMsMin: 60 });
   }
   const isSwitching = () => cluster.topology.placement.moving?.stages.includes(SWITCHING) === true;
   await world.runUntil(isSwitching, 60_000);

@@ -8,7 +8,7 @@ import { hasCode } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { readHeader, readMessage } from '../../src/protocol/wire.ts';
-import { KEY, put, rolesIn, started, textOf } from '../cluster/led-slot.ts';
+import { findRoles, KEY, put, started, textOf } from '../cluster/led-slot.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 import { SSD } from '../world/sim-directory.ts';
@@ -16,9 +16,9 @@ import { SSD } from '../world/sim-directory.ts';
 test('a leader that is overloaded stays the leader', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 300 });
-  const ask = async (name: string, text: string) => {
+  const tryWrite = async (name: string, text: string) => {
     try {
       return (await node(name).write(put(Buffer.from(`{slot}${text}`), text))).kind;
     } catch (error) {
@@ -27,10 +27,10 @@ test('a leader that is overloaded stays the leader', async () => {
     }
   };
   const begin = (count: number) => {
-    return Array.from({ length: count }, (_, n) => ask(leader, `${world.nowMs} ${n}`));
+    return Array.from({ length: count }, (_, n) => tryWrite(leader, `${world.nowMs} ${n}`));
   };
   // This request arrives when all admission permits are taken.
-  const other = ask(next, 'other');
+  const other = tryWrite(next, 'other');
   await world.runFor(100);
   const first = begin(1_100);
   await world.runFor(320);
@@ -45,7 +45,7 @@ test('a leader that is overloaded stays the leader', async () => {
 test('a leader cut off before it acquires a slot reports "not-applied"', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next } = await rolesIn(setting);
+  const { leader, next } = await findRoles(setting);
   const key = Buffer.from('{another slot}');
   world.network.isolate(leader);
   equal((await world.settle(node(leader).write(put(key, 'late')))).kind, 'not-applied');
@@ -58,7 +58,7 @@ test('a leader cut off before it acquires a slot reports "not-applied"', async (
 test('an isolated leader writes nothing and reports "not-applied"', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next } = await rolesIn(setting);
+  const { leader, next } = await findRoles(setting);
   world.network.isolate(leader);
   await world.runFor(3_000);
   equal((await world.settle(node(leader).write(put(KEY, 'late')))).kind, 'not-applied');
@@ -71,7 +71,7 @@ test('an isolated leader writes nothing and reports "not-applied"', async () => 
 test("a forwarded write still gets the leader's reply after a connection reset", async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
   for (const to of [next, last]) world.network.setLink(leader, to, { delayMsMin: 100 });
   // The write has to wait for a transaction that reads the same key.
@@ -93,7 +93,7 @@ test("a forwarded write still gets the leader's reply after a connection reset",
 test('a write that arrives too late is not applied, even if a clock jumps', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
   world.network.setQuality({ isLikeTcp: true });
   world.network.cut(next, leader);
@@ -122,7 +122,7 @@ test('a transaction that waited too long for the previous one is not applied', a
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   const { number: keyspace } = LINEAR;
   const transact = (name: string, text: string) => {
     const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
@@ -158,7 +158,7 @@ test('a transaction that waited too long for the previous one is not applied', a
 test('a key that a rejected write saw as expired stays so under the next leader', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   const keyspace = LINEAR.number;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
   world.node(leader).quartz.setSkew(2_500);
@@ -186,10 +186,10 @@ test('a key that a rejected write saw as expired stays so under the next leader'
 
 test('a transaction that reads did not observe is not applied later', async () => {
   // Purging would remove the intent.
-  const setting = await started({ purgeRestMs: 60_000 });
+  const setting = await started({ purgePauseMs: 60_000 });
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader: first, next } = await rolesIn(setting);
+  const { leader: first, next } = await findRoles(setting);
   const keyspace = LINEAR.number;
   const keys = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
   const read = async (name: string) => {
@@ -212,8 +212,8 @@ test('a transaction that reads did not observe is not applied later', async () =
     if (frame.includes('intended')) network.isolate(second);
   };
   const change = { kind: 'put', value: Buffer.from('intended'), expiresAt: 0 } as const;
-  const items = keys.map((key, place) => {
-    return { key, context: before[place]?.context ?? [], change };
+  const items = keys.map((key, index) => {
+    return { key, context: before[index]?.context ?? [], change };
   });
   const transaction = node(second).transact({ keyspace, items }, false);
   equal((await world.settle(transaction)).kind, 'indeterminate');
@@ -241,7 +241,7 @@ test('a transaction that reads did not observe is not applied later', async () =
 });
 
 test('purging does not partially apply an unfinished transaction', async () => {
-  const { cluster, node, world } = await started({ purgeRestMs: 1_500 });
+  const { cluster, node, world } = await started({ purgePauseMs: 1_500 });
   const { names } = cluster;
   const keyspace = LINEAR.number;
   const raised = (name: string) => cluster.node(name)?.metrics().purging.watermarksRaised ?? 0;
@@ -252,11 +252,11 @@ test('purging does not partially apply an unfinished transaction', async () => {
   const seen = new Set<string>();
   // Repeat several times, because the simulated disk decides at random which of a crashed node's
   // last writes survive.
-  for (let turn = 0; turn < 6; turn++) {
-    const there = Buffer.from(`{${turn}}there`);
-    const keys = [there, Buffer.from(`{${turn}}absent`)];
-    await world.settle(node('n1').write(put(there, 'old')));
-    const found = await world.settle(node('n1').get({ keyspace, key: there }));
+  for (let round = 0; round < 6; round++) {
+    const presentKey = Buffer.from(`{${round}}there`);
+    const keys = [presentKey, Buffer.from(`{${round}}absent`)];
+    await world.settle(node('n1').write(put(presentKey, 'old')));
+    const found = await world.settle(node('n1').get({ keyspace, key: presentKey }));
     ok(found.kind === 'found');
     const { context, receipt } = found;
     const leader = cluster.nameOf(receipt.nodes[0] as NodeId);
@@ -274,8 +274,8 @@ test('purging does not partially apply an unfinished transaction', async () => {
     for (const name of names) world.node(name).directory.setPace({ syncMs: 40 });
     const before = names.map(raised);
     await world.runUntil(() => {
-      for (const [place, name] of names.entries()) {
-        if (raised(name) > (before[place] as number)) cluster.crash(name);
+      for (const [index, name] of names.entries()) {
+        if (raised(name) > (before[index] as number)) cluster.crash(name);
       }
       return cluster.running().length === 0;
     }, 30_000);
@@ -286,16 +286,16 @@ test('purging does not partially apply an unfinished transaction', async () => {
   }
   // Both atomic outcomes are valid, because the first node to purge the slot may lose power before
   // the other nodes have purged it.
-  const whole = new Set(['old,missing', 'intended,intended']);
-  deepEqual([...seen.difference(whole)], []);
+  const atomicOutcomes = new Set(['old,missing', 'intended,intended']);
+  deepEqual([...seen.difference(atomicOutcomes)], []);
   await world.settle(cluster.closeAll());
 });
 
 test('a value that a read returns is durable on a majority of disks', async () => {
-  const setting = await started({ purgeRestMs: 60_000 });
+  const setting = await started({ purgePauseMs: 60_000 });
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader: first, next } = await rolesIn(setting);
+  const { leader: first, next } = await findRoles(setting);
   const keyspace = LINEAR.number;
   const key = Buffer.from('{slot}late');
   const read = (name: string, at: Buffer) => world.settle(node(name).get({ keyspace, key: at }));
@@ -337,8 +337,8 @@ test('a value that a read returns is durable on a majority of disks', async () =
     const { objects } = await cluster.durableContents(name);
     return objects.has(`${keyspace}/${key}`);
   };
-  const are = await world.settle(Promise.all(cluster.names.map(isOnDisk)));
-  ok(are.filter((is) => is).length >= 2, `${are}`);
+  const onDisk = await world.settle(Promise.all(cluster.names.map(isOnDisk)));
+  ok(onDisk.filter((is) => is).length >= 2, `${onDisk}`);
   await world.settle(cluster.closeAll());
 });
 
@@ -352,7 +352,7 @@ test('a node with a full disk starts even if its promised terms are unreadable',
   const { directory } = world.node('n2');
   const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
   ok(tables.length > 0);
-  for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  for (const name of tables) directory.flipBit(name, directory.sizeOf(name) - 5);
   directory.setCapacity(1);
   await world.settle(cluster.start('n2'));
   ok(node('n2').metrics().slotsRebuilding > 0);
@@ -362,13 +362,13 @@ test('a node with a full disk starts even if its promised terms are unreadable',
 });
 
 test("a read succeeds although the leader's disk is full", async () => {
-  const story = await started({
+  const scenario = await started({
     antiEntropyMs: 3_600_000,
     hintLimits: { bytesMax: 0, windowMs: 0 },
     storage: { reserve: { kind: 'bytes', bytes: 100 } },
   });
-  const { cluster, node, world } = story;
-  const { leader, last } = await rolesIn(story);
+  const { cluster, node, world } = scenario;
+  const { leader, last } = await findRoles(scenario);
   // One replica differs, so the next leader must rewrite the key before serving a read of it.
   world.network.isolate(last);
   equal((await world.settle(node(leader).write(put(KEY, 'second')))).kind, 'ok');
@@ -384,13 +384,13 @@ test("a read succeeds although the leader's disk is full", async () => {
 });
 
 test('a returning leader acquires a new term for keys it has not read yet', async () => {
-  const story = await started({
+  const scenario = await started({
     antiEntropyMs: 3_600_000,
-    purgeRestMs: 60_000,
+    purgePauseMs: 60_000,
     hintLimits: { bytesMax: 0, windowMs: 0 },
   });
-  const { cluster, node, world } = story;
-  const { leader, next, last } = await rolesIn(story);
+  const { cluster, node, world } = scenario;
+  const { leader, next, last } = await findRoles(scenario);
   const other = Buffer.from('{slot}other');
   const read = async (name: string, key: Buffer) => {
     const found = await world.settle(node(name).get({ keyspace: LINEAR.number, key }));
@@ -448,11 +448,11 @@ test('a node rejects writes to a keyspace that is linearizable only on its peers
  * whether the crash loses their promises. The followers then accept a newer write, and the old
  * leader must not return the stale value.
  */
-async function forsaken(areLost: boolean): Promise<void> {
+async function checkDeposedLeader(areLost: boolean): Promise<void> {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   const others = [next, last];
   const read = async () => {
     const found = await world.settle(node(leader).get({ keyspace: LINEAR.number, key: KEY }));
@@ -487,6 +487,6 @@ async function forsaken(areLost: boolean): Promise<void> {
   await world.settle(cluster.closeAll());
 }
 
-test('a leader relies only on durable promises', () => forsaken(true));
+test('a leader relies only on durable promises', () => checkDeposedLeader(true));
 
-test('a node remembers its promised term after a restart', () => forsaken(false));
+test('a node remembers its promised term after a restart', () => checkDeposedLeader(false));

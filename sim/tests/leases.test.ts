@@ -35,8 +35,8 @@ test('transactions continue while their leader restarts gracefully', async () =>
       const node = cluster.node(other) as Node;
       const change = { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } as const;
       const reads = await world.settle(Promise.all(KEYS.map((key) => node.get({ keyspace, key }))));
-      const items = KEYS.map((key, place) => {
-        const found = reads[place];
+      const items = KEYS.map((key, index) => {
+        const found = reads[index];
         ok(found !== undefined && found.kind !== 'no-answer');
         return { key, context: found.context, change };
       });

@@ -19,7 +19,7 @@ for (const seed of seedsFrom(1, 0.8)) {
 }
 
 for (const seed of seedsFrom(1, 0.1)) {
-  longTest(`the same while members come and go, seed ${seed}`, async () => {
+  longTest(`requests are linearizable while members change, seed ${seed}`, async () => {
     deepEqual((await new ShortRun(seed, true).report()).findings, []);
   });
 }

@@ -20,18 +20,18 @@ async function startCluster(size: number, keyspace = DEFAULT_KEYSPACE) {
   const cluster = new SimCluster(world, size, options);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   const node = (name: string) => cluster.node(name) as Node;
-  const isCalm = (each: Node) =>
+  const isStable = (each: Node) =>
     each.cluster.status().members.every(({ health }) => {
       return health.state === 'alive' && health.epoch > 0 && !health.load.isRebuilding;
     });
-  const untilCalm = () => world.runUntil(() => cluster.running().every(isCalm), WAIT_MS);
-  await untilCalm();
+  const waitUntilStable = () => world.runUntil(() => cluster.running().every(isStable), WAIT_MS);
+  await waitUntilStable();
   const settle = <Result>(promise: Promise<Result>) => world.settle(promise, WAIT_MS);
   const warningKinds = (name: string) =>
     node(name)
       .warnings()
       .map(({ kind }) => kind);
-  return { cluster, node, settle, untilCalm, warningKinds, world };
+  return { cluster, node, settle, untilCalm: waitUntilStable, warningKinds, world };
 }
 
 test('one of three nodes leaves only if the loss of a copy is confirmed', async () => {
@@ -55,10 +55,10 @@ test('if two of four nodes request to leave concurrently, one is rejected', asyn
   const { node, settle } = await startCluster(4);
   const leaves = ['n3', 'n4'].map((name) => node(name).members.leave(name, { isLost: false }));
   const outcomes = await settle(Promise.allSettled(leaves));
-  const told = outcomes.map((each) =>
+  const results = outcomes.map((each) =>
     each.status === 'fulfilled' ? each.value.kind : each.reason.code,
   );
-  deepEqual(told.sort(), ['CONFIRMATION_REQUIRED', 'decided']);
+  deepEqual(results.sort(), ['CONFIRMATION_REQUIRED', 'decided']);
 });
 
 test('same-host replacement, node loss and recovery all require confirmation', async () => {
@@ -74,7 +74,7 @@ test('same-host replacement, node loss and recovery all require confirmation', a
   await world.runUntil(() => members.isAnyMissing);
   await rejects(settle(members.leave('n3', { isLost: true })), UNCONFIRMED);
   cluster.crash('n2');
-  await world.runUntil(() => !cluster.wouldAsk('n1', 'n2'));
+  await world.runUntil(() => !cluster.wouldSendTo('n1', 'n2'));
   await rejects(settle(members.recover(['n2', 'n3'])), { ...UNCONFIRMED, message: /1 of 3/ });
   await settle(members.recover(['n2', 'n3'], { isConfirmed: true }));
   ok(warningKinds('n1').includes('copies-given-up'));
@@ -92,29 +92,36 @@ test('the last copy of a slot is not declared lost without a confirmation', asyn
 });
 
 test('exactly one of three concurrent stop reservations is granted', async () => {
-  const { cluster, node, settle, untilCalm, warningKinds, world } = await startCluster(3);
-  const askAll = async (names: readonly string[]) => {
+  const {
+    cluster,
+    node,
+    settle,
+    untilCalm: waitUntilStable,
+    warningKinds,
+    world,
+  } = await startCluster(3);
+  const reserveAll = async (names: readonly string[]) => {
     const advice = await settle(
       Promise.all(names.map((name) => node(name).members.reserveStop(name))),
     );
     return names.filter((_, index) => advice[index]?.isSafe);
   };
-  const [first, ...more] = (await askAll(cluster.names)) as [string];
+  const [first, ...more] = (await reserveAll(cluster.names)) as [string];
   deepEqual([typeof first, more], ['string', []]);
   const others = cluster.names.filter((name) => name !== first);
-  deepEqual(await askAll(others), []);
-  deepEqual(await askAll([first]), [first], 'asking again is harmless');
+  deepEqual(await reserveAll(others), []);
+  deepEqual(await reserveAll([first]), [first], 'repeating the request is harmless');
 
   await settle(cluster.stop(first));
   world.node(first).wipeDisk();
   await world.runFor(10_000);
   await settle(cluster.start(first));
   await world.runUntil(() => warningKinds(others[0] as string).includes('rebuilding'), WAIT_MS);
-  await untilCalm();
-  const [second, ...rest] = await askAll(others);
+  await waitUntilStable();
+  const [second, ...rest] = await reserveAll(others);
   deepEqual([typeof second, rest], ['string', []], 'the restart has ended the reservation');
 
-  deepEqual(await askAll([first]), []);
+  deepEqual(await reserveAll([first]), []);
   await world.runFor(RESERVATION_MS);
-  deepEqual(await askAll([first]), [first], 'an unused reservation expires');
+  deepEqual(await reserveAll([first]), [first], 'an unused reservation expires');
 });

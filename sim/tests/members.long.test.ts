@@ -6,7 +6,7 @@ import type { Address } from '../../src/base/ids.ts';
 import { MoveProgress } from '../../src/node/control/move-progress.ts';
 import type { Node } from '../../src/node/node.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { changed, renewed } from '../../src/topology/steps.ts';
+import { changed, withNextEpoch } from '../../src/topology/steps.ts';
 import type { Addresses } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -14,7 +14,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const KEYS = 60;
 const MOVED_MS = 120_000;
 
-class Story {
+class Scenario {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
 
@@ -65,7 +65,7 @@ class Story {
   }
 
   /** Asserts that each node stores exactly the keys of the slots that it replicates. */
-  async checkHolders(): Promise<void> {
+  async checkReplicas(): Promise<void> {
     await this.world.runFor(10_000);
     for (const name of this.cluster.names) {
       const node = this.cluster.node(name);
@@ -89,7 +89,7 @@ class Story {
   }
 
   /** Waits until no slot is migrating and exactly the named nodes own slots. */
-  async balanced(...names: string[]): Promise<void> {
+  async waitUntilBalanced(...names: string[]): Promise<void> {
     const isBalanced = () => {
       return this.cluster.running().every(({ topology }) => {
         const owning = topology.members.filter((_, index) => topology.slotCounts[index] !== 0);
@@ -104,217 +104,218 @@ class Story {
 test('with much data, a node gets slots in waves and serves the first wave early', async (t) => {
   // Report huge slots, so that a few keys trigger the behaviour for terabytes of data.
   t.mock.getter(MoveProgress.prototype, 'slotBytes', () => 1e9);
-  const story = await new Story(3).begin();
-  await story.fill();
-  assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
-  const newcomer = story.node('n4');
+  const scenario = await new Scenario(3).begin();
+  await scenario.fill();
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
+  const newcomer = scenario.node('n4');
   const slotsOf = () => newcomer.topology.slotCounts[3] as number;
-  await story.world.runUntil(() => slotsOf() > 0, MOVED_MS);
+  await scenario.world.runUntil(() => slotsOf() > 0, MOVED_MS);
   assert.ok(slotsOf() < 1_000, `${slotsOf()} slots at once`);
-  await story.checkAll(3);
-  await story.balanced('n1', 'n2', 'n3', 'n4');
-  await story.checkAll(3);
-  await story.checkHolders();
+  await scenario.checkAll(3);
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4');
+  await scenario.checkAll(3);
+  await scenario.checkReplicas();
 });
 
 test('a cluster grows from one node to four, and shrinks to one', async () => {
-  const story = await new Story(1).begin();
-  await story.fill();
-  const there = ['n1'];
+  const scenario = await new Scenario(1).begin();
+  await scenario.fill();
+  const members = ['n1'];
   for (const name of ['n2', 'n3', 'n4']) {
-    assert.ok(await story.world.settle(story.cluster.join(name), 60_000));
-    there.push(name);
-    await story.balanced(...there);
-    await story.checkAll(Math.min(3, there.length));
+    assert.ok(await scenario.world.settle(scenario.cluster.join(name), 60_000));
+    members.push(name);
+    await scenario.waitUntilBalanced(...members);
+    await scenario.checkAll(Math.min(3, members.length));
   }
   for (const name of ['n2', 'n1', 'n3']) {
-    await story.leave(name);
-    there.splice(there.indexOf(name), 1);
-    await story.balanced(...there);
-    await story.checkAll(Math.min(3, there.length));
+    await scenario.leave(name);
+    members.splice(members.indexOf(name), 1);
+    await scenario.waitUntilBalanced(...members);
+    await scenario.checkAll(Math.min(3, members.length));
   }
-  await story.checkHolders();
+  await scenario.checkReplicas();
 });
 
 test('after a restart, nodes resume with the topology that they adopted', async () => {
-  const story = await new Story(3).begin();
-  await story.fill();
-  assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
-  await story.world.runFor(1_500);
-  for (const name of story.cluster.names) story.cluster.crash(name);
-  for (const name of story.cluster.names) await story.world.settle(story.cluster.start(name));
-  await story.balanced('n1', 'n2', 'n3', 'n4');
-  await story.checkAll(3);
-  await story.checkHolders();
+  const scenario = await new Scenario(3).begin();
+  await scenario.fill();
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
+  await scenario.world.runFor(1_500);
+  for (const name of scenario.cluster.names) scenario.cluster.crash(name);
+  for (const name of scenario.cluster.names)
+    await scenario.world.settle(scenario.cluster.start(name));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4');
+  await scenario.checkAll(3);
+  await scenario.checkReplicas();
 });
 
 test("migration continues while a node is down, except for that node's slots", async () => {
-  const story = await new Story(5).begin();
-  await story.fill();
-  assert.ok(await story.world.settle(story.cluster.join('n6'), 60_000));
-  await story.balanced('n1', 'n2', 'n3', 'n4', 'n5', 'n6');
-  story.cluster.crash('n6');
-  assert.ok(await story.world.settle(story.cluster.join('n7'), 60_000));
-  const newcomer = story.node('n7');
+  const scenario = await new Scenario(5).begin();
+  await scenario.fill();
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n6'), 60_000));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4', 'n5', 'n6');
+  scenario.cluster.crash('n6');
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n7'), 60_000));
+  const newcomer = scenario.node('n7');
   const waiting = () => newcomer.members.report().moves?.slotsWaiting ?? 0;
   const left = () => newcomer.members.report().moves?.slotsLeft;
   for (let s = 0; waiting() === 0 || waiting() !== left(); s++) {
     assert.ok(s < MOVED_MS / 1_000, `${waiting()} of ${left()} slots wait`);
-    await story.world.runFor(1_000);
+    await scenario.world.runFor(1_000);
   }
   assert.deepEqual(newcomer.members.report().moves?.waitsFor, ['n6']);
   assert.ok((newcomer.topology.slotCounts[6] as number) > 0);
-  for (let i = 0; i < KEYS; i++) assert.equal(await story.put('n7', `k${i}`, `w${i}`), 'ok');
-  for (let i = 0; i < KEYS; i++) assert.equal(await story.read('n1', `k${i}`), `w${i}`);
-  for (let i = 0; i < KEYS; i++) assert.equal(await story.put('n2', `k${i}`, `v${i}`), 'ok');
-  assert.ok(await story.world.settle(story.cluster.start('n6')));
-  await story.balanced('n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7');
-  await story.checkAll(3);
-  await story.checkHolders();
+  for (let i = 0; i < KEYS; i++) assert.equal(await scenario.put('n7', `k${i}`, `w${i}`), 'ok');
+  for (let i = 0; i < KEYS; i++) assert.equal(await scenario.read('n1', `k${i}`), `w${i}`);
+  for (let i = 0; i < KEYS; i++) assert.equal(await scenario.put('n2', `k${i}`, `v${i}`), 'ok');
+  assert.ok(await scenario.world.settle(scenario.cluster.start('n6')));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4', 'n5', 'n6', 'n7');
+  await scenario.checkAll(3);
+  await scenario.checkReplicas();
 });
 
 test('a dead node can be declared lost as the first change, and is replaced', async () => {
-  const story = await new Story(3).begin();
-  await story.fill();
-  story.cluster.crash('n3');
-  await story.world.runFor(5_000);
-  const lost = story.node('n1').members.leave('n3', { isLost: true, isConfirmed: true });
-  assert.equal((await story.world.settle(lost, 60_000)).kind, 'decided');
-  assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
-  await story.balanced('n1', 'n2', 'n4');
-  await story.checkAll(3);
-  const told = story.world.logLines().filter((line) => line.event === 'topology');
-  const toFirst = told.filter(({ node }) => node === 'n1').map(({ fields }) => fields);
+  const scenario = await new Scenario(3).begin();
+  await scenario.fill();
+  scenario.cluster.crash('n3');
+  await scenario.world.runFor(5_000);
+  const lost = scenario.node('n1').members.leave('n3', { isLost: true, isConfirmed: true });
+  assert.equal((await scenario.world.settle(lost, 60_000)).kind, 'decided');
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n4');
+  await scenario.checkAll(3);
+  const topologyLines = scenario.world.logLines().filter((line) => line.event === 'topology');
+  const toFirst = topologyLines.filter(({ node }) => node === 'n1').map(({ fields }) => fields);
   const news = toFirst.flatMap((fields) => ('news' in fields ? [fields.news] : []));
   assert.deepEqual(news, ['n3 was declared lost', 'n4 takes part']);
   const warned = () =>
-    story
+    scenario
       .node('n1')
       .warnings()
       .map(({ kind, name }) => `${kind} ${name}`);
   assert.deepEqual(warned(), []);
-  story.cluster.start('n3');
-  await story.world.runFor(60_000);
-  assert.deepEqual(warned(), ['lost-node n3'], 'a supervisor has started it again');
-  story.cluster.crash('n3');
-  await story.world.runFor(60_000);
+  scenario.cluster.start('n3');
+  await scenario.world.runFor(60_000);
+  assert.deepEqual(warned(), ['lost-node n3'], 'a supervisor restarted the lost node');
+  scenario.cluster.crash('n3');
+  await scenario.world.runFor(60_000);
   assert.deepEqual(warned(), []);
 });
 
 test('the first change lists all voters, even if some respond late', async () => {
-  const story = await new Story(3).begin();
-  const late = ['n2', 'n3'].map((name) => story.world.node(name));
+  const scenario = await new Scenario(3).begin();
+  const late = ['n2', 'n3'].map((name) => scenario.world.node(name));
   for (const machine of late) machine.pause();
-  const asked = story.node('n1').members.setCapacity('n1', 2);
-  await story.world.runFor(1_500);
+  const asked = scenario.node('n1').members.setCapacity('n1', 2);
+  await scenario.world.runFor(1_500);
   for (const machine of late) machine.resume();
-  assert.equal((await story.world.settle(asked, 60_000)).kind, 'decided');
-  assert.equal(story.node('n1').topology.voters.length, 3);
+  assert.equal((await scenario.world.settle(asked, 60_000)).kind, 'decided');
+  assert.equal(scenario.node('n1').topology.voters.length, 3);
 });
 
 test('a voter that has lost its disk gets its vote back', async () => {
-  const story = await new Story(3).begin();
-  assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
-  await story.balanced('n1', 'n2', 'n3', 'n4');
-  const { voters, members } = story.node('n1').topology;
+  const scenario = await new Scenario(3).begin();
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4');
+  const { voters, members } = scenario.node('n1').topology;
   const [first, second] = voters.map(({ member }) => members[member]?.name as string);
   assert.ok(first !== undefined && second !== undefined);
-  story.cluster.crash(first);
-  story.world.node(first).directory.wipe();
-  await story.world.settle(story.cluster.start(first));
-  await story.world.runFor(20_000);
+  scenario.cluster.crash(first);
+  scenario.world.node(first).directory.wipe();
+  await scenario.world.settle(scenario.cluster.start(first));
+  await scenario.world.runFor(20_000);
   // Without the first voter's vote, the third voter would have no majority.
-  story.cluster.crash(second);
-  await story.world.runFor(5_000);
-  const lost = story.node(first).members.leave(second, { isLost: true, isConfirmed: true });
-  assert.equal((await story.world.settle(lost, 60_000)).kind, 'decided');
+  scenario.cluster.crash(second);
+  await scenario.world.runFor(5_000);
+  const lost = scenario.node(first).members.leave(second, { isLost: true, isConfirmed: true });
+  assert.equal((await scenario.world.settle(lost, 60_000)).kind, 'decided');
 });
 
 test('a member can leave while another is down, and a disk may then be lost', async () => {
-  const story = await new Story(4).begin();
-  await story.fill();
+  const scenario = await new Scenario(4).begin();
+  await scenario.fill();
   const voters = () => {
-    const { members, voters: named } = (story.cluster.running()[0] as Node).topology;
+    const { members, voters: named } = (scenario.cluster.running()[0] as Node).topology;
     return named.map(({ member }) => members[member]?.name as string);
   };
   const [leaving, ...staying] = voters().reverse() as [string, string, string];
-  const down = story.cluster.names.find((name) => !voters().includes(name)) as string;
-  story.cluster.crash(down);
-  await story.world.runFor(5_000);
-  await story.leave(leaving);
+  const down = scenario.cluster.names.find((name) => !voters().includes(name)) as string;
+  scenario.cluster.crash(down);
+  await scenario.world.runFor(5_000);
+  await scenario.leave(leaving);
   const lost = voters()[0] as string;
-  story.cluster.crash(lost);
-  story.world.node(lost).directory.wipe();
-  for (const name of [lost, down]) await story.world.settle(story.cluster.start(name));
-  await story.balanced(...staying, down);
-  await story.checkAll(3);
+  scenario.cluster.crash(lost);
+  scenario.world.node(lost).directory.wipe();
+  for (const name of [lost, down]) await scenario.world.settle(scenario.cluster.start(name));
+  await scenario.waitUntilBalanced(...staying, down);
+  await scenario.checkAll(3);
 });
 
 test('a cluster that permanently lost its only voter works after a recovery', async () => {
-  const story = await new Story(2).begin();
-  await story.fill();
-  assert.ok(await story.world.settle(story.cluster.join('n3'), 60_000));
-  await story.balanced('n1', 'n2', 'n3');
-  await assert.rejects(story.world.settle(story.node('n1').members.recover(['n2'])), /alive/);
-  story.cluster.crash('n2');
-  story.cluster.crash('n3');
-  await story.world.runFor(5_000);
-  await story.world.settle(
-    story.node('n1').members.recover(['n2', 'n3'], { isConfirmed: true }),
+  const scenario = await new Scenario(2).begin();
+  await scenario.fill();
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n3'), 60_000));
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3');
+  await assert.rejects(scenario.world.settle(scenario.node('n1').members.recover(['n2'])), /alive/);
+  scenario.cluster.crash('n2');
+  scenario.cluster.crash('n3');
+  await scenario.world.runFor(5_000);
+  await scenario.world.settle(
+    scenario.node('n1').members.recover(['n2', 'n3'], { isConfirmed: true }),
     60_000,
   );
-  assert.equal(story.node('n1').topology.epoch >= 1_000_000, true);
-  assert.ok(await story.world.settle(story.cluster.join('n4'), 60_000));
-  await story.balanced('n1', 'n4');
-  await story.checkAll(2);
+  assert.equal(scenario.node('n1').topology.epoch >= 1_000_000, true);
+  assert.ok(await scenario.world.settle(scenario.cluster.join('n4'), 60_000));
+  await scenario.waitUntilBalanced('n1', 'n4');
+  await scenario.checkAll(2);
 });
 
 test('a recovery reinstates the voters after most of them lost their disks', async () => {
-  const story = await new Story(3).begin();
-  const { cluster, world } = story;
-  const recover = () => world.settle(story.node('n3').members.recover([]), 60_000);
-  await story.fill();
-  await world.settle(cluster.change(renewed));
-  await assert.rejects(recover(), /enough voters answer/);
+  const scenario = await new Scenario(3).begin();
+  const { cluster, world } = scenario;
+  const recover = () => world.settle(scenario.node('n3').members.recover([]), 60_000);
+  await scenario.fill();
+  await world.settle(cluster.change(withNextEpoch));
+  await assert.rejects(recover(), /enough voters are responding/);
   for (const name of ['n1', 'n2']) cluster.crash(name);
   await world.runFor(10_000);
-  await assert.rejects(recover(), /voters are down that may still decide: n[12],n[12]/);
-  for (const name of ['n1', 'n2']) await story.startEmpty(name);
+  await assert.rejects(recover(), /down but have not been declared lost: n[12],n[12]/);
+  for (const name of ['n1', 'n2']) await scenario.startEmpty(name);
   await world.runFor(10_000);
   assert.equal(await world.settle(cluster.join('n4'), 60_000), false);
   await recover();
   assert.ok(await world.settle(cluster.join('n4'), 60_000));
-  await story.balanced('n1', 'n2', 'n3', 'n4');
-  await story.checkAll(2);
+  await scenario.waitUntilBalanced('n1', 'n2', 'n3', 'n4');
+  await scenario.checkAll(2);
 });
 
 test('a wiped node is found even if all its other listed members have left', async () => {
-  const story = await new Story(3).begin();
-  const { cluster, world } = story;
-  await story.fill();
+  const scenario = await new Scenario(3).begin();
+  const { cluster, world } = scenario;
+  await scenario.fill();
   for (const name of ['n4', 'n5']) assert.ok(await world.settle(cluster.join(name), 60_000));
-  for (const name of ['n2', 'n3']) await story.leave(name);
-  await story.balanced('n1', 'n4', 'n5');
+  for (const name of ['n2', 'n3']) await scenario.leave(name);
+  await scenario.waitUntilBalanced('n1', 'n4', 'n5');
   await world.runFor(5_000);
   for (const name of ['n1', 'n2', 'n3']) cluster.crash(name);
-  await story.startEmpty('n1');
-  const { epoch } = story.node('n4').topology;
-  await world.runUntil(() => story.node('n1').topology.epoch >= epoch, 10_000);
+  await scenario.startEmpty('n1');
+  const { epoch } = scenario.node('n4').topology;
+  await world.runUntil(() => scenario.node('n1').topology.epoch >= epoch, 10_000);
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
-  await story.checkAll(3);
+  await scenario.checkAll(3);
 });
 
 test('wiped founders rejoin the nodes that joined their cluster later', async () => {
-  const story = await new Story(1).begin();
-  const { cluster, world } = story;
-  await story.fill();
+  const scenario = await new Scenario(1).begin();
+  const { cluster, world } = scenario;
+  await scenario.fill();
   assert.ok(await world.settle(cluster.join('n2'), 60_000));
-  await story.balanced('n1', 'n2');
+  await scenario.waitUntilBalanced('n1', 'n2');
   cluster.crash('n1');
-  await story.startEmpty('n1');
+  await scenario.startEmpty('n1');
   await world.runUntil(() => (cluster.node('n1')?.topology.epoch ?? 1) > 1, 10_000);
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
-  await story.checkAll(2);
+  await scenario.checkAll(2);
 });
 
 test('a node that has left stays out after restarting at other addresses', async () => {
@@ -322,15 +323,16 @@ test('a node that has left stays out after restarting at other addresses', async
   const addresses: Record<string, Addresses> = {};
   const cluster = new SimCluster(world, 4, { addresses });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-  const standing = () => cluster.topology.members.find(({ name }) => name === 'n4')?.membership;
+  const membershipOfN4 = () =>
+    cluster.topology.members.find(({ name }) => name === 'n4')?.membership;
   const left = (cluster.node('n1') as Node).members.leave('n4', { isLost: false });
   assert.equal((await world.settle(left, 60_000)).kind, 'decided');
-  await world.runUntil(() => standing() === 'gone', MOVED_MS);
+  await world.runUntil(() => membershipOfN4() === 'gone', MOVED_MS);
   await world.runFor(2_000);
   cluster.crash('n4');
   const [clientAddress, httpAddress] = ['n4:7100', 'n4:8100'] as Address[] as [Address, Address];
   addresses.n4 = { clientAddress, httpAddress, peerAddress: 'n4:9000' as Address };
   assert.ok(await world.settle(cluster.start('n4')));
   await world.runFor(20_000);
-  assert.equal(standing(), 'gone');
+  assert.equal(membershipOfN4(), 'gone');
 });

@@ -21,7 +21,7 @@ function merging(number: KeyspaceNumber, name: string): Keyspace {
   return { ...DEFAULT_KEYSPACE, number, name, conflictRule: 'merge', merge };
 }
 
-class Shop {
+class MergeFixture {
   readonly world = new SimWorld(1);
   readonly cluster = new SimCluster(this.world, 3, { keyspaces: KEYSPACES });
 
@@ -47,7 +47,7 @@ class Shop {
     return (await this.world.settle(this.node(name).write(request), 5_000)).kind;
   }
 
-  async putSeen(value: object, context: VersionVector): Promise<void> {
+  async putWithContext(value: object, context: VersionVector): Promise<void> {
     const change = {
       kind: 'put',
       value: Buffer.from(JSON.stringify(value)),
@@ -68,136 +68,139 @@ class Shop {
 }
 
 /** Returns the values of a read, followed by its merge report. */
-function shown(outcome: GetOutcome): unknown[] {
+function summarize(outcome: GetOutcome): unknown[] {
   if (outcome.kind !== 'found') return [outcome.kind];
   return [...outcome.values.map(({ value }) => String(value)), outcome.merge ?? 'one'];
 }
 
 test('every node returns siblings merged until a client writes the result back', async () => {
-  const shop = await new Shop().open();
-  await shop.put('["milk"]');
-  deepEqual(shown(await shop.get('n1')), ['["milk"]', 'one']);
-  await shop.put('["eggs"]');
-  await shop.put('["milk","tea"]');
+  const fixture = await new MergeFixture().open();
+  await fixture.put('["milk"]');
+  deepEqual(summarize(await fixture.get('n1')), ['["milk"]', 'one']);
+  await fixture.put('["eggs"]');
+  await fixture.put('["milk","tea"]');
   const merged = ['["eggs","milk","tea"]', { kind: 'merged', siblingsCount: 3 }];
-  for (const name of shop.cluster.names) deepEqual(shown(await shop.get(name)), merged);
-  const { merges, reads } = shop.node('n2').metrics();
+  for (const name of fixture.cluster.names) deepEqual(summarize(await fixture.get(name)), merged);
+  const { merges, reads } = fixture.node('n2').metrics();
   deepEqual([merges, reads.repairsSent], [{ merged: 1, failed: 0, late: 0 }, 0]);
 
-  const read = await shop.get('n3');
+  const read = await fixture.get('n3');
   ok(read.kind === 'found');
   const [{ value } = { value: key }] = read.values;
   const put = { kind: 'put', value, expiresAt: 0 } as const;
   const { context } = read;
   const request = { keyspace: SETS, key, change: put, context, condition: 'unchanged' } as const;
-  equal((await shop.world.settle(shop.node('n3').write(request))).kind, 'ok');
-  deepEqual(shown(await shop.get('n2', SETS, 3)), ['["eggs","milk","tea"]', 'one']);
+  equal((await fixture.world.settle(fixture.node('n3').write(request))).kind, 'ok');
+  deepEqual(summarize(await fixture.get('n2', SETS, 3)), ['["eggs","milk","tea"]', 'one']);
 });
 
 test('the last writer of each field wins on every node', async () => {
-  const shop = await new Shop().open();
-  await shop.put('{"name":"Ann","town":"Ulm"}', FIELDS);
-  await shop.put('{"town":"Bonn","age":7}', FIELDS);
-  await shop.put('{"age":8}', FIELDS);
+  const fixture = await new MergeFixture().open();
+  await fixture.put('{"name":"Ann","town":"Ulm"}', FIELDS);
+  await fixture.put('{"town":"Bonn","age":7}', FIELDS);
+  await fixture.put('{"age":8}', FIELDS);
   const texts: string[] = [];
-  for (const name of shop.cluster.names) texts.push(await shop.text(name, FIELDS));
+  for (const name of fixture.cluster.names) texts.push(await fixture.text(name, FIELDS));
   equal(new Set(texts).size, 1);
   match(texts[0] as string, /^\{"age":8,"name":"Ann","town":"Bonn","\$at":/);
 });
 
 test('concurrent writers of different fields do not undo each other', async () => {
-  const shop = await new Shop().open();
-  await shop.put('{"name":"Ann","town":"Ulm","age":7}', FIELDS);
-  const read = await shop.get('n1', FIELDS);
+  const fixture = await new MergeFixture().open();
+  await fixture.put('{"name":"Ann","town":"Ulm","age":7}', FIELDS);
+  const read = await fixture.get('n1', FIELDS);
   ok(read.kind === 'found' && read.merge === undefined);
   const seen = JSON.parse(String(read.values[0]?.value));
-  await shop.putSeen({ ...seen, town: 'Bonn' }, read.context);
-  await shop.putSeen({ ...seen, age: 8 }, read.context);
-  match(await shop.text('n3', FIELDS), /^\{"age":8,"name":"Ann","town":"Bonn",/);
+  await fixture.putWithContext({ ...seen, town: 'Bonn' }, read.context);
+  await fixture.putWithContext({ ...seen, age: 8 }, read.context);
+  match(await fixture.text('n3', FIELDS), /^\{"age":8,"name":"Ann","town":"Bonn",/);
   // A new expiry does not change the times of fields.
-  const expiresAt = shop.node('n1').wallMs() + 60_000;
-  equal(await shop.change({ kind: 'expire', expiresAt }, FIELDS, 'n2'), 'ok');
-  await shop.putSeen({ ...seen, name: 'Eve' }, read.context);
-  match(await shop.text('n2', FIELDS), /^\{"age":8,"name":"Eve","town":"Bonn",/);
-  await shop.put('no JSON', FIELDS);
-  equal((await shop.get('n2', FIELDS)).kind, 'found');
+  const expiresAt = fixture.node('n1').wallMs() + 60_000;
+  equal(await fixture.change({ kind: 'expire', expiresAt }, FIELDS, 'n2'), 'ok');
+  await fixture.putWithContext({ ...seen, name: 'Eve' }, read.context);
+  match(await fixture.text('n2', FIELDS), /^\{"age":8,"name":"Eve","town":"Bonn",/);
+  await fixture.put('no JSON', FIELDS);
+  equal((await fixture.get('n2', FIELDS)).kind, 'found');
 });
 
 test('a write returns the merged previous value and replaces nothing else', async () => {
-  const shop = await new Shop().open();
-  await shop.put('["milk"]');
-  await shop.put('["eggs"]');
+  const fixture = await new MergeFixture().open();
+  await fixture.put('["milk"]');
+  await fixture.put('["eggs"]');
   const put = { kind: 'put', value: Buffer.from('["tea"]'), expiresAt: 0 } as const;
   const request = { keyspace: SETS, key, change: put, returnPrevious: true, w: 3 };
-  const swapped = await shop.world.settle(shop.node('n2').write(request), 5_000);
+  const swapped = await fixture.world.settle(fixture.node('n2').write(request), 5_000);
   ok(swapped.kind === 'ok');
   equal(String(swapped.previous?.value), '["eggs","milk"]');
-  deepEqual(shown(await shop.get('n1')), ['["tea"]', 'one']);
-  await shop.put('tea');
-  const refused = shop.world.settle(shop.node('n2').write(request), 5_000);
+  deepEqual(summarize(await fixture.get('n1')), ['["tea"]', 'one']);
+  await fixture.put('tea');
+  const refused = fixture.world.settle(fixture.node('n2').write(request), 5_000);
   await rejects(refused, (error) => hasCode(error, 'MERGE_FAILED'));
-  const outcome = await shop.get('n1');
+  const outcome = await fixture.get('n1');
   equal(outcome.kind === 'found' && outcome.values.length, 2);
 });
 
 test('unmergeable siblings are returned, and setting an expiry is rejected', async () => {
-  const shop = await new Shop().open();
-  await shop.put('["milk"]');
-  await shop.put('milk');
-  const outcome = await shop.get('n2');
+  const fixture = await new MergeFixture().open();
+  await fixture.put('["milk"]');
+  await fixture.put('milk');
+  const outcome = await fixture.get('n2');
   ok(outcome.kind === 'found' && outcome.merge?.kind === 'unmerged', JSON.stringify(outcome));
   equal(outcome.values.length, 2);
-  equal(shop.node('n2').metrics().merges.failed, 1);
-  await shop.get('n2');
-  const said = shop.world.logLines().filter(({ event }) => event === 'siblings not merged');
+  equal(fixture.node('n2').metrics().merges.failed, 1);
+  await fixture.get('n2');
+  const logLines = fixture.world.logLines().filter(({ event }) => event === 'siblings not merged');
   deepEqual(
-    said.map(({ node, fields }) => [node, fields.key, fields.merge, fields.siblings]),
+    logLines.map(({ node, fields }) => [node, fields.key, fields.merge, fields.siblings]),
     [['n2', 'k', 'set-union', 2]],
   );
-  const refused = shop.change({ kind: 'expire', expiresAt: 0 }, SETS, 'n3');
+  const refused = fixture.change({ kind: 'expire', expiresAt: 0 }, SETS, 'n3');
   await rejects(refused, (error) => hasCode(error, 'MERGE_FAILED'));
-  deepEqual((await shop.get('n1')).kind, 'found');
+  deepEqual((await fixture.get('n1')).kind, 'found');
 });
 
 test('large siblings are merged the same way on another thread', async () => {
-  const shop = await new Shop().open();
+  const fixture = await new MergeFixture().open();
   const items = Array.from({ length: 3_000 }, (_, n) => `"item ${10_000 + n}"`);
-  await shop.put(`[${items.slice(0, 2_000)}]`);
-  await shop.put(`[${items.slice(1_000)}]`);
+  await fixture.put(`[${items.slice(0, 2_000)}]`);
+  await fixture.put(`[${items.slice(1_000)}]`);
   const merged = [`[${items}]`, { kind: 'merged', siblingsCount: 2 }];
-  for (const name of shop.cluster.names) deepEqual(shown(await shop.get(name)), merged);
+  for (const name of fixture.cluster.names) deepEqual(summarize(await fixture.get(name)), merged);
 });
 
 test('setting an expiry keeps the contents of all siblings', async () => {
-  const shop = await new Shop().open();
-  await shop.put('["milk"]');
-  await shop.put('["eggs"]');
-  const expiresAt = shop.node('n1').wallMs() + 60_000;
-  equal(await shop.change({ kind: 'expire', expiresAt }, SETS, 'n2'), 'ok');
-  const outcome = await shop.get('n3', SETS, 3);
-  deepEqual(shown(outcome), ['["eggs","milk"]', 'one']);
+  const fixture = await new MergeFixture().open();
+  await fixture.put('["milk"]');
+  await fixture.put('["eggs"]');
+  const expiresAt = fixture.node('n1').wallMs() + 60_000;
+  equal(await fixture.change({ kind: 'expire', expiresAt }, SETS, 'n2'), 'ok');
+  const outcome = await fixture.get('n3', SETS, 3);
+  deepEqual(summarize(outcome), ['["eggs","milk"]', 'one']);
   equal(outcome.kind === 'found' && outcome.values[0]?.expiresAt, expiresAt);
 });
 
 test('setting an expiry does not replace a sibling written after its read', async () => {
-  const shop = await new Shop().open();
-  const { world } = shop;
+  const fixture = await new MergeFixture().open();
+  const { world } = fixture;
   const lost: string[] = [];
   for (let round = 0; round < 30; round++) {
     const at = { keyspace: SETS, key: Buffer.from(`k${round}`), w: 2 };
     const put = (item: string) => {
       const change = { kind: 'put', value: Buffer.from(`["${item}"]`), expiresAt: 0 } as const;
-      return shop.node('n1').write({ ...at, change, context: [] });
+      return fixture.node('n1').write({ ...at, change, context: [] });
     };
     await world.settle(Promise.all([put('milk')]), 5_000);
     const expire = { kind: 'expire', expiresAt: 0 } as const;
-    const expiring = shop.node('n2').write({ ...at, change: expire });
+    const expiring = fixture.node('n2').write({ ...at, change: expire });
     const outcomes = await world.settle(Promise.all([put('eggs'), expiring]), 5_000);
     deepEqual(
       outcomes.map(({ kind }) => kind),
       ['ok', 'ok'],
     );
-    const found = await world.settle(Promise.resolve(shop.node('n3').get({ ...at, r: 3 })), 5_000);
+    const found = await world.settle(
+      Promise.resolve(fixture.node('n3').get({ ...at, r: 3 })),
+      5_000,
+    );
     const value = found.kind === 'found' ? String(found.values[0]?.value) : found.kind;
     if (!value.includes('eggs')) lost.push(`${at.key}: ${value}`);
   }
@@ -205,13 +208,13 @@ test('setting an expiry does not replace a sibling written after its read', asyn
 });
 
 test('a merged value expires with its last sibling and omits expired siblings', async () => {
-  const shop = await new Shop().open();
-  const nowMs = shop.node('n1').wallMs();
-  await shop.put('["soon"]', SETS, nowMs + 1_000);
-  await shop.put('["later"]', SETS, nowMs + 60_000);
-  const both = await shop.get('n1');
-  deepEqual(shown(both), ['["later","soon"]', { kind: 'merged', siblingsCount: 2 }]);
+  const fixture = await new MergeFixture().open();
+  const nowMs = fixture.node('n1').wallMs();
+  await fixture.put('["soon"]', SETS, nowMs + 1_000);
+  await fixture.put('["later"]', SETS, nowMs + 60_000);
+  const both = await fixture.get('n1');
+  deepEqual(summarize(both), ['["later","soon"]', { kind: 'merged', siblingsCount: 2 }]);
   equal(both.kind === 'found' && both.values[0]?.expiresAt, nowMs + 60_000);
-  await shop.world.runFor(2_000);
-  deepEqual(shown(await shop.get('n1')), ['["later"]', 'one']);
+  await fixture.world.runFor(2_000);
+  deepEqual(summarize(await fixture.get('n1')), ['["later"]', 'one']);
 });

@@ -8,7 +8,7 @@ import type { Address, NodeId } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { WriteOutcome } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { HandOver } from '../../src/replication/repair/hand-over.ts';
+import { Handover } from '../../src/replication/repair/handover.ts';
 import { FILLING } from '../../src/topology/topology.ts';
 import { type ClusterOptions, LATEST, type Saboteur, SimCluster } from '../cluster/cluster.ts';
 import { knows } from '../cluster/disk-image.ts';
@@ -16,13 +16,13 @@ import { ArrivalWatch } from '../oracles/arrival-watch.ts';
 import { feigningTopologies } from '../oracles/canaries.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
-import { writersIn } from '../oracles/topology-history.ts';
+import { writeSetsOf } from '../oracles/topology-history.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const MOVED_MS = 120_000;
 const KEYS = Array.from({ length: 40 }, (_, i) => `k${i}`);
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
 
@@ -49,25 +49,25 @@ class Story {
     return this.world.settle(Promise.resolve(this.node(name).write(request)), 10_000);
   }
 
-  async moved(): Promise<void> {
-    const isMoved = (node: Node) => isAtRest(node) && node.topology.slotCounts.every((n) => n > 0);
+  async waitForMigration(): Promise<void> {
+    const isMoved = (node: Node) => isStable(node) && node.topology.slotCounts.every((n) => n > 0);
     await this.world.runUntil(() => this.cluster.running().every(isMoved), MOVED_MS);
   }
 }
 
-function isAtRest({ topology }: Node): boolean {
+function isStable({ topology }: Node): boolean {
   return topology.placement.moving === undefined;
 }
 
 test('purge watermarks migrate with their slots', async () => {
-  const story = await new Story(3).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(3).begin();
+  const { cluster, world } = scenario;
   const dots = new Map<string, Extract<WriteOutcome, { kind: 'ok' }>['dot']>();
   for (const key of KEYS) {
-    const put = await story.write('n1', key, 'put');
+    const put = await scenario.write('n1', key, 'put');
     ok(put.kind === 'ok');
     dots.set(key, put.dot);
-    equal((await story.write('n1', key, 'delete')).kind, 'ok');
+    equal((await scenario.write('n1', key, 'delete')).kind, 'ok');
   }
   const isPurged = async () => (await cluster.durableContents('n1')).objects.size === 0;
   for (let tries = 0; !(await world.settle(isPurged())); tries++) {
@@ -75,7 +75,7 @@ test('purge watermarks migrate with their slots', async () => {
     await world.runFor(1_000);
   }
   ok(await world.settle(cluster.join('n4')));
-  await story.moved();
+  await scenario.waitForMigration();
   const image = await world.settle(cluster.durableContents('n4'));
   const held = KEYS.filter((key) => cluster.holders(`${LATEST}/${key}`).includes('n4'));
   ok(held.length > 0);
@@ -94,13 +94,13 @@ test('purge watermarks migrate with their slots', async () => {
 });
 
 test('while a slot migrates, a write also needs a quorum of its new primaries', async () => {
-  const story = await new Story(3, [{ ...DEFAULT_KEYSPACE, isSloppy: false }]).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(3, [{ ...DEFAULT_KEYSPACE, isSloppy: false }]).begin();
+  const { cluster, world } = scenario;
   for (const name of ['n4', 'n5']) ok(await world.settle(cluster.join(name)));
   const needsBoth = () => {
     return KEYS.find((key) => {
-      const { topology } = story.node('n1');
-      const [, next = []] = writersIn(topology, `${LATEST}/${key}`);
+      const { topology } = scenario.node('n1');
+      const [, next = []] = writeSetsOf(topology, `${LATEST}/${key}`);
       return next.includes('n4') && next.includes('n5');
     });
   };
@@ -108,54 +108,54 @@ test('while a slot migrates, a write also needs a quorum of its new primaries', 
   ok(cluster.topology.placement.moving?.stages.includes(FILLING));
   const key = needsBoth() as string;
   for (const name of ['n4', 'n5']) cluster.crash(name);
-  ok((await story.write('n1', key, 'put')).kind !== 'ok');
+  ok((await scenario.write('n1', key, 'put')).kind !== 'ok');
   for (const name of ['n4', 'n5']) ok(await world.settle(cluster.start(name)));
-  await story.moved();
-  equal((await story.write('n1', key, 'put')).kind, 'ok');
+  await scenario.waitForMigration();
+  equal((await scenario.write('n1', key, 'put')).kind, 'ok');
 });
 
 test('a member that was declared lost but keeps running is ignored', async () => {
-  const story = await new Story(4).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(4).begin();
+  const { cluster, world } = scenario;
   world.node('n4').pause();
   await world.runFor(10_000);
-  const lost = story.node('n1').members.leave('n4', { isLost: true });
+  const lost = scenario.node('n1').members.leave('n4', { isLost: true });
   equal((await world.settle(lost, 60_000)).kind, 'decided');
   world.node('n4').resume();
   await world.runFor(5_000);
-  for (const name of ['n1', 'n2', 'n3']) ok(!cluster.wouldAsk(name, 'n4'), name);
-  for (const key of KEYS) ok((await story.write('n4', key, 'put')).kind !== 'ok', key);
+  for (const name of ['n1', 'n2', 'n3']) ok(!cluster.wouldSendTo(name, 'n4'), name);
+  for (const key of KEYS) ok((await scenario.write('n4', key, 'put')).kind !== 'ok', key);
 });
 
 test('replacing a member that other nodes can reach does not declare it lost', async () => {
-  const story = await new Story(4).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(4).begin();
+  const { cluster, world } = scenario;
   world.network.partition(['n1'], ['n4']);
-  await world.runUntil(() => !cluster.wouldAsk('n1', 'n4'), 60_000);
-  const { copies, members } = story.node('n1').topology;
+  await world.runUntil(() => !cluster.wouldSendTo('n1', 'n4'), 60_000);
+  const { copies, members } = scenario.node('n1').topology;
   const n4 = members.find(({ name }) => name === 'n4') as (typeof members)[number];
   const newcomer = { ...n4, ...{ id: 'e'.repeat(40) as NodeId, name: 'n5', host: 'n5' } };
   const peerAddress = 'n5:9000' as Address;
   const joining = { ...newcomer, peerAddress, keyspaces: copies, replace: 'n4' };
-  equal((await world.settle(story.node('n1').members.join(joining), 60_000)).kind, 'decided');
+  equal((await world.settle(scenario.node('n1').members.join(joining), 60_000)).kind, 'decided');
   const replaced = cluster.topology.members.find(({ name }) => name === 'n4');
   equal(replaced?.membership, 'leaving');
-  const lost = world.settle(story.node('n1').members.leave('n4', { isLost: true }), 60_000);
+  const lost = world.settle(scenario.node('n1').members.leave('n4', { isLost: true }), 60_000);
   await rejects(lost, /n4 is alive/);
-  await rejects(world.settle(story.node('n1').members.recover(['n4']), 60_000), /n4 is alive/);
+  await rejects(world.settle(scenario.node('n1').members.recover(['n4']), 60_000), /n4 is alive/);
 });
 
 test('all flushes cover the same writes of a lost member despite clock jumps', async () => {
-  const story = await new Story(4).begin();
-  const { cluster, world } = story;
+  const scenario = await new Scenario(4).begin();
+  const { cluster, world } = scenario;
   cluster.crash('n4');
   cluster.dismiss('n4');
   await world.runFor(10_000);
-  const lost = story.node('n1').members.leave('n4', { isLost: true });
+  const lost = scenario.node('n1').members.leave('n4', { isLost: true });
   equal((await world.settle(lost, 60_000)).kind, 'decided');
-  await world.runUntil(() => cluster.running().every(isAtRest), MOVED_MS);
+  await world.runUntil(() => cluster.running().every(isStable), MOVED_MS);
   const covered = async (flusher: string) => {
-    ok(await world.settle(story.node(flusher).flush(LATEST), 20_000));
+    ok(await world.settle(scenario.node(flusher).flush(LATEST), 20_000));
     const { absent } = await world.settle(cluster.durableContents('n3'));
     return absent(`${LATEST}/k0`).context.filter((dot) => cluster.writerOf(dot) === 'n4');
   };
@@ -167,27 +167,27 @@ test('all flushes cover the same writes of a lost member despite clock jumps', a
 });
 
 test('a slot is not read from its new primaries before they have its data', async (t) => {
-  const story = await new Story(3).begin();
-  const { cluster, world } = story;
-  for (const key of KEYS) equal((await story.write('n1', key, 'put')).kind, 'ok');
+  const scenario = await new Scenario(3).begin();
+  const { cluster, world } = scenario;
+  for (const key of KEYS) equal((await scenario.write('n1', key, 'put')).kind, 'ok');
   // Anti-entropy continues, but never reports a new primary as in sync with an old primary.
-  const never = t.mock.method(HandOver.prototype, 'begin', async () => undefined);
+  const never = t.mock.method(Handover.prototype, 'begin', async () => undefined);
   ok(await world.settle(cluster.join('n4')));
   const stages = () => [...new Set(cluster.topology.placement.moving?.stages)];
   await world.runUntil(() => stages().includes(FILLING), MOVED_MS);
   await world.runFor(15_000);
   deepEqual(stages(), [FILLING]);
   never.mock.restore();
-  await story.moved();
+  await scenario.waitForMigration();
   for (const key of KEYS) {
-    const read = story.node('n4').get({ keyspace: LATEST, key: Buffer.from(key) });
+    const read = scenario.node('n4').get({ keyspace: LATEST, key: Buffer.from(key) });
     equal((await world.settle(Promise.resolve(read))).kind, 'found');
   }
 });
 
 test('canary: a node that falsely claims to have adopted a topology', async () => {
   const findingsWith = async (saboteur: Saboteur) => {
-    const { cluster, world } = await new Story(7, [DEFAULT_KEYSPACE], { saboteur }).begin();
+    const { cluster, world } = await new Scenario(7, [DEFAULT_KEYSPACE], { saboteur }).begin();
     const history = new History();
     const begun = { keyspace: LATEST, value: undefined, seen: undefined, startMs: 0 };
     for (const key of KEYS) history.begin({ ...begun, key });
@@ -196,7 +196,7 @@ test('canary: a node that falsely claims to have adopted a topology', async () =
     ok(await world.settle(cluster.join('n8')));
     for (let ms = 0; ms < 20_000; ms += 50) {
       await world.runFor(50);
-      watch.look();
+      watch.handleTopologyChange();
     }
     return history.violations.join();
   };

@@ -56,7 +56,7 @@ test("a join survives power cuts in every step and in the new node's first start
       assert.equal(read.kind === 'found' && `${read.values[0]?.value}`, `v${key}`);
     }
   }
-  assert.deepEqual(cluster.chronicle.violations, []);
+  assert.deepEqual(cluster.topologyHistory.violations, []);
 });
 
 test('a flush also covers the writes of a member that has left', async () => {

@@ -11,17 +11,17 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const KEY = 'k';
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(3);
   readonly cluster = new SimCluster(this.world, 5);
 
   async start(...names: readonly string[]): Promise<void> {
     await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
-    await this.seenBy(this.cluster.running().length, ...names);
+    await this.waitForMembers(this.cluster.running().length, ...names);
   }
 
   /** Waits until each of `names` sees `count` members alive. */
-  seenBy(count: number, ...names: readonly string[]): Promise<void> {
+  waitForMembers(count: number, ...names: readonly string[]): Promise<void> {
     const isSeen = (name: string) => this.cluster.node(name)?.metrics().membersAlive === count;
     return this.world.runUntil(() => names.every(isSeen));
   }
@@ -44,15 +44,15 @@ class Story {
 }
 
 test('a node on an old disk does not supersede the writes that it has lost', async () => {
-  const story = new Story();
-  const { world, cluster } = story;
-  await story.start(...cluster.names);
+  const scenario = new Scenario();
+  const { world, cluster } = scenario;
+  await scenario.start(...cluster.names);
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
   const [first, ...others] = cluster.holders(`${SIBLINGS}/${KEY}`) as [string, ...string[]];
   await world.settle(cluster.stop(first));
   const copy = world.node(first).directory.backup();
-  await story.start(first);
-  await story.put(first, KEY, 'forgotten');
+  await scenario.start(first);
+  await scenario.put(first, KEY, 'forgotten');
   await world.settle(cluster.stop(first));
   // Let time pass, because incarnation numbers have a resolution of one second.
   await world.runFor(5_000);
@@ -61,13 +61,13 @@ test('a node on an old disk does not supersede the writes that it has lost', asy
   // the counter of that write.
   world.network.partition([first], others);
   await world.settle(cluster.start(first));
-  await story.seenBy(3, first);
-  for (const n of [1, 2, 3]) await story.put(first, `{${KEY}}${n}`, `other ${n}`);
-  await story.put(first, KEY, 'new');
+  await scenario.waitForMembers(3, first);
+  for (const n of [1, 2, 3]) await scenario.put(first, `{${KEY}}${n}`, `other ${n}`);
+  await scenario.put(first, KEY, 'new');
   world.network.healAll();
-  await story.seenBy(5, ...cluster.names);
+  await scenario.waitForMembers(5, ...cluster.names);
   await world.runFor(5_000);
-  for (const name of others) assert.deepEqual(await story.values(name), ['forgotten', 'new']);
+  for (const name of others) assert.deepEqual(await scenario.values(name), ['forgotten', 'new']);
 });
 
 test('a write that repeats an old dot after a clock rollback is not acknowledged', async () => {
@@ -82,8 +82,8 @@ test('a write that repeats an old dot after a clock rollback is not acknowledged
     const pipeline = new PlainPipeline(cluster.node('n1') as Node);
     assert.ok(pipeline.put(LATEST, KEY, value));
     await world.settle(pipeline.done());
-    const [answer] = pipeline.answers;
-    return answer?.kind === 'corrected' ? answer.outcome.kind : answer?.kind;
+    const [response] = pipeline.replies;
+    return response?.kind === 'corrected' ? response.outcome.kind : response?.kind;
   };
   await start(...cluster.names);
   await world.settle(cluster.stop('n1'));

@@ -11,7 +11,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const STEPS = 200;
 const KEYS = 5;
 const NODES_CHANGE_EVERY = 25;
-const LIFE_MS = 20_000;
+const TTL_MS = 20_000;
 
 /** A write that the client sends, and its expected effect on the previous value. */
 interface Step {
@@ -48,9 +48,9 @@ class Client {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly #values = new Map<number, string | undefined>();
-  readonly #mortal = new Set<number>();
-  readonly #story: string[] = [];
-  #away: string | undefined;
+  readonly #expiringKeys = new Set<number>();
+  readonly #trace: string[] = [];
+  #downNode: string | undefined;
 
   constructor(seed: number) {
     this.world = new SimWorld(seed);
@@ -73,11 +73,11 @@ class Client {
   /** Stops or crashes one node or, if a node is already down, restarts it. */
   async changeNodes(): Promise<void> {
     const { cluster, world } = this;
-    const back = this.#away;
-    this.#away = back === undefined ? world.random.pick(cluster.names) : undefined;
+    const back = this.#downNode;
+    this.#downNode = back === undefined ? world.random.pick(cluster.names) : undefined;
     if (back !== undefined) await world.settle(cluster.start(back), 10_000);
-    else if (world.random.chance(0.5)) cluster.crash(this.#away as string);
-    else await world.settle(cluster.stop(this.#away as string), 10_000);
+    else if (world.random.chance(0.5)) cluster.crash(this.#downNode as string);
+    else await world.settle(cluster.stop(this.#downNode as string), 10_000);
     const nodes = cluster.running();
     await world.runUntil(
       () => nodes.every((node) => node.metrics().membersAlive === nodes.length),
@@ -86,33 +86,33 @@ class Client {
   }
 
   async letExpire(): Promise<void> {
-    await this.world.runFor(LIFE_MS + 1_000);
-    for (const place of this.#mortal) this.#values.delete(place);
-    this.#mortal.clear();
+    await this.world.runFor(TTL_MS + 1_000);
+    for (const keyIndex of this.#expiringKeys) this.#values.delete(keyIndex);
+    this.#expiringKeys.clear();
   }
 
   async write(number: number): Promise<void> {
     const { cluster, world } = this;
     const { random } = world;
-    const place = random.between(1, KEYS);
-    const at = { keyspace: LATEST, key: Buffer.from(`k${place}`) };
+    const keyIndex = random.between(1, KEYS);
+    const at = { keyspace: LATEST, key: Buffer.from(`k${keyIndex}`) };
     const [node, reader] = [random.pick(cluster.running()), random.pick(cluster.running())];
-    const expiresAt = node.wallMs() + LIFE_MS;
+    const expiresAt = node.wallMs() + TTL_MS;
     const { what, change, terms, next } = random.pick(stepsFor(number, expiresAt));
     const writing = (async () => node.write({ ...at, change, ...terms }))();
     const { kind } = await world.settle(writing, 5_000);
-    const before = this.#values.get(place);
+    const before = this.#values.get(keyIndex);
     const after = next(before);
-    this.#values.set(place, after);
-    const isMortal = 'expiresAt' in change && change.expiresAt === expiresAt;
-    if (after === undefined || (kind === 'ok' && change.kind !== 'edit' && !isMortal)) {
-      this.#mortal.delete(place);
-    } else if (isMortal) this.#mortal.add(place);
+    this.#values.set(keyIndex, after);
+    const setsTtl = 'expiresAt' in change && change.expiresAt === expiresAt;
+    if (after === undefined || (kind === 'ok' && change.kind !== 'edit' && !setsTtl)) {
+      this.#expiringKeys.delete(keyIndex);
+    } else if (setsTtl) this.#expiringKeys.add(keyIndex);
     const found = await world.settle((async () => reader.get(at))(), 5_000);
     const value = found.kind === 'found' ? String(found.values[0]?.value) : undefined;
-    this.#story.push(`${at.key}: ${before}, ${what} ${number}: ${kind}, ${value}`);
-    const told = this.#story.filter((line) => line.startsWith(`${at.key}:`));
-    equal(value, after, told.slice(-8).join('\n'));
+    this.#trace.push(`${at.key}: ${before}, ${what} ${number}: ${kind}, ${value}`);
+    const keyTrace = this.#trace.filter((line) => line.startsWith(`${at.key}:`));
+    equal(value, after, keyTrace.slice(-8).join('\n'));
   }
 }
 

@@ -25,7 +25,7 @@ for (const [what, write, expected] of [
   ['delete', { change: { kind: 'delete' } }, 'missing'],
 ] as const) {
   test(`a ${what} replaces what its client read on a node that is cut off`, async () => {
-    const { cluster, node, world } = await started({ purgeRestMs: NEVER });
+    const { cluster, node, world } = await started({ purgePauseMs: NEVER });
     await world.settle(node('n1').write({ ...AT, change: put('first'), condition: 'absent' }));
     await world.runFor(1_000);
     world.network.isolate('n3');

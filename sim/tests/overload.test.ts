@@ -18,16 +18,16 @@ async function started() {
   // Until the rebuild of a new cluster is complete, writes read first, and so take twice as long.
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
   /** Sets the minimum delay of responses from the other nodes. */
-  const answerAfter = (delayMsMin: number) => {
+  const setResponseDelay = (delayMsMin: number) => {
     for (const from of ['n2', 'n3']) world.network.setLink(from, 'n1', { delayMsMin });
   };
-  return { world, cluster, answerAfter, node: cluster.node('n1') as Node };
+  return { world, cluster, answerAfter: setResponseDelay, node: cluster.node('n1') as Node };
 }
 
 class Client {
   readonly #node: Node;
   #count = 0;
-  readonly underWay: Promise<unknown>[] = [];
+  readonly inFlight: Promise<unknown>[] = [];
 
   constructor(node: Node) {
     this.#node = node;
@@ -50,7 +50,7 @@ class Client {
 
   /** Begins `count` writes without waiting for them. */
   begin(count: number): void {
-    for (let i = 0; i < count; i++) this.underWay.push(outcomeOf(this.write()));
+    for (let i = 0; i < count; i++) this.inFlight.push(outcomeOf(this.write()));
   }
 }
 
@@ -77,8 +77,8 @@ async function isRefused(world: SimWorld, request: Promise<unknown>): Promise<bo
 }
 
 test('overload rejects scans, then reads, then writes, and gossip continues', async () => {
-  const { world, cluster, answerAfter, node } = await started();
-  answerAfter(600);
+  const { world, cluster, answerAfter: setResponseDelay, node } = await started();
+  setResponseDelay(600);
   const client = new Client(node);
   const refused = async () => [
     await isRefused(world, client.scan()),
@@ -95,50 +95,50 @@ test('overload rejects scans, then reads, then writes, and gossip continues', as
     client.begin(writes);
     equal(String(await refused()), String(expected), `${node.metrics().admission.inFlight}`);
   }
-  const outcomes = await world.settle(Promise.all(client.underWay), 10_000);
+  const outcomes = await world.settle(Promise.all(client.inFlight), 10_000);
   const done = outcomes.filter((outcome) => outcome === 'ok').length;
   const admitted = outcomes.filter((outcome) => outcome !== 'refused').length;
   ok(admitted >= 1_000, `${admitted} of ${outcomes.length} writes were admitted`);
   equal(done, admitted, 'every write that was admitted succeeds');
   await world.runFor(2_000);
-  equal(node.metrics().admission.inFlight, 0, 'every place is given back');
+  equal(node.metrics().admission.inFlight, 0, 'every permit is released');
   for (const each of cluster.running()) equal(each.metrics().memberDowns, 0);
   equal(await isRefused(world, client.scan()), false);
   await world.settle(cluster.closeAll());
 });
 
-longTest('where all requests take long more may be under way, as many as needed', async () => {
-  const { world, cluster, answerAfter, node } = await started();
+longTest('the concurrency limit grows as needed when all requests are slow', async () => {
+  const { world, cluster, answerAfter: setResponseDelay, node } = await started();
   const client = new Client(node);
   /**
    * Starts `writes` requests every 50 ms for `rounds` rounds, and returns the admission metrics.
    */
-  const rush = async (writes: number, rounds: number) => {
+  const applyLoad = async (writes: number, rounds: number) => {
     for (let i = 0; i < rounds; i++) {
       client.begin(writes);
       await world.runFor(50);
     }
-    await world.settle(Promise.all(client.underWay), 10_000);
+    await world.settle(Promise.all(client.inFlight), 10_000);
     return node.metrics().admission;
   };
-  answerAfter(10);
-  const { limit } = await rush(200, 30);
+  setResponseDelay(10);
+  const { limit } = await applyLoad(200, 30);
   equal(node.metrics().admission.refused.write, 0);
-  answerAfter(300);
-  const far = await rush(150, 300);
-  ok(far.limit > 1.5 * limit, `${limit}, then ${far.limit} may be under way`);
+  setResponseDelay(300);
+  const far = await applyLoad(150, 300);
+  ok(far.limit > 1.5 * limit, `the limit went from ${limit} to ${far.limit}`);
   const refusedSince = async (writes: number, rounds: number) => {
     const before = node.metrics().admission.refused.write;
-    return (await rush(writes, rounds)).refused.write - before;
+    return (await applyLoad(writes, rounds)).refused.write - before;
   };
-  equal(await refusedSince(150, 40), 0, 'they all have their place by now');
+  equal(await refusedSince(150, 40), 0, 'the limit has grown enough to admit all writes');
   const refused = await refusedSince(2_000, 10);
   ok(refused > 1_000, `${refused} writes were refused`);
-  equal(await refusedSince(50, 20), 0, 'nobody is refused any more');
+  equal(await refusedSince(50, 20), 0, 'no write is rejected any more');
   await world.settle(cluster.closeAll());
 });
 
-longTest('edits that create large values wait for each other, and nothing is refused', async () => {
+longTest('updates that create large values are queued instead of rejected', async () => {
   const { world, node } = await started();
   const client = new Client(node);
   // Together, these updates count as 80 MB, which exceeds the admission limit for write bytes in

@@ -18,16 +18,16 @@ const PIPELINES = 200;
  * Repeatedly skews a clock and slows a link, and occasionally crashes a node or cuts a link for a
  * while. Returns a function that stops the faults.
  */
-function disturb(world: SimWorld, cluster: SimCluster): () => void {
+function startFaults(world: SimWorld, cluster: SimCluster): () => void {
   const random = world.random.fork('faults');
-  let isOver = false;
-  const strike = () => {
-    if (isOver) return;
+  let isStopped = false;
+  const injectFault = () => {
+    if (isStopped) return;
     const [one, other] = random.shuffle(cluster.names) as [string, string];
     world.node(one).quartz.setSkew(random.between(-3_000, 3_000));
     world.network.setLink(one, other, { delayMsMin: random.pick([0, 0, 5, 20, 40]) });
-    const isWhole = cluster.running().length === cluster.names.length;
-    if (isWhole && random.chance(0.15)) {
+    const areAllUp = cluster.running().length === cluster.names.length;
+    if (areAllUp && random.chance(0.15)) {
       cluster.crash(one);
       world.after(random.between(50, 1_500), 'restart', () => void cluster.start(one));
     }
@@ -35,11 +35,11 @@ function disturb(world: SimWorld, cluster: SimCluster): () => void {
       world.network.cut(one, other);
       world.after(random.between(50, 1_500), 'heal', () => world.network.healAll());
     }
-    world.after(random.between(20, 300), 'next fault', strike);
+    world.after(random.between(20, 300), 'next fault', injectFault);
   };
-  strike();
+  injectFault();
   return () => {
-    isOver = true;
+    isStopped = true;
   };
 }
 
@@ -59,18 +59,18 @@ for (const { seed, nodes } of RUNS) {
     const history = new History();
     const inspector = new DiskInspector(cluster, history);
     const random = world.random.fork('witness');
-    const parts = { cluster, history, inspector, random, areClocksRight: false };
-    const readWitness = new ReadWitness(parts);
-    const calm = disturb(world, cluster);
+    const dependencies = { cluster, history, inspector, random, areClocksRight: false };
+    const readWitness = new ReadWitness(dependencies);
+    const stopFaults = startFaults(world, cluster);
     const clients = Array.from({ length: CLIENTS }, (_, n) => {
       const work = { name: `${n}`, operations: PIPELINES, thinkMsMean: 10, readWitness };
       return new PipelineClient(world, cluster, history, work);
     });
     await world.settle(Promise.all(clients.map((client) => client.run())));
-    calm();
+    stopFaults();
     await world.settle(readWitness.finish());
     assert.deepEqual(history.violations, []);
-    const { getsConfirmed, getsRepeated, putsConfirmed, putsResumed } = history.plainAnswers;
+    const { getsConfirmed, getsRepeated, putsConfirmed, putsResumed } = history.plainResponses;
     if (nodes > 3) {
       const counts = cluster.running().map((node) => node.plain.counters.batched.forwarded);
       assert.ok(counts.reduce((sum, count) => sum + count) > 200, `${counts} were forwarded`);

@@ -20,12 +20,12 @@ async function startedCluster(saboteur?: Saboteur, seed = 1): Promise<[SimWorld,
     saboteur === undefined ? options : { ...options, saboteur },
   );
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-  await allTogether(world, cluster);
+  await waitForMembership(world, cluster);
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
   return [world, cluster];
 }
 
-async function allTogether(world: SimWorld, cluster: SimCluster): Promise<void> {
+async function waitForMembership(world: SimWorld, cluster: SimCluster): Promise<void> {
   const { length } = cluster.running();
   await world.runUntil(() =>
     cluster.running().every((node) => node.metrics().membersAlive === length),
@@ -36,11 +36,16 @@ async function crashAndRestart(world: SimWorld, cluster: SimCluster, name: strin
   cluster.crash(name);
   await world.settle(cluster.start(name));
   await world.runFor(3_000);
-  await allTogether(world, cluster);
+  await waitForMembership(world, cluster);
 }
 
 /** Writes the value and returns the number of actors in the resulting context. */
-async function written(world: SimWorld, node: Node, value: string, w?: number): Promise<number> {
+async function writeAndCountActors(
+  world: SimWorld,
+  node: Node,
+  value: string,
+  w?: number,
+): Promise<number> {
   const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
   const outcome = await world.settle(node.write({ keyspace: SIBLINGS, key, change, w }), 5_000);
   assert.equal(outcome.kind, 'ok');
@@ -66,7 +71,10 @@ test('a key keeps a short context across many crashes of its coordinators', asyn
   for (let i = 0; i < 24; i++) {
     const name = cluster.names[i % 3] as string;
     await crashAndRestart(world, cluster, name);
-    longest = Math.max(longest, await written(world, cluster.node(name) as Node, `v${i}`));
+    longest = Math.max(
+      longest,
+      await writeAndCountActors(world, cluster.node(name) as Node, `v${i}`),
+    );
   }
   assert.ok(longest <= 4, `up to ${longest} actors`);
   const stored = await valuesOn(world, cluster);
@@ -78,22 +86,22 @@ test('a key keeps a short context across many crashes of its coordinators', asyn
 
 test('a context grows while a primary is down and is closed after it returns', async () => {
   const [world, cluster] = await startedCluster();
-  await written(world, cluster.node('n3') as Node, 'before');
+  await writeAndCountActors(world, cluster.node('n3') as Node, 'before');
   cluster.crash('n3');
   await world.runFor(5_000);
   for (let i = 0; i < 6; i++) {
     const name = cluster.names[i % 2] as string;
     await crashAndRestart(world, cluster, name);
-    await written(world, cluster.node(name) as Node, `v${i}`);
+    await writeAndCountActors(world, cluster.node(name) as Node, `v${i}`);
   }
   const node = cluster.node('n1') as Node;
-  assert.ok((await written(world, node, 'longer')) >= 7);
+  assert.ok((await writeAndCountActors(world, node, 'longer')) >= 7);
   await world.settle(cluster.start('n3'));
   await world.runFor(3_000);
-  await allTogether(world, cluster);
-  await written(world, node, 'together');
+  await waitForMembership(world, cluster);
+  await writeAndCountActors(world, node, 'together');
   assert.equal(node.metrics().objects.contextsClosed, 1);
-  assert.ok((await written(world, node, 'after')) <= 3);
+  assert.ok((await writeAndCountActors(world, node, 'after')) <= 3);
   assert.deepEqual(await valuesOn(world, cluster), Array(3).fill([['after'], 3]));
 });
 
@@ -101,45 +109,45 @@ test('a context grows while a primary is down and is closed after it returns', a
  * Returns the final values after n3 has lost, in a crash, its own write that the other nodes had
  * acknowledged.
  */
-async function valuesAfterForgetting(saboteur?: Saboteur): Promise<string[]> {
+async function valuesAfterLostWrite(saboteur?: Saboteur): Promise<string[]> {
   // With this seed, the crash makes n3 lose its unsynced data.
   const [world, cluster] = await startedCluster(saboteur, 2);
-  await written(world, cluster.node('n3') as Node, 'first');
+  await writeAndCountActors(world, cluster.node('n3') as Node, 'first');
   world.node('n3').directory.setPace({ syncMs: 1e9 });
-  await written(world, cluster.node('n3') as Node, 'forgotten');
+  await writeAndCountActors(world, cluster.node('n3') as Node, 'forgotten');
   world.node('n3').directory.setPace({ syncMs: 1 });
   await crashAndRestart(world, cluster, 'n3');
   // Write with W = 1, so that the context comes from the local copy only. With the context of a
   // read quorum, the write would replace the value that n3 has lost.
-  await written(world, cluster.node('n3') as Node, 'second life', 1);
+  await writeAndCountActors(world, cluster.node('n3') as Node, 'second life', 1);
   const node = cluster.node('n1') as Node;
   const read = await world.settle(node.get({ keyspace: SIBLINGS, key, r: 3 }), 5_000);
   return read.kind === 'found' ? read.values.map(({ value }) => `${value}`).sort() : [];
 }
 
 test('an incarnation stays open while only other primaries have one of its writes', async () => {
-  assert.deepEqual(await valuesAfterForgetting(), ['forgotten', 'second life']);
+  assert.deepEqual(await valuesAfterLostWrite(), ['forgotten', 'second life']);
   // Canary: without the comparison of contexts, an acknowledged write is lost.
-  assert.deepEqual(await valuesAfterForgetting(hidingContexts), ['second life']);
+  assert.deepEqual(await valuesAfterLostWrite(hidingContexts), ['second life']);
 });
 
-longTest('a context that must be shortened says so, and loses nothing', async () => {
+longTest('a context that must be truncated is marked as such and loses no write', async () => {
   const [world, cluster] = await startedCluster();
-  await written(world, cluster.node('n3') as Node, 'before');
+  await writeAndCountActors(world, cluster.node('n3') as Node, 'before');
   cluster.crash('n3');
   await world.runFor(5_000);
   let actors = 0;
   for (let i = 0; i < 110; i++) {
     const name = cluster.names[i % 2] as string;
     await crashAndRestart(world, cluster, name);
-    actors = await written(world, cluster.node(name) as Node, `v${i}`);
+    actors = await writeAndCountActors(world, cluster.node(name) as Node, `v${i}`);
   }
   assert.equal(actors, 101);
   const node = cluster.node('n1') as Node;
   assert.ok(node.metrics().objects.contextsCut > 0);
   await world.settle(cluster.start('n3'));
   await world.runFor(3_000);
-  await allTogether(world, cluster);
+  await waitForMembership(world, cluster);
   const read = await world.settle(node.get({ keyspace: SIBLINGS, key, r: 3 }), 5_000);
   assert.equal(read.kind, 'found');
   if (read.kind !== 'found') return;

@@ -16,7 +16,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const DELETE: Change = { kind: 'delete' };
 const NO_ANTI_ENTROPY = { antiEntropyMs: 3_600_000 };
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
   /** The kinds of all requests that have arrived at any node. */
@@ -28,20 +28,21 @@ class Story {
     this.cluster = new SimCluster(this.world, nodes, {
       storage: {},
       ...options,
-      saboteur: (host, name) => tampering(host, { hear: (message) => this.#hear(message, name) }),
+      saboteur: (host, name) =>
+        tampering(host, { hear: (message) => this.#handleMessage(message, name) }),
     });
   }
 
-  #hear(message: Message, name: string): Message {
+  #handleMessage(message: Message, name: string): Message {
     if (message.kind !== 'request') return message;
     this.requests.push(message.request.kind);
     return { ...message, request: this.intercept(message.request, name) ?? message.request };
   }
 
-  static async begin(options: ClusterOptions = {}, nodes = 3): Promise<Story> {
-    const story = new Story(nodes, options);
-    await story.start(story.cluster.names);
-    return story;
+  static async begin(options: ClusterOptions = {}, nodes = 3): Promise<Scenario> {
+    const scenario = new Scenario(nodes, options);
+    await scenario.start(scenario.cluster.names);
+    return scenario;
   }
 
   async start(names: readonly string[]): Promise<void> {
@@ -106,93 +107,96 @@ function carries(request: Request, key: string): boolean {
  * If the request carries a copy of the key, returns a replacement that is acknowledged but stores
  * nothing.
  */
-function losing(request: Request, key: string): Request | undefined {
+function dropCopy(request: Request, key: string): Request | undefined {
   if (!carries(request, key)) return undefined;
   if (request.kind === 'store-many') return { ...request, items: Buffer.alloc(0) };
   return { ...(request as StoreRequest), object: encodeObject(EMPTY_OBJECT) };
 }
 
 test('dead keys of many slots are purged in a few rounds, then purging is idle', async () => {
-  const story = await Story.begin(NO_ANTI_ENTROPY);
+  const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
   const keys = keysOf('key', 150);
-  await story.write('n1', keys, put('v'));
-  await story.write('n1', keys, DELETE);
-  await story.untilPurged();
-  deepEqual(story.counters('erased'), [150, 150, 150]);
+  await scenario.write('n1', keys, put('v'));
+  await scenario.write('n1', keys, DELETE);
+  await scenario.untilPurged();
+  deepEqual(scenario.counters('erased'), [150, 150, 150]);
   // Each of the three leaders sends requests to two other nodes, for one or two sets of due slots.
-  ok(story.count('open-purge') <= 12, `${story.count('open-purge')} openings`);
+  ok(scenario.count('open-purge') <= 12, `${scenario.count('open-purge')} openings`);
   // Wait for the slots' purge markers, which are removed later.
-  await story.world.runFor(3_000);
+  await scenario.world.runFor(3_000);
   const written = () =>
-    story.cluster.running().map((node) => node.metrics().engine.logBytesWritten);
+    scenario.cluster.running().map((node) => node.metrics().engine.logBytesWritten);
   const before = written();
-  story.requests = [];
-  await story.world.runFor(3_000);
-  deepEqual([written(), story.count('open-purge', 'snapshot-digests')], [before, 0]);
+  scenario.requests = [];
+  await scenario.world.runFor(3_000);
+  deepEqual([written(), scenario.count('open-purge', 'snapshot-digests')], [before, 0]);
 });
 
 test('a constantly written slot is purged and compared without a scan', async () => {
-  const story = await Story.begin();
-  await story.write('n1', keysOf('{k}', 100), put('v'));
-  story.world.network.setQuality({ delayMsMin: 15, delayMsMean: 10 });
-  story.requests = [];
+  const scenario = await Scenario.begin();
+  await scenario.write('n1', keysOf('{k}', 100), put('v'));
+  scenario.world.network.setQuality({ delayMsMin: 15, delayMsMean: 10 });
+  scenario.requests = [];
   let isWriting = true;
-  const writers = [...story.cluster.names, ...story.cluster.names].map(async (name, writer) => {
-    // Every second write goes to a key that all writers share.
-    for (let i = 0; isWriting; i++) {
-      await story.send(name, i % 2 === 0 ? '{k}hot' : `{k}new-${writer}-${i}`, put('v'));
-    }
-  });
-  await story.write('n1', keysOf('{k}', 10), DELETE);
-  await story.untilAll(({ purging }) => purging.erased === 10);
+  const writers = [...scenario.cluster.names, ...scenario.cluster.names].map(
+    async (name, writer) => {
+      // Every second write goes to a key that all writers share.
+      for (let i = 0; isWriting; i++) {
+        await scenario.send(name, i % 2 === 0 ? '{k}hot' : `{k}new-${writer}-${i}`, put('v'));
+      }
+    },
+  );
+  await scenario.write('n1', keysOf('{k}', 10), DELETE);
+  await scenario.untilAll(({ purging }) => purging.erased === 10);
   // Anti-entropy has compared the slot twice by then.
-  await story.world.runFor(1_200);
+  await scenario.world.runFor(1_200);
   isWriting = false;
-  await story.world.settle(Promise.all(writers));
-  ok(story.count('digest-keys') > 0, 'writes were in flight');
-  deepEqual(story.counters('keysRead'), [10, 10, 10]);
-  equal(story.count('compare-keys', 'compare-buckets', 'list-slots'), 0);
+  await scenario.world.settle(Promise.all(writers));
+  ok(scenario.count('digest-keys') > 0, 'writes were in flight');
+  deepEqual(scenario.counters('keysRead'), [10, 10, 10]);
+  equal(scenario.count('compare-keys', 'compare-buckets', 'list-slots'), 0);
 });
 
 test('a watermark does not cover a write that a primary is missing', async () => {
-  const story = await Story.begin(NO_ANTI_ENTROPY);
-  story.intercept = (request, name) => (name === 'n3' ? losing(request, '{k}kept') : undefined);
-  for (const key of ['{k}kept', '{k}dead']) await story.write('n1', [key], put('v'));
-  await story.write('n1', ['{k}dead'], DELETE);
-  story.intercept = () => undefined;
-  await story.untilPurged();
-  deepEqual(await story.values('{k}kept'), ['v']);
-  ok(story.count('compare-keys') > 0, 'the round has repaired the slot');
+  const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
+  scenario.intercept = (request, name) =>
+    name === 'n3' ? dropCopy(request, '{k}kept') : undefined;
+  for (const key of ['{k}kept', '{k}dead']) await scenario.write('n1', [key], put('v'));
+  await scenario.write('n1', ['{k}dead'], DELETE);
+  scenario.intercept = () => undefined;
+  await scenario.untilPurged();
+  deepEqual(await scenario.values('{k}kept'), ['v']);
+  ok(scenario.count('compare-keys') > 0, 'the round has repaired the slot');
 });
 
 test('a key that changes during a round is exchanged before the watermark covers it', async () => {
-  const story = await Story.begin(NO_ANTI_ENTROPY);
-  let isLosing = true;
+  const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
+  let isDropping = true;
   // n2 leads the slot's purge rounds and has already taken its snapshot when its request reaches
   // n3.
-  story.intercept = (request, name) => {
-    if (name !== 'n3' || !isLosing) return undefined;
+  scenario.intercept = (request, name) => {
+    if (name !== 'n3' || !isDropping) return undefined;
     if (request.kind === 'snapshot-digests') {
-      void story.send('n2', '{k}kept', put('second'), { context: [] });
+      void scenario.send('n2', '{k}kept', put('second'), { context: [] });
     }
-    if (request.kind === 'digest-keys') isLosing = false;
-    return losing(request, '{k}kept');
+    if (request.kind === 'digest-keys') isDropping = false;
+    return dropCopy(request, '{k}kept');
   };
-  for (const key of ['{k}kept', '{k}dead']) await story.write('n1', [key], put('first'));
-  await story.write('n1', ['{k}dead'], DELETE);
-  await story.untilPurged();
-  deepEqual([isLosing, story.count('compare-keys')], [false, 0]);
-  deepEqual(await story.values('{k}kept'), ['first', 'second']);
+  for (const key of ['{k}kept', '{k}dead']) await scenario.write('n1', [key], put('first'));
+  await scenario.write('n1', ['{k}dead'], DELETE);
+  await scenario.untilPurged();
+  deepEqual([isDropping, scenario.count('compare-keys')], [false, 0]);
+  deepEqual(await scenario.values('{k}kept'), ['first', 'second']);
 });
 
 test('a write in flight at the end of a round does not make the next round scan', async () => {
-  const story = await Story.begin(NO_ANTI_ENTROPY);
-  await story.write('n1', ['{k}first', '{k}second'], put('v'));
+  const scenario = await Scenario.begin(NO_ANTI_ENTROPY);
+  await scenario.write('n1', ['{k}first', '{k}second'], put('v'));
   let late: Request | undefined;
   // The copy is written before the watermark is raised, and arrives at n3 afterwards.
-  story.intercept = (request, name) => {
+  scenario.intercept = (request, name) => {
     if (name === 'n1' && request.kind === 'raise-watermarks' && late === undefined) {
-      void story.send('n1', '{k}late', put('v'), { w: 1 });
+      void scenario.send('n1', '{k}late', put('v'), { w: 1 });
     }
     if (name !== 'n3') return undefined;
     if (carries(request, '{k}carrier')) return late;
@@ -200,50 +204,53 @@ test('a write in flight at the end of a round does not make the next round scan'
     // Copy the items, because the buffer of a batch frame is reused.
     late =
       request.kind === 'store-many' ? { ...request, items: Buffer.from(request.items) } : request;
-    return losing(request, '{k}late');
+    return dropCopy(request, '{k}late');
   };
-  await story.write('n1', ['{k}first'], DELETE);
-  await story.untilPurged();
-  await story.write('n1', ['{k}carrier'], put('v'));
-  await story.world.runFor(20);
-  story.intercept = () => undefined;
-  await story.write('n1', ['{k}carrier', '{k}second'], DELETE);
-  await story.untilPurged();
-  ok(story.count('digest-keys') > 0, 'the copies differed');
-  equal(story.count('compare-keys'), 0);
+  await scenario.write('n1', ['{k}first'], DELETE);
+  await scenario.untilPurged();
+  await scenario.write('n1', ['{k}carrier'], put('v'));
+  await scenario.world.runFor(20);
+  scenario.intercept = () => undefined;
+  await scenario.write('n1', ['{k}carrier', '{k}second'], DELETE);
+  await scenario.untilPurged();
+  ok(scenario.count('digest-keys') > 0, 'the copies differed');
+  equal(scenario.count('compare-keys'), 0);
 });
 
 test('sweeps find dead keys that overflowed the index or were lost in a restart', async () => {
   // The index gets a sixteenth of the memory.
-  const story = await Story.begin({ ...NO_ANTI_ENTROPY, storage: { memoryBytes: 16 * 1024 } });
-  const expiresAt = (story.cluster.node('n1') as Node).wallMs() + 500;
-  await story.write('n1', [...keysOf('{a}', 60), ...keysOf('{b}', 60)], put('v', expiresAt));
-  await story.untilPurged();
-  deepEqual(story.counters('erased'), [120, 120, 120]);
-  await story.write('n1', ['{c}live', '{c}dead'], put('v'));
-  await story.write('n1', ['{c}dead'], DELETE);
-  await story.world.settle(story.cluster.closeAll());
-  await story.start(story.cluster.names);
-  await story.untilPurged();
-  deepEqual([story.counters('erased'), await story.values('{c}live')], [[1, 1, 1], ['v']]);
+  const scenario = await Scenario.begin({
+    ...NO_ANTI_ENTROPY,
+    storage: { memoryBytes: 16 * 1024 },
+  });
+  const expiresAt = (scenario.cluster.node('n1') as Node).wallMs() + 500;
+  await scenario.write('n1', [...keysOf('{a}', 60), ...keysOf('{b}', 60)], put('v', expiresAt));
+  await scenario.untilPurged();
+  deepEqual(scenario.counters('erased'), [120, 120, 120]);
+  await scenario.write('n1', ['{c}live', '{c}dead'], put('v'));
+  await scenario.write('n1', ['{c}dead'], DELETE);
+  await scenario.world.settle(scenario.cluster.closeAll());
+  await scenario.start(scenario.cluster.names);
+  await scenario.untilPurged();
+  deepEqual([scenario.counters('erased'), await scenario.values('{c}live')], [[1, 1, 1], ['v']]);
 });
 
 test('a watermark does not cover a fallback coordinator that still has hints', async () => {
-  const story = await Story.begin(NO_ANTI_ENTROPY, 5);
-  const primaries = story.cluster.holders(`${SIBLINGS}/k`);
-  const fallback = story.cluster.names.find((name) => !primaries.includes(name)) as string;
-  for (const name of primaries) story.cluster.crash(name);
-  await story.untilAll(({ membersAlive }) => membersAlive === 2);
-  await story.write(fallback, ['{k}dead', '{k}kept'], put('v'));
-  story.intercept = (request) => {
+  const scenario = await Scenario.begin(NO_ANTI_ENTROPY, 5);
+  const primaries = scenario.cluster.holders(`${SIBLINGS}/k`);
+  const fallback = scenario.cluster.names.find((name) => !primaries.includes(name)) as string;
+  for (const name of primaries) scenario.cluster.crash(name);
+  await scenario.untilAll(({ membersAlive }) => membersAlive === 2);
+  await scenario.write(fallback, ['{k}dead', '{k}kept'], put('v'));
+  scenario.intercept = (request) => {
     return carries(request, '{k}kept') ? { kind: 'read-clock' } : undefined;
   };
-  await story.start(primaries);
-  while ((await story.values('{k}dead')).length === 0) await story.world.runFor(200);
-  await story.write(primaries[0] as string, ['{k}dead'], DELETE);
-  await story.world.runFor(1_500);
-  deepEqual(story.counters('erased'), [0, 0, 0, 0, 0]);
-  story.intercept = () => undefined;
-  await story.untilPurged();
-  deepEqual(await story.values('{k}kept'), ['v']);
+  await scenario.start(primaries);
+  while ((await scenario.values('{k}dead')).length === 0) await scenario.world.runFor(200);
+  await scenario.write(primaries[0] as string, ['{k}dead'], DELETE);
+  await scenario.world.runFor(1_500);
+  deepEqual(scenario.counters('erased'), [0, 0, 0, 0, 0]);
+  scenario.intercept = () => undefined;
+  await scenario.untilPurged();
+  deepEqual(await scenario.values('{k}kept'), ['v']);
 });

@@ -23,7 +23,7 @@ const IN_TOPOLOGIES = 'n6:9000';
  * Grows a cluster from three to six nodes, and picks a key of which only the first primary is an
  * original node.
  */
-async function moved({ number }: Keyspace) {
+async function startGrownCluster({ number }: Keyspace) {
   const world = new SimWorld(1);
   const told = { isUntold: false };
   const saboteur = (host: Host): Host => {
@@ -57,11 +57,11 @@ async function moved({ number }: Keyspace) {
   await world.runUntil(() => cluster.running().every(isMoved), 120_000);
   await world.runFor(2_000);
 
-  const holdersOf = (key: string) => cluster.holders(`${number}/${key}`);
+  const replicasOf = (key: string) => cluster.holders(`${number}/${key}`);
   const isFirst = (name: string) => FIRST.includes(name);
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
-  const key = keys.find((each) => holdersOf(each).findLastIndex(isFirst) === 0) as string;
-  const [lost, other, late] = holdersOf(key) as [string, string, string];
+  const key = keys.find((each) => replicasOf(each).findLastIndex(isFirst) === 0) as string;
+  const [lost, other, late] = replicasOf(key) as [string, string, string];
   const at = { keyspace: number, key: Buffer.from(key) };
   const read = async (name: string) => {
     return (await world.settle(Promise.resolve((cluster.node(name) as Node).get(at)), 5_000)).kind;
@@ -75,7 +75,7 @@ async function moved({ number }: Keyspace) {
   return { cluster, keys, late, lost, oldDisk, other, read, told, world, write };
 }
 
-interface Course {
+interface LossOptions {
   readonly keyspace: Keyspace;
   /** Time after the node's start during which frames with the current topology are dropped. */
   readonly isUntoldMs?: number;
@@ -86,8 +86,9 @@ interface Course {
  * down. Returns the read results from the two running primaries, and then from all three after
  * recovery.
  */
-async function afterLoss({ keyspace, isUntoldMs = 0 }: Course): Promise<string[][]> {
-  const { cluster, late, lost, other, read, told, world, write } = await moved(keyspace);
+async function afterLoss({ keyspace, isUntoldMs = 0 }: LossOptions): Promise<string[][]> {
+  const { cluster, late, lost, other, read, told, world, write } =
+    await startGrownCluster(keyspace);
   world.network.isolate(late);
   await world.runFor(3_000);
   await write();
@@ -125,7 +126,7 @@ test('no write is lost if the wiped node learns the current topology late', asyn
 });
 
 test('reads find the key while a wiped node is restarting', async () => {
-  const { cluster, lost, read, world, write } = await moved(STRICT);
+  const { cluster, lost, read, world, write } = await startGrownCluster(STRICT);
   await write();
   await world.runFor(1_000);
   cluster.crash(lost);
@@ -147,8 +148,8 @@ test('reads find the key while a wiped node is restarting', async () => {
  * Restarts n1 on its disk from before the migrations, so that it knows none of the key's current
  * replicas.
  */
-async function behind() {
-  const { cluster, keys, oldDisk, told, world } = await moved(STRICT);
+async function startWithOldDisk() {
+  const { cluster, keys, oldDisk, told, world } = await startGrownCluster(STRICT);
   const { number: keyspace } = STRICT;
   const areJoining = (names: string[]) => names.every((name) => JOINING.includes(name));
   const key = keys.find((each) => areJoining(cluster.holders(`${keyspace}/${each}`))) as string;
@@ -164,25 +165,25 @@ async function behind() {
 }
 
 test('a node on an old disk does not miss keys whose slots have moved since', async () => {
-  const { cluster, key, keyspace, world } = await behind();
+  const { cluster, key, keyspace, world } = await startWithOldDisk();
   const pipeline = new PlainPipeline(cluster.node('n1') as Node);
   await world.runUntil(() => pipeline.get(keyspace, key), 20_000);
   await world.settle(pipeline.done(), 5_000);
-  const [answer] = pipeline.answers;
-  equal(answer?.kind === 'corrected' && answer.outcome.kind, 'no-answer');
+  const [response] = pipeline.replies;
+  equal(response?.kind === 'corrected' && response.outcome.kind, 'no-answer');
   await world.settle(cluster.closeAll());
 });
 
 test('a node on an old disk confirms no flush without the newer members', async () => {
-  const { cluster, keyspace, world } = await behind();
-  await world.runUntil(() => FIRST.every((name) => cluster.wouldAsk('n1', name)));
+  const { cluster, keyspace, world } = await startWithOldDisk();
+  await world.runUntil(() => FIRST.every((name) => cluster.wouldSendTo('n1', name)));
   equal(await world.settle((cluster.node('n1') as Node).flush(keyspace)), false);
   await world.settle(cluster.closeAll());
 });
 
 test("another node's flush covers newer members' writes on an old disk too", async () => {
-  const { cluster, dot, key, keyspace, world } = await behind();
-  await world.runUntil(() => cluster.wouldAsk('n2', 'n1'));
+  const { cluster, dot, key, keyspace, world } = await startWithOldDisk();
+  await world.runUntil(() => cluster.wouldSendTo('n2', 'n1'));
   equal(await world.settle((cluster.node('n2') as Node).flush(keyspace)), true);
   await world.settle(cluster.closeAll());
   ok(knows(await world.settle(cluster.contents('n1')), `${keyspace}/${key}`, dot));

@@ -14,7 +14,7 @@ import { SimWorld } from '../world/sim-host.ts';
 /** The anti-entropy interval, which is so long that comparisons run only for rebuilds. */
 const HOUR_MS = 3_600_000;
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
 
@@ -25,7 +25,7 @@ class Story {
 
   async begin(): Promise<this> {
     for (const name of this.cluster.names) await this.start(name);
-    await this.rebuilt();
+    await this.waitForRebuild();
     return this;
   }
 
@@ -38,12 +38,12 @@ class Story {
     await this.world.runFor(1_000);
   }
 
-  async rebuilt(): Promise<void> {
+  async waitForRebuild(): Promise<void> {
     await this.world.runUntil(() => this.cluster.isRebuilt(), 60_000);
   }
 
   /** Partitions the network so that these two nodes reach only each other. */
-  async together(one: string, other: string): Promise<void> {
+  async connectOnly(one: string, other: string): Promise<void> {
     this.world.network.healAll();
     const rest = this.cluster.names.filter((name) => name !== one && name !== other);
     this.world.network.partition([one, other], rest);
@@ -73,40 +73,44 @@ class Story {
 /**
  * Reads `k` on the fast path and returns its value or, if there is none, the kind of the outcome.
  */
-async function readPlain(story: Story, name: string): Promise<string> {
-  const pipeline = new PlainPipeline(story.node(name));
-  assert.ok(pipeline.get(LATEST, 'k'), 'the read travels in a batch');
-  await story.world.settle(pipeline.done(), 5_000);
-  const [answer] = pipeline.answers;
-  if (answer?.kind === 'value') return answer.value ?? 'missing';
-  return answer?.kind === 'corrected' ? answer.outcome.kind : 'no answer';
+async function readPlain(scenario: Scenario, name: string): Promise<string> {
+  const pipeline = new PlainPipeline(scenario.node(name));
+  assert.ok(pipeline.get(LATEST, 'k'), 'the read is batched');
+  await scenario.world.settle(pipeline.done(), 5_000);
+  const [response] = pipeline.replies;
+  if (response?.kind === 'value') return response.value ?? 'missing';
+  return response?.kind === 'corrected' ? response.outcome.kind : 'no answer';
 }
 
 /**
  * Writes `before` to all nodes and `new` only to n1 and n2. Then wipes the disk of n2 while n1 is
  * unreachable.
  */
-async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promise<Story> {
-  const story = await new Story(saboteur).begin();
-  if (before !== undefined) assert.equal(await story.put('n3', before, { w: 3 }), 'ok');
-  await story.together('n1', 'n2');
-  assert.equal(await story.put('n1', 'new'), 'ok');
-  await story.together('n2', 'n3');
-  await story.wipe('n2');
-  return story;
+async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promise<Scenario> {
+  const scenario = await new Scenario(saboteur).begin();
+  if (before !== undefined) assert.equal(await scenario.put('n3', before, { w: 3 }), 'ok');
+  await scenario.connectOnly('n1', 'n2');
+  assert.equal(await scenario.put('n1', 'new'), 'ok');
+  await scenario.connectOnly('n2', 'n3');
+  await scenario.wipe('n2');
+  return scenario;
 }
 
 for (const before of [undefined, 'old']) {
   const stale = before ?? 'missing';
   test(`no quorum returns ${stale} after a disk with an acknowledged write is lost`, async () => {
-    const story = await afterLoss(before);
-    for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'no-answer');
-    assert.equal(await readPlain(story, 'n3'), 'no-answer');
-    assert.equal(await story.read('n2', 1), stale, 'n3 may say what it has, alone');
-    story.world.network.healAll();
-    await story.rebuilt();
-    await story.together('n2', 'n3');
-    for (const name of ['n2', 'n3']) assert.equal(await story.read(name, 2), 'new');
+    const scenario = await afterLoss(before);
+    for (const name of ['n2', 'n3']) assert.equal(await scenario.read(name, 2), 'no-answer');
+    assert.equal(await readPlain(scenario, 'n3'), 'no-answer');
+    assert.equal(
+      await scenario.read('n2', 1),
+      stale,
+      'an R = 1 read may return the stale copy of n3',
+    );
+    scenario.world.network.healAll();
+    await scenario.waitForRebuild();
+    await scenario.connectOnly('n2', 'n3');
+    for (const name of ['n2', 'n3']) assert.equal(await scenario.read(name, 2), 'new');
     // Canary: a node that hides that it is being rebuilt causes a stale read.
     const broken = await afterLoss(before, hidingRebuild);
     assert.equal(await broken.read('n3', 2), stale);
@@ -114,105 +118,105 @@ for (const before of [undefined, 'old']) {
 }
 
 test('conditional writes are rejected without a read quorum; blind writes work', async () => {
-  const story = await afterLoss(undefined);
-  assert.equal(await story.put('n3', 'first', { condition: 'absent' }), 'not-applied');
-  assert.equal(await story.put('n2', 'newer', { w: 2 }), 'ok');
-  story.world.network.healAll();
-  await story.world.runFor(3_000);
-  assert.equal(await story.read('n1', 2), 'newer');
+  const scenario = await afterLoss(undefined);
+  assert.equal(await scenario.put('n3', 'first', { condition: 'absent' }), 'not-applied');
+  assert.equal(await scenario.put('n2', 'newer', { w: 2 }), 'ok');
+  scenario.world.network.healAll();
+  await scenario.world.runFor(3_000);
+  assert.equal(await scenario.read('n1', 2), 'newer');
 });
 
 test('a put becomes a sibling of a value that only an unreachable node has', async () => {
-  const story = await new Story().begin();
+  const scenario = await new Scenario().begin();
   const siblings = { keyspace: SIBLINGS } as const;
   const values = async () => {
     const request = { ...siblings, key: Buffer.from('k'), r: 3 };
-    const read = await story.world.settle(story.node('n3').get(request), 5_000);
+    const read = await scenario.world.settle(scenario.node('n3').get(request), 5_000);
     return read.kind === 'found' ? read.values.map(({ value }) => String(value)).sort() : read.kind;
   };
-  await story.together('n1', 'n2');
-  assert.equal(await story.put('n1', 'first', siblings), 'ok');
-  await story.together('n2', 'n3');
-  await story.wipe('n2');
-  assert.equal(await story.put('n3', 'second', siblings), 'ok');
-  story.world.network.healAll();
-  await story.rebuilt();
+  await scenario.connectOnly('n1', 'n2');
+  assert.equal(await scenario.put('n1', 'first', siblings), 'ok');
+  await scenario.connectOnly('n2', 'n3');
+  await scenario.wipe('n2');
+  assert.equal(await scenario.put('n3', 'second', siblings), 'ok');
+  scenario.world.network.healAll();
+  await scenario.waitForRebuild();
   assert.deepEqual(await values(), ['first', 'second']);
-  assert.equal(await story.put('n3', 'third', siblings), 'ok');
+  assert.equal(await scenario.put('n3', 'third', siblings), 'ok');
   assert.deepEqual(await values(), ['third']);
 });
 
 test('the next write replaces values that only the lost disk had seen', async () => {
-  const story = await new Story().begin();
-  const { network } = story.world;
-  story.world.node('n1').quartz.setSkew(3_600_000);
-  await story.together('n1', 'n2');
-  assert.equal(await story.put('n1', 'new'), 'ok');
-  await story.together('n2', 'n3');
-  await story.wipe('n2');
+  const scenario = await new Scenario().begin();
+  const { network } = scenario.world;
+  scenario.world.node('n1').quartz.setSkew(3_600_000);
+  await scenario.connectOnly('n1', 'n2');
+  assert.equal(await scenario.put('n1', 'new'), 'ok');
+  await scenario.connectOnly('n2', 'n3');
+  await scenario.wipe('n2');
   network.healAll();
-  await story.world.runUntil(() => story.node('n2').metrics().membersAlive === 3);
-  await story.world.runUntil(() => story.node('n3').metrics().membersAlive === 3);
-  assert.ok(story.node('n2').metrics().slotsRebuilding > 0, 'it comes too late to see anything');
+  await scenario.world.runUntil(() => scenario.node('n2').metrics().membersAlive === 3);
+  await scenario.world.runUntil(() => scenario.node('n3').metrics().membersAlive === 3);
+  assert.ok(scenario.node('n2').metrics().slotsRebuilding > 0, 'n2 is still being rebuilt');
   network.setLink('n1', 'n3', { delayMsMin: 100 });
-  assert.equal(await story.put('n3', 'newer'), 'ok');
-  await story.rebuilt();
-  await story.world.runUntil(() => story.node('n1').metrics().membersAlive === 3);
-  for (const name of ['n1', 'n2', 'n3']) assert.equal(await story.read(name, 3), 'newer');
+  assert.equal(await scenario.put('n3', 'newer'), 'ok');
+  await scenario.waitForRebuild();
+  await scenario.world.runUntil(() => scenario.node('n1').metrics().membersAlive === 3);
+  for (const name of ['n1', 'n2', 'n3']) assert.equal(await scenario.read(name, 3), 'newer');
 });
 
 test('a node that was killed or restarted needs no rebuild', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'v', { w: 3 });
-  await story.together('n2', 'n3');
-  story.cluster.crash('n2');
-  await story.start('n2');
-  await story.world.settle(story.cluster.stop('n3'));
-  await story.start('n3');
-  assert.equal(await story.read('n2', 2), 'v');
-  assert.equal(await story.read('n2', 2, 'other'), 'missing');
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'v', { w: 3 });
+  await scenario.connectOnly('n2', 'n3');
+  scenario.cluster.crash('n2');
+  await scenario.start('n2');
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  await scenario.start('n3');
+  assert.equal(await scenario.read('n2', 2), 'v');
+  assert.equal(await scenario.read('n2', 2, 'other'), 'missing');
 });
 
 test('a rebuild resumes after a crash', async () => {
-  const story = await afterLoss(undefined);
-  story.cluster.crash('n2');
-  await story.start('n2');
-  assert.equal(await story.read('n3', 2), 'no-answer');
+  const scenario = await afterLoss(undefined);
+  scenario.cluster.crash('n2');
+  await scenario.start('n2');
+  assert.equal(await scenario.read('n3', 2), 'no-answer');
 });
 
 test('a new cluster serves at once, even before its last node starts', async () => {
-  const story = new Story();
-  for (const name of ['n1', 'n2']) await story.world.settle(story.cluster.start(name));
+  const scenario = new Scenario();
+  for (const name of ['n1', 'n2']) await scenario.world.settle(scenario.cluster.start(name));
   // The nodes see each other, but have not compared anything yet.
-  await story.world.runFor(100);
-  assert.equal(await story.read('n1', 2), 'missing');
-  assert.equal(await story.put('n1', 'v', { condition: 'absent' }), 'ok');
-  assert.equal(await story.read('n2', 2), 'v');
-  await story.world.settle(story.cluster.start('n3'));
-  await story.world.runFor(100);
-  assert.equal(await story.read('n3', 2, 'other'), 'missing');
-  assert.equal(await story.read('n3', 3), 'v');
-  await story.rebuilt();
+  await scenario.world.runFor(100);
+  assert.equal(await scenario.read('n1', 2), 'missing');
+  assert.equal(await scenario.put('n1', 'v', { condition: 'absent' }), 'ok');
+  assert.equal(await scenario.read('n2', 2), 'v');
+  await scenario.world.settle(scenario.cluster.start('n3'));
+  await scenario.world.runFor(100);
+  assert.equal(await scenario.read('n3', 2, 'other'), 'missing');
+  assert.equal(await scenario.read('n3', 3), 'v');
+  await scenario.waitForRebuild();
 });
 
 test('a node counts for no read quorum once its disk rollback is detected', async () => {
-  const story = await new Story().begin();
-  await story.world.settle(story.cluster.stop('n3'));
-  const backup = story.world.node('n3').directory.backup();
-  await story.start('n3');
-  await story.together('n1', 'n3');
+  const scenario = await new Scenario().begin();
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  const backup = scenario.world.node('n3').directory.backup();
+  await scenario.start('n3');
+  await scenario.connectOnly('n1', 'n3');
   for (const key of ['a', 'b']) {
-    assert.equal(await story.put('n3', 'v', { key: Buffer.from(key) }), 'ok');
+    assert.equal(await scenario.put('n3', 'v', { key: Buffer.from(key) }), 'ok');
   }
-  await story.world.settle(story.cluster.stop('n3'));
-  story.world.node('n3').directory.restore(backup);
-  await story.start('n3');
+  await scenario.world.settle(scenario.cluster.stop('n3'));
+  scenario.world.node('n3').directory.restore(backup);
+  await scenario.start('n3');
   // n1 knows a later incarnation of n3 than n3 itself does.
-  assert.equal(await story.put('n3', 'w', { key: Buffer.from('b') }), 'ok');
-  await story.together('n2', 'n3');
-  assert.equal(await story.read('n2', 2, 'a'), 'no-answer');
-  story.world.network.healAll();
-  await story.rebuilt();
-  await story.together('n2', 'n3');
-  assert.equal(await story.read('n2', 2, 'a'), 'v');
+  assert.equal(await scenario.put('n3', 'w', { key: Buffer.from('b') }), 'ok');
+  await scenario.connectOnly('n2', 'n3');
+  assert.equal(await scenario.read('n2', 2, 'a'), 'no-answer');
+  scenario.world.network.healAll();
+  await scenario.waitForRebuild();
+  await scenario.connectOnly('n2', 'n3');
+  assert.equal(await scenario.read('n2', 2, 'a'), 'v');
 });

@@ -37,7 +37,7 @@ test('a transaction whose leader loses its disk after the intent is indeterminat
  * Starts a cluster in which n1 has restarted, so that it leads no slots, and all its tables are
  * corrupt.
  */
-async function withDamagedTables(keys: readonly Buffer[]) {
+async function startWithCorruptTables(keys: readonly Buffer[]) {
   const setting = await started({ storage: TINY_STORAGE });
   const { cluster, node, world } = setting;
   await world.settle(Promise.all(keys.map((key) => node('n1').write(put(key, 'x')))));
@@ -46,7 +46,7 @@ async function withDamagedTables(keys: readonly Buffer[]) {
   await world.settle(cluster.start('n1'));
   const { directory } = world.node('n1');
   for (const name of directory.names().filter((each) => each.startsWith('table-'))) {
-    directory.rot(name, 30);
+    directory.flipBit(name, 30);
   }
   return setting;
 }
@@ -55,16 +55,16 @@ test('a node serves no reads from a corrupt slot that it drops while claiming it
   const keys = Array.from({ length: 30 }, (_, n) => Buffer.from(`key ${n}`));
   // A trial run finds the time of the drop, so that the identical second run can send reads at that
   // time.
-  const trial = await withDamagedTables(keys);
+  const trial = await startWithCorruptTables(keys);
   await trial.world.runUntil(() => trial.node('n1').metrics().damagedSlotsDropped > 0, 60_000);
-  const { node, world } = await withDamagedTables(keys);
+  const { node, world } = await startWithCorruptTables(keys);
   await world.runFor(trial.world.nowMs - world.nowMs - 3);
   const reads = keys.map(async (key, at) => {
     await world.sleep(at / 10);
     return await textOf(node('n1'), key);
   });
-  const answers = await world.settle(Promise.all(reads));
-  deepEqual(new Set([...answers, 'no-answer']), new Set(['x', 'no-answer']));
+  const replies = await world.settle(Promise.all(reads));
+  deepEqual(new Set([...replies, 'no-answer']), new Set(['x', 'no-answer']));
 });
 
 test('a hint is delivered although its recipients have concurrent contexts', async () => {
@@ -72,5 +72,8 @@ test('a hint is delivered although its recipients have concurrent contexts', asy
   const { replica } = new Side(0, await server.restart(), server.world.node('other').boot().clock);
   const hint = { target: 7, at: { keyspace: LATEST, slot: slotOf(KEY), key: KEY }, sinceMs: 1 };
   const contexts = [2, 3].map((node) => [{ actor: actorOf(node, 1), counter: 1 }]);
-  equal(await server.settle(Promise.resolve(replica.delivered(hint, contexts, undefined))), true);
+  equal(
+    await server.settle(Promise.resolve(replica.removeDeliveredHint(hint, contexts, undefined))),
+    true,
+  );
 });

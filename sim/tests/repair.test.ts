@@ -13,7 +13,7 @@ import { SimWorld } from '../world/sim-host.ts';
 const KEYS = Array.from({ length: 20 }, (_, i) => Buffer.from(`key-${i}`));
 const HOUR_MS = 3_600_000;
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster = new SimCluster(this.world, 3, { antiEntropyMs: HOUR_MS });
 
@@ -27,7 +27,7 @@ class Story {
   }
 
   /** Writes the keys, and then restores the disk of n3 to its state before the writes. */
-  async behind(): Promise<this> {
+  async startWithStaleReplica(): Promise<this> {
     for (const name of this.cluster.names) await this.start(name);
     await this.world.settle(this.cluster.stop('n3'));
     const backup = this.world.node('n3').directory.backup();
@@ -44,12 +44,12 @@ class Story {
     return this;
   }
 
-  async repaired(request: RepairRequest): Promise<NamedRepair> {
-    const { healing } = this.node('n3');
-    const { id, isRunning } = healing.beginRepair(request);
+  async runRepair(request: RepairRequest): Promise<NamedRepair> {
+    const { repairScheduler } = this.node('n3');
+    const { id, isRunning } = repairScheduler.beginRepair(request);
     assert.ok(isRunning);
-    await this.world.runUntil(() => healing.findRepair(id)?.isRunning === false, 60_000);
-    return healing.findRepair(id) as NamedRepair;
+    await this.world.runUntil(() => repairScheduler.findRepair(id)?.isRunning === false, 60_000);
+    return repairScheduler.findRepair(id) as NamedRepair;
   }
 
   async found(): Promise<number> {
@@ -64,16 +64,16 @@ class Story {
 }
 
 test('a repair makes replicas equal, and reports what it did', async () => {
-  const story = await new Story().behind();
-  assert.equal(await story.found(), 0);
-  const sinceMs = story.node('n3').wallMs();
-  const { slotsTotal, slotsDone, keys, bytes, missed, leftMs } = await story.repaired({});
+  const scenario = await new Scenario().startWithStaleReplica();
+  assert.equal(await scenario.found(), 0);
+  const sinceMs = scenario.node('n3').wallMs();
+  const { slotsTotal, slotsDone, keys, bytes, missed, leftMs } = await scenario.runRepair({});
   // Two keyspaces, compared with two other nodes.
   assert.deepEqual([slotsTotal, slotsDone], [4 * 16_384, 4 * 16_384]);
   assert.deepEqual([keys, missed, leftMs], [KEYS.length, [], undefined]);
   assert.ok(bytes > KEYS.length);
-  assert.equal(await story.found(), KEYS.length);
-  const synced = story.node('n3').healing.syncedSlots(LATEST);
+  assert.equal(await scenario.found(), KEYS.length);
+  const synced = scenario.node('n3').repairScheduler.syncedSlots(LATEST);
   assert.equal(
     synced.reduce((sum, { fromSlot, toSlot }) => sum + toSlot - fromSlot + 1, 0),
     16_384,
@@ -82,20 +82,20 @@ test('a repair makes replicas equal, and reports what it did', async () => {
 });
 
 test('a repair of some slots of a keyspace repairs only those', async () => {
-  const story = await new Story().behind();
+  const scenario = await new Scenario().startWithStaleReplica();
   const slot = slotOf(KEYS[0] as Buffer);
-  const repair = await story.repaired({ keyspace: LATEST, fromSlot: slot, toSlot: slot });
+  const repair = await scenario.runRepair({ keyspace: LATEST, fromSlot: slot, toSlot: slot });
   assert.deepEqual([repair.slotsTotal, repair.keys, repair.missed], [2, 1, []]);
-  assert.equal(await story.found(), 1);
-  const synced = story.node('n3').healing.syncedSlots(LATEST);
+  assert.equal(await scenario.found(), 1);
+  const synced = scenario.node('n3').repairScheduler.syncedSlots(LATEST);
   assert.ok(synced.some(({ fromSlot, toSlot }) => fromSlot === slot && toSlot === slot));
 });
 
 test('nodes that cannot be compared are reported', async () => {
-  const story = await new Story().behind();
-  await story.world.settle(story.cluster.stop('n2'));
-  await story.world.runFor(3_000);
-  const repair = await story.repaired({ toSlot: 16_383 as Slot });
+  const scenario = await new Scenario().startWithStaleReplica();
+  await scenario.world.settle(scenario.cluster.stop('n2'));
+  await scenario.world.runFor(3_000);
+  const repair = await scenario.runRepair({ toSlot: 16_383 as Slot });
   assert.deepEqual([repair.missed, repair.slotsDone], [['n2'], 2 * 16_384]);
-  assert.equal(await story.found(), KEYS.length);
+  assert.equal(await scenario.found(), KEYS.length);
 });

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { KEY, leaderFor, put, rolesIn, started, textOf } from '../cluster/led-slot.ts';
+import { findRoles, KEY, leaderFor, put, started, textOf } from '../cluster/led-slot.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 
@@ -12,7 +12,7 @@ const OTHER_KEY = Buffer.from('{slot}other');
 test('a read does not return a write that only the leader has', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next } = await rolesIn(setting);
+  const { leader, next } = await findRoles(setting);
   world.network.onFrame = (from, to, frame) => {
     world.network.setLink(from, to, { lossChance: frame.includes('second') ? 1 : 0 });
   };
@@ -30,7 +30,7 @@ test('a frozen leader cannot commit while its successor recovers a key', async (
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   world.node(leader).pause();
   await world.runFor(3_000);
   const second = await leaderFor(setting, next, OTHER_KEY);
@@ -54,7 +54,7 @@ test('a lost write that a read did not return never appears later', async () => 
   const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
-  const { leader, next } = await rolesIn(setting);
+  const { leader, next } = await findRoles(setting);
   network.onFrame = (_, __, frame) => {
     if (frame.includes('second')) network.isolate(leader);
   };
@@ -75,7 +75,7 @@ test('a lost write that a read did not return never appears later', async () => 
 test('a resumed leader confirms its leadership before it serves a read', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next } = await rolesIn(setting);
+  const { leader, next } = await findRoles(setting);
   const plain = new PlainPipeline(node(leader));
   ok(plain.get(LINEAR.number, `${KEY}`));
   await world.settle(plain.done());
@@ -89,7 +89,7 @@ test('a resumed leader confirms its leadership before it serves a read', async (
   await world.settle(plain.done());
   equal((await world.settle(writing)).kind, 'ok');
   deepEqual(
-    plain.answers.map(({ kind }) => kind),
+    plain.replies.map(({ kind }) => kind),
     ['value', 'corrected'],
   );
   await world.settle(cluster.closeAll());
@@ -98,7 +98,7 @@ test('a resumed leader confirms its leadership before it serves a read', async (
 test('a node that lost its disk does not count in a leader election', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  const { leader, next, last } = await rolesIn(setting);
+  const { leader, next, last } = await findRoles(setting);
   world.network.isolate(last);
   equal((await world.settle(node(leader).write(put(KEY, 'second')))).kind, 'ok');
   for (const name of [leader, next]) cluster.crash(name);

@@ -21,7 +21,7 @@ describe('the simulator', { concurrency: true }, () => {
       it(`regression: ${mutant.name}`, async () => {
         const killer = KILLERS.get(mutant.name);
         assert.ok(killer !== undefined, `no killer is recorded; run: ${REFRESH}`);
-        const decayed = `${describeKiller(killer)} does not notice the bug; run: ${REFRESH}`;
+        const decayed = `${describeKiller(killer)} does not detect the bug; run: ${REFRESH}`;
         assert.ok(await isKilledBy(mutant, killer), decayed);
       });
     }
@@ -30,8 +30,8 @@ describe('the simulator', { concurrency: true }, () => {
       it(`canary: ${mutant.name}`, async (t) => {
         const recorded = KILLERS.get(mutant.name);
         const killer = await huntMutant(mutant, { recorded, fromSeed: 1, seedsMax: 120 });
-        assert.ok(killer, `120 seeds did not catch it: the oracle of ${mutant.oracle} is blind`);
-        if (killer !== recorded) t.diagnostic(`this is faster after: ${REFRESH}`);
+        assert.ok(killer, `the oracle for ${mutant.oracle} did not detect it in 120 seeds`);
+        if (killer !== recorded) t.diagnostic(`to speed this up, run: ${REFRESH}`);
       });
     }
   });

@@ -19,20 +19,20 @@ const FIRST_MS = 80;
 /** Maximum time until reads avoid the slow replica. */
 const DETECTION_MS = 120;
 
-interface Trouble {
+interface Fault {
   readonly what: string;
   begin(world: SimWorld): void;
   end(world: SimWorld): void;
 }
 
-const TROUBLES: readonly Trouble[] = [
+const FAULTS: readonly Fault[] = [
   {
     what: 'stops',
     begin: (world) => world.node('n3').pause(),
     end: (world) => world.node('n3').resume(),
   },
   {
-    what: 'answers 100 ms late',
+    what: 'responds 100 ms late',
     begin: (world) => world.network.setLink('n3', 'n1', { delayMsMin: 100 }),
     end: (world) => world.network.setLink('n3', 'n1', {}),
   },
@@ -58,7 +58,7 @@ async function readMany(world: SimWorld, node: Node) {
   return reads;
 }
 
-for (const { what, begin, end } of TROUBLES) {
+for (const { what, begin, end } of FAULTS) {
   test(`a replica ${what}: reads avoid it until it recovers`, async () => {
     const world = new SimWorld(7);
     const cluster = new SimCluster(world, 3);
@@ -66,14 +66,20 @@ for (const { what, begin, end } of TROUBLES) {
     await world.runUntil(() => cluster.isRebuilt(), 60_000);
     const node = cluster.node('n1') as Node;
     const before = await readMany(world, node);
-    ok(before.filter(({ byThird }) => byThird).length > READS / 4, 'they take turns');
+    ok(
+      before.filter(({ byThird }) => byThird).length > READS / 4,
+      'reads are spread over the replicas',
+    );
     const hedgesBefore = node.metrics().hedges.hedges;
-    const troubleMs = world.nowMs;
+    const faultStartMs = world.nowMs;
     begin(world);
     const during = await readMany(world, node);
     for (const { fromMs, tookMs } of during) {
-      const isKnown = fromMs - troubleMs > DETECTION_MS;
-      ok(tookMs <= (isKnown ? QUICK_MS : FIRST_MS), `${tookMs} ms, ${fromMs - troubleMs} ms later`);
+      const isKnown = fromMs - faultStartMs > DETECTION_MS;
+      ok(
+        tookMs <= (isKnown ? QUICK_MS : FIRST_MS),
+        `${tookMs} ms, ${fromMs - faultStartMs} ms later`,
+      );
     }
     const hedges = node.metrics().hedges.hedges - hedgesBefore;
     ok(hedges > 0 && hedges <= 20 + READS / 20, `${hedges} hedges`);
@@ -82,7 +88,7 @@ for (const { what, begin, end } of TROUBLES) {
     await world.runFor(3_000);
     await readMany(world, node);
     const after = await readMany(world, node);
-    ok(after.filter(({ byThird }) => byThird).length > READS / 4, 'it is asked again');
+    ok(after.filter(({ byThird }) => byThird).length > READS / 4, 'n3 serves reads again');
     await world.settle(cluster.closeAll());
   });
 }

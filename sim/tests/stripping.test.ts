@@ -36,8 +36,8 @@ class Scene {
     assert.equal((await this.world.settle(this.node('n1').write(request), 10_000)).kind, 'ok');
   }
 
-  async putAll(text: string, lifeMs: number): Promise<void> {
-    const expiresAt = lifeMs === 0 ? 0 : this.node('n1').wallMs() + lifeMs;
+  async putAll(text: string, ttlMs: number): Promise<void> {
+    const expiresAt = ttlMs === 0 ? 0 : this.node('n1').wallMs() + ttlMs;
     const value = Buffer.alloc(VALUE_BYTES, text);
     for (const key of KEYS) await this.write(key, { kind: 'put', value, expiresAt });
   }
@@ -67,7 +67,8 @@ test('values are stripped while a replica is down; its old copies do not return'
   await world.settle(cluster.stop('n3'));
   await world.runFor(500);
   const expired: string[] = [];
-  for (const node of cluster.running()) node.servers.hearEnded((_, key) => expired.push(`${key}`));
+  for (const node of cluster.running())
+    node.servers.setExpiryListener((_, key) => expired.push(`${key}`));
   await scene.putAll('new', 3_000);
   const [renewed, ...others] = KEYS as [string, ...string[]];
   await scene.write(renewed, { kind: 'expire', expiresAt: scene.node('n1').wallMs() + HOUR_MS });

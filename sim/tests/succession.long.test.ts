@@ -8,7 +8,7 @@ import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { cancelled, changed } from '../../src/topology/steps.ts';
+import { changed, withCancelledMigration } from '../../src/topology/steps.ts';
 import { type AgreedTopology, ARRIVED, FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -25,7 +25,7 @@ const LATE_MS = 100;
 const SLOW_MS = 20;
 
 test('SET NX succeeds once while two nodes each consider themselves the leader', async () => {
-  const { world, cluster, first } = await growing(1);
+  const { world, cluster, first } = await startGrowingCluster(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const [former, next] = [late, 'n4'].map((name) => cluster.node(name) as Node) as [Node, Node];
   delay(world, cluster, (_, to) => to === late);
@@ -43,22 +43,22 @@ test('SET NX succeeds once while two nodes each consider themselves the leader',
 });
 
 test('SET NX succeeds once while only one node knows the new leader', async () => {
-  const { world, cluster, first } = await growing(2);
-  const steward = cluster.node(first) as Node;
+  const { world, cluster, first } = await startGrowingCluster(2);
+  const controller = cluster.node(first) as Node;
   delay(world, cluster, (from) => from === first);
-  const others = cluster.running().filter((node) => node !== steward);
+  const others = cluster.running().filter((node) => node !== controller);
   const contested = () => {
     return KEYS.filter((key) => {
-      if (stageAt(steward, key) !== SWITCHING) return false;
+      if (stageAt(controller, key) !== SWITCHING) return false;
       return others.every((node) => stageAt(node, key) === FILLING);
     });
   };
   await world.runUntil(() => contested().length > 0, 120_000);
   const keys = contested();
-  const forwarded = keys.map((key) => claim(steward, key));
+  const forwarded = keys.map((key) => claim(controller, key));
   await world.runFor(LATE_MS);
-  const claims = keys.map((key, place) => {
-    return Promise.all([forwarded[place], ...others.map((node) => claim(node, key))]);
+  const claims = keys.map((key, index) => {
+    return Promise.all([forwarded[index], ...others.map((node) => claim(node, key))]);
   });
   for (const each of await world.settle(Promise.all(claims), 20_000)) {
     assert.equal(each.filter((kind) => kind === 'ok').length, 1, `${each}`);
@@ -72,43 +72,45 @@ test('SET NX succeeds once if it reaches the primary that will lead next', async
     return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
   };
   await world.settle(cluster.change(leave));
-  const [steward, leader] = [first, leaving].map((name) => cluster.node(name)) as [Node, Node];
+  const [controller, leader] = [first, leaving].map((name) => cluster.node(name)) as [Node, Node];
   delay(world, cluster, (from) => from === first);
   // Slow the other links enough that two nodes can decide concurrently.
   delay(world, cluster, (from) => from !== first, SLOW_MS);
   const contested = () => {
     return KEYS.filter((key) => {
-      if (leaderAt(leader, key) !== leaving || stageAt(steward, key) !== SWITCHING) return false;
-      return leaderAt(steward, key) !== first && stageAt(leader, key) === FILLING;
+      if (leaderAt(leader, key) !== leaving || stageAt(controller, key) !== SWITCHING) return false;
+      return leaderAt(controller, key) !== first && stageAt(leader, key) === FILLING;
     });
   };
   await world.runUntil(() => contested().length > 0, 120_000);
   const keys = contested();
-  const forwarded = keys.map((key) => claim(steward, key));
+  const forwarded = keys.map((key) => claim(controller, key));
   await world.runFor(LATE_MS - SLOW_MS / 2);
-  const claims = keys.map((key, place) => Promise.all([forwarded[place], claim(leader, key)]));
+  const claims = keys.map((key, index) => Promise.all([forwarded[index], claim(leader, key)]));
   for (const pair of await world.settle(Promise.all(claims), 20_000)) {
     assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
   }
 });
 
 test('SET NX succeeds once if a migration is cancelled after the leader changed', async () => {
-  const { world, cluster, first } = await growing(1);
+  const { world, cluster, first } = await startGrowingCluster(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const names = [first, late, 'n4'];
-  const [steward, former, next] = names.map((name) => cluster.node(name)) as [Node, Node, Node];
+  const [controller, former, next] = names.map((name) => cluster.node(name)) as [Node, Node, Node];
   delay(world, cluster, (from, to) => from === late || to === late);
   const contested = () => {
-    return KEYS.filter((key) => leaderAt(former, key) === late && leaderAt(steward, key) === 'n4');
+    return KEYS.filter(
+      (key) => leaderAt(former, key) === late && leaderAt(controller, key) === 'n4',
+    );
   };
   await world.runUntil(() => contested().length > 0, 120_000);
-  const { epoch } = steward.topology;
-  const cancelling = cluster.change(cancelled, steward);
+  const { epoch } = controller.topology;
+  const cancelling = cluster.change(withCancelledMigration, controller);
   await world.runFor(LATE_MS / 2);
   const keys = contested();
   const earlier = keys.map((key) => claim(former, key));
   await world.runUntil(() => next.topology.epoch > epoch, 20_000);
-  const claims = keys.map((key, place) => Promise.all([earlier[place], claim(next, key)]));
+  const claims = keys.map((key, index) => Promise.all([earlier[index], claim(next, key)]));
   const outcomes = await world.settle(Promise.all(claims), 20_000);
   assert.ok(outcomes.length > 0);
   for (const pair of outcomes) assert.deepEqual(pair.sort(), ['condition-failed', 'ok']);
@@ -116,9 +118,9 @@ test('SET NX succeeds once if a migration is cancelled after the leader changed'
 });
 
 test('an increment during a leader change misses no acknowledged write', async () => {
-  const { world, cluster, first } = await growing(1);
+  const { world, cluster, first } = await startGrowingCluster(1);
   const late = cluster.names.find((name) => name !== first) as string;
-  const [steward, former] = [first, late].map((name) => cluster.node(name)) as [Node, Node];
+  const [controller, former] = [first, late].map((name) => cluster.node(name)) as [Node, Node];
   const put = (node: Node, key: string, value: string) => {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
     return node.write({ keyspace: LATEST, key: Buffer.from(key), change });
@@ -126,11 +128,11 @@ test('an increment during a leader change misses no acknowledged write', async (
   const isAt = (node: Node, stage: number) => () => node.topology.stageOf(0 as Slot) === stage;
   await world.runUntil(isAt(former, FILLING), 60_000);
   const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`).filter((key) => {
-    return leaderAt(former, key) === late && !keeps(late, former, key);
+    return leaderAt(former, key) === late && !remainsPrimary(late, former, key);
   });
   await world.settle(Promise.all(keys.map(async (key) => put(former, key, '5'))));
   delay(world, cluster, (from, to) => from === late || to === late, SLOW_MS);
-  await world.runUntil(isAt(steward, SWITCHING), 60_000);
+  await world.runUntil(isAt(controller, SWITCHING), 60_000);
   // The next values reach neither the former leader nor its successor.
   world.network.onFrame = (from, to, frame) => {
     const isLost = from !== late && [late, 'n4'].includes(to) && frame.includes('key-');
@@ -138,7 +140,7 @@ test('an increment during a leader change misses no acknowledged write', async (
     world.network.setLink(from, to, { delayMsMin, lossChance: isLost ? 1 : 0 });
   };
   const add = async (key: string) => {
-    await put(steward, key, '10');
+    await put(controller, key, '10');
     const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
     const outcome = await former.write({ keyspace: LATEST, key: Buffer.from(key), change });
     return outcome.kind === 'ok' ? String(outcome.previous?.value) : outcome.kind;
@@ -152,7 +154,7 @@ test('an increment during a leader change misses no acknowledged write', async (
 });
 
 test('a node that learns late of a migration has no request rejected', async () => {
-  const { world, cluster, first } = await growing(1);
+  const { world, cluster, first } = await startGrowingCluster(1);
   const late = cluster.names.find((name) => name !== first) as string;
   const node = cluster.node(late) as Node;
   delay(world, cluster, (_, to) => to === late);
@@ -201,7 +203,7 @@ test("no request fails if a node learns late that a slot's leader is back", asyn
 });
 
 /** Starts three nodes and joins a fourth node, which is about to receive slots. */
-async function growing(seed: number) {
+async function startGrowingCluster(seed: number) {
   const running = await started(seed, 3);
   assert.ok(await running.world.settle(running.cluster.join('n4')));
   return running;
@@ -243,7 +245,7 @@ function leaderAt({ topology }: Node, key: string): string | undefined {
 }
 
 /** Whether the named member remains a primary of the key's slot after the current migration. */
-function keeps(name: string, { topology }: Node, key: string): boolean {
+function remainsPrimary(name: string, { topology }: Node, key: string): boolean {
   const slot = slotOf(Buffer.from(key));
   const next = topology.otherSide(topology.keyspace(LATEST), slot)?.primaries ?? [];
   return next.some((member) => topology.members[member]?.name === name);

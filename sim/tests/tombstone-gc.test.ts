@@ -1,5 +1,5 @@
-// Deleted and expired keys are purged when all primaries are up, and do not come back, whatever old
-// copies turn up afterwards (replication/tombstone-gc).
+// Tests that deleted and expired keys are purged when all primaries are up, and are not resurrected
+// by old copies that appear afterwards (replication/tombstone-gc).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,7 +13,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const HOUR_MS = 3_600_000;
 
-class Story {
+class Scenario {
   readonly world = new SimWorld(1);
   readonly cluster: SimCluster;
 
@@ -68,14 +68,14 @@ class Story {
     return read.kind === 'found' ? read.values.map(({ value }) => `${value}`) : [];
   }
 
-  async forgotten(): Promise<void> {
+  async waitForPurge(): Promise<void> {
     await this.world.runUntil(
       () => this.cluster.running().every((node) => node.metrics().purging.slots === 0),
       60_000,
     );
   }
 
-  /** Names of all objects on each disk. */
+  /** Returns the names of all objects on each disk. */
   async disks(): Promise<string[][]> {
     await this.world.settle(this.cluster.closeAll());
     const found: string[][] = [];
@@ -88,174 +88,179 @@ class Story {
 }
 
 test('a deleted key is purged from every disk', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'v');
-  await story.delete('n2');
-  await story.forgotten();
-  assert.deepEqual(await story.values('n3'), []);
-  assert.ok(story.cluster.running().every((node) => node.metrics().purging.erased === 1));
-  assert.deepEqual(await story.disks(), [[], [], []]);
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'v');
+  await scenario.delete('n2');
+  await scenario.waitForPurge();
+  assert.deepEqual(await scenario.values('n3'), []);
+  assert.ok(scenario.cluster.running().every((node) => node.metrics().purging.erased === 1));
+  assert.deepEqual(await scenario.disks(), [[], [], []]);
 });
 
 test('while a primary is down tombstones stay, and metrics say why', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'old');
-  await story.stop('n3');
-  await story.delete('n1');
-  await story.world.runFor(HOUR_MS / 60);
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'old');
+  await scenario.stop('n3');
+  await scenario.delete('n1');
+  await scenario.world.runFor(HOUR_MS / 60);
   for (const name of ['n1', 'n2']) {
-    const { purging, purgeWaits } = story.node(name).metrics();
+    const { purging, purgeWaits } = scenario.node(name).metrics();
     assert.deepEqual([purging.erased, [...purgeWaits]], [0, [['n3', 1]]]);
   }
-  await story.start('n3');
-  await story.forgotten();
-  for (const name of story.cluster.names) assert.deepEqual(await story.values(name, 1), []);
-  assert.deepEqual(await story.disks(), [[], [], []]);
+  await scenario.start('n3');
+  await scenario.waitForPurge();
+  for (const name of scenario.cluster.names) assert.deepEqual(await scenario.values(name, 1), []);
+  assert.deepEqual(await scenario.disks(), [[], [], []]);
 });
 
 test('a key that is written again is not purged', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'v');
-  await story.delete('n2');
-  await story.forgotten();
-  assert.equal(await story.put('n3', 'again'), 'ok');
-  await story.world.runFor(10_000);
-  for (const name of story.cluster.names) assert.deepEqual(await story.values(name, 1), ['again']);
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'v');
+  await scenario.delete('n2');
+  await scenario.waitForPurge();
+  assert.equal(await scenario.put('n3', 'again'), 'ok');
+  await scenario.world.runFor(10_000);
+  for (const name of scenario.cluster.names)
+    assert.deepEqual(await scenario.values(name, 1), ['again']);
 });
 
-/** Gives a node the disk that it had before `happening`. */
-async function restoring(story: Story, name: string, happening: () => Promise<void>) {
-  await story.world.runFor(100);
-  await story.stop(name);
-  const backup = story.world.node(name).directory.backup();
-  await story.start(name);
-  await happening();
-  await story.stop(name);
-  story.world.node(name).directory.restore(backup);
-  await story.start(name);
+/** Runs `action`, then restores the node's disk to its state before `action`. */
+async function withDiskRollback(scenario: Scenario, name: string, action: () => Promise<void>) {
+  await scenario.world.runFor(100);
+  await scenario.stop(name);
+  const backup = scenario.world.node(name).directory.backup();
+  await scenario.start(name);
+  await action();
+  await scenario.stop(name);
+  scenario.world.node(name).directory.restore(backup);
+  await scenario.start(name);
 }
 
-/** What a read returns after n3 got back the disk from before the delete. */
+/**
+ * Returns the result of a read after the disk of n3 was restored to its state before the delete.
+ */
 async function valuesAfterRestoring(saboteur?: Saboteur): Promise<string[]> {
-  const story = await new Story(saboteur).begin();
-  await story.put('n1', 'old');
-  await restoring(story, 'n3', async () => {
-    await story.delete('n1');
-    await story.forgotten();
+  const scenario = await new Scenario(saboteur).begin();
+  await scenario.put('n1', 'old');
+  await withDiskRollback(scenario, 'n3', async () => {
+    await scenario.delete('n1');
+    await scenario.waitForPurge();
   });
-  return await story.values('n3', 2);
+  return await scenario.values('n3', 2);
 }
 
-test('a disk from before the delete brings nothing back', async () => {
+test('a disk restored from before the delete does not resurrect the value', async () => {
   assert.deepEqual(await valuesAfterRestoring(), []);
   // The canary: without purge watermarks for absent keys, the old value comes back.
   assert.deepEqual(await valuesAfterRestoring(hidingWatermarks), ['old']);
 });
 
-test('a node with a disk from before the delete is repaired by reads and writes on', async () => {
-  const story = await new Story().begin();
-  await story.put('n3', 'old');
-  await restoring(story, 'n3', async () => {
-    await story.put('n3', 'older than the delete');
-    await story.delete('n3');
-    await story.forgotten();
+test('a node with a disk from before the delete is repaired and accepts writes', async () => {
+  const scenario = await new Scenario().begin();
+  await scenario.put('n3', 'old');
+  await withDiskRollback(scenario, 'n3', async () => {
+    await scenario.put('n3', 'older than the delete');
+    await scenario.delete('n3');
+    await scenario.waitForPurge();
   });
   // The node would reuse dots that the watermarks cover, so it continues as a new actor.
-  while ((await story.put('n3', 'new')) !== 'ok');
-  await story.world.runFor(1_000);
-  for (const name of story.cluster.names) assert.deepEqual(await story.values(name, 2), ['new']);
+  while ((await scenario.put('n3', 'new')) !== 'ok');
+  await scenario.world.runFor(1_000);
+  for (const name of scenario.cluster.names)
+    assert.deepEqual(await scenario.values(name, 2), ['new']);
 });
 
 test('copies that arrive after the purge are covered by the watermark', async () => {
   const echo = new FrameReplay();
-  const story = await new Story((host, name) => {
+  const scenario = await new Scenario((host, name) => {
     return name === 'n2' ? echo.saboteur(host) : host;
   }).begin();
-  await story.put('n1', 'old');
-  await story.delete('n1');
-  await story.forgotten();
+  await scenario.put('n1', 'old');
+  await scenario.delete('n1');
+  await scenario.waitForPurge();
   echo.replay();
-  await story.world.runFor(5_000);
-  assert.deepEqual(await story.values('n2', 1), []);
-  assert.deepEqual(await story.disks(), [[], [], []]);
+  await scenario.world.runFor(5_000);
+  assert.deepEqual(await scenario.values('n2', 1), []);
+  assert.deepEqual(await scenario.disks(), [[], [], []]);
 });
 
-test('a node with a new disk takes no watermark of an earlier purge round', async () => {
+test('a node with a new disk ignores watermarks of an earlier purge round', async () => {
   const echo = new FrameReplay();
-  const story = await new Story((host, name) => {
+  const scenario = await new Scenario((host, name) => {
     return name === 'n3' ? echo.saboteur(host) : host;
   }).begin();
   // n2 leads the purge round, as the first primary of the key.
-  await story.put('n1', 'v');
-  await story.delete('n1');
-  await story.forgotten();
-  const raised = () => story.node('n3').metrics().purging.watermarksRaised;
+  await scenario.put('n1', 'v');
+  await scenario.delete('n1');
+  await scenario.waitForPurge();
+  const raised = () => scenario.node('n3').metrics().purging.watermarksRaised;
   assert.equal(raised(), 1);
-  await story.stop('n3');
-  story.world.node('n3').wipeDisk();
-  await story.start('n3');
+  await scenario.stop('n3');
+  scenario.world.node('n3').wipeDisk();
+  await scenario.start('n3');
   echo.replay();
-  // Less than the pause before a purge round: n3 gets the tombstone again, and it is purged again.
-  await story.world.runFor(100);
+  // Wait less than the pause before a purge round, because n3 receives the tombstone again and
+  // would purge it again.
+  await scenario.world.runFor(100);
   assert.equal(raised(), 0);
 });
 
 test('expired values are purged; a clock that is ahead purges none early', async () => {
-  const story = await new Story().begin();
-  const nowMs = () => Math.floor(WALL_MS_AT_START + story.world.nowMs);
-  story.world.node('n1').quartz.setSkew(2 * HOUR_MS);
-  await story.put('n2', 'an hour', nowMs() + HOUR_MS);
-  await story.put('n2', 'a second', nowMs() + 1_000, LATEST);
-  await story.world.runFor(30_000);
-  assert.deepEqual(await story.values('n2', 2), ['an hour']);
-  await story.stop('n1');
-  await story.start('n1');
-  await story.world.runFor(30_000);
-  assert.deepEqual(await story.disks(), Array(3).fill([`${SIBLINGS}/k`]));
+  const scenario = await new Scenario().begin();
+  const nowMs = () => Math.floor(WALL_MS_AT_START + scenario.world.nowMs);
+  scenario.world.node('n1').quartz.setSkew(2 * HOUR_MS);
+  await scenario.put('n2', 'an hour', nowMs() + HOUR_MS);
+  await scenario.put('n2', 'a second', nowMs() + 1_000, LATEST);
+  await scenario.world.runFor(30_000);
+  assert.deepEqual(await scenario.values('n2', 2), ['an hour']);
+  await scenario.stop('n1');
+  await scenario.start('n1');
+  await scenario.world.runFor(30_000);
+  assert.deepEqual(await scenario.disks(), Array(3).fill([`${SIBLINGS}/k`]));
 });
 
 test('no value comes back if the leader of a purge round crashes at any moment', async () => {
   for (let diesAfterMs = 0; diesAfterMs < 12; diesAfterMs += isThorough ? 1 : 5) {
-    const story = await new Story().begin();
-    await story.put('n1', 'v');
-    await story.delete('n1');
+    const scenario = await new Scenario().begin();
+    await scenario.put('n1', 'v');
+    await scenario.delete('n1');
     // The first purge round begins some 200 ms after the delete.
-    await story.world.runFor(195 + diesAfterMs);
-    const victim = story.cluster.names[diesAfterMs % 3] as string;
-    story.cluster.crash(victim);
-    await story.world.runFor(3_000);
-    for (const name of story.cluster.names) {
-      if (name !== victim) assert.deepEqual(await story.values(name), []);
+    await scenario.world.runFor(195 + diesAfterMs);
+    const victim = scenario.cluster.names[diesAfterMs % 3] as string;
+    scenario.cluster.crash(victim);
+    await scenario.world.runFor(3_000);
+    for (const name of scenario.cluster.names) {
+      if (name !== victim) assert.deepEqual(await scenario.values(name), []);
     }
-    await story.start(victim);
-    await story.forgotten();
-    assert.deepEqual(await story.values(victim), []);
-    assert.deepEqual(await story.disks(), [[], [], []]);
+    await scenario.start(victim);
+    await scenario.waitForPurge();
+    assert.deepEqual(await scenario.values(victim), []);
+    assert.deepEqual(await scenario.disks(), [[], [], []]);
   }
 });
 
 test('a listing does not show keys that only a stale node still has, and repairs it', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'old');
-  await restoring(story, 'n3', async () => {
-    await story.delete('n1');
-    await story.forgotten();
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'old');
+  await withDiskRollback(scenario, 'n3', async () => {
+    await scenario.delete('n1');
+    await scenario.waitForPurge();
   });
   const from = { slot: 0, hash: 0 } as never;
-  const page = await story.world.settle(
-    story.node('n3').listKeys({ keyspace: SIBLINGS, from, count: 100_000 }),
+  const page = await scenario.world.settle(
+    scenario.node('n3').listKeys({ keyspace: SIBLINGS, from, count: 100_000 }),
     10_000,
   );
   assert.deepEqual(page.kind === 'page' && page.keys, []);
-  await story.world.runFor(1_000);
-  assert.deepEqual(await story.values('n3', 1), []);
+  await scenario.world.runFor(1_000);
+  assert.deepEqual(await scenario.values('n3', 1), []);
 });
 
 test('a purged key is absent until the next write', async () => {
-  const story = await new Story().begin();
-  await story.put('n1', 'old');
-  await story.delete('n1');
-  await story.forgotten();
+  const scenario = await new Scenario().begin();
+  await scenario.put('n1', 'old');
+  await scenario.delete('n1');
+  await scenario.waitForPurge();
   const change = { kind: 'put', value: Buffer.from('first'), expiresAt: 0 } as const;
   const request = {
     keyspace: SIBLINGS,
@@ -263,17 +268,17 @@ test('a purged key is absent until the next write', async () => {
     change,
     condition: 'absent',
   } as const;
-  const outcome = await story.world.settle(story.node('n2').write(request), 5_000);
+  const outcome = await scenario.world.settle(scenario.node('n2').write(request), 5_000);
   assert.equal(outcome.kind, 'ok');
   const again = { ...request, context: EMPTY_VECTOR };
-  const refused = await story.world.settle(story.node('n3').write(again), 5_000);
+  const refused = await scenario.world.settle(scenario.node('n3').write(again), 5_000);
   assert.equal(refused.kind, 'condition-failed');
 });
 
-test('what expires in many slots at once is purged in several of them at a time', async () => {
-  const story = await new Story().begin();
-  const { world } = story;
-  const node = story.node('n1');
+test('expired keys in many slots are purged concurrently', async () => {
+  const scenario = await new Scenario().begin();
+  const { world } = scenario;
+  const node = scenario.node('n1');
   const expiresAt = node.wallMs() + 3_000;
   const change = { kind: 'put', value: Buffer.from('v'), expiresAt } as const;
   for (let i = 0; i < 200; i++) {
@@ -285,5 +290,5 @@ test('what expires in many slots at once is purged in several of them at a time'
   await world.runUntil(() => node.metrics().purging.erased >= 100, 20_000);
   const tookMs = world.nowMs - startMs;
   assert.ok(tookMs < 700, `${Math.round(tookMs)} ms`);
-  await world.settle(story.cluster.closeAll());
+  await world.settle(scenario.cluster.closeAll());
 });

@@ -1,12 +1,12 @@
-// A cluster follows its traffic: four times the load makes it grow until no node is too busy, and
-// when the load is as before it shrinks again. Everything takes an eighth of the usual time.
+// Tests autoscaling: four times the load makes the cluster grow until no node is overloaded, and
+// the cluster shrinks when the load returns to normal. All durations are an eighth of the defaults.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Machines, MachineTarget } from '../../src/node/control/machines.ts';
 import type { Node } from '../../src/node/node.ts';
-import { USUAL_SCALE_TIMES } from '../../src/topology/scaling.ts';
+import { DEFAULT_SCALE_DELAYS } from '../../src/topology/scaling.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { Meter } from '../world/metered-host.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -16,12 +16,12 @@ const SPEED = 8;
 const MINUTE = 60_000 / SPEED;
 const RULES = {
   ...{ min: 3, max: 12 },
-  upAfterMs: USUAL_SCALE_TIMES.upAfterMs / SPEED,
-  downAfterMs: USUAL_SCALE_TIMES.downAfterMs / SPEED,
+  upAfterMs: DEFAULT_SCALE_DELAYS.upAfterMs / SPEED,
+  downAfterMs: DEFAULT_SCALE_DELAYS.downAfterMs / SPEED,
 };
-/** Processor time of a request on the node that a client asks. */
+/** CPU time of a request on the node that receives it. */
 const REQUEST_MS = 50;
-/** With it three nodes work for a quarter of the time. */
+/** The request rate at which three nodes are 25 % utilized. */
 const CALM_PER_SECOND = 13;
 const KEYS = 100;
 
@@ -32,7 +32,7 @@ class Traffic implements Machines {
   readonly wanted: number[] = [];
   readonly problem = undefined;
   readonly #written = new Map<string, string>();
-  readonly #dice: SimRandom;
+  readonly #random: SimRandom;
   #changing: string | undefined;
   #requests = 0;
   failed = 0;
@@ -40,7 +40,7 @@ class Traffic implements Machines {
 
   constructor(seed: number) {
     this.world = new SimWorld(seed);
-    this.#dice = this.world.random.fork('traffic');
+    this.#random = this.world.random.fork('traffic');
     this.cluster = new SimCluster(this.world, 3, {
       storage: {},
       scaling: { rules: RULES, machines: this },
@@ -52,11 +52,11 @@ class Traffic implements Machines {
     });
   }
 
-  leaverAmong(members: readonly string[]): string | undefined {
+  chooseLeaver(members: readonly string[]): string | undefined {
     return members.at(-1);
   }
 
-  want(target: MachineTarget | undefined): void {
+  reconcile(target: MachineTarget | undefined): void {
     if (target === undefined) return;
     if (this.wanted.at(-1) !== target.nodes) this.wanted.push(target.nodes);
     if (this.#changing !== undefined) return;
@@ -83,28 +83,31 @@ class Traffic implements Machines {
     });
   }
 
-  /** Clients ask so often, for so long; answers how busy the busiest node was in its last part. */
-  async flow(perSecond: number, minutes: number, lastMinutes: number): Promise<number> {
+  /**
+   * Sends `perSecond` requests per second for `minutes`, and returns the utilization of the busiest
+   * node during the final `lastMinutes`.
+   */
+  async runLoad(perSecond: number, minutes: number, lastMinutes: number): Promise<number> {
     const endMs = this.world.nowMs + minutes * MINUTE;
     let before = new Map<string, number>();
     while (this.world.nowMs < endMs) {
       const isLast = this.world.nowMs > endMs - lastMinutes * MINUTE;
-      if (isLast && before.size === 0) before = this.#worked();
-      this.#ask();
-      await this.world.runFor(this.#dice.exponential(1_000 / perSecond));
+      if (isLast && before.size === 0) before = this.#busyTimes();
+      this.#sendRequest();
+      await this.world.runFor(this.#random.exponential(1_000 / perSecond));
     }
-    const shares = [...this.#worked()].map(([name, ms]) => {
+    const shares = [...this.#busyTimes()].map(([name, ms]) => {
       return (ms - (before.get(name) ?? ms)) / (lastMinutes * MINUTE);
     });
     return Math.max(...shares);
   }
 
-  #worked(): Map<string, number> {
+  #busyTimes(): Map<string, number> {
     return new Map([...this.meters].map(([name, { busyMs }]) => [name, busyMs]));
   }
 
-  #ask(): void {
-    const name = this.#dice.pick(this.cluster.names);
+  #sendRequest(): void {
+    const name = this.#random.pick(this.cluster.names);
     const node = this.cluster.node(name);
     if (node === undefined) return;
     const key = `k${this.#requests++ % KEYS}`;
@@ -117,7 +120,7 @@ class Traffic implements Machines {
 
   async #run(node: Node, key: string): Promise<void> {
     const at = { keyspace: LATEST, key: Buffer.from(key) };
-    if (this.#dice.chance(0.3)) {
+    if (this.#random.chance(0.3)) {
       const value = `${this.#requests}`;
       const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
       const { kind } = await node.write({ ...at, change });
@@ -137,13 +140,13 @@ async function growAndShrink(seed: number): Promise<string> {
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
 
-  ok((await traffic.flow(CALM_PER_SECOND, 8, 4)) < 0.5);
+  ok((await traffic.runLoad(CALM_PER_SECOND, 8, 4)) < 0.5);
   equal(cluster.names.length, 3);
-  const busy = await traffic.flow(4 * CALM_PER_SECOND, 25, 15);
-  ok(busy < 0.85, `a node works for ${busy} of the time`);
+  const busy = await traffic.runLoad(4 * CALM_PER_SECOND, 25, 15);
+  ok(busy < 0.85, `the utilization of a node is ${busy}`);
   const most = cluster.names.length;
   ok(most > 4 && most < 8, `${most} nodes`);
-  await traffic.flow(CALM_PER_SECOND, 40 * (most - 3) + 10, 4);
+  await traffic.runLoad(CALM_PER_SECOND, 40 * (most - 3) + 10, 4);
   equal(cluster.names.length, 3);
 
   const turns = traffic.wanted.filter((count, at, all) => {
@@ -152,10 +155,10 @@ async function growAndShrink(seed: number): Promise<string> {
   });
   deepEqual(turns, [most], `wanted ${traffic.wanted}`);
   equal(traffic.wrong, 0);
-  deepEqual(cluster.chronicle.violations, []);
+  deepEqual(cluster.topologyHistory.violations, []);
   return `seed ${seed}: ${most} nodes, ${busy.toFixed(2)} busy`;
 }
 
-test('four times the load makes a cluster grow, and its end makes it shrink', async (t) => {
+test('a cluster grows under four times the load and shrinks afterwards', async (t) => {
   for (const seed of seedsFrom(1, 0.1)) t.diagnostic(await growAndShrink(seed));
 });

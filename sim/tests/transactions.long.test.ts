@@ -1,6 +1,7 @@
-// A bank whose accounts share a slot. Many clients move money between them through all nodes, while
-// nodes crash, the network breaks and everybody loses power. The sum never changes, whoever looks,
-// and no acknowledged transfer is lost. In a linearizable keyspace none is done that was refused.
+// A bank test in which all accounts share a slot. Many clients transfer money between accounts
+// through all nodes during crashes, partitions and cluster-wide power cuts. Every observer must see
+// a constant sum, and no acknowledged transfer may be lost. In a linearizable keyspace, no rejected
+// transfer may be applied.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -18,7 +19,7 @@ const ACCOUNTS = Array.from({ length: 6 }, (_, n) => Buffer.from(`{bank}${n}`));
 const CLIENTS = 5;
 const OPENING = 100;
 const SUM = OPENING * ACCOUNTS.length;
-const ANSWER_MS_MAX = 3_000;
+const RESPONSE_MS_MAX = 3_000;
 const FAULTS_MS = 9_000;
 
 type Fault = 'crash' | 'restart' | 'power cut' | 'partition' | 'full disk';
@@ -33,9 +34,9 @@ class Bank {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
   readonly random: SimRandom;
-  /** Acknowledged transfers of each client. */
+  /** Number of acknowledged transfers of each client. */
   readonly done: number[] = new Array(CLIENTS).fill(0);
-  /** Transfers of each client that may have been done. */
+  /** Number of transfers of each client whose outcome is unknown. */
   readonly unknown: number[] = new Array(CLIENTS).fill(0);
   readonly outcomes: Record<string, number> = {};
   readonly #keyspace: Keyspace['number'];
@@ -61,7 +62,7 @@ class Bank {
     assert.equal(opened.kind, 'ok');
   }
 
-  /** Undefined if the node crashed, or an account could not be read. */
+  /** Reads the accounts. Returns undefined if the node crashed or an account could not be read. */
   async read(node: Node, keys: readonly Buffer[]): Promise<readonly Found[] | undefined> {
     const reads = keys.map(async (key): Promise<Found | undefined> => {
       const read = await node.get({ keyspace: this.#keyspace, key });
@@ -82,12 +83,13 @@ class Bank {
   }
 
   #inTime<T>(promise: Promise<T>): Promise<T | undefined> {
-    const answer = promise.catch((error: unknown) => {
-      // A full disk also keeps memory from being flushed, until no write is taken.
+    const response = promise.catch((error: unknown) => {
+      // A full disk also prevents memtable flushes, until the node rejects all writes as
+      // overloaded.
       if (!hasCode(error, 'DISK_FULL') && !hasCode(error, 'OVERLOADED')) throw error;
       return undefined;
     });
-    return Promise.race([answer, this.world.sleep(ANSWER_MS_MAX).then(() => undefined)]);
+    return Promise.race([response, this.world.sleep(RESPONSE_MS_MAX).then(() => undefined)]);
   }
 
   async moveMoney(client: number): Promise<void> {
@@ -100,8 +102,8 @@ class Bank {
       if (found === undefined) continue;
       const amount = this.random.between(1, 30);
       const changes = [-amount, amount, 1];
-      const items = found.map(({ key, context, amount: before }, place) => {
-        return { key, context, change: put(before + (changes[place] as number)) };
+      const items = found.map(({ key, context, amount: before }, index) => {
+        return { key, context, change: put(before + (changes[index] as number)) };
       });
       const kind = await this.transact(node, items);
       const count = { ok: this.done, indeterminate: this.unknown }[kind as string];
@@ -109,7 +111,7 @@ class Bank {
     }
   }
 
-  /** Reads all accounts in transactions: what such a one has read was so at one moment. */
+  /** Repeatedly reads all accounts in a transaction, which must see a consistent snapshot. */
   async audit(): Promise<void> {
     while (this.isOpen) {
       await this.world.sleep(100);
@@ -156,7 +158,10 @@ class Bank {
     }
   }
 
-  /** Every node tells the same, from all copies. */
+  /**
+   * Restarts all nodes and checks that each node reports the correct sum and that the transfer
+   * counts are right.
+   */
   async close(): Promise<void> {
     const { cluster, world } = this;
     this.isOpen = false;

@@ -1,5 +1,5 @@
-// Transactions of many slots at the same time. That one of them has no outcome stops no later ones,
-// nor does a slot that gets other primaries meanwhile.
+// Tests concurrent transactions on many slots. Neither an indeterminate transaction nor a change of
+// a slot's primaries may block later transactions.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,7 +10,7 @@ import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-/** In the only transaction whose intent reaches nobody. */
+/** The value that marks the only transaction whose intent reaches no other node. */
 const LOST = 'lost on its way';
 let written = 0;
 
@@ -20,7 +20,7 @@ async function started(size: number) {
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt());
-  // Until then nodes promise no leases.
+  // Wait, because nodes grant no leases during the first seconds.
   await world.runFor(5_000);
   for (const from of cluster.names) {
     for (const to of cluster.names) {
@@ -40,7 +40,7 @@ async function transact(node: Node, tag: number, text = 'text'): Promise<string>
   return (await node.transact({ keyspace: LATEST, items }, false)).kind;
 }
 
-test('transactions go on after one without an outcome', async () => {
+test('transactions continue after an indeterminate transaction', async () => {
   const { world, cluster } = await started(3);
   const [node] = cluster.running() as [Node];
   const tags = Array.from({ length: 3_000 }, (_, tag) => tag).filter((tag) => leads(node, tag));
@@ -60,7 +60,7 @@ test('transactions go on after one without an outcome', async () => {
   await world.settle(cluster.closeAll());
 });
 
-test('transactions have an outcome while the cluster shrinks to one node', async () => {
+test('transactions complete while the cluster shrinks to one node', async () => {
   const { world, cluster } = await started(2);
   const change = { membership: 'leaving' } as const;
   const leave = (known: AgreedTopology) => changed(known, cluster.idOf('n2'), change);

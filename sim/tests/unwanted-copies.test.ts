@@ -1,4 +1,5 @@
-// Copies that a node must not keep, or cannot: the network has delivered them late, or damaged.
+// Tests copies that a node must not or cannot store, because the network delivered them late or
+// corrupted them.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -9,7 +10,7 @@ import { BatchItems } from '../../src/protocol/batch-items.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { KeySpan } from '../../src/storage/engine.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';
-import { PlayedNode } from '../cluster/fake-peer.ts';
+import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const put = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
@@ -33,7 +34,7 @@ function copyOf(name: string, writer: number, isTombstone: boolean) {
   return { kind: 'store-copy', keyspace: LATEST, slot: slotOf(key), key, object } as const;
 }
 
-test('a late copy of a slot that has moved away is refused, whoever has passed it on', async () => {
+test('a late copy for a migrated slot is rejected, even if it was relayed', async () => {
   const world = new SimWorld(1);
   const cluster = await startedCluster(world);
   for (const name of ['n4', 'n5']) ok(await world.settle(cluster.join(name)));
@@ -43,17 +44,17 @@ test('a late copy of a slot that has moved away is refused, whoever has passed i
   await world.runUntil(() => cluster.running().every(isMoved), 120_000);
   await world.runFor(2_000);
   cluster.crash('n3');
-  const n3 = new PlayedNode(world, cluster, 'n3');
+  const n3 = new FakePeer(world, cluster, 'n3');
   const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
   const away = names.filter((name) => !cluster.holders(`${LATEST}/${name}`).includes('n1'));
   const [one, other, third] = away.map((name) => copyOf(name, n3.number, false));
   ok(one !== undefined && other !== undefined && third !== undefined);
-  await world.settle(n3.send('n1', { kind: 'request', questionId: 1, request: one }));
-  const relayed = { kind: 'relayed', questionId: 2, asker: n3.number, request: other } as const;
+  await world.settle(n3.send('n1', { kind: 'request', requestId: 1, request: one }));
+  const relayed = { kind: 'relayed', requestId: 2, requester: n3.number, request: other } as const;
   await world.settle(n3.send('n1', relayed));
   const { keyspace, slot, ...copy } = third;
   const joint = { kind: 'store-together', keyspace, slot, copies: [copy], leader: 0 } as const;
-  await world.settle(n3.send('n1', { kind: 'request', questionId: 3, request: joint }));
+  await world.settle(n3.send('n1', { kind: 'request', requestId: 3, request: joint }));
   await world.runFor(100);
   deepEqual(
     n3.replies.map(({ kind }) => kind),
@@ -64,11 +65,11 @@ test('a late copy of a slot that has moved away is refused, whoever has passed i
   await world.settle(cluster.closeAll());
 });
 
-test('a hint for no member goes to all holders, also if each has a write of its own', async () => {
+test('a hint for a non-member goes to all replicas, even if each has its own write', async () => {
   const world = new SimWorld(1);
   const cluster = await startedCluster(world, 4, { antiEntropyMs: 3_600_000 });
   cluster.crash('n4');
-  const n4 = new PlayedNode(world, cluster, 'n4');
+  const n4 = new FakePeer(world, cluster, 'n4');
   const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
   const name = names.find((each) => !cluster.holders(`${LATEST}/${each}`).includes('n4'));
   ok(name !== undefined);
@@ -78,7 +79,7 @@ test('a hint for no member goes to all holders, also if each has a write of its 
     n3: copyOf(name, 3, false),
   } as const;
   for (const [to, request] of Object.entries(requests).reverse()) {
-    await world.settle(n4.send(to, { kind: 'request', questionId: 1, request }));
+    await world.settle(n4.send(to, { kind: 'request', requestId: 1, request }));
   }
   const hints = () => cluster.node('n1')?.metrics().hintsPending.size;
   await world.runUntil(() => hints() === 1, 1_000);
@@ -86,11 +87,11 @@ test('a hint for no member goes to all holders, also if each has a write of its 
   await world.settle(cluster.closeAll());
 });
 
-test('a batch that ends too early does no harm, even if the disk refuses its begin', async () => {
+test('a truncated batch is harmless, even if the disk rejects its first item', async () => {
   const world = new SimWorld(1);
   const cluster = await startedCluster(world);
   cluster.crash('n3');
-  const n3 = new PlayedNode(world, cluster, 'n3');
+  const n3 = new FakePeer(world, cluster, 'n3');
   const n1 = cluster.node('n1') as Node;
   world.node('n1').directory.failNextSync();
   await world.settle(
@@ -106,7 +107,7 @@ test('a batch that ends too early does no harm, even if the disk refuses its beg
   let unhandled = 0;
   const count = () => void (unhandled += 1);
   process.on('unhandledRejection', count);
-  await world.settle(n3.send('n1', { kind: 'request', questionId: 1, request }));
+  await world.settle(n3.send('n1', { kind: 'request', requestId: 1, request }));
   await world.runFor(100);
   process.off('unhandledRejection', count);
   equal(unhandled, 0);

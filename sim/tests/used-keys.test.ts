@@ -1,4 +1,4 @@
-// Whatever has happened to a key, a plain put of it travels in a batch.
+// An unconditional put uses the batched fast path, regardless of the key's history.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -37,7 +37,7 @@ test('puts of purged, counted, expired and renewed keys are confirmed in a batch
     const pipeline = new PlainPipeline(n1());
     assert.ok(pipeline.put(keyspace, name, 'new'), name);
     await world.settle(pipeline.done());
-    assert.equal(pipeline.answers[0]?.kind, 'written', name);
+    assert.equal(pipeline.replies[0]?.kind, 'written', name);
     const { live } = await read(keyspace, name);
     assert.equal(String(live?.value), 'new');
     return live;
@@ -49,7 +49,7 @@ test('puts of purged, counted, expired and renewed keys are confirmed in a batch
   await write('counted', { kind: 'edit', name: 'add', words: [value] });
   await write('expired', { kind: 'expire', expiresAt: n1().wallMs() + 500 });
   await write('renewed', { kind: 'expire', expiresAt: n1().wallMs() + TTL_MS });
-  // An absent key shows the watermark of its slot as its context.
+  // The context of an absent key is the purge watermark of its slot.
   while ((await read(LATEST, '{purged}unwritten')).context.length === 0) await world.runFor(1_000);
   await world.runFor(1_000);
   for (const name of [...names, '{purged}unwritten']) await putInBatch(LATEST, name);
@@ -66,7 +66,7 @@ test('puts of purged, counted, expired and renewed keys are confirmed in a batch
   assert.deepEqual(
     context.map(({ isClosed }) => isClosed),
     [true],
-    'the earlier incarnation has left the context',
+    'the earlier incarnation must be pruned from the context',
   );
   await world.settle(cluster.closeAll());
 });

@@ -81,17 +81,17 @@ export class SimClient {
     const flushChance = isLasting ? 0 : (this.#options.flushChance ?? FLUSH_CHANCE);
     for (let step = 0; step < operations; step++) {
       await this.#world.sleep(this.#random.exponential(thinkMsMean));
-      const node = this.#someNode();
+      const node = this.#pickNode();
       if (node === undefined) continue;
-      const dice = this.#random.unit();
+      const roll = this.#random.unit();
       if (this.#random.chance(flushChance)) await this.#flush(node);
-      else if (dice < 0.35) await this.#updateShared(node);
-      else if (dice < 0.6) await this.#updateOwn(node);
+      else if (roll < 0.35) await this.#updateShared(node);
+      else if (roll < 0.6) await this.#updateOwn(node);
       else await this.#useLatest(node);
     }
   }
 
-  #someNode(): Node | undefined {
+  #pickNode(): Node | undefined {
     const names = this.#options.asks ?? this.#cluster.names;
     const nodes = names.flatMap((name) => this.#cluster.node(name) ?? []);
     return nodes.length === 0 ? undefined : this.#random.pick(nodes);
@@ -126,9 +126,9 @@ export class SimClient {
 
   async #useLatest(node: Node): Promise<void> {
     const key = this.#random.pick(this.#keys.latest);
-    const dice = this.#random.unit();
-    if (dice < 0.4) await this.#get(node, LATEST, key);
-    else if (dice < 0.9 || this.#options.isLasting) await this.#put(node, LATEST, key, undefined);
+    const roll = this.#random.unit();
+    if (roll < 0.4) await this.#get(node, LATEST, key);
+    else if (roll < 0.9 || this.#options.isLasting) await this.#put(node, LATEST, key, undefined);
     else await this.#delete(node, LATEST, key, undefined);
   }
 
@@ -147,7 +147,7 @@ export class SimClient {
   async #writeDuringFlush(keyspace: KeyspaceNumber): Promise<void> {
     for (let write = 0; write < WRITES_DURING_FLUSH; write++) {
       await this.#world.sleep(this.#random.exponential(1));
-      const node = this.#someNode();
+      const node = this.#pickNode();
       if (node === undefined) return;
       const isLatest = keyspace === LATEST;
       const key = this.#random.pick(isLatest ? this.#keys.latest : this.#keys.siblings);
@@ -157,18 +157,18 @@ export class SimClient {
 
   async #get(node: Node, keyspace: KeyspaceNumber, key: string): Promise<GetOutcome | undefined> {
     this.#history.reads += 1;
-    const request = { keyspace, key: Buffer.from(key), r: this.#someLevel() };
+    const request = { keyspace, key: Buffer.from(key), r: this.#pickLevel() };
     const read = { keyspace, key, startMs: this.#world.nowMs, isQuorum: true };
     const outcome = await this.#withTimeout(node.get(request));
     if (outcome === undefined || outcome.kind === 'no-answer') this.#history.readsFailed += 1;
-    if (outcome?.kind === 'found') this.#history.show(outcome);
+    if (outcome?.kind === 'found') this.#history.recordRead(outcome);
     if (outcome !== undefined) this.#options.readWitness?.check(read, outcome);
     return outcome;
   }
 
   #put(node: Node, keyspace: KeyspaceNumber, key: string, seen: VersionVector | undefined) {
     const value = this.#history.freshValue();
-    const expiresAt = key === this.#ownKey ? 0 : this.#someExpiry();
+    const expiresAt = key === this.#ownKey ? 0 : this.#pickExpiry();
     const change = { kind: 'put', value: Buffer.from(value), expiresAt } as const;
     return this.#write(node, { keyspace, key, value, expiresAt, seen }, change);
   }
@@ -177,7 +177,7 @@ export class SimClient {
    * Returns 0 (no expiry) in four of five cases, and otherwise an expiry time within three seconds
    * of true time.
    */
-  #someExpiry(): number {
+  #pickExpiry(): number {
     if (this.#random.chance(0.8) || this.#options.isLasting) return 0;
     return Math.floor(WALL_MS_AT_START + this.#world.nowMs) + this.#random.between(1, 3_000);
   }
@@ -200,17 +200,17 @@ export class SimClient {
     const isForwarded = this.#cluster.node(target.name) !== node;
     const begun = { startMs: this.#world.nowMs, isForwarded };
     const record = this.#history.begin({ ...write, ...begun });
-    const context = seen && throughText(this.#options.sends?.(seen) ?? seen, keyspace);
-    const w = this.#someLevel();
+    const context = seen && roundTripContext(this.#options.sends?.(seen) ?? seen, keyspace);
+    const w = this.#pickLevel();
     const request = { keyspace, key: Buffer.from(write.key), change, context, w };
     const outcome = await this.#withTimeout(node.write(request));
-    this.#history.conclude(record, outcome, this.#world.nowMs);
+    this.#history.recordOutcome(record, outcome, this.#world.nowMs);
     if (outcome?.kind === 'ok') this.#options.ackWitness?.check(record, outcome.receipt);
     return record;
   }
 
   /** Returns a random consistency level, or undefined to use the keyspace's level. */
-  #someLevel(): ConsistencyLevel | undefined {
+  #pickLevel(): ConsistencyLevel | undefined {
     const { levels } = this.#options;
     return levels && this.#levelRandom.chance(0.3) ? this.#levelRandom.pick(levels) : undefined;
   }
@@ -234,6 +234,6 @@ export function withTimeout<T>(
 }
 
 /** Encodes and decodes the context, because clients hold it as text. */
-function throughText(context: VersionVector, keyspace: KeyspaceNumber): VersionVector {
+function roundTripContext(context: VersionVector, keyspace: KeyspaceNumber): VersionVector {
   return decodeContext(encodeContext(context, keyspace), keyspace);
 }

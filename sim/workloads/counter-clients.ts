@@ -53,21 +53,25 @@ export class CounterClients {
 
   async #add(node: ReturnType<SimCluster['running']>[number]): Promise<void> {
     const history = this.#history;
-    const place = this.#someKey();
-    const additions = this.#additions[place] as WriteRecord[];
+    const keyIndex = this.#pickKey();
+    const additions = this.#additions[keyIndex] as WriteRecord[];
     const words = [Buffer.from(String(1n << BigInt(additions.length)))];
-    const [keyspace, key] = [COUNTERS.number, `hits-${place}`];
+    const [keyspace, key] = [COUNTERS.number, `hits-${keyIndex}`];
     const startMs = this.#world.nowMs;
     const record = history.begin({ keyspace, key, value: undefined, seen: undefined, startMs });
     additions.push(record);
     const change = { kind: 'edit', name: 'add', words } as const;
     const writing = (async () => node.write({ keyspace, key: Buffer.from(key), change }))();
-    history.conclude(record, await withTimeout(this.#world, history, writing), this.#world.nowMs);
+    history.recordOutcome(
+      record,
+      await withTimeout(this.#world, history, writing),
+      this.#world.nowMs,
+    );
   }
 
-  #someKey(): number {
-    const open = [...this.#additions.keys()].filter((place) => {
-      return (this.#additions[place] as WriteRecord[]).length < ADDITIONS_MAX;
+  #pickKey(): number {
+    const open = [...this.#additions.keys()].filter((keyIndex) => {
+      return (this.#additions[keyIndex] as WriteRecord[]).length < ADDITIONS_MAX;
     });
     while (open.length < KEYS_AT_ONCE) open.push(this.#additions.push([]) - 1);
     return this.#random.pick(open);
@@ -81,10 +85,10 @@ export class CounterClients {
    * Checks the sums and returns a finding for each wrong sum. Call it only when all nodes are
    * healthy.
    */
-  async miscounted(): Promise<string[]> {
+  async checkSums(): Promise<string[]> {
     const findings: string[] = [];
-    for (const [place, additions] of this.#additions.entries()) {
-      const key = Buffer.from(`hits-${place}`);
+    for (const [keyIndex, additions] of this.#additions.entries()) {
+      const key = Buffer.from(`hits-${keyIndex}`);
       for (const node of this.#cluster.running()) {
         const read = await node.get({ keyspace: COUNTERS.number, key });
         if (read.kind === 'no-answer') findings.push(`counted wrong: ${key} has no answer`);

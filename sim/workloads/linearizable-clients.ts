@@ -22,7 +22,7 @@ export const LINEAR: Keyspace = {
 
 /** Maximum number of operations per key, because a longer history could take too long to check. */
 const OPERATIONS_MAX = 22;
-const ANSWER_MS_MAX = 3_000;
+const RESPONSE_MS_MAX = 3_000;
 const KEYS_AT_ONCE = 4;
 /**
  * Number of slots that hold every second key. A slot's leader outlives the use of a single key, so
@@ -69,7 +69,7 @@ export class LinearClients {
 
   /** Runs one client, which sends requests to any running node until `isOpen` becomes false. */
   async run(): Promise<void> {
-    while (this.isOpen) await this.#askOneOf(this.#cluster.names);
+    while (this.isOpen) await this.#sendToAny(this.#cluster.names);
   }
 
   /**
@@ -78,15 +78,15 @@ export class LinearClients {
    */
   async unserved(requests: number, names: readonly string[]): Promise<number> {
     let unserved = 0;
-    for (let i = 0; i < requests; i++) if (!(await this.#askOneOf(names))) unserved += 1;
+    for (let i = 0; i < requests; i++) if (!(await this.#sendToAny(names))) unserved += 1;
     return unserved;
   }
 
-  async #askOneOf(names: readonly string[]): Promise<boolean> {
+  async #sendToAny(names: readonly string[]): Promise<boolean> {
     await this.#world.sleep(this.#random.between(1, THINK_MS_MAX));
     const nodes = names.flatMap((name) => this.#cluster.node(name) ?? []);
     if (nodes.length === 0) return false;
-    const { outcome } = await this.#ask(this.#random.pick(nodes));
+    const { outcome } = await this.#send(this.#random.pick(nodes));
     return outcome === 'ok';
   }
 
@@ -97,14 +97,14 @@ export class LinearClients {
   async readAll(): Promise<void> {
     for (const name of this.histories.keys()) {
       const nodes = this.#cluster.running();
-      if (nodes.length > 0) await this.#ask(this.#random.pick(nodes), 'read', name);
+      if (nodes.length > 0) await this.#send(this.#random.pick(nodes), 'read', name);
     }
   }
 
-  async #ask(
+  async #send(
     node: Node,
     kind: Kind = this.#random.pick(KINDS),
-    name = this.#key(),
+    name = this.#pickKey(),
   ): Promise<Operation> {
     const [keyspace, key] = [LINEAR.number, Buffer.from(name)];
     const operation: Operation = {
@@ -119,7 +119,7 @@ export class LinearClients {
     };
     const batched = new BatchedRequests(node.plain, keyspace);
     if (operation.kind === 'read') {
-      const read = await this.#inTime(async () => {
+      const read = await this.#withTimeout(async () => {
         const plain = kind === 'plain read' ? batched.get(key) : undefined;
         if (plain !== undefined) this.batched += 1;
         return plain ?? node.get({ keyspace, key });
@@ -137,22 +137,22 @@ export class LinearClients {
       change: kind === 'delete' ? { kind } : { kind: 'put', value, expiresAt: 0 },
       ...(kind === 'add' ? { condition: 'absent' } : {}),
     };
-    const outcome = await this.#inTime(async () => {
+    const outcome = await this.#withTimeout(async () => {
       const plain = kind === 'plain write' ? batched.put(key, value) : undefined;
       if (plain !== undefined) this.batched += 1;
       return plain ?? node.write(request);
     });
-    if (record !== undefined) history?.conclude(record, outcome, this.#world.nowMs);
-    this.#judge(operation, outcome, end);
+    if (record !== undefined) history?.recordOutcome(record, outcome, this.#world.nowMs);
+    this.#recordWriteOutcome(operation, outcome, end);
     return operation;
   }
 
-  #judge(
+  #recordWriteOutcome(
     operation: Operation,
     outcome: WriteOutcome | undefined,
     end: (outcome: Operation['outcome'], found?: Buffer) => void,
   ): void {
-    if (outcome?.kind === 'indeterminate') operation.toldUnknown = ++this.#moments;
+    if (outcome?.kind === 'indeterminate') operation.reportedUnknown = ++this.#moments;
     if (outcome === undefined || outcome.kind === 'indeterminate') return;
     // A write whose condition failed counts as a read of the value that made it fail.
     if (outcome.kind === 'condition-failed') Object.assign(operation, { kind: 'read' });
@@ -164,13 +164,13 @@ export class LinearClients {
    * Runs the request with a timeout. Resolves with undefined if the node crashed or did not respond
    * in time.
    */
-  async #inTime<T>(ask: () => Promise<T>): Promise<T | undefined> {
-    const late = this.#world.sleep(ANSWER_MS_MAX).then(() => undefined);
-    return await Promise.race([ask().catch(() => undefined), late]);
+  async #withTimeout<T>(send: () => Promise<T>): Promise<T | undefined> {
+    const late = this.#world.sleep(RESPONSE_MS_MAX).then(() => undefined);
+    return await Promise.race([send().catch(() => undefined), late]);
   }
 
   /** Picks one of the few active keys. A key whose history is full is replaced by a new key. */
-  #key(): string {
+  #pickKey(): string {
     const open = [...this.histories].filter(([, each]) => each.length < OPERATIONS_MAX);
     while (open.length < KEYS_AT_ONCE) {
       const number = this.histories.size;
@@ -183,7 +183,7 @@ export class LinearClients {
   }
 
   /** Returns the keys whose histories are not linearizable. */
-  wrong(): string[] {
+  nonLinearizableKeys(): string[] {
     return [...this.histories].flatMap(([name, history]) =>
       isLinearizable(history) ? [] : [name],
     );

@@ -1,5 +1,5 @@
 // A client that sends pipelines: some reads and writes at once, without waiting for their answers,
-// to one node, as plain requests (replication/batch/turn-batches.ts). It does what the Redis server
+// to one node, as plain requests (replication/batch/fast-path.ts). It does what the Redis server
 // does for a connection (server/resp/connection/plain-commands.ts): a request that is not taken, a
 // put of a key that is being read, and a request that would overlap a delete of its key wait until
 // all earlier answers are final, and go the usual way.
@@ -24,7 +24,7 @@ import type { ReadWitness } from '../oracles/read-witness.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { withTimeout } from './clients.ts';
-import { type PlainAnswer, PlainPipeline } from './plain-pipeline.ts';
+import { PlainPipeline, type PlainResponse } from './plain-pipeline.ts';
 import { FEW_KEYS, type SharedKeys } from './shared-keys.ts';
 
 export interface PipelineOptions {
@@ -44,13 +44,13 @@ export interface PipelineOptions {
 }
 
 /** A request of a pipeline: a write if it has a record, otherwise a read. */
-interface Sent {
+interface PipelineRequest {
   readonly keyspace: KeyspaceNumber;
   readonly key: string;
   readonly startMs: number;
   readonly put: WriteRecord | undefined;
   /** The result of a completed read. `value` is undefined if the key was missing. */
-  answer?: { readonly value: string | undefined };
+  response?: { readonly value: string | undefined };
 }
 
 const REQUESTS_MAX = 8;
@@ -85,35 +85,35 @@ export class PipelineClient {
       if (nodes.length === 0) continue;
       const node = this.#random.pick(nodes);
       if (this.#random.chance(PIPELINE_CHANCE)) await this.#sendPipeline(node);
-      else await this.#sendAlone(node, this.#begin());
+      else await this.#sendUnbatched(node, this.#begin());
     }
   }
 
   async #sendPipeline(node: Node): Promise<void> {
-    const all: Sent[] = [];
+    const all: PipelineRequest[] = [];
     /** The requests that the fast path accepted, in the order of their responses. */
-    const taken: Sent[] = [];
-    let isOver = false;
-    const pipeline = new PlainPipeline(node, (index, answer) => {
-      if (!isOver) this.#conclude(taken[index] as Sent, answer);
+    const accepted: PipelineRequest[] = [];
+    let isFinished = false;
+    const pipeline = new PlainPipeline(node, (index, response) => {
+      if (!isFinished) this.#recordResponse(accepted[index] as PipelineRequest, response);
     });
     const count = this.#random.between(1, REQUESTS_MAX);
-    for (let i = 0; i < count && !isOver; i++) {
+    for (let i = 0; i < count && !isFinished; i++) {
       const sent = this.#begin(all);
       all.push(sent);
-      const mustWait = taken.some((other, index) => {
+      const mustWait = accepted.some((other, index) => {
         if (other.key !== sent.key || pipeline.isFinal(index)) return false;
         if (isDelete(other) || isDelete(sent)) return true;
         return sent.put !== undefined && !other.put && !this.#options.isHasty;
       });
-      if (!mustWait && this.#take(pipeline, sent, taken)) continue;
-      isOver = !(await this.#allFinal(pipeline));
-      if (!isOver) await this.#sendAlone(node, sent);
+      if (!mustWait && this.#tryFastPath(pipeline, sent, accepted)) continue;
+      isFinished = !(await this.#allFinal(pipeline));
+      if (!isFinished) await this.#sendUnbatched(node, sent);
       else if (sent.put !== undefined)
-        this.#history.conclude(sent.put, NOT_SENT, this.#world.nowMs);
+        this.#history.recordOutcome(sent.put, NOT_SENT, this.#world.nowMs);
     }
-    if (!isOver) isOver = !(await this.#allFinal(pipeline));
-    isOver = true;
+    if (!isFinished) isFinished = !(await this.#allFinal(pipeline));
+    isFinished = true;
     this.#checkOrder(all);
   }
 
@@ -121,7 +121,7 @@ export class PipelineClient {
    * Generates a random request and records it if it is a write. `before` holds the earlier requests
    * of the pipeline.
    */
-  #begin(before: readonly Sent[] = []): Sent {
+  #begin(before: readonly PipelineRequest[] = []): PipelineRequest {
     const isLatest = !this.#random.chance(SIBLINGS_CHANCE);
     const keyspace = isLatest ? LATEST : SIBLINGS;
     const key = this.#random.pick(isLatest ? this.#keys : BLIND_KEYS);
@@ -135,16 +135,20 @@ export class PipelineClient {
     return { keyspace, key, startMs, put };
   }
 
-  #take(pipeline: PlainPipeline, sent: Sent, taken: Sent[]): boolean {
+  #tryFastPath(
+    pipeline: PlainPipeline,
+    sent: PipelineRequest,
+    accepted: PipelineRequest[],
+  ): boolean {
     const { keyspace, key, put } = sent;
-    taken.push(sent);
-    let isTaken: boolean;
-    if (put === undefined) isTaken = pipeline.get(keyspace, key);
-    else if (put.value === undefined) isTaken = pipeline.delete(keyspace, key);
-    else isTaken = pipeline.put(keyspace, key, put.value);
-    if (!isTaken) taken.pop();
+    accepted.push(sent);
+    let isAccepted: boolean;
+    if (put === undefined) isAccepted = pipeline.get(keyspace, key);
+    else if (put.value === undefined) isAccepted = pipeline.delete(keyspace, key);
+    else isAccepted = pipeline.put(keyspace, key, put.value);
+    if (!isAccepted) accepted.pop();
     else if (!put) this.#history.reads += 1;
-    return isTaken;
+    return isAccepted;
   }
 
   /** Resolves with whether all responses became final before the client's timeout. */
@@ -155,7 +159,7 @@ export class PipelineClient {
     return areFinal;
   }
 
-  async #sendAlone(node: Node, sent: Sent): Promise<void> {
+  async #sendUnbatched(node: Node, sent: PipelineRequest): Promise<void> {
     const { keyspace, put } = sent;
     const key = Buffer.from(sent.key);
     const change = put && changeOf(put);
@@ -163,31 +167,34 @@ export class PipelineClient {
     const outcome: MaybePromise<GetOutcome | WriteOutcome> = change
       ? node.write({ keyspace, key, change })
       : node.get({ keyspace, key });
-    this.#concludeWith(sent, await withTimeout(this.#world, this.#history, outcome));
+    this.#recordOutcome(sent, await withTimeout(this.#world, this.#history, outcome));
   }
 
-  #conclude(sent: Sent, answer: PlainAnswer): void {
-    const { plainAnswers } = this.#history;
+  #recordResponse(sent: PipelineRequest, response: PlainResponse): void {
+    const { plainResponses } = this.#history;
     const { put } = sent;
-    if (answer.kind === 'corrected') {
-      if (isDelete(sent)) plainAnswers.deletes += 1;
-      else if (put) plainAnswers.putsResumed += 1;
-      else plainAnswers.getsRepeated += 1;
-      this.#concludeWith(sent, answer.outcome);
-    } else if (answer.kind === 'written') {
-      plainAnswers.putsConfirmed += 1;
-      const { dot, receipt } = answer;
+    if (response.kind === 'corrected') {
+      if (isDelete(sent)) plainResponses.deletes += 1;
+      else if (put) plainResponses.putsResumed += 1;
+      else plainResponses.getsRepeated += 1;
+      this.#recordOutcome(sent, response.outcome);
+    } else if (response.kind === 'written') {
+      plainResponses.putsConfirmed += 1;
+      const { dot, receipt } = response;
       const outcome = { kind: 'ok', dot, context: [dot], previous: undefined, receipt } as const;
-      this.#concludeWith(sent, outcome);
+      this.#recordOutcome(sent, outcome);
     } else {
-      plainAnswers.getsConfirmed += 1;
-      sent.answer = answer;
-      this.#options.readWitness?.checkValue(sent, answer.value);
-      if (answer.value !== undefined) this.#history.showValue(answer.value);
+      plainResponses.getsConfirmed += 1;
+      sent.response = response;
+      this.#options.readWitness?.checkValue(sent, response.value);
+      if (response.value !== undefined) this.#history.recordReadValue(response.value);
     }
   }
 
-  #concludeWith(sent: Sent, outcome: GetOutcome | WriteOutcome | Failure | undefined): void {
+  #recordOutcome(
+    sent: PipelineRequest,
+    outcome: GetOutcome | WriteOutcome | Failure | undefined,
+  ): void {
     const { ackWitness, readWitness } = this.#options;
     const history = this.#history;
     const { put } = sent;
@@ -195,7 +202,7 @@ export class PipelineClient {
       history.violations.push(`a request rejected: ${String(outcome.error)}`);
     } else if (put !== undefined) {
       const written = outcome as WriteOutcome | undefined;
-      history.conclude(put, written, this.#world.nowMs);
+      history.recordOutcome(put, written, this.#world.nowMs);
       if (written?.kind === 'ok') ackWitness?.check(put, written.receipt);
     } else {
       const read = outcome as GetOutcome | undefined;
@@ -204,9 +211,9 @@ export class PipelineClient {
         return;
       }
       readWitness?.check({ ...sent, isQuorum: true }, read);
-      if (read.kind === 'found') history.show(read);
+      if (read.kind === 'found') history.recordRead(read);
       const value = read.kind === 'found' ? String(read.values[0]?.value) : undefined;
-      if (read.receipt.fallbacks.length === 0) sent.answer = { value };
+      if (read.receipt.fallbacks.length === 0) sent.response = { value };
     }
   }
 
@@ -214,13 +221,13 @@ export class PipelineClient {
    * Checks O13. Puts with an unknown outcome or with a fallback are exempt, because reads may
    * legitimately miss them.
    */
-  #checkOrder(all: readonly Sent[]): void {
+  #checkOrder(all: readonly PipelineRequest[]): void {
     const history = this.#history;
-    for (const [index, { keyspace, key, put, answer }] of all.entries()) {
-      if (put !== undefined || answer?.value === undefined) continue;
-      const shown = history.writeOf(answer.value);
-      const isOwn = (other: Sent) => other.put !== undefined && other.put === shown;
-      const what = `out of order: a read of ${keyspace}/${key} = ${answer.value}`;
+    for (const [index, { keyspace, key, put, response }] of all.entries()) {
+      if (put !== undefined || response?.value === undefined) continue;
+      const shown = history.writeOf(response.value);
+      const isOwn = (other: PipelineRequest) => other.put !== undefined && other.put === shown;
+      const what = `out of order: a read of ${keyspace}/${key} = ${response.value}`;
       if (all.slice(index).some(isOwn)) {
         history.violations.push(`${what}, which its pipeline wrote later`);
         continue;
@@ -234,7 +241,7 @@ export class PipelineClient {
   }
 }
 
-function isDelete({ put }: Sent): boolean {
+function isDelete({ put }: PipelineRequest): boolean {
   return put !== undefined && put.value === undefined;
 }
 
@@ -243,7 +250,7 @@ function changeOf({ value }: WriteRecord): Change {
   return { kind: 'put', value: Buffer.from(value), expiresAt: 0 };
 }
 
-function lastPut(requests: readonly Sent[], key: string): WriteRecord | undefined {
+function lastPut(requests: readonly PipelineRequest[], key: string): WriteRecord | undefined {
   return requests.findLast((other) => other.put !== undefined && other.key === key)?.put;
 }
 

@@ -6,12 +6,12 @@ import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { Dot } from '../../src/causality/dot.ts';
 import type { Node } from '../../src/node/node.ts';
 import {
-  type ExpectedAnswers,
   encodeContext,
   type Failure,
+  FastPathValue,
   type FoundCopy,
   type GetOutcome,
-  PlainValue,
+  type PreparedReplies,
   type Receipt,
   type VersionVector,
   type WriteOutcome,
@@ -22,40 +22,40 @@ import {
  * The response to a fast-path request. `corrected` means that the provisional response turned out
  * to be wrong and was replaced.
  */
-export type PlainAnswer =
-  | { readonly kind: 'value'; readonly value: string | undefined; readonly known: Known }
+export type PlainResponse =
+  | { readonly kind: 'value'; readonly value: string | undefined; readonly known: ResponseMetadata }
   | {
       readonly kind: 'written';
       readonly receipt: WriteReceipt;
       readonly dot: Dot;
-      readonly known: Known;
+      readonly known: ResponseMetadata;
     }
   | { readonly kind: 'corrected'; readonly outcome: GetOutcome | WriteOutcome | Failure };
 
 /** The metadata of a response. */
-export interface Known {
+export interface ResponseMetadata {
   /** The context in the text form that clients see. */
   readonly context: string;
   readonly receipt: Receipt;
 }
 
-export class PlainPipeline implements ExpectedAnswers {
+export class PlainPipeline implements PreparedReplies {
   /** The responses in request order. Only requests that the fast path accepted have an entry. */
-  readonly answers: PlainAnswer[] = [];
+  readonly replies: PlainResponse[] = [];
   readonly mayForward = true;
   readonly isForwarded = false;
   readonly valueBytesMax = Number.POSITIVE_INFINITY;
   readonly #final: boolean[] = [];
   readonly #node: Node;
-  readonly #onFinal: ((index: number, answer: PlainAnswer) => void) | undefined;
+  readonly #onFinal: ((index: number, response: PlainResponse) => void) | undefined;
   readonly #key = new ByteSpan();
-  readonly #value = new PlainValue();
+  readonly #value = new FastPathValue();
   #keyspace = 0 as KeyspaceNumber;
-  #open = 0;
+  #pendingCount = 0;
   #resolve: (() => void) | undefined;
 
   /** `onFinal` is called as soon as a response is final, with the response's index in `answers`. */
-  constructor(node: Node, onFinal?: (index: number, answer: PlainAnswer) => void) {
+  constructor(node: Node, onFinal?: (index: number, response: PlainResponse) => void) {
     this.#node = node;
     this.#onFinal = onFinal;
   }
@@ -82,54 +82,58 @@ export class PlainPipeline implements ExpectedAnswers {
 
   /** Resolves when every answer is final. */
   done(): Promise<void> {
-    if (this.#open === 0) return Promise.resolve();
+    if (this.#pendingCount === 0) return Promise.resolve();
     return new Promise((resolve) => {
       this.#resolve = resolve;
     });
   }
 
-  isFinal(answer: number): boolean {
-    return this.#final[answer] === true;
+  isFinal(response: number): boolean {
+    return this.#final[response] === true;
   }
 
   expectValue({ value, context }: FoundCopy, receipt: Receipt): number {
-    const known = this.#known(context, receipt);
+    const known = this.#metadata(context, receipt);
     return this.#expect({ kind: 'value', value: String(value.view()), known });
   }
 
   expectMissing(context: VersionVector | ByteSpan, receipt: Receipt): number {
-    return this.#expect({ kind: 'value', value: undefined, known: this.#known(context, receipt) });
+    return this.#expect({
+      kind: 'value',
+      value: undefined,
+      known: this.#metadata(context, receipt),
+    });
   }
 
   expectWritten(receipt: WriteReceipt, { actor, counter }: Dot, context: ByteSpan): number {
-    const known = this.#known(context, receipt);
+    const known = this.#metadata(context, receipt);
     return this.#expect({ kind: 'written', receipt, dot: { actor, counter }, known });
   }
 
-  confirm(answer: number): void {
-    this.#end(answer);
+  confirm(response: number): void {
+    this.#finalize(response);
   }
 
-  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    this.answers[answer] = { kind: 'corrected', outcome };
-    this.#end(answer);
+  correct(response: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    this.replies[response] = { kind: 'corrected', outcome };
+    this.#finalize(response);
   }
 
-  #known(context: VersionVector | ByteSpan, receipt: Receipt): Known {
+  #metadata(context: VersionVector | ByteSpan, receipt: Receipt): ResponseMetadata {
     return { context: encodeContext(context, this.#keyspace), receipt };
   }
 
-  #expect(answer: PlainAnswer): number {
-    this.#open += 1;
+  #expect(response: PlainResponse): number {
+    this.#pendingCount += 1;
     this.#final.push(false);
-    return this.answers.push(answer) - 1;
+    return this.replies.push(response) - 1;
   }
 
-  #end(answer: number): void {
-    if (this.#final[answer] !== false) throw new Error(`answer ${answer} is final already`);
-    this.#final[answer] = true;
-    this.#open -= 1;
-    this.#onFinal?.(answer, this.answers[answer] as PlainAnswer);
-    if (this.#open === 0) this.#resolve?.();
+  #finalize(response: number): void {
+    if (this.#final[response] !== false) throw new Error(`response ${response} is already final`);
+    this.#final[response] = true;
+    this.#pendingCount -= 1;
+    this.#onFinal?.(response, this.replies[response] as PlainResponse);
+    if (this.#pendingCount === 0) this.#resolve?.();
   }
 }

@@ -1,7 +1,7 @@
-// A client with sessions: for each key it keeps the context of what it has seen, as text, and sends
-// it with every read and write. Each request goes to a random node. The client records what it knew
-// and which answer it got. Half of its reads ask one replica only; without the session such a read
-// may miss a write of the client itself.
+// A client with session guarantees: for each key it keeps the context that it has seen, as text,
+// and sends it with every read and write. Each request goes to a random node. The client records
+// its context and the response. Half of its reads use R = 1; without the session context, such a
+// read could miss the client's own write.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { decodeContext, encodeContext } from '../../src/causality/context.ts';
@@ -24,15 +24,17 @@ export interface SessionOptions {
   readonly name: string;
   readonly operations: number;
   readonly thinkMsMean: number;
-  /** The context that is sent instead of the one that is recorded: for canaries. */
+  /** Returns the context to send in place of the recorded context. Used by canaries. */
   readonly after?: (context: VersionVector) => VersionVector | undefined;
-  /** Told of each acknowledgement, and of each answer to a read, at the moment it arrives. */
+  /**
+   * Witnesses that check each write acknowledgement and each read response as soon as it arrives.
+   */
   readonly ackWitness?: AckWitness;
   readonly readWitness?: ReadWitness;
 }
 
 interface SeenKey {
-  /** Context as text; undefined if the client has not read or written the key. */
+  /** The context as text; undefined if the client has not read or written the key. */
   token: string | undefined;
   readonly written: WriteRecord[];
 }
@@ -81,7 +83,7 @@ export class SessionClient {
       return;
     }
     const values = outcome.kind === 'found' ? outcome.values.map(({ value }) => `${value}`) : [];
-    if (outcome.kind === 'found') this.#history.show(outcome);
+    if (outcome.kind === 'found') this.#history.recordRead(outcome);
     this.#options.readWitness?.check(read, outcome);
     const { context } = outcome;
     const written = [...seen.written];
@@ -98,7 +100,7 @@ export class SessionClient {
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 'default' } as const;
     const request = { keyspace, key: Buffer.from(key), change, context };
     const outcome = await withTimeout(this.#world, this.#history, node.write(request));
-    this.#history.conclude(record, outcome, this.#world.nowMs);
+    this.#history.recordOutcome(record, outcome, this.#world.nowMs);
     if (outcome?.kind !== 'ok') return;
     this.#options.ackWitness?.check(record, outcome.receipt);
     seen.written.push(record);

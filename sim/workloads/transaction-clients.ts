@@ -1,6 +1,7 @@
-// Clients that append their number to two lists in one transaction, or read both in one. So the
-// lists tell which transactions were carried out, and in which order. They must be the same, and
-// whoever read them must have seen how they began (Kingsbury, Alvaro: "Elle", VLDB 2020).
+// Clients that append a number to two lists in one transaction, or read both lists in one
+// transaction. The lists show which transactions were applied, and in which order. The two lists
+// must be equal, and every read must have returned a prefix of the final list (Kingsbury, Alvaro:
+// "Elle", VLDB 2020).
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
@@ -14,7 +15,10 @@ import { withTimeout } from './clients.ts';
 
 const KEYS = ['{pair}one', '{pair}two'];
 const THINK_MS_MAX = 200;
-/** For the last transaction. The nodes may have started a moment ago, and wait for some seconds. */
+/**
+ * Maximum attempts for the final transaction. Nodes that have just started may wait for several
+ * seconds.
+ */
 const TRIES_MAX = 100;
 
 type Read = { readonly items: readonly TransactionItem[]; readonly lists: readonly string[] };
@@ -26,9 +30,9 @@ export class TransactionClients {
   readonly #history: History;
   readonly #keyspace: KeyspaceNumber;
   readonly #random: SimRandom;
-  /** The place of each in this list is its number. */
+  /** The append transactions. The index of each is the number that it appends. */
   readonly #appends: WriteRecord[] = [];
-  /** What transactions have read that were acknowledged. */
+  /** The list values that acknowledged transactions have read. */
   readonly #seen = new Set<string>();
 
   constructor(
@@ -42,7 +46,7 @@ export class TransactionClients {
     this.#random = world.random.fork(`transactions in ${keyspace}`);
   }
 
-  /** One client: it asks any node that is up, until the doors close. */
+  /** Runs one client, which sends requests to any running node until `isOpen` becomes false. */
   async run(): Promise<void> {
     while (this.isOpen) {
       await this.#world.sleep(this.#random.between(1, THINK_MS_MAX));
@@ -58,30 +62,31 @@ export class TransactionClients {
     if (read === undefined) return;
     const { lists } = read;
     const number = this.#appends.length;
-    const items = read.items.map((item, place): TransactionItem => {
-      const value = Buffer.from(`${lists[place]}${number} `);
+    const items = read.items.map((item, index): TransactionItem => {
+      const value = Buffer.from(`${lists[index]}${number} `);
       return isReading ? item : { ...item, change: { kind: 'put', value, expiresAt: 0 } };
     });
     const begun = { value: undefined, seen: undefined, startMs: world.nowMs };
-    // Both keys have the same copies, and the outcome tells the dot of the last one.
+    // Both keys have the same replicas, and the outcome reports the dot of the last key.
     const record = isReading
       ? undefined
       : history.begin({ keyspace, key: KEYS[1] as string, ...begun });
     if (record !== undefined) this.#appends.push(record);
-    const outcome = await this.#carryOut(node, items);
-    if (record !== undefined) history.conclude(record, outcome, world.nowMs);
+    const outcome = await this.#execute(node, items);
+    if (record !== undefined) history.recordOutcome(record, outcome, world.nowMs);
     if (outcome?.kind !== 'ok') return;
     for (const list of lists) this.#seen.add(list);
-    if (lists[0] !== lists[1]) this.#complain(`[${lists}] were read at one moment`);
+    if (lists[0] !== lists[1])
+      this.#reportViolation(`one transaction read two different lists: [${lists}]`);
   }
 
-  /** A disk that takes no writes refuses transactions with an error. */
-  #carryOut(node: Node, items: readonly TransactionItem[]): Promise<WriteOutcome | undefined> {
-    const carrying = node.transact({ keyspace: this.#keyspace, items }, false);
-    return withTimeout(this.#world, this.#history, unlessRefused(carrying));
+  /** Sends the transaction. A node whose disk accepts no writes rejects it with an error. */
+  #execute(node: Node, items: readonly TransactionItem[]): Promise<WriteOutcome | undefined> {
+    const pending = node.transact({ keyspace: this.#keyspace, items }, false);
+    return withTimeout(this.#world, this.#history, unlessRefused(pending));
   }
 
-  /** Undefined if a key has no answer. */
+  /** Reads both keys. Returns undefined if either read gets no response. */
   async #readBoth(node: Node): Promise<Read | undefined> {
     const keyspace = this.#keyspace;
     const reads = await Promise.all(
@@ -98,41 +103,45 @@ export class TransactionClients {
     return { items: all.map(({ item }) => item), lists: all.map(({ list }) => list) };
   }
 
-  /** To be called when all nodes are well. */
+  /** Checks the final lists. Must be called when all nodes are healthy. */
   async finish(): Promise<void> {
     if (this.#appends.length === 0) return;
     const [node] = this.#cluster.running() as [Node];
     let read: Read | undefined;
-    // A transaction that only reads completes the last one, if that was left half done.
+    // A read-only transaction completes the previous transaction if that was left half done.
     for (let isDone = false, tries = 0; !isDone; tries++) {
-      if (tries === TRIES_MAX) return this.#complain('no answer');
+      if (tries === TRIES_MAX)
+        return this.#reportViolation('the final transaction got no response');
       read = await this.#readBoth(node);
-      isDone = read !== undefined && (await this.#carryOut(node, read.items))?.kind === 'ok';
+      isDone = read !== undefined && (await this.#execute(node, read.items))?.kind === 'ok';
       if (!isDone) await this.#world.sleep(THINK_MS_MAX);
     }
     const { lists } = read as Read;
     const [list] = lists as [string];
-    if (lists[0] !== lists[1]) this.#complain(`[${lists}] differ in the end`);
+    if (lists[0] !== lists[1]) this.#reportViolation(`the final lists differ: [${lists}]`);
     for (const seen of this.#seen) {
       if (!list.startsWith(seen))
-        this.#complain(`[${seen}] was read, and is not how ${list} began`);
+        this.#reportViolation(`[${seen}] was read, but is not a prefix of ${list}`);
     }
     const numbers = list.split(' ').slice(0, -1).map(Number);
     for (const [number, { outcome }] of this.#appends.entries()) {
       const count = numbers.filter((each) => each === number).length;
-      const isRight = outcome === 'unknown' ? count < 2 : count === (outcome === 'ok' ? 1 : 0);
-      if (!isRight) this.#complain(`${number} is there ${count} times and was ${outcome}: ${list}`);
+      const isValid = outcome === 'unknown' ? count < 2 : count === (outcome === 'ok' ? 1 : 0);
+      if (!isValid)
+        this.#reportViolation(
+          `append ${number} occurs ${count} times, but its outcome was ${outcome}: ${list}`,
+        );
     }
   }
 
-  #complain(what: string): void {
+  #reportViolation(what: string): void {
     this.#history.violations.push(`not one after another: ${this.#keyspace}/{pair}: ${what}`);
   }
 }
 
-/** Undefined if the node refuses the request, because its disk is late for example. */
-function unlessRefused<T>(asking: Promise<T>): Promise<T | undefined> {
-  return asking.catch((error: unknown) => {
+/** Resolves to undefined if the node rejects the request, for example because its disk is slow. */
+function unlessRefused<T>(request: Promise<T>): Promise<T | undefined> {
+  return request.catch((error: unknown) => {
     if (error instanceof KvorumError) return undefined;
     throw error;
   });

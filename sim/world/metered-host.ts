@@ -44,7 +44,7 @@ export class Meter {
       busyMs: () => this.busyMs,
       after: (ms, run) => clock.after(ms, late(run)),
       about: (ms, run) => clock.about(ms, late(run)),
-      atTurnEnd: (run) => clock.atTurnEnd(run),
+      atTickEnd: (run) => clock.atTickEnd(run),
     };
     return { ...host, clock: metered, network: this.#network(host.network) };
   }

@@ -34,14 +34,14 @@ export class SimBytes {
     this.#length = length;
   }
 
-  become(other: SimBytes): void {
+  copyFrom(other: SimBytes): void {
     this.truncate(0);
     this.write(0, other.#bytes.subarray(0, other.#length));
   }
 
   clone(): SimBytes {
     const copy = new SimBytes();
-    copy.become(this);
+    copy.copyFrom(this);
     return copy;
   }
 }

@@ -4,7 +4,7 @@
 
 import type { Clock, Timer } from '../../src/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
-import type { SimLife } from './sim-life.ts';
+import type { SimProcess } from './sim-process.ts';
 
 /** The wall time at which every world begins: 2026-01-01. */
 export const WALL_MS_AT_START = 1_767_225_600_000;
@@ -83,11 +83,11 @@ export class SimQuartz {
 
 export class SimClock implements Clock {
   readonly #quartz: SimQuartz;
-  readonly #life: SimLife;
+  readonly #process: SimProcess;
 
-  constructor(quartz: SimQuartz, life: SimLife) {
+  constructor(quartz: SimQuartz, life: SimProcess) {
     this.#quartz = quartz;
-    this.#life = life;
+    this.#process = life;
   }
 
   monotonicMs(): number {
@@ -103,7 +103,7 @@ export class SimClock implements Clock {
   }
 
   after(ms: number, run: () => void): Timer {
-    return new SimTimer(ms, run, this, this.#quartz, this.#life);
+    return new SimTimer(ms, run, this, this.#quartz, this.#process);
   }
 
   about(ms: number, run: () => void): Timer {
@@ -111,23 +111,23 @@ export class SimClock implements Clock {
   }
 
   /** A simulated event-loop tick ends after one microsecond. */
-  atTurnEnd(run: () => void): void {
-    this.#life.after(0, 'turn end', run);
+  atTickEnd(run: () => void): void {
+    this.#process.after(0, 'turn end', run);
   }
 }
 
 class SimTimer implements Timer {
   readonly #clock: SimClock;
   readonly #quartz: SimQuartz;
-  readonly #life: SimLife;
+  readonly #process: SimProcess;
   readonly #dueMs: number;
   #run: (() => void) | undefined;
   #sleep: Timer;
 
-  constructor(ms: number, run: () => void, clock: SimClock, quartz: SimQuartz, life: SimLife) {
+  constructor(ms: number, run: () => void, clock: SimClock, quartz: SimQuartz, life: SimProcess) {
     this.#clock = clock;
     this.#quartz = quartz;
-    this.#life = life;
+    this.#process = life;
     this.#dueMs = clock.monotonicMs() + ms;
     this.#run = run;
     this.#sleep = this.#sleepFor(ms);
@@ -140,7 +140,7 @@ class SimTimer implements Timer {
 
   #sleepFor(ms: number): Timer {
     const worldMs = this.#quartz.worldMs(Math.max(0, ms));
-    return this.#life.after(worldMs, 'timer', () => this.#wake());
+    return this.#process.after(worldMs, 'timer', () => this.#wake());
   }
 
   /**

@@ -10,13 +10,13 @@
 const RESEND_MS_MIN = 200;
 const RESEND_MS_MAX = 120_000;
 
-export interface Way {
+export interface ConnectionPath {
   isCut(): boolean;
   after(ms: number, label: string, run: () => void): void;
 }
 
 export class SimConnection {
-  readonly #way: Way;
+  readonly #path: ConnectionPath;
   /** Time of the first frame that got through; undefined while the connection is being opened. */
   #openedMs: number | undefined;
   /**
@@ -28,7 +28,7 @@ export class SimConnection {
    * Deliveries of the frames that were in flight when the cut began. These frames arrive before the
    * queued frames.
    */
-  #swallowed: (() => void)[] = [];
+  #inFlightAtCut: (() => void)[] = [];
   /**
    * Whether the owner has abandoned the connection, because it noticed the loss or opened a new
    * connection.
@@ -37,8 +37,8 @@ export class SimConnection {
   /** Whether the remote end is gone, so that no more frames are delivered. */
   isReset = false;
 
-  constructor(way: Way) {
-    this.#way = way;
+  constructor(path: ConnectionPath) {
+    this.#path = path;
   }
 
   /** The time at which the connection was opened; Infinity if it is not open. */
@@ -63,7 +63,7 @@ export class SimConnection {
 
   /** Queues a frame that was in flight during a cut for delivery after the retransmission. */
   carryAgain(deliver: () => void): void {
-    if (this.isStalled) this.#swallowed.push(deliver);
+    if (this.isStalled) this.#inFlightAtCut.push(deliver);
   }
 
   /**
@@ -74,14 +74,14 @@ export class SimConnection {
     if (this.#openedMs === undefined || this.isGivenUp) return;
     if (pauseMs === RESEND_MS_MIN && this.#waiting !== undefined) return;
     this.#waiting ??= [];
-    this.#way.after(pauseMs, 'sends again', () => {
+    this.#path.after(pauseMs, 'sends again', () => {
       if (this.isGivenUp) return;
-      if (this.#way.isCut()) {
+      if (this.#path.isCut()) {
         this.stall(Math.min(2 * pauseMs, RESEND_MS_MAX));
         return;
       }
-      const waiting = [...this.#swallowed, ...(this.#waiting ?? [])];
-      this.#swallowed = [];
+      const waiting = [...this.#inFlightAtCut, ...(this.#waiting ?? [])];
+      this.#inFlightAtCut = [];
       this.#waiting = undefined;
       for (const deliver of waiting) deliver();
     });
@@ -90,6 +90,6 @@ export class SimConnection {
   giveUp(): void {
     this.isGivenUp = true;
     this.#waiting = [];
-    this.#swallowed = [];
+    this.#inFlightAtCut = [];
   }
 }

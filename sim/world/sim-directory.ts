@@ -6,7 +6,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import type { SimFile } from './sim-file.ts';
-import type { SimLife } from './sim-life.ts';
+import type { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
 
 export type NameChange =
@@ -30,7 +30,7 @@ export interface DiskPace {
 export const SSD: DiskPace = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.02, syncMs: 0.3 };
 
 /** The default disk capacity, which exceeds what any simulated run writes. */
-const PLENTY_BYTES = 1024 ** 4;
+const DEFAULT_CAPACITY_BYTES = 1024 ** 4;
 
 /** Wildcard file name that makes a fault apply to any file. */
 export const ANY_FILE = '*';
@@ -44,10 +44,10 @@ export class SimDirectory {
   #changes: NameChange[] = [];
   readonly #failingSyncs = new Set<string>();
   readonly #failingReads = new Set<string>();
-  #capacityBytes = PLENTY_BYTES;
+  #capacityBytes = DEFAULT_CAPACITY_BYTES;
   #pace = SSD;
   /** The process run that holds the directory lock. */
-  lockedBy: SimLife | undefined;
+  lockedBy: SimProcess | undefined;
 
   constructor(random: SimRandom) {
     this.#random = random;
@@ -87,7 +87,7 @@ export class SimDirectory {
     return [...this.#changes];
   }
 
-  harden(changes: readonly NameChange[]): void {
+  makeDurable(changes: readonly NameChange[]): void {
     const hardened = new Set(changes.filter((change) => this.#changes.includes(change)));
     for (const change of hardened) apply(change, this.#durable);
     this.#changes = this.#changes.filter((change) => !hardened.has(change));
@@ -173,7 +173,7 @@ export class SimDirectory {
 
   /** Limits the total size of all files; undefined for a practically unlimited disk. */
   setCapacity(bytes: number | undefined): void {
-    this.#capacityBytes = bytes ?? PLENTY_BYTES;
+    this.#capacityBytes = bytes ?? DEFAULT_CAPACITY_BYTES;
   }
 
   usedBytes(): number {
@@ -199,16 +199,16 @@ export class SimDirectory {
   }
 
   /** Names of files that have flipped bits, or may have them after a crash. */
-  rottenNames(): string[] {
+  corruptFileNames(): string[] {
     const files = [...this.#live, ...this.#durable];
-    return [...new Set(files.filter(([, file]) => file.isRotten).map(([name]) => name))];
+    return [...new Set(files.filter(([, file]) => file.isCorrupt).map(([name]) => name))];
   }
 
   /** Flips one bit of a durable byte silently. */
-  rot(name: string, offset: number, bit = 0): void {
+  flipBit(name: string, offset: number, bit = 0): void {
     const file = this.#live.get(name);
     assert(file !== undefined, `there is a file ${name} to rot`);
-    file.rot(offset, bit);
+    file.flipBit(offset, bit);
   }
 
   /** Returns a random operation latency with the given mean. */

@@ -154,7 +154,7 @@ test('an injected read fault fails once, and a flipped bit is silent', async () 
   machine.directory.failNextRead();
   await world.settle(rejects(file.read(0, 1), (error) => hasCode(error, 'IO_ERROR')));
   deepEqual(await world.settle(file.read(0, 700)), synced);
-  machine.directory.rot('log', 5);
+  machine.directory.flipBit('log', 5);
   notDeepEqual(await world.settle(file.read(0, 700)), synced);
   deepEqual((await world.settle(file.read(0, 5))).toString(), 'sssss');
 });

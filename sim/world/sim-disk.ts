@@ -11,15 +11,15 @@ import type { Disk, DiskFile, DiskLock, DiskSpace } from '../../src/host/host.ts
 import { diskError } from '../../src/host/node-disk-file.ts';
 import { type SimDirectory, THE_DIRECTORY } from './sim-directory.ts';
 import { SimFile } from './sim-file.ts';
-import { IN_LINE_MS, type SimLife } from './sim-life.ts';
+import { ORDERING_GAP_MS, type SimProcess } from './sim-process.ts';
 
 export class SimDisk implements Disk {
   readonly #directory: SimDirectory;
-  readonly #life: SimLife;
+  readonly #process: SimProcess;
 
-  constructor(directory: SimDirectory, life: SimLife) {
+  constructor(directory: SimDirectory, life: SimProcess) {
     this.#directory = directory;
-    this.#life = life;
+    this.#process = life;
   }
 
   create(name: string): Promise<DiskFile> {
@@ -29,13 +29,13 @@ export class SimDisk implements Disk {
       if (this.#directory.freeBytes() === 0) throw failure(name, 'ENOSPC');
       const file = new SimFile();
       this.#directory.change({ kind: 'create', name, file });
-      return new SimDiskFile(name, file, this.#directory, this.#life);
+      return new SimDiskFile(name, file, this.#directory, this.#process);
     });
   }
 
   open(name: string): Promise<DiskFile> {
     return this.#perform(`opens ${name}`, () => {
-      return new SimDiskFile(name, this.#existing(name), this.#directory, this.#life);
+      return new SimDiskFile(name, this.#existing(name), this.#directory, this.#process);
     });
   }
 
@@ -60,9 +60,9 @@ export class SimDisk implements Disk {
   syncDirectory(): Promise<void> {
     const changes = this.#directory.changes();
     const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
-    return this.#life.perform(delayMs, 'synced its directory', () => {
+    return this.#process.perform(delayMs, 'synced its directory', () => {
       if (this.#directory.takeDirectoryFault()) throw failure(THE_DIRECTORY, 'EIO');
-      this.#directory.harden(changes);
+      this.#directory.makeDurable(changes);
     });
   }
 
@@ -77,15 +77,15 @@ export class SimDisk implements Disk {
     return this.#perform('locks its directory', () => {
       if (this.#directory.lockedBy !== undefined) {
         const fix = 'Stop the other node, or give this one a data directory of its own (--data).';
-        throw new KvorumError('DIRECTORY_LOCKED', `${this.#life.node} is in use`, fix);
+        throw new KvorumError('DIRECTORY_LOCKED', `${this.#process.node} is in use`, fix);
       }
-      this.#directory.lockedBy = this.#life;
+      this.#directory.lockedBy = this.#process;
       return { release: () => this.#perform('unlocks its directory', () => this.#unlock()) };
     });
   }
 
   #unlock(): void {
-    if (this.#directory.lockedBy === this.#life) this.#directory.lockedBy = undefined;
+    if (this.#directory.lockedBy === this.#process) this.#directory.lockedBy = undefined;
   }
 
   #existing(name: string): SimFile {
@@ -96,7 +96,7 @@ export class SimDisk implements Disk {
 
   #perform<T>(label: string, act: () => T): Promise<T> {
     const delayMs = this.#directory.drawMs(this.#directory.pace.appendMs);
-    return this.#life.perform(delayMs, label, act);
+    return this.#process.perform(delayMs, label, act);
   }
 }
 
@@ -104,7 +104,7 @@ class SimDiskFile implements DiskFile {
   readonly name: string;
   readonly #file: SimFile;
   readonly #directory: SimDirectory;
-  readonly #life: SimLife;
+  readonly #process: SimProcess;
   #isClosed = false;
   /**
    * The time at which the last change completes. Changes complete in the order in which they
@@ -112,11 +112,11 @@ class SimDiskFile implements DiskFile {
    */
   #lastChangeEndsMs = 0;
 
-  constructor(name: string, file: SimFile, directory: SimDirectory, life: SimLife) {
+  constructor(name: string, file: SimFile, directory: SimDirectory, life: SimProcess) {
     this.name = name;
     this.#file = file;
     this.#directory = directory;
-    this.#life = life;
+    this.#process = life;
   }
 
   size(): number {
@@ -124,9 +124,9 @@ class SimDiskFile implements DiskFile {
   }
 
   append(bytes: Buffer): Promise<void> {
-    if (!this.#life.isAlive) return this.#never();
+    if (!this.#process.isAlive) return this.#never();
     const append = this.#file.beginAppend(bytes);
-    return this.#inTurn(`appended ${bytes.length} to ${this.name}`, () => {
+    return this.#performInOrder(`appended ${bytes.length} to ${this.name}`, () => {
       if (bytes.length <= this.#directory.freeBytes()) return this.#file.finishAppend(append);
       this.#file.finishAppend(append, this.#directory.drawShortWrite());
       throw failure(this.name, 'ENOSPC');
@@ -134,13 +134,15 @@ class SimDiskFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    if (!this.#life.isAlive) return this.#never();
+    if (!this.#process.isAlive) return this.#never();
     const cut = this.#file.beginTruncation(length);
-    return this.#inTurn(`cut ${this.name} to ${length}`, () => this.#file.finishTruncation(cut));
+    return this.#performInOrder(`cut ${this.name} to ${length}`, () =>
+      this.#file.finishTruncation(cut),
+    );
   }
 
   writeThrough(bytes: Buffer, offset: number): Promise<void> {
-    if (!this.#life.isAlive) return this.#never();
+    if (!this.#process.isAlive) return this.#never();
     const write = this.#file.beginWrite(offset, bytes);
     const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `wrote ${bytes.length} through to ${this.name}`, () => {
@@ -165,18 +167,18 @@ class SimDiskFile implements DiskFile {
   }
 
   readNow(into: Buffer, offset: number): number | undefined {
-    if (!this.#life.isAlive || !this.#directory.drawIsInMemory()) return undefined;
+    if (!this.#process.isAlive || !this.#directory.drawIsInMemory()) return undefined;
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
     return this.#file.read(offset, into.length).copy(into);
   }
 
   sync(): Promise<void> {
-    const covered = this.#file.done();
+    const covered = this.#file.completedChanges();
     const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `synced ${this.name}`, () => {
-      if (!this.#directory.takeSyncFault(this.name)) return this.#file.harden(covered);
-      this.#file.giveUp(covered);
+      if (!this.#directory.takeSyncFault(this.name)) return this.#file.makeDurable(covered);
+      this.#file.failSync(covered);
       throw failure(this.name, 'EIO');
     });
   }
@@ -187,15 +189,15 @@ class SimDiskFile implements DiskFile {
     });
   }
 
-  #inTurn(label: string, act: () => void): Promise<void> {
-    const nowMs = this.#life.nowMs;
+  #performInOrder(label: string, act: () => void): Promise<void> {
+    const nowMs = this.#process.nowMs;
     const ownEndMs = nowMs + this.#directory.drawMs(this.#directory.pace.appendMs);
-    this.#lastChangeEndsMs = Math.max(ownEndMs, this.#lastChangeEndsMs + IN_LINE_MS);
+    this.#lastChangeEndsMs = Math.max(ownEndMs, this.#lastChangeEndsMs + ORDERING_GAP_MS);
     return this.#perform(this.#lastChangeEndsMs - nowMs, label, act);
   }
 
   #perform<T>(delayMs: number, label: string, act: () => T): Promise<T> {
-    return this.#life.perform(delayMs, label, () => {
+    return this.#process.perform(delayMs, label, () => {
       if (this.#isClosed) throw failure(this.name, 'EBADF');
       return act();
     });

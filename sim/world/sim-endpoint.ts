@@ -10,7 +10,7 @@ import {
   type Sender,
 } from '../../src/host/host.ts';
 import { SimConnection } from './sim-connection.ts';
-import type { SimLife } from './sim-life.ts';
+import type { SimProcess } from './sim-process.ts';
 
 const CLOSE_MS = 0.05;
 
@@ -26,9 +26,9 @@ export interface Carrier {
 
 export class SimEndpoint implements Endpoint {
   readonly address: Address;
-  readonly life: SimLife;
+  readonly life: SimProcess;
   /** Peers that have a connection with this endpoint and would notice if it closed. */
-  readonly spokenTo = new Set<Address>();
+  readonly connectedPeers = new Set<Address>();
   /** Peers for which a connection-loss notification is pending. */
   readonly lossesDue = new Set<Address>();
   readonly #receiver: Receiver;
@@ -39,7 +39,7 @@ export class SimEndpoint implements Endpoint {
   };
   #isClosed = false;
 
-  constructor(address: Address, receiver: Receiver, life: SimLife, carrier: Carrier) {
+  constructor(address: Address, receiver: Receiver, life: SimProcess, carrier: Carrier) {
     this.address = address;
     this.#receiver = receiver;
     this.life = life;
@@ -84,7 +84,7 @@ export class SimEndpoint implements Endpoint {
    * Passes a frame to the receiver in a buffer that is overwritten after the call, so that code
    * that retains a view of the buffer fails.
    */
-  hear(frame: Buffer, from: Sender): void {
+  deliver(frame: Buffer, from: Sender): void {
     if (this.#isClosed) return;
     const view = Buffer.from(frame);
     this.#receiver.onFrame(view, from);

@@ -19,7 +19,7 @@ import type { SimTrace } from './sim-trace.ts';
  * Number of events between real event-loop ticks, which let the process handle its timers and
  * signals.
  */
-const STEPS_PER_TURN = 1_000;
+const STEPS_PER_TICK = 1_000;
 
 export class SimEvent {
   readonly atUs: number;
@@ -39,7 +39,7 @@ export class SimEvent {
     return this.#run === undefined;
   }
 
-  runs(run: () => void): this {
+  withCallback(run: () => void): this {
     this.#run = run;
     return this;
   }
@@ -48,7 +48,7 @@ export class SimEvent {
     this.#run = undefined;
   }
 
-  happen(): void {
+  fire(): void {
     const run = this.#run;
     this.#run = undefined;
     run?.();
@@ -83,7 +83,7 @@ export class SimEvents {
     assert(delayMs >= 0 && Number.isFinite(delayMs), 'a delay is finite and not negative');
     const us = this.#nowUs + Math.max(1, Math.ceil(delayMs * 1000));
     const at = { us, tieBreak: this.#random.u32(), sequence: this.#sequence++ };
-    const event = new SimEvent(at, label).runs(run);
+    const event = new SimEvent(at, label).withCallback(run);
     push(this.#heap, event);
     return event;
   }
@@ -107,13 +107,13 @@ export class SimEvents {
     this.#nowUs = event.atUs;
     this.#trace.note(event.atUs, event.label);
     try {
-      event.happen();
+      event.fire();
     } catch (error) {
       const where = `at ${this.nowMs} ms, in "${event.label}"`;
       throw new Error(`${where}: ${messageOf(error)}`, { cause: error });
     }
     this.#steps += 1;
-    await (this.#steps % STEPS_PER_TURN === 0 ? turnOfEventLoop() : drainPromiseJobs());
+    await (this.#steps % STEPS_PER_TICK === 0 ? yieldToEventLoop() : drainPromiseJobs());
     return true;
   }
 
@@ -141,7 +141,7 @@ async function drainPromiseJobs(): Promise<void> {
 }
 
 /** Resolves after the real event loop has completed a tick, which also drains all promise jobs. */
-export function turnOfEventLoop(): Promise<void> {
+export function yieldToEventLoop(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 

@@ -45,7 +45,7 @@ export class SimFile {
   readonly #live: SimBytes;
   #changes: Change[] = [];
   readonly #writes = new Set<Write>();
-  readonly #rot = new Rot();
+  readonly #bitFlips = new BitFlips();
 
   constructor(durable = new SimBytes()) {
     this.#durable = durable;
@@ -60,12 +60,12 @@ export class SimFile {
     return this.#durable.length;
   }
 
-  get isRotten(): boolean {
-    return this.#rot.isThere;
+  get isCorrupt(): boolean {
+    return this.#bitFlips.hasFlips;
   }
 
   read(offset: number, length: number): Buffer {
-    return this.#rot.over(this.#live.read(offset, length), offset);
+    return this.#bitFlips.applyTo(this.#live.read(offset, length), offset);
   }
 
   beginAppend(bytes: Buffer): Append {
@@ -90,11 +90,11 @@ export class SimFile {
   finishTruncation(cut: Truncation): void {
     cut.isDone = true;
     this.#live.truncate(cut.length);
-    this.#rot.clear(cut.length);
+    this.#bitFlips.clear(cut.length);
   }
 
   beginWrite(offset: number, bytes: Buffer): Write {
-    assert(this.#changes.length === 0, 'what was appended is synced before a write goes through');
+    assert(this.#changes.length === 0, 'appends are synced before a write-through begins');
     assert(offset <= this.length, `a write at ${offset} of ${this.length} bytes leaves no hole`);
     const write = { offset, bytes };
     this.#writes.add(write);
@@ -107,7 +107,7 @@ export class SimFile {
     const bytes = write.bytes.subarray(0, length);
     this.#live.write(write.offset, bytes);
     this.#durable.write(write.offset, bytes);
-    this.#rot.clear(write.offset, write.offset + length);
+    this.#bitFlips.clear(write.offset, write.offset + length);
   }
 
   /** Marks a write as failed. Its bytes stay visible to readers until the next crash. */
@@ -119,11 +119,11 @@ export class SimFile {
   /**
    * Returns the completed changes, which a sync would make durable if it started at this moment.
    */
-  done(): Change[] {
+  completedChanges(): Change[] {
     return this.#changes.filter(isDone);
   }
 
-  harden(changes: readonly Change[]): void {
+  makeDurable(changes: readonly Change[]): void {
     for (const change of changes) {
       if (change.isPending) apply(change, this.#durable);
       change.isPending = false;
@@ -132,7 +132,7 @@ export class SimFile {
   }
 
   /** Handles a failed sync of `changes`, which will never become durable. */
-  giveUp(changes: readonly Change[]): void {
+  failSync(changes: readonly Change[]): void {
     for (const change of changes) change.isPending = false;
     this.#forgetSettled();
   }
@@ -149,14 +149,14 @@ export class SimFile {
       garble(this.#durable, { from: neverSyncedFrom, to: this.#durable.length }, random);
     }
     this.#changes = [];
-    this.#live.become(this.#durable);
-    this.#rot.clear(this.#durable.length);
+    this.#live.copyFrom(this.#durable);
+    this.#bitFlips.clear(this.#durable.length);
   }
 
   /** Flips one bit of a durable byte for all later reads. */
-  rot(offset: number, bit: number): void {
+  flipBit(offset: number, bit: number): void {
     assert(offset < this.#durable.length, `rot at ${offset} of ${this.#durable.length} bytes`);
-    this.#rot.flip(offset, bit);
+    this.#bitFlips.flip(offset, bit);
   }
 
   /** Returns a copy of the file with the same durable bytes and no injected corruption. */
@@ -250,11 +250,11 @@ function garble(bytes: SimBytes, { from, to }: Range, random: SimRandom): void {
  * show what was written, and so that the simulator knows when the corruption is gone: after the
  * file is removed or truncated, or the same offset is overwritten.
  */
-class Rot {
+class BitFlips {
   /** Maps a byte offset to the mask of its flipped bits. */
   readonly #masks = new Map<number, number>();
 
-  get isThere(): boolean {
+  get hasFlips(): boolean {
     return this.#masks.size > 0;
   }
 
@@ -269,9 +269,9 @@ class Rot {
    * Applies the flipped bits to `bytes`, which the caller owns and which begin at `offset` in the
    * file.
    */
-  over(bytes: Buffer, offset: number): Buffer {
-    for (const [place, mask] of this.#masks) {
-      const at = place - offset;
+  applyTo(bytes: Buffer, offset: number): Buffer {
+    for (const [position, mask] of this.#masks) {
+      const at = position - offset;
       if (at >= 0 && at < bytes.length) bytes[at] = (bytes[at] as number) ^ mask;
     }
     return bytes;
@@ -279,8 +279,8 @@ class Rot {
 
   /** Clears the flips between `from` and `to`, after those bytes were overwritten or truncated. */
   clear(from: number, to = Number.POSITIVE_INFINITY): void {
-    for (const place of this.#masks.keys()) {
-      if (place >= from && place < to) this.#masks.delete(place);
+    for (const position of this.#masks.keys()) {
+      if (position >= from && position < to) this.#masks.delete(position);
     }
   }
 }

@@ -98,13 +98,13 @@ test('an additional draw in one stream does not shift another', () => {
 });
 
 test('random numbers are evenly distributed', () => {
-  const dice = new SimRandom('fair');
-  const draws = Array.from({ length: 20_000 }, () => dice.between(1, 6));
+  const rng = new SimRandom('fair');
+  const draws = Array.from({ length: 20_000 }, () => rng.between(1, 6));
   for (let face = 1; face <= 6; face++) {
     const share = draws.filter((draw) => draw === face).length / draws.length;
     ok(Math.abs(share - 1 / 6) < 0.01, `${face}: ${share}`);
   }
-  const mean = draws.reduce((sum) => sum + dice.exponential(10), 0) / draws.length;
+  const mean = draws.reduce((sum) => sum + rng.exponential(10), 0) / draws.length;
   ok(Math.abs(mean - 10) < 0.3, `mean ${mean}`);
 });
 
@@ -137,7 +137,7 @@ test("a timer follows its machine's clock, even when that clock is slowed", asyn
   await world.runFor(500);
   world.node('n1').quartz.setDrift(-500_000);
   await world.runFor(900);
-  equal(firedMs, 0, 'half speed: 950 ms have passed for it');
+  equal(firedMs, 0, 'at half speed, only 950 ms have passed locally');
   await world.runFor(200);
   ok(firedMs >= dueMs && firedMs < dueMs + 1, `${firedMs} for ${dueMs}`);
 });
@@ -146,16 +146,16 @@ test('after a crash no timer fires and no promise settles; the machine boots aga
   const world = new SimWorld(1);
   const machine = world.node('n1');
   const host = machine.boot();
-  const signs: string[] = [];
-  host.clock.after(10, () => signs.push('timer'));
-  void host.disk.create('a').then(() => signs.push('create'));
-  void host.network.open('n1:7000' as Address, new Listener()).then(() => signs.push('open'));
+  const observed: string[] = [];
+  host.clock.after(10, () => observed.push('timer'));
+  void host.disk.create('a').then(() => observed.push('create'));
+  void host.network.open('n1:7000' as Address, new Listener()).then(() => observed.push('open'));
   machine.crash();
-  void host.disk.list().then(() => signs.push('list after the crash'));
-  host.clock.after(1, () => signs.push('timer after the crash'));
+  void host.disk.list().then(() => observed.push('list after the crash'));
+  host.clock.after(1, () => observed.push('timer after the crash'));
   host.log.error('from-the-grave');
   await world.runFor(1000);
-  equal(signs.join(), '');
+  equal(observed.join(), '');
   equal(world.logLines().length, 0);
   equal(world.network.listening().length, 0);
   await world.settle(machine.boot().disk.list());
@@ -175,7 +175,7 @@ test('a paused node receives nothing until it resumes, then everything in order'
   world.node('n1').resume();
   await world.runFor(1);
   equal(fired.join(), '10,20,30');
-  ok(host.clock.monotonicMs() - from >= 1000, 'time went by');
+  ok(host.clock.monotonicMs() - from >= 1000, 'time passed during the pause');
 });
 
 test('a world that runs out of events fails with its seed', async () => {

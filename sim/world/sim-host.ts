@@ -13,7 +13,7 @@
 
 import { assert } from '../../src/base/assert.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';
-import { SimEvents, turnOfEventLoop } from './sim-events.ts';
+import { SimEvents, yieldToEventLoop } from './sim-events.ts';
 import { type LogLine, SimMachine } from './sim-machine.ts';
 import { SimNetwork } from './sim-network.ts';
 import { SimRandom } from './sim-random.ts';
@@ -34,24 +34,24 @@ export class SimWorld {
   /** RNG for the test itself, independent of the nodes' RNGs. */
   readonly random: SimRandom;
   readonly network: SimNetwork;
-  readonly #dice: SimRandom;
+  readonly #rootRandom: SimRandom;
   readonly #trace: SimTrace;
   readonly #events: SimEvents;
   readonly #machines = new Map<string, SimMachine>();
   readonly #linesKept: number;
-  readonly #hear: SimOptions['hear'];
+  readonly #onLogLine: SimOptions['hear'];
   #logLines: LogLine[] = [];
   #isRunning = false;
 
   constructor(seed: number, options: SimOptions = {}) {
     this.seed = seed;
     this.#linesKept = options.linesKept ?? 1000;
-    this.#hear = options.hear;
-    this.#dice = new SimRandom(seed);
-    this.random = this.#dice.fork('test');
+    this.#onLogLine = options.hear;
+    this.#rootRandom = new SimRandom(seed);
+    this.random = this.#rootRandom.fork('test');
     this.#trace = new SimTrace(this.#linesKept);
-    this.#events = new SimEvents(this.#dice.fork('events'), this.#trace);
-    this.network = new SimNetwork(this.#events, this.#dice.fork('network'));
+    this.#events = new SimEvents(this.#rootRandom.fork('events'), this.#trace);
+    this.network = new SimNetwork(this.#events, this.#rootRandom.fork('network'));
   }
 
   get nowMs(): number {
@@ -68,8 +68,8 @@ export class SimWorld {
       machine = new SimMachine(name, {
         events: this.#events,
         network: this.network,
-        random: this.#dice.fork(`node ${name}`),
-        log: (line) => this.#keep(line),
+        random: this.#rootRandom.fork(`node ${name}`),
+        log: (line) => this.#recordLogLine(line),
       });
       this.#machines.set(name, machine);
     }
@@ -118,10 +118,10 @@ export class SimWorld {
    * Runs the world until `condition()` returns true, checking after every event. Rejects in the
    * same cases as `settle()`.
    */
-  runUntil(isSo: () => boolean, withinMs = SETTLE_MS_MAX): Promise<void> {
+  runUntil(condition: () => boolean, withinMs = SETTLE_MS_MAX): Promise<void> {
     const limitUs = this.#events.nowUs + Math.ceil(withinMs * 1000);
     return this.#run(async () => {
-      while (!isSo()) {
+      while (!condition()) {
         if (await this.#events.step(limitUs)) continue;
         const where = `seed ${this.seed}, ${this.nowMs} ms`;
         throw new Error(`${where}: what was waited for did not happen within ${withinMs} ms`);
@@ -152,19 +152,19 @@ export class SimWorld {
   }
 
   async #run(body: () => Promise<void>): Promise<void> {
-    assert(!this.#isRunning, 'only one at a time runs the world; within it, use sleep()');
+    assert(!this.#isRunning, 'the world is not already running; inside a run, use sleep()');
     this.#isRunning = true;
     try {
-      await turnOfEventLoop();
+      await yieldToEventLoop();
       await body();
     } finally {
       this.#isRunning = false;
     }
   }
 
-  #keep(line: LogLine): void {
+  #recordLogLine(line: LogLine): void {
     this.#events.note(`${line.node} ${line.level} ${line.event} ${JSON.stringify(line.fields)}`);
-    this.#hear?.(line);
+    this.#onLogLine?.(line);
     this.#logLines.push(line);
     if (this.#logLines.length > 2 * this.#linesKept) {
       this.#logLines = this.#logLines.slice(-this.#linesKept);

@@ -17,8 +17,8 @@ export class SimJobs implements Jobs {
    * Maps a job name to a promise that resolves when the most recently started job with that name
    * has finished.
    */
-  readonly #lastTurns = new Map<string, Promise<unknown>>();
-  readonly #open = new Set<{ pacer: JobPacer; reject(error: KvorumError): void }>();
+  readonly #queueTails = new Map<string, Promise<unknown>>();
+  readonly #activeJobs = new Set<{ pacer: JobPacer; reject(error: KvorumError): void }>();
   #isClosed = false;
 
   constructor(disk: Disk, clock: Clock, bodies: JobBodies) {
@@ -27,29 +27,29 @@ export class SimJobs implements Jobs {
     this.#bodies = bodies;
   }
 
-  start(name: string, order: unknown): Job {
+  start(name: string, request: unknown): Job {
     const body = this.#bodies[name] as JobBody;
-    const copy = structuredClone(order);
+    const copy = structuredClone(request);
     const pacer = new JobPacer(this.#clock);
     const { promise, resolve, reject } = Promise.withResolvers<unknown>();
     const aborted = Promise.withResolvers<void>();
     let isAborted = false;
     if (this.#isClosed) reject(closed());
     const job = { pacer, reject };
-    this.#open.add(job);
+    this.#activeJobs.add(job);
     const run = async () => {
       if (!this.#isClosed && !isAborted) {
         const answered = body(this.#disk, copy, pacer).then(
-          (answer) => resolve(structuredClone(answer)),
+          (response) => resolve(structuredClone(response)),
           reject,
         );
         // An aborted job may never finish, so the next job does not wait for it.
         await Promise.race([answered, aborted.promise]);
       }
-      this.#open.delete(job);
+      this.#activeJobs.delete(job);
     };
-    const lastTurn = this.#lastTurns.get(name) ?? Promise.resolve();
-    this.#lastTurns.set(name, lastTurn.then(run));
+    const queueTail = this.#queueTails.get(name) ?? Promise.resolve();
+    this.#queueTails.set(name, queueTail.then(run));
     return {
       done: promise,
       setPace: (bytesPerSecond) => pacer.setPace(bytesPerSecond),
@@ -65,11 +65,11 @@ export class SimJobs implements Jobs {
   /** Cancels all jobs and waits for them, because a promise cannot be stopped like a thread. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    for (const { pacer, reject } of this.#open) {
+    for (const { pacer, reject } of this.#activeJobs) {
       reject(closed());
       pacer.cancel();
     }
-    await Promise.all(this.#lastTurns.values());
+    await Promise.all(this.#queueTails.values());
   }
 }
 

@@ -1,6 +1,6 @@
 // The link from one simulated node to another, in one direction.
 
-import { IN_LINE_MS } from './sim-life.ts';
+import { ORDERING_GAP_MS } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
 
 export interface LinkQuality {
@@ -39,7 +39,7 @@ export const QUIET_LINK: LinkQuality = {
 
 export class SimLink {
   /** This link's overrides of the network's default quality. */
-  own: Partial<LinkQuality> = {};
+  overrides: Partial<LinkQuality> = {};
   isCut = false;
   #lastArrivalMs = 0;
 
@@ -51,7 +51,7 @@ export class SimLink {
     let delayMs = quality.delayMsMin + random.exponential(quality.delayMsMean);
     if (random.chance(quality.tailChance)) delayMs += random.unit() * quality.tailMs;
     if (random.chance(quality.reorderChance)) return delayMs;
-    this.#lastArrivalMs = Math.max(nowMs + delayMs, this.#lastArrivalMs + IN_LINE_MS);
+    this.#lastArrivalMs = Math.max(nowMs + delayMs, this.#lastArrivalMs + ORDERING_GAP_MS);
     return this.#lastArrivalMs - nowMs;
   }
 }

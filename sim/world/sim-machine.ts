@@ -13,11 +13,11 @@ import { SimDirectory } from './sim-directory.ts';
 import { SimDisk } from './sim-disk.ts';
 import type { SimEvents } from './sim-events.ts';
 import { type JobBodies, SimJobs } from './sim-jobs.ts';
-import { SimLife } from './sim-life.ts';
 import type { SimNetwork } from './sim-network.ts';
+import { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
 
-export interface Surroundings {
+export interface MachineDependencies {
   readonly events: SimEvents;
   readonly network: SimNetwork;
   readonly random: SimRandom;
@@ -39,7 +39,7 @@ const JOB_BODIES: JobBodies = { flush, scrub, compaction };
  * Only the built-in merge functions are available, because user modules would be loaded from the
  * real file system.
  */
-const GUEST_BODIES: JobBodies = { merge };
+const USER_MODULE_BODIES: JobBodies = { merge };
 
 export class SimMachine {
   readonly name: string;
@@ -47,23 +47,23 @@ export class SimMachine {
   readonly directory: SimDirectory;
   /** The machine's hardware clock, which survives crashes. Tests set skew, drift and jumps here. */
   readonly quartz: SimQuartz;
-  readonly #around: Surroundings;
-  #life: SimLife | undefined;
-  #livesCount = 0;
+  readonly #dependencies: MachineDependencies;
+  #process: SimProcess | undefined;
+  #bootCount = 0;
 
-  constructor(name: string, around: Surroundings) {
+  constructor(name: string, dependencies: MachineDependencies) {
     this.name = name;
-    this.#around = around;
-    this.directory = new SimDirectory(around.random.fork('disk'));
-    this.quartz = new SimQuartz(around.events);
+    this.#dependencies = dependencies;
+    this.directory = new SimDirectory(dependencies.random.fork('disk'));
+    this.quartz = new SimQuartz(dependencies.events);
   }
 
   get isUp(): boolean {
-    return this.#life !== undefined;
+    return this.#process !== undefined;
   }
 
   get isPaused(): boolean {
-    return this.#life?.isPaused ?? false;
+    return this.#process?.isPaused ?? false;
   }
 
   /**
@@ -71,11 +71,11 @@ export class SimMachine {
    * `boot()` returns a new host.
    */
   boot(bodies = JOB_BODIES): Host {
-    assert(this.#life === undefined, `${this.name} is down before it boots`);
-    const { events, network, random } = this.#around;
-    const life = new SimLife(this.name, events);
-    this.#life = life;
-    this.#livesCount += 1;
+    assert(this.#process === undefined, `${this.name} is down before it boots`);
+    const { events, network, random } = this.#dependencies;
+    const life = new SimProcess(this.name, events);
+    this.#process = life;
+    this.#bootCount += 1;
     events.note(`${this.name} boots`);
     const clock = new SimClock(this.quartz, life);
     const disk = new SimDisk(this.directory, life);
@@ -83,9 +83,9 @@ export class SimMachine {
       clock,
       disk,
       jobs: new SimJobs(disk, clock, bodies),
-      guests: new SimJobs(disk, clock, GUEST_BODIES),
+      guests: new SimJobs(disk, clock, USER_MODULE_BODIES),
       network: network.seenBy(life),
-      random: random.fork(`life ${this.#livesCount}`),
+      random: random.fork(`life ${this.#bootCount}`),
       log: this.#logOf(life),
     };
   }
@@ -95,37 +95,37 @@ export class SimMachine {
    * afterwards. Unsynced bytes are kept, lost or corrupted. Does nothing if the machine is down.
    */
   crash(): void {
-    const life = this.#life;
+    const life = this.#process;
     if (life === undefined) return;
-    this.#around.events.note(`${this.name} crashes`);
-    this.#life = undefined;
+    this.#dependencies.events.note(`${this.name} crashes`);
+    this.#process = undefined;
     life.end();
     this.directory.crash();
-    this.#around.network.crash(life);
+    this.#dependencies.network.crash(life);
   }
 
   /**
    * Pauses the node: frames, timers and disk operations wait until `resume()`, while time passes.
    */
   pause(): void {
-    this.#life?.pause();
+    this.#process?.pause();
   }
 
   resume(): void {
-    this.#life?.resume();
+    this.#process?.resume();
   }
 
   /** Replaces the disk with an empty disk. The machine must be down. */
   wipeDisk(): void {
-    assert(this.#life === undefined, `${this.name} is down when its disk is replaced`);
-    this.#around.events.note(`${this.name} gets a new disk`);
+    assert(this.#process === undefined, `${this.name} is down when its disk is replaced`);
+    this.#dependencies.events.note(`${this.name} gets a new disk`);
     this.directory.wipe();
   }
 
-  #logOf(life: SimLife): Log {
+  #logOf(life: SimProcess): Log {
     const write = (level: LogLine['level'], event: string, fields: LogFields = {}) => {
       if (!life.isAlive) return;
-      this.#around.log({ atMs: life.nowMs, node: this.name, level, event, fields });
+      this.#dependencies.log({ atMs: life.nowMs, node: this.name, level, event, fields });
     };
     return {
       info: (event, fields) => write('info', event, fields),

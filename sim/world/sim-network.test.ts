@@ -25,7 +25,7 @@ interface Peer {
   readonly endpoint: Endpoint;
 }
 
-async function peerIn(world: SimWorld, name: string): Promise<Peer> {
+async function startPeer(world: SimWorld, name: string): Promise<Peer> {
   const host = world.node(name).boot();
   const heard = new Listener();
   const opened = host.network.open(`${name}:7000` as Address, heard);
@@ -34,7 +34,7 @@ async function peerIn(world: SimWorld, name: string): Promise<Peer> {
 
 async function twoPeers(seed: number): Promise<{ world: SimWorld; one: Peer; two: Peer }> {
   const world = new SimWorld(seed);
-  return { world, one: await peerIn(world, 'n1'), two: await peerIn(world, 'n2') };
+  return { world, one: await startPeer(world, 'n1'), two: await startPeer(world, 'n2') };
 }
 
 test('a one-way cut is silent and leaves the reverse direction open', async () => {
@@ -97,7 +97,7 @@ test('a restarted node receives nothing that was sent to its previous process', 
   one.endpoint.send(two.endpoint.address, Buffer.from('old'));
   await world.runFor(10);
   world.node('n2').crash();
-  const again = await peerIn(world, 'n2');
+  const again = await startPeer(world, 'n2');
   await world.runFor(1_000);
   deepEqual([again.heard.frames, one.heard.lost.length], [[], 1]);
   one.endpoint.send(again.endpoint.address, Buffer.from('new'));
@@ -155,7 +155,7 @@ test('a bad link loses, duplicates, delays and reorders frames as configured', a
   const distinct = new Set(order).size;
   ok(Math.abs(distinct / sent - 0.9) < 0.03, `${distinct} of ${sent} arrived`);
   ok(Math.abs(order.length / distinct - 1.2) < 0.05, `${order.length - distinct} doubles`);
-  const overtaken = order.filter((n, place) => n < (order[place - 1] ?? 0)).length;
+  const overtaken = order.filter((n, index) => n < (order[index - 1] ?? 0)).length;
   ok(overtaken > 100, `${overtaken} out of order`);
 });
 
@@ -175,7 +175,7 @@ test('a receiver that keeps the view of a frame finds it overwritten', async () 
   const host = world.node('n1').boot();
   const receiver = { onFrame: (frame: Buffer) => void kept.push(frame), onLost: () => undefined };
   await world.settle(host.network.open('n1:7000' as Address, receiver));
-  const two = await peerIn(world, 'n2');
+  const two = await startPeer(world, 'n2');
   two.endpoint.send('n1:7000' as Address, Buffer.from('view'));
   await world.runFor(10);
   equal(kept.length, 1);

@@ -16,8 +16,8 @@ import type { Endpoint, Lane, Network, Receiver } from '../../src/host/host.ts';
 import type { SimConnection } from './sim-connection.ts';
 import { type Carrier, SimEndpoint } from './sim-endpoint.ts';
 import type { SimEvents } from './sim-events.ts';
-import type { SimLife } from './sim-life.ts';
 import { type LinkQuality, QUIET_LINK, SimLink } from './sim-link.ts';
+import type { SimProcess } from './sim-process.ts';
 import type { SimRandom } from './sim-random.ts';
 
 const FIRST_EPHEMERAL_PORT = 40_000;
@@ -40,11 +40,11 @@ export class SimNetwork implements Carrier {
   }
 
   /** Returns the network interface for one process run of a node. */
-  seenBy(life: SimLife): Network {
+  seenBy(life: SimProcess): Network {
     return {
       open: (address, receiver, bind = address) =>
         life.perform(BIND_MS, `listens on ${bind}`, () => {
-          checkOwn(life, address, bind);
+          checkLocalAddress(life, address, bind);
           return this.#bind(address, receiver, life);
         }),
     };
@@ -57,7 +57,7 @@ export class SimNetwork implements Carrier {
 
   /** Overrides the default quality for one link in one direction. */
   setLink(from: string, to: string, quality: Partial<LinkQuality>): void {
-    this.#link(from, to).own = quality;
+    this.#link(from, to).overrides = quality;
   }
 
   /** Cuts the link from `from` to `to`; the other direction stays open. */
@@ -100,7 +100,7 @@ export class SimNetwork implements Carrier {
   healAll(): void {
     for (const link of this.#links.values()) {
       link.isCut = false;
-      link.own = {};
+      link.overrides = {};
     }
     this.#isolated.clear();
     this.#events.note('heal all');
@@ -114,7 +114,7 @@ export class SimNetwork implements Carrier {
     this.#events.note(`reset ${one}-${other}`);
     for (const endpoint of this.#endpoints.values()) {
       const far = { [one]: other, [other]: one }[endpoint.life.node];
-      for (const peer of far === undefined ? [] : endpoint.spokenTo) {
+      for (const peer of far === undefined ? [] : endpoint.connectedPeers) {
         if (nodeOf(peer) !== far) continue;
         endpoint.reset(peer);
         endpoint.life.deliver(() => endpoint.lose(peer));
@@ -133,7 +133,7 @@ export class SimNetwork implements Carrier {
   }
 
   /** Closes the endpoints of a process that has ended, and may notify their peers. */
-  crash(life: SimLife): void {
+  crash(life: SimProcess): void {
     for (const endpoint of [...this.#endpoints.values()]) {
       if (endpoint.life === life) this.drop(endpoint);
     }
@@ -142,9 +142,9 @@ export class SimNetwork implements Carrier {
   drop(gone: SimEndpoint): void {
     this.#endpoints.delete(gone.address);
     for (const endpoint of this.#endpoints.values()) {
-      if (!endpoint.spokenTo.delete(gone.address)) continue;
+      if (!endpoint.connectedPeers.delete(gone.address)) continue;
       if (this.#quality.isLikeTcp) endpoint.reset(gone.address);
-      this.#noticeLoss(endpoint, gone.address);
+      this.#notifyLoss(endpoint, gone.address);
     }
   }
 
@@ -158,7 +158,7 @@ export class SimNetwork implements Carrier {
     const link = this.#link(fromNode, toNode);
     const quality = this.#qualityOf(link);
     const what = `${from.address}>${to} ${frame.length} ${crc32(frame)}`;
-    from.spokenTo.add(to);
+    from.connectedPeers.add(to);
     const isLost = this.#random.chance(quality.lossChance);
     const copies = this.#random.chance(quality.duplicateChance) ? 2 : 1;
     const connection = from.connectionTo(to, lane);
@@ -180,7 +180,7 @@ export class SimNetwork implements Carrier {
   #arrive(from: SimEndpoint, to: Address, frame: Buffer, connection: SimConnection): void {
     // The process that now owns the address does not know this connection.
     if (connection.isReset) {
-      if (!connection.isGivenUp) this.#noticeLoss(from, to);
+      if (!connection.isGivenUp) this.#notifyLoss(from, to);
       return;
     }
     if (this.isCutOff(from, to)) {
@@ -191,11 +191,11 @@ export class SimNetwork implements Carrier {
     }
     const endpoint = this.#endpoints.get(to);
     const sender = { address: from.address, machine: from.life.node };
-    if (endpoint === undefined) this.#noticeLoss(from, to);
-    else endpoint.life.deliver(() => endpoint.hear(frame, sender));
+    if (endpoint === undefined) this.#notifyLoss(from, to);
+    else endpoint.life.deliver(() => endpoint.deliver(frame, sender));
   }
 
-  #bind(address: Address, receiver: Receiver, life: SimLife): Endpoint {
+  #bind(address: Address, receiver: Receiver, life: SimProcess): Endpoint {
     const { host, port } = splitAddress(address);
     const bound = joinAddress(host, port === 0 ? this.#nextPort++ : port);
     if (this.#endpoints.has(bound)) {
@@ -211,18 +211,18 @@ export class SimNetwork implements Carrier {
    * Notifies `endpoint`, after a delay, that it has lost its connection to `peer`. At most one
    * notification per peer is pending.
    */
-  #noticeLoss(endpoint: SimEndpoint, peer: Address): void {
+  #notifyLoss(endpoint: SimEndpoint, peer: Address): void {
     const [from, to] = [nodeOf(peer), endpoint.life.node];
     const quality = this.#qualityOf(this.#link(from, to));
-    const isTold = this.#random.chance(quality.lossNoticeChance);
-    if (!isTold || this.isCut(from, to) || endpoint.lossesDue.has(peer)) return;
+    const isNotified = this.#random.chance(quality.lossNoticeChance);
+    if (!isNotified || this.isCut(from, to) || endpoint.lossesDue.has(peer)) return;
     endpoint.lossesDue.add(peer);
     const delayMs = quality.delayMsMin + this.#random.exponential(quality.delayMsMean);
     endpoint.life.after(delayMs, `loses ${peer}`, () => endpoint.lose(peer));
   }
 
   #qualityOf(link: SimLink): LinkQuality {
-    return { ...this.#quality, ...link.own };
+    return { ...this.#quality, ...link.overrides };
   }
 
   #link(from: string, to: string): SimLink {
@@ -240,7 +240,7 @@ export class SimNetwork implements Carrier {
  * Throws unless the addresses belong to the machine. A machine's only address is its name, but it
  * may also bind to `0.0.0.0`.
  */
-function checkOwn({ node }: SimLife, address: Address, bind: Address): void {
+function checkLocalAddress({ node }: SimProcess, address: Address, bind: Address): void {
   if (nodeOf(address) === node && [node, '0.0.0.0'].includes(nodeOf(bind))) return;
   throw new KvorumError('BAD_OPTION', `${node} cannot listen on ${bind}`, `Use ${node}:port.`);
 }

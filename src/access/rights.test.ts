@@ -4,9 +4,9 @@ import { CATALOG } from '../server/resp/command-table.ts';
 import { Rights } from './rights.ts';
 import { needsNewerParser, newUser, rulesOf } from './user.ts';
 import { toRecord } from './user-precedence.ts';
-import { changedUser, userFrom } from './user-rules.ts';
+import { applyAclRules, parseUserRules } from './user-rules.ts';
 
-const userWith = (rules: string) => changedUser(newUser('u'), rules.split(' '), CATALOG);
+const userWith = (rules: string) => applyAclRules(newUser('u'), rules.split(' '), CATALOG);
 const rightsOf = (rules: string) => new Rights(userWith(rules), CATALOG);
 
 test('a rule that denies a Redis command also denies its KV equivalent', () => {
@@ -47,6 +47,6 @@ test('a user may have tens of thousands of patterns, but only a thousand selecto
 
 test('a user with read and write access to `*` and other patterns round-trips', () => {
   for (const rules of ['%R~* %W~* ~a', '%R~* ~a %W~*', '%RW~* %R~a', '(%RW~* ~a +get)']) {
-    deepEqual(userFrom('u', rulesOf(userWith(rules))), userWith(rules), rules);
+    deepEqual(parseUserRules('u', rulesOf(userWith(rules))), userWith(rules), rules);
   }
 });

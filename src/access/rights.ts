@@ -42,7 +42,7 @@ export type Denial =
   | { readonly kind: 'database' | 'key' | 'channel'; readonly name: Buffer };
 
 /** The compiled permissions of one selector. */
-interface Area extends CommandRights {
+interface CompiledSelector extends CommandRights {
   readonly keys: 'all' | readonly KeyTest[];
   readonly channels: 'all' | readonly ChannelTest[];
   readonly keyspaces: 'all' | readonly number[];
@@ -89,13 +89,13 @@ export class Rights {
   readonly mayAll: boolean;
   /** Whether the user may run all commands of the category @admin. */
   readonly isAdmin: boolean;
-  readonly #areas: readonly Area[];
+  readonly #selectors: readonly CompiledSelector[];
 
   constructor({ rights, selectors }: Pick<User, 'rights' | 'selectors'>, catalog: CommandCatalog) {
     const { keys, channels, keyspaces, allowsAll, rules } = rights;
     const isEverywhere = keys === 'all' && channels === 'all' && keyspaces === 'all';
     this.mayAll = isEverywhere && allowsAll && rules.length === 0;
-    this.#areas = [rights, ...selectors].map((selector) => areaOf(selector, catalog));
+    this.#selectors = [rights, ...selectors].map((selector) => compileSelector(selector, catalog));
     this.isAdmin = [...catalog.categories].every(([name, categories]) => {
       return !categories.includes('@admin') || this.allows(name);
     });
@@ -103,7 +103,7 @@ export class Rights {
 
   /** Whether the user may run the command, at least on some keys. */
   allows(command: string): boolean {
-    return this.mayAll || this.#areas.some(({ commands }) => commands.has(command));
+    return this.mayAll || this.#selectors.some(({ commands }) => commands.has(command));
   }
 
   /**
@@ -111,7 +111,8 @@ export class Rights {
    * 0 with `-select`, and such a request must not bypass that rule.
    */
   maySelect(keyspace: number): boolean {
-    if (keyspace === 0 || !this.#areas.some(({ restrictsSelect }) => restrictsSelect)) return true;
+    if (keyspace === 0 || !this.#selectors.some(({ restrictsSelect }) => restrictsSelect))
+      return true;
     const firstArgument = Buffer.from(String(keyspace));
     return this.denial({ command: 'select', firstArgument, keyspaces: [keyspace] }) === undefined;
   }
@@ -125,15 +126,16 @@ export class Rights {
     const { keys = [], channels = [] } = use;
     let denial = NO_COMMAND;
     let furthest = -1;
-    for (const area of this.#areas) {
-      if (!allowsCommand(area, use)) continue;
-      const keyspace = firstDeniedKeyspace(area, use);
+    for (const compiled of this.#selectors) {
+      if (!allowsCommand(compiled, use)) continue;
+      const keyspace = firstDeniedKeyspace(compiled, use);
       if (keyspace !== undefined) {
         denial = { kind: 'database', name: Buffer.from(keyspace) };
         continue;
       }
-      const key = area.keys === 'all' ? -1 : firstDenied(area.keys, keys);
-      const channel = area.channels === 'all' ? -1 : firstDeniedChannel(area.channels, channels);
+      const key = compiled.keys === 'all' ? -1 : firstDenied(compiled.keys, keys);
+      const channel =
+        compiled.channels === 'all' ? -1 : firstDeniedChannel(compiled.channels, channels);
       if (key < 0 && channel < 0) return undefined;
       furthest = Math.max(furthest, key, channel);
     }
@@ -146,9 +148,12 @@ export class Rights {
   }
 }
 
-function allowsCommand(area: Area, { command, firstArgument }: CommandUse): boolean {
-  if (area.commands.has(command)) return true;
-  const allowed = area.firstArguments.get(command);
+function allowsCommand(
+  compiled: CompiledSelector,
+  { command, firstArgument }: CommandUse,
+): boolean {
+  if (compiled.commands.has(command)) return true;
+  const allowed = compiled.firstArguments.get(command);
   if (allowed === undefined || firstArgument === undefined) return false;
   return allowed.has(asciiLowerCase(firstArgument.toString('latin1')));
 }
@@ -157,8 +162,11 @@ function allowsCommand(area: Area, { command, firstArgument }: CommandUse): bool
  * Returns the first denied keyspace as Valkey reports it: its number, or the command name if the
  * command uses all keyspaces.
  */
-function firstDeniedKeyspace(area: Area, { command, keyspaces }: CommandUse): string | undefined {
-  const allowed = area.keyspaces;
+function firstDeniedKeyspace(
+  compiled: CompiledSelector,
+  { command, keyspaces }: CommandUse,
+): string | undefined {
+  const allowed = compiled.keyspaces;
   if (allowed === 'all') return undefined;
   if (keyspaces === 'all') return command;
   return keyspaces?.find((keyspace) => !allowed.includes(keyspace))?.toString();
@@ -212,14 +220,14 @@ function commandRightsOf({ allowsAll, rules }: Selector, catalog: CommandCatalog
       if (isAllowed) commands.add(name);
       else commands.delete(name);
       restrictsSelect ||= !isAllowed && name === 'select';
-      for (const [own, equivalent] of REDIS_EQUIVALENTS) {
-        if (isAllowed && own === command) named.add(own);
-        if (!isAllowed && equivalent === name) named.delete(own);
+      for (const [kvorumCommand, equivalent] of REDIS_EQUIVALENTS) {
+        if (isAllowed && kvorumCommand === command) named.add(kvorumCommand);
+        if (!isAllowed && equivalent === name) named.delete(kvorumCommand);
       }
     }
   }
-  for (const [own, equivalent] of REDIS_EQUIVALENTS) {
-    if (!commands.has(equivalent) && !named.has(own)) commands.delete(own);
+  for (const [kvorumCommand, equivalent] of REDIS_EQUIVALENTS) {
+    if (!commands.has(equivalent) && !named.has(kvorumCommand)) commands.delete(kvorumCommand);
   }
   return { commands, firstArguments, restrictsSelect };
 }
@@ -230,7 +238,7 @@ function commandsOfRule(rule: string, catalog: CommandCatalog): readonly string[
   return rule === '-@blocking' ? [...names, 'wait'] : names;
 }
 
-function areaOf(selector: Selector, catalog: CommandCatalog): Area {
+function compileSelector(selector: Selector, catalog: CommandCatalog): CompiledSelector {
   const keys =
     selector.keys === 'all'
       ? 'all'

@@ -9,7 +9,7 @@
 // read last.
 
 import { DEFAULT_USER, OPEN_USER, rulesOf, type User, type UserRecord } from './user.ts';
-import { userFrom } from './user-rules.ts';
+import { parseUserRules } from './user-rules.ts';
 
 export function toRecord(user: User): UserRecord {
   return { name: user.name, rules: rulesOf(user) };
@@ -49,7 +49,7 @@ export function effectiveUsers(
   const users = new Map([OPEN_USER, ...configured].map((user) => [user.name, user]));
   for (const { name, rules } of records) {
     if (rules === undefined) users.delete(name);
-    else users.set(name, userFrom(name, rules));
+    else users.set(name, parseUserRules(name, rules));
   }
   return users;
 }

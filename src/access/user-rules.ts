@@ -26,10 +26,10 @@ const NO_HASH =
   'The password hash must be exactly 64 characters and contain only lowercase hexadecimal ' +
   'characters';
 const NO_FIRST_ARGUMENT = 'Allowing first-arg of a subcommand is not supported';
-const NEEDLESS_KEYS =
+const REDUNDANT_KEY_PATTERN =
   "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have " +
   "any effect. Try 'resetkeys' to start with an empty list of patterns";
-const NEEDLESS_CHANNELS =
+const REDUNDANT_CHANNEL_PATTERN =
   "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not " +
   "have any effect. Try 'resetchannels' to start with an empty list of channels";
 
@@ -44,12 +44,12 @@ const SELECTORS_MAX = 1_000;
  */
 export class RuleError extends Error {}
 
-export function wrongWord(word: string, why: string): RuleError {
+export function modifierError(word: string, why: string): RuleError {
   return new RuleError(`Error in ACL SETUSER modifier '${word}': ${why}`);
 }
 
 export function noSuchPassword(word: string): RuleError {
-  return wrongWord(word, NO_SUCH_PASSWORD);
+  return modifierError(word, NO_SUCH_PASSWORD);
 }
 
 /**
@@ -63,13 +63,13 @@ const SECRET = /^([0-9a-f]{64}|scrypt:1[0-4]:8:[1-9]:[\w-]{22}:[\w-]{43})$/;
  * applied. Without a catalog all command names are accepted, because another release may have
  * written them.
  */
-export function changedUser(
+export function applyAclRules(
   user: User,
   words: readonly string[],
   catalog: CommandCatalog | undefined,
 ): User {
   const draft = draftOf(user);
-  for (const word of joinedSelectors(words)) applyWord(draft, word, catalog);
+  for (const word of joinSelectors(words)) applyWord(draft, word, catalog);
   return { ...user, ...draft, secrets: [...draft.secrets], rights: draft.rights.toSelector() };
 }
 
@@ -93,12 +93,12 @@ function draftOf({ isOn, isOpen, secrets, rights, selectors }: User): UserDraft 
 /**
  * Parses a user from the output of rulesOf(), which may come from a node with different commands.
  */
-export function userFrom(name: string, rules: string): User {
-  return changedUser(newUser(name), rules.split(' '), undefined);
+export function parseUserRules(name: string, rules: string): User {
+  return applyAclRules(newUser(name), rules.split(' '), undefined);
 }
 
 /** Joins selectors that were sent as several words: `(+get`, `~a*)`. */
-function joinedSelectors(words: readonly string[]): string[] {
+function joinSelectors(words: readonly string[]): string[] {
   const joined: string[] = [];
   const ends = findSelectorEnds(words);
   let open: string | undefined;
@@ -144,7 +144,7 @@ function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | unde
     user.isOpen = lower === 'nopass';
     user.secrets.clear();
   } else if (word.startsWith('#') || word.startsWith('!')) {
-    if (!SECRET.test(secret)) throw wrongWord(word, NO_HASH);
+    if (!SECRET.test(secret)) throw modifierError(word, NO_HASH);
     const wasThere = user.secrets.delete(secret);
     if (word.startsWith('#')) {
       user.isOpen = false;
@@ -153,7 +153,7 @@ function applyWord(user: UserDraft, word: string, catalog: CommandCatalog | unde
   } else if (word.startsWith('(') && word.endsWith(')')) {
     // The limit does not apply to stored users, which are parsed without a catalog.
     if (catalog !== undefined && user.selectors.length >= SELECTORS_MAX) {
-      throw wrongWord(word, `A user has at most ${SELECTORS_MAX} selectors`);
+      throw modifierError(word, `A user has at most ${SELECTORS_MAX} selectors`);
     }
     user.selectors.push(parseSelector(word, catalog));
   } else applyToSelector(user.rights, word, catalog);
@@ -169,7 +169,7 @@ function parseSelector(word: string, catalog: CommandCatalog | undefined): Selec
     return selector.toSelector();
   } catch (error) {
     if (!(error instanceof RuleError)) throw error;
-    throw wrongWord(word, error.message.replace(/^.*?': /, ''));
+    throw modifierError(word, error.message.replace(/^.*?': /, ''));
   }
 }
 
@@ -191,16 +191,17 @@ function applyToSelector(
   else if (word.startsWith('&')) addChannelPattern(selector, word);
   else if (lower.startsWith('db=')) selector.keyspaces = parseKeyspaces(word);
   else {
-    if (!/^[+-]/.test(word) || hasSpace(word.split('|')[1] ?? '')) throw wrongWord(word, SYNTAX);
-    if (catalog !== undefined) refuseUnknown(word, lower.slice(1), catalog);
+    if (!/^[+-]/.test(word) || hasSpace(word.split('|')[1] ?? ''))
+      throw modifierError(word, SYNTAX);
+    if (catalog !== undefined) rejectUnknownCommand(word, lower.slice(1), catalog);
     selector.addCommandRule(lower);
   }
 }
 
 function addKeyPattern({ keys }: SelectorDraft, word: string): void {
-  if (keys === 'all') throw wrongWord(word, NEEDLESS_KEYS);
+  if (keys === 'all') throw modifierError(word, REDUNDANT_KEY_PATTERN);
   const [, letters = '', pattern] = /^(?:~|%(R|W|RW|WR)~)(.*)$/is.exec(word) ?? [];
-  if (pattern === undefined || hasSpace(pattern)) throw wrongWord(word, SYNTAX);
+  if (pattern === undefined || hasSpace(pattern)) throw modifierError(word, SYNTAX);
   const known = keys.get(pattern);
   keys.set(pattern, {
     pattern,
@@ -210,15 +211,15 @@ function addKeyPattern({ keys }: SelectorDraft, word: string): void {
 }
 
 function addChannelPattern({ channels }: SelectorDraft, word: string): void {
-  if (channels === 'all') throw wrongWord(word, NEEDLESS_CHANNELS);
+  if (channels === 'all') throw modifierError(word, REDUNDANT_CHANNEL_PATTERN);
   const pattern = word.slice(1);
-  if (hasSpace(pattern)) throw wrongWord(word, SYNTAX);
+  if (hasSpace(pattern)) throw modifierError(word, SYNTAX);
   channels.add(pattern);
 }
 
 function parseKeyspaces(word: string): readonly number[] {
   const numbers = word.slice('db='.length).split(',');
-  if (!numbers.every((number) => /^\d{1,9}$/.test(number))) throw wrongWord(word, SYNTAX);
+  if (!numbers.every((number) => /^\d{1,9}$/.test(number))) throw modifierError(word, SYNTAX);
   return [...new Set(numbers.map(Number))].sort((a, b) => a - b);
 }
 
@@ -227,12 +228,12 @@ export function hasSpace(text: string): boolean {
   return /[ \t-\r\0]/.test(text);
 }
 
-function refuseUnknown(word: string, name: string, catalog: CommandCatalog): void {
-  if (name.split('|').length > 2) throw wrongWord(word, NO_FIRST_ARGUMENT);
+function rejectUnknownCommand(word: string, name: string, catalog: CommandCatalog): void {
+  if (name.split('|').length > 2) throw modifierError(word, NO_FIRST_ARGUMENT);
   const isKnown = name.startsWith('@')
     ? [...CATEGORIES, ...MISSING_CATEGORIES].includes(name.slice(1))
     : isKnownCommand(word, name, catalog);
-  if (!isKnown) throw wrongWord(word, UNKNOWN_COMMAND);
+  if (!isKnown) throw modifierError(word, UNKNOWN_COMMAND);
 }
 
 function isKnownCommand(word: string, name: string, catalog: CommandCatalog): boolean {

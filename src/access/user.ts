@@ -21,7 +21,7 @@ export interface User {
   readonly isOn: boolean;
   /** Whether any password is accepted (`nopass`). */
   readonly isOpen: boolean;
-  /** Hashes of its passwords: see changedUser(). */
+  /** The user's password hashes; see applyAclRules(). */
   readonly secrets: readonly string[];
   readonly rights: Selector;
   readonly selectors: readonly Selector[];
@@ -64,14 +64,14 @@ export const OPEN_USER: User = {
   rights: EVERYTHING,
 };
 
-/** The words of the user, which newUser() and changedUser() read back. */
+/** Serializes a user as ACL SETUSER words, which parseUserRules() reads back. */
 export function rulesOf({ isOn, isOpen, secrets, rights, selectors }: User): string {
   return [
     isOn ? 'on' : 'off',
     ...(isOpen ? ['nopass'] : []),
     ...secrets.map((secret) => `#${secret}`),
-    selectorText(rights),
-    ...selectors.map((each) => `(${selectorText(each)})`),
+    formatSelector(rights),
+    ...selectors.map((each) => `(${formatSelector(each)})`),
   ].join(' ');
 }
 
@@ -83,35 +83,36 @@ export function needsNewerParser({ rules = '' }: UserRecord): boolean {
   return / (db=|resetdbs)|\xA0/.test(rules);
 }
 
-function selectorText(selector: Selector): string {
-  const keys = keysText(selector);
-  const channels = selector.channels === 'all' ? ['&*'] : ['resetchannels', channelsText(selector)];
-  const keyspaces = selector.keyspaces === 'all' ? '' : keyspacesText(selector);
-  const parts = [keys, ...channels, keyspaces, commandsText(selector)];
+function formatSelector(selector: Selector): string {
+  const keys = formatKeyRules(selector);
+  const channels =
+    selector.channels === 'all' ? ['&*'] : ['resetchannels', formatChannelRules(selector)];
+  const keyspaces = selector.keyspaces === 'all' ? '' : formatKeyspaceRules(selector);
+  const parts = [keys, ...channels, keyspaces, formatCommandRules(selector)];
   return parts.filter((part) => part !== '').join(' ');
 }
 
-export function keyspacesText({ keyspaces }: Selector): string {
+export function formatKeyspaceRules({ keyspaces }: Selector): string {
   if (keyspaces === 'all') return 'alldbs';
   return keyspaces.length === 0 ? 'resetdbs' : `db=${keyspaces.join(',')}`;
 }
 
-export function keysText({ keys }: Selector): string {
+export function formatKeyRules({ keys }: Selector): string {
   if (keys === 'all') return '~*';
   // In a list, `~*` is written as `%RW~*`, because no pattern may follow `~*`.
-  const texts = keys.map(patternText);
+  const texts = keys.map(formatKeyPattern);
   return texts.map((text) => (text === '~*' && texts.length > 1 ? '%RW~*' : text)).join(' ');
 }
 
-export function channelsText({ channels }: Selector): string {
+export function formatChannelRules({ channels }: Selector): string {
   return channels === 'all' ? '&*' : channels.map((pattern) => `&${pattern}`).join(' ');
 }
 
-export function commandsText({ allowsAll, rules }: Selector): string {
+export function formatCommandRules({ allowsAll, rules }: Selector): string {
   return [allowsAll ? '+@all' : '-@all', ...rules].join(' ');
 }
 
-function patternText({ pattern, mayRead, mayWrite }: KeyPattern): string {
+function formatKeyPattern({ pattern, mayRead, mayWrite }: KeyPattern): string {
   if (mayRead && mayWrite) return `~${pattern}`;
   return `%${mayRead ? 'R' : ''}${mayWrite ? 'W' : ''}~${pattern}`;
 }

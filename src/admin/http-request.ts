@@ -6,11 +6,11 @@ import { text } from 'node:stream/consumers';
 import { ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
 import { badOption } from '../config/bad-option.ts';
-import { timeoutMsIn } from '../config/node-setting.ts';
-import { type Login, loginFrom, loginIn, withoutLogin } from './login.ts';
-import { NodeRefusal } from './node-refusal.ts';
-import { HTTP_URL_EXAMPLE, withGuess } from './node-urls.ts';
-import { authorities } from './trusted-certificates.ts';
+import { parseTimeoutMs } from '../config/node-setting.ts';
+import { type Login, loginFrom, parseLogin, withoutLogin } from './login.ts';
+import { NodeError } from './node-refusal.ts';
+import { explainDerivedUrl, HTTP_URL_EXAMPLE } from './node-urls.ts';
+import { loadTrustedAuthorities } from './trusted-certificates.ts';
 
 export interface HttpFlags {
   readonly url: string;
@@ -20,7 +20,7 @@ export interface HttpFlags {
 
 type Method = 'GET' | 'POST' | 'PATCH' | 'DELETE';
 
-export interface NodeCall {
+export interface NodeRequest {
   readonly url: URL;
   readonly method: Method;
   /** Maximum time without any data from the node. */
@@ -70,55 +70,54 @@ export async function sendJson(
 ): Promise<unknown> {
   const { url } = flags;
   if (!/^https?:\/\/[^/]/.test(url) || !URL.canParse(url)) {
-    const fix = `Give --url or KVORUM_HTTP_URL one such as ${HTTP_URL_EXAMPLE}.`;
+    const fix = `Set --url or KVORUM_HTTP_URL to a URL like ${HTTP_URL_EXAMPLE}.`;
     throw badOption(`"${withoutLogin(url)}" is not the HTTP address of a node`, fix);
   }
   const { origin, pathname, search, hash } = new URL(url);
   if (`${pathname}${search}${hash}` !== '/') {
-    throw badOption(`--url says more than where ${origin} is`, `Write ${origin}.`);
+    throw badOption(`--url has a path, query or fragment after ${origin}`, `Write ${origin}.`);
   }
-  const timeoutMs = timeoutMsIn(flags.timeout);
-  return await askNode({ url: new URL(path, url), method, timeoutMs, body }).catch((error) => {
-    throw withGuess(error, url, process.env);
+  const timeoutMs = parseTimeoutMs(flags.timeout);
+  return await requestJson({ url: new URL(path, url), method, timeoutMs, body }).catch((error) => {
+    throw explainDerivedUrl(error, url, process.env);
   });
 }
 
 /** Sends a request and parses the JSON response. Rejects as fetchJson() does. */
-export async function askNode(call: NodeCall): Promise<unknown> {
-  const answer = await openAnswer(call);
+export async function requestJson(call: NodeRequest): Promise<unknown> {
+  const response = await openResponse(call);
   try {
-    return JSON.parse(await text(answer));
+    return JSON.parse(await text(response));
   } catch (error) {
-    throw answerError(call, error);
+    throw toRequestError(call, error);
   }
 }
 
 /**
- * Sends a request, and resolves with the answer, to be read as a stream. Rejects as fetchJson().
- * What breaks off the stream later becomes an error for people by answerError(). All requests of
- * the command line go through here.
+ * Sends a request and resolves with the response stream. Rejects as fetchJson() does. Pass later
+ * stream errors to toRequestError(). All HTTP requests of the command line use this function.
  */
-export async function openAnswer(call: NodeCall): Promise<IncomingMessage> {
-  const answer = await answerHead(call).catch((error) => {
-    throw answerError(call, error);
+export async function openResponse(call: NodeRequest): Promise<IncomingMessage> {
+  const response = await sendRequest(call).catch((error) => {
+    throw toRequestError(call, error);
   });
-  const { statusCode: status = 0 } = answer;
-  if (status >= 200 && status < 300) return answer;
-  const body = await text(answer).catch((error) => {
-    throw answerError(call, error);
+  const { statusCode: status = 0 } = response;
+  if (status >= 200 && status < 300) return response;
+  const body = await text(response).catch((error) => {
+    throw toRequestError(call, error);
   });
-  throw errorIn(call.url.origin, status, body);
+  throw parseErrorResponse(call.url.origin, status, body);
 }
 
-async function answerHead(call: NodeCall): Promise<IncomingMessage> {
+async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { method, timeoutMs, body } = call;
-  const { user, password } = call.login ?? loginIn(call.url) ?? loginFrom(process.env) ?? {};
+  const { user, password } = call.login ?? parseLogin(call.url) ?? loginFrom(process.env) ?? {};
   const auth = password === undefined ? null : `${user}:${password}`;
   const url = new URL(call.url);
   url.username = url.password = '';
   const isEncrypted = url.protocol === 'https:';
   const send = isEncrypted ? (await import('node:https')).request : request;
-  const ca = isEncrypted ? (call.ca ?? (await authorities())) : undefined;
+  const ca = isEncrypted ? (call.ca ?? (await loadTrustedAuthorities())) : undefined;
   return new Promise((resolve, reject) => {
     let answer: IncomingMessage | undefined;
     const options = { method, timeout: timeoutMs, agent: false, auth, ca, headers: call.headers };
@@ -127,39 +126,39 @@ async function answerHead(call: NodeCall): Promise<IncomingMessage> {
       resolve(response);
     });
     sent.on('error', reject);
-    sent.on('timeout', () => (answer ?? sent).destroy(new Silence()));
+    sent.on('timeout', () => (answer ?? sent).destroy(new SocketTimeout()));
     if (body instanceof Readable) pipeline(body, sent, (error) => error && reject(error));
     else sent.end(body === undefined ? undefined : JSON.stringify(body));
   });
 }
 
 /** Marks a socket timeout, which is reported as NO_ANSWER. */
-class Silence extends Error {}
+class SocketTimeout extends Error {}
 
 /**
  * Parses the error in a response body. A body without an error description did not come from a
  * node.
  */
-function errorIn(url: string, status: number, body: string): KvorumError {
-  const { code, message, fix } = problemIn(body);
+function parseErrorResponse(url: string, status: number, body: string): KvorumError {
+  const { code, message, fix } = parseProblem(body);
   if (code === 'NO_SUCH_PATH') {
     const release = `${url} runs a release that cannot do this: ${message}`;
-    return new NodeRefusal('BAD_OPTION', release, 'Update that node, or ask an updated one.');
+    return new NodeError('BAD_OPTION', release, 'Update that node, or ask an updated one.');
   }
   if (message !== undefined && code === 'LOGIN_REFUSED') {
     const how =
       'Set KVORUM_USER and KVORUM_PASSWORD, or give --url http://user:password@host:port.';
-    return new NodeRefusal(code, message, how);
+    return new NodeError(code, message, how);
   }
   if (message !== undefined && fix !== undefined) {
     const known = ERROR_CODES.find((each) => each === code);
-    return new NodeRefusal(known ?? (status < 500 ? 'BAD_OPTION' : 'UNREACHABLE'), message, fix);
+    return new NodeError(known ?? (status < 500 ? 'BAD_OPTION' : 'UNREACHABLE'), message, fix);
   }
   const what = `${url} answered ${status}: ${body.slice(0, 200)}`;
   return new KvorumError('UNREACHABLE', what, 'Check that this is the HTTP address of a node.');
 }
 
-function problemIn(body: string): Readonly<Record<string, string | undefined>> {
+function parseProblem(body: string): Readonly<Record<string, string | undefined>> {
   try {
     return JSON.parse(body);
   } catch (error) {
@@ -168,16 +167,17 @@ function problemIn(body: string): Readonly<Record<string, string | undefined>> {
 }
 
 /** Returns the error for a request or response stream that failed because of `cause`. */
-export function answerError({ url, timeoutMs }: NodeCall, cause: unknown): KvorumError {
-  if (cause instanceof Silence) {
+export function toRequestError({ url, timeoutMs }: NodeRequest, cause: unknown): KvorumError {
+  if (cause instanceof SocketTimeout) {
     const message = `${url.origin} did not answer within ${timeoutMs} ms`;
-    return new KvorumError('NO_ANSWER', message, 'See whether the node is overloaded.', cause);
+    return new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.', cause);
   }
   const fault = tlsFault(cause instanceof Error && 'code' in cause && cause.code);
   const fix =
     fault === undefined
-      ? 'Start a cluster with kvorum dev, or say where a node is: --url or KVORUM_HTTP_URL.'
-      : 'Give the authority of the nodes with --ca, or see docs/operating/tls.md.';
+      ? 'Start a cluster with kvorum dev, or give the address of a node with --url or ' +
+        'KVORUM_HTTP_URL.'
+      : 'Give the certificate authority of the nodes with --ca, or see docs/operating/tls.md.';
   const message = `cannot talk to ${url.origin}: ${fault ?? messageOf(cause)}`;
   return new KvorumError('UNREACHABLE', message, fix, cause);
 }

@@ -3,8 +3,8 @@
 // the machine could read it.
 
 import { DEFAULT_USER } from '../access/user.ts';
-import { decodedPart, type Login } from '../client/node-url.ts';
-import { passwordIn, userSources } from '../config/user-sources.ts';
+import { decodeUrlPart, type Login } from '../client/node-url.ts';
+import { readPassword, userSources } from '../config/user-sources.ts';
 
 export type { Login };
 
@@ -15,14 +15,14 @@ export function loginFrom(environment: NodeJS.ProcessEnv): Login | undefined {
   const settings = new Map(
     value === undefined ? [] : [['password-file', { value, from }] as const],
   );
-  const found = passwordIn(userSources({ settings, password }));
+  const found = readPassword(userSources({ settings, password }));
   return found === undefined ? undefined : { user: KVORUM_USER ?? DEFAULT_USER, password: found };
 }
 
 /** Returns the credentials in a URL, or undefined if it has none. Throws BAD_OPTION. */
-export function loginIn({ username, password }: URL): Login | undefined {
+export function parseLogin({ username, password }: URL): Login | undefined {
   if (username === '' && password === '') return undefined;
-  return { user: decodedPart(username) || DEFAULT_USER, password: decodedPart(password) };
+  return { user: decodeUrlPart(username) || DEFAULT_USER, password: decodeUrlPart(password) };
 }
 
 /** Returns the URL with its user and password masked, for display. */

@@ -1,7 +1,7 @@
 import { equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
-import { httpUrl, redisUrl, withGuess } from './node-urls.ts';
+import { explainDerivedUrl, httpUrl, redisUrl } from './node-urls.ts';
 
 test('one variable is enough for both kinds of commands', () => {
   const cases = [
@@ -30,7 +30,7 @@ test('a URL without a port is left to the command; without a variable there is a
 test('the error for an unreachable derived port says where the port came from', () => {
   const error = new KvorumError('UNREACHABLE', 'nobody there', 'Start it.');
   const fixOf = (url: string, environment: Parameters<typeof redisUrl>[0]) => {
-    return (withGuess(error, url, environment) as KvorumError).fix;
+    return (explainDerivedUrl(error, url, environment) as KvorumError).fix;
   };
   const http = { KVORUM_HTTP_URL: 'http://kv:8080' };
   match(fixOf('redis://kv:7080', http), /in KVORUM_HTTP_URL: .*set KVORUM_URL too/);

@@ -11,26 +11,28 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export const HTTP_URL_EXAMPLE = 'http://127.0.0.1:8001';
 
 export function redisUrl({ KVORUM_URL: own, KVORUM_HTTP_URL: other }: Environment): string {
-  return own ?? (other && besideOf(other, 'redis', -HTTP_OFFSET)) ?? 'redis://127.0.0.1:7001';
+  return own ?? (other && deriveUrl(other, 'redis', -HTTP_OFFSET)) ?? 'redis://127.0.0.1:7001';
 }
 
 export function httpUrl({ KVORUM_HTTP_URL: own, KVORUM_URL: other }: Environment): string {
-  return own ?? (other && besideOf(other, 'http', HTTP_OFFSET)) ?? HTTP_URL_EXAMPLE;
+  return own ?? (other && deriveUrl(other, 'http', HTTP_OFFSET)) ?? HTTP_URL_EXAMPLE;
 }
 
 /**
  * Returns the error of a command, with added advice if `url` was derived from the other URL
  * variable.
  */
-export function withGuess(error: unknown, url: string, environment: Environment): unknown {
+export function explainDerivedUrl(error: unknown, url: string, environment: Environment): unknown {
   const { KVORUM_URL: redis, KVORUM_HTTP_URL: http } = environment;
   const isOne = (redis === undefined) !== (http === undefined);
   const guess = redis === undefined ? redisUrl(environment) : httpUrl(environment);
   const isGuess = isOne && url === guess && url !== (redis ?? http);
   if (!isGuess || !hasCode(error, 'UNREACHABLE')) return error;
-  const [given, lacking] =
+  const [setVariable, missingVariable] =
     redis === undefined ? ['KVORUM_HTTP_URL', 'KVORUM_URL'] : ['KVORUM_URL', 'KVORUM_HTTP_URL'];
-  const fix = `Its port follows from that in ${given}: if it is another one, set ${lacking} too.`;
+  const fix =
+    `The port was derived from the port in ${setVariable}: if it is wrong, set ` +
+    `${missingVariable} too.`;
   return new KvorumError('UNREACHABLE', error.message, fix, error.cause);
 }
 
@@ -38,12 +40,12 @@ export function withGuess(error: unknown, url: string, environment: Environment)
  * Derives the node's URL for the other protocol by offsetting the port. Returns `text` unchanged if
  * it is invalid or has no port, so that the command reports the problem.
  */
-function besideOf(text: string, scheme: 'redis' | 'http', distance: number): string {
+function deriveUrl(text: string, scheme: 'redis' | 'http', portOffset: number): string {
   const whole = text.includes('://') ? text : `redis://${text}`;
   const url = URL.canParse(whole) ? new URL(whole) : undefined;
   if (url === undefined || url.port === '') return text;
   const { hostname, password, port, protocol, username } = url;
   const login = password === '' ? '' : `${username}:${password}@`;
   const isEncrypted = protocol === 'rediss:' || protocol === 'https:';
-  return `${scheme}${isEncrypted ? 's' : ''}://${login}${hostname}:${Number(port) + distance}`;
+  return `${scheme}${isEncrypted ? 's' : ''}://${login}${hostname}:${Number(port) + portOffset}`;
 }

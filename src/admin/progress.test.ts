@@ -1,18 +1,18 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { Progress, progressText } from './progress.ts';
+import { formatProgress, Progress } from './progress.ts';
 
 test('progress shows the amount done, the rate and the remaining time', () => {
   const from = { share: 0.25, keys: 1_000, bytes: 1_000 };
   const done = { share: 0.5, keys: 6_000, bytes: 2_000_000 };
-  equal(progressText(from, done, 5), '50%, 6,000 keys, 1.9 MB, 1,000 a second, 10 s left');
-  equal(progressText({}, { keys: 1 }, 1), '1 key, 1 a second');
-  equal(progressText({}, { share: 0.001, bytes: 500 }, 1), '0%, 500 B', 'too early to tell');
-  equal(progressText(done, done, 1), '50%, 6,000 keys, 1.9 MB, 0 a second', 'it stands still');
+  equal(formatProgress(from, done, 5), '50%, 6,000 keys, 1.9 MB, 1,000 a second, 10 s left');
+  equal(formatProgress({}, { keys: 1 }, 1), '1 key, 1 a second');
+  equal(formatProgress({}, { share: 0.001, bytes: 500 }, 1), '0%, 500 B', 'too early to tell');
+  equal(formatProgress(done, done, 1), '50%, 6,000 keys, 1.9 MB, 0 a second', 'stalled');
 });
 
 test('a terminal gets an updating line, a log gets lines, and a nightly job nothing', (t) => {
-  const said = (isTTY: boolean, isForTerminals: boolean) => {
+  const captureOutput = (isTTY: boolean, isForTerminals: boolean) => {
     let nowMs = 0;
     t.mock.method(performance, 'now', () => nowMs);
     const written: string[] = [];
@@ -26,7 +26,7 @@ test('a terminal gets an updating line, a log gets lines, and a nightly job noth
     return written;
   };
   const changing = ['\r\x1b[Kread: 25%, 15 s left', '\r\x1b[Kread: 50%, 10 s left', '\r\x1b[K'];
-  deepEqual(said(true, true), changing);
-  deepEqual(said(false, false), ['read: 50%, 10 s left\n']);
-  deepEqual(said(false, true), []);
+  deepEqual(captureOutput(true, true), changing);
+  deepEqual(captureOutput(false, false), ['read: 50%, 10 s left\n']);
+  deepEqual(captureOutput(false, true), []);
 });

@@ -1,7 +1,7 @@
 // Progress of a long-running command, printed to standard error: one updating line on a terminal,
 // otherwise a line every ten seconds or nothing. Standard output stays free for data.
 
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 
 const TERMINAL_MS = 250;
 const ELSEWHERE_MS = 10_000;
@@ -10,7 +10,7 @@ const WINDOW_MS = 5_000;
 /** Minimum completed fraction for which the remaining time is estimated. */
 const SHARE_MIN = 0.01;
 
-export interface Done {
+export interface ProgressState {
   /** Completed fraction, between 0 and 1; undefined if the total is unknown. */
   readonly share?: number;
   readonly keys?: number;
@@ -29,7 +29,7 @@ export class Progress {
   readonly #periodMs: number;
   readonly #startedMs = performance.now();
   #shownMs = performance.now();
-  readonly #past: (Done & { readonly atMs: number })[] = [{ atMs: this.#startedMs }];
+  readonly #samples: (ProgressState & { readonly atMs: number })[] = [{ atMs: this.#startedMs }];
   #hasLine = false;
 
   /** `what` labels the operation, such as `read`. */
@@ -48,16 +48,16 @@ export class Progress {
   }
 
   /** Reports the progress. Output is throttled, so this may be called at any rate. */
-  show(done: Done): void {
+  show(done: ProgressState): void {
     const atMs = performance.now();
     if (atMs - this.#shownMs < this.#periodMs) return;
     this.#shownMs = atMs;
-    while (this.#past.length > 1 && atMs - (this.#past[1]?.atMs ?? 0) > WINDOW_MS) {
-      this.#past.shift();
+    while (this.#samples.length > 1 && atMs - (this.#samples[1]?.atMs ?? 0) > WINDOW_MS) {
+      this.#samples.shift();
     }
-    const { atMs: fromMs, ...from } = this.#past[0] ?? { atMs: this.#startedMs };
-    this.#past.push({ ...done, atMs });
-    const line = `${this.#what}: ${progressText(from, done, (atMs - fromMs) / 1_000)}`;
+    const { atMs: fromMs, ...from } = this.#samples[0] ?? { atMs: this.#startedMs };
+    this.#samples.push({ ...done, atMs });
+    const line = `${this.#what}: ${formatProgress(from, done, (atMs - fromMs) / 1_000)}`;
     this.#stream.write(this.#stream.isTTY ? `\r\x1b[K${line}` : `${line}\n`);
     this.#hasLine = this.#stream.isTTY;
   }
@@ -70,29 +70,34 @@ export class Progress {
 }
 
 /** Formats the current progress and the rate since the earlier state `from`. */
-export function progressText(from: Done, { share, keys, bytes }: Done, seconds: number): string {
+export function formatProgress(
+  from: ProgressState,
+  { share, keys, bytes }: ProgressState,
+  seconds: number,
+): string {
   const parts: string[] = [];
   if (share !== undefined) parts.push(`${Math.floor(100 * share)}%`);
-  if (keys !== undefined) parts.push(keysText(keys));
-  if (bytes !== undefined) parts.push(sizeText(bytes));
-  if (keys !== undefined) parts.push(`${numberText((keys - (from.keys ?? 0)) / seconds)} a second`);
+  if (keys !== undefined) parts.push(formatKeyCount(keys));
+  if (bytes !== undefined) parts.push(formatByteSize(bytes));
+  if (keys !== undefined)
+    parts.push(`${formatInteger((keys - (from.keys ?? 0)) / seconds)} a second`);
   const gained = (share ?? 0) - (from.share ?? 0);
   if (share !== undefined && share >= SHARE_MIN && gained > 0) {
-    parts.push(`${durationText(((1 - share) * seconds) / gained)} left`);
+    parts.push(`${formatSeconds(((1 - share) * seconds) / gained)} left`);
   }
   return parts.join(', ');
 }
 
-export function keysText(count: number): string {
-  return `${numberText(count)} ${count === 1 ? 'key' : 'keys'}`;
+export function formatKeyCount(count: number): string {
+  return `${formatInteger(count)} ${count === 1 ? 'key' : 'keys'}`;
 }
 
 /** Formats 1234567 as `1,234,567`. */
-export function numberText(value: number): string {
+export function formatInteger(value: number): string {
   return Math.round(value).toLocaleString('en-US');
 }
 
-export function durationText(seconds: number): string {
+export function formatSeconds(seconds: number): string {
   const whole = Math.max(0, Math.round(seconds));
   if (whole < 100) return `${whole} s`;
   const minutes = Math.round(whole / 60);

@@ -9,7 +9,7 @@ const { KVORUM_CA } = process.env;
 if (KVORUM_CA) file = { path: KVORUM_CA, from: 'KVORUM_CA' };
 
 export function addCaOption(command: Command): Command {
-  const help = 'PEM file with the authority of the nodes, for https:// and rediss://';
+  const help = 'PEM file with the certificate authority of the nodes, for https:// and rediss://';
   return command.option('--ca <file>', help, (path: string) => {
     file = { path, from: '--ca' };
     return path;
@@ -17,6 +17,6 @@ export function addCaOption(command: Command): Command {
 }
 
 /** Resolves with undefined if the defaults of Node.js apply. Rejects with BAD_OPTION. */
-export async function authorities(): Promise<Buffer | undefined> {
+export async function loadTrustedAuthorities(): Promise<Buffer | undefined> {
   return file && readAuthorities(file);
 }

@@ -19,10 +19,10 @@ async function script(t: TestContext, body: string) {
   return { program, out: () => readFile(out, 'utf8') };
 }
 
-function refused(running: Promise<void>, says: RegExp): Promise<void> {
+function assertFails(running: Promise<void>, expected: RegExp): Promise<void> {
   return rejects(running, (error) => {
     ok(hasCode(error, 'SCALING_FAILED'), String(error));
-    match(`${error.message} (${error.fix})`, says);
+    match(`${error.message} (${error.fix})`, expected);
     return true;
   });
 }
@@ -31,7 +31,7 @@ test('a program gets the count and names as plain text, and no node settings', a
   const { program, out } = await script(t, 'printf "%s\\n" "$#" "$@" >"$out"; env >>"$out"');
   const environment = { PATH: process.env.PATH, KVORUM_NODE_ID: 'n1', KVORUM_DATA: '/data' };
   const provider = commandProvider({ program, environment });
-  equal(provider.leaverAmong(['n1', 'n2', 'n7']), 'n7');
+  equal(provider.chooseLeaver(['n1', 'n2', 'n7']), 'n7');
   const gone = ['n5', '$(touch oops); `id`'];
   await provider.provide({ nodes: 4, present: ['n1', 'n2', 'n3', 'n4'], gone }, NEVER);
   const lines = (await out()).split('\n');
@@ -47,18 +47,21 @@ test('errors quote a failing program and explain one that cannot start', async (
   const { program } = await script(t, 'echo trying; echo "no quota left" >&2; exit 3');
   const { env } = process;
   const failing = commandProvider({ program, environment: env });
-  await refused(
+  await assertFails(
     failing.provide(FIVE, NEVER),
-    /scale it ended with 3: no quota left \(Run it by hand/,
+    /scale it exited with 3: no quota left \(Run it by hand/,
   );
   const missing = commandProvider({ program: `${program} --fast`, environment: env });
-  await refused(missing.provide(FIVE, NEVER), /ENOENT.*\(Set scale-command to an executable file/);
+  await assertFails(
+    missing.provide(FIVE, NEVER),
+    /ENOENT.*\(Set scale-command to the path of an executable/,
+  );
 });
 
 test('a hanging program is killed along with its children', async (t) => {
   const { program, out } = await script(t, 'sleep 60 & echo $! >"$out"; wait');
   const provider = commandProvider({ program, environment: process.env, timeoutMs: 300 });
-  await refused(provider.provide(FIVE, NEVER), /did not end within 0.3 s/);
+  await assertFails(provider.provide(FIVE, NEVER), /did not finish within 0.3 s/);
   const sleeper = Number(await out());
   ok(sleeper > 0);
   const isRunning = async () => {
@@ -76,7 +79,10 @@ test('a program that belongs to another user, as by sudo, is left alone', async 
     return kill.call(process, pid, signal);
   });
   const provider = commandProvider({ program, environment: process.env, timeoutMs: 300 });
-  await refused(provider.provide(FIVE, NEVER), /did not end within 0.3 s, and belongs to another/);
+  await assertFails(
+    provider.provide(FIVE, NEVER),
+    /did not finish within 0.3 s, and belongs to another/,
+  );
   process.kill(Number(await out()), 'SIGKILL');
 });
 

@@ -30,7 +30,7 @@ export interface CommandOptions {
 export function commandProvider(options: CommandOptions): MachineProvider {
   return {
     title: `command ${options.program}`,
-    leaverAmong: lastOf,
+    chooseLeaver: lastOf,
     provide: (target, signal) => runProgram(options, target, signal),
   };
 }
@@ -52,26 +52,26 @@ async function runProgram(
       output = (output + text).slice(-OUTPUT_MAX);
     });
   }
-  const late = AbortSignal.timeout(timeoutMs);
+  const timeout = AbortSignal.timeout(timeoutMs);
   const foreign = Promise.withResolvers<'foreign'>();
   const stop = () => {
-    if (!endGroup(child)) foreign.resolve('foreign');
+    if (!terminateGroup(child)) foreign.resolve('foreign');
   };
-  const ends = [signal, late];
-  for (const each of ends) each.addEventListener('abort', stop);
+  const abortSignals = [signal, timeout];
+  for (const each of abortSignals) each.addEventListener('abort', stop);
   if (signal.aborted) stop();
   try {
-    const ending = await Promise.race([endingOf(child), foreign.promise]);
-    if (ending === 0) return;
-    const isForeign = ending === 'foreign' ? ', and belongs to another user' : '';
-    const how = late.aborted
-      ? `did not end within ${timeoutMs / 1_000} s${isForeign}`
-      : `ended with ${ending}`;
+    const exit = await Promise.race([waitForExit(child), foreign.promise]);
+    if (exit === 0) return;
+    const isForeign = exit === 'foreign' ? ', and belongs to another user' : '';
+    const how = timeout.aborted
+      ? `did not finish within ${timeoutMs / 1_000} s${isForeign}`
+      : `exited with ${exit}`;
     const last = output.trim().split('\n').at(-1);
-    const said = last ? `: ${last}` : '';
-    throw scalingFailed(`${program} ${how}${said}`, 'Run it by hand to see what it lacks.');
+    const outputSuffix = last ? `: ${last}` : '';
+    throw scalingFailed(`${program} ${how}${outputSuffix}`, 'Run it by hand to find the cause.');
   } finally {
-    for (const each of ends) each.removeEventListener('abort', stop);
+    for (const each of abortSignals) each.removeEventListener('abort', stop);
     // Background processes of the program may keep its output pipes open.
     child.stdout.destroy();
     child.stderr.destroy();
@@ -83,10 +83,12 @@ async function runProgram(
  * Resolves with the program's exit code or signal. Rejects with SCALING_FAILED if it cannot be
  * started.
  */
-function endingOf(child: ChildProcess): Promise<number | string> {
+function waitForExit(child: ChildProcess): Promise<number | string> {
   return new Promise((resolve, reject) => {
     child.once('error', (error) => {
-      const fix = 'Set scale-command to an executable file alone; arguments belong into a script.';
+      const fix =
+        'Set scale-command to the path of an executable only; put any arguments in a ' +
+        'wrapper script.';
       reject(scalingFailed(`cannot start the scale-command: ${messageOf(error)}`, fix, error));
     });
     // "close" fires after the last output, but not while a background process holds the pipe.
@@ -102,7 +104,7 @@ function endingOf(child: ChildProcess): Promise<number | string> {
  * Terminates the program's process group. Returns false if that is not permitted, as when `sudo`
  * runs it as another user.
  */
-function endGroup({ pid }: ChildProcess): boolean {
+function terminateGroup({ pid }: ChildProcess): boolean {
   if (pid === undefined) return true;
   setTimeout(() => signalGroup(pid, 'SIGKILL'), KILL_AFTER_MS).unref();
   return signalGroup(pid, 'SIGTERM');

@@ -8,7 +8,7 @@ import { messageOf } from '../base/errors.ts';
 import { scalingFailed } from './machine-driver.ts';
 
 const CALL_MS_MAX = 10_000;
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 
 export interface JsonCall {
   readonly method: 'GET' | 'POST' | 'PATCH';
@@ -23,7 +23,7 @@ export interface JsonCall {
   readonly timeoutMs?: number | undefined;
 }
 
-export interface JsonAnswer {
+export interface JsonResponse {
   readonly status: number;
   readonly text: string;
 }
@@ -32,10 +32,13 @@ export interface JsonAnswer {
  * Resolves with the response, whatever its status. Rejects with SCALING_FAILED if there is no
  * response.
  */
-export async function callJson(call: JsonCall): Promise<JsonAnswer> {
+export async function callJson(call: JsonCall): Promise<JsonResponse> {
   const { url, timeoutMs = CALL_MS_MAX } = call;
-  const [token, ca] = await Promise.all([textOf(call.tokenFile), textOf(call.caFile)]);
-  const late = AbortSignal.timeout(timeoutMs);
+  const [token, ca] = await Promise.all([
+    readOptionalFile(call.tokenFile),
+    readOptionalFile(call.caFile),
+  ]);
+  const timeout = AbortSignal.timeout(timeoutMs);
   const options = {
     method: call.method,
     headers: {
@@ -44,18 +47,18 @@ export async function callJson(call: JsonCall): Promise<JsonAnswer> {
       ...(token !== undefined && { authorization: `Bearer ${token.trim()}` }),
     },
     agent: false,
-    signal: AbortSignal.any([call.signal, late]),
+    signal: AbortSignal.any([call.signal, timeout]),
     ...(ca !== undefined && { ca }),
   };
   try {
-    return await answerTo(url, options, call.body);
+    return await sendRequest(url, options, call.body);
   } catch (error) {
     // Errors name only the origin, because the path of a webhook may contain a secret.
-    if (late.aborted) {
+    if (timeout.aborted) {
       const message = `${url.origin} did not answer within ${timeoutMs} ms`;
       throw scalingFailed(
         message,
-        'See whether it is overloaded, or a firewall is between.',
+        'Check whether it is overloaded or blocked by a firewall.',
         error,
       );
     }
@@ -64,14 +67,14 @@ export async function callJson(call: JsonCall): Promise<JsonAnswer> {
   }
 }
 
-function answerTo(url: URL, options: RequestOptions, body: unknown): Promise<JsonAnswer> {
+function sendRequest(url: URL, options: RequestOptions, body: unknown): Promise<JsonResponse> {
   const request = url.protocol === 'https:' ? httpsRequest : httpRequest;
   return new Promise((resolve, reject) => {
     const sent = request(url, options, (response) => {
       let text = '';
       response.setEncoding('utf8').on('data', (part: string) => {
         text += part;
-        if (text.length > ANSWER_BYTES_MAX) sent.destroy(new Error('the answer is too long'));
+        if (text.length > RESPONSE_BYTES_MAX) sent.destroy(new Error('the response is too large'));
       });
       response.on('error', reject);
       response.on('end', () => resolve({ status: response.statusCode ?? 0, text }));
@@ -81,12 +84,12 @@ function answerTo(url: URL, options: RequestOptions, body: unknown): Promise<Jso
   });
 }
 
-async function textOf(path: string | undefined): Promise<string | undefined> {
+async function readOptionalFile(path: string | undefined): Promise<string | undefined> {
   if (path === undefined) return undefined;
   try {
     return await readFile(path, 'utf8');
   } catch (error) {
-    const fix = 'Give the right path with scale-token-file or scale-ca-file.';
+    const fix = 'Check the path in scale-token-file or scale-ca-file.';
     throw scalingFailed(`cannot read ${path}: ${messageOf(error)}`, fix, error);
   }
 }

@@ -23,19 +23,19 @@ class ApiServer {
   isStuck = false;
   version = 41;
   /** A hook that runs between a request and its response. */
-  meanwhile = (): void => undefined;
+  beforeResponse = (): void => undefined;
   readonly seen: string[] = [];
 
-  async answer(request: IncomingMessage): Promise<readonly [number, unknown]> {
+  async respond(request: IncomingMessage): Promise<readonly [number, unknown]> {
     const { method, url, headers } = request;
     const body = await text(request);
     this.seen.push(`${method} ${url}`);
     if (headers.authorization !== `Bearer ${this.token}`) return refusal(401, 'Unauthorized');
     if (url !== SCALE) return refusal(404, 'statefulsets.apps "other" not found');
     if (method === 'GET') {
-      const answer = this.#scale();
-      this.meanwhile();
-      return [200, answer];
+      const response = this.#scale();
+      this.beforeResponse();
+      return [200, response];
     }
     if (method !== 'PATCH') return refusal(405, 'the server does not allow this method');
     if (!this.mayPatch) return refusal(403, 'statefulsets.apps "kvorum" is forbidden');
@@ -71,7 +71,7 @@ async function pod(t: TestContext) {
   const certificate = loopbackCertificate();
   const api = new ApiServer();
   const server = createServer(certificate, async (request, response) => {
-    const [status, body] = await api.answer(request);
+    const [status, body] = await api.respond(request);
     if (!api.isStuck) response.writeHead(status).end(JSON.stringify(body));
   });
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -120,7 +120,7 @@ test('the scale follows the node count, and is patched only if it differs', asyn
 test('a concurrent change is re-read, not overwritten', async (t) => {
   const { api, options } = await pod(t);
   api.replicas = 6;
-  api.meanwhile = () => {
+  api.beforeResponse = () => {
     if (api.version === 41) api.replicas = 0;
     api.version = 42;
   };
@@ -143,29 +143,32 @@ test("the pod count matches the wanted members and keeps each member's pod", () 
 test('the member with the highest ordinal leaves, regardless of join order', async (t) => {
   const { options } = await pod(t);
   const provider = kubernetesProvider(options);
-  equal(provider.leaverAmong(['kvorum-0', 'kvorum-10', 'kvorum-9', 'kvorum-1']), 'kvorum-10');
-  equal(provider.leaverAmong(['n1', 'kvorum-x', 'kvorum-']), undefined);
+  equal(provider.chooseLeaver(['kvorum-0', 'kvorum-10', 'kvorum-9', 'kvorum-1']), 'kvorum-10');
+  equal(provider.chooseLeaver(['n1', 'kvorum-x', 'kvorum-']), undefined);
 });
 
 test('each failure says what to do, and changes nothing', async (t) => {
   const { api, write, options } = await pod(t);
-  const fails = (says: RegExp, changed: Partial<typeof options> & { timeoutMs?: number } = {}) => {
+  const fails = (
+    expected: RegExp,
+    changed: Partial<typeof options> & { timeoutMs?: number } = {},
+  ) => {
     const provider = kubernetesProvider({ ...options, ...changed });
     return rejects(provider.provide(target(5), NEVER), (error) => {
       ok(hasCode(error, 'SCALING_FAILED'), String(error));
-      match(`${error.message} (${error.fix})`, says);
+      match(`${error.message} (${error.fix})`, expected);
       return true;
     });
   };
   api.mayPatch = false;
-  await fails(/answered 403 .*"kvorum" is forbidden \(Allow its service account "get" and "patch"/);
+  await fails(/answered 403 .*"kvorum" is forbidden \(Grant the service account "get" and "patch"/);
   api.mayPatch = true;
-  api.meanwhile = () => {
+  api.beforeResponse = () => {
     api.version += 1;
   };
-  await fails(/answered 409 .*has been modified \(Something else changes it too/);
+  await fails(/answered 409 .*has been modified \(Another controller also scales/);
   await fails(/answered 404 .*\(Set scale-statefulset/, { statefulSet: 'other' });
-  await fails(/this is no pod/, { environment: {} as typeof options.environment });
+  await fails(/not running in a pod/, { environment: {} as typeof options.environment });
   api.isStuck = true;
   await fails(/did not answer within 300 ms/, { timeoutMs: 300 });
   api.isStuck = false;

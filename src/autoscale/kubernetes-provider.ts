@@ -12,7 +12,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { MachineTarget } from '../node/control/machines.ts';
-import { callJson, type JsonAnswer, type JsonCall } from './json-call.ts';
+import { callJson, type JsonCall, type JsonResponse } from './json-call.ts';
 import { type MachineProvider, scalingFailed } from './machine-driver.ts';
 
 export const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
@@ -38,14 +38,14 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
   return {
     title: `StatefulSet ${options.statefulSet}`,
     restores: true,
-    leaverAmong(members) {
-      const pods = members.filter((member) => numberOf(member, name) !== undefined);
-      return pods.sort((a, b) => (numberOf(a, name) ?? 0) - (numberOf(b, name) ?? 0)).at(-1);
+    chooseLeaver(members) {
+      const pods = members.filter((member) => ordinalOf(member, name) !== undefined);
+      return pods.sort((a, b) => (ordinalOf(a, name) ?? 0) - (ordinalOf(b, name) ?? 0)).at(-1);
     },
     async provide(target, signal) {
       const api = await scaleApi(options, signal);
       for (let attempt = 1; ; attempt++) {
-        const { metadata, spec } = scaleIn(await api({ method: 'GET' }), options.statefulSet);
+        const { metadata, spec } = parseScale(await api({ method: 'GET' }), options.statefulSet);
         const replicas = replicasFor(target, name);
         // The API server omits a scale of 0.
         if (spec.replicas === undefined || spec.replicas === replicas) return;
@@ -53,9 +53,9 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
         // change may only be a pod's status, so the patch is retried with the current state.
         const { resourceVersion } = metadata;
         const body = { metadata: { resourceVersion }, spec: { replicas } };
-        const answer = await api({ method: 'PATCH', body, contentType: MERGE_PATCH });
-        if (answer.status === CONFLICT && attempt < ATTEMPTS_MAX) continue;
-        scaleIn(answer, options.statefulSet);
+        const response = await api({ method: 'PATCH', body, contentType: MERGE_PATCH });
+        if (response.status === CONFLICT && attempt < ATTEMPTS_MAX) continue;
+        parseScale(response, options.statefulSet);
         return;
       }
     },
@@ -68,14 +68,14 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
  * would stop.
  */
 export function replicasFor({ nodes, present, lost = [] }: MachineTarget, name: string): number {
-  const numbers = present.flatMap((member) => numberOf(member, name) ?? []);
-  let able = nodes - (present.length - numbers.length);
+  const numbers = present.flatMap((member) => ordinalOf(member, name) ?? []);
+  let podsNeeded = nodes - (present.length - numbers.length);
   let replicas = 0;
-  for (; able > 0; replicas++) if (!lost.includes(`${name}-${replicas}`)) able -= 1;
+  for (; podsNeeded > 0; replicas++) if (!lost.includes(`${name}-${replicas}`)) podsNeeded -= 1;
   return Math.max(1, replicas, ...numbers.map((number) => number + 1));
 }
 
-function numberOf(pod: string, statefulSet: string): number | undefined {
+function ordinalOf(pod: string, statefulSet: string): number | undefined {
   const number = pod.startsWith(`${statefulSet}-`) ? pod.slice(statefulSet.length + 1) : '';
   return /^\d+$/.test(number) ? Number(number) : undefined;
 }
@@ -87,10 +87,16 @@ async function scaleApi(options: KubernetesOptions, signal: AbortSignal) {
   const { KUBERNETES_SERVICE_HOST: host, KUBERNETES_SERVICE_PORT: port = '443' } = environment;
   if (host === undefined) {
     const fix = 'Run the node in a pod, or use scale-command or scale-webhook.';
-    throw scalingFailed('KUBERNETES_SERVICE_HOST is not set: this is no pod', fix);
+    throw scalingFailed(
+      'KUBERNETES_SERVICE_HOST is not set: this node is not running in a pod',
+      fix,
+    );
   }
-  const [name, given] = statefulSet.split('/').toReversed() as [string, string | undefined];
-  const namespace = given ?? (await namespaceIn(serviceAccount));
+  const [name, explicitNamespace] = statefulSet.split('/').toReversed() as [
+    string,
+    string | undefined,
+  ];
+  const namespace = explicitNamespace ?? (await readNamespace(serviceAccount));
   const path = `/apis/apps/v1/namespaces/${namespace}/statefulsets/${name}/scale`;
   const url = new URL(path, `https://${host.includes(':') ? `[${host}]` : host}:${port}`);
   const tokenFile = options.tokenFile ?? join(serviceAccount, 'token');
@@ -98,13 +104,13 @@ async function scaleApi(options: KubernetesOptions, signal: AbortSignal) {
   return (call: ScaleCall) => callJson({ ...call, url, tokenFile, caFile, signal, timeoutMs });
 }
 
-async function namespaceIn(serviceAccount: string): Promise<string> {
+async function readNamespace(serviceAccount: string): Promise<string> {
   const path = join(serviceAccount, 'namespace');
   try {
     return (await readFile(path, 'utf8')).trim();
   } catch (error) {
-    const fix = 'Give it with the name: scale-statefulset = "NAMESPACE/NAME".';
-    throw scalingFailed(`no namespace of this pod in ${path}`, fix, error);
+    const fix = 'Specify the namespace with the name: scale-statefulset = "NAMESPACE/NAME".';
+    throw scalingFailed(`cannot read the namespace of this pod from ${path}`, fix, error);
   }
 }
 
@@ -116,20 +122,21 @@ interface Scale {
 
 const FIXES: Readonly<Record<number, string>> = {
   401: 'Check the token of the service account.',
-  403: 'Allow its service account "get" and "patch" on the scale of this very StatefulSet.',
+  403: 'Grant the service account "get" and "patch" on the scale subresource of this StatefulSet.',
   404: 'Set scale-statefulset to the name of the StatefulSet of these pods.',
-  [CONFLICT]: 'Something else changes it too. Leave the number to Kvorum alone.',
+  [CONFLICT]:
+    'Another controller also scales this StatefulSet. Let only Kvorum set its ' + 'replica count.',
 };
 
-function scaleIn({ status, text }: JsonAnswer, statefulSet: string): Scale {
-  const answer = parsed(text);
-  if (status === 200 && isScale(answer)) return answer;
-  const said = (answer as { message?: unknown } | undefined)?.message ?? text.slice(0, 200);
-  const message = `the API server answered ${status} for StatefulSet ${statefulSet}: ${said}`;
-  throw scalingFailed(message, FIXES[status] ?? 'See whether the API server is well.');
+function parseScale({ status, text }: JsonResponse, statefulSet: string): Scale {
+  const response = tryParseJson(text);
+  if (status === 200 && isScale(response)) return response;
+  const detail = (response as { message?: unknown } | undefined)?.message ?? text.slice(0, 200);
+  const message = `the API server answered ${status} for StatefulSet ${statefulSet}: ${detail}`;
+  throw scalingFailed(message, FIXES[status] ?? 'Check the health of the API server.');
 }
 
-function parsed(text: string): unknown {
+function tryParseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {
@@ -137,7 +144,7 @@ function parsed(text: string): unknown {
   }
 }
 
-function isScale(answer: unknown): answer is Scale {
-  const { metadata, spec } = (answer ?? {}) as Partial<Scale>;
+function isScale(response: unknown): response is Scale {
+  const { metadata, spec } = (response ?? {}) as Partial<Scale>;
   return metadata !== undefined && Number.isInteger(spec && (spec.replicas ?? 0));
 }

@@ -8,7 +8,7 @@ import { lastOf, MachineDriver, scalingFailed } from './machine-driver.ts';
 const MINUTE = 60_000;
 
 /** Creates a driver with a manual clock and a provider whose calls the test completes. */
-function driven(restores = false) {
+function createDriver(restores = false) {
   const state = { nowMs: 0, orders: [] as string[], aborted: 0, logged: [] as string[] };
   let isLatest = true;
   let end: ((error?: Error) => void) | undefined;
@@ -21,7 +21,7 @@ function driven(restores = false) {
     provider: {
       title: 'test',
       restores,
-      leaverAmong: lastOf,
+      chooseLeaver: lastOf,
       provide({ nodes, gone }, signal) {
         state.orders.push([nodes, ...gone].join(' '));
         return new Promise((resolve, reject) => {
@@ -34,14 +34,14 @@ function driven(restores = false) {
       },
     },
   });
-  const turn = () => new Promise((resolve) => setImmediate(resolve));
+  const nextTick = () => new Promise((resolve) => setImmediate(resolve));
   const ends = async (error?: Error) => {
     end?.(error);
-    await turn();
+    await nextTick();
   };
   const want = async (wanted: MachineTarget | undefined) => {
-    driver.want(wanted, () => Promise.resolve(isLatest));
-    await turn();
+    driver.reconcile(wanted, () => Promise.resolve(isLatest));
+    await nextTick();
   };
   const cutOff = (isCut: boolean) => {
     isLatest = !isCut;
@@ -54,7 +54,7 @@ function target(nodes: number, present = nodes, ...gone: string[]): MachineTarge
 }
 
 test('each change is requested once, and only after the previous call has finished', async () => {
-  const { driver, state, ends, want } = driven();
+  const { driver, state, ends, want } = createDriver();
   await want(target(3));
   await want(target(5, 3));
   await want(target(6, 3));
@@ -72,7 +72,7 @@ test('each change is requested once, and only after the previous call has finish
 });
 
 test('a failed call is retried with exponential backoff', async () => {
-  const { driver, state, ends, want } = driven();
+  const { driver, state, ends, want } = createDriver();
   const triedMs: number[] = [];
   for (; state.nowMs < 20 * MINUTE; state.nowMs += 1_000) {
     const { length } = state.orders;
@@ -91,7 +91,7 @@ test('a failed call is retried with exponential backoff', async () => {
 });
 
 test('a machine that does not join is requested again', async () => {
-  const { state, ends, want } = driven();
+  const { state, ends, want } = createDriver();
   for (; state.nowMs <= 25 * MINUTE; state.nowMs += MINUTE) {
     await want(target(5, 4));
     await ends();
@@ -100,7 +100,7 @@ test('a machine that does not join is requested again', async () => {
 });
 
 test('a node that stops being controller aborts its call, and starts again later', async () => {
-  const { driver, state, ends, want } = driven();
+  const { driver, state, ends, want } = createDriver();
   await want(target(5, 3));
   await want(undefined);
   await ends();
@@ -114,7 +114,7 @@ test('a node that stops being controller aborts its call, and starts again later
 });
 
 test('a node that cannot confirm the latest target requests nothing', async () => {
-  const { state, want, cutOff } = driven();
+  const { state, want, cutOff } = createDriver();
   cutOff(true);
   await want(target(4, 4, 'n5'));
   deepEqual(state.orders, []);
@@ -124,7 +124,7 @@ test('a node that cannot confirm the latest target requests nothing', async () =
 });
 
 test('the possible effects of a failed call are reverted', async () => {
-  const { driver, state, ends, want } = driven();
+  const { driver, state, ends, want } = createDriver();
   await want(target(3));
   await ends();
   await want(target(5, 3));
@@ -141,7 +141,7 @@ test('a provider that restores the count is called repeatedly, without logging',
     [true, 20],
     [false, 1],
   ] as const) {
-    const { state, ends, want } = driven(restores);
+    const { state, ends, want } = createDriver(restores);
     for (; state.nowMs < MINUTE; state.nowMs += 1_000) {
       await want(target(3));
       await ends();

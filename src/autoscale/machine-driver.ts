@@ -5,7 +5,7 @@
 // idempotent, and a misconfiguration appears in the log immediately rather than when the load
 // rises.
 
-import { hasCode, KvorumError, lineOf, messageOf } from '../base/errors.ts';
+import { formatErrorWithFix, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import type { Clock, Log } from '../host/host.ts';
 import type { Machines, MachineTarget } from '../node/control/machines.ts';
 
@@ -18,7 +18,7 @@ export interface MachineProvider {
    */
   readonly restores?: boolean;
   /** Picks the member that should leave next; see `Machines`. */
-  leaverAmong(members: readonly string[]): string | undefined;
+  chooseLeaver(members: readonly string[]): string | undefined;
   /**
    * Resolves when the provider has accepted the target, not when the machines are running. Settles
    * within a bounded time, and soon after `signal` aborts. Rejects with SCALING_FAILED.
@@ -36,7 +36,7 @@ const REPEAT_MS = 10 * 60_000;
  */
 const RESTORE_MS = 3_000;
 
-interface DriverParts {
+interface DriverDependencies {
   readonly provider: MachineProvider;
   readonly clock: Clock;
   readonly log: Log;
@@ -44,28 +44,28 @@ interface DriverParts {
 
 export class MachineDriver implements Machines {
   problem: string | undefined;
-  readonly #parts: DriverParts;
+  readonly #dependencies: DriverDependencies;
   #call: AbortController | undefined;
   #running: Promise<void> | undefined;
   #isClosed = false;
   /** The last target that the provider accepted, serialized. */
-  #taken = '';
+  #acceptedTarget = '';
   /** The earliest time at which the same target is sent again, or any target after a failure. */
   #nextMs = Number.NEGATIVE_INFINITY;
   #retryMs = RETRY_MS_MIN;
 
-  constructor(parts: DriverParts) {
-    this.#parts = parts;
+  constructor(dependencies: DriverDependencies) {
+    this.#dependencies = dependencies;
   }
 
-  leaverAmong(members: readonly string[]): string | undefined {
-    return this.#parts.provider.leaverAmong(members);
+  chooseLeaver(members: readonly string[]): string | undefined {
+    return this.#dependencies.provider.chooseLeaver(members);
   }
 
-  want(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void {
+  reconcile(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void {
     if (target === undefined) {
       this.#call?.abort();
-      this.#taken = '';
+      this.#acceptedTarget = '';
       this.#nextMs = Number.NEGATIVE_INFINITY;
       this.problem = undefined;
       return;
@@ -73,18 +73,20 @@ export class MachineDriver implements Machines {
     if (this.#running !== undefined || this.#isClosed) return;
     const { nodes, present, gone } = target;
     const text = JSON.stringify([nodes, gone]);
-    const isTaken = text === this.#taken;
-    if (isTaken && present.length >= nodes && !this.#parts.provider.restores) return;
-    const isEarly = this.#parts.clock.monotonicMs() < this.#nextMs;
-    if (isEarly && (isTaken || this.problem !== undefined)) return;
+    const isAccepted = text === this.#acceptedTarget;
+    if (isAccepted && present.length >= nodes && !this.#dependencies.provider.restores) return;
+    const isEarly = this.#dependencies.clock.monotonicMs() < this.#nextMs;
+    if (isEarly && (isAccepted || this.problem !== undefined)) return;
     this.#call = new AbortController();
     const { signal } = this.#call;
-    const ended = new Promise<false>((resolve) => {
+    const aborted = new Promise<false>((resolve) => {
       signal.addEventListener('abort', () => resolve(false));
     });
-    this.#running = Promise.race([isLatest(), ended])
+    this.#running = Promise.race([isLatest(), aborted])
       .then((isSure) => (isSure ? this.#provide(target, text, signal) : undefined))
-      .catch((error) => this.#parts.log.warn('machines not ordered', { why: messageOf(error) }))
+      .catch((error) =>
+        this.#dependencies.log.warn('machines not ordered', { why: messageOf(error) }),
+      )
       .finally(() => {
         this.#running = undefined;
       });
@@ -97,24 +99,29 @@ export class MachineDriver implements Machines {
   }
 
   async #provide(target: MachineTarget, text: string, signal: AbortSignal): Promise<void> {
-    const { provider, clock, log } = this.#parts;
-    const told = { by: provider.title, nodes: target.nodes, gone: target.gone.join(' ') };
-    const isNews = text !== this.#taken;
+    const { provider, clock, log } = this.#dependencies;
+    const logFields = { by: provider.title, nodes: target.nodes, gone: target.gone.join(' ') };
+    const isNewTarget = text !== this.#acceptedTarget;
     // The accepted target is cleared first, because a failed call may still have partial effects.
-    this.#taken = '';
+    this.#acceptedTarget = '';
     try {
       await provider.provide(target, signal);
       if (signal.aborted) return;
-      if (isNews || !provider.restores) log.info('machines ordered', told);
+      if (isNewTarget || !provider.restores) log.info('machines ordered', logFields);
       this.problem = undefined;
-      this.#taken = text;
+      this.#acceptedTarget = text;
       this.#retryMs = RETRY_MS_MIN;
       this.#nextMs = clock.monotonicMs() + (provider.restores ? RESTORE_MS : REPEAT_MS);
     } catch (error) {
       if (signal.aborted) return;
-      this.problem = error instanceof KvorumError ? lineOf(error) : messageOf(error);
-      if (!hasCode(error, 'SCALING_FAILED')) log.error('a provider of machines has a bug', told);
-      log.warn('machines not ordered', { ...told, error: this.problem, againMs: this.#retryMs });
+      this.problem = error instanceof KvorumError ? formatErrorWithFix(error) : messageOf(error);
+      if (!hasCode(error, 'SCALING_FAILED'))
+        log.error('a provider of machines has a bug', logFields);
+      log.warn('machines not ordered', {
+        ...logFields,
+        error: this.problem,
+        againMs: this.#retryMs,
+      });
       this.#nextMs = clock.monotonicMs() + this.#retryMs;
       this.#retryMs = Math.min(RETRY_MS_MAX, 2 * this.#retryMs);
     }

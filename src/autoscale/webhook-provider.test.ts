@@ -43,10 +43,10 @@ test('a webhook gets the number and the names as JSON, with the token', async (t
 
 test('rejections, redirects and timeouts are errors that do not reveal the path', async (t) => {
   const { state, url } = await scaler(t);
-  const fails = (says: RegExp) => {
+  const fails = (expected: RegExp) => {
     return rejects(webhookProvider({ url, timeoutMs: 300 }).provide(FOUR, NEVER), (error) => {
       ok(hasCode(error, 'SCALING_FAILED'), String(error));
-      match(`${error.message} (${error.fix})`, says);
+      match(`${error.message} (${error.fix})`, expected);
       ok(!error.message.includes('secret'));
       return true;
     });
@@ -55,7 +55,7 @@ test('rejections, redirects and timeouts are errors that do not reveal the path'
   await fails(/answered 500/);
   state.status = 302;
   await fails(/answered 302: +\(Set scale-webhook to the final address/);
-  equal(state.told.length, 2, 'no detour was taken');
+  equal(state.told.length, 2, 'the redirect was not followed');
   state.isStuck = true;
   await fails(/did not answer within 300 ms/);
 });

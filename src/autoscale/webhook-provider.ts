@@ -17,7 +17,7 @@ export interface WebhookOptions {
 export function webhookProvider({ url, ...rest }: WebhookOptions): MachineProvider {
   return {
     title: `webhook ${url.origin}`,
-    leaverAmong: lastOf,
+    chooseLeaver: lastOf,
     async provide({ nodes, present, gone }, signal) {
       const body = { nodes, present, gone };
       const { status, text } = await callJson({ method: 'POST', url, body, signal, ...rest });
@@ -26,7 +26,7 @@ export function webhookProvider({ url, ...rest }: WebhookOptions): MachineProvid
       const isMoved = status >= 300 && status < 400;
       const fix = isMoved
         ? 'Set scale-webhook to the final address.'
-        : 'See its log for the reason.';
+        : "See the webhook's log for the reason.";
       throw scalingFailed(message, fix);
     },
   };

@@ -15,7 +15,7 @@ export const VARINT_BYTES_MAX = 8;
  * Stores a varint at `at` and returns its end offset. The caller must ensure that there is room.
  */
 export function storeVarint(bytes: Buffer, at: number, value: number): number {
-  assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, 'a varint is 0 … 2^53 - 1');
+  assert(value >= 0 && value <= Number.MAX_SAFE_INTEGER, 'a varint is between 0 and 2^53 - 1');
   let end = at;
   let rest = value;
   while (rest >= 0x80) {
@@ -50,22 +50,22 @@ export class ByteWriter {
   }
 
   u8(value: number): void {
-    this.#room(1);
+    this.#ensureCapacity(1);
     this.#buffer[this.#length++] = value;
   }
 
   u16(value: number): void {
-    this.#room(2);
+    this.#ensureCapacity(2);
     this.#length = this.#buffer.writeUInt16BE(value, this.#length);
   }
 
   u32(value: number): void {
-    this.#room(4);
+    this.#ensureCapacity(4);
     this.#length = this.#buffer.writeUInt32BE(value, this.#length);
   }
 
   varint(value: number): void {
-    this.#room(VARINT_BYTES_MAX);
+    this.#ensureCapacity(VARINT_BYTES_MAX);
     this.#length = storeVarint(this.#buffer, this.#length, value);
   }
 
@@ -74,26 +74,29 @@ export class ByteWriter {
    * records, where a capacity check per field would cost too much. advanceTo() ends the record.
    */
   reserve(bytes: number): Buffer {
-    this.#room(bytes);
+    this.#ensureCapacity(bytes);
     return this.#buffer;
   }
 
   /** Commits the bytes stored in the reserved memory up to the offset `end`. */
   advanceTo(end: number): void {
-    assert(end >= this.#length && end <= this.#buffer.length, 'a record lies in its reserved room');
+    assert(
+      end >= this.#length && end <= this.#buffer.length,
+      'a record fits in its reserved space',
+    );
     this.#length = end;
   }
 
   /** Writes the bytes without a length prefix. */
   raw(bytes: Uint8Array): void {
-    this.#room(bytes.length);
+    this.#ensureCapacity(bytes.length);
     this.#buffer.set(bytes, this.#length);
     this.#length += bytes.length;
   }
 
   /** Appends the content of another writer. */
   append(other: ByteWriter): void {
-    this.#room(other.#length);
+    this.#ensureCapacity(other.#length);
     this.#length += other.#buffer.copy(this.#buffer, this.#length, 0, other.#length);
   }
 
@@ -110,7 +113,7 @@ export class ByteWriter {
 
   /** Overwrites four earlier bytes, for lengths and checksums that are known only at the end. */
   patchU32(offset: number, value: number): void {
-    assert(offset + 4 <= this.#length, 'a patch lies within what was written');
+    assert(offset + 4 <= this.#length, 'a patch lies within the written bytes');
     this.#buffer.writeUInt32BE(value, offset);
   }
 
@@ -126,7 +129,7 @@ export class ByteWriter {
     return bytes;
   }
 
-  #room(bytes: number): void {
+  #ensureCapacity(bytes: number): void {
     const needed = this.#length + bytes;
     if (needed <= this.#buffer.length) return;
     const larger = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2));
@@ -265,12 +268,15 @@ export class ByteReader {
 
   /** Throws BAD_BYTES unless all bytes were read. */
   end(): void {
-    if (this.left !== 0) throw badBytes(`${this.left} bytes too many at offset ${this.#at}`);
+    if (this.left !== 0)
+      throw badBytes(`${this.left} unexpected trailing bytes at offset ${this.#at}`);
   }
 
   #take(length: number): number {
     if (length > this.left) {
-      throw badBytes(`${length} bytes wanted at offset ${this.#at}, ${this.left} there`);
+      throw badBytes(
+        `expected ${length} bytes at offset ${this.#at}, but only ${this.left} remain`,
+      );
     }
     const start = this.#at;
     this.#at += length;
@@ -279,5 +285,9 @@ export class ByteReader {
 }
 
 export function badBytes(why: string): KvorumError {
-  return new KvorumError('BAD_BYTES', `malformed record: ${why}`, 'Report it with the message.');
+  return new KvorumError(
+    'BAD_BYTES',
+    `malformed record: ${why}`,
+    'Report this error with its full message.',
+  );
 }

@@ -67,7 +67,7 @@ export function hasCode(error: unknown, code: ErrorCode): error is KvorumError {
 }
 
 /** Formats the message and the fix as one line. */
-export function lineOf({ message, fix }: KvorumError): string {
+export function formatErrorWithFix({ message, fix }: KvorumError): string {
   return `${message} (${fix})`;
 }
 

@@ -7,10 +7,10 @@
  */
 export async function fanOut<Item, Result>(
   items: readonly Item[],
-  atOnceMax: number,
+  concurrencyMax: number,
   run: (item: Item) => Promise<Result>,
 ): Promise<Result[]> {
-  if (items.length <= atOnceMax) return Promise.all(items.map(run));
+  if (items.length <= concurrencyMax) return Promise.all(items.map(run));
   const results = new Array<Result>(items.length);
   let next = 0;
   const work = async (): Promise<void> => {
@@ -24,6 +24,6 @@ export async function fanOut<Item, Result>(
       }
     }
   };
-  await Promise.all(Array.from({ length: atOnceMax }, work));
+  await Promise.all(Array.from({ length: concurrencyMax }, work));
   return results;
 }

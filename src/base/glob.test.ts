@@ -91,9 +91,11 @@ describe('Glob', () => {
     const filler = fc.string({ unit: fc.constantFrom('a', 'b'), maxLength: 6 });
     const outcomes = new Set<boolean>();
     fc.assert(
-      fc.property(parts, filler, fc.nat(400), (drawn, between, changedAt) => {
-        const pattern = `*${drawn.map((part) => part.join('')).join('*')}*`;
-        const texts = drawn.map((part) => part.map((each) => (each === 'b' ? 'b' : 'a')).join(''));
+      fc.property(parts, filler, fc.nat(400), (generated, between, changedAt) => {
+        const pattern = `*${generated.map((part) => part.join('')).join('*')}*`;
+        const texts = generated.map((part) =>
+          part.map((each) => (each === 'b' ? 'b' : 'a')).join(''),
+        );
         const fitting = texts.join(between);
         const key = `${fitting.slice(0, changedAt)}c${fitting.slice(changedAt + 1)}`;
         const expected = reference(pattern, key);

@@ -26,7 +26,7 @@ export const PATTERN_BYTES_MAX = 64 * 1024;
 /** Maximum number of tokens between two stars. At this limit each byte of a key takes 32 steps. */
 export const INNER_TOKENS_MAX = 1_024;
 
-const [STAR_BYTE, QUESTION, OPEN, CLOSE, CARET, DASH, BACKSLASH] = Buffer.from('*?[]^-\\');
+const [STAR_BYTE, REQUEST, OPEN, CLOSE, CARET, DASH, BACKSLASH] = Buffer.from('*?[]^-\\');
 const NO_WORDS = new Int32Array(0);
 
 export class Glob {
@@ -49,7 +49,7 @@ export class Glob {
     for (let at = 0; at < pattern.length; at++) {
       const byte = pattern[at] as number;
       if (byte === OPEN) at = this.#readClass(pattern, at + 1);
-      else if (byte === QUESTION) tokens.push(ANY);
+      else if (byte === REQUEST) tokens.push(ANY);
       else if (byte !== STAR_BYTE) {
         if (byte === BACKSLASH && at + 1 < pattern.length) at++;
         tokens.push(pattern[at] as number);
@@ -89,14 +89,14 @@ export class Glob {
   /** Whether the tokens from `first` up to `end` match the key at `at`. */
   #matchesAt(key: Buffer, at: number, first: number, end: number): boolean {
     for (let index = first; index < end; index++) {
-      if (!this.#takes(this.#tokens[index] as number, key[at + index - first] as number)) {
+      if (!this.#matchesByte(this.#tokens[index] as number, key[at + index - first] as number)) {
         return false;
       }
     }
     return true;
   }
 
-  #takes(token: number, byte: number): boolean {
+  #matchesByte(token: number, byte: number): boolean {
     if (token < ANY) return token === byte;
     if (token === ANY) return true;
     const word = this.#classes[(token - FIRST_CLASS) * CLASS_WORDS + (byte >> 5)] as number;
@@ -144,7 +144,7 @@ export class Glob {
       const offset = (index >> 5) * BYTE_VALUES;
       const [from, end] = token < ANY ? [token, token + 1] : [0, BYTE_VALUES];
       for (let byte = from; byte < end; byte++) {
-        if (!this.#takes(token, byte)) continue;
+        if (!this.#matchesByte(token, byte)) continue;
         masks[offset + byte] = (masks[offset + byte] as number) | (1 << index);
       }
     }
@@ -202,6 +202,6 @@ export function parseClientGlob(pattern: Buffer): Glob {
  * byte. It shows whether a hash tag confines the pattern to one slot.
  */
 export function literalPrefix(pattern: Buffer): Buffer {
-  const end = pattern.findIndex((byte) => [STAR_BYTE, QUESTION, OPEN, BACKSLASH].includes(byte));
+  const end = pattern.findIndex((byte) => [STAR_BYTE, REQUEST, OPEN, BACKSLASH].includes(byte));
   return end < 0 ? pattern : pattern.subarray(0, end);
 }

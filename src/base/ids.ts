@@ -77,7 +77,7 @@ export function joinAddress(host: string, port: number): Address {
 }
 
 function badAddress(text: string): KvorumError {
-  const fix = 'Write host:port, for example 127.0.0.1:7001 or [::1]:7001.';
+  const fix = 'Use the form host:port, for example 127.0.0.1:7001 or [::1]:7001.';
   return new KvorumError('BAD_OPTION', `"${text}" is not an address`, fix);
 }
 

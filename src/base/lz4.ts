@@ -32,7 +32,7 @@ const HASH_BITS = 12;
 /** The search step grows by one byte after every 2^5 consecutive misses. */
 const STEP_AFTER_BITS = 5;
 /** Maps the hash of four bytes to their last position plus 1, or to 0 if they have not occurred. */
-const places = new Int32Array(2 ** HASH_BITS);
+const positions = new Int32Array(2 ** HASH_BITS);
 
 /** The largest possible result of compress() for an input of this length. */
 export function compressedBytesMax(length: number): number {
@@ -44,14 +44,14 @@ export function compressedBytesMax(length: number): number {
  * Returns the length of the block.
  */
 export function compress(from: Uint8Array, to: Uint8Array): number {
-  places.fill(0);
+  positions.fill(0);
   const lastMatch = from.length - NO_MATCH_IN_LAST;
   let written = 0;
   let anchor = 0;
   for (let at = 0, misses = 0; at < lastMatch; ) {
     const hash = hashAt(from, at);
-    const match = (places[hash] as number) - 1;
-    places[hash] = at + 1;
+    const match = (positions[hash] as number) - 1;
+    positions[hash] = at + 1;
     if (match < 0 || at - match > DISTANCE_MAX || !isSameAt(from, match, at)) {
       at += 1 + (misses++ >> STEP_AFTER_BITS);
       continue;
@@ -79,7 +79,8 @@ export function decompress(
 ): Buffer {
   // No valid block expands more than 255 times. This is checked first, so that a corrupt length
   // allocates nothing.
-  if (length > 255 * block.length) throw badBytes(`lz4: ${length} bytes from ${block.length}`);
+  if (length > 255 * block.length)
+    throw badBytes(`lz4: a block of ${block.length} bytes cannot expand to ${length} bytes`);
   const to = allocate(length);
   const source = new DataView(block.buffer, block.byteOffset, block.length);
   const target = new DataView(to.buffer, to.byteOffset, length);
@@ -102,7 +103,7 @@ export function decompress(
     if (at === block.length) break;
     const distance = (block[at] as number) | ((block[at + 1] as number) << 8);
     at += 2;
-    if (distance === 0 || distance > written) throw bad(`a distance of ${distance}`, at);
+    if (distance === 0 || distance > written) throw bad(`invalid match distance ${distance}`, at);
     let match = token & LONG;
     if (match === LONG) {
       match += longLength(block, at);
@@ -115,12 +116,13 @@ export function decompress(
     } else repeat(to, written, distance, match);
     written += match;
   }
-  if (written !== length) throw badBytes(`lz4: ${written} bytes instead of ${length}`);
+  if (written !== length)
+    throw badBytes(`lz4: decompressed to ${written} bytes instead of ${length}`);
   return to;
 }
 
 function bad(what: string, at: number): Error {
-  return badBytes(`lz4: ${what} at ${at}`);
+  return badBytes(`lz4: ${what} at offset ${at}`);
 }
 
 function hashAt(bytes: Uint8Array, at: number): number {

@@ -1,6 +1,6 @@
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import { sizeText } from './size-text.ts';
+import { formatByteSize } from './size-text.ts';
 
 test('a size has at least two digits, and a unit that keeps it below 1000', () => {
   const KIB = 1024;
@@ -17,5 +17,5 @@ test('a size has at least two digits, and a unit that keeps it below 1000', () =
     [2 * KIB ** 4, '2.0 TB'],
     [5000 * KIB ** 5, '5000 PB'],
   ];
-  for (const [bytes, text] of cases) equal(sizeText(bytes), text);
+  for (const [bytes, text] of cases) equal(formatByteSize(bytes), text);
 });

@@ -4,7 +4,7 @@
 const UNITS = ['B', 'KB', 'MB', 'GB', 'TB', 'PB'] as const;
 
 /** Formats a size with at least two significant digits: `9.5 GB`, `79 GB`. */
-export function sizeText(bytes: number): string {
+export function formatByteSize(bytes: number): string {
   let unit = 0;
   let size = bytes;
   for (; size >= 999.5 && unit < UNITS.length - 1; unit++) size /= 1024;

@@ -2,7 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from './ids.ts';
-import { evenSpans, SlotSet } from './slot-set.ts';
+import { SlotSet, uniformSpans } from './slot-set.ts';
 
 /** Generates slots near both ends of the ring, so that ranges touch, overlap and share bytes. */
 const anySlot = fc.integer({ min: -40, max: 40 }).map((at) => (at & (SLOT_COUNT - 1)) as Slot);
@@ -56,6 +56,6 @@ test('slot s is bit s % 8 of byte s / 8', () => {
 test('a span ends wherever one of the tables changes', () => {
   const one = new Uint8Array(SLOT_COUNT).fill(1, 5, 9);
   const other = new Uint16Array(SLOT_COUNT).fill(300, 9, SLOT_COUNT - 1);
-  const spans = evenSpans(one, other).map(({ fromSlot, toSlot }) => `${fromSlot}-${toSlot}`);
+  const spans = uniformSpans(one, other).map(({ fromSlot, toSlot }) => `${fromSlot}-${toSlot}`);
   deepEqual(spans, ['0-4', '5-8', '9-16382', '16383-16383']);
 });

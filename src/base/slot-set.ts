@@ -166,7 +166,7 @@ function append(borders: number[], from: number, end: number): void {
 /**
  * Returns the maximal spans in which every table is constant. Each table has one value per slot.
  */
-export function evenSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
+export function uniformSpans(...tables: readonly (Uint8Array | Uint16Array)[]): SlotSpan[] {
   const starts = new Set([0, SLOT_COUNT]);
   for (const table of tables) {
     for (let slot = 0; slot < SLOT_COUNT; slot = nextChange(table, slot)) starts.add(slot);

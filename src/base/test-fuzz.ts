@@ -29,8 +29,8 @@ const EXTREMES = [
 
 type Mutation = (bytes: Buffer) => Buffer;
 
-function at(bytes: Buffer, place: number): number {
-  return bytes.length === 0 ? 0 : place % bytes.length;
+function at(bytes: Buffer, position: number): number {
+  return bytes.length === 0 ? 0 : position % bytes.length;
 }
 
 function spliced(bytes: Buffer, from: number, to: number, piece: Uint8Array): Buffer {
@@ -39,9 +39,9 @@ function spliced(bytes: Buffer, from: number, to: number, piece: Uint8Array): Bu
 
 /** Generates one mutation. Inserted pieces may come from `others`. */
 function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
-  const place = fc.nat(1 << 20);
+  const position = fc.nat(1 << 20);
   const length = fc.oneof(fc.nat(8), fc.nat(400));
-  const flip = fc.tuple(place, fc.nat(7)).map(
+  const flip = fc.tuple(position, fc.nat(7)).map(
     ([where, bit]): Mutation =>
       (bytes) => {
         if (bytes.length === 0) return bytes;
@@ -50,7 +50,7 @@ function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
         return copy;
       },
   );
-  const overwrite = fc.tuple(place, fc.constantFrom(...EXTREMES), fc.boolean()).map(
+  const overwrite = fc.tuple(position, fc.constantFrom(...EXTREMES), fc.boolean()).map(
     ([where, extreme, isInserted]): Mutation =>
       (bytes) => {
         const from = at(bytes, where);
@@ -58,26 +58,26 @@ function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
         return spliced(bytes, from, to, extreme);
       },
   );
-  const truncate = place.map(
+  const truncate = position.map(
     (where): Mutation =>
       (bytes) =>
         bytes.subarray(0, at(bytes, where)),
   );
-  const remove = fc.tuple(place, length).map(
+  const remove = fc.tuple(position, length).map(
     ([where, count]): Mutation =>
       (bytes) => {
         const from = at(bytes, where);
         return spliced(bytes, from, Math.min(bytes.length, from + count), Buffer.alloc(0));
       },
   );
-  const duplicate = fc.tuple(place, place, length).map(
+  const duplicate = fc.tuple(position, position, length).map(
     ([from, to, count]): Mutation =>
       (bytes) => {
         const piece = bytes.subarray(at(bytes, from), at(bytes, from) + count);
         return spliced(bytes, at(bytes, to), at(bytes, to), piece);
       },
   );
-  const splice = fc.tuple(fc.nat(), place, place, length).map(
+  const splice = fc.tuple(fc.nat(), position, position, length).map(
     ([which, from, to, count]): Mutation =>
       (bytes) => {
         const other = others[which % others.length] as Buffer;
@@ -85,7 +85,7 @@ function mutation(others: readonly Buffer[]): fc.Arbitrary<Mutation> {
         return spliced(bytes, at(bytes, to), Math.min(bytes.length, at(bytes, to) + count), piece);
       },
   );
-  const noise = fc.tuple(place, fc.uint8Array({ maxLength: 40 })).map(
+  const noise = fc.tuple(position, fc.uint8Array({ maxLength: 40 })).map(
     ([where, piece]): Mutation =>
       (bytes) => {
         const from = at(bytes, where);
@@ -123,7 +123,7 @@ export function expectCode(error: unknown, codes: readonly ErrorCode[]): void {
  * Returns the result of `read`, or undefined if it threw one of these codes. Any other error is
  * rethrown.
  */
-export function answerOf<T>(read: () => T, codes: readonly ErrorCode[]): T | undefined {
+export function readOrExpectedError<T>(read: () => T, codes: readonly ErrorCode[]): T | undefined {
   try {
     return read();
   } catch (error) {

@@ -16,17 +16,17 @@ export function longTest(name: string, body: (t: TestContext) => Promise<void>):
   if (isThorough) test(name, body);
 }
 
-/** How many cases to try: `usual`, multiplied by KVORUM_FUZZ. */
-export function timesOf(usual: number): number {
-  return Math.max(1, Math.round(usual * FACTOR));
+/** Returns the number of cases to run: `baseCount` multiplied by KVORUM_FUZZ. */
+export function timesOf(baseCount: number): number {
+  return Math.max(1, Math.round(baseCount * FACTOR));
 }
 
 /** Returns consecutive seeds from `first` on, as many as timesOf() gives. */
-export function seedsFrom(first: number, usual: number): number[] {
-  return Array.from({ length: timesOf(usual) }, (_, i) => first + i);
+export function seedsFrom(first: number, baseCount: number): number[] {
+  return Array.from({ length: timesOf(baseCount) }, (_, i) => first + i);
 }
 
 /** Returns the scaled number of cases as fast-check options. */
-export function casesOf(usual: number): { readonly numRuns: number } {
-  return { numRuns: timesOf(usual) };
+export function casesOf(baseCount: number): { readonly numRuns: number } {
+  return { numRuns: timesOf(baseCount) };
 }

@@ -6,7 +6,7 @@ export function tlsFault(code: unknown): string | undefined {
   const known = String(code);
   if (known === 'CERT_HAS_EXPIRED') return 'its certificate has expired';
   if (known === 'CERT_NOT_YET_VALID') return 'its certificate is not valid yet';
-  if (FOREIGN.test(known)) return 'no authority that is trusted here has signed its certificate';
+  if (UNTRUSTED.test(known)) return 'its certificate is not signed by a trusted authority';
   return NO_TLS.test(known) ? 'it does not speak TLS' : undefined;
 }
 
@@ -18,6 +18,6 @@ export function reasonOfFailure(error: Error): string {
   return tlsFault(code) ?? reason ?? error.message;
 }
 
-const FOREIGN =
+const UNTRUSTED =
   /^(SELF_SIGNED_CERT|DEPTH_ZERO_SELF|UNABLE_TO_(GET_ISSUER|VERIFY_LEAF)|CERT_SIGNAT)/;
 const NO_TLS = /^ERR_SSL_(WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)$/;

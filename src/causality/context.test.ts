@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { answerOf, mutants, resealed } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, resealed } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
-import { decodeContext, encodeContext, refuseFutureIncarnations } from './context.ts';
+import { decodeContext, encodeContext, rejectFutureIncarnations } from './context.ts';
 import { actorOf } from './dot.ts';
 import { CUT, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
@@ -32,18 +32,18 @@ test('a context survives an encode/decode round trip', () => {
   assert.deepEqual(decodeContext(encodeContext(EMPTY_VECTOR, KEYSPACE), KEYSPACE), EMPTY_VECTOR);
 });
 
-const REFUSED = [
+const INVALID_CONTEXTS = [
   ['empty', '', /too short/],
   ['cut', TEXT.slice(0, -4), /checksum|base64url/],
   ['quoted', `"${TEXT}"`, /base64url/],
-  ['with a blank', `${TEXT} `, /base64url/],
+  ['trailing space', `${TEXT} `, /base64url/],
   ['padded', `${TEXT}==`, /base64url/],
-  ['of another keyspace', encodeContext(VECTOR, 4 as KeyspaceNumber), /keyspace number 4/],
+  ['from another keyspace', encodeContext(VECTOR, 4 as KeyspaceNumber), /keyspace number 4/],
   ['too long', encodeContext(writers(2_000), KEYSPACE), /8192/],
   ['not a context', 'hello-world-this-is-text', /checksum/],
 ] as const;
 
-for (const [name, text, why] of REFUSED) {
+for (const [name, text, why] of INVALID_CONTEXTS) {
   test(`an invalid context is rejected: ${name}`, () => {
     assert.throws(
       () => decodeContext(text, KEYSPACE),
@@ -82,7 +82,7 @@ test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONT
   );
   const property = fc.property(mutants(samples), (bytes) => {
     const text = resealed(bytes).toString('base64url');
-    const vector = answerOf(() => decodeContext(text, KEYSPACE), ['BAD_CONTEXT']);
+    const vector = readOrExpectedError(() => decodeContext(text, KEYSPACE), ['BAD_CONTEXT']);
     if (vector === undefined) return;
     assert.deepEqual(decodeContext(encodeContext(vector, KEYSPACE), KEYSPACE), vector);
   });
@@ -95,11 +95,11 @@ test('a far-future incarnation is rejected, but one from a fast clock is accepte
     const incarnation = (Date.UTC(year, 0, 1) - Date.UTC(2026, 0, 1)) / 1000;
     return [{ actor: actorOf(5, incarnation), counter: 1 }];
   };
-  for (const year of [2027, 2028, 2036]) refuseFutureIncarnations(life(year), nowMs);
+  for (const year of [2027, 2028, 2036]) rejectFutureIncarnations(life(year), nowMs);
   const cut: VersionVector = [{ actor: CUT, counter: 2 ** 40 }];
   for (const forged of [life(2038), life(2160), cut]) {
     assert.throws(
-      () => refuseFutureIncarnations(forged, nowMs),
+      () => rejectFutureIncarnations(forged, nowMs),
       (error) => hasCode(error, 'BAD_CONTEXT') && /years from now/.test(error.message),
     );
   }

@@ -43,37 +43,44 @@ export function encodeContext(vector: VersionVector | ByteSpan, keyspace: Keyspa
 
 /** Throws BAD_CONTEXT if encodeContext did not create the text, or did so for another keyspace. */
 export function decodeContext(text: string, keyspace: KeyspaceNumber): VersionVector {
-  const bytes = checkedBytes(text);
+  const bytes = decodeAndVerify(text);
   const r = new ByteReader(bytes);
   const format = r.u8();
-  if (format !== FORMAT) throw badContext(`has format ${format}, and this node knows ${FORMAT}`);
+  if (format !== FORMAT)
+    throw badContext(`has format version ${format}, but this node supports version ${FORMAT}`);
   const origin = r.u8();
   if (origin !== keyspace) {
-    throw badContext(`comes from keyspace number ${origin}, and the request is for ${keyspace}`);
+    throw badContext(
+      `belongs to keyspace number ${origin}, but the request is for keyspace ${keyspace}`,
+    );
   }
   try {
     const vector = readVector(r);
     r.end();
     return vector;
   } catch (error) {
-    if (hasCode(error, 'BAD_BYTES')) throw badContext('does not hold a version vector', error);
+    if (hasCode(error, 'BAD_BYTES'))
+      throw badContext('does not contain a valid version vector', error);
     throw error;
   }
 }
 
 /** Throws BAD_CONTEXT if `vector` contains an incarnation that cannot have started yet. */
-export function refuseFutureIncarnations(vector: VersionVector, wallMs: number): void {
+export function rejectFutureIncarnations(vector: VersionVector, wallMs: number): void {
   const latest = Math.floor((wallMs + AHEAD_MS_MAX - INCARNATION_EPOCH_MS) / 1000);
   for (const entry of vector) {
-    const life = entry.actor === CUT ? entry.counter : incarnationOf(entry.actor);
-    if (life > latest) throw badContext(`knows of a node in incarnation ${life}, years from now`);
+    const incarnation = entry.actor === CUT ? entry.counter : incarnationOf(entry.actor);
+    if (incarnation > latest)
+      throw badContext(
+        `refers to node incarnation ${incarnation}, which would start years from now`,
+      );
   }
 }
 
 /** Decodes the text and verifies its checksum, which is removed from the result. */
-function checkedBytes(text: string): Buffer {
+function decodeAndVerify(text: string): Buffer {
   if (text.length > TEXT_LENGTH_MAX) {
-    throw badContext(`has ${text.length} characters, and ${TEXT_LENGTH_MAX} are the most`);
+    throw badContext(`is ${text.length} characters long; the maximum is ${TEXT_LENGTH_MAX}`);
   }
   const bytes = Buffer.from(text, 'base64url');
   // Buffer.from() ignores characters that are not base64url, so re-encode the result to detect
@@ -82,11 +89,11 @@ function checkedBytes(text: string): Buffer {
   if (bytes.length < BYTES_MIN) throw badContext('is too short');
   const checksumAt = bytes.length - CRC_BYTES;
   const body = bytes.subarray(0, checksumAt);
-  if (crc32(body) !== bytes.readUInt32BE(checksumAt)) throw badContext('fails its checksum');
+  if (crc32(body) !== bytes.readUInt32BE(checksumAt)) throw badContext('has an invalid checksum');
   return body;
 }
 
 function badContext(why: string, cause?: unknown): KvorumError {
-  const fix = 'Read the key again and send the context of that answer unchanged, or send none.';
+  const fix = 'Read the key again and send the returned context unchanged, or omit the context.';
   return new KvorumError('BAD_CONTEXT', `the context ${why}`, fix, cause);
 }

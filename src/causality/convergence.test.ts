@@ -185,7 +185,7 @@ function exchanges(): [to: number, from: number][] {
   ];
 }
 
-interface Known {
+interface OracleState {
   readonly writes: ReadonlySet<string>;
   readonly newest: Sibling | undefined;
 }
@@ -196,12 +196,12 @@ interface Known {
  */
 function runWithLatest(steps: readonly Step[]): StoredObject[] {
   const replicas = newReplicas();
-  const oracle: Known[] = replicas.map(() => ({ writes: new Set(), newest: undefined }));
+  const oracle: OracleState[] = replicas.map(() => ({ writes: new Set(), newest: undefined }));
   const contexts = Array<VersionVector>(CLIENTS).fill(EMPTY_VECTOR);
   const states: StoredObject[] = [];
-  const past: [StoredObject, Known][] = [];
+  const past: [StoredObject, OracleState][] = [];
   const issued = new Set<string>();
-  const merge = (at: number, object: StoredObject, other: Known) => {
+  const merge = (at: number, object: StoredObject, other: OracleState) => {
     replicas[at]!.object = mergeLatest(replicas[at]!.object, object);
     const known = oracle[at]!;
     const writes = new Set([...known.writes, ...other.writes]);
@@ -215,7 +215,7 @@ function runWithLatest(steps: readonly Step[]): StoredObject[] {
     } else if (step.kind === 'merge') {
       merge(step.at, replicas[step.from]!.object, oracle[step.from]!);
     } else if (step.kind === 'late') {
-      const nothing: Known = { writes: new Set(), newest: undefined };
+      const nothing: OracleState = { writes: new Set(), newest: undefined };
       merge(step.at, ...(past.at(-step.age - 1) ?? ([EMPTY_OBJECT, nothing] as const)));
     } else if (step.kind === 'crash') {
       here.crash();
@@ -224,19 +224,27 @@ function runWithLatest(steps: readonly Step[]): StoredObject[] {
       here.close();
     } else {
       const own = here.object.context;
-      const asked = step.kind === 'write' ? contexts[step.client]! : own;
-      here.write(descends(own, asked) ? asked : own, step.time);
+      const requestedContext = step.kind === 'write' ? contexts[step.client]! : own;
+      here.write(descends(own, requestedContext) ? requestedContext : own, step.time);
       const { written } = here;
       here.object = keepLatest(here.object);
       issued.add(idOf(written));
       const writes = new Set([...known.writes, idOf(written)]);
       oracle[step.at] = { writes, newest: newerOf(known.newest, written) };
-      assert.equal(latestOf(here.object), written, 'a write is the newest where it was written');
+      assert.equal(
+        latestOf(here.object),
+        written,
+        'a write is the newest on the replica that made it',
+      );
     }
     const { writes, newest } = oracle[step.at]!;
     assert.deepEqual(here.object.siblings.map(idOf), newest === undefined ? [] : [idOf(newest)]);
     for (const id of issued) {
-      assert.equal(covers(here.object.context, dotOf(id)), writes.has(id), `knows of ${id}`);
+      assert.equal(
+        covers(here.object.context, dotOf(id)),
+        writes.has(id),
+        `the context covers ${id}`,
+      );
     }
     states.push(here.object);
     past.push([here.object, oracle[step.at]!]);

@@ -40,7 +40,7 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
     return;
   }
   const { baseTime, hasBase, expiryTime, order, shares } = counter;
-  assert(!origin === !order, 'a counter has origins if and only if its sibling has');
+  assert(!origin === !order, 'a counter has origins if and only if its sibling has an origin');
   w.varint(2 * shares.length + (hasBase ? 2 : 1));
   for (const each of [baseTime, expiryTime]) {
     if (origin === undefined) w.varint(each === 0 ? 0 : time - each + 1);
@@ -61,7 +61,7 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
     w.varint(seen === 0 ? 0 : seen - from + 1);
     if (seen !== 0) writeNumber(w, seenSum);
     if (origin === undefined)
-      assert(!share.origin, 'a share has an origin only if its sibling has');
+      assert(!share.origin, 'a share has an origin only if its sibling does');
     else w.u8(share.origin === undefined ? 0 : 1);
     if (share.origin !== undefined) writeOrigin(w, share.origin, time);
   }
@@ -76,7 +76,8 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
   if (head === 0) return sibling;
   const hasBase = head % 2 === 0;
   const count = (head - (hasBase ? 2 : 1)) / 2;
-  if (count * SHARE_BYTES_MIN > r.left) throw badBytes(`${count} shares in ${r.left} bytes`);
+  if (count * SHARE_BYTES_MIN > r.left)
+    throw badBytes(`${count} shares do not fit in ${r.left} bytes`);
   const [baseTime, expiryTime] = [readTime(r, sibling), readTime(r, sibling)];
   const order = sibling.origin && readOrder(r, sibling.time);
   const shares: Share[] = [];
@@ -93,31 +94,34 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
   const [baseNode, expiryOrigin, expiryNode] = [r.varint(), readOrigin(r, siblingTime), r.varint()];
-  if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX) throw badBytes('no such node');
+  if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX)
+    throw badBytes('a counter has an invalid node number');
   return { baseNode, expiryOrigin, expiryNode };
 }
 
 function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number {
   if (origin !== undefined) {
     const time = siblingTime - Number(readNumber(r));
-    if (time < 0 || time > Number.MAX_SAFE_INTEGER) throw badBytes('a counter has no such time');
+    if (time < 0 || time > Number.MAX_SAFE_INTEGER)
+      throw badBytes('a counter timestamp is out of range');
     return time;
   }
   const distance = r.varint() - 1;
-  if (distance >= siblingTime) throw badBytes('a counter is older than time');
+  if (distance >= siblingTime) throw badBytes('a counter timestamp is not positive');
   return distance < 0 ? 0 : siblingTime - distance;
 }
 
 function readShare(r: ByteReader): Share {
   const [node, incarnation] = [r.varint(), r.varint()];
-  if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) throw badBytes('no such actor');
+  if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX)
+    throw badBytes('a share has an invalid actor');
   const from = r.varint();
   const last = from + r.varint();
   const sum = readNumber(r);
   const unseen = r.varint();
   const seen = unseen === 0 ? 0 : from + unseen - 1;
   if (from === 0 || last > Number.MAX_SAFE_INTEGER || seen > last) {
-    throw badBytes('a share has no such dots');
+    throw badBytes('a share has an invalid dot range');
   }
   const seenSum = unseen === 0 ? 0n : readNumber(r);
   return { actor: actorOf(node, incarnation), from, last, sum, seen, seenSum };
@@ -136,5 +140,5 @@ function readNumber(r: ByteReader): bigint {
     value |= BigInt(byte & 0x7f) << shift;
     if (byte < 0x80) return (value & 1n) === 0n ? value >> 1n : -((value + 1n) >> 1n);
   }
-  throw badBytes('a number of a counter is too long');
+  throw badBytes('a varint in a counter is too long');
 }

@@ -94,7 +94,7 @@ class Nodes {
     this.known[node] = new Set([...seen, this.writes.length - 1]);
   }
 
-  shown(node: number): string | undefined {
+  visibleValue(node: number): string | undefined {
     return liveSiblings(this.copies[node]!, 1)[0]?.value.toString();
   }
 
@@ -111,18 +111,18 @@ class Nodes {
     return String(left.reduce((sum, { by }) => sum + by!, BigInt(base ?? '0')));
   }
 
-  meet(): void {
+  syncAll(): void {
     for (const to of [0, 1, 2, 0, 1]) for (const from of [0, 1, 2]) this.merge(to, from);
   }
 }
 
-function follow(steps: readonly Step[], check: (nodes: Nodes) => void): Nodes {
+function runSteps(steps: readonly Step[], check: (nodes: Nodes) => void): Nodes {
   const nodes = new Nodes();
   for (const step of steps) {
     nodes.run(step);
     check(nodes);
   }
-  nodes.meet();
+  nodes.syncAll();
   for (const copy of nodes.copies) assert.deepEqual(copy, nodes.copies[0]);
   return nodes;
 }
@@ -130,10 +130,10 @@ function follow(steps: readonly Step[], check: (nodes: Nodes) => void): Nodes {
 test('every increment on any node is counted exactly once', () => {
   fc.assert(
     fc.property(counting, (steps) => {
-      const nodes = follow(steps, () => undefined);
+      const nodes = runSteps(steps, () => undefined);
       const sums = steps.flatMap((step) => (step.kind === 'add' ? [step.by] : []));
       const expected = sums.length === 0 ? undefined : String(sums.reduce((a, b) => a + b));
-      assert.equal(nodes.shown(0), expected);
+      assert.equal(nodes.visibleValue(0), expected);
     }),
     casesOf(500),
   );
@@ -142,9 +142,9 @@ test('every increment on any node is counted exactly once', () => {
 test('SET and DEL discard only the increments that their writer had seen', () => {
   fc.assert(
     fc.property(everything, (steps) => {
-      follow(steps, (nodes) => {
+      runSteps(steps, (nodes) => {
         for (const node of nodes.copies.keys()) {
-          assert.equal(nodes.shown(node), nodes.expected(node), `on node ${node}`);
+          assert.equal(nodes.visibleValue(node), nodes.expected(node), `on node ${node}`);
         }
       });
     }),
@@ -168,7 +168,7 @@ test('merging is associative', () => {
 test('once replicas are in sync, shares of earlier incarnations are folded into the base', () => {
   fc.assert(
     fc.property(counting, counting, (before, after) => {
-      const nodes = follow(before, () => undefined);
+      const nodes = runSteps(before, () => undefined);
       const [object] = nodes.copies as [StoredObject];
       const context = closed(object.context, object.siblings, [1, 2, 3]);
       const siblings = object.siblings.map((each) => withoutOldActors(each, context));
@@ -176,8 +176,8 @@ test('once replicas are in sync, shares of earlier incarnations are folded into 
       assert.deepEqual(mergeObjects(object, short), short);
       for (const node of nodes.copies.keys()) nodes.copies[node] = short;
       for (const step of after) nodes.run(step);
-      nodes.meet();
-      assert.equal(nodes.shown(0), nodes.expected(0));
+      nodes.syncAll();
+      assert.equal(nodes.visibleValue(0), nodes.expected(0));
     }),
     casesOf(300),
   );
@@ -188,14 +188,14 @@ test('increments count once even if only one node has closed its context', () =>
   const closing: Step[] = [add(2, -1n), { kind: 'crash', at: 2 }, add(2, 5n)];
   fc.assert(
     fc.property(everything, at, everything, (before, closer, after) => {
-      const nodes = follow([{ kind: 'set', at: 0, text: '50' }, ...before], () => undefined);
+      const nodes = runSteps([{ kind: 'set', at: 0, text: '50' }, ...before], () => undefined);
       const [object] = nodes.copies as [StoredObject];
       const context = closed(object.context, object.siblings, [1, 2, 3]);
       const siblings = object.siblings.map((each) => withoutOldActors(each, context));
       nodes.copies[closer] = { context, siblings };
       for (const step of after) nodes.run(step);
-      nodes.meet();
-      assert.equal(nodes.shown(0), nodes.expected(0));
+      nodes.syncAll();
+      assert.equal(nodes.visibleValue(0), nodes.expected(0));
       for (const copy of nodes.copies) assert.deepEqual(copy, nodes.copies[0]);
     }),
     { ...casesOf(500), examples: [[closing, 0, [add(1, 2n)]]] },
@@ -237,7 +237,7 @@ test('an expired counter restarts at 0 on both sides', () => {
 test('the fast path reads the sum, and a three-node counter needs under 100 bytes', () => {
   const nodes = new Nodes();
   for (const at of [0, 1, 2, 0]) nodes.run({ kind: 'add', at, by: 1_000_000n });
-  nodes.meet();
+  nodes.syncAll();
   const [object] = nodes.copies as [StoredObject];
   const bytes = encodeObject(object);
   const plain = new PlainObject();
@@ -252,7 +252,7 @@ test('the fast path reads the sum, and a three-node counter needs under 100 byte
 test('corrupt counters are rejected or decode safely', () => {
   const nodes = new Nodes();
   for (const at of [0, 1, 2]) nodes.run({ kind: 'add', at, by: -5n });
-  nodes.meet();
+  nodes.syncAll();
   fc.assert(
     fc.property(mutants([encodeObject(nodes.copies[0]!)]), (bytes) => {
       try {

@@ -207,14 +207,14 @@ export function hasCounter(object: { readonly siblings: readonly object[] }): bo
 export function mergeCounted(a: StoredObject, b: StoredObject): StoredObject {
   if (descends(a.context, b.context)) return a;
   if (descends(b.context, a.context)) return b;
-  const parts = [...partsOf(a, b), ...partsOf(b, a)];
-  const siblings = parts.length === 0 ? [] : [siblingOf(parts.reduce(joined))];
+  const parts = [...componentsOf(a, b), ...componentsOf(b, a)];
+  const siblings = parts.length === 0 ? [] : [buildSibling(parts.reduce(mergeComponents))];
   const context = trimmed(mergeVectors(a.context, b.context), siblings);
   return { context, siblings };
 }
 
 /** A sibling decomposed into the components from which its visible value is computed. */
-interface Parts extends CounterOrder {
+interface Components extends CounterOrder {
   readonly dot: Dot;
   readonly time: HybridTime;
   /** Together with `time` and `dot`, determines the sibling's position in the write order. */
@@ -234,7 +234,7 @@ interface Parts extends CounterOrder {
 }
 
 /** Returns the components that the siblings of `own` contribute to a merge with `other`. */
-function partsOf(own: StoredObject, other: StoredObject): Parts[] {
+function componentsOf(own: StoredObject, other: StoredObject): Components[] {
   return own.siblings.flatMap((sibling) => {
     const { dot, time, expiresAt, counter } = sibling;
     const all = counter?.shares ?? [];
@@ -250,7 +250,7 @@ function partsOf(own: StoredObject, other: StoredObject): Parts[] {
     if (isErased && !shares.some((share) => shareCounts(share, origin))) return [];
     // If the other copy's context is closed, the shares missing from it were folded into its base,
     // so they are folded into this base too.
-    const parts: Parts = {
+    const parts: Components = {
       dot,
       time,
       newestOrigin: newestOriginIn(sibling),
@@ -274,11 +274,11 @@ function partsOf(own: StoredObject, other: StoredObject): Parts[] {
 function baseOf(sibling: Sibling, shares: readonly Share[]) {
   const { isTombstone, value, counter } = sibling;
   if (isTombstone || counter?.hasBase === false) return undefined;
-  const number = integerIn(value);
+  const number = parseIntegerValue(value);
   return number === undefined ? value : number - sumOf(shares, baseOriginOf(sibling));
 }
 
-export function integerIn(value: Buffer): bigint | undefined {
+export function parseIntegerValue(value: Buffer): bigint | undefined {
   if (value.length > INTEGER_BYTES_MAX) return undefined;
   const text = value.toString('latin1');
   return INTEGER.test(text) ? BigInt(text) : undefined;
@@ -307,7 +307,7 @@ export function isSeen(sibling: Sibling, context: VersionVector): boolean {
   return dots.every((each) => covers(context, each));
 }
 
-function joined(a: Parts, b: Parts): Parts {
+function mergeComponents(a: Components, b: Components): Components {
   const isNewer =
     compareOrigins(a.newestOrigin, b.newestOrigin) || a.time - b.time || compareDots(a.dot, b.dot);
   const isBase =
@@ -327,23 +327,24 @@ function joined(a: Parts, b: Parts): Parts {
     ...{ dot, time, newestOrigin, hasOrigins: a.hasOrigins || b.hasOrigins },
     ...{ base, baseOrigin, baseTime, baseNode, isStripped, deleted },
     ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
-    shares: unionOf(a.shares, b.shares),
+    shares: mergeShareLists(a.shares, b.shares),
   };
 }
 
 /** Breaks the tie between two bases with equal timestamps. Any deterministic order works. */
-function compareBases(a: Parts['base'], b: Parts['base']): number {
+function compareBases(a: Components['base'], b: Components['base']): number {
   if (typeof a === 'bigint' && typeof b === 'bigint') return a < b ? -1 : a > b ? 1 : 0;
   if (Buffer.isBuffer(a) && Buffer.isBuffer(b)) return Buffer.compare(a, b);
-  const rank = (base: Parts['base']) => (base === undefined ? 0 : Buffer.isBuffer(base) ? 2 : 1);
+  const rank = (base: Components['base']) =>
+    base === undefined ? 0 : Buffer.isBuffer(base) ? 2 : 1;
   return rank(a) - rank(b);
 }
 
-function unionOf(a: readonly Share[], b: readonly Share[]): readonly Share[] {
+function mergeShareLists(a: readonly Share[], b: readonly Share[]): readonly Share[] {
   const all = new Map(a.map((share) => [share.actor, share]));
   for (const share of b) {
     const other = all.get(share.actor);
-    all.set(share.actor, other === undefined ? share : laterOf(other, share));
+    all.set(share.actor, other === undefined ? share : mergeShares(other, share));
   }
   return [...all.values()].sort(byActor);
 }
@@ -352,7 +353,7 @@ function unionOf(a: readonly Share[], b: readonly Share[]): readonly Share[] {
  * Merges two shares of the same actor. If one share starts later, the other share was purged before
  * it started.
  */
-function laterOf(a: Share, b: Share): Share {
+function mergeShares(a: Share, b: Share): Share {
   if (a.from !== b.from) return a.from > b.from ? a : b;
   const { last, sum, origin } = a.last >= b.last ? a : b;
   const { seen, seenSum } = a.seen >= b.seen ? a : b;
@@ -360,7 +361,7 @@ function laterOf(a: Share, b: Share): Share {
   return origin === undefined || seen === last ? share : { ...share, origin };
 }
 
-function siblingOf(parts: Parts): Sibling {
+function buildSibling(parts: Components): Sibling {
   const { dot, time, base, baseOrigin, baseTime, deleted, expiryTime, shares } = parts;
   const { baseNode, expiryOrigin, expiryNode } = parts;
   const order = { baseNode, expiryOrigin, expiryNode };
@@ -381,7 +382,7 @@ function siblingOf(parts: Parts): Sibling {
 }
 
 /** False if the newest write is blind and has replaced everything: it is its own origin. */
-function needsOrigins(parts: Parts): boolean {
+function needsOrigins(parts: Components): boolean {
   const { dot, time, hasOrigins, baseOrigin, expiryOrigin, shares } = parts;
   const own = originOf({ dot, time });
   const isOwn = compareOrigins(baseOrigin, own) === 0 && compareOrigins(expiryOrigin, own) === 0;

@@ -33,7 +33,7 @@ test('only values that have expired by the horizon become stubs, in the same for
   equal(firstStrippableMs(stripped), HORIZON_MS + 1);
   equal(liveSiblings(stripped, 1).length, 2, 'a stub has expired on every clock');
   const encoded = encodeObject(stripped);
-  equal(encoded[0], 1, 'every release reads it');
+  equal(encoded[0], 1, 'every release can read a stub');
   deepEqual(decodeObject(encoded).context, decodeObject(encodeObject(object)).context);
 });
 

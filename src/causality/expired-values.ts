@@ -17,7 +17,7 @@
 // be the base of increments made on another replica. Values written with the expiry of a stub are
 // transaction intents, which are read even though they have expired.
 
-import { hasCounter, integerIn } from './counter.ts';
+import { hasCounter, parseIntegerValue } from './counter.ts';
 import type { PlainObject } from './plain-object.ts';
 import type { Sibling, StoredObject } from './stored-object.ts';
 import { STUB_EXPIRY } from './stub.ts';
@@ -59,5 +59,5 @@ export function encodePlainStub({ bytes, from, versionEnd, expiresAt }: PlainObj
 }
 
 function isStrippable({ expiresAt, value }: Sibling): boolean {
-  return expiresAt > STUB_EXPIRY && value.length > 0 && integerIn(value) === undefined;
+  return expiresAt > STUB_EXPIRY && value.length > 0 && parseIntegerValue(value) === undefined;
 }

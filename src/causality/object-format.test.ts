@@ -122,12 +122,12 @@ test('one writer adds at most 32 bytes to the value, even on a busy node with ex
 });
 
 const MALFORMED = [
-  ['nothing', '', /wanted/],
-  ['another format', `03${EXAMPLE.slice(2)}`, /format 3/],
-  ['a byte too many', `${EXAMPLE}00`, /too many/],
-  ['a byte too few', EXAMPLE.slice(0, -2), /wanted/],
+  ['nothing', '', /but only \d+ remain/],
+  ['an unknown format', `03${EXAMPLE.slice(2)}`, /format 3/],
+  ['a trailing byte', `${EXAMPLE}00`, /trailing/],
+  ['a missing byte', EXAMPLE.slice(0, -2), /but only \d+ remain/],
   [
-    'an entry that the context does not have',
+    'an entry that is missing from the context',
     '01010501ac02 01 000100 00000000000005 00',
     /not covered/,
   ],
@@ -140,18 +140,18 @@ const MALFORMED = [
     /ascending/,
   ],
   [
-    'dots that descend',
+    'dots in descending order',
     '01010501ac02 02 000000 00000000000005 000001 00000000000005 00 00',
     /ascending/,
   ],
   ['a time of 54 bits', '01010501ac02 01 000000 20000000000000 00', /53 bits/],
-  ['a tombstone with a value', '01010501ac02 01 010000 00000000000005 02 6869', /too many/],
+  ['a tombstone with a value', '01010501ac02 01 010000 00000000000005 02 6869', /trailing/],
   ['more siblings than bytes', '01010501ac02 7f 000000 00000000000005 00', /127 siblings/],
   ['2^52 siblings', '01010501ac02 8080808080808008 000000 00000000000005 00', /siblings in/],
   [
-    'a value longer than the bytes',
+    'a value longer than the input',
     '01010501ac02 01 000000 00000000000005 ffffffff0f 68',
-    /wanted/,
+    /but only \d+ remain/,
   ],
 ] as const;
 
@@ -165,7 +165,7 @@ for (const [name, hex, why] of MALFORMED) {
 }
 
 /** Decoding must return a valid object, which can be encoded again, or throw BAD_BYTES. */
-function decodesSoundlyOrNot(bytes: Buffer): 'sound' | 'refused' {
+function checkDecoding(bytes: Buffer): 'sound' | 'refused' {
   let object: StoredObject;
   try {
     object = decodeObject(bytes);
@@ -180,7 +180,7 @@ function decodesSoundlyOrNot(bytes: Buffer): 'sound' | 'refused' {
 test('random bytes are rejected or decode to a valid object', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.boolean(), (bytes, hasFormat) => {
-      decodesSoundlyOrNot(Buffer.from(hasFormat ? [1, ...bytes] : bytes));
+      checkDecoding(Buffer.from(hasFormat ? [1, ...bytes] : bytes));
     }),
     { numRuns: 2_000 },
   );
@@ -193,8 +193,8 @@ test('flipped bits are rejected or decode to a valid object; truncation is rejec
       const flipped = Buffer.from(bytes);
       const at = bit % (bytes.length * 8);
       flipped[at >> 3] = flipped[at >> 3]! ^ (1 << (at & 7));
-      decodesSoundlyOrNot(flipped);
-      assert.equal(decodesSoundlyOrNot(bytes.subarray(0, cut % bytes.length)), 'refused');
+      checkDecoding(flipped);
+      assert.equal(checkDecoding(bytes.subarray(0, cut % bytes.length)), 'refused');
     }),
     { numRuns: 2_000 },
   );
@@ -210,7 +210,7 @@ test('mutated objects are rejected or decode to a valid object', () => {
   ];
   fc.assert(
     fc.property(mutants(samples), (bytes) => {
-      decodesSoundlyOrNot(bytes);
+      checkDecoding(bytes);
     }),
     casesOf(5_000),
   );

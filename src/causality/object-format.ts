@@ -61,7 +61,7 @@ const scratch = new ByteWriter(1024);
 
 export function encodeObject(object: StoredObject): Buffer {
   scratch.clear();
-  writeFront(scratch, object);
+  writeMetadata(scratch, object);
   const front = scratch.view();
   let size = front.length;
   for (const sibling of object.siblings) size += sibling.value.length;
@@ -92,7 +92,7 @@ export function decodeObject(bytes: Buffer): StoredObject {
 }
 
 export function writeObject(w: ByteWriter, object: StoredObject): void {
-  writeFront(w, object);
+  writeMetadata(w, object);
   for (const { value } of object.siblings) w.raw(value);
   if (hasCounter(object)) for (const sibling of object.siblings) writeCounter(w, sibling);
 }
@@ -155,16 +155,19 @@ export function readVersion(r: ByteReader): ObjectVersion {
 
 function readAfterFormat(r: ByteReader, format: number): ObjectVersion {
   if (format < FORMAT || format > COUNTED_ORIGIN_FORMAT) {
-    throw badBytes(`an object has format ${format}, not ${FORMAT} to ${COUNTED_ORIGIN_FORMAT}`);
+    throw badBytes(
+      `an object has format ${format}; expected ${FORMAT} to ${COUNTED_ORIGIN_FORMAT}`,
+    );
   }
   const context = readVector(r);
   const count = r.varint();
-  if (count * SIBLING_BYTES_MIN > r.left) throw badBytes(`${count} siblings in ${r.left} bytes`);
+  if (count * SIBLING_BYTES_MIN > r.left)
+    throw badBytes(`${count} siblings in ${r.left} bytes cannot fit`);
   const siblings: SiblingFacts[] = [];
   for (let i = 0; i < count; i++) {
     const facts = readFacts(r, context, format);
     if (i > 0 && compareDots(siblings[i - 1]!.dot, facts.dot) >= 0) {
-      throw badBytes('the siblings of an object are not ascending');
+      throw badBytes('the siblings of an object are not in ascending order');
     }
     siblings.push(facts);
   }
@@ -175,7 +178,7 @@ function readAfterFormat(r: ByteReader, format: number): ObjectVersion {
   return version;
 }
 
-function writeFront(w: ByteWriter, object: StoredObject): void {
+function writeMetadata(w: ByteWriter, object: StoredObject): void {
   writeVersion(w, object);
   for (const { isTombstone, value } of object.siblings) {
     if (isTombstone) assert(value.length === 0, 'a tombstone has no value');

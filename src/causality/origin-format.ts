@@ -23,6 +23,6 @@ export function writeOrigin(w: ByteWriter, { time, node }: Origin, siblingTime: 
 export function readOrigin(r: ByteReader, siblingTime: HybridTime): Origin {
   const [distance, node] = [r.varint(), r.varint()];
   if (distance > siblingTime) throw badBytes('an origin is before 1970');
-  if (node > NODE_NUMBER_MAX) throw badBytes(`an origin names node number ${node}`);
+  if (node > NODE_NUMBER_MAX) throw badBytes(`an origin has the invalid node number ${node}`);
   return { time: siblingTime - distance, node };
 }

@@ -149,7 +149,10 @@ function readGuarded(target: PlainObject, bytes: Buffer): boolean {
   const guarded = new Proxy(Buffer.concat([around, bytes, around]), {
     get(whole, name) {
       const at = Number(name);
-      assert.ok(at >= around.length && at < around.length + bytes.length, `reads at ${at}`);
+      assert.ok(
+        at >= around.length && at < around.length + bytes.length,
+        `out-of-bounds read at offset ${at}`,
+      );
       return whole[at];
     },
   });
@@ -181,7 +184,13 @@ function putOf({ actor, counter }: Dot, time: number, value: Buffer, expiresAt =
 }
 
 /** Returns the expected encoding of the object after the put, computed with siblings.ts. */
-function succeeded(known: StoredObject, dot: Dot, time: number, value: Buffer, expiresAt = 0) {
+function expectedSuccessor(
+  known: StoredObject,
+  dot: Dot,
+  time: number,
+  value: Buffer,
+  expiresAt = 0,
+) {
   const sibling = { dot, time, expiresAt, isTombstone: false, value };
   return encodeObject(writeSibling(known, known.context, sibling));
 }
@@ -240,13 +249,13 @@ for (const rule of RULES) {
         const bytes = encodeObject(object);
         const isRead = read(before, bytes);
         assert.equal(isRead, isPlain(object));
-        if (isRead) agrees(before, object);
+        if (isRead) assertMatches(before, object);
         plain += isRead ? 1 : 0;
         all += 1;
       }
     });
     fc.assert(property, { numRuns: 500 });
-    assert.ok(plain > all / 2, `${plain} of ${all} objects were plain`);
+    assert.ok(plain > all / 2, `${plain} of ${all} objects took the fast path`);
   });
 
   test(`rule ${rule.name}: writeSuccessor agrees with writeSibling`, () => {
@@ -263,13 +272,14 @@ for (const rule of RULES) {
         if (!isAbsent && !read(before, encodeObject(object))) continue;
         const bytes = successor(isAbsent ? undefined : before, putOf(dot, time, v, end));
         assert.equal(bytes === undefined, hasSeveralIncarnations(object, dot));
-        if (bytes !== undefined) assert.deepEqual(bytes, succeeded(object, dot, time, v, end));
+        if (bytes !== undefined)
+          assert.deepEqual(bytes, expectedSuccessor(object, dot, time, v, end));
         plain += bytes === undefined || isAbsent ? 0 : 1;
         all += isAbsent ? 0 : 1;
       }
     });
     fc.assert(property, { numRuns: 1_000 });
-    assert.ok(plain > all / 2, `${plain} of ${all} successors were plain`);
+    assert.ok(plain > all / 2, `${plain} of ${all} successors took the fast path`);
   });
 
   test(`rule ${rule.name}: a tombstone encodes the same as a blind delete`, () => {
@@ -306,7 +316,8 @@ for (const rule of RULES) {
         const dot = { actor, counter: counter + 1 };
         const bytes = successor(before, putOf(dot, scale.time + 1, NO_VALUE));
         assert.equal(bytes === undefined, hasSeveralIncarnations(absent, dot));
-        if (bytes) assert.deepEqual(bytes, succeeded(absent, dot, scale.time + 1, NO_VALUE));
+        if (bytes)
+          assert.deepEqual(bytes, expectedSuccessor(absent, dot, scale.time + 1, NO_VALUE));
         seen.successors += bytes ? 1 : 0;
         const earlier = { context: states[n % states.length]!.context, siblings: [] };
         if (!before.readAbsent(earlier.context) || !read(other, encodeObject(object))) continue;
@@ -346,7 +357,7 @@ for (const rule of RULES) {
   });
 }
 
-function agrees(plain: PlainObject, { context, siblings }: StoredObject): void {
+function assertMatches(plain: PlainObject, { context, siblings }: StoredObject): void {
   const [{ time, expiresAt, isTombstone, value }] = siblings as [Sibling];
   const { bytes, valueFrom, valueLength, versionEnd } = plain;
   assert.deepEqual(
@@ -402,7 +413,10 @@ test('the fast path accepts contexts and successors of up to 16 entries', () => 
   assert.ok(read(before, encodeObject(longest)));
   const value = Buffer.from('w');
   const known = { actor: actorOf(16, 1), counter: 10 };
-  assert.deepEqual(successor(before, putOf(known, 5, value)), succeeded(longest, known, 5, value));
+  assert.deepEqual(
+    successor(before, putOf(known, 5, value)),
+    expectedSuccessor(longest, known, 5, value),
+  );
   assert.equal(
     successor(before, putOf({ actor: actorOf(99, 1), counter: 1 }, 5, value)),
     undefined,
@@ -440,22 +454,22 @@ test('mutated objects are rejected, or read the same as by decodeObject', () => 
   const property = fc.property(mutants(samples), mutants(samples), (bytes, theirs) => {
     const isRead = readGuarded(before, bytes);
     assert.equal(read(before, bytes), isRead);
-    const object = decoded(bytes);
+    const object = tryDecode(bytes);
     // Bytes that decode to an object are not necessarily its canonical encoding.
-    const isSound = object !== undefined && encodeObject(object).equals(bytes);
-    assert.equal(isRead, isSound && isPlain(object));
+    const isCanonical = object !== undefined && encodeObject(object).equals(bytes);
+    assert.equal(isRead, isCanonical && isPlain(object));
     if (!isRead || object === undefined) return;
     plain += 1;
-    agrees(before, object);
+    assertMatches(before, object);
     const next = successor(before, putOf(dot, 5, value));
-    if (next !== undefined) assert.deepEqual(next, succeeded(object, dot, 5, value));
+    if (next !== undefined) assert.deepEqual(next, expectedSuccessor(object, dot, 5, value));
     if (read(other, theirs)) isReplacedBy(before, other);
   });
   fc.assert(property, casesOf(10_000));
-  assert.ok(plain > 500, `${plain} were still plain`);
+  assert.ok(plain > 500, `${plain} mutants took the fast path`);
 });
 
-function decoded(bytes: Buffer): StoredObject | undefined {
+function tryDecode(bytes: Buffer): StoredObject | undefined {
   try {
     return decodeObject(bytes);
   } catch (error) {

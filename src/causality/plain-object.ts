@@ -358,7 +358,7 @@ export function writeSuccessor(
   const { actor, counter } = put;
   target[at] = put.isDelete ? ORIGIN_FORMAT : FORMAT;
   if (before === undefined) {
-    assert(!put.isDelete, 'a blind delete has found a value');
+    assert(!put.isDelete, 'a blind delete requires an existing value');
     target[at + 1] = 1;
     const contextEnd = writeEntry(target, at + ENTRIES_FROM, actor, counter, 0);
     return writeSibling(target, contextEnd, 0, before, put);

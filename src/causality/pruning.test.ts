@@ -55,38 +55,42 @@ test('entries of nodes that are not primaries are not closed', () => {
 /**
  * Returns an object that was written in sequence by each of the given (node, incarnation) pairs.
  */
-function written(lives: readonly (readonly [node: number, incarnation: number])[]): StoredObject {
-  return lives.reduce<StoredObject>(
+function written(
+  incarnations: readonly (readonly [node: number, incarnation: number])[],
+): StoredObject {
+  return incarnations.reduce<StoredObject>(
     (object, [node, incarnation]) =>
       writeSibling(object, object.context, sibling(node, incarnation)),
     EMPTY_OBJECT,
   );
 }
 
-const manyLives = Array.from({ length: ACTORS_MAX + 20 }, (_, i) => {
+const manyIncarnations = Array.from({ length: ACTORS_MAX + 20 }, (_, i) => {
   return [1 + (i % NODES), 10 + i] as const;
 });
 
 test('a context that is too long loses its oldest entries and records the cut', () => {
-  const whole = written(manyLives.slice(0, ACTORS_MAX));
+  const whole = written(manyIncarnations.slice(0, ACTORS_MAX));
   assert.equal(whole.context.length, ACTORS_MAX);
   assert.equal(cutOf(whole.context), 0);
-  const { context, siblings } = written(manyLives);
+  const { context, siblings } = written(manyIncarnations);
   assert.equal(context.length, ACTORS_MAX + 1);
   assert.equal(cutOf(context), 10 + 20);
   assert.deepEqual(siblings.length, 1);
   const [cut, ...entries] = context;
   assert.equal(cut?.actor, CUT);
-  const lives = manyLives.slice(20).map(([node, incarnation]) => entry(node, incarnation).actor);
+  const incarnations = manyIncarnations
+    .slice(20)
+    .map(([node, incarnation]) => entry(node, incarnation).actor);
   assert.deepEqual(
     entries.map(({ actor }) => actor),
-    lives.sort((a, b) => a - b),
+    incarnations.sort((a, b) => a - b),
   );
 });
 
 test('merging a cut context with an older copy returns the cut copy', () => {
-  const before = written(manyLives.slice(0, ACTORS_MAX));
-  const after = written(manyLives);
+  const before = written(manyIncarnations.slice(0, ACTORS_MAX));
+  const after = written(manyIncarnations);
   assert.equal(mergeObjects(before, after), after);
   assert.equal(mergeObjects(after, before), after);
   assert.ok(subsumes(after, before));
@@ -94,9 +98,9 @@ test('merging a cut context with an older copy returns the cut copy', () => {
 });
 
 test('a replaced write that reappears after a cut can be replaced again', () => {
-  const [first] = manyLives;
+  const [first] = manyIncarnations;
   const stale = written([first!]);
-  const merged = mergeObjects(written(manyLives), stale);
+  const merged = mergeObjects(written(manyIncarnations), stale);
   assert.deepEqual(merged.siblings.map(({ value }) => `${value}`).sort(), ['1/10:1', '3/129:1']);
   assert.deepEqual(decodeObject(encodeObject(merged)), merged);
   assert.equal(mergeObjects(merged, stale), merged);
@@ -142,7 +146,7 @@ function run(steps: readonly Step[]): Run {
   return { replicas, newest };
 }
 
-function exchanged(replicas: readonly StoredObject[], order: readonly number[]): StoredObject {
+function mergeInOrder(replicas: readonly StoredObject[], order: readonly number[]): StoredObject {
   return order.map((i) => replicas[i]!).reduce(mergeObjects<Sibling>);
 }
 
@@ -155,7 +159,7 @@ test('replicas with cut contexts converge in any order and lose no value', () =>
   ];
   const property = fc.property(anySteps, (steps) => {
     const { replicas, newest } = run(steps);
-    const [first, ...others] = orders.map((order) => exchanged(replicas, order));
+    const [first, ...others] = orders.map((order) => mergeInOrder(replicas, order));
     for (const other of others) assert.deepEqual(other, first);
     const values = first!.siblings.map(({ value }) => `${value}`);
     for (const value of newest) assert.ok(values.includes(value), value);

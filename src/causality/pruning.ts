@@ -36,7 +36,7 @@ import {
  * Number of context entries that triggers a warning. A typical context has three; reaching 30 takes
  * ten nodes that each crash twice while another node is down.
  */
-export const ACTORS_WARNED = 30;
+export const ACTORS_WARNING_THRESHOLD = 30;
 /**
  * Number of entries above which a context is cut. This many entries take 0.8 KB on disk and in
  * every message about the key.
@@ -84,12 +84,12 @@ export function closed(
 export function trimmed(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
   const cutBefore = cutOf(context);
   if (cutBefore === 0 && context.length <= ACTORS_MAX) return context;
-  const whole = withEach(context, siblings);
+  const whole = withSiblingDots(context, siblings);
   const entries = whole.filter(({ actor }) => actor !== CUT);
   const old = entries.filter((entry, i) => {
     const next = entries[i + 1];
-    const isOver = next !== undefined && isSameNode(entry, next);
-    return isOver && siblings.every(({ dot }) => dot.actor !== entry.actor);
+    const isSuperseded = next !== undefined && isSameNode(entry, next);
+    return isSuperseded && siblings.every(({ dot }) => dot.actor !== entry.actor);
   });
   const cut = Math.max(cutBefore, cutFor(old, entries.length - ACTORS_MAX));
   const gone = new Set(old.filter(({ actor }) => incarnationOf(actor) < cut));
@@ -101,7 +101,7 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
  * Restores context entries that were cut but are needed again to cover a sibling that has
  * reappeared.
  */
-function withEach(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
+function withSiblingDots(context: VersionVector, siblings: readonly HasDot[]): VersionVector {
   const missing = siblings.filter(({ dot }) => !covers(context, dot));
   if (missing.length === 0) return context;
   const entries = new Map(context.map((entry) => [entry.actor, entry]));
@@ -118,6 +118,6 @@ function withEach(context: VersionVector, siblings: readonly HasDot[]): VersionV
  */
 function cutFor(old: readonly VectorEntry[], excess: number): number {
   if (excess <= 0 || old.length === 0) return 0;
-  const lives = old.map(({ actor }) => incarnationOf(actor)).sort((a, b) => a - b);
-  return lives[Math.min(excess, lives.length) - 1]! + 1;
+  const incarnations = old.map(({ actor }) => incarnationOf(actor)).sort((a, b) => a - b);
+  return incarnations[Math.min(excess, incarnations.length) - 1]! + 1;
 }

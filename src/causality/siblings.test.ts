@@ -18,26 +18,26 @@ import {
 import type { Sibling, StoredObject } from './stored-object.ts';
 import { EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
-function dot(drawn: string): Dot {
-  return { actor: actorOf(drawn.charCodeAt(0), 1), counter: Number(drawn.slice(1)) };
+function dot(notation: string): Dot {
+  return { actor: actorOf(notation.charCodeAt(0), 1), counter: Number(notation.slice(1)) };
 }
 
-function dots(drawn: string): VersionVector {
-  return drawn.trim().split(' ').filter(Boolean).map(dot);
+function dots(notation: string): VersionVector {
+  return notation.trim().split(' ').filter(Boolean).map(dot);
 }
 
-function sibling(drawn: string, facts: Partial<Sibling> = {}): Sibling {
-  const value = Buffer.from(`value of ${drawn}`);
-  return { dot: dot(drawn), time: 1, expiresAt: 0, isTombstone: false, value, ...facts };
+function sibling(notation: string, facts: Partial<Sibling> = {}): Sibling {
+  const value = Buffer.from(`value of ${notation}`);
+  return { dot: dot(notation), time: 1, expiresAt: 0, isTombstone: false, value, ...facts };
 }
 
-function object(drawn: string): StoredObject {
-  const [context, siblings] = drawn.split('|');
+function object(notation: string): StoredObject {
+  const [context, siblings] = notation.split('|');
   const kept = siblings!.trim().split(' ').filter(Boolean);
   return { context: dots(context!), siblings: kept.map((name) => sibling(name)) };
 }
 
-function draw({ context, siblings }: StoredObject): string {
+function format({ context, siblings }: StoredObject): string {
   const name = (d: Dot) => `${String.fromCharCode(nodeNumberOf(d.actor))}${d.counter}`;
   return `${context.map(name).join(' ')} | ${siblings.map((s) => name(s.dot)).join(' ')}`;
 }
@@ -45,34 +45,34 @@ function draw({ context, siblings }: StoredObject): string {
 const WRITES = [
   // description, object before, context seen by the writer, new dot, object after
   ['the first write', ' | ', '', 'a1', 'a1 | a1'],
-  ['a blind write replaces all', 'a1 b1 | a1 b1', 'a1 b1', 'a2', 'a2 b1 | a2'],
-  ['a writer that had seen one of two', 'a1 b1 | a1 b1', 'b1', 'a2', 'a2 b1 | a1 a2'],
+  ['a blind write replaces all siblings', 'a1 b1 | a1 b1', 'a1 b1', 'a2', 'a2 b1 | a2'],
+  ['a writer that had seen one of two siblings', 'a1 b1 | a1 b1', 'b1', 'a2', 'a2 b1 | a1 a2'],
   ['a writer that had seen nothing', 'a1 | a1', '', 'a2', 'a2 | a1 a2'],
   ['a writer that had seen an older state', 'a2 | a2', 'a1', 'a3', 'a3 | a2 a3'],
-  ['a writer that had seen more than we', 'a1 | a1', 'a1 b4', 'a2', 'a2 b4 | a2'],
-  ['the order of siblings is that of dots', 'b1 | b1', '', 'a1', 'a1 b1 | a1 b1'],
+  ['a writer that had seen more than this replica', 'a1 | a1', 'a1 b4', 'a2', 'a2 b4 | a2'],
+  ['siblings are sorted by dot', 'b1 | b1', '', 'a1', 'a1 b1 | a1 b1'],
 ] as const;
 
 for (const [what, before, seen, written, after] of WRITES) {
   test(`write: ${what}`, () => {
-    assert.equal(draw(writeSibling(object(before), dots(seen), sibling(written))), after);
+    assert.equal(format(writeSibling(object(before), dots(seen), sibling(written))), after);
   });
 }
 
 const MERGES = [
   // description, a, b, merged
-  ['two that knew nothing of each other', 'a1 | a1', 'b1 | b1', 'a1 b1 | a1 b1'],
-  ['a descendant replaces', 'a1 | a1', 'a1 b1 | b1', 'a1 b1 | b1'],
-  ['what was replaced does not return', 'a2 b1 | a2', 'b1 c1 | b1 c1', 'a2 b1 c1 | a2 c1'],
+  ['concurrent writes become siblings', 'a1 | a1', 'b1 | b1', 'a1 b1 | a1 b1'],
+  ['a descendant replaces its ancestor', 'a1 | a1', 'a1 b1 | b1', 'a1 b1 | b1'],
+  ['a replaced write does not return', 'a2 b1 | a2', 'b1 c1 | b1 c1', 'a2 b1 c1 | a2 c1'],
   ['shared siblings stay', 'a1 b1 | a1 b1', 'a1 b1 c1 | a1 b1 c1', 'a1 b1 c1 | a1 b1 c1'],
-  ['each replaced one of the two', 'a2 b1 | a2 b1', 'a1 b2 | a1 b2', 'a2 b2 | a2 b2'],
-  ['with nothing', 'a1 | a1', ' | ', 'a1 | a1'],
+  ['each side replaced one of two siblings', 'a2 b1 | a2 b1', 'a1 b2 | a1 b2', 'a2 b2 | a2 b2'],
+  ['an empty object changes nothing', 'a1 | a1', ' | ', 'a1 | a1'],
 ] as const;
 
 for (const [what, a, b, merged] of MERGES) {
   test(`merge: ${what}`, () => {
-    assert.equal(draw(mergeObjects(object(a), object(b))), merged);
-    assert.equal(draw(mergeObjects(object(b), object(a))), merged);
+    assert.equal(format(mergeObjects(object(a), object(b))), merged);
+    assert.equal(format(mergeObjects(object(b), object(a))), merged);
   });
 }
 
@@ -101,7 +101,7 @@ test('a dot cannot be used twice', () => {
 test('interleaved blind writers through one coordinator leave one sibling', () => {
   let state = EMPTY_OBJECT;
   for (let i = 1; i <= 1_000; i++) state = writeSibling(state, state.context, sibling(`a${i}`));
-  assert.equal(draw(state), 'a1000 | a1000');
+  assert.equal(format(state), 'a1000 | a1000');
 });
 
 test('two clients that alternate writes without reading see at most two siblings', () => {
@@ -142,7 +142,7 @@ test('rule latest keeps the greatest time, and the greatest dot among equal time
     sibling('d1', { time: 6 }),
   ];
   const four = { context: dots('a1 b1 c1 d1'), siblings };
-  assert.equal(draw(keepLatest(four)), 'a1 b1 c1 d1 | c1');
+  assert.equal(format(keepLatest(four)), 'a1 b1 c1 d1 | c1');
   assert.equal(latestOf(four), siblings[2]);
   const one = object('a1 | a1');
   assert.equal(keepLatest(one), one);
@@ -164,7 +164,7 @@ test('rule latest: writes that could override each other in a cycle converge in 
     [w, t, s],
     [t, s, w],
   ]) {
-    assert.equal(draw(latest(latest(x!, y!), z!)), 'a1 b1 c1 | a1');
+    assert.equal(format(latest(latest(x!, y!), z!)), 'a1 b1 c1 | a1');
   }
 });
 

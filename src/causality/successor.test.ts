@@ -69,7 +69,7 @@ function merge(a: StoredObject, b: StoredObject): StoredObject {
   return decodeObject(encodeObject(keepLatest(mergeObjects(a, b))));
 }
 
-function shown(object: StoredObject) {
+function visibleValue(object: StoredObject) {
   const [live] = liveSiblings(object, START_MS);
   return live && `${live.value}${live.expiresAt === 0 ? '' : ' expiring'}`;
 }
@@ -110,8 +110,8 @@ test('a counter without origins does not bring back a base that was replaced', (
   const set = run(EMPTY_OBJECT, { command: 'set', node: 2, atMs: 0 });
   const appended = run(set, { command: 'append', node: 3, atMs: 1 });
   const counted = run(EMPTY_OBJECT, { command: 'incr', node: 1, atMs: 2, isUpgrading: true });
-  equal(shown(merge(merge(set, counted), appended)), '10002');
-  equal(shown(merge(merge(appended, counted), set)), '10002');
+  equal(visibleValue(merge(merge(set, counted), appended)), '10002');
+  equal(visibleValue(merge(merge(appended, counted), set)), '10002');
 });
 
 test('a SET wins over all derived writes that race with it, regardless of clocks', () => {
@@ -123,7 +123,7 @@ test('a SET wins over all derived writes that race with it, regardless of clocks
       const base = before.reduce((object, step) => run(object, step), EMPTY_OBJECT);
       const set = run(base, { command: 'set', node: 2, atMs: setMs });
       const changed = racing.reduce((object, step) => run(object, step), base);
-      equal(shown(merge(set, changed)), '1000');
+      equal(visibleValue(merge(set, changed)), '1000');
     }),
     casesOf(500),
   );
@@ -134,9 +134,9 @@ test('a derived write is ordered right after its source version when two SETs ti
     run(EMPTY_OBJECT, { command: 'set', node, atMs: 0 }),
   );
   for (const command of ['append', 'incr', 'expire'] as const) {
-    equal(shown(merge(run(first!, { command, node: 1, atMs: 9 }), second!)), '1500');
+    equal(visibleValue(merge(run(first!, { command, node: 1, atMs: 9 }), second!)), '1500');
     const onSecond = run(second!, { command, node: 1, atMs: 9 });
-    equal(shown(merge(onSecond, first!)), shown(onSecond));
+    equal(visibleValue(merge(onSecond, first!)), visibleValue(onSecond));
   }
 });
 
@@ -144,9 +144,9 @@ test('a SET from the other side of a partition does not undo much later changes'
   const base = run(EMPTY_OBJECT, { command: 'set', node: 1, atMs: 0 });
   const set = run(base, { command: 'set', node: 2, atMs: 1 });
   const later = { node: 1, atMs: RACE_WINDOW_MS + 2 };
-  equal(shown(merge(set, run(base, { command: 'append', ...later }))), '5001');
-  equal(shown(merge(set, run(base, { command: 'incr', ...later }))), '1001');
-  equal(shown(merge(set, run(base, { command: 'expire', ...later }))), '1000');
+  equal(visibleValue(merge(set, run(base, { command: 'append', ...later }))), '5001');
+  equal(visibleValue(merge(set, run(base, { command: 'incr', ...later }))), '1001');
+  equal(visibleValue(merge(set, run(base, { command: 'expire', ...later }))), '1000');
 });
 
 test('an increment overwritten by a SET does not return with the next increment', () => {
@@ -155,7 +155,7 @@ test('an increment overwritten by a SET does not return with the next increment'
   const merged = merge(counted, run(base, { command: 'set', node: 2, atMs: 1 }));
   const next = run(merged, { command: 'incr', node: 1, atMs: 3 });
   const elsewhere = run(merged, { command: 'incr', node: 3, atMs: 3 });
-  equal(shown(merge(next, elsewhere)), '1002');
+  equal(visibleValue(merge(next, elsewhere)), '1002');
 });
 
 test('a write to an absent key follows everything that the purge watermark covers', () => {
@@ -165,8 +165,8 @@ test('a write to an absent key follows everything that the purge watermark cover
   });
   const absent = { context: tombstone.context, siblings: [] };
   const written = run(absent, { command: 'append', node: 1, atMs: 9 }, fromMillis(START_MS + 3));
-  equal(shown(merge(merge(late, tombstone), written)), '1');
-  equal(shown(merge(merge(late, written), tombstone)), '1');
+  equal(visibleValue(merge(merge(late, tombstone), written)), '1');
+  equal(visibleValue(merge(merge(late, written), tombstone)), '1');
 });
 
 test('a put is not repeated because of a write that derived from it or deleted it', () => {

@@ -69,16 +69,17 @@ export function successorOf(
   const deleted = order === 'blind-delete' && before ? baseOriginOf(before) : undefined;
   const sibling = deleted === undefined ? { ...write, time } : { ...write, time, deleted };
   if (!isCounted) return origin === undefined ? sibling : { ...sibling, origin };
-  const endedMs = before?.expiresAt ?? 0;
-  const expired = endedMs !== 0 && endedMs <= nowMs ? fromMillis(endedMs) : undefined;
+  const previousExpiryMs = before?.expiresAt ?? 0;
+  const expired =
+    previousExpiryMs !== 0 && previousExpiryMs <= nowMs ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
   const counter = counterAfter(before, { dot, time, origin, expiresAt, effect, expired });
   if (origin === undefined) return { ...sibling, counter };
   if (effect === 'replace') return { ...sibling, counter, origin };
   // The counter's base is unchanged, so keep the sibling's metadata about the base too.
   const baseOrigin = before === undefined ? NO_ORIGIN : baseOriginOf(before);
-  const ofBase = { origin: baseOrigin, ...(before?.deleted && { deleted: before.deleted }) };
-  return { ...sibling, counter, ...ofBase };
+  const baseMetadata = { origin: baseOrigin, ...(before?.deleted && { deleted: before.deleted }) };
+  return { ...sibling, counter, ...baseMetadata };
 }
 
 /**

@@ -21,14 +21,14 @@ import {
   writeVector,
 } from './version-vector.ts';
 
-function dot(drawn: string): VectorEntry {
-  const [, node = '', life = '', counter, end] = /^([a-z])(['"]?)(\d+)(\.?)$/.exec(drawn) ?? [];
+function dot(notation: string): VectorEntry {
+  const [, node = '', life = '', counter, end] = /^([a-z])(['"]?)(\d+)(\.?)$/.exec(notation) ?? [];
   const actor = actorOf(node.charCodeAt(0), ['', "'", '"'].indexOf(life) + 1);
   return { actor, counter: Number(counter), ...(end === '.' ? { isClosed: true as const } : {}) };
 }
 
-function vector(drawn: string): VersionVector {
-  return drawn.split(' ').filter(Boolean).map(dot);
+function vector(notation: string): VersionVector {
+  return notation.split(' ').filter(Boolean).map(dot);
 }
 
 const anyVector: fc.Arbitrary<VersionVector> = fc
@@ -41,8 +41,8 @@ const anyVector: fc.Arbitrary<VersionVector> = fc
     ),
     { maxLength: 8, selector: ([node, incarnation]) => `${node}/${incarnation}` },
   )
-  .map((drawn) =>
-    drawn
+  .map((notation) =>
+    notation
       .map(([node, incarnation, counter, die]): VersionVector => {
         const entry = { actor: actorOf(node, incarnation), counter };
         return [die === 0 ? { ...entry, isClosed: true } : entry];
@@ -171,10 +171,10 @@ const MALFORMED = [
   ['more entries than bytes', [3, 5, 1, 1, 6, 1, 1]],
   ['too many entries', [0x91, 0x4e, ...Array(30_003).fill(1)]],
   ['node number of 23 bits', [1, 0x80, 0x80, 0x80, 2, 1, 1]],
-  ['an entry under a closed one', [2, 5, 1, 1, 0x85, 0x80, 0x80, 1, 2, 1]],
-  ['a cut that is closed', [1, 0x80, 0x80, 0x80, 1, 0, 1]],
+  ['an entry covered by a closed entry', [2, 5, 1, 1, 0x85, 0x80, 0x80, 1, 2, 1]],
+  ['a closed cut marker', [1, 0x80, 0x80, 0x80, 1, 0, 1]],
   ['incarnation of 33 bits', [1, 5, 0x80, 0x80, 0x80, 0x80, 0x10, 1]],
-  ['cut short', [1, 5, 1]],
+  ['truncated input', [1, 5, 1]],
   ['nothing', []],
 ] as const;
 

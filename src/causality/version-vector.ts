@@ -170,7 +170,7 @@ export function readVector(r: ByteReader): VersionVector {
   const count = r.varint();
   if (count === 0) return EMPTY_VECTOR;
   if (count > ENTRY_COUNT_MAX || count * ENTRY_BYTES_MIN > r.left) {
-    throw badBytes(`a version vector of ${count} entries in ${r.left} bytes`);
+    throw badBytes(`a version vector claims ${count} entries, with ${r.left} bytes left`);
   }
   const vector: VectorEntry[] = [];
   for (let i = 0; i < count; i++) {
@@ -180,7 +180,7 @@ export function readVector(r: ByteReader): VersionVector {
       throw badBytes('the actors of a version vector are not ascending');
     }
     if (before !== undefined && entry.isClosed && isSameNode(before, entry)) {
-      throw badBytes('a version vector has an entry under a closed one');
+      throw badBytes('a version vector has an entry that a closed entry already covers');
     }
     vector.push(entry);
   }
@@ -193,7 +193,7 @@ function readEntry(r: ByteReader): VectorEntry {
   const nodeNumber = isClosed ? first - CLOSED : first;
   const incarnation = r.varint();
   if (nodeNumber > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) {
-    throw badBytes(`there is no actor (${nodeNumber}, ${incarnation})`);
+    throw badBytes(`invalid actor (${nodeNumber}, ${incarnation})`);
   }
   const actor = actorOf(nodeNumber, incarnation);
   const counter = r.varint();
@@ -201,6 +201,6 @@ function readEntry(r: ByteReader): VectorEntry {
     if (counter === 0) throw badBytes('a version vector has a counter of 0');
     return { actor, counter };
   }
-  if (actor === CUT) throw badBytes('the cut of a version vector is closed');
+  if (actor === CUT) throw badBytes('the cut marker of a version vector is flagged as closed');
   return { actor, counter, isClosed };
 }

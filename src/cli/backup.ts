@@ -10,7 +10,7 @@ import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
 import type { HttpFlags } from '../admin/http-request.ts';
 import { Progress } from '../admin/progress.ts';
 import { messageOf } from '../base/errors.ts';
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
 import { restrictToOwner } from '../daemon/private-directory.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
@@ -24,10 +24,10 @@ Examples:
   $ kvorum backup /backups/shop --keep 7     the next night: only what has changed is fetched
   backup 2: 1000212 keys, 139 MB; fetched 1.8 MB in 1.2 s; 3 users, 1 function libraries
 
-Every write that was acknowledged before it began is in it, and so are users, functions and the
-definitions of keyspaces. Nodes may be down or restarted as long as reads succeed. Interrupted, it
-is no backup; the next one goes on with what it had finished.
-KVORUM_HTTP_URL stands for --url. More: docs/operating/backup.md`;
+A backup contains every write that was acknowledged before it began, and the users, functions and
+keyspace definitions. Nodes may be down or restart as long as reads succeed. An interrupted backup
+cannot be restored, but the next backup reuses its files.
+KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
 
 interface BackupFlags extends HttpFlags {
   readonly keep?: string;
@@ -36,13 +36,13 @@ interface BackupFlags extends HttpFlags {
 
 export function defineBackup(command: Command): void {
   addHttpOptions(command, '30s')
-    .argument('<directory>', 'where the backups of this cluster are; it may be missing')
-    .option('--keep <number>', 'remove all but so many of the latest backups; none, without it')
-    .option('--adopt', 'state that backups here without a cluster UUID are of this cluster')
+    .argument('<directory>', 'directory for the backups of this cluster; created if missing')
+    .option('--keep <number>', 'keep only this many of the latest backups (default: keep all)')
+    .option('--adopt', 'treat backups without a cluster UUID as backups of this cluster')
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: BackupFlags) => {
-      const keep = flags.keep === undefined ? undefined : countIn(flags.keep);
-      const beganMs = performance.now();
+      const keep = flags.keep === undefined ? undefined : parseKeepCount(flags.keep);
+      const startMs = performance.now();
       const cluster = await ClusterCopies.open(flags);
       const disk = await openNodeDisk(directory);
       // Validate the directory first, because taking the lock creates files in it.
@@ -61,7 +61,7 @@ export function defineBackup(command: Command): void {
         });
         for (const warning of listWarnings(report)) printNote(`warning: ${warning}`);
         if (flags.json) printJson(withoutSecrets(report));
-        else printData(`${reportText(report, performance.now() - beganMs)}\n`);
+        else printData(`${formatReport(report, performance.now() - startMs)}\n`);
       } finally {
         await lock.release();
       }
@@ -85,22 +85,23 @@ function listWarnings({ damage, spared }: BackupReport): string[] {
   if (spared.length === 0) return warnings;
   const what = `--keep did not remove backup ${spared.join(', ')}, which may be of another cluster`;
   const why = 'it has no cluster UUID, and no key in common with this cluster was found';
-  const fix = 'If it is of this cluster, add --adopt. If not, give each cluster its own directory.';
+  const fix =
+    'If it belongs to this cluster, add --adopt. If not, give each cluster its own directory.';
   return [...warnings, `${what}: ${why}. ${fix}`];
 }
 
-function countIn(text: string): number {
+function parseKeepCount(text: string): number {
   if (/^[1-9]\d{0,5}$/.test(text)) return Number(text);
-  throw badOption(`--keep cannot be "${text}"`, 'Write how many backups to keep: 7.');
+  throw badOption(`--keep cannot be "${text}"`, 'Give the number of backups to keep, such as 7.');
 }
 
-function reportText(report: BackupReport, tookMs: number): string {
+function formatReport(report: BackupReport, tookMs: number): string {
   const { number, keyspaces, fetched, definitions } = report;
   const keys = keyspaces.reduce((sum, each) => sum + each.keys, 0);
   const bytes = keyspaces.reduce((sum, each) => sum + each.bytes, 0);
   const seconds = (tookMs / 1_000).toFixed(1);
-  const got = `fetched ${sizeText(fetched.bytes)} in ${seconds} s`;
+  const fetchedText = `fetched ${formatByteSize(fetched.bytes)} in ${seconds} s`;
   const { users = [], libraries = [] } = definitions ?? {};
   const others = `${users.length} users, ${libraries.length} function libraries`;
-  return `backup ${number}: ${keys} keys, ${sizeText(bytes)}; ${got}; ${others}`;
+  return `backup ${number}: ${keys} keys, ${formatByteSize(bytes)}; ${fetchedText}; ${others}`;
 }

@@ -13,7 +13,7 @@ interface Named {
  * The completions of one command, such as `start` or `keyspace list`. The path of the program
  * itself is empty.
  */
-export interface Place {
+export interface CommandCompletions {
   readonly path: string;
   readonly commands: readonly Named[];
   readonly options: readonly {
@@ -26,9 +26,9 @@ export interface Place {
   readonly argument: Value | undefined;
 }
 
-export function bashScript(places: readonly Place[]): string {
-  const words = places.map((place) => {
-    return `    ${quoted(place.path)}) words=${quoted(wordsAt(place).join(' '))} ;;\n`;
+export function bashScript(completions: readonly CommandCompletions[]): string {
+  const words = completions.map((completion) => {
+    return `    ${quote(completion.path)}) words=${quote(wordsAt(completion).join(' '))} ;;\n`;
   });
   return `_kvorum() {
   local cur=\${COMP_WORDS[COMP_CWORD]} prev=\${COMP_WORDS[COMP_CWORD-1]} at= words= files= i
@@ -36,17 +36,17 @@ export function bashScript(places: readonly Place[]): string {
   if [ "$cur" = = ]; then cur=; elif [ "$prev" = = ]; then prev=\${COMP_WORDS[COMP_CWORD-2]}; fi
   for ((i = 1; i < COMP_CWORD; i++)); do
     case "\${at:+$at }\${COMP_WORDS[i]}" in
-      ${pathPattern(places)}) at="\${at:+$at }\${COMP_WORDS[i]}" ;;
+      ${pathPattern(completions)}) at="\${at:+$at }\${COMP_WORDS[i]}" ;;
     esac
   done
   case "$at" in
 ${words.join('')}  esac
   case "$at" in
-    ${pathsWithFiles(places)}) files=yes ;;
+    ${pathsWithFiles(completions)}) files=yes ;;
   esac
   case "$at $prev" in
-${valueCases(places, {
-  choices: (choices) => `words=${quoted(choices.join(' '))} files=`,
+${valueCases(completions, {
+  choices: (choices) => `words=${quote(choices.join(' '))} files=`,
   file: 'words= files=yes',
   any: 'words= files=',
 })}  esac
@@ -60,15 +60,17 @@ complete -F _kvorum kvorum
 `;
 }
 
-export function zshScript(places: readonly Place[]): string {
-  const described = places.map((place) => {
+export function zshScript(completions: readonly CommandCompletions[]): string {
+  const described = completions.map((completion) => {
     const names = [
-      ...place.commands,
-      ...listed(place.argument).map((name) => ({ name, summary: name })),
-      ...place.options.flatMap(({ names, summary }) => names.map((name) => ({ name, summary }))),
+      ...completion.commands,
+      ...choicesOf(completion.argument).map((name) => ({ name, summary: name })),
+      ...completion.options.flatMap(({ names, summary }) =>
+        names.map((name) => ({ name, summary })),
+      ),
     ];
-    const words = names.map(({ name, summary }) => quoted(`${name}:${summary}`));
-    return `    ${quoted(place.path)}) found=(${words.join(' ')}) ;;\n`;
+    const words = names.map(({ name, summary }) => quote(`${name}:${summary}`));
+    return `    ${quote(completion.path)}) found=(${words.join(' ')}) ;;\n`;
   });
   return `#compdef kvorum
 _kvorum() {
@@ -76,11 +78,11 @@ _kvorum() {
   local -a found
   for word in "\${(@)words[2,CURRENT-1]}"; do
     case "\${at:+$at }$word" in
-      ${pathPattern(places)}) at="\${at:+$at }$word" ;;
+      ${pathPattern(completions)}) at="\${at:+$at }$word" ;;
     esac
   done
   case "$at \${words[CURRENT-1]}" in
-${valueCases(places, {
+${valueCases(completions, {
   choices: (choices) => `compadd -- ${choices.join(' ')}; return`,
   file: '_files; return',
   any: 'return',
@@ -89,24 +91,24 @@ ${valueCases(places, {
 ${described.join('')}  esac
   _describe kvorum found
   case "$at" in
-    ${pathsWithFiles(places)}) _files ;;
+    ${pathsWithFiles(completions)}) _files ;;
   esac
 }
 if [ "$funcstack[1]" = _kvorum ]; then _kvorum "$@"; else compdef _kvorum kvorum; fi
 `;
 }
 
-export function fishScript(places: readonly Place[]): string {
-  const paths = places.filter(({ path }) => path !== '').map(({ path }) => quoted(path));
-  const lines = places.flatMap((place) => {
-    const here = `complete -c kvorum -n ${quoted(`test "$(__kvorum_at)" = "${place.path}"`)}`;
+export function fishScript(completions: readonly CommandCompletions[]): string {
+  const paths = completions.filter(({ path }) => path !== '').map(({ path }) => quote(path));
+  const lines = completions.flatMap((completion) => {
+    const here = `complete -c kvorum -n ${quote(`test "$(__kvorum_at)" = "${completion.path}"`)}`;
     return [
-      ...place.commands.map(({ name, summary }) => `${here} -a ${name} -d ${quoted(summary)}`),
-      ...listed(place.argument).map((name) => `${here} -a ${name}`),
-      ...(place.argument === 'file' ? [`${here} -F`] : []),
-      ...place.options.map(({ names, summary, value }) => {
+      ...completion.commands.map(({ name, summary }) => `${here} -a ${name} -d ${quote(summary)}`),
+      ...choicesOf(completion.argument).map((name) => `${here} -a ${name}`),
+      ...(completion.argument === 'file' ? [`${here} -F`] : []),
+      ...completion.options.map(({ names, summary, value }) => {
         const flags = names.map((name) => name.replace(/^--/, '-l ').replace(/^-(\w)$/, '-s $1'));
-        return `${here} ${flags.join(' ')}${fishValue(value)} -d ${quoted(summary)}`;
+        return `${here} ${flags.join(' ')}${fishValue(value)} -d ${quote(summary)}`;
       }),
     ];
   });
@@ -127,7 +129,7 @@ ${lines.join('\n')}
 function fishValue(value: Value | undefined): string {
   if (value === undefined) return '';
   if (value === 'file') return ' -r -F';
-  return value === 'any' ? ' -x' : ` -x -a ${quoted(value.join(' '))}`;
+  return value === 'any' ? ' -x' : ` -x -a ${quote(value.join(' '))}`;
 }
 
 interface Actions {
@@ -137,11 +139,14 @@ interface Actions {
 }
 
 /** Returns the branches of a shell `case` over the command path and the word before the cursor. */
-function valueCases(places: readonly Place[], { choices, ...actions }: Actions): string {
-  const lines = places.flatMap(({ path, options }) => {
+function valueCases(
+  completions: readonly CommandCompletions[],
+  { choices, ...actions }: Actions,
+): string {
+  const lines = completions.flatMap(({ path, options }) => {
     return options.flatMap(({ names, value }) => {
       if (value === undefined) return [];
-      const patterns = names.map((name) => quoted(`${path} ${name}`)).join('|');
+      const patterns = names.map((name) => quote(`${path} ${name}`)).join('|');
       const action = typeof value === 'string' ? actions[value] : choices(value);
       return [`    ${patterns}) ${action} ;;\n`];
     });
@@ -149,22 +154,22 @@ function valueCases(places: readonly Place[], { choices, ...actions }: Actions):
   return lines.join('');
 }
 
-function pathPattern(places: readonly Place[]): string {
-  const paths = places.filter(({ path }) => path !== '');
-  return paths.map(({ path }) => quoted(path)).join('|');
+function pathPattern(completions: readonly CommandCompletions[]): string {
+  const paths = completions.filter(({ path }) => path !== '');
+  return paths.map(({ path }) => quote(path)).join('|');
 }
 
-function pathsWithFiles(places: readonly Place[]): string {
-  const paths = places.filter(({ argument }) => argument === 'file');
-  return paths.map(({ path }) => quoted(path)).join('|');
+function pathsWithFiles(completions: readonly CommandCompletions[]): string {
+  const paths = completions.filter(({ argument }) => argument === 'file');
+  return paths.map(({ path }) => quote(path)).join('|');
 }
 
-function wordsAt({ commands, options, argument }: Place): string[] {
+function wordsAt({ commands, options, argument }: CommandCompletions): string[] {
   const names = commands.map(({ name }) => name);
-  return [...names, ...listed(argument), ...options.flatMap((option) => option.names)];
+  return [...names, ...choicesOf(argument), ...options.flatMap((option) => option.names)];
 }
 
-function listed(value: Value | undefined): readonly string[] {
+function choicesOf(value: Value | undefined): readonly string[] {
   return value === undefined || typeof value === 'string' ? [] : value;
 }
 
@@ -172,6 +177,6 @@ function listed(value: Value | undefined): readonly string[] {
  * Wraps text in single quotes. The three shells escape a quote differently, so quotes in the text
  * are replaced.
  */
-function quoted(text: string): string {
+function quote(text: string): string {
   return `'${text.replaceAll("'", '’')}'`;
 }

@@ -2,7 +2,13 @@
 // their values. The script is generated from the command definitions, so it matches --help.
 
 import { Argument, type Command } from 'commander';
-import { bashScript, fishScript, type Place, type Value, zshScript } from './completion-scripts.ts';
+import {
+  bashScript,
+  type CommandCompletions,
+  fishScript,
+  type Value,
+  zshScript,
+} from './completion-scripts.ts';
 import { printData } from './output.ts';
 
 const HELP = `
@@ -16,40 +22,42 @@ const SCRIPTS = { bash: bashScript, zsh: zshScript, fish: fishScript };
 const FILES = ['file', 'path', 'directory', 'program', 'source'];
 
 export function defineCompletion(command: Command, wholeProgram: () => Promise<Command>): void {
-  const shell = new Argument('<shell>', 'that you use').choices(Object.keys(SCRIPTS));
+  const shell = new Argument('<shell>', 'the shell to generate a script for').choices(
+    Object.keys(SCRIPTS),
+  );
   command
     .addArgument(shell)
     .addHelpText('after', HELP)
     .action(async (name: keyof typeof SCRIPTS) => {
-      printData(SCRIPTS[name](placesIn(await wholeProgram())));
+      printData(SCRIPTS[name](collectCompletions(await wholeProgram())));
     });
 }
 
 /** Collects the completions of a command and of all its subcommands. */
-export function placesIn(command: Command, path = ''): Place[] {
+export function collectCompletions(command: Command, path = ''): CommandCompletions[] {
   const help = command.createHelp();
   const options = help.visibleOptions(command).map((option) => ({
     names: [option.short, option.long].filter((name) => name !== undefined),
     summary: option.description,
-    value: option.flags.includes('<') ? valueIn(option.flags, option.argChoices) : undefined,
+    value: option.flags.includes('<') ? classifyValue(option.flags, option.argChoices) : undefined,
   }));
   const commands = help.visibleCommands(command).map((each) => {
     return { name: each.name(), summary: each.description() };
   });
   const [argument] = command.registeredArguments;
-  const place: Place = {
+  const completions: CommandCompletions = {
     path,
     options,
     commands,
-    argument: argument && valueIn(`<${argument.name()}>`, argument.argChoices),
+    argument: argument && classifyValue(`<${argument.name()}>`, argument.argChoices),
   };
-  const below = command.commands.flatMap((each) => {
-    return placesIn(each, path === '' ? each.name() : `${path} ${each.name()}`);
+  const nested = command.commands.flatMap((each) => {
+    return collectCompletions(each, path === '' ? each.name() : `${path} ${each.name()}`);
   });
-  return [place, ...below];
+  return [completions, ...nested];
 }
 
-function valueIn(flags: string, choices: readonly string[] | undefined): Value {
+function classifyValue(flags: string, choices: readonly string[] | undefined): Value {
   if (choices !== undefined) return choices;
   const [, placeholder = ''] = /<([^>]+)>/.exec(flags) ?? [];
   return FILES.includes(placeholder) ? 'file' : 'any';

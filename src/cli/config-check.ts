@@ -10,8 +10,13 @@ import {
   refuseOpenClients,
 } from '../config/node-config.ts';
 import { addSettingFlags, type Setting } from '../config/node-setting.ts';
-import { guestJobs, type Tried, triedText, tryMerges } from '../daemon/merge-candidates.ts';
-import { configuredAccess } from '../daemon/node-access.ts';
+import {
+  checkMergeFunctions,
+  createUserModuleJobs,
+  formatCheckResult,
+  type MergeCheckResult,
+} from '../daemon/merge-candidates.ts';
+import { createAccessControl } from '../daemon/node-access.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { silentLog } from '../host/node-log.ts';
 import { openSecurity } from '../host/security.ts';
@@ -31,11 +36,11 @@ Examples:
   Setting  Value  From
   memory   64mb   kvorum.toml:2
 
-  kvorum.toml: a node can start with it
+  kvorum.toml: the configuration is valid
   $ kvorum config check kvorum.toml --node-id n2 --memory 2gb
 
-Flags and KVORUM_… variables count as they do for kvorum start. No port and no data directory is
-opened. Exit code 0: a node can start with it; 2: the message says where it cannot, and why;
+Flags and KVORUM_… variables apply as they do for kvorum start. No port or data directory is
+opened. Exit code 0: the configuration is valid; 2: the message says what is invalid;
 1: a merge function breaks its laws, or the file cannot be read.`;
 
 /** The settings with which a node would start. */
@@ -72,7 +77,7 @@ export function defineConfig(command: Command): void {
   command.addHelpText('after', HELP);
   const check = command
     .command('check')
-    .description('whether a node can start with a file, and what it would use')
+    .description('validate a configuration file and show the resulting settings')
     .argument('<file>', 'a configuration file (TOML)');
   addSettingFlags(check)
     .option('--json', 'print JSON')
@@ -85,11 +90,14 @@ export function defineConfig(command: Command): void {
       const settings = [...configuration.settings].map(([name, { value, from }]) => {
         return { name, value, from: from.replace(`${name} in `, '') };
       });
-      const merges = await checkedMerges(configs[0]);
+      const merges = await checkMerges(configs[0]);
       await checkFiles(configs);
       if (flags.json) printJson({ file, clusterId, nodes, keyspaces, settings, merges });
       else {
-        const verdict = [...merges.map(triedText), `${file}: a node can start with it`].join('\n');
+        const verdict = [
+          ...merges.map(formatCheckResult),
+          `${file}: the configuration is valid`,
+        ].join('\n');
         const tables = [
           textTable(NODE_COLUMNS, nodes),
           keyspaceTable(keyspaces),
@@ -120,14 +128,14 @@ async function checkFiles(configs: readonly [NodeConfig, ...NodeConfig[]]): Prom
   const parts = { clock: nodeClock(), log: silentLog };
   const opened = await openSecurity(configs[0].security, parts);
   opened.close();
-  const access = await configuredAccess(configs[0], { ...parts, running: () => undefined });
-  for (const config of configs) refuseOpenClients(config, access.newcomer.mayAll);
+  const access = await createAccessControl(configs[0], { ...parts, running: () => undefined });
+  for (const config of configs) refuseOpenClients(config, access.initialAccount.mayAll);
 }
 
-async function checkedMerges({ topology }: NodeConfig): Promise<Tried[]> {
-  const guests = guestJobs();
+async function checkMerges({ topology }: NodeConfig): Promise<MergeCheckResult[]> {
+  const guests = createUserModuleJobs();
   try {
-    return await tryMerges(guests, mergesOf(topology));
+    return await checkMergeFunctions(guests, mergesOf(topology));
   } finally {
     await guests.close();
   }

@@ -19,11 +19,11 @@ Examples:
   $ kvorum del a b c --json
   {"keys":["a","b","c"],"deleted":2}
 
-  $ kvorum del greeting --w each-quorum     for this once, instead of the keyspace's W
+  $ kvorum del greeting --w each-quorum     overrides the keyspace's W for this request
   1
 
-When none of them existed: exit code 4.
-KVORUM_URL stands for --url.`;
+The exit code is 4 if none of the keys existed.
+KVORUM_URL is the default for --url.`;
 
 interface DelFlags extends KeyFlags {
   readonly w?: string;
@@ -32,10 +32,10 @@ interface DelFlags extends KeyFlags {
 export function defineDel(command: Command): void {
   addKeyOptions(command)
     .argument('<keys...>')
-    .addOption(levelOption('--w', 'copies to wait for'))
+    .addOption(levelOption('--w', 'replicas to wait for'))
     .addHelpText('after', HELP)
     .action(async (keys: readonly string[], flags: DelFlags) => {
-      const deleted = await deletedOf(flags, keys);
+      const deleted = await deleteKeys(flags, keys);
       if (flags.json) printJson({ keys, deleted });
       else printData(`${deleted}\n`);
       if (deleted === 0) process.exitCode = EXIT.notFound;
@@ -43,7 +43,7 @@ export function defineDel(command: Command): void {
 }
 
 /** Deletes the keys and returns how many of them existed. */
-async function deletedOf(flags: DelFlags, keys: readonly string[]): Promise<number> {
+async function deleteKeys(flags: DelFlags, keys: readonly string[]): Promise<number> {
   if (flags.w === undefined) return Number(await sendCommand(flags, ['DEL', ...keys]));
   let deleted = 0;
   for (const key of keys) {

@@ -4,9 +4,9 @@
 // first; then nodes join or leave until their number matches --nodes.
 
 import type { Command } from 'commander';
-import { memoryAvailable, memoryFrom, memoryWithin } from '../config/node-config.ts';
+import { defaultMemoryFor, memoryAvailable, parseMemory } from '../config/node-config.ts';
 import { checkSettings, DevCluster } from './dev/dev-cluster.ts';
-import { type FoundNodes, foundNodes, refuseOthers, withDeletedNodes } from './dev/dev-data.ts';
+import { checkClusterId, type FoundNodes, findNodes, withDeletedNodes } from './dev/dev-data.ts';
 import {
   checkPorts,
   type DevLayoutOptions,
@@ -31,11 +31,11 @@ Examples:
   $ kvorum dev --nodes 5             two more join, or as many leave; the data stays
   $ kvorum dev --scale 3..6          nodes come and go with the traffic
   $ kvorum dev --port 7101 --data /tmp/another
-  $ kvorum dev --fresh               forget what the last one stored
+  $ kvorum dev --fresh               erase the data of the previous run
   $ kvorum dev --nodes 6 --dcs east,west --config examples/two-places.toml
 
 Ctrl-C stops all nodes; their data stays in --data for the next time.
-To see what a failure does: kill -9 one of these processes. What brings it back is printed then.
+To see what a failure does: kill -9 one of these processes. The restart command is then printed.
 
 Next: kvorum put greeting hello, then kvorum get greeting --url redis://127.0.0.1:7003`;
 
@@ -67,22 +67,22 @@ const COLUMNS: readonly Column<RunningNode>[] = [
 
 export function defineDev(command: Command): void {
   command
-    .option('--nodes <number>', 'how many nodes (3, or as many as have data)')
+    .option('--nodes <number>', 'number of nodes (default: 3, or as many as have data)')
     .option('--port <number>', 'Redis port of the first node', '7001')
     .option('--http <number>', 'HTTP port of the first node (Redis port + 1000)')
-    .option('--peer <number>', 'port of the first node for the others (Redis port + 2000)')
+    .option('--peer <number>', 'peer port of the first node (Redis port + 2000)')
     .option('--data <directory>', 'where the nodes keep their data', '.kvorum/dev')
-    .option('--dcs <names>', 'data centers that the nodes stand in: east,west')
+    .option('--dcs <names>', 'data centers over which the nodes are spread: east,west')
     .option('--config <file>', 'TOML file with keyspaces, the same for all nodes')
     .option(
       '--memory <size>',
-      'of each node, for memtables and cached blocks (an eighth of what there is, up to 1gb)',
+      'memory of each node (default: an eighth of the available memory, up to 1gb)',
     )
     .option('--maxmemory <size>', 'size limit of the keys, in the whole cluster (none)')
     .option('--maxmemory-policy <policy>', 'which keys are evicted at that limit (noeviction)')
     .option('--maxmemory-samples <number>', 'keys examined for each evicted key (5)')
     .option('--scale <range>', 'let the number of nodes follow the traffic: 3..6')
-    .option('--fresh', 'erase that data first')
+    .option('--fresh', 'erase the existing data first')
     .option('--verbose', 'show everything that the nodes log')
     .option('--json', 'print the addresses and "ready" as JSON lines')
     .addHelpText('after', HELP)
@@ -90,7 +90,7 @@ export function defineDev(command: Command): void {
       const { data, fresh, memory, nodes } = flags;
       const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
       devLayout({ ...flags, nodes: nodes ?? NODES });
-      if (memory !== undefined) memoryFrom({ value: memory, from: '--memory' });
+      if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
       const settings = {
         isVerbose: flags.verbose === true,
         config: flags.config,
@@ -104,15 +104,15 @@ export function defineDev(command: Command): void {
       const clusterIdOf = (listed: readonly DevNode[]) => {
         return checkSettings({ ...NONE, nodes: listed }, { ...settings, memory });
       };
-      const existing = fresh ? NONE : await foundNodes(data, layoutFor);
+      const existing = fresh ? NONE : await findNodes(data, layoutFor);
       const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
       const count = Number(nodes ?? (found.nodes.length || NODES));
       const layout = layoutFor(count);
       const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
-      const all = nodesIn(first, layout.nodes);
+      const all = listAllNodes(first, layout.nodes);
       const options = { ...settings, memory: memory ?? memoryOfEach(all.length) };
       const clusterId = await checkSettings(first, options);
-      if (!found.haveTopology) await refuseOthers(found.nodes, clusterId);
+      if (!found.haveTopology) await checkClusterId(found.nodes, clusterId);
       await checkPorts(all);
       eraseOthers(
         data,
@@ -128,7 +128,9 @@ export function defineDev(command: Command): void {
       const onReady = () => {
         if (flags.json) printJson({ event: 'ready' });
         else
-          printData(`${hints(staying)}\n${styled(['green', 'bold'], 'ready', process.stdout)}\n`);
+          printData(
+            `${formatHints(staying)}\n${styled(['green', 'bold'], 'ready', process.stdout)}\n`,
+          );
       };
       process.exitCode = await cluster.run(count, onReady);
     });
@@ -140,7 +142,7 @@ const NODES = '3';
 const NONE: FoundNodes = { nodes: [], haveTopology: false };
 
 /** Returns the initial nodes and the nodes that will join them, ordered by number. */
-function nodesIn({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNode[] {
+function listAllNodes({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNode[] {
   const names = nodes.map(({ name }) => name);
   const free = wanted.filter(({ name }) => !names.includes(name));
   const joining = free.slice(0, Math.max(0, wanted.length - nodes.length));
@@ -149,10 +151,10 @@ function nodesIn({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNode[] {
 
 /** Value of --memory for each node: the nodes divide the memory that a single one would use. */
 function memoryOfEach(count: number): string {
-  return `${Math.floor(memoryWithin(memoryAvailable() / count) / 1024)}kb`;
+  return `${Math.floor(defaultMemoryFor(memoryAvailable() / count) / 1024)}kb`;
 }
 
-function hints([first]: readonly RunningNode[]): string {
+function formatHints([first]: readonly RunningNode[]): string {
   const port = first?.clientAddress.split(':')[1];
   return `
 Try:   redis-cli -p ${port} set greeting hello

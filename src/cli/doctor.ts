@@ -25,7 +25,7 @@ Examples:
   $ kvorum doctor .kvorum/n1 --json
 
 The node must be stopped: the directory is locked while it is read. Every block is read, so it
-takes as long as reading all of its files. Exit code 0: sound; 1: damaged, or not to be read.`;
+takes as long as reading all of its files. Exit code 0: sound; 1: damaged or unreadable.`;
 
 interface DoctorFlags {
   readonly json?: boolean;
@@ -39,19 +39,22 @@ export function defineDoctor(command: Command): void {
     .action(async (directory: string, flags: DoctorFlags) => {
       const report = await examine(directory);
       if (flags.json) printJson(report);
-      else printData(`${reportText(report)}\n`);
+      else printData(`${formatReport(report)}\n`);
       if (!report.isSound) process.exitCode = EXIT.failed;
     });
 }
 
 /** Rejects with BAD_OPTION if the directory does not exist, so that it is not created. */
 async function examine(directory: string): Promise<DirectoryReport> {
-  const isThere = await stat(directory).then(
+  const exists = await stat(directory).then(
     (found) => found.isDirectory(),
     () => false,
   );
-  if (!isThere) {
-    throw badOption(`${directory} is no directory`, 'Name the data directory of a node (--data).');
+  if (!exists) {
+    throw badOption(
+      `${directory} is not a directory`,
+      'Name the data directory of a node (--data).',
+    );
   }
   return checkDirectory({ disk: await openNodeDisk(directory), log: SILENT });
 }
@@ -60,13 +63,13 @@ async function examine(directory: string): Promise<DirectoryReport> {
 const nothing = () => undefined;
 const SILENT: Log = { error: nothing, warn: nothing, info: nothing, debug: nothing };
 
-function reportText({ findings, isSound }: DirectoryReport): string {
+function formatReport({ findings, isSound }: DirectoryReport): string {
   const width = Math.max(0, ...findings.map(({ file }) => file.length));
-  const lines = findings.map((finding) => findingText(finding, width));
+  const lines = findings.map((finding) => formatFinding(finding, width));
   const damaged = findings.filter(({ verdict }) => verdict === 'damaged').length;
   const { stdout } = process;
   const verdict = isSound
-    ? styled('green', 'Sound: a start finds everything that was acknowledged.', stdout)
+    ? styled('green', 'Sound: a restart will recover every acknowledged write.', stdout)
     : styled('red', `Damaged: ${damaged} of ${findings.length} findings. ${ADVICE}`, stdout);
   return [...lines, verdict].join('\n');
 }
@@ -76,7 +79,7 @@ const ADVICE =
   'rename it and start the node with a new one (docs/operating/troubleshoot.md); otherwise ' +
   'restore a backup.';
 
-function findingText({ verdict, file, what, onStart }: DirectoryFinding, width: number): string {
+function formatFinding({ verdict, file, what, onStart }: DirectoryFinding, width: number): string {
   const line = `${verdict.padEnd(9)} ${file.padEnd(width)}  ${what}`;
   return onStart === undefined ? line : `${line}\n            a start ${onStart}`;
 }

@@ -1,7 +1,7 @@
 // The exit codes of commands. Scripts depend on them, so the numbers never change.
 
 import { constants } from 'node:os';
-import { NodeRefusal } from '../admin/node-refusal.ts';
+import { NodeError } from '../admin/node-refusal.ts';
 import { type ErrorCode, hasCode } from '../base/errors.ts';
 
 export const EXIT = {
@@ -32,7 +32,7 @@ const UNHEALTHY: readonly ErrorCode[] = ['NOT_ENOUGH_REPLICAS', 'NO_ANSWER'];
 
 export function exitCodeOf(error: unknown): ExitCode {
   if (USAGE.some((code) => hasCode(error, code))) return EXIT.usage;
-  if (hasCode(error, 'NO_ANSWER') && !(error instanceof NodeRefusal)) return EXIT.timeout;
+  if (hasCode(error, 'NO_ANSWER') && !(error instanceof NodeError)) return EXIT.timeout;
   if (UNHEALTHY.some((code) => hasCode(error, code))) return EXIT.unhealthy;
   if (hasCode(error, 'MERGE_FAILED')) return EXIT.conflict;
   return EXIT.failed;

@@ -4,7 +4,7 @@
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import type { Explanation } from '../node/store.ts';
-import { explanationText } from '../server/explanation-text.ts';
+import { formatExplanation } from '../server/explanation-text.ts';
 import { addHttpOptions } from './http-options.ts';
 import { printData, printJson } from './output.ts';
 
@@ -14,13 +14,13 @@ Examples:
   slot 2357, keyspace default (rule latest)
   n1: has n1/28383045:4; knows writes up to n1/28383045:4
   n2: has n1/28383045:4; knows writes up to n1/28383045:4
-  n3 (down): does not answer
+  n3 (down): does not respond
   n1/28383045:4: a read answers with it (written 2026-11-25T12:10:46.105Z; on n1, n2)
-  hints: the node that was asked brings it to n3, when back
-  the replicas differ: they are being brought level
+  hints: the queried node will deliver the key to n3 once reachable
+  the replicas differ: they are being repaired
 
 A write is named by its node, that node's incarnation, and a counter.
-KVORUM_HTTP_URL stands for --url.`;
+KVORUM_HTTP_URL is the default for --url.`;
 
 interface ExplainFlags extends HttpFlags {
   readonly keyspace: string;
@@ -36,6 +36,6 @@ export function defineExplain(command: Command): void {
       const url = `${path}/${encodeURIComponent(key)}/explanation`;
       const explanation = (await fetchJson(flags, url)) as Explanation;
       if (flags.json) printJson(explanation);
-      else printData(`${explanationText(explanation)}\n`);
+      else printData(`${formatExplanation(explanation)}\n`);
     });
 }

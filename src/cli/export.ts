@@ -2,14 +2,14 @@
 // their form.
 
 import type { Command } from 'commander';
-import { durationText, keysText, Progress } from '../admin/progress.ts';
+import { formatKeyCount, formatSeconds, Progress } from '../admin/progress.ts';
 import { listKeyspaces, readKeyspace } from '../admin/transfer/cluster-reader.ts';
 import { ExportOutput } from '../admin/transfer/export-output.ts';
-import { lineOf } from '../admin/transfer/json-entries.ts';
+import { formatEntryLine } from '../admin/transfer/json-entries.ts';
 import { assert } from '../base/assert.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { exitCodeOfSignal } from './exit-code.ts';
-import { addKeyOptions, destinationIn, type KeyFlags } from './key-command.ts';
+import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
 import { printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -21,11 +21,11 @@ Examples:
 Each line is a key with its siblings and when it expires: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
-KVORUM_URL stands for --url.`;
+KVORUM_URL is the default for --url.`;
 
 export function defineExport(command: Command): void {
   addKeyOptions(command, '30s')
-    .argument('[file]', 'without it standard output')
+    .argument('[file]', 'output file (default: standard output)')
     .addHelpText('after', HELP)
     .action(async (file: string | undefined, flags: KeyFlags) => {
       const output = await ExportOutput.open(file);
@@ -45,7 +45,7 @@ export function defineExport(command: Command): void {
         if (keys === 0) await output.write('\n');
         await output.complete();
         if (flags.json && file !== undefined && file !== '-') printJson({ file, keys, seconds });
-        else printNote(`${keysText(keys)} in ${durationText(seconds)}`);
+        else printNote(`${formatKeyCount(keys)} in ${formatSeconds(seconds)}`);
       } catch (error) {
         await output.discard();
         throw error;
@@ -59,7 +59,7 @@ async function exportTo(
   output: ExportOutput,
   flags: KeyFlags,
 ): Promise<{ readonly keys: number; readonly seconds: number }> {
-  const { addresses, keyspace: only, login, tls, timeoutMs } = await destinationIn(flags);
+  const { addresses, keyspace: only, login, tls, timeoutMs } = await resolveDestination(flags);
   const options = { nodes: addresses, login, timeoutMs, tls };
   const all = await listKeyspaces({ ...options, keyspace: only ?? '0' });
   const chosen = all.filter(({ number, name }) => {
@@ -73,7 +73,7 @@ async function exportTo(
     for (const keyspace of chosen) {
       await readKeyspace(keyspace, options, async (entries) => {
         keys += entries.length;
-        await output.write(entries.map(lineOf).join(''));
+        await output.write(entries.map(formatEntryLine).join(''));
         progress.show({ keys, share: Math.min(1, keys / total) });
       });
     }

@@ -23,10 +23,10 @@ Examples:
   $ kvorum get greeting --json
   {"key":"greeting","isFound":true,"value":"hello"}
   $ kvorum get picture --raw > picture.png
-  $ kvorum get greeting --r local-quorum    for this once, instead of the keyspace's R
+  $ kvorum get greeting --r local-quorum    overrides the keyspace's R for this request
 
-A key that does not exist: exit code 4, and nothing on standard output.
-KVORUM_URL stands for --url.`;
+If the key does not exist, the exit code is 4 and standard output is empty.
+KVORUM_URL is the default for --url.`;
 
 interface GetFlags extends KeyFlags {
   readonly raw?: boolean;
@@ -45,9 +45,9 @@ export function defineGet(command: Command): void {
         if (flags.json) printJson({ key, isFound: false });
         else printNote(`There is no key "${escapeControls(key)}".`);
         process.exitCode = EXIT.notFound;
-      } else if (flags.json) printJson({ key, isFound: true, ...readable(value) });
+      } else if (flags.json) printJson({ key, isFound: true, ...toJsonValue(value) });
       else if (flags.raw) printData(value);
-      else if (process.stdout.isTTY) printData(`${forTerminal(value)}\n`);
+      else if (process.stdout.isTTY) printData(`${escapeForTerminal(value)}\n`);
       else printData(Buffer.concat([value, Buffer.from('\n')]));
     });
 }
@@ -63,12 +63,12 @@ async function readValue(flags: GetFlags, key: string): Promise<RespValue | unde
 }
 
 /** A stored value must not be able to move the cursor or send commands to the terminal. */
-function forTerminal(value: Buffer): string {
+function escapeForTerminal(value: Buffer): string {
   return isUtf8(value) ? escapeControlsInLines(value.toString()) : printable(value);
 }
 
 /** JSON cannot contain bytes, so a value that is not text is given in base64 and marked. */
-function readable(value: Buffer): { readonly value: string; readonly encoding?: 'base64' } {
+function toJsonValue(value: Buffer): { readonly value: string; readonly encoding?: 'base64' } {
   if (isUtf8(value)) return { value: value.toString('utf8') };
   return { value: value.toString('base64'), encoding: 'base64' };
 }

@@ -10,6 +10,6 @@ export function addHttpOptions(command: Command, timeout = '5s'): Command {
   const option = new Option('--url <url>', 'the HTTP address of any node');
   return addCaOption(command)
     .addOption(option.default(url, JSON.stringify(withoutLogin(url))))
-    .option('--timeout <duration>', 'how long to wait for an answer', timeout)
+    .option('--timeout <duration>', 'how long to wait for a response', timeout)
     .option('--json', 'print JSON');
 }

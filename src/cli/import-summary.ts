@@ -1,6 +1,6 @@
 // Prints the result of an import, as text or as JSON.
 
-import { durationText, keysText, numberText } from '../admin/progress.ts';
+import { formatInteger, formatKeyCount, formatSeconds } from '../admin/progress.ts';
 import type { ImportPlan } from '../admin/transfer/import-plan.ts';
 import type { ImportReport } from '../admin/transfer/import-report.ts';
 import type { SourceContent } from '../admin/transfer/source-content.ts';
@@ -9,10 +9,12 @@ import { printData, printJson } from './output.ts';
 
 const OUTCOMES: Readonly<Record<keyof ImportReport['counts'], string>> = {
   written: 'written',
-  same: 'were there with the same value',
-  kept: 'were there with another value or expiry, and stay (--overwrite replaces them)',
+  same: 'already existed with the same value',
+  kept:
+    'already existed with a different value or expiry, and were kept (--overwrite ' +
+    'replaces them)',
   expired: 'had expired',
-  skipped: 'left out: Kvorum cannot hold them',
+  skipped: 'skipped: Kvorum cannot store them',
 };
 
 export interface Summary {
@@ -42,10 +44,10 @@ export function printResult(summary: Summary, { report, libraries, seconds }: Re
     });
     return;
   }
-  const lines = [`${keysText(report.done)} in ${durationText(seconds)}`];
+  const lines = [`${formatKeyCount(report.done)} in ${formatSeconds(seconds)}`];
   for (const [outcome, count] of Object.entries(report.counts)) {
     if (count > 0)
-      lines.push(`  ${numberText(count)} ${OUTCOMES[outcome as keyof typeof OUTCOMES]}`);
+      lines.push(`  ${formatInteger(count)} ${OUTCOMES[outcome as keyof typeof OUTCOMES]}`);
   }
   lines.push(...report.skipped.lines().map((line) => `    ${line}`));
   if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
@@ -60,33 +62,33 @@ export function printDryRun(summary: Summary): void {
   if (summary.isJson) {
     printJson({
       keyspaces: Object.fromEntries(plan.counts),
-      unsupported: { ...plan.misfits.counts(), ...content.omissions.counts() },
+      unsupported: { ...plan.unsupportedKeys.counts(), ...content.omissions.counts() },
       functions: libraries.length,
       ...(surplus && { [isMirror ? 'deleted' : 'remaining']: surplus.keys.count }),
     });
     return;
   }
-  const keys = numberText(plan.importable + plan.misfits.count);
+  const keys = formatInteger(plan.importable + plan.unsupportedKeys.count);
   const lines = [`${content.name} has ${keys} keys; nothing was written`];
   for (const [keyspace, count] of plan.counts) {
-    lines.push(`  ${numberText(count)} for keyspace ${plan.destinationOf(keyspace)}`);
+    lines.push(`  ${formatInteger(count)} for keyspace ${plan.destinationOf(keyspace)}`);
   }
-  const omitted = [...plan.misfits.lines(), ...content.omissions.lines()];
-  if (omitted.length > 0) lines.push(`  cannot be held: ${omitted.join(', ')}`);
+  const omitted = [...plan.unsupportedKeys.lines(), ...content.omissions.lines()];
+  if (omitted.length > 0) lines.push(`  cannot be stored: ${omitted.join(', ')}`);
   if (libraries.length > 0) lines.push(`Function libraries: ${libraries.join(', ')}`);
   lines.push(...surplusLines(summary, isMirror ? 'Would be deleted' : 'Would remain'));
   printData(`${lines.join('\n')}\n`);
 }
 
-function surplusLines({ plan, surplus, isMirror }: Summary, fate: string): string[] {
+function surplusLines({ plan, surplus, isMirror }: Summary, label: string): string[] {
   if (surplus === undefined) return [];
-  const count = `${surplus.hasMore ? 'at least ' : ''}${keysText(surplus.keys.count)}`;
+  const count = `${surplus.hasMore ? 'at least ' : ''}${formatKeyCount(surplus.keys.count)}`;
   const advice = isMirror ? '' : ' (--mirror deletes them)';
   const untouched = (plan.targetKeyspaces ?? [])
     .filter(({ name, keys }) => keys > 0 && !plan.sources.has(name))
-    .map(({ name, keys }) => `keyspace ${name}: ${keysText(keys)}`);
+    .map(({ name, keys }) => `keyspace ${name}: ${formatKeyCount(keys)}`);
   return [
-    ...section(`${fate}: ${count} that the source does not have${advice}`, surplus.keys.lines()),
+    ...section(`${label}: ${count} that the source does not have${advice}`, surplus.keys.lines()),
     ...section('Untouched, because the source has no key for them:', untouched),
   ];
 }

@@ -5,11 +5,11 @@
 
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
-import { numberText, Progress } from '../admin/progress.ts';
+import { formatInteger, Progress } from '../admin/progress.ts';
 import type { Entry } from '../admin/transfer/entry.ts';
 import { EntryWriter, type Outcome } from '../admin/transfer/entry-writer.ts';
 import { readFileSource } from '../admin/transfer/file-source.ts';
-import { ImportPlan, isGone } from '../admin/transfer/import-plan.ts';
+import { ImportPlan, isExpiredKey } from '../admin/transfer/import-plan.ts';
 import { ImportReport } from '../admin/transfer/import-report.ts';
 import { ImportTarget } from '../admin/transfer/import-target.ts';
 import { writeLibraries } from '../admin/transfer/library-writer.ts';
@@ -17,16 +17,16 @@ import { readLiveSource } from '../admin/transfer/redis-source.ts';
 import { SourceContent } from '../admin/transfer/source-content.ts';
 import { isUrl, parseSourceUrl } from '../admin/transfer/source-url.ts';
 import { findSurplusKeys, type Surplus } from '../admin/transfer/surplus-keys.ts';
-import { authorities } from '../admin/trusted-certificates.ts';
+import { loadTrustedAuthorities } from '../admin/trusted-certificates.ts';
 import { messageOf } from '../base/errors.ts';
 import type { TlsTrust } from '../client/resp-connection.ts';
 import { badOption } from '../config/bad-option.ts';
-import { timeoutMsIn } from '../config/node-setting.ts';
+import { parseTimeoutMs } from '../config/node-setting.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
-import { bytesOf, readAuthorities } from '../host/tls-files.ts';
+import { readAuthorities, readTlsFile } from '../host/tls-files.ts';
 import { EXIT, exitCodeOfSignal } from './exit-code.ts';
 import { printDryRun, printResult } from './import-summary.ts';
-import { addKeyOptions, destinationIn, type KeyFlags } from './key-command.ts';
+import { addKeyOptions, type KeyFlags, resolveDestination } from './key-command.ts';
 import { printNote } from './output.ts';
 
 const HELP = `
@@ -37,10 +37,10 @@ Examples:
   $ kvorum import keys.jsonl                     what kvorum export has written
   $ redis-cli --rdb - | kvorum import
 
-A key that is there stays as it is. So an import can be stopped and repeated.
+Existing keys are not changed, so an import can be stopped and repeated.
 Exit code 0 means that everything arrived, and ${EXIT.partial} that the output names what did not.
 Databases of Redis become the keyspaces with their numbers: kvorum keyspace list.
-KVORUM_URL stands for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface ImportFlags extends KeyFlags {
   readonly overwrite?: boolean;
@@ -65,11 +65,11 @@ export function defineImport(command: Command): void {
   const source = 'a file, a directory or redis://host:port/database; without it standard input';
   addKeyOptions(command, '30s')
     .argument('[source]', source, '-')
-    .option('--overwrite', 'replace the values of keys that are there')
+    .option('--overwrite', 'replace the values of existing keys')
     .option('--mirror', 'overwrite, and delete the other keys of the keyspaces written to')
-    .option('--skip-unsupported', 'leave out lists, hashes and whatever else cannot be held')
+    .option('--skip-unsupported', 'skip lists, hashes and other data that Kvorum cannot store')
     .option('--dry-run', 'read everything and write nothing')
-    .option('--report <file>', 'write what happened to each key, a line of JSON for each')
+    .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
     .option('--source-ca <file>', 'PEM file with the authority of a rediss:// source (--ca)')
     .option('--source-cert <file>', 'PEM file with a client certificate for a rediss:// source')
     .option('--source-key <file>', 'PEM file with the key of that certificate')
@@ -78,7 +78,7 @@ export function defineImport(command: Command): void {
 }
 
 async function runImport(from: string, flags: ImportFlags): Promise<void> {
-  const { keyspace, addresses: nodes, ...options } = await destinationIn(flags);
+  const { keyspace, addresses: nodes, ...options } = await resolveDestination(flags);
   const progress = new Progress('read');
   const content = new SourceContent((keys) => progress.show({ keys }));
   const target = new ImportTarget({ ...options, nodes });
@@ -113,7 +113,7 @@ async function readSource(from: string, content: SourceContent, flags: ImportFla
   }
   if (url !== undefined) {
     const tls = url.isEncrypted ? await readSourceTls(flags) : undefined;
-    return readLiveSource(url, content, { tls, timeoutMs: timeoutMsIn(flags.timeout) });
+    return readLiveSource(url, content, { tls, timeoutMs: parseTimeoutMs(flags.timeout) });
   }
   if (from !== '-' || !process.stdin.isTTY) return readFileSource(from, content);
   throw badOption('there is nothing to import', 'Name a file: kvorum import dump.rdb');
@@ -122,11 +122,12 @@ async function readSource(from: string, content: SourceContent, flags: ImportFla
 async function readSourceTls({ sourceCa, sourceCert, sourceKey }: ImportFlags): Promise<TlsTrust> {
   const ca = await (sourceCa
     ? readAuthorities({ path: sourceCa, from: '--source-ca' })
-    : authorities());
+    : loadTrustedAuthorities());
   if (sourceCert === undefined && sourceKey === undefined) return { ca };
-  if (sourceCert === undefined) throw badOption('--source-key is alone', 'Add --source-cert.');
-  const cert = await bytesOf({ path: sourceCert, from: '--source-cert' });
-  const key = sourceKey ? await bytesOf({ path: sourceKey, from: '--source-key' }) : cert;
+  if (sourceCert === undefined)
+    throw badOption('--source-key is given without a certificate', 'Add --source-cert.');
+  const cert = await readTlsFile({ path: sourceCert, from: '--source-cert' });
+  const key = sourceKey ? await readTlsFile({ path: sourceKey, from: '--source-key' }) : cert;
   try {
     createSecureContext({ cert, key });
   } catch (error) {
@@ -143,7 +144,9 @@ function refuseUnsafeMirror(content: SourceContent, plan: ImportPlan): void {
     throw badOption(`--mirror would delete keys that ${name} lacks only because ${gap}`, fix);
   }
   if (content.mayBeCutOff) {
-    const what = `--mirror cannot tell whether ${name} is whole: the writer of a pipe may fail`;
+    const what =
+      `--mirror cannot tell whether ${name} is complete, because the writer of a pipe ` +
+      'may fail';
     throw badOption(what, `${fix} To mirror, save the source as a file and name that.`);
   }
   // An empty source is accepted only if the URL names a database; otherwise the source may be a
@@ -165,7 +168,9 @@ async function write(job: Job): Promise<void> {
   const ignoreSignals = onStopSignals({
     onStop(signal) {
       progress.end();
-      printNote(`Stopped after ${numberText(report.done)} keys. Repeat the command to go on.`);
+      printNote(
+        `Stopped after ${formatInteger(report.done)} keys. Repeat the command to continue.`,
+      );
       process.exit(exitCodeOfSignal(signal));
     },
     onSecond: (signal) => process.exit(exitCodeOfSignal(signal)),
@@ -190,7 +195,7 @@ async function write(job: Job): Promise<void> {
 async function writeKeys(job: Job, report: ImportReport, progress: Progress): Promise<void> {
   const { content, target, plan, overwrites } = job;
   const writer = new EntryWriter(target, { overwrites });
-  const total = plan.importable + plan.misfits.count;
+  const total = plan.importable + plan.unsupportedKeys.count;
   try {
     for (const found of content.keys.all({ hasValues: true })) {
       const keyspace = plan.destinationOf(found.keyspace) ?? found.keyspace;
@@ -200,13 +205,13 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
       };
       const leftOut = plan.reasonToSkip(found);
       if (leftOut === undefined) await writer.write({ ...(found as Entry), keyspace }, onDone);
-      else onDone(isGone(found, Date.now()) ? 'expired' : { leftOut });
+      else onDone(isExpiredKey(found, Date.now()) ? 'expired' : { leftOut });
     }
     await writer.settled();
   } catch (error) {
     progress.end();
-    const done = `${numberText(report.done)} of ${numberText(total)} keys are done`;
-    printNote(`${done}. Repeat the command to go on.`);
+    const done = `${formatInteger(report.done)} of ${formatInteger(total)} keys are done`;
+    printNote(`${done}. Repeat the command to continue.`);
     throw error;
   } finally {
     progress.end();
@@ -219,7 +224,7 @@ async function compare(job: Job, report: ImportReport | undefined): Promise<Surp
   if (!job.overwrites) return undefined;
   if (plan.targetKeyspaces === undefined) {
     printNote(
-      'Keys that the source does not have remain. This target does not let them be listed.',
+      'Keys that are not in the source remain, because this target does not allow listing keys.',
     );
     return undefined;
   }

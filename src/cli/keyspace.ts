@@ -6,10 +6,14 @@ import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import { redisUrl } from '../admin/node-urls.ts';
 import { connect } from '../client/kvorum-client.ts';
 import { badOption } from '../config/bad-option.ts';
-import { ruleOf } from '../config/keyspace-list.ts';
+import { resolveMergeRule } from '../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
-import { timeoutMsIn } from '../config/node-setting.ts';
-import { guestJobs, triedText, tryMerges } from '../daemon/merge-candidates.ts';
+import { parseTimeoutMs } from '../config/node-setting.ts';
+import {
+  checkMergeFunctions,
+  createUserModuleJobs,
+  formatCheckResult,
+} from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -27,40 +31,40 @@ Examples:
   $ kvorum keyspace check kvorum.toml    before a node starts with it
 
 Keyspaces are defined in the configuration file (kvorum start --help) and selected in Redis with
-SELECT and a name or number. KVORUM_HTTP_URL stands for --url.`;
+SELECT and a name or number. KVORUM_HTTP_URL is the default for --url.`;
 
 const PATH = '/v1/keyspaces';
 
 const COLUMNS: readonly Column<Keyspace>[] = [
   { title: 'Number', align: 'right', text: ({ number }) => String(number) },
   { title: 'Name', text: ({ name }) => name },
-  { title: 'N', align: 'right', text: copiesText },
+  { title: 'N', align: 'right', text: formatCopies },
   { title: 'R', align: 'right', text: ({ r }) => String(r) },
   { title: 'W', align: 'right', text: ({ w }) => String(w) },
-  { title: 'Quorum', text: quorumText },
+  { title: 'Quorum', text: quorumModeOf },
   { title: 'Conflicts', text: ({ conflictRule, merge }) => merge?.name ?? conflictRule },
   { title: 'Durability', text: ({ durability }) => durability },
 ];
 
 export function defineKeyspace(command: Command): void {
   command.addHelpText('after', HELP);
-  addHttpOptions(command.command('list').description('all keyspaces, one a line')).action(
+  addHttpOptions(command.command('list').description('list all keyspaces, one per line')).action(
     async (flags: HttpFlags) => {
       const { keyspaces } = (await fetchJson(flags, PATH)) as { keyspaces: Keyspace[] };
       if (flags.json) printJson(keyspaces);
       else printData(`${keyspaceTable(keyspaces)}\n`);
     },
   );
-  addHttpOptions(command.command('describe').description('everything about one keyspace'))
-    .argument('<name>', 'its name or number')
-    .action(async (called: string, flags: HttpFlags) => {
-      const path = `${PATH}/${encodeURIComponent(called)}`;
+  addHttpOptions(command.command('describe').description('show all settings of one keyspace'))
+    .argument('<name>', 'keyspace name or number')
+    .action(async (nameOrNumber: string, flags: HttpFlags) => {
+      const path = `${PATH}/${encodeURIComponent(nameOrNumber)}`;
       const keyspace = (await fetchJson(flags, path)) as Keyspace;
       if (flags.json) printJson(keyspace);
       else printData(`${describe(keyspace)}\n`);
     });
   defineKeyspaceCheck(
-    command.command('check').description('try a configuration, or a merge function, beforehand'),
+    command.command('check').description('check a configuration or a merge function before use'),
   );
 }
 
@@ -72,11 +76,13 @@ export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
   const named = keyspaces.filter((each) => !isPlainDatabase(each));
   const plain = keyspaces.filter(isPlainDatabase).map(({ number }) => number);
   const table = textTable(COLUMNS, named);
-  return plain.length === 0 ? table : `${table}\nRedis databases with the defaults: ${runs(plain)}`;
+  return plain.length === 0
+    ? table
+    : `${table}\nRedis databases with the defaults: ${formatRanges(plain)}`;
 }
 
 /** Formats numbers as ranges: `2-6, 8-15`. */
-function runs(numbers: readonly number[]): string {
+function formatRanges(numbers: readonly number[]): string {
   const found: [from: number, to: number][] = [];
   for (const number of numbers) {
     const last = found.at(-1);
@@ -91,10 +97,10 @@ function describe(keyspace: Keyspace): string {
   const { siblingsWarned, siblingsMax, objectBytesMax } = limits;
   return [
     `Keyspace ${name}, number ${number}`,
-    `Copies:      N=${copiesText({ n, copies })}, on distinct hosts`,
+    `Copies:      N=${formatCopies({ n, copies })}, on distinct hosts`,
     `Consistency: a read waits for R=${r}, a write for W=${w}`,
-    `Quorum:      ${QUORUMS[quorumText(rules)]}`,
-    `Conflicts:   ${conflictsText(rules)}`,
+    `Quorum:      ${QUORUMS[quorumModeOf(rules)]}`,
+    `Conflicts:   ${formatConflictRule(rules)}`,
     `Durability:  ${DURABILITIES[rules.durability]}`,
     `Default TTL: ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}`,
     `Limits:      ${siblingsMax} siblings (${siblingsWarned}: warned), ${objectBytesMax} bytes`,
@@ -105,38 +111,41 @@ function describe(keyspace: Keyspace): string {
  * Formats the replication factor: `5 (east 3, west 2)`, or only `3` if the replicas are not
  * assigned to several data centers.
  */
-function copiesText({ n, copies = {} }: Pick<Keyspace, 'n' | 'copies'>): string {
+function formatCopies({ n, copies = {} }: Pick<Keyspace, 'n' | 'copies'>): string {
   const counts = Object.entries(copies).map(([name, count]) => `${name} ${count}`);
   return counts.length < 2 ? String(n) : `${n} (${counts.join(', ')})`;
 }
 
-function conflictsText({ conflictRule, merge }: Pick<Keyspace, 'conflictRule' | 'merge'>): string {
+function formatConflictRule({
+  conflictRule,
+  merge,
+}: Pick<Keyspace, 'conflictRule' | 'merge'>): string {
   return merge === undefined
     ? CONFLICTS[conflictRule]
     : `${CONFLICTS[conflictRule]} ${merge.name}, within ${merge.limitMs} ms`;
 }
 
 /** Returns the quorum mode. Nodes of earlier releases do not report `isLinearizable`. */
-function quorumText({ isLinearizable, isSloppy }: Pick<Keyspace, 'isLinearizable' | 'isSloppy'>) {
+function quorumModeOf({ isLinearizable, isSloppy }: Pick<Keyspace, 'isLinearizable' | 'isSloppy'>) {
   if (isLinearizable) return 'linearizable';
   return isSloppy ? 'sloppy' : 'strict';
 }
 
 const QUORUMS = {
-  linearizable: 'linearizable: each request happens at one moment for everybody',
-  sloppy: 'sloppy: other nodes stand in for those that are away',
-  strict: 'strict: too few of the nodes of a key are too few',
+  linearizable: 'linearizable: each request takes effect at a single point in time',
+  sloppy: 'sloppy: fallback nodes count in place of unreachable primaries',
+  strict: 'strict: only the primaries of a key count',
 } as const;
 
 const CONFLICTS: Readonly<Record<Keyspace['conflictRule'], string>> = {
-  latest: 'latest: the newest of concurrent values stays',
-  siblings: 'siblings: concurrent values are all kept until somebody resolves them',
+  latest: 'latest: the newest of concurrent values wins',
+  siblings: 'siblings: concurrent values are all kept until a client resolves them',
   merge: 'concurrent values are all kept, and a read merges them by',
 };
 
 const DURABILITIES: Readonly<Record<Keyspace['durability'], string>> = {
   fsync: 'fsync: acknowledged when on the disk of W nodes',
-  interval: 'interval: acknowledged when in the memory of W nodes, on its way to their disks',
+  interval: 'interval: acknowledged when in the memory of W nodes, synced to disk later',
 };
 
 const CHECK_HELP = `
@@ -149,7 +158,7 @@ Recorded values make a better check. Put up to 60 beside the module, one a line:
   $ kvorum get cart:17 --keyspace carts >> cart-merge.corpus
 Or try it on what a running cluster holds, before one of its keyspaces names it:
   $ kvorum keyspace check ./cart-merge.ts --keyspace carts
-KVORUM_URL stands for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface CheckFlags extends Omit<StoredFlags, 'keyspace'> {
   readonly keyspace?: string;
@@ -163,35 +172,42 @@ interface CheckFlags extends Omit<StoredFlags, 'keyspace'> {
 export function defineKeyspaceCheck(command: Command): void {
   command
     .argument('<file>', 'a configuration file (.toml), or the module of a merge function')
-    .option('--keyspace <name>', 'try a module on the values of this keyspace as well')
-    .option('--url <url>', 'any node of the cluster that has it', redisUrl(process.env))
-    .option('--timeout <duration>', 'how long to wait for an answer', '5s')
+    .option('--keyspace <name>', 'also test the module on the values of this keyspace')
+    .option('--url <url>', 'any node of the cluster with that keyspace', redisUrl(process.env))
+    .option('--timeout <duration>', 'how long to wait for a reply', '5s')
     .option('--json', 'print JSON')
     .addHelpText('after', CHECK_HELP)
     .action(async (file: string, flags: CheckFlags) => {
-      const guests = guestJobs();
+      const guests = createUserModuleJobs();
       try {
-        const rules = await rulesIn(file);
-        const tried = await tryMerges(guests, rules, await storedFor(file, flags));
-        if (flags.json) printJson(tried);
-        else printData(`${tried.map(triedText).join('\n') || 'no keyspace merges siblings'}\n`);
+        const rules = await loadMergeRules(file);
+        const results = await checkMergeFunctions(
+          guests,
+          rules,
+          await loadStoredSample(file, flags),
+        );
+        if (flags.json) printJson(results);
+        else
+          printData(
+            `${results.map(formatCheckResult).join('\n') || 'no keyspace merges siblings'}\n`,
+          );
       } finally {
         await guests.close();
       }
     });
 }
 
-async function storedFor(file: string, { keyspace, ...flags }: CheckFlags) {
+async function loadStoredSample(file: string, { keyspace, ...flags }: CheckFlags) {
   if (keyspace === undefined) return undefined;
   if (isConfiguration(file)) {
-    throw badOption('--keyspace goes with one module', `Give its file instead of ${file}.`);
+    throw badOption('--keyspace requires a merge module', `Pass a module instead of ${file}.`);
   }
-  return { keyspace, values: await storedValues({ keyspace, ...flags }) };
+  return { keyspace, values: await readStoredValues({ keyspace, ...flags }) };
 }
 
-async function rulesIn(file: string): Promise<MergeRule[]> {
+async function loadMergeRules(file: string): Promise<MergeRule[]> {
   // A path on the command line is relative to the working directory.
-  if (!isConfiguration(file)) return [ruleOf(file, 'keyspace check', 'here')];
+  if (!isConfiguration(file)) return [resolveMergeRule(file, 'keyspace check', 'here')];
   // Skips the check for open access, because a flag of `kvorum start` often decides whether other
   // machines may reach the node.
   const flags = { config: file, insecureNoAuth: true };
@@ -221,8 +237,8 @@ const VALUES_MAX = 60;
  * Reads values, siblings included, from a keyspace of a running cluster, to test a merge function
  * on real data. Rejects with the client's errors.
  */
-export async function storedValues({ keyspace, url, timeout }: StoredFlags): Promise<Buffer[]> {
-  const timeoutMs = timeoutMsIn(timeout);
+export async function readStoredValues({ keyspace, url, timeout }: StoredFlags): Promise<Buffer[]> {
+  const timeoutMs = parseTimeoutMs(timeout);
   const client = await connect({ nodes: [url], keyspace, timeoutMs });
   const values: Buffer[] = [];
   try {

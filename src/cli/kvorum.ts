@@ -38,22 +38,22 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'plan',
-    summary: 'show what would move if a node joined, left or had another share',
+    summary: 'preview the slot migration for a join, leave or capacity change',
     load: async () => (await import('./plan.ts')).definePlan,
   },
   {
     name: 'safe-to-stop',
-    summary: 'tell whether a node may be restarted now',
+    summary: 'check whether a node may be restarted now',
     load: async () => (await import('./safe-to-stop.ts')).defineSafeToStop,
   },
   {
     name: 'leave',
-    summary: 'let a node leave its cluster',
+    summary: 'remove a node from its cluster',
     load: async () => (await import('./leave.ts')).defineLeave,
   },
   {
     name: 'recover',
-    summary: 'go on after most voters of a cluster were lost',
+    summary: 'recover a cluster that has lost a majority of its voters',
     load: async () => (await import('./recover.ts')).defineRecover,
   },
   {
@@ -73,7 +73,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'repair',
-    summary: 'compare replicas now, and level what differs',
+    summary: 'compare replicas now and repair differences',
     load: async () => (await import('./repair.ts')).defineRepair,
   },
   {
@@ -83,7 +83,7 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'restore',
-    summary: 'write keys back as a backup has them',
+    summary: 'restore keys from a backup',
     load: async () => (await import('./restore.ts')).defineRestore,
   },
   {
@@ -103,17 +103,17 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'export',
-    summary: 'write all keys as lines of JSON',
+    summary: 'write all keys as JSON lines',
     load: async () => (await import('./export.ts')).defineExport,
   },
   {
     name: 'import',
-    summary: 'bring keys here from Redis, an RDB file or an export',
+    summary: 'import keys from Redis, an RDB file or an export',
     load: async () => (await import('./import.ts')).defineImport,
   },
   {
     name: 'explain',
-    summary: 'show what each replica has of a key, and why',
+    summary: 'show the state of a key on each replica, and why',
     load: async () => (await import('./explain.ts')).defineExplain,
   },
   {
@@ -121,13 +121,13 @@ const COMMANDS: readonly CommandRow[] = [
     summary: 'print a script that completes commands in bash, zsh or fish',
     load: async () => {
       const { defineCompletion } = await import('./completion.ts');
-      return (command) => defineCompletion(command, wholeProgram);
+      return (command) => defineCompletion(command, buildFullProgram);
     },
   },
 ];
 
 /** Builds the program with every command loaded, including all options. */
-async function wholeProgram(): Promise<Command> {
+async function buildFullProgram(): Promise<Command> {
   const root = new Command('kvorum');
   for (const { name, summary, load } of COMMANDS) {
     const define = await load();
@@ -153,7 +153,7 @@ First steps:
   $ redis-cli -p 7001              any Redis client works
 
 Every command takes --json, and --help shows its examples.
-Settings: flags win over KVORUM_… variables, those over the --config file.
+Settings: flags override KVORUM_… variables, which override the --config file.
 
 ${EXIT_CODES_HELP}`;
 
@@ -177,37 +177,34 @@ function program(): Command {
 }
 
 /** Maps command names known from other systems to advice on the Kvorum equivalent. */
-const INSTEAD = new Map([
+const COMMAND_ADVICE = new Map([
   ['join', 'kvorum start --join HOST:PORT starts a node that joins.'],
-  [
-    'replace',
-    'kvorum plan --add NEW --replace OLD says how a new node takes the place of another.',
-  ],
-  ['remove', 'kvorum leave NODE lets a node leave.'],
+  ['replace', 'kvorum plan --add NEW --replace OLD shows how to replace a node with a new one.'],
+  ['remove', 'kvorum leave NODE removes a node.'],
 ]);
 
 /** Commands that accept node settings as flags. */
-const RUNS_NODES = ['start', 'dev', 'config', 'doctor'];
+const NODE_COMMANDS = ['start', 'dev', 'config', 'doctor'];
 
 /** Converts a commander usage error to a BAD_OPTION error. */
 function usageError(error: CommanderError): Error {
   const [what = '', suggestion] = error.message.replace(/^error: /, '').split('\n');
   const command = COMMANDS.find(({ name }) => name === process.argv[2])?.name;
   const help = ['kvorum', ...(command === undefined ? [] : [command]), '--help'].join(' ');
-  const instead = /^unknown command '(.*)'$/.exec(what)?.[1] ?? '';
+  const unknownCommand = /^unknown command '(.*)'$/.exec(what)?.[1] ?? '';
   const option = /^unknown option '(.*)'$/.exec(what)?.[1] ?? '';
   const fix =
-    INSTEAD.get(instead) ??
-    (RUNS_NODES.includes(command ?? '') ? adviseOnRedisSetting(option) : undefined) ??
+    COMMAND_ADVICE.get(unknownCommand) ??
+    (NODE_COMMANDS.includes(command ?? '') ? adviseOnRedisSetting(option) : undefined) ??
     suggestion?.replace(/^\((.*)\)$/, '$1') ??
-    `${help} lists what there is.`;
+    `See ${help} for usage.`;
   return badOption(what, fix);
 }
 
-function endForOutput(error: Error): void {
+function handleOutputError(error: Error): void {
   // The reader of the pipe has closed it (kvorum get big | head -1). That is not an error.
   if ('code' in error && error.code === 'EPIPE') process.exit(EXIT.ok);
-  const fix = 'Make room, or write to another file.';
+  const fix = 'Free disk space, or write to another file.';
   const failure = new KvorumError('IO_ERROR', 'cannot write to standard output', fix, error);
   printError(failure, process.argv.includes('--json'));
   process.exit(EXIT.failed);
@@ -217,12 +214,12 @@ function endForOutput(error: Error): void {
  * Rejects arguments that are not valid UTF-8. Node.js replaces every invalid byte with U+FFFD, so
  * the command would use a different key, value or file than intended.
  */
-function refuseLostLetters(words: readonly string[]): void {
+function rejectInvalidUtf8(words: readonly string[]): void {
   const lost = words.find((word) => word.includes('\uFFFD'));
   if (lost === undefined) return;
   const fix =
-    'Type it in UTF-8. Other bytes: kvorum put KEY - reads a value from standard input, ' +
-    'and redis-cli takes any key.';
+    'Use UTF-8. For other bytes, kvorum put KEY - reads a value from standard input, and ' +
+    'redis-cli accepts any key.';
   throw badOption(`"${lost}" on the command line is not UTF-8`, fix);
 }
 
@@ -231,7 +228,7 @@ async function main(): Promise<void> {
   // module on.
   process.env.NODE_COMPILE_CACHE ??= COMPILE_CACHE;
   enableCompileCache(process.env.NODE_COMPILE_CACHE);
-  process.stdout.on('error', endForOutput);
+  process.stdout.on('error', handleOutputError);
   // An error that cannot be printed still determines the exit code.
   process.stderr.on('error', () => undefined);
   const root = program();
@@ -240,7 +237,7 @@ async function main(): Promise<void> {
     return;
   }
   try {
-    refuseLostLetters(process.argv.slice(2));
+    rejectInvalidUtf8(process.argv.slice(2));
     await root.parseAsync();
   } catch (error) {
     if (error instanceof CommanderError && error.exitCode === 0) return; // --help, --version

@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { deleteJson, fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
-import { movesText, waitLines } from './moves-text.ts';
+import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { printData, printJson, printNote } from './output.ts';
 
 const HELP = `
@@ -15,10 +15,10 @@ Examples:
   n4 has left, and may stop
   $ kvorum leave n3 --lost           n3 is dead, and will not come back
 
-Without --wait it goes on after the command has ended; kvorum status shows how far it is.
-With --lost the node must be down: what only it had is gone, and its name is not used again.
-If keys would keep fewer copies than configured, the node refuses and says so; --force accepts it.
-KVORUM_HTTP_URL stands for --url.`;
+Without --wait the migration continues in the background; kvorum status shows its progress.
+With --lost the node must be down: data that only it held is lost, and its name is retired.
+If keys would keep fewer copies than configured, the request is rejected unless --force is set.
+KVORUM_HTTP_URL is the default for --url.`;
 
 interface LeaveFlags extends HttpFlags {
   readonly wait?: boolean;
@@ -36,43 +36,43 @@ const PROGRESS_PERIOD_MS = 2_000;
 
 export function defineLeave(command: Command): void {
   addHttpOptions(command, CHANGE_TIMEOUT)
-    .argument('<node>', 'its name, as kvorum status shows it')
-    .option('--lost', 'it is dead for good: nobody waits for it any more')
-    .option('--force', 'accept that keys keep fewer copies than configured, or none')
-    .option('--wait', 'wait until its slots have moved, and say how far it is')
+    .argument('<node>', 'node name, as shown by kvorum status')
+    .option('--lost', 'the node is permanently dead: stop waiting for it')
+    .option('--force', 'proceed even if keys end up with fewer replicas than configured, or none')
+    .option('--wait', 'wait until its slots have migrated, showing progress')
     .addHelpText('after', HELP)
     .action(async (name: string, flags: LeaveFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });
       const path = `/v1/members/${encodeURIComponent(name)}${query}`;
       let topology = (await deleteJson(flags, path)) as TopologyReport;
-      if (flags.wait) topology = await untilOver(flags, name, topology);
+      if (flags.wait) topology = await waitForRemoval(flags, name, topology);
       if (flags.json) printJson(topology);
-      else printData(`${outcomeText(name, topology)}\n`);
+      else printData(`${formatOutcome(name, topology)}\n`);
     });
 }
 
-async function untilOver(flags: LeaveFlags, name: string, begun: TopologyReport) {
-  let topology = begun;
-  let saidMs = performance.now();
-  while (!isOver(memberCalled(name, topology), topology)) {
+async function waitForRemoval(flags: LeaveFlags, name: string, initial: TopologyReport) {
+  let topology = initial;
+  let printedMs = performance.now();
+  while (!isRemovalFinished(findMember(name, topology), topology)) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    topology = (await patiently(() => fetchJson(flags, '/v1/topology'))) as TopologyReport;
+    topology = (await retryOnce(() => fetchJson(flags, '/v1/topology'))) as TopologyReport;
     const { moves } = topology;
     if (flags.json || moves === undefined) continue;
-    if (performance.now() - saidMs < PROGRESS_PERIOD_MS) continue;
-    saidMs = performance.now();
-    printNote([movesText(moves), ...waitLines(moves)].join('\n'));
+    if (performance.now() - printedMs < PROGRESS_PERIOD_MS) continue;
+    printedMs = performance.now();
+    printNote([formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'));
   }
   return topology;
 }
 
 /** Retries a failed request once, because the node may be overloaded or restarting. */
-async function patiently<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
+async function retryOnce<Answer>(request: () => Promise<Answer>): Promise<Answer> {
   try {
-    return await ask();
+    return await request();
   } catch {
     await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    return await ask();
+    return await request();
   }
 }
 
@@ -80,17 +80,17 @@ async function patiently<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
  * Returns whether the removal has finished. For a lost node this includes the migration of its
  * slots to other nodes.
  */
-function isOver({ state, slots }: MemberReport, { moves }: TopologyReport): boolean {
+function isRemovalFinished({ state, slots }: MemberReport, { moves }: TopologyReport): boolean {
   return state === 'gone' || (state === 'lost' && slots === 0 && moves === undefined);
 }
 
-function outcomeText(name: string, topology: TopologyReport): string {
-  const { state } = memberCalled(name, topology);
+function formatOutcome(name: string, topology: TopologyReport): string {
+  const { state } = findMember(name, topology);
   if (state === 'gone') return `${name} has left, and may stop`;
-  if (state === 'lost') return `${name} is lost: the others make new copies of what it had`;
-  return `${name} is leaving: it may stop when kvorum status does not list it any more`;
+  if (state === 'lost') return `${name} is lost: the other nodes re-replicate its data`;
+  return `${name} is leaving: it may stop once kvorum status no longer lists it`;
 }
 
-function memberCalled(name: string, { members }: TopologyReport): MemberReport {
+function findMember(name: string, { members }: TopologyReport): MemberReport {
   return members.find((member) => member.name === name) as MemberReport;
 }

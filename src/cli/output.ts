@@ -26,7 +26,7 @@ export function styled(style: Style, text: string, stream: NodeJS.WriteStream): 
 }
 
 export function printError(error: unknown, asJson: boolean): void {
-  const text = asJson ? JSON.stringify({ error: errorFields(error) }) : errorText(error);
+  const text = asJson ? JSON.stringify({ error: errorFields(error) }) : formatError(error);
   process.stderr.write(`${text}\n`);
 }
 
@@ -40,7 +40,7 @@ export function errorFields(error: unknown): Record<string, string | undefined> 
   return { code, message, cause: why, fix, docs: docsOf(code) };
 }
 
-function errorText(error: unknown): string {
+function formatError(error: unknown): string {
   if (!(error instanceof KvorumError)) {
     const stack = error instanceof Error ? error.stack : messageOf(error);
     return `kvorum: a bug, please report it: ${stack}`;

@@ -31,7 +31,7 @@ Examples:
   OK: east 2, west 2
 
 OK means: W nodes have it on disk. Next: kvorum get greeting
-KVORUM_URL stands for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface PutFlags extends KeyFlags {
   readonly if?: string;
@@ -43,12 +43,12 @@ export function definePut(command: Command): void {
   addKeyOptions(command)
     .argument('<key>')
     .argument('<value>', '"-" reads standard input')
-    .option('--ttl <duration>', 'forget it after 500ms, 10s, 5m, 2h or 7d')
+    .option('--ttl <duration>', 'expire the key after 500ms, 10s, 5m, 2h or 7d')
     .addOption(
       new Option('--if <state>', 'only if the key has no value, or has one; else exit code 5') //
         .choices(['absent', 'present']),
     )
-    .addOption(levelOption('--w', 'copies to wait for'))
+    .addOption(levelOption('--w', 'replicas to wait for'))
     .addHelpText('after', HELP)
     .action(async (key: string, value: string, flags: PutFlags) => {
       const ttlMs = flags.ttl === undefined ? undefined : durationMs(flags.ttl, '--ttl');
@@ -59,7 +59,7 @@ export function definePut(command: Command): void {
       if (flags.json) printJson({ key, isStored, bytes: bytes.length, ...receipt });
       else if (!isStored)
         printNote(`Nothing was stored: "${escapeControls(key)}" is not ${flags.if}.`);
-      else printData(`OK${flags.w === undefined ? '' : placesText(receipt)}\n`);
+      else printData(`OK${flags.w === undefined ? '' : formatDataCenters(receipt)}\n`);
     });
 }
 
@@ -94,7 +94,7 @@ async function store(
   return { nodes, dataCenters, token };
 }
 
-function placesText({ dataCenters = {} }: Receipt): string {
+function formatDataCenters({ dataCenters = {} }: Receipt): string {
   const counts = Object.entries(dataCenters).map(([name, count]) => `${name} ${count}`);
   return counts.length === 0 ? '' : `: ${counts.join(', ')}`;
 }

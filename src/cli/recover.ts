@@ -14,12 +14,12 @@ Examples:
   $ kvorum recover
   n1, n2, n3 decide about the members from now on
 
-It is needed if kvorum leave --lost says that too few voters answer: no node can join or leave then.
-Keys with enough copies left are served all the time, the others again after it. Writes that only
+Use it when kvorum leave --lost reports too few voters, so that no node can join or leave.
+Keys with enough replicas left stay available; the rest return after recovery. Writes that only
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.
-Without --lost it is for voters that run again with empty disks, and so have no vote.
-If keys would keep fewer copies than configured, the node refuses and says so; --force accepts it.
-KVORUM_HTTP_URL stands for --url.`;
+Without --lost, it recovers voters that restarted with empty disks and so lost their vote.
+If keys would keep fewer copies than configured, the request is rejected unless --force is set.
+KVORUM_HTTP_URL is the default for --url.`;
 
 interface RecoverFlags extends HttpFlags {
   readonly lost?: string;
@@ -30,18 +30,18 @@ const TIMEOUT = '15s';
 
 export function defineRecover(command: Command): void {
   addHttpOptions(command, TIMEOUT)
-    .option('--lost <names>', 'the nodes that are dead for good: n1,n2')
-    .option('--force', 'accept that keys keep fewer copies than configured, or none')
+    .option('--lost <names>', 'the nodes that are permanently dead: n1,n2')
+    .option('--force', 'proceed even if keys end up with fewer replicas than configured, or none')
     .addHelpText('after', HELP)
     .action(async (flags: RecoverFlags) => {
       const query = queryOf({ lost: flags.lost, force: flags.force });
       const topology = (await postJson(flags, `/v1/recovery${query}`)) as TopologyReport;
       if (flags.json) printJson(topology);
-      else printData(`${outcomeText(topology)}\n`);
+      else printData(`${formatOutcome(topology)}\n`);
     });
 }
 
-function outcomeText({ voters }: TopologyReport): string {
+function formatOutcome({ voters }: TopologyReport): string {
   const decide = voters.length === 1 ? 'decides' : 'decide';
   return `${voters.join(', ')} ${decide} about the members from now on`;
 }

@@ -3,7 +3,7 @@
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, postJson } from '../admin/http-request.ts';
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 import type { NamedRepair } from '../node/store.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -12,13 +12,13 @@ import { printData, printJson, printNote } from './output.ts';
 const HELP = `
 Examples:
   $ kvorum repair --wait
-  repair 1: 32768 of 32768 slots compared, 12 keys (1.4 kB) brought level, in 1.2 s
+  repair 1: 32768 of 32768 slots compared, 12 keys (1.4 kB) repaired, in 1.2 s
   $ kvorum repair --slots 0-1023 --keyspace default
-  repair 2: 0 of 2048 slots compared, 0 keys (0 B) brought level, in 0.0 s
+  repair 2: 0 of 2048 slots compared, 0 keys (0 B) repaired, in 0.0 s
 
-It concerns the node of --url: the slots that it holds. Each of them is compared with every other
-node that holds it, and counts once for each. Without --wait it goes on after the command has ended.
-Exit code 3 when a node could not be compared, 0 otherwise. KVORUM_HTTP_URL stands for --url.`;
+Repairs the slots of the node at --url. Each slot is compared with each of its other replicas,
+and is counted once per replica. Without --wait the repair continues in the background.
+Exit code 3 when a node could not be compared, 0 otherwise. KVORUM_HTTP_URL is the default for --url.`;
 
 interface RepairFlags extends HttpFlags {
   readonly slots?: string;
@@ -33,41 +33,41 @@ const PROGRESS_PERIOD_MS = 2_000;
 
 export function defineRepair(command: Command): void {
   addHttpOptions(command)
-    .option('--slots <first-last>', 'these slots only; all, without it')
-    .option('--keyspace <name>', 'name or number of one keyspace; all, without it')
-    .option('--wait', 'wait until it is over, and say how far it is')
+    .option('--slots <first-last>', 'repair only these slots (default: all)')
+    .option('--keyspace <name>', 'name or number of one keyspace (default: all)')
+    .option('--wait', 'wait until the repair has finished, showing progress')
     .addHelpText('after', HELP)
     .action(async (flags: RepairFlags) => {
       const { slots, keyspace } = flags;
       const query = new URLSearchParams({ ...(slots && { slots }), ...(keyspace && { keyspace }) });
       let repair = (await postJson(flags, `/v1/repairs?${query}`)) as NamedRepair;
-      if (flags.wait) repair = await untilOver(flags, repair);
+      if (flags.wait) repair = await waitForRepair(flags, repair);
       if (flags.json) printJson(repair);
-      else printData(`${repairText(repair)}\n`);
+      else printData(`${formatRepair(repair)}\n`);
       if (!repair.isRunning && repair.missed.length > 0) process.exitCode = EXIT.unhealthy;
     });
 }
 
-async function untilOver(flags: RepairFlags, begun: NamedRepair): Promise<NamedRepair> {
-  let repair = begun;
-  let saidMs = 0;
+async function waitForRepair(flags: RepairFlags, initial: NamedRepair): Promise<NamedRepair> {
+  let repair = initial;
+  let printedMs = 0;
   while (repair.isRunning) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    repair = (await fetchJson(flags, `/v1/repairs/${begun.id}`)) as NamedRepair;
-    if (flags.json || !repair.isRunning || repair.tookMs - saidMs < PROGRESS_PERIOD_MS) continue;
-    saidMs = repair.tookMs;
-    printNote(repairText(repair));
+    repair = (await fetchJson(flags, `/v1/repairs/${initial.id}`)) as NamedRepair;
+    if (flags.json || !repair.isRunning || repair.tookMs - printedMs < PROGRESS_PERIOD_MS) continue;
+    printedMs = repair.tookMs;
+    printNote(formatRepair(repair));
   }
   return repair;
 }
 
-function repairText(repair: NamedRepair): string {
+function formatRepair(repair: NamedRepair): string {
   const { id, slotsDone, slotsTotal, keys, bytes, tookMs, leftMs, missed } = repair;
   const slots = `${slotsDone} of ${slotsTotal} slots compared`;
-  const levelled = `${keys} keys (${sizeText(bytes)}) brought level`;
+  const repaired = `${keys} keys (${formatByteSize(bytes)}) repaired`;
   const left = leftMs === undefined ? '' : `, ${seconds(leftMs)} left`;
-  const lacking = missed.length === 0 ? '' : `; not compared, or not wholly: ${missed.join(', ')}`;
-  return `repair ${id}: ${slots}, ${levelled}, in ${seconds(tookMs)}${left}${lacking}`;
+  const incomplete = missed.length === 0 ? '' : `; not fully compared: ${missed.join(', ')}`;
+  return `repair ${id}: ${slots}, ${repaired}, in ${seconds(tookMs)}${left}${incomplete}`;
 }
 
 function seconds(ms: number): string {

@@ -16,7 +16,7 @@ import {
 } from '../admin/backup/restore-run.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
 import type { HttpFlags } from '../admin/http-request.ts';
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -36,9 +36,9 @@ Examples:
   $ kvorum restore /backups/shop --backup 1 --check
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
-The cluster may have any number of nodes. What clients write while it runs stays. Repeat it with
---missing or --replace if it was interrupted. KVORUM_HTTP_URL stands for --url.
-Exit code 0 means that everything has arrived. More: docs/operating/backup.md`;
+The cluster may have any number of nodes. Client writes during the restore are kept. If it is
+interrupted, repeat it with --missing or --replace. KVORUM_HTTP_URL is the default for --url.
+Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 
 const KEYS_ONLY =
   'This backup has keys only: an earlier release wrote it, without users, functions or keyspaces.';
@@ -62,41 +62,45 @@ const COLUMNS: readonly Column<Manifest>[] = [
   { title: 'Backup', align: 'right', text: ({ number }) => String(number) },
   { title: 'Begun', text: ({ begunAt }) => begunAt },
   { title: 'Keys', align: 'right', text: ({ keyspaces }) => String(sumOf(keyspaces, 'keys')) },
-  { title: 'Size', align: 'right', text: ({ keyspaces }) => sizeText(sumOf(keyspaces, 'bytes')) },
+  {
+    title: 'Size',
+    align: 'right',
+    text: ({ keyspaces }) => formatByteSize(sumOf(keyspaces, 'bytes')),
+  },
   { title: 'Files', align: 'right', text: ({ files }) => String(files.length) },
 ];
 
 export function defineRestore(command: Command): void {
   addHttpOptions(command, '60s')
-    .argument('<directory>', 'where the backups are')
-    .option('--backup <number>', 'which one, as --list shows them; the latest, without it')
+    .argument('<directory>', 'the backup directory')
+    .option('--backup <number>', 'backup number, as shown by --list (default: the latest)')
     .option('--keyspace <name>', 'only this keyspace, and no users or functions')
     .option('--missing', 'write only keys that the cluster does not have')
-    .option('--replace', 'give every key the state that it had, and delete keys of later')
+    .option('--replace', 'reset every key to the backup, and delete keys created since')
     .option('--keys-only', 'ignore the users, functions and keyspace definitions of the backup')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
-    .option('--print-keyspaces', 'print its keyspaces for a configuration file, and do nothing')
-    .option('--list', 'show what backups there are, and do nothing')
-    .option('--check', 'read all files of the backup, and do nothing')
+    .option('--print-keyspaces', "only print the backup's keyspaces as configuration")
+    .option('--list', 'only list the backups')
+    .option('--check', 'only verify all files of the backup')
     .addHelpText('after', HELP)
     .action(async (directory: string, flags: RestoreFlags) => {
       const { manifests } = await readBackups(directory);
       if (flags.list) return list(manifests, flags);
-      const manifest = chosen(directory, manifests, flags.backup);
+      const manifest = selectBackup(directory, manifests, flags.backup);
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
       await checkFiles(directory, manifest);
-      if (flags.check) return checked(manifest, flags);
+      if (flags.check) return printCheckResult(manifest, flags);
       await restoreAll(directory, manifest, flags);
     });
 }
 
 async function restoreAll(directory: string, manifest: Manifest, flags: RestoreFlags) {
-  const extent = extentIn(flags);
+  const extent = parseExtent(flags);
   const cluster = await ClusterCopies.open(flags);
   const { keyspace, dropSiblings: mayDropSiblings = false } = flags;
   const order = { directory, manifest, cluster, extent, keyspace, mayDropSiblings };
   const keyspaces = await restore(order);
-  if (!flags.json) for (const each of keyspaces) printData(`${restoredText(each)}\n`);
+  if (!flags.json) for (const each of keyspaces) printData(`${formatRestored(each)}\n`);
   const saved = flags.keysOnly ? undefined : manifest.definitions;
   const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
   const definitions =
@@ -106,7 +110,7 @@ async function restoreAll(directory: string, manifest: Manifest, flags: RestoreF
   else for (const line of definitions ? describeRestored(definitions) : []) printData(`${line}\n`);
   if (manifest.definitions === undefined && !flags.keysOnly) printNote(KEYS_ONLY);
   if (omitted.length === 0) return;
-  printNote(`The keys are restored, but ${omitted.length} definitions are left out:`);
+  printNote(`The keys were restored, but ${omitted.length} definitions were skipped:`);
   for (const line of omitted) printNote(`  ${line}`);
   printNote(ADVICE_ON_OMITTED);
   process.exitCode = EXIT.partial;
@@ -121,24 +125,28 @@ function printSavedKeyspaces({ number, definitions }: Manifest): void {
   printData(`${printKeyspaces(definitions.keyspaces)}\n`);
 }
 
-function extentIn({ missing, replace }: RestoreFlags): 'missing' | 'all' | undefined {
-  if (missing && replace) throw badOption('--missing and --replace exclude each other', 'Choose.');
+function parseExtent({ missing, replace }: RestoreFlags): 'missing' | 'all' | undefined {
+  if (missing && replace) throw badOption('--missing and --replace cannot be combined', 'Choose.');
   if (replace) return 'all';
   return missing ? 'missing' : undefined;
 }
 
 /** Returns the manifest of the requested backup, by default the latest. Throws BAD_OPTION. */
-function chosen(directory: string, manifests: readonly Manifest[], wanted?: string): Manifest {
+function selectBackup(
+  directory: string,
+  manifests: readonly Manifest[],
+  wanted?: string,
+): Manifest {
   const found =
     wanted === undefined
       ? manifests.at(-1)
       : manifests.find(({ number }) => String(number) === wanted);
   if (found !== undefined) return found;
   if (manifests.length === 0) {
-    throw badOption(`${directory} has no complete backup`, 'Make one with kvorum backup.');
+    throw badOption(`${directory} has no complete backup`, 'Create one with kvorum backup.');
   }
   const numbers = manifests.map(({ number }) => number).join(', ');
-  throw badOption(`${directory} has no backup ${wanted}`, `It has: ${numbers}.`);
+  throw badOption(`${directory} has no backup ${wanted}`, `Available backups: ${numbers}.`);
 }
 
 function list(manifests: readonly Manifest[], { json }: RestoreFlags): void {
@@ -146,12 +154,12 @@ function list(manifests: readonly Manifest[], { json }: RestoreFlags): void {
   else printData(`${textTable(COLUMNS, manifests)}\n`);
 }
 
-function checked({ number, files }: Manifest, { json }: RestoreFlags): void {
+function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): void {
   if (json) printJson({ backup: number, files });
-  else printData(`backup ${number} is sound: ${files.length} files read\n`);
+  else printData(`backup ${number} is intact: ${files.length} files read`);
 }
 
-function restoredText(keyspace: RestoredKeyspace): string {
+function formatRestored(keyspace: RestoredKeyspace): string {
   const { name, written, deleted, left, expired = 0, dropped } = keyspace;
   return [
     `${name}: ${written} keys written, ${deleted} deleted, ${left - expired} left as they are`,

@@ -17,11 +17,11 @@ Examples:
   $ kvorum safe-to-stop n2 --wait && systemctl restart kvorum
 
 A node may stop when all keys can be read and written without it, most voters are left, no copies
-are being rebuilt, no node lacks writes that others keep for it, and no slots move. Exit code 0 if
+are being rebuilt, no hints are pending for any node, and no slots are migrating. Exit code 0 if
 so, otherwise 1, and 2 if there is no such node.
 A node that may stop counts as down for other such requests, until it has restarted or for 60
 seconds. So scripts on several machines cannot stop too many nodes at once.
-KVORUM_HTTP_URL stands for --url.`;
+KVORUM_HTTP_URL is the default for --url.`;
 
 interface StopFlags extends HttpFlags {
   readonly wait?: boolean;
@@ -32,26 +32,30 @@ const POLL_MS = 500;
 
 export function defineSafeToStop(command: Command): void {
   addHttpOptions(command)
-    .argument('<node>', 'its name, as kvorum status shows it')
-    .option('--wait', 'wait until it may stop, and say what it waits for')
-    .option('--dry-run', 'only look: other nodes may be told the same')
+    .argument('<node>', 'node name, as shown by kvorum status')
+    .option('--wait', 'wait until the node may stop, and show what blocks it')
+    .option(
+      '--dry-run',
+      'only check, without reserving the stop: other nodes may get the same approval',
+    )
     .addHelpText('after', HELP)
     .action(async (name: string, flags: StopFlags) => {
       const query = queryOf({ dryRun: flags.dryRun });
       const path = `/v1/members/${encodeURIComponent(name)}/safe-to-stop${query}`;
-      const ask = async () => (await fetchJson(flags, path)) as StopAdvice;
-      const textOf = ({ why }: StopAdvice) => {
+      const fetchAdvice = async () => (await fetchJson(flags, path)) as StopAdvice;
+      const formatAdvice = ({ why }: StopAdvice) => {
         return why === undefined ? `${name} may stop` : `${name} must stay: ${why}`;
       };
-      let advice = await ask();
-      let said = '';
+      let advice = await fetchAdvice();
+      let lastPrinted = '';
       while (flags.wait && !advice.isSafe) {
-        if (!flags.json && textOf(advice) !== said) printNote((said = textOf(advice)));
+        if (!flags.json && formatAdvice(advice) !== lastPrinted)
+          printNote((lastPrinted = formatAdvice(advice)));
         await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-        advice = await ask();
+        advice = await fetchAdvice();
       }
       if (flags.json) printJson(advice);
-      else printData(`${textOf(advice)}\n`);
+      else printData(`${formatAdvice(advice)}\n`);
       if (!advice.isSafe) process.exitCode = EXIT.failed;
     });
 }

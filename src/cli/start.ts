@@ -17,11 +17,11 @@ Examples:
   The same in two data centers (docs/operating/data-centers.md):
     $ kvorum start --node-id n1 --cluster n1=10.0.0.1:7001@east/rack1,n2=10.0.1.1:7001@west
 
-  In a container, or behind NAT: the list says what others dial, these flags where it listens:
+  In a container, or behind NAT: --cluster has the advertised addresses, the flags the local ones:
     $ kvorum start --node-id n1 --cluster n1=a.example:7001,n2=b.example:7001,n3=c.example:7001 \\
         --listen 0.0.0.0:7001 --http 0.0.0.0:8001 --peer 0.0.0.0:9001 --insecure-no-auth
 
-  The same from a file, which may also say racks, capacities and keyspaces:
+  The same from a file, which may also set racks, capacities and keyspaces:
     $ kvorum start --config kvorum.toml --node-id n1
 
       [[members]]
@@ -34,14 +34,14 @@ Examples:
       name = "default"
       preset = "quorum"            # N=3 R=2 W=2; or fast-write, fast-read, eventual,
       #                            # local-quorum, each-quorum (R local-quorum)
-      # n = { east = 3, west = 2 } # so many copies in each data center
+      # n = { east = 3, west = 2 } # replicas per data center
       # w = "each-quorum"          # or r: a number, or one, quorum, local-quorum, each-quorum, all
       conflict-rule = "latest"     # or siblings: concurrent values are all kept
       # merge = "./cart-merge.ts"  # instead: they are kept, and reads merge them by a module
       #                            # beside this file, or set-union, max, json-fields
-      # merge-limit = "100ms"      # of one merge; then reads answer the siblings
+      # merge-limit = "100ms"      # time limit per merge; after it reads return the siblings
       durability = "fsync"         # or interval: acknowledged before the disk has it
-      ttl = "30d"                  # for values whose writer gives none (never)
+      ttl = "30d"                  # for writes without a TTL (default: never)
       siblings-max = 100           # a write that would leave more is refused
       object-max = "4mb"           # all siblings of a key together
 
@@ -52,7 +52,7 @@ Next: kvorum status --url http://127.0.0.1:8001`;
 
 export function defineStart(command: Command): void {
   addSettingFlags(command.option('--config <file>', 'TOML file with any of these settings'))
-    .option('--stop-with-parent', 'stop when the process that started it is gone (needs its IPC)')
+    .option('--stop-with-parent', 'stop when the parent process exits (requires IPC)')
     .option('--json', 'print the ready line as JSON')
     .addHelpText('after', HELP)
     .action(async (flags: Record<string, unknown>) => {

@@ -20,9 +20,9 @@ test('a rebuilding node is marked, and a node that is down shows no load', () =>
     { ...N1, name: 'n2', health: refilled },
     N1,
   ]).split('\n');
-  const seen = rows.slice(1).map((row) => /^(\S+) +(\S+) +\S+ +(\D+?) +– +– +(\S+)/.exec(row));
+  const matches = rows.slice(1).map((row) => /^(\S+) +(\S+) +\S+ +(\D+?) +– +– +(\S+)/.exec(row));
   deepEqual(
-    seen.map((found) => found?.slice(1).join()),
+    matches.map((found) => found?.slice(1).join()),
     ['UN,n1,alive,40%', 'UN,n2,alive rebuilding,40%', 'DN,n3,down,–'],
   );
 });
@@ -34,7 +34,7 @@ test('the sync line shows when the replicas were last in sync', () => {
     return syncLines({ sync, self, slotsRefilling: 0 }, 60_000).join();
   };
   const copies = 'Copies of n1, compared: n2';
-  equal(lineOf(0, 50_000), `${copies} the same as of 10 s ago`);
-  equal(lineOf(7, 30_000), `${copies} 7 slots differed, the oldest was the same 30 s ago`);
+  equal(lineOf(0, 50_000), `${copies} in sync as of 10 s ago`);
+  equal(lineOf(7, 30_000), `${copies} 7 slots differed, the oldest was in sync 30 s ago`);
   equal(lineOf(7, 0), `${copies} 7 slots differed, some since they were first compared`);
 });

@@ -4,11 +4,11 @@
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 import type { StatusPage } from '../server/http/readiness.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
-import { movesText, waitLines } from './moves-text.ts';
+import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { type Column, printData, printJson, styled, textTable } from './output.ts';
 
 const HELP = `
@@ -21,23 +21,23 @@ Examples:
   DN     n3    127.0.0.1:7003  down   12.4   2.3s     –   5461  33.3%  rack1  dc1  n3    e1b70f3d
   Degraded: 2 of 3 nodes up, every slot is served
   Disk of n1: 79 GB of 252 GB free, checked as of 2026-11-20T04:10Z
-  Copies of n1, compared: n2 the same as of 3 s ago; n3 the same as of 61 s ago
+  Copies of n1, compared: n2 in sync as of 3 s ago; n3 in sync as of 61 s ago
   $ kvorum status --json
 
-While slots move, a node that is down holds up those that it has:
+During a slot migration, a node that is down blocks the slots that it holds:
   Moving: 3011 of 8190 slots moved, 13 MB left
     5179 slots wait for n3, down for 14min: start it, replace it, or kvorum leave n3 --lost
 
-With several data centers the nodes stand in their order, and the line below counts each:
+With several data centers the nodes are sorted by data center, and the summary counts each:
   Degraded: 3 of 6 nodes up (east 3 of 3, west 0 of 3), some slots lack a quorum
 
 State: U up, D down; N normal, J joining, L leaving. Owns: share of the slots, replicas not counted.
-Health: alive, suspect, down, left (it stopped as it should), unheard (not since the node that
-answers started); beside it slow (late answers), disk-full (it takes no writes) and rebuilding (the
-others bring it the copies that it has lost).
-Phi: suspicion, 4 is suspect, 8 is down. Heard: its last sign of life, that long ago.
-Busy: share of the time in which its event loop works; near 100% it serves as much as it can.
-Exit code 3 when reads or writes of any keys are refused. KVORUM_HTTP_URL stands for --url.`;
+Health: alive, suspect, down, left (clean shutdown), unheard (no heartbeat since the queried node
+started); in addition slow (late responses), disk-full (rejects writes) and rebuilding (fetching
+lost data from other replicas).
+Phi: suspicion, 4 is suspect, 8 is down. Heard: time since the last heartbeat.
+Busy: event-loop utilization; near 100% the node is saturated.
+Exit code 3 when reads or writes of any keys are refused. KVORUM_HTTP_URL is the default for --url.`;
 
 type MemberRow = StatusPage['members'][number];
 type Health = MemberRow['health'];
@@ -49,10 +49,10 @@ const COLUMNS: readonly Column<MemberRow>[] = [
   { title: 'State', text: ({ isAlive, state }) => `${isAlive ? 'U' : 'D'}${STATE_LETTERS[state]}` },
   { title: 'Name', text: ({ name }) => name },
   { title: 'Address', text: ({ clientAddress }) => clientAddress },
-  { title: 'Health', text: ({ health }) => healthText(health) },
-  { title: 'Phi', align: 'right', text: ({ health }) => phiText(health) },
-  { title: 'Heard', align: 'right', text: ({ health }) => heardText(health) },
-  { title: 'Busy', align: 'right', text: busyText },
+  { title: 'Health', text: ({ health }) => formatHealth(health) },
+  { title: 'Phi', align: 'right', text: ({ health }) => formatPhi(health) },
+  { title: 'Heard', align: 'right', text: ({ health }) => formatSilence(health) },
+  { title: 'Busy', align: 'right', text: formatBusy },
   { title: 'Slots', align: 'right', text: ({ slots }) => String(slots) },
   { title: 'Owns', align: 'right', text: ({ slots }) => share(slots) },
   { title: 'Rack', text: ({ rack }) => rack },
@@ -65,24 +65,26 @@ export function defineStatus(command: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const page = withExtents((await fetchJson(flags, '/v1/status')) as StatusPage);
+      const page = withDefaults((await fetchJson(flags, '/v1/status')) as StatusPage);
       if (flags.json) printJson(page);
-      else printData(`${statusText(page)}\n`);
+      else printData(`${formatStatus(page)}\n`);
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
     });
 }
 
-function healthText({ state, isSlow, isDiskFull, load }: Health): string {
-  const beside = { slow: isSlow, 'disk-full': isDiskFull, rebuilding: load.isRebuilding };
-  return [state, ...Object.entries(beside).flatMap(([word, is]) => (is ? [word] : []))].join(' ');
+function formatHealth({ state, isSlow, isDiskFull, load }: Health): string {
+  const conditions = { slow: isSlow, 'disk-full': isDiskFull, rebuilding: load.isRebuilding };
+  return [state, ...Object.entries(conditions).flatMap(([word, is]) => (is ? [word] : []))].join(
+    ' ',
+  );
 }
 
-function phiText({ phi, silentMs }: Health): string {
+function formatPhi({ phi, silentMs }: Health): string {
   if (silentMs === undefined || silentMs === 0) return '–';
   return phi < 100 ? phi.toFixed(1) : '>99';
 }
 
-function heardText({ silentMs }: Pick<Health, 'silentMs'>): string {
+function formatSilence({ silentMs }: Pick<Health, 'silentMs'>): string {
   if (silentMs === undefined || silentMs === 0) return '–';
   const seconds = silentMs / 1_000;
   return seconds < 100 ? `${seconds.toFixed(1)}s` : `${Math.round(seconds / 60)}min`;
@@ -92,11 +94,11 @@ function heardText({ silentMs }: Pick<Health, 'silentMs'>): string {
  * Formats the event-loop utilization, which is unknown for nodes that are down or run the first
  * release.
  */
-function busyText({ isAlive, health: { load } }: MemberRow): string {
+function formatBusy({ isAlive, health: { load } }: MemberRow): string {
   return isAlive && load.busyPercent !== undefined ? `${load.busyPercent}%` : '–';
 }
 
-function statusText(page: StatusPage): string {
+function formatStatus(page: StatusPage): string {
   const { clusterId, clusterUuid, epoch, self, members } = page;
   const stage = self.stage === 'serving' ? '' : `, which is ${self.stage}`;
   const cluster = `Cluster ${(clusterUuid ?? clusterId.slice(0, 12)).slice(-12)}, epoch ${epoch}`;
@@ -104,7 +106,9 @@ function statusText(page: StatusPage): string {
     `${cluster}, as ${self.name} sees it${stage}`,
     memberTable(members),
     healthLine(page),
-    ...(page.moves === undefined ? [] : [`Moving: ${movesText(page.moves)}`, ...heldUpLines(page)]),
+    ...(page.moves === undefined
+      ? []
+      : [`Moving: ${formatMigration(page.moves)}`, ...formatBlockedMigration(page)]),
     ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
     ...storageLines(page),
     ...syncLines(page),
@@ -114,21 +118,23 @@ function statusText(page: StatusPage): string {
 
 export function memberTable(members: readonly MemberRow[]): string {
   const sorted = members.toSorted((a, b) => {
-    return inOrder(a.dataCenter, b.dataCenter) || inOrder(a.name, b.name);
+    return compareNames(a.dataCenter, b.dataCenter) || compareNames(a.name, b.name);
   });
   return textTable(COLUMNS, sorted);
 }
 
 /** Returns lines on the dead nodes that block the slot migration, with their downtime. */
-function heldUpLines({ members, moves }: StatusPage): string[] {
+function formatBlockedMigration({ members, moves }: StatusPage): string[] {
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
-    return silentMs === undefined ? '' : ` for ${heardText({ silentMs })}`;
+    return silentMs === undefined ? '' : ` for ${formatSilence({ silentMs })}`;
   };
-  return waitLines(moves ?? {}, sinceOf).map((line) => styled('yellow', line, process.stdout));
+  return formatBlockingNodes(moves ?? {}, sinceOf).map((line) =>
+    styled('yellow', line, process.stdout),
+  );
 }
 
-function inOrder(a: string, b: string): number {
+function compareNames(a: string, b: string): number {
   return a.localeCompare(b, 'en', { numeric: true });
 }
 
@@ -136,8 +142,8 @@ function inOrder(a: string, b: string): number {
  * Formats the live nodes per data center: ` (east 3 of 3, west 0 of 3)`. Empty if there is only one
  * data center.
  */
-function dataCentersText(members: StatusPage['members']): string {
-  const names = [...new Set(members.map(({ dataCenter }) => dataCenter))].sort(inOrder);
+function formatDataCenters(members: StatusPage['members']): string {
+  const names = [...new Set(members.map(({ dataCenter }) => dataCenter))].sort(compareNames);
   if (names.length < 2) return '';
   const counts = names.map((name) => {
     const there = members.filter(({ dataCenter }) => dataCenter === name);
@@ -156,7 +162,7 @@ const IN = { state: 'in' } as const;
  * Fills in fields that older nodes do not report: `state`, because their members never change, and
  * `reads` and `writes`, because without a quorum they serve only some slots.
  */
-function withExtents(page: StatusPage): StatusPage {
+function withDefaults(page: StatusPage): StatusPage {
   const known = page.hasQuorum ? 'all' : 'some';
   const members = page.members.map((member) => ({ ...IN, ...member }));
   return { ...{ reads: known, writes: known, warnings: [] }, ...page, members };
@@ -165,26 +171,26 @@ function withExtents(page: StatusPage): StatusPage {
 function healthLine(page: StatusPage): string {
   const { members } = page;
   const up = members.filter(({ isAlive }) => isAlive).length;
-  const count = `${up} of ${members.length} nodes up${dataCentersText(members)}`;
+  const count = `${up} of ${members.length} nodes up${formatDataCenters(members)}`;
   const { stdout } = process;
   if (!areAllServed(page)) {
     const isLost = !page.isServing || page.reads === 'none' || page.writes === 'none';
     return styled(
       'red',
-      `${isLost ? 'Unhealthy' : 'Degraded'}: ${count}, ${refusedText(page)}`,
+      `${isLost ? 'Unhealthy' : 'Degraded'}: ${count}, ${formatRejections(page)}`,
       stdout,
     );
   }
   // A cluster that never had more nodes is in its intended state, so its missing replicas are only
   // a note.
-  const isWell = up === members.length && page.warnings.every(({ kind }) => kind === 'copies');
-  if (isWell) return styled('green', `Healthy: ${count}`, stdout);
+  const isHealthy = up === members.length && page.warnings.every(({ kind }) => kind === 'copies');
+  if (isHealthy) return styled('green', `Healthy: ${count}`, stdout);
   return styled('yellow', `Degraded: ${count}, every slot is served`, stdout);
 }
 
 const SERVED = { all: 'are served', some: 'of some slots are refused', none: 'are refused' };
 
-function refusedText({ reads, writes }: StatusPage): string {
+function formatRejections({ reads, writes }: StatusPage): string {
   if (reads === 'none' && writes === 'none') return 'reads and writes are refused';
   if (reads === writes) return 'some slots lack a quorum';
   return `reads ${SERVED[reads]}, writes ${SERVED[writes]}`;
@@ -195,7 +201,7 @@ function share(slots: number): string {
 }
 
 type Engine = StatusPage['engine'];
-type Damage = Engine['damaged'][number];
+type CorruptRange = Engine['damaged'][number];
 
 /**
  * Returns lines on the queried node's disk: free space, time of the last complete scrub, and
@@ -205,39 +211,42 @@ function storageLines({ engine, self }: StatusPage): string[] {
   const alarms = [
     ...spaceAlarms(engine),
     ...poisonAlarms(engine),
-    ...engine.damaged.map((each) => damageAlarm(each)),
+    ...engine.damaged.map((each) => corruptionAlarm(each)),
   ];
-  const disk = [spaceText(engine), checkText(engine)].filter((each) => each !== undefined);
+  const disk = [formatSpace(engine), formatScrub(engine)].filter((each) => each !== undefined);
   return [
     `Disk of ${self.name}: ${disk.join(', ')}`,
     ...alarms.map((alarm) => styled('red', `  ${alarm}`, process.stdout)),
   ];
 }
 
-function spaceText({ disk }: Engine): string | undefined {
+function formatSpace({ disk }: Engine): string | undefined {
   if (disk === undefined) return undefined;
-  return `${sizeText(disk.freeBytes)} of ${sizeText(disk.totalBytes)} free`;
+  return `${formatByteSize(disk.freeBytes)} of ${formatByteSize(disk.totalBytes)} free`;
 }
 
-function checkText({ scrub }: Engine): string {
-  if (scrub.checkedAsOfMs === 0) return 'not yet checked as a whole';
+function formatScrub({ scrub }: Engine): string {
+  if (scrub.checkedAsOfMs === 0) return 'not yet fully checked';
   return `checked as of ${new Date(scrub.checkedAsOfMs).toISOString().slice(0, 16)}Z`;
 }
 
 function spaceAlarms({ diskReservedBytes, state }: Engine): string[] {
   if (state !== 'disk-full') return [];
-  return [`full: it keeps ${sizeText(diskReservedBytes)} free, and takes no writes but deletes`];
+  return [
+    `full: the node keeps ${formatByteSize(diskReservedBytes)} free, and rejects all writes ` +
+      'except deletes',
+  ];
 }
 
 function poisonAlarms({ state }: Engine): string[] {
   if (state !== 'poisoned') return [];
-  return ['failed: the node takes no writes; check the disk, then restart the node'];
+  return ['failed: the node rejects writes; check the disk, then restart the node'];
 }
 
-function damageAlarm({ extent, file, ...range }: Damage): string {
+function corruptionAlarm({ extent, file, ...range }: CorruptRange): string {
   const from = `keyspace ${range.fromKeyspace} slot ${range.fromSlot}`;
   const to = `keyspace ${range.toKeyspace} slot ${range.toSlot}`;
-  const what = extent === 'whole' ? 'cannot be read' : 'cannot be read in part';
+  const what = extent === 'whole' ? 'cannot be read' : 'is partly unreadable';
   return `damaged: ${file} ${what}; its keys lie between ${from} and ${to}`;
 }
 
@@ -251,7 +260,7 @@ export function syncLines(
   { sync, self, slotsRefilling }: Pick<StatusPage, 'sync' | 'self' | 'slotsRefilling'>,
   nowMs = Date.now(),
 ): string[] {
-  const others = Object.entries(sync).map(([name, each]) => `${name} ${syncText(each, nowMs)}`);
+  const others = Object.entries(sync).map(([name, each]) => `${name} ${formatSync(each, nowMs)}`);
   const lines =
     others.length === 0 ? [] : [`Copies of ${self.name}, compared: ${others.join('; ')}`];
   if (slotsRefilling === 0) return lines;
@@ -259,14 +268,14 @@ export function syncLines(
   return [...lines, styled('yellow', text, process.stdout)];
 }
 
-function syncText({ slotsDiffering, inSyncMs, oldestSlotMs }: Sync, nowMs: number): string {
-  if (slotsDiffering === 0) return `the same as of ${agoText(inSyncMs, nowMs)}`;
+function formatSync({ slotsDiffering, inSyncMs, oldestSlotMs }: Sync, nowMs: number): string {
+  if (slotsDiffering === 0) return `in sync as of ${formatAgo(inSyncMs, nowMs)}`;
   const differed = `${slotsDiffering} slots differed`;
   if (oldestSlotMs === 0) return `${differed}, some since they were first compared`;
-  return `${differed}, the oldest was the same ${agoText(oldestSlotMs, nowMs)}`;
+  return `${differed}, the oldest was in sync ${formatAgo(oldestSlotMs, nowMs)}`;
 }
 
-function agoText(atMs: number, nowMs: number): string {
+function formatAgo(atMs: number, nowMs: number): string {
   const seconds = Math.max(0, Math.round((nowMs - atMs) / 1_000));
   return seconds < 120 ? `${seconds} s ago` : `${Math.round(seconds / 60)} min ago`;
 }

@@ -8,51 +8,55 @@ import { KvorumError } from '../base/errors.ts';
  * Returns the bytes of a key or a value; a string is encoded as UTF-8. Throws BAD_OPTION for other
  * types.
  */
-export function bytesGiven(what: 'key' | 'value', given: unknown): Buffer {
-  if (typeof given === 'string') return Buffer.from(given);
-  if (Buffer.isBuffer(given)) return given;
-  if (given instanceof Uint8Array) {
-    return Buffer.from(given.buffer, given.byteOffset, given.byteLength);
+export function checkBytes(what: 'key' | 'value', argument: unknown): Buffer {
+  if (typeof argument === 'string') return Buffer.from(argument);
+  if (Buffer.isBuffer(argument)) return argument;
+  if (argument instanceof Uint8Array) {
+    return Buffer.from(argument.buffer, argument.byteOffset, argument.byteLength);
   }
-  const fix = 'Give a string or a Uint8Array: JSON.stringify() an object, String() a number.';
-  throw badOption(`a ${what} is text or bytes, not ${kindOf(given)}`, fix);
+  const fix =
+    'Pass a string or a Uint8Array. Convert objects with JSON.stringify() and numbers with ' +
+    'String().';
+  throw badOption(`a ${what} must be a string or bytes, not ${kindOf(argument)}`, fix);
 }
 
 /**
  * Returns `argument` if it is an array. Throws BAD_OPTION otherwise, because a string would be
  * treated as a list of characters.
  */
-export function listGiven<Item>(what: string, given: readonly Item[]): readonly Item[] {
-  if (Array.isArray(given)) return given;
-  const fix = 'Put them in brackets, also a single one.';
-  throw badOption(`${what} are an array, not ${kindOf(given)}`, fix);
+export function checkArray<Item>(what: string, argument: readonly Item[]): readonly Item[] {
+  if (Array.isArray(argument)) return argument;
+  const fix = 'Pass an array, even for a single item.';
+  throw badOption(`${what} must be an array, not ${kindOf(argument)}`, fix);
 }
 
 /**
  * Returns key-value pairs as an array. Throws BAD_OPTION if `argument` is not an iterable of pairs.
  */
-export function pairsGiven<Pair extends readonly unknown[]>(given: Iterable<Pair>): Pair[] {
-  const pairs = Symbol.iterator in Object(given) ? [...given] : undefined;
+export function checkPairs<Pair extends readonly unknown[]>(argument: Iterable<Pair>): Pair[] {
+  const pairs = Symbol.iterator in Object(argument) ? [...argument] : undefined;
   if (pairs?.every((pair) => Array.isArray(pair))) return pairs;
-  const fix = 'Give [[key, value], …], a Map, or Object.entries() of an object.';
-  throw badOption('entries are pairs of a key and a value', fix);
+  const fix = 'Pass [[key, value], …], a Map, or Object.entries() of an object.';
+  throw badOption('entries must be [key, value] pairs', fix);
 }
 
 /** Throws BAD_OPTION if `options` is not an object, or has a property that is not in `known`. */
-export function refuseUnknown(options: unknown, known: readonly string[]): void {
+export function rejectUnknownOptions(options: unknown, known: readonly string[]): void {
   if (typeof options !== 'object' || options === null) {
-    const fix = `Write { ${known[0]}: … }. There are: ${known.join(', ')}.`;
-    throw badOption(`options are an object, not ${kindOf(options)}`, fix);
+    const fix = `Pass { ${known[0]}: … }. Valid options: ${known.join(', ')}.`;
+    throw badOption(`options must be an object, not ${kindOf(options)}`, fix);
   }
   for (const name of Object.keys(options)) {
     if (known.includes(name)) continue;
-    throw badOption(`there is no option "${name}"`, `There are: ${known.join(', ')}.`);
+    throw badOption(`unknown option "${name}"`, `Valid options: ${known.join(', ')}.`);
   }
 }
 
-function kindOf(given: unknown): string {
-  if (typeof given !== 'object' || given === null) return String(given);
-  return Array.isArray(given) ? 'an array' : `a ${given.constructor?.name ?? 'strange object'}`;
+function kindOf(argument: unknown): string {
+  if (typeof argument !== 'object' || argument === null) return String(argument);
+  return Array.isArray(argument)
+    ? 'an array'
+    : `a ${argument.constructor?.name ?? 'null-prototype object'}`;
 }
 
 export function badOption(message: string, fix: string): KvorumError {

@@ -2,7 +2,7 @@ import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
-import { failureOf, failureOfConnection, homeAmong, mayRetry, SlotMap } from './cluster.ts';
+import { chooseHomeNode, failureOf, failureOfConnection, mayRetry, SlotMap } from './cluster.ts';
 import { ReplyError } from './reply-parser.ts';
 
 const row = (from: number, to: number, port: number) => [from, to, [Buffer.from('h'), port, null]];
@@ -30,11 +30,11 @@ test('slots move, and a node without slots gets no more requests', () => {
 
 test('clients pick different home nodes only if every node has every key', () => {
   const [a, b, c, d] = ['h:1', 'h:2', 'h:3', 'h:4'].map(asAddress) as [Address, ...Address[]];
-  const homes = [0, 0.4, 0.99].map((lot) => homeAmong([c, a, b] as Address[], lot));
+  const homes = [0, 0.4, 0.99].map((random) => chooseHomeNode([c, a, b] as Address[], random));
   deepEqual(homes, [a, b, c]);
-  equal(homeAmong([b, a] as Address[], 0.99), b);
-  equal(homeAmong([a, b, c, d] as Address[], 0.5), undefined);
-  equal(homeAmong([], 0.5), undefined);
+  equal(chooseHomeNode([b, a] as Address[], 0.99), b);
+  equal(chooseHomeNode([a, b, c, d] as Address[], 0.5), undefined);
+  equal(chooseHomeNode([], 0.5), undefined);
 });
 
 test('unassigned slots and malformed replies give no owner', () => {

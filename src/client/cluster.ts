@@ -40,7 +40,7 @@ const PAUSE_MS_MAX = 500;
  * Minimum interval between searches for the leader, because with few replicas each slot may have a
  * different leader.
  */
-const SEEK_MS = 1_000;
+const LEADER_SEARCH_MS = 1_000;
 /** The default replication factor. */
 const COPIES = 3;
 
@@ -50,7 +50,7 @@ export class Cluster {
   #map = new SlotMap([]);
   #mapRefresh: Promise<void> | undefined;
   /** The random number that selects the home node. */
-  readonly #lot = Math.random();
+  readonly #homeRandom = Math.random();
   #home: Address | undefined;
   /** Slots for which the home node has replied MOVED. */
   readonly #movedSlots = new Set<Slot>();
@@ -58,7 +58,7 @@ export class Cluster {
   #isLinearizable = false;
   /** Name of the linearizable keyspace's leader, and the time of the last search for it. */
   #leader: string | undefined;
-  #soughtMs = Number.NEGATIVE_INFINITY;
+  #leaderSearchedMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: ClusterOptions) {
     this.#options = options;
@@ -79,7 +79,7 @@ export class Cluster {
     const endMs = performance.now() + this.#options.timeoutMs;
     for (let attempt = 0; ; attempt++) {
       request.signal?.throwIfAborted();
-      const reply = await abortable(this.#try(request, attempt), request.signal);
+      const reply = await abortable(this.#attempt(request, attempt), request.signal);
       if (!isFailure(reply)) return reply;
       const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt);
       const isLate = performance.now() + pauseMs >= endMs;
@@ -94,11 +94,11 @@ export class Cluster {
     return this.#pool.close();
   }
 
-  async #try(request: ClusterRequest, attempt: number): Promise<RespValue | Failure> {
+  async #attempt(request: ClusterRequest, attempt: number): Promise<RespValue | Failure> {
     const { key, words } = request;
     let address = this.#addressFor(request, attempt);
     for (let hops = 0; ; hops++) {
-      const reply = await this.#ask(address, words);
+      const reply = await this.#sendTo(address, words);
       if (reply instanceof Map && reply.has('token')) this.#noteLeader(reply);
       if (!(reply instanceof ReplyError)) return reply;
       if (reply.word !== 'MOVED' || hops > 0) return failureOf(reply);
@@ -108,7 +108,7 @@ export class Cluster {
     }
   }
 
-  async #ask(address: Address, words: ClusterRequest['words']): Promise<RespValue | Failure> {
+  async #sendTo(address: Address, words: ClusterRequest['words']): Promise<RespValue | Failure> {
     let connection: RespConnection;
     try {
       connection = this.#pool.openTo(address) ?? (await this.#pool.connectionTo(address));
@@ -146,15 +146,15 @@ export class Cluster {
     if (this.#home === undefined || !reply.has('values') || !Array.isArray(nodes)) return;
     const name = String(nodes[0]);
     const nowMs = performance.now();
-    if (name === this.#leader || nowMs < this.#soughtMs + SEEK_MS) return;
+    if (name === this.#leader || nowMs < this.#leaderSearchedMs + LEADER_SEARCH_MS) return;
     this.#leader = name;
-    this.#soughtMs = nowMs;
+    this.#leaderSearchedMs = nowMs;
     void this.#moveTo(name);
   }
 
   async #moveTo(name: string): Promise<void> {
     for (const address of this.#map.addresses) {
-      const info = await this.#ask(address, ['INFO', 'kvorum']);
+      const info = await this.#sendTo(address, ['INFO', 'kvorum']);
       if (!String(info).includes(`node_name:${name}\r\n`)) continue;
       this.#home = address;
       this.#movedSlots.clear();
@@ -171,7 +171,7 @@ export class Cluster {
 
   async #readMap(): Promise<void> {
     for (const address of new Set([...this.#map.addresses, ...this.#options.nodes])) {
-      const reply = await this.#ask(address, ['CLUSTER', 'SLOTS']);
+      const reply = await this.#sendTo(address, ['CLUSTER', 'SLOTS']);
       if (!Array.isArray(reply) || reply.length === 0) continue;
       this.#map = new SlotMap(reply);
       this.#chooseHome();
@@ -193,7 +193,7 @@ export class Cluster {
   #chooseHome(): void {
     const { addresses } = this.#map;
     const isLed = this.#leader !== undefined && addresses.some((each) => each === this.#home);
-    const home = isLed ? this.#home : homeAmong(addresses, this.#lot);
+    const home = isLed ? this.#home : chooseHomeNode(addresses, this.#homeRandom);
     if (home === this.#home) return;
     this.#home = home;
     this.#leader = undefined;
@@ -205,8 +205,8 @@ export class Cluster {
  * Returns the node to which a client sends its fast-path requests; undefined if not every node has
  * every key. `random` is a random number below 1.
  */
-export function homeAmong(nodes: readonly Address[], lot: number): Address | undefined {
-  return nodes.length > COPIES ? undefined : [...nodes].sort()[Math.floor(lot * nodes.length)];
+export function chooseHomeNode(nodes: readonly Address[], random: number): Address | undefined {
+  return nodes.length > COPIES ? undefined : [...nodes].sort()[Math.floor(random * nodes.length)];
 }
 
 function isFailure(reply: RespValue | Failure): reply is Failure {
@@ -262,7 +262,7 @@ export class NodePool {
    * CLOSED, or with the node's error about the keyspace.
    */
   connectionTo(address: Address): Promise<RespConnection> {
-    if (this.#isClosed) return Promise.reject(closed());
+    if (this.#isClosed) return Promise.reject(closedError());
     const known = this.#connections.get(address);
     if (known !== undefined) return this.#reopenIfClosed(known, address);
     const opening = this.#open(address);
@@ -296,8 +296,8 @@ export class NodePool {
 
   async #open(address: Address): Promise<RespConnection> {
     const { keyspace, login, timeoutMs, tls } = this.#options;
-    const how = { timeoutMs, protocol: 3, login, tls, onPush: this.#onPush } as const;
-    const connection = await RespConnection.open(address, how);
+    const connectionOptions = { timeoutMs, protocol: 3, login, tls, onPush: this.#onPush } as const;
+    const connection = await RespConnection.open(address, connectionOptions);
     const selecting = connection.send('SELECT', keyspace);
     // After READONLY a node replies MOVED for keys that it does not have, instead of forwarding
     // each request.
@@ -315,8 +315,8 @@ export class NodePool {
   }
 }
 
-function closed(): KvorumError {
-  return new KvorumError('CLOSED', 'the client was closed', 'Make another with connect().');
+function closedError(): KvorumError {
+  return new KvorumError('CLOSED', 'the client was closed', 'Create a new client with connect().');
 }
 
 /**
@@ -384,8 +384,8 @@ export function failureOf(reply: ReplyError): Failure {
   if (isLoginError(reply)) {
     return { kind: 'refused', error: loginRefused(reply), isTransient: false };
   }
-  const code = codeIn(reply);
-  const { message, fix = fixFor(code) } = partsOf(reply);
+  const code = parseErrorCode(reply);
+  const { message, fix = fixFor(code) } = splitErrorReply(reply);
   const error = new KvorumError(code, message, fix);
   if (code === 'INDETERMINATE') return { kind: 'lost', error };
   return { kind: 'refused', error, isTransient: TRANSIENT_WORDS.has(reply.word) };
@@ -415,7 +415,7 @@ export function mayRetry(failure: Failure, isRead: boolean): boolean {
 /**
  * Extracts the error code. Kvorum's error replies end with their code: `… [NOT_ENOUGH_REPLICAS]`.
  */
-function codeIn({ text, word }: ReplyError): ErrorCode {
+function parseErrorCode({ text, word }: ReplyError): ErrorCode {
   const bracketed = /\[([A-Z_]+)\]$/.exec(text)?.[1];
   const code = ERROR_CODES.find((each) => each === bracketed);
   if (code !== undefined) return code;
@@ -427,7 +427,7 @@ function codeIn({ text, word }: ReplyError): ErrorCode {
  * Splits an error reply into message and fix. The fix is a trailing sentence in parentheses, which
  * may be nested: `… (Ask for (a).)`.
  */
-function partsOf({ text }: ReplyError): { message: string; fix?: string } {
+function splitErrorReply({ text }: ReplyError): { message: string; fix?: string } {
   const message = text.replace(/^(ERR|NOPERM) /, '').replace(/ \[[A-Z_]+\]$/, '');
   const [, before, fix] = /^(.*?) \(([A-Z].*\.)\)$/.exec(message) ?? [];
   return before === undefined || fix === undefined ? { message } : { message: before, fix };
@@ -435,7 +435,7 @@ function partsOf({ text }: ReplyError): { message: string; fix?: string } {
 
 function fixFor(code: ErrorCode): string {
   if (code === 'INDETERMINATE') return INDETERMINATE_FIX;
-  if (code === 'NOT_PERMITTED') return 'Ask who administers the cluster for the right.';
+  if (code === 'NOT_PERMITTED') return 'Ask the cluster administrator for the permission.';
   return code === 'BAD_OPTION'
     ? 'Correct the call.'
     : 'See docs/reference/errors.md for this code.';

@@ -83,14 +83,14 @@ export function parseRead(reply: RespValue): Read {
   const expiresAt = (expiries[0] as number | undefined) || undefined;
   const mergedFrom = fields.get('merged-from') as number | undefined;
   const mergeFailed = fields.get('merge-failed')?.toString();
-  const { nodes, fallbacks, dataCenters } = receiptIn(fields);
+  const { nodes, fallbacks, dataCenters } = parseReceipt(fields);
   return {
     value,
     values: values as Buffer[],
     expiresAt,
     mergedFrom,
     mergeFailed,
-    context: contextIn(fields),
+    context: parseContext(fields),
     nodes: nodes.slice(),
     fallbacks: fallbacks.slice(),
     dataCenters: { ...dataCenters },
@@ -102,10 +102,10 @@ export function parseRead(reply: RespValue): Read {
 export function parseWritten(reply: RespValue): Written {
   const fields = fieldsOf(reply);
   if (fields.get('applied') !== 1) return { isApplied: false };
-  const { nodes, fallbacks, dataCenters, durability } = receiptIn(fields);
+  const { nodes, fallbacks, dataCenters, durability } = parseReceipt(fields);
   return {
     isApplied: true,
-    context: contextIn(fields),
+    context: parseContext(fields),
     nodes: nodes.slice(),
     fallbacks: fallbacks.slice(),
     dataCenters: { ...dataCenters },
@@ -115,11 +115,11 @@ export function parseWritten(reply: RespValue): Written {
   };
 }
 
-function namesIn(field: RespValue | undefined): string[] {
+function parseNames(field: RespValue | undefined): string[] {
   return Array.isArray(field) ? field.map(String) : [];
 }
 
-function contextIn(fields: ReadonlyMap<RespValue, RespValue>): Context {
+function parseContext(fields: ReadonlyMap<RespValue, RespValue>): Context {
   return fields.get('context')?.toString() as Context;
 }
 
@@ -135,21 +135,21 @@ const receipts = new WeakMap<object, Receipt>();
  * Returns the cached receipt of a reply. Callers must copy its parts, because applications may
  * modify them.
  */
-function receiptIn(fields: ReadonlyMap<RespValue, RespValue>): Receipt {
+function parseReceipt(fields: ReadonlyMap<RespValue, RespValue>): Receipt {
   const nodes = fields.get('nodes');
   const known = Array.isArray(nodes) && receipts.get(nodes);
   if (known) return known;
   const receipt = {
-    nodes: namesIn(nodes),
-    fallbacks: namesIn(fields.get('fallbacks')),
-    dataCenters: countsIn(fields.get('data-centers')),
+    nodes: parseNames(nodes),
+    fallbacks: parseNames(fields.get('fallbacks')),
+    dataCenters: parseCounts(fields.get('data-centers')),
     durability: String(fields.get('durability')),
   };
   if (Array.isArray(nodes)) receipts.set(nodes, receipt);
   return receipt;
 }
 
-function countsIn(field: RespValue | undefined): Readonly<Record<string, number>> {
+function parseCounts(field: RespValue | undefined): Readonly<Record<string, number>> {
   if (!(field instanceof Map)) return {};
   return Object.fromEntries([...field].map(([name, count]) => [String(name), Number(count)]));
 }
@@ -161,6 +161,6 @@ function fieldsOf(reply: RespValue): ReadonlyMap<RespValue, RespValue> {
 
 function unexpectedReply(reply: RespValue): KvorumError {
   const text = reply instanceof ReplyError ? reply.text : String(reply);
-  const what = `a reply that is none of Kvorum's: ${text.slice(0, 100)}`;
+  const what = `unexpected reply, probably not from Kvorum: ${text.slice(0, 100)}`;
   return new KvorumError('UNREACHABLE', what, 'Check that this is the address of a Kvorum node.');
 }

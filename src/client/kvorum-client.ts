@@ -8,10 +8,16 @@
 
 import { hasCode, KvorumError } from '../base/errors.ts';
 import { fanOut } from '../base/fan-out.ts';
-import { badOption, bytesGiven, listGiven, pairsGiven, refuseUnknown } from './argument-checks.ts';
+import {
+  badOption,
+  checkArray,
+  checkBytes,
+  checkPairs,
+  rejectUnknownOptions,
+} from './argument-checks.ts';
 import { abortable, Cluster } from './cluster.ts';
 import { type Bytes, parseRead, parseWritten, type Read, type Written } from './kv-reply.ts';
-import { destinationOf } from './node-url.ts';
+import { parseDestination } from './node-url.ts';
 import type { RespValue } from './reply-parser.ts';
 import type {
   Key,
@@ -93,21 +99,21 @@ const UPDATE_OPTIONS: readonly (keyof UpdateOptions)[] = ['w', 'signal', 'ttlMs'
  * BAD_OPTION or NO_SUCH_KEYSPACE.
  */
 export async function connect(options: ConnectOptions): Promise<KvorumClient> {
-  refuseUnknown(options, CONNECT_OPTIONS);
-  if (listGiven('nodes', options.nodes).length === 0) {
-    const fix = "Give at least one: connect({ nodes: ['127.0.0.1:7001'] }).";
+  rejectUnknownOptions(options, CONNECT_OPTIONS);
+  if (checkArray('nodes', options.nodes).length === 0) {
+    const fix = "Pass at least one node: connect({ nodes: ['127.0.0.1:7001'] }).";
     throw badOption('there are no nodes to connect to', fix);
   }
   const { nodes, password, tls, user } = options;
-  const given = {
+  const credentials = {
     ...(user !== undefined && { user }),
     ...(password !== undefined && { password }),
   };
-  const found = destinationOf(nodes, options.keyspace, given);
+  const found = parseDestination(nodes, options.keyspace, credentials);
   const { addresses, keyspace = '0', isEncrypted, login } = found;
   if (tls !== undefined && !isEncrypted) {
-    const fix = `Write rediss://${addresses[0]}.`;
-    throw badOption('tls is given, and nodes without rediss://', fix);
+    const fix = `Use rediss://${addresses[0]}.`;
+    throw badOption('the tls option is set, but the node URLs do not use rediss://', fix);
   }
   const cluster = new Cluster({
     nodes: addresses,
@@ -145,7 +151,7 @@ export class KvorumClient {
   }
 
   async get(key: Key, options: ReadOptions = {}): Promise<Read> {
-    refuseUnknown(options, READ_OPTIONS);
+    rejectUnknownOptions(options, READ_OPTIONS);
     const { after, r, signal } = options;
     const wanted = [...option('R', r), ...option('AFTER', after)];
     const request = { command: 'KV.GET', key, wanted, signal, isPlain: true } as const;
@@ -153,10 +159,10 @@ export class KvorumClient {
   }
 
   async put(key: Key, value: Key, options: PutOptions = {}): Promise<Written> {
-    refuseUnknown(options, PUT_OPTIONS);
+    rejectUnknownOptions(options, PUT_OPTIONS);
     const { ttlMs, signal } = options;
     const wanted = [
-      bytesGiven('value', value),
+      checkBytes('value', value),
       ...option('TTL', ttlMs),
       ...writeArguments(options),
     ];
@@ -165,7 +171,7 @@ export class KvorumClient {
   }
 
   async delete(key: Key, options: WriteOptions = {}): Promise<Written> {
-    refuseUnknown(options, WRITE_OPTIONS);
+    rejectUnknownOptions(options, WRITE_OPTIONS);
     const wanted = writeArguments(options);
     const request = { command: 'KV.DEL', key, wanted, signal: options.signal } as const;
     return parseWritten(await this.#send({ ...request, isPlain: false }));
@@ -183,10 +189,10 @@ export class KvorumClient {
     change: (values: readonly Bytes[]) => Key | undefined | Promise<Key | undefined>,
     updateOptions: UpdateOptions = {},
   ): Promise<Written> {
-    refuseUnknown(updateOptions, UPDATE_OPTIONS);
+    rejectUnknownOptions(updateOptions, UPDATE_OPTIONS);
     const { attemptsMax = ATTEMPTS_MAX, ...options } = updateOptions;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      if (attempt > 0) await abortable(pauseBefore(attempt), options.signal);
+      if (attempt > 0) await abortable(backOff(attempt), options.signal);
       const { values, context } = await this.get(key, { signal: options.signal });
       const value = await change(values);
       if (value === undefined) return { isApplied: false };
@@ -194,7 +200,7 @@ export class KvorumClient {
       const written = await this.put(key, value, put);
       if (written.isApplied) return written;
     }
-    const message = `others wrote to the key ${attemptsMax} times meanwhile`;
+    const message = `the update conflicted with concurrent writes to the key ${attemptsMax} times`;
     throw new KvorumError('NOT_ENOUGH_REPLICAS', message, 'Nothing was written: try again later.');
   }
 
@@ -203,7 +209,7 @@ export class KvorumClient {
    * fails.
    */
   async getMany(keys: readonly Key[], options: ReadOptions = {}): Promise<Read[]> {
-    return fanOut(listGiven('keys', keys), IN_FLIGHT_MAX, (key) => this.get(key, options));
+    return fanOut(checkArray('keys', keys), IN_FLIGHT_MAX, (key) => this.get(key, options));
   }
 
   /**
@@ -214,7 +220,7 @@ export class KvorumClient {
     entries: Iterable<readonly [Key, Key]>,
     options: PutOptions = {},
   ): Promise<Written[]> {
-    return fanOut(pairsGiven(entries), IN_FLIGHT_MAX, ([key, value]) => {
+    return fanOut(checkPairs(entries), IN_FLIGHT_MAX, ([key, value]) => {
       return this.put(key, value, options);
     });
   }
@@ -224,7 +230,7 @@ export class KvorumClient {
    * the whole listing are listed exactly once; others may or may not appear.
    */
   async *keys(pattern?: string, options: KeysOptions = {}): AsyncGenerator<Bytes, void> {
-    refuseUnknown(options, ['signal']);
+    rejectUnknownOptions(options, ['signal']);
     const { signal } = options;
     const match = pattern === undefined ? [] : ['MATCH', pattern];
     const send = (command: string, cursor: string) => {
@@ -262,7 +268,7 @@ export class KvorumClient {
   }
 
   #send({ command, key, wanted, signal, isPlain }: KeyRequest): Promise<RespValue> {
-    const bytes = bytesGiven('key', key);
+    const bytes = checkBytes('key', key);
     const words = [command, bytes, ...wanted];
     return this.#cluster.send({ key: bytes, words, isRead: command === 'KV.GET', isPlain, signal });
   }
@@ -272,9 +278,9 @@ export class KvorumClient {
  * Waits with randomized exponential backoff. Only one of several concurrent updates of a key
  * succeeds, so the backoff spreads the others out until they run one by one.
  */
-function pauseBefore(attempt: number): Promise<void> {
-  const most = Math.min(UPDATE_PAUSE_MS_MAX, UPDATE_PAUSE_MS_MIN * 2 ** (attempt - 1));
-  return new Promise((resolve) => setTimeout(resolve, Math.random() * most));
+function backOff(attempt: number): Promise<void> {
+  const maxMs = Math.min(UPDATE_PAUSE_MS_MAX, UPDATE_PAUSE_MS_MIN * 2 ** (attempt - 1));
+  return new Promise((resolve) => setTimeout(resolve, Math.random() * maxMs));
 }
 
 function writeArguments({ context, condition, w }: WriteOptions): (string | number)[] {

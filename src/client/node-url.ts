@@ -23,95 +23,108 @@ export interface Login {
 /** The user that applies if none is named, as in Redis. */
 const DEFAULT_USER = 'default';
 
-const PORT_OF_REDIS = 6379;
+const DEFAULT_REDIS_PORT = 6379;
 
 /**
  * Parses the addresses, keyspace and credentials in `nodes`. `keyspace` is the keyspace given
  * outside the URLs. Throws BAD_OPTION.
  */
-export function destinationOf(
+export function parseDestination(
   nodes: readonly string[],
   keyspace: string | undefined,
-  given: Partial<Login> = {},
+  credentials: Partial<Login> = {},
 ): Destination {
   const parsed = nodes.map(parseNode);
-  const keyspaces = new Set([keyspace, ...parsed.map((place) => place.keyspace)]);
+  const keyspaces = new Set([keyspace, ...parsed.map((node) => node.keyspace)]);
   keyspaces.delete(undefined);
   if (keyspaces.size > 1) {
-    const why = `two keyspaces are asked for: ${[...keyspaces].join(' and ')}`;
-    throw badOption(why, 'Name one, in the URL or beside it.');
+    const why = `conflicting keyspaces: ${[...keyspaces].join(' and ')}`;
+    throw badOption(why, 'Specify only one keyspace, in the URL or as an option.');
   }
   const [chosen] = keyspaces;
-  const isEncrypted = parsed.some((place) => place.isEncrypted);
-  if (isEncrypted && !parsed.every((place) => place.isEncrypted)) {
-    const why = 'some nodes are to be asked with TLS, others without';
-    throw badOption(why, 'Write rediss://host:port for each of them.');
+  const isEncrypted = parsed.some((node) => node.isEncrypted);
+  if (isEncrypted && !parsed.every((node) => node.isEncrypted)) {
+    const why = 'some node URLs use TLS and others do not';
+    throw badOption(why, 'Use rediss://host:port for every node.');
   }
   const addresses = parsed.map(({ address }) => address);
-  return { addresses, keyspace: chosen, isEncrypted, login: loginAmong(parsed, given) };
+  return { addresses, keyspace: chosen, isEncrypted, login: resolveLogin(parsed, credentials) };
 }
 
 /**
  * Returns the credentials for all nodes, from their URLs or given separately. Throws BAD_OPTION if
  * they differ.
  */
-function loginAmong(places: readonly Place[], given: Partial<Login>): Login | undefined {
-  const { user = DEFAULT_USER, password } = given;
+function resolveLogin(
+  parsedNodes: readonly ParsedNode[],
+  credentials: Partial<Login>,
+): Login | undefined {
+  const { user = DEFAULT_USER, password } = credentials;
   const own = password === undefined ? undefined : { user, password };
-  const all = places.flatMap(({ login }) => login ?? []);
+  const all = parsedNodes.flatMap(({ login }) => login ?? []);
   const login = own ?? all[0];
   const differs = all.some((each) => {
     return each.user !== login?.user || each.password !== login.password;
   });
   if (differs) {
-    throw badOption('two users or passwords are given', 'Give one, in the URLs or beside them.');
+    throw badOption(
+      'conflicting users or passwords were specified',
+      'Specify only one user and password, in the URLs or as options.',
+    );
   }
-  if (login !== undefined || given.user === undefined) return login;
-  throw badOption(`the user "${given.user}" has no password`, 'Give it too.');
+  if (login !== undefined || credentials.user === undefined) return login;
+  throw badOption(
+    `the user "${credentials.user}" has no password`,
+    'Specify the password as well.',
+  );
 }
 
-interface Place {
+interface ParsedNode {
   readonly address: Address;
   readonly isEncrypted: boolean;
   readonly keyspace?: string;
   readonly login?: Login | undefined;
 }
 
-function parseNode(text: string): Place {
+function parseNode(text: string): ParsedNode {
   if (!text.includes('://')) {
     return { address: asAddress(text.replace(/\/$/, '')), isEncrypted: false };
   }
   const url = URL.canParse(text) ? new URL(text) : undefined;
   const shown = text.replace(/\/\/.*@/, '//…@');
   if (url === undefined || !/^rediss?:$/.test(url.protocol) || url.hostname === '') {
-    throw badOption(`"${shown}" is not the URL of a node`, 'Write redis://127.0.0.1:7001.');
+    throw badOption(
+      `"${shown}" is not the URL of a node`,
+      'Use a URL such as redis://127.0.0.1:7001.',
+    );
   }
-  const login = loginOf(url, shown);
+  const login = parseUrlLogin(url, shown);
   if (!/^(\/[^/]*)?$/.test(url.pathname) || url.search !== '' || url.hash !== '') {
-    const fix = 'Write redis://host:port, or redis://host:port/keyspace.';
-    throw badOption(`"${shown}" says more than a node and a keyspace`, fix);
+    const fix = 'Use redis://host:port or redis://host:port/keyspace.';
+    throw badOption(`"${shown}" contains more than a node address and a keyspace`, fix);
   }
-  const address = asAddress(`${url.hostname}:${url.port || PORT_OF_REDIS}`);
+  const address = asAddress(`${url.hostname}:${url.port || DEFAULT_REDIS_PORT}`);
   const keyspace = url.pathname.slice(1);
-  const place = { address, login, isEncrypted: url.protocol === 'rediss:' };
-  return keyspace === '' ? place : { ...place, keyspace };
+  const node = { address, login, isEncrypted: url.protocol === 'rediss:' };
+  return keyspace === '' ? node : { ...node, keyspace };
 }
 
-function loginOf({ username, password }: URL, shown: string): Login | undefined {
+function parseUrlLogin({ username, password }: URL, shown: string): Login | undefined {
   if (username === '' && password === '') return undefined;
   if (password === '') {
-    const fix = 'Write redis://user:password@host.';
+    const fix = 'Use redis://user:password@host.';
     throw badOption(`"${shown}" has a user without a password`, fix);
   }
-  return { user: decodedPart(username) || DEFAULT_USER, password: decodedPart(password) };
+  return { user: decodeUrlPart(username) || DEFAULT_USER, password: decodeUrlPart(password) };
 }
 
 /** Percent-decodes a user or password from a URL. Throws BAD_OPTION. */
-export function decodedPart(text: string): string {
+export function decodeUrlPart(text: string): string {
   try {
     return decodeURIComponent(text);
   } catch {
-    const fix = 'Write % as %25, and other characters of the password that URLs reserve likewise.';
+    const fix =
+      'Encode % as %25, and percent-encode all other reserved characters in the password.';
     throw badOption('the user or the password in the URL is not percent-encoded', fix);
   }
 }

@@ -115,8 +115,8 @@ export class ReplyParser {
     if (type !== ':' && !hasLength(type)) return false;
     this.#from = at + 2;
     this.#searchedBytes = 0;
-    if (type === ':') this.#take(value);
-    else this.#takeLength(type, value);
+    if (type === ':') this.#addValue(value);
+    else this.#handleLength(type, value);
     return true;
   }
 
@@ -124,37 +124,38 @@ export class ReplyParser {
     const found = this.#bytes.indexOf(LF, this.#from + this.#searchedBytes);
     const isThere = found >= 0 && found < this.#end;
     if ((isThere ? found : this.#end) - this.#from > LINE_BYTES_MAX) {
-      throw badBytes(`a line of a reply is longer than ${LINE_BYTES_MAX} bytes`);
+      throw badBytes(`a reply line is longer than ${LINE_BYTES_MAX} bytes`);
     }
     if (!isThere) {
       this.#searchedBytes = this.#end - this.#from;
       return false;
     }
-    if (found === this.#from || this.#bytes[found - 1] !== CR) throw badBytes('a line without CR');
+    if (found === this.#from || this.#bytes[found - 1] !== CR)
+      throw badBytes('a reply line does not end with CRLF');
     const line = this.#bytes.toString('utf8', this.#from, found - 1);
     this.#from = found + 1;
     this.#searchedBytes = 0;
-    this.#takeLine(line[0] ?? '', line.slice(1));
+    this.#handleLine(line[0] ?? '', line.slice(1));
     return true;
   }
 
-  #takeLine(type: string, text: string): void {
-    if (hasLength(type)) this.#takeLength(type, lengthFrom(text));
-    else this.#take(scalarFrom(type, text));
+  #handleLine(type: string, text: string): void {
+    if (hasLength(type)) this.#handleLength(type, parseLength(text));
+    else this.#addValue(parseScalar(type, text));
   }
 
-  #takeLength(type: string, length: number): void {
+  #handleLength(type: string, length: number): void {
     if (isBulk(type)) this.#beginBulk(type, length);
     else this.#beginAggregate(type, length);
   }
 
   #beginBulk(type: string, length: number): void {
-    if (length > BULK_BYTES_MAX) throw badBytes(`a string of ${length} bytes`);
+    if (length > BULK_BYTES_MAX) throw badBytes(`a string of ${length} bytes is too long`);
     if (length >= 0) {
       this.#bulkLength = length;
       this.#bulkType = type;
-    } else if (type === '$') this.#take(null);
-    else throw badBytes(`a length of ${length}`);
+    } else if (type === '$') this.#addValue(null);
+    else throw badBytes(`invalid length ${length}`);
   }
 
   #readBody(): boolean {
@@ -170,15 +171,15 @@ export class ReplyParser {
     this.#bulkLength = -1;
     const top = this.#stack.at(-1);
     if (type === '$' && top?.type === '%' && top.left % 2 === 0) {
-      this.#take(this.#nameAt(start, length));
+      this.#addValue(this.#nameAt(start, length));
       return true;
     }
     const body = Buffer.allocUnsafe(length);
     this.#bytes.copy(body, 0, start, stop);
-    if (type === '!') this.#take(new ReplyError(body.toString('utf8')));
-    else if (type === '$') this.#take(body);
-    else if (body[3] === 0x3a) this.#take(body.subarray(4));
-    else throw badBytes('a verbatim string without its format');
+    if (type === '!') this.#addValue(new ReplyError(body.toString('utf8')));
+    else if (type === '$') this.#addValue(body);
+    else if (body[3] === 0x3a) this.#addValue(body.subarray(4));
+    else throw badBytes('a verbatim string has no format prefix');
     return true;
   }
 
@@ -186,29 +187,31 @@ export class ReplyParser {
   #nameAt(start: number, length: number): string {
     const bytes = this.#bytes;
     if (length > NAME_BYTES_MAX) return bytes.toString('utf8', start, start + length);
-    let place = length;
-    for (let i = start; i < start + length; i++) place = (place * 31 + bytes[i]!) % NAMES_MAX;
-    const known = names[place];
+    let hash = length;
+    for (let i = start; i < start + length; i++) hash = (hash * 31 + bytes[i]!) % NAMES_MAX;
+    const known = names[hash];
     if (known !== undefined && isAt(known.bytes, bytes, start, length)) return known.text;
     const text = bytes.toString('utf8', start, start + length);
-    names[place] = { bytes: Buffer.from(bytes.subarray(start, start + length)), text };
+    names[hash] = { bytes: Buffer.from(bytes.subarray(start, start + length)), text };
     return text;
   }
 
   #beginAggregate(type: string, count: number): void {
     if (count < 0) {
-      if (type !== '*') throw badBytes(`a count of ${count}`);
-      this.#take(null);
+      if (type !== '*') throw badBytes(`invalid element count ${count}`);
+      this.#addValue(null);
       return;
     }
-    if (this.#stack.length === DEPTH_MAX) throw badBytes(`more than ${DEPTH_MAX} arrays deep`);
-    if (type === '>' && this.#stack.length > 0) throw badBytes('a push within a reply');
+    if (this.#stack.length === DEPTH_MAX)
+      throw badBytes(`arrays are nested more than ${DEPTH_MAX} levels deep`);
+    if (type === '>' && this.#stack.length > 0)
+      throw badBytes('a push message is nested in a reply');
     const isPairs = type === '%' || type === '|';
     this.#stack.push({ type, items: [], left: isPairs ? 2 * count : count });
     if (count === 0) this.#closeFull();
   }
 
-  #take(value: RespValue): void {
+  #addValue(value: RespValue): void {
     const top = this.#stack.at(-1);
     if (top === undefined) {
       this.#onReply(value);
@@ -255,8 +258,8 @@ export class ReplyParser {
     this.#stack.pop();
     if (top.type === '|') return; // attributes only annotate the next reply
     if (top.type === '>') this.#onPush(top.items);
-    else if (top.type === '%') this.#take(mapOf(top.items));
-    else this.#take(top.type === '~' ? new Set(top.items) : top.items);
+    else if (top.type === '%') this.#addValue(mapOf(top.items));
+    else this.#addValue(top.type === '~' ? new Set(top.items) : top.items);
   }
 
   /**
@@ -316,7 +319,7 @@ function mapOf(items: readonly RespValue[]): ReadonlyMap<RespValue, RespValue> {
 }
 
 /** Parses a reply of one line. */
-function scalarFrom(type: string, text: string): RespValue {
+function parseScalar(type: string, text: string): RespValue {
   switch (type) {
     case '+':
       return text;
@@ -324,35 +327,36 @@ function scalarFrom(type: string, text: string): RespValue {
       return new ReplyError(text);
     case ':':
     case '(':
-      return integerFrom(text);
+      return parseInteger(text);
     case ',':
-      return doubleFrom(text);
+      return parseDouble(text);
     case '_':
       if (text === '') return null;
-      throw badBytes(`a null that says "${text}"`);
+      throw badBytes(`unexpected text "${text}" in a null reply`);
     case '#':
       if (text === 't' || text === 'f') return text === 't';
-      throw badBytes(`"${text}" is no boolean`);
+      throw badBytes(`"${text}" is not a valid boolean`);
     default:
-      throw badBytes(`there is no reply of type ${JSON.stringify(type)}`);
+      throw badBytes(`unknown reply type ${JSON.stringify(type)}`);
   }
 }
 
-function integerFrom(text: string): number | bigint {
-  if (!/^[+-]?\d+$/.test(text)) throw badBytes(`"${text}" is no integer`);
+function parseInteger(text: string): number | bigint {
+  if (!/^[+-]?\d+$/.test(text)) throw badBytes(`"${text}" is not a valid integer`);
   const value = Number(text);
   return Number.isSafeInteger(value) ? value : BigInt(text);
 }
 
-function doubleFrom(text: string): number {
+function parseDouble(text: string): number {
   if (text === 'inf') return Number.POSITIVE_INFINITY;
   if (text === '-inf') return Number.NEGATIVE_INFINITY;
   if (text === 'nan') return Number.NaN;
-  if (!/^[+-]?\d+(\.\d*)?([eE][+-]?\d+)?$/.test(text)) throw badBytes(`"${text}" is no double`);
+  if (!/^[+-]?\d+(\.\d*)?([eE][+-]?\d+)?$/.test(text))
+    throw badBytes(`"${text}" is not a valid double`);
   return Number(text);
 }
 
-function lengthFrom(text: string): number {
-  if (!/^(-1|\d{1,10})$/.test(text)) throw badBytes(`"${text}" is no length`);
+function parseLength(text: string): number {
+  if (!/^(-1|\d{1,10})$/.test(text)) throw badBytes(`"${text}" is not a valid length`);
   return Number(text);
 }

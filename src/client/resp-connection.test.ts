@@ -11,7 +11,7 @@ import { encodeCommand, RespConnection } from './resp-connection.ts';
 const TIMEOUT_MS = 500;
 
 /** Starts a server that handles each connection with `serve` and is closed after the test. */
-async function serverThat(t: TestContext, serve: (socket: Socket) => void): Promise<Address> {
+async function startServer(t: TestContext, serve: (socket: Socket) => void): Promise<Address> {
   const sockets = new Set<Socket>();
   const server = createServer((socket) => {
     sockets.add(socket);
@@ -28,7 +28,7 @@ async function serverThat(t: TestContext, serve: (socket: Socket) => void): Prom
 }
 
 /** Returns the address of a server that has stopped. */
-async function addressOfNobody(): Promise<Address> {
+async function unusedAddress(): Promise<Address> {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const { port } = server.address() as AddressInfo;
@@ -48,7 +48,7 @@ test('a command is encoded as an array of byte strings', () => {
 });
 
 test('replies come back in the order of the commands', async (t) => {
-  const address = await serverThat(t, (socket) => {
+  const address = await startServer(t, (socket) => {
     socket.once('data', () => {
       socket.write('+one\r\n-ERR two\r\n');
       setTimeout(() => socket.write(':3\r\n'), 20);
@@ -62,14 +62,14 @@ test('replies come back in the order of the commands', async (t) => {
 });
 
 test('a refused or closed connection gives UNREACHABLE', async (t) => {
-  const closed = await serverThat(t, (socket) => socket.destroy());
-  await rejects(RespConnection.open(await addressOfNobody()), failsWith('UNREACHABLE'));
+  const closed = await startServer(t, (socket) => socket.destroy());
+  await rejects(RespConnection.open(await unusedAddress()), failsWith('UNREACHABLE'));
   const connection = await RespConnection.open(closed);
   await rejects(connection.send('PING'), failsWith('UNREACHABLE'));
 });
 
 test('a silent server gives NO_ANSWER for pending and later commands', async (t) => {
-  const address = await serverThat(t, () => {});
+  const address = await startServer(t, () => {});
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   const both = [connection.send('PING'), connection.send('PING')];
   for (const reply of both) await rejects(reply, failsWith('NO_ANSWER'));
@@ -77,10 +77,10 @@ test('a silent server gives NO_ANSWER for pending and later commands', async (t)
 });
 
 test('a silent server gives NO_ANSWER even if the client keeps sending', async (t) => {
-  const address = await serverThat(t, (socket) => socket.resume());
+  const address = await startServer(t, (socket) => socket.resume());
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   const failures: unknown[] = [];
-  for (let asked = 0; asked < 1_000 && failures.length === 0; asked++) {
+  for (let sent = 0; sent < 1_000 && failures.length === 0; sent++) {
     connection.send('PING').catch((error) => failures.push(error));
     await new Promise((resolve) => setTimeout(resolve, 5));
   }
@@ -89,7 +89,9 @@ test('a silent server gives NO_ANSWER even if the client keeps sending', async (
 });
 
 test('an idle connection does not time out', async (t) => {
-  const address = await serverThat(t, (socket) => socket.on('data', () => socket.write('+OK\r\n')));
+  const address = await startServer(t, (socket) =>
+    socket.on('data', () => socket.write('+OK\r\n')),
+  );
   const connection = await RespConnection.open(address, { timeoutMs: TIMEOUT_MS });
   equal(await connection.send('PING'), 'OK');
   await new Promise((resolve) => setTimeout(resolve, TIMEOUT_MS + 50));
@@ -98,12 +100,12 @@ test('an idle connection does not time out', async (t) => {
 });
 
 test('another protocol or a surplus reply gives UNREACHABLE', async (t) => {
-  const http = await serverThat(t, (socket) =>
+  const http = await startServer(t, (socket) =>
     socket.on('data', () => socket.write('HTTP/1.1\r\n')),
   );
   const connection = await RespConnection.open(http);
   await rejects(connection.send('PING'), failsWith('UNREACHABLE'));
-  const chatty = await serverThat(t, (socket) => {
+  const chatty = await startServer(t, (socket) => {
     socket.once('data', () => socket.write('+one\r\n+too many\r\n'));
   });
   const second = await RespConnection.open(chatty);

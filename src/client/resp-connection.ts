@@ -37,7 +37,7 @@ export interface ConnectionOptions {
   readonly onPush?: (push: RespValue) => void;
 }
 
-interface Waiting {
+interface PendingCommand {
   readonly resolve: (reply: RespValue) => void;
   readonly reject: (error: Error) => void;
 }
@@ -57,19 +57,19 @@ export class RespConnection {
   readonly address: Address;
   readonly #socket: Socket;
   readonly #timeoutMs: number;
-  readonly #waiting: Waiting[] = [];
+  readonly #pending: PendingCommand[] = [];
   #unsent: ByteWriter | undefined;
   #isConnecting = true;
   #failure: KvorumError | undefined;
   /** The time at which the server last sent data or drained the socket's write buffer. */
-  #heardMs = 0;
+  #lastActivityMs = 0;
 
   /** Rejects with UNREACHABLE, with NO_ANSWER after the timeout, or with LOGIN_REFUSED. */
   static async open(address: Address, options: ConnectionOptions = {}): Promise<RespConnection> {
     const { host, port } = splitAddress(address);
     const { tls } = options;
     const socket = tls
-      ? connectTls({ host, port, ...trustOf(host, tls) })
+      ? connectTls({ host, port, ...tlsOptionsFor(host, tls) })
       : connectSocket({ host, port });
     const connection = new RespConnection(address, socket.setNoDelay(true), options);
     await new Promise<void>((resolve, reject) => {
@@ -92,16 +92,16 @@ export class RespConnection {
     this.address = address;
     this.#socket = socket;
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
-    const parser = new ReplyParser((reply) => this.#answer(reply), options.onPush);
+    const parser = new ReplyParser((reply) => this.#handleReply(reply), options.onPush);
     socket.setTimeout(this.#timeoutMs);
-    socket.on('timeout', () => this.#onSilence());
+    socket.on('timeout', () => this.#handleTimeout());
     socket.on('drain', () => {
-      this.#heardMs = performance.now();
+      this.#lastActivityMs = performance.now();
     });
     socket.on('error', (cause) => this.#fail(connectionError(address, cause)));
     socket.on('close', () => this.#fail(unreachable(address, 'it closed the connection')));
     socket.on('data', (chunk: Buffer) => {
-      this.#heardMs = performance.now();
+      this.#lastActivityMs = performance.now();
       try {
         parser.push(chunk);
       } catch (cause) {
@@ -122,17 +122,17 @@ export class RespConnection {
    */
   send(...words: readonly (string | Buffer | number)[]): Promise<RespValue> {
     const isFirst = this.#unsent === undefined;
-    if (isFirst && this.#waiting.length > 0) this.#lookForSilence();
+    if (isFirst && this.#pending.length > 0) this.#checkTimeout();
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     return new Promise((resolve, reject) => {
-      if (this.#waiting.length === 0) {
+      if (this.#pending.length === 0) {
         this.#socket.setTimeout(this.#timeoutMs);
-        this.#heardMs = performance.now();
+        this.#lastActivityMs = performance.now();
       }
       this.#unsent ??= new ByteWriter(FIRST_BYTES);
       if (isFirst) setImmediate(this.#flush);
       writeCommand(this.#unsent, words);
-      this.#waiting.push({ resolve, reject });
+      this.#pending.push({ resolve, reject });
       if (this.#unsent.length >= SEND_EARLY_BYTES) this.#flush();
     });
   }
@@ -145,37 +145,42 @@ export class RespConnection {
 
   /** Resolves when the connection is closed. */
   async close(): Promise<void> {
-    this.#failure ??= new KvorumError('CLOSED', 'the connection was closed', 'Open a new one.');
+    this.#failure ??= new KvorumError(
+      'CLOSED',
+      'the connection was closed',
+      'Open a new connection.',
+    );
     if (this.#socket.closed) return;
     const closed = new Promise<void>((resolve) => this.#socket.once('close', () => resolve()));
     this.#socket.destroy();
     await closed;
   }
 
-  #answer(reply: RespValue): void {
-    const waiting = this.#waiting.shift();
-    if (waiting === undefined) throw new Error('a reply that nobody asked for');
-    waiting.resolve(reply);
+  #handleReply(reply: RespValue): void {
+    const pending = this.#pending.shift();
+    if (pending === undefined) throw new Error('received a reply with no pending request');
+    pending.resolve(reply);
   }
 
   /**
    * Checks the timeout manually, because each write resets the socket's timer even if the server
    * does not read it.
    */
-  #lookForSilence(): void {
+  #checkTimeout(): void {
     const isSending = this.#socket.writableLength > 0;
-    if (!isSending && performance.now() - this.#heardMs >= this.#timeoutMs) this.#onSilence();
+    if (!isSending && performance.now() - this.#lastActivityMs >= this.#timeoutMs)
+      this.#handleTimeout();
   }
 
-  #onSilence(): void {
-    if (!this.#isConnecting && this.#waiting.length === 0) return;
+  #handleTimeout(): void {
+    if (!this.#isConnecting && this.#pending.length === 0) return;
     const message = `${this.address} did not answer within ${this.#timeoutMs} ms`;
-    this.#fail(new KvorumError('NO_ANSWER', message, 'See whether the node is overloaded.'));
+    this.#fail(new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.'));
   }
 
   #fail(error: KvorumError): void {
     this.#failure ??= error;
-    for (const { reject } of this.#waiting.splice(0)) reject(this.#failure);
+    for (const { reject } of this.#pending.splice(0)) reject(this.#failure);
     this.#socket.destroy();
   }
 }
@@ -186,7 +191,8 @@ export function isLoginError({ word }: ReplyError): boolean {
 }
 
 export function loginRefused({ text }: ReplyError): KvorumError {
-  const fix = 'Give user and password: redis://user:password@host (docs/operating/access.md).';
+  const fix =
+    'Specify the user and password: redis://user:password@host (docs/operating/access.md).';
   return new KvorumError('LOGIN_REFUSED', text.replace(/^[A-Z]+ /, ''), fix);
 }
 
@@ -227,7 +233,7 @@ function storeLineEnd(out: Buffer, at: number): number {
   return at + 2;
 }
 
-function trustOf(host: string, { ca, cert, key }: TlsTrust) {
+function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
   const own = { cert: cert && Buffer.from(cert), key: key && Buffer.from(key) };
   return { ...own, ca: ca && Buffer.from(ca), servername: isIP(host) === 0 ? host : undefined };
 }
@@ -235,11 +241,11 @@ function trustOf(host: string, { ca, cert, key }: TlsTrust) {
 function connectionError(address: Address, cause: Error): KvorumError {
   const fault = tlsFault('code' in cause && cause.code);
   if (fault === undefined) return unreachable(address, messageOf(cause), cause);
-  const fix = 'Give the certificate of its authority (tls.ca, --ca), or see docs/operating/tls.md.';
+  const fix = 'Provide the CA certificate (tls.ca, --ca), or see docs/operating/tls.md.';
   return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${fault}`, fix, cause);
 }
 
 function unreachable(address: Address, why: string, cause?: unknown): KvorumError {
-  const fix = 'Check the address, and that the node runs there.';
+  const fix = 'Check the address, and that the node is running.';
   return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${why}`, fix, cause);
 }

@@ -6,14 +6,14 @@ import { KvorumSession } from './session.ts';
 
 test('a late response does not make a session forget its own write', async () => {
   const { promise: arrival, resolve: arrive } = Promise.withResolvers<void>();
-  const answers = {
+  const fakeClient = {
     async get(): Promise<Partial<Read>> {
       await arrival;
       return { context: 'before' as Context };
     },
     put: async (): Promise<Partial<Written>> => ({ isApplied: true, context: 'after' as Context }),
   };
-  const session = new KvorumSession(answers as unknown as KvorumClient);
+  const session = new KvorumSession(fakeClient as unknown as KvorumClient);
   const both = [session.get('k'), session.put('k', 'v')];
   await session.put('other', 'v');
   arrive();

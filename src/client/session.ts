@@ -8,7 +8,7 @@
 // Requests for the same key are serialized, because a late response would have an older context.
 
 import { KvorumError } from '../base/errors.ts';
-import { bytesGiven } from './argument-checks.ts';
+import { checkBytes } from './argument-checks.ts';
 import type { Context, Read, Written } from './kv-reply.ts';
 import type { Key, PutOptions, ReadOptions, WriteOptions } from './request-options.ts';
 
@@ -24,7 +24,7 @@ const KEYS_MAX = 10_000;
  * Number of keys evicted at once, because finding the oldest entry of a Map after a removal is
  * slow.
  */
-const SPARE_MAX = 100;
+const EVICTION_BATCH = 100;
 
 /** The requests of a client that a session uses. */
 export interface SessionClient {
@@ -38,12 +38,12 @@ export class KvorumSession {
   /** Contexts by key in base64; the most recently used key is the last. */
   readonly #contexts: Map<string, Context>;
   /** Maps each key to its last pending request. */
-  readonly #underWay = new Map<string, Promise<unknown>>();
+  readonly #pending = new Map<string, Promise<unknown>>();
 
   /** Sessions are created with KvorumClient.session(). */
   constructor(client: SessionClient, token: SessionToken = []) {
     this.#client = client;
-    this.#contexts = new Map(tokenGiven(token));
+    this.#contexts = new Map(checkToken(token));
   }
 
   get token(): SessionToken {
@@ -55,9 +55,9 @@ export class KvorumSession {
    * session has seen.
    */
   async get(key: Key, options: Omit<ReadOptions, 'after'> = {}): Promise<Read> {
-    return this.#inTurn(nameOf(key), async (name) => {
+    return this.#serialize(nameOf(key), async (name) => {
       const read = await this.#client.get(key, { ...options, after: this.#contexts.get(name) });
-      this.#note(name, read.context);
+      this.#rememberContext(name, read.context);
       return read;
     });
   }
@@ -71,32 +71,32 @@ export class KvorumSession {
   }
 
   #write(key: Key, write: () => Promise<Written>): Promise<Written> {
-    return this.#inTurn(nameOf(key), async (name) => {
+    return this.#serialize(nameOf(key), async (name) => {
       const written = await write();
-      if (written.isApplied) this.#note(name, written.context);
+      if (written.isApplied) this.#rememberContext(name, written.context);
       return written;
     });
   }
 
-  async #inTurn<T>(name: string, request: (name: string) => Promise<T>): Promise<T> {
-    const before = this.#underWay.get(name);
+  async #serialize<T>(name: string, request: (name: string) => Promise<T>): Promise<T> {
+    const before = this.#pending.get(name);
     const own = before === undefined ? request(name) : before.then(() => request(name));
-    const over = own.then(
+    const settled = own.then(
       () => undefined,
       () => undefined,
     );
-    this.#underWay.set(name, over);
+    this.#pending.set(name, settled);
     try {
       return await own;
     } finally {
-      if (this.#underWay.get(name) === over) this.#underWay.delete(name);
+      if (this.#pending.get(name) === settled) this.#pending.delete(name);
     }
   }
 
-  #note(name: string, context: Context): void {
+  #rememberContext(name: string, context: Context): void {
     this.#contexts.delete(name);
     this.#contexts.set(name, context);
-    if (this.#contexts.size <= KEYS_MAX + SPARE_MAX) return;
+    if (this.#contexts.size <= KEYS_MAX + EVICTION_BATCH) return;
     for (const oldest of this.#contexts.keys()) {
       this.#contexts.delete(oldest);
       if (this.#contexts.size <= KEYS_MAX) return;
@@ -105,15 +105,15 @@ export class KvorumSession {
 }
 
 /** Checks a token, which may have come back in a cookie; throws BAD_OPTION if it is malformed. */
-function tokenGiven(token: unknown): SessionToken {
+function checkToken(token: unknown): SessionToken {
   const isToken =
     Array.isArray(token) &&
     token.every((entry) => {
       return Array.isArray(entry) && entry.length === 2 && entry.every(isText);
     });
   if (isToken) return token as unknown as SessionToken;
-  const fix = 'Give what session.token was, or nothing for a new session.';
-  throw new KvorumError('BAD_OPTION', 'this is no token of a session', fix);
+  const fix = 'Pass a value of session.token, or nothing to start a new session.';
+  throw new KvorumError('BAD_OPTION', 'invalid session token', fix);
 }
 
 function isText(part: unknown): boolean {
@@ -121,5 +121,5 @@ function isText(part: unknown): boolean {
 }
 
 function nameOf(key: Key): string {
-  return bytesGiven('key', key).toString('base64');
+  return checkBytes('key', key).toString('base64');
 }

@@ -11,16 +11,16 @@ import { Redis } from 'ioredis';
 import { requires } from '../../test/support/tools.ts';
 import { Rights } from '../access/rights.ts';
 import { newUser, rulesOf } from '../access/user.ts';
-import { changedUser, userFrom } from '../access/user-rules.ts';
+import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
 import { KvorumError } from '../base/errors.ts';
 import { CATALOG, findCommand } from '../server/resp/command-table.ts';
 import { TestRedisServer } from '../server/resp/commands/test-redis-server.ts';
-import { denialOf } from '../server/resp/session/denials.ts';
+import { findDenial } from '../server/resp/session/denials.ts';
 import { TestConnection } from '../server/resp/test-connection.ts';
 import { TestStore } from '../server/resp/test-store.ts';
 import { parseAclFile } from './acl-file.ts';
-import { passwordInFile } from './user-sources.ts';
+import { readPasswordFile } from './user-sources.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kvorum-acl-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -79,7 +79,7 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
     const client = new Redis(server.port, '127.0.0.1');
     t.after(() => server.stop());
     t.after(() => client.disconnect());
-    const ask = (line: string) => client.call('ACL', ...toWords(line));
+    const sendAcl = (line: string) => client.call('ACL', ...toWords(line));
 
     const rules = fc.array(fc.constantFrom(...RULES), { minLength: 3, maxLength: 12, size: 'max' });
     const changes = fc.sample(rules, { numRuns: 60, seed: 1 }).flatMap((words, index) => {
@@ -88,35 +88,39 @@ for (const tool of ['redis7', 'redis8', 'valkey9'] as const) {
     });
     // The servers reject some rules: `~a*` after `~*`, or rules specific to another server.
     await Promise.allSettled(changes);
-    await ask('SAVE');
+    await sendAcl('SAVE');
     const users = await parse(readFileSync(path));
     equal(users.length, 61);
 
     const { session, store } = new TestConnection(new TestStore());
-    const answers = new Set<boolean>();
+    const outcomes = new Set<boolean>();
     for (const user of users) {
-      deepEqual(userFrom(user.name, rulesOf(user)), user, 'the cluster keeps the user unchanged');
+      deepEqual(
+        parseUserRules(user.name, rulesOf(user)),
+        user,
+        'the cluster keeps the user unchanged',
+      );
       const rights = new Rights(user, CATALOG);
       const lines = [...COMMANDS.map((line) => [line, line] as const), ...Object.entries(AT_MOST)];
       const replies = await Promise.all(
-        lines.map(([, line]) => ask(`DRYRUN ${user.name} ${line}`)),
+        lines.map(([, line]) => sendAcl(`DRYRUN ${user.name} ${line}`)),
       );
       for (const [index, [line]] of lines.entries()) {
         const args = toWords(line);
         const found = findCommand(args);
         ok(found.kind === 'command');
-        const isAllowed = denialOf(rights, found.command, { args, session, store }) === undefined;
-        answers.add(isAllowed);
+        const isAllowed = findDenial(rights, found.command, { args, session, store }) === undefined;
+        outcomes.add(isAllowed);
         if (line in AT_MOST && !isAllowed) continue;
         equal(isAllowed, replies[index] === 'OK', `${line} for ${rulesOf(user)}`);
       }
     }
-    equal(answers.size, 2);
+    equal(outcomes.size, 2);
 
     const commands = (await client.call('COMMAND', 'LIST')) as string[];
-    const categories = ((await ask('CAT')) as string[]).map((name) => `@${name}`);
+    const categories = ((await sendAcl('CAT')) as string[]).map((name) => `@${name}`);
     for (const name of [...commands, ...categories]) {
-      changedUser(newUser('u'), [`+${name}`, `-${name}`], CATALOG);
+      applyAclRules(newUser('u'), [`+${name}`, `-${name}`], CATALOG);
     }
   });
 }
@@ -157,16 +161,16 @@ for (const [name, spell] of Object.entries(SPELLINGS)) {
     );
     const path = join(directory, 'password');
     writeFileSync(path, spell('et voilà'));
-    equal(passwordInFile(path), 'et voilà');
+    equal(readPasswordFile(path), 'et voilà');
   });
 }
 
 test('a password file without exactly one password is refused', () => {
   const path = join(directory, 'password');
   writeFileSync(path, '\n \n');
-  throws(() => passwordInFile(path), /is empty/);
+  throws(() => readPasswordFile(path), /is empty/);
   writeFileSync(path, '# the password\nsecret\n');
-  throws(() => passwordInFile(path), /has 2 lines/);
+  throws(() => readPasswordFile(path), /has 2 lines/);
 });
 
 test('any line is either refused or read back unchanged from the cluster', async () => {
@@ -177,7 +181,7 @@ test('any line is either refused or read back unchanged from the cluster', async
         ok(error instanceof KvorumError && error.code === 'BAD_OPTION', error);
         return [];
       });
-      for (const user of users) deepEqual(userFrom(user.name, rulesOf(user)), user);
+      for (const user of users) deepEqual(parseUserRules(user.name, rulesOf(user)), user);
     }),
     { numRuns: 2_000 },
   );

@@ -3,17 +3,19 @@
 
 import { isUtf8 } from 'node:buffer';
 import { newUser, type User } from '../access/user.ts';
-import { changedUser, RuleError } from '../access/user-rules.ts';
+import { applyAclRules, RuleError } from '../access/user-rules.ts';
 import { printable, toByteString } from '../base/byte-text.ts';
 import { utf16Form } from '../base/utf16.ts';
 import { CATALOG } from '../server/resp/command-table.ts';
 import { badOption } from './bad-option.ts';
-import { decoded, misleadingCharacterIn } from './text-file.ts';
+import { decodeText, findMisleadingCharacter } from './text-file.ts';
 
 /** Replaces the passwords in the rules of a user with their hashes. */
 export type HashPasswords = (name: string, rules: readonly string[]) => Promise<string[]>;
 
-const LINE_FIX = 'A line is: user NAME on >PASSWORD ~KEYS +COMMANDS (docs/operating/access.md).';
+const LINE_FIX =
+  'Each line must have the form: user NAME on >PASSWORD ~KEYS +COMMANDS ' +
+  '(docs/operating/access.md).';
 /**
  * Matches a line written by ACL SAVE, which always includes the user's channels and never a
  * plaintext password.
@@ -35,12 +37,12 @@ export async function parseAclFile(
     const where = `${path}:${index + 1}`;
     const user = await parseUser(words, hashPasswords).catch((error) => {
       if (!(error instanceof RuleError)) throw error;
-      const hidden = misleadingCharacterIn(toText(words.join(' ')));
+      const hidden = findMisleadingCharacter(toText(words.join(' ')));
       const cause = hidden === undefined ? '' : `; the line has ${hidden}`;
       throw badOption(`${where}: ${printable(error.message)}${cause}`, LINE_FIX);
     });
     if (users.has(user.name)) {
-      const why = `${where}: the user "${printable(user.name)}" is there twice`;
+      const why = `${where}: the user "${printable(user.name)}" is defined twice`;
       throw badOption(why, 'Put all rules of a user into one line.');
     }
     users.set(user.name, user);
@@ -59,17 +61,18 @@ function splitLines(bytes: Buffer, path: string): string[] {
     const isExact = (line: string) => SAVED_LINE.test(line) || isUtf8(Buffer.from(line, 'latin1'));
     if (lines.every(isExact)) return lines;
   }
-  return toByteString(decoded(bytes, path).text).split('\n');
+  return toByteString(decodeText(bytes, path).text).split('\n');
 }
 
 async function parseUser(words: readonly string[], hashPasswords: HashPasswords): Promise<User> {
   const [keyword = '', name, ...rules] = words;
-  if (!/^user$/i.test(keyword) || name === undefined) throw new RuleError('this is no user');
+  if (!/^user$/i.test(keyword) || name === undefined)
+    throw new RuleError('the line does not define a user');
   const line = words.join(' ');
   if (!SAVED_LINE.test(line) && GLUED_RULE.test(toText(line))) {
     throw new RuleError('two rules are not separated by a space');
   }
-  return changedUser(newUser(name), await hashPasswords(name, rules), CATALOG);
+  return applyAclRules(newUser(name), await hashPasswords(name, rules), CATALOG);
 }
 
 function toText(byteString: string): string {

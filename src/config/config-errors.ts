@@ -2,13 +2,13 @@
 // per start. allOf() and eachOf() parse independent parts, continue after an error, and throw all
 // errors as one. didYouMean() suggests a correction for a misspelt name.
 
-import { KvorumError, lineOf } from '../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../base/errors.ts';
 
-class Faults extends KvorumError {
+class ConfigErrors extends KvorumError {
   readonly all: readonly KvorumError[];
 
   constructor(all: readonly KvorumError[]) {
-    const why = `${all.length} faults\n${all.map((each) => `  ${lineOf(each)}`).join('\n')}`;
+    const why = `${all.length} faults\n${all.map((each) => `  ${formatErrorWithFix(each)}`).join('\n')}`;
     super('BAD_OPTION', why, 'Correct each of them.');
     this.all = all;
   }
@@ -28,11 +28,11 @@ export function allOf<Result extends object>(
     try {
       return [name, read()];
     } catch (error) {
-      faults.push(...faultsIn(error));
+      faults.push(...unwrapErrors(error));
       return [name, undefined];
     }
   });
-  throwFaults(faults);
+  throwIfAny(faults);
   return Object.fromEntries(results);
 }
 
@@ -45,37 +45,37 @@ export function eachOf<Item, Result>(
 }
 
 /** Returns the configuration errors contained in `error`. Rethrows any other error. */
-export function faultsIn(error: unknown): readonly KvorumError[] {
-  if (error instanceof Faults) return error.all;
+export function unwrapErrors(error: unknown): readonly KvorumError[] {
+  if (error instanceof ConfigErrors) return error.all;
   if (error instanceof KvorumError) return [error];
   throw error;
 }
 
-export function throwFaults(faults: readonly KvorumError[]): void {
-  if (faults.length > 0) throw asOne(faults);
+export function throwIfAny(faults: readonly KvorumError[]): void {
+  if (faults.length > 0) throw combineErrors(faults);
 }
 
-function asOne(faults: readonly KvorumError[]): KvorumError {
+function combineErrors(faults: readonly KvorumError[]): KvorumError {
   const [first, ...others] = faults;
-  return first !== undefined && others.length === 0 ? first : new Faults(faults);
+  return first !== undefined && others.length === 0 ? first : new ConfigErrors(faults);
 }
 
 /**
  * Combines errors in file order, keeping only the first per location because further errors usually
  * follow from it. `path` is the path of the configuration file.
  */
-export function sorted(faults: readonly KvorumError[], path: string): KvorumError {
-  const byPlace = new Map<string | number, KvorumError>();
+export function combineInFileOrder(faults: readonly KvorumError[], path: string): KvorumError {
+  const byLocation = new Map<string | number, KvorumError>();
   for (const fault of faults) {
-    const place = lineIn(fault, path) ?? fault.message.split(/[\s:]/)[0] ?? '';
-    if (!byPlace.has(place)) byPlace.set(place, fault);
+    const location = parseLineNumber(fault, path) ?? fault.message.split(/[\s:]/)[0] ?? '';
+    if (!byLocation.has(location)) byLocation.set(location, fault);
   }
-  const line = (fault: KvorumError) => lineIn(fault, path) ?? 0;
-  return asOne([...byPlace.values()].sort((a, b) => line(a) - line(b)));
+  const line = (fault: KvorumError) => parseLineNumber(fault, path) ?? 0;
+  return combineErrors([...byLocation.values()].sort((a, b) => line(a) - line(b)));
 }
 
 /** Returns the line number in an error message, as in kvorum.toml:12. */
-function lineIn({ message }: KvorumError, path: string): number | undefined {
+function parseLineNumber({ message }: KvorumError, path: string): number | undefined {
   const [, after = ''] = message.split(`${path}:`);
   return /^\d+/.test(after) ? Number.parseInt(after, 10) : undefined;
 }
@@ -92,10 +92,10 @@ const SHORT_WORD = 4;
  */
 export function nearestName(typed: string, known: Iterable<string>): string | undefined {
   let nearest: string | undefined;
-  const editsMost = typed.length <= SHORT_WORD ? 1 : Math.max(2, Math.floor(typed.length / 3));
-  let nearestEdits = editsMost + 1;
+  const editsMax = typed.length <= SHORT_WORD ? 1 : Math.max(2, Math.floor(typed.length / 3));
+  let nearestEdits = editsMax + 1;
   for (const name of known) {
-    const edits = editsBetween(typed.toLowerCase(), name.toLowerCase());
+    const edits = editDistance(typed.toLowerCase(), name.toLowerCase());
     if (edits >= nearestEdits) continue;
     nearest = name;
     nearestEdits = edits;
@@ -109,11 +109,11 @@ export function nearestName(typed: string, known: Iterable<string>): string | un
 export function didYouMean(typed: string, known: readonly string[]): string {
   const nearest = nearestName(typed, known);
   if (nearest !== undefined) return `Did you mean ${nearest}?`;
-  return `Known are: ${known.join(', ')}.`;
+  return `Valid names: ${known.join(', ')}.`;
 }
 
 /** Returns the Levenshtein distance, counting a swap of two adjacent letters as one edit. */
-function editsBetween(a: string, b: string): number {
+function editDistance(a: string, b: string): number {
   let before: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, i) => i);
   for (let i = 1; i <= a.length; i++) {

@@ -74,26 +74,26 @@ test('invalid or ambiguous input is rejected with line, cause and fix', async (t
     [Buffer.from('dc = "Müller"', 'latin1'), /toml:1 is not UTF-8; .*dc = "Müller"/],
     [`a = 1\nlisten${SPACE}= "x"`, /TOML, line 2: column 7 has a no-break space \(U\+00A0\)/],
     ['listen = “x”', /TOML, line 1: column 10 has “ \(U\+201C\) for a quote[\s\S]*straight/],
-    ['```toml\nrack = "a"\n```', /TOML, line 1: a fence of Markdown\nRemove the line/],
+    ['```toml\nrack = "a"\n```', /TOML, line 1: a Markdown code fence\nRemove the line/],
     ['dc = ""', /dc in .*:1 is empty\nGive it a value/],
     ['\nlisten = 127.0.0.1:7001', /TOML, line 2.*\n.*listen = "127\.0\.0\.1:7001"/],
     ['insecure-no-auth = True', /TOML, line 1.*\n.*insecure-no-auth = true/],
     ['listen: "127.0.0.1:7001"', /TOML, line 1.*\n.*listen = "127\.0\.0\.1:7001"/],
     ['memory: 1gb', /TOML, line 1.*\n.*memory = "1gb"/],
     ['port 7001', /TOML, line 1: "=" stands between.*\n.*port = 7001/],
-    ['; mine\nrack = "a"', /TOML, line 1: a comment begins with #/],
+    ['; mine\nrack = "a"', /TOML, line 1: comments must begin with #/],
     ['{"rack": "a"}', /TOML, line 1: it looks like JSON\n.*one setting a line/],
     ['rack = "a",', /TOML, line 1: a comma ends the line/],
     ['KVORUM_NODE_ID = "n1"', /unknown key .*:1\nDid you mean node-id\?/],
     ['ttl = "1d"', /unknown key "ttl" in .*:1\nttl is a key of keyspaces: .* \[\[keyspaces\]\]/],
-    ['[cluster]\nname = "a"', /cluster in .*:1 must be a text in quotes, or a list\n/],
+    ['[cluster]\nname = "a"', /cluster in .*:1 must be a string in quotes, or a list\n/],
     ['data = "C:\\data"', /TOML, line 1: a backslash.*\n.*single quotes/],
-    ['rack = "a"\nrack = "b"', /TOML, line 2: it stands in the file twice/],
+    ['rack = "a"\nrack = "b"', /TOML, line 2: it is defined twice/],
     ['node-id = "a"\nnode_id = "b"', /toml:\d: node-id is given twice, once as node_id/],
     [`dc = "east${SPACE}"`, /dc in .*:1 is "east" with a no-break space/],
     [`\ndc = "ea${ZERO_WIDTH}st"`, /dc in .*:2 is .* with an invisible character \(U\+200B\)/],
-    ['cluster-name = "shop "', /cluster-name in .*:1 is "shop" with a space at an end/],
-    ['[members]\nname = "a"', /members in .*:1 is no list of tables\n.*\[\[members\]\]/],
+    ['cluster-name = "shop "', /cluster-name in .*:1 is "shop" with a leading or trailing space/],
+    ['[members]\nname = "a"', /members in .*:1 is not a list of tables\n.*\[\[members\]\]/],
     [
       '[[keyspaces]]\nnumber = 2\nname = "a"\nmemory = "1gb"',
       /:4\n.*above the first \[\[table\]\]/,
@@ -133,10 +133,10 @@ test('invalid or ambiguous input is rejected with line, cause and fix', async (t
     ],
     ['[[keyspaces]]\nnumber = 2\nname = "a"\nn = { b = 0 }', /n\.b in .*:4 must be >= 1/],
   ];
-  for (const [content, says] of cases) {
+  for (const [content, expected] of cases) {
     await rejects(readAs(t, content), (error) => {
       ok(hasCode(error, 'BAD_OPTION'), String(error));
-      match(`${error.message}\n${error.fix}`, says);
+      match(`${error.message}\n${error.fix}`, expected);
       return true;
     });
   }
@@ -155,7 +155,7 @@ test('a directory name with shell syntax is accepted if the directory exists', a
 
 test('quotes from an environment file are not accepted as part of a value', async (t) => {
   await rejects(readAs(t, CLEAN, { KVORUM_DATA: '"/var/lib/kvorum"' }), {
-    message: 'KVORUM_DATA is "/var/lib/kvorum", quotes and all',
+    message: 'KVORUM_DATA is "/var/lib/kvorum", including the quotes',
   });
   const { storage } = await readAs(t, CLEAN, { KVORUM_MEMORY: '1gb\r' });
   deepEqual(storage, { memoryBytes: 1024 ** 3 });

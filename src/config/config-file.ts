@@ -9,9 +9,9 @@ import { parse, TomlError } from 'smol-toml';
 import { Value } from 'typebox/value';
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { badOption } from './bad-option.ts';
-import { didYouMean, faultsIn, nearestName, throwFaults } from './config-errors.ts';
+import { didYouMean, nearestName, throwIfAny, unwrapErrors } from './config-errors.ts';
 import { type ConfigFile, ConfigSchema } from './config-schema.ts';
-import { NODE_SETTINGS, nameFrom, pathFrom, settingMeant } from './node-setting.ts';
+import { NODE_SETTINGS, parseName, parsePath, suggestSetting } from './node-setting.ts';
 import { adviseOnRedisSetting } from './redis-settings.ts';
 import { characterName, isSameKey, lineOfValue, readTextFile, type TomlPath } from './text-file.ts';
 
@@ -26,19 +26,19 @@ export interface ReadConfig {
 
 /** Throws BAD_OPTION if the file is not TOML, or IO_ERROR if it cannot be read. */
 export function readConfigFile(path: string): ReadConfig {
-  const text = textOf(path);
+  const text = readConfigText(path);
   if (text.trim() === '') {
     const fix = 'Write settings into it (kvorum start --help), or start without --config.';
     throw badOption(`${path} is empty`, fix);
   }
   const at = (...keys: TomlPath) => `${path}:${lineOfValue(text, keys)}`;
   const faults: KvorumError[] = [];
-  const config = fitted(parseToml(path, text), ConfigSchema, { path: [], at, faults });
+  const config = normalizeValue(parseToml(path, text), ConfigSchema, { path: [], at, faults });
   const errors = Value.Errors(ConfigSchema, config);
-  faults.push(...byValue(errors).map((each) => schemaError(each, at)));
+  faults.push(...groupErrorsByValue(errors).map((each) => schemaError(each, at)));
   const wrong = errors.filter(({ keyword }) => keyword !== 'required').map(pathOf);
   return {
-    config: errors.length === 0 ? (config as ConfigFile) : withoutFaulty(config, wrong),
+    config: errors.length === 0 ? (config as ConfigFile) : removeInvalidValues(config, wrong),
     at,
     faults,
   };
@@ -48,7 +48,7 @@ export function readConfigFile(path: string): ReadConfig {
  * Removes invalid values. Missing required values become blank, so that the rest of their table can
  * be checked.
  */
-function withoutFaulty(config: unknown, wrong: readonly TomlPath[]): ConfigFile {
+function removeInvalidValues(config: unknown, wrong: readonly TomlPath[]): ConfigFile {
   for (const path of wrong) {
     const parents = path.slice(0, -1);
     const table = parents.reduce<unknown>((inner, key) => Object(inner)[key], config);
@@ -65,13 +65,13 @@ function withoutFaulty(config: unknown, wrong: readonly TomlPath[]): ConfigFile 
 const NO_MEMBER = { name: '', listen: '' };
 const NO_KEYSPACE = { number: -1, name: '' };
 
-function textOf(path: string): string {
+function readConfigText(path: string): string {
   try {
     return readTextFile(path).text;
   } catch (error) {
     if (hasCode(error, 'BAD_OPTION')) throw error;
     const why = `cannot read the configuration file ${path}: ${messageOf(error)}`;
-    throw new KvorumError('IO_ERROR', why, 'Check the path, and who may read it.', error);
+    throw new KvorumError('IO_ERROR', why, 'Check the path and its permissions.', error);
   }
 }
 
@@ -87,12 +87,12 @@ function parseToml(path: string, text: string): unknown {
   for (;;) {
     try {
       const parsed = parse(lines.join('\n'));
-      throwFaults(faults);
+      throwIfAny(faults);
       return parsed;
     } catch (error) {
       if (!(error instanceof TomlError)) throw error;
       faults.push(tomlError(path, text, error));
-      if (!KEY_AND_VALUE.test(lines[error.line - 1] ?? '')) throwFaults(faults);
+      if (!KEY_AND_VALUE.test(lines[error.line - 1] ?? '')) throwIfAny(faults);
       lines[error.line - 1] = '';
     }
   }
@@ -109,7 +109,7 @@ function pathOf({ instancePath }: SchemaError): TomlPath {
  * Groups schema errors by value, because a value with several allowed forms has one error per form.
  * A table's own error is dropped if there is an error inside the table.
  */
-function byValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]][] {
+function groupErrorsByValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]][] {
   const groups = new Map<string, [SchemaError, ...SchemaError[]]>();
   for (const error of errors) {
     const path = error.instancePath;
@@ -122,29 +122,32 @@ function byValue(errors: readonly SchemaError[]): [SchemaError, ...SchemaError[]
   return [...groups.values()];
 }
 
-function schemaError(forms: [SchemaError, ...SchemaError[]], at: Placed['at']): KvorumError {
+function schemaError(forms: [SchemaError, ...SchemaError[]], at: ValueLocation['at']): KvorumError {
   const path = pathOf(forms[0]);
-  const place = pathText(path);
+  const location = formatPath(path);
   const { requiredProperties, type } = forms[0].params as Readonly<Record<string, string[]>>;
   if (requiredProperties !== undefined) {
-    const why = `${place} of ${at(...path)} lacks ${requiredProperties.join(', ')}`;
+    const why = `${location} of ${at(...path)} is missing ${requiredProperties.join(', ')}`;
     return badOption(why, `Add it: ${requiredProperties[0]} = …`);
   }
   const isTable = String(type) === (path.length === 1 ? 'array' : 'object') && path.length <= 2;
   if (isTable && forms.length === 1) {
-    const fix = `Begin each of them with [[${path[0]}]], two brackets.`;
-    return badOption(`${path[0]} in ${at(...path)} is no list of tables`, fix);
+    const fix = `Begin each table with [[${path[0]}]], in double brackets.`;
+    return badOption(`${path[0]} in ${at(...path)} is not a list of tables`, fix);
   }
   // Numbers and booleans are accepted wherever a string is expected, so they are not listed
   // separately.
   const isText = forms.some(({ params }) => Object(params).type === 'string');
   const plain = forms.filter(({ params }) => !/number|boolean/.test(Object(params).type));
-  const must = (isText ? plain : forms).map(formText).join(', or ');
-  return badOption(`${place} in ${at(...path)} must be ${must}`, 'Correct the value in the file.');
+  const must = (isText ? plain : forms).map(describeForm).join(', or ');
+  return badOption(
+    `${location} in ${at(...path)} must be ${must}`,
+    'Correct the value in the file.',
+  );
 }
 
 const TYPE_TEXTS: Readonly<Record<string, string>> = {
-  string: 'a text in quotes',
+  string: 'a string in quotes',
   integer: 'a whole number',
   number: 'a number',
   boolean: 'true or false',
@@ -153,23 +156,23 @@ const TYPE_TEXTS: Readonly<Record<string, string>> = {
 };
 
 /** Describes the form that a value must have, to follow the words "must be". */
-function formText({ keyword, message, params }: SchemaError): string {
+function describeForm({ keyword, message, params }: SchemaError): string {
   const { allowedValues, type } = params as Readonly<Record<string, string[]>>;
   if (allowedValues !== undefined) return `one of: ${allowedValues.join(', ')}`;
-  if (keyword === 'minLength' || keyword === 'minItems') return 'longer than nothing';
+  if (keyword === 'minLength' || keyword === 'minItems') return 'non-empty';
   return TYPE_TEXTS[String(type)] ?? message.replace(/^must be /, '');
 }
 
 /** Formats a TOML path as `members[2].capacity`. */
-export function pathText(path: TomlPath): string {
-  return path.reduce<string>((place, key) => {
-    if (typeof key === 'number') return `${place}[${key}]`;
-    return place === '' ? key : `${place}.${key}`;
+export function formatPath(path: TomlPath): string {
+  return path.reduce<string>((location, key) => {
+    if (typeof key === 'number') return `${location}[${key}]`;
+    return location === '' ? key : `${location}.${key}`;
   }, '');
 }
 
 /** A value's path and its location in the file. */
-export interface Placed {
+export interface ValueLocation {
   readonly path: TomlPath;
   /** Returns the location for error messages: `kvorum.toml:12`. */
   readonly at: (...path: TomlPath) => string;
@@ -196,59 +199,63 @@ const NUMBER = /^\s*[+-]?\d+(\.\d+)?\s*$/;
  * fast-write, "3" to 3. Ambiguous values are left for the schema to reject. Unknown and repeated
  * keys, and names with invisible or misleading characters, are reported as errors.
  */
-export function fitted(value: unknown, schema: SchemaNode, place: Placed): unknown {
+export function normalizeValue(
+  value: unknown,
+  schema: SchemaNode,
+  location: ValueLocation,
+): unknown {
   if (Array.isArray(value)) {
     const { items } = schema;
     if (items === undefined) return value;
-    return value.map((each, index) => fitted(each, items, below(place, index)));
+    return value.map((each, index) => normalizeValue(each, items, childLocation(location, index)));
   }
-  if (typeof value === 'string') return fittedText(value, schema, place);
+  if (typeof value === 'string') return normalizeString(value, schema, location);
   // The number is validated as a string, so that the error for `ttl = 30` says that the unit is
   // missing.
   if (typeof value === 'number' && schema.type === 'string') return String(value);
   if (typeof value !== 'object' || value === null) return value;
   if (schema.anyOf !== undefined) {
     const table = schema.anyOf.find((each: SchemaNode) => each.type === 'object');
-    return table === undefined ? value : fitted(value, table, place);
+    return table === undefined ? value : normalizeValue(value, table, location);
   }
-  if (schema.properties !== undefined) return fittedTable(value, schema.properties, place);
+  if (schema.properties !== undefined) return normalizeTable(value, schema.properties, location);
   const [each] = Object.values(schema.patternProperties ?? {});
   if (each === undefined) return value;
   const entries = Object.entries(value).map(([name, inner]) => {
-    const own = below(place, name);
-    const from = `${name} in ${place.at(...own.path)}`;
-    return [nameFrom({ value: name, from }), fitted(inner, each, own)];
+    const own = childLocation(location, name);
+    const from = `${name} in ${location.at(...own.path)}`;
+    return [parseName({ value: name, from }), normalizeValue(inner, each, own)];
   });
   return Object.fromEntries(entries);
 }
 
-function fittedTable(value: object, properties: object, place: Placed): object {
-  const fit = new Map<string, unknown>();
+function normalizeTable(value: object, properties: object, location: ValueLocation): object {
+  const normalized = new Map<string, unknown>();
   const known = Object.entries(properties);
   for (const [key, inner] of Object.entries(value)) {
-    const own = below(place, key);
+    const own = childLocation(location, key);
     const [name, schema] = known.find(([each]) => isSameKey(each, key)) ?? [];
     if (name === undefined) {
-      place.faults.push(unknownKey(key, inner, { known: Object.keys(properties), ...own }));
-    } else if (fit.has(name)) {
-      const why = `${place.at(...own.path)}: ${name} is given twice, once as ${key}`;
-      place.faults.push(badOption(why, 'Keep one of the two.'));
+      location.faults.push(unknownKey(key, inner, { known: Object.keys(properties), ...own }));
+    } else if (normalized.has(name)) {
+      const why = `${location.at(...own.path)}: ${name} is given twice, once as ${key}`;
+      location.faults.push(badOption(why, 'Keep one of the two.'));
     } else {
-      fit.set(name, inner);
+      normalized.set(name, inner);
       try {
-        fit.set(name, fitted(inner, schema, own));
+        normalized.set(name, normalizeValue(inner, schema, own));
       } catch (error) {
-        place.faults.push(...faultsIn(error));
+        location.faults.push(...unwrapErrors(error));
       }
     }
   }
-  return Object.fromEntries(fit);
+  return Object.fromEntries(normalized);
 }
 
-function fittedText(value: string, schema: SchemaNode, { path, at }: Placed): unknown {
+function normalizeString(value: string, schema: SchemaNode, { path, at }: ValueLocation): unknown {
   const setting = { value, from: `${path.at(-1)} in ${at(...path)}` };
-  if (schema.holds === 'name') return nameFrom(setting);
-  if (schema.holds === 'path') return pathFrom(setting);
+  if (schema.holds === 'name') return parseName(setting);
+  if (schema.holds === 'path') return parsePath(setting);
   const forms: readonly SchemaNode[] = schema.anyOf ?? [schema];
   if (forms.some(({ type }) => type === 'string')) return value;
   for (const form of forms) {
@@ -259,12 +266,12 @@ function fittedText(value: string, schema: SchemaNode, { path, at }: Placed): un
   return value;
 }
 
-interface UnknownKey extends Placed {
+interface UnknownKey extends ValueLocation {
   readonly known: readonly string[];
 }
 
 function unknownKey(key: string, value: unknown, { path, at, known }: UnknownKey): KvorumError {
-  const why = `unknown key "${pathText(path)}" in ${at(...path)}`;
+  const why = `unknown key "${formatPath(path)}" in ${at(...path)}`;
   const setting = NODE_SETTINGS.find((name) => isSameKey(name, key));
   if (setting !== undefined) {
     const fix = `${setting} is a setting of the node: write it above the first [[table]].`;
@@ -276,20 +283,20 @@ function unknownKey(key: string, value: unknown, { path, at, known }: UnknownKey
   });
   // `name` and `listen` are member keys, but at the top level they are probably meant for this
   // node.
-  if (list !== undefined && settingMeant(key) === undefined) {
+  if (list !== undefined && suggestSetting(key) === undefined) {
     return badOption(why, `${key} is a key of ${list}: write it below a line [[${list}]].`);
   }
   if (path.length > 1) return badOption(why, didYouMean(key, known));
   const advice = adviseOnRedisSetting(key);
   if (advice !== undefined) return badOption(why, advice);
-  const meant = settingMeant(key) ?? nearestName(key, known);
+  const meant = suggestSetting(key) ?? nearestName(key, known);
   if (meant !== undefined) return badOption(why, `Did you mean ${meant}?`);
   if (typeof value !== 'object') return badOption(why, 'kvorum start --help lists all settings.');
-  const fix = `Settings of the node stand above all tables: leave the line [${key}] out.`;
+  const fix = `Node settings belong above all tables: remove the line [${key}].`;
   return badOption(why, fix);
 }
 
-function below({ path, ...file }: Placed, key: string | number): Placed {
+function childLocation({ path, ...file }: ValueLocation, key: string | number): ValueLocation {
   return { path: [...path, key], ...file };
 }
 
@@ -304,10 +311,10 @@ const NO_EQUALS = /^\s*([a-z][\w-]*)(?:\s*:\s*|\s+(?![\s=]))(.*?)\s*$/i;
  * line, the problem and the corrected line.
  */
 export function tomlError(path: string, text: string, error: unknown) {
-  const [said = ''] = messageOf(error).split('\n');
+  const [parserMessage = ''] = messageOf(error).split('\n');
   const { line = 0, column = 0 } = error as { readonly line?: number; readonly column?: number };
   const content = text.split('\n')[line - 1] ?? '';
-  const { why = said, fix } = causeOf(content, column - 1, said);
+  const { why = parserMessage, fix } = diagnoseLine(content, column - 1, parserMessage);
   return badOption(`${path} is not TOML, line ${line}: ${why}`, fix, error);
 }
 
@@ -317,10 +324,10 @@ interface Cause {
   readonly fix: string;
 }
 
-function causeOf(line: string, index: number, said: string): Cause {
+function diagnoseLine(line: string, index: number, parserMessage: string): Cause {
   if (/^\s*```/.test(line)) {
-    const fix = 'Remove the line: it is of the page that the text was copied from.';
-    return { why: 'a fence of Markdown', fix };
+    const fix = 'Remove the line: it was copied from a Markdown page.';
+    return { why: 'a Markdown code fence', fix };
   }
   const character = String.fromCodePoint(line.codePointAt(index) ?? 0);
   if (QUOTES.test(character)) {
@@ -329,42 +336,47 @@ function causeOf(line: string, index: number, said: string): Cause {
   }
   if (character > '~') {
     const why = `column ${index + 1} has ${characterName(character)}`;
-    return { why, fix: 'Type that place anew, with ordinary spaces and straight quotes.' };
+    return { why, fix: 'Retype that part with ordinary spaces and straight quotes.' };
   }
-  if (/redefin/.test(said)) {
-    const fix = 'Keep one of them. Each member and each keyspace begins with [[…]], two brackets.';
-    return { why: 'it stands in the file twice', fix };
+  if (/redefin/.test(parserMessage)) {
+    const fix =
+      'Keep only one definition. Each member and each keyspace begins with [[…]], in double ' +
+      'brackets.';
+    return { why: 'it is defined twice', fix };
   }
-  if (/control characters/.test(said)) {
-    return { why: 'a quote is not closed', fix: 'End the text with the quote that begins it.' };
+  if (/control characters/.test(parserMessage)) {
+    return { why: 'a quote is not closed', fix: 'Close the string with the same kind of quote.' };
   }
-  if (/escape/.test(said)) {
-    return { why: 'a backslash in "…"', fix: "Write paths with it in single quotes: 'C:\\data'." };
+  if (/escape/.test(parserMessage)) {
+    return {
+      why: 'a backslash in "…"',
+      fix: "Put paths with backslashes in single quotes: 'C:\\data'.",
+    };
   }
   if (/^\s*(;|\/\/)/.test(line)) {
-    return { why: 'a comment begins with #', fix: 'Write # before it.' };
+    return { why: 'comments must begin with #', fix: 'Write # before it.' };
   }
   if (/^\s*\{/.test(line)) {
-    const fix = 'Write one setting a line, without braces: node-id = "n1"';
+    const fix = 'Write one setting per line, without braces: node-id = "n1"';
     return { why: 'it looks like JSON', fix };
   }
-  if (/,\s*$/.test(line) && /end-of-line/.test(said)) {
-    return { why: 'a comma ends the line', fix: 'Leave it out.' };
+  if (/,\s*$/.test(line) && /end-of-line/.test(parserMessage)) {
+    return { why: 'a comma ends the line', fix: 'Remove the comma.' };
   }
   const [, key, value = ''] = BARE_VALUE.exec(line) ?? [];
   if (key !== undefined) {
-    return { why: 'text stands in quotes', fix: `Write ${key} = ${valueText(value)}` };
+    return { why: 'strings must be quoted', fix: `Write ${key} = ${formatTomlValue(value)}` };
   }
   const [, name, after = ''] = NO_EQUALS.exec(line) ?? [];
   if (name !== undefined) {
-    const fix = `Write ${name} = ${after === '' ? '…' : valueText(after)}`;
-    return { why: '"=" stands between name and value', fix };
+    const fix = `Write ${name} = ${after === '' ? '…' : formatTomlValue(after)}`;
+    return { why: 'name and value must be separated by "="', fix };
   }
-  return { fix: 'Correct the line; text stands in quotes, tables in [[two brackets]].' };
+  return { fix: 'Correct the line: strings need quotes, and tables [[double brackets]].' };
 }
 
 /** Formats a value as TOML, adding quotes if needed. */
-function valueText(value: string): string {
+function formatTomlValue(value: string): string {
   if (/^(true|false)$/i.test(value)) return value.toLowerCase();
   return /^["'[{]|^[+-]?\d+(\.\d+)?$/.test(value) ? value : `"${value}"`;
 }

@@ -9,10 +9,10 @@ import { readNodeConfig } from './node-config.ts';
 const THREE = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002,n3=127.0.0.1:7003';
 const JOIN = { nodeId: 'n4', join: '127.0.0.1:7001, 127.0.0.1:8002' };
 
-async function refused(flags: object, says: RegExp): Promise<void> {
+async function assertRejected(flags: object, expected: RegExp): Promise<void> {
   await rejects(readNodeConfig({ ...flags }, {}), (error) => {
     ok(hasCode(error, 'BAD_OPTION'), String(error));
-    match(`${error.message}\n${error.fix}`, says);
+    match(`${error.message}\n${error.fix}`, expected);
     return true;
   });
 }
@@ -54,7 +54,7 @@ test('a joining node advertises the address at which other nodes reach it', asyn
     [member.clientAddress, member.httpAddress, member.peerAddress],
     ['n4.example.org:7004', 'n4.example.org:8100', 'n4.example.org:9004'],
   );
-  await refused(everywhere, /cannot reach this one at 0\.0\.0\.0:7004[\s\S]*--advertise/);
+  await assertRejected(everywhere, /cannot reach this one at 0\.0\.0\.0:7004[\s\S]*--advertise/);
 });
 
 test('listed nodes and later joiners may share the same settings', async () => {
@@ -65,23 +65,35 @@ test('listed nodes and later joiners may share the same settings', async () => {
     equal(config.isListed, isListed);
     equal(config.member.clientAddress, `${nodeId}.kv:7001`);
   }
-  await refused({ ...all, nodeId: 'kv-1', advertise: 'kv-2.kv' }, /--advertise would be known/);
+  await assertRejected(
+    { ...all, nodeId: 'kv-1', advertise: 'kv-2.kv' },
+    /--advertise would be known/,
+  );
   const placed = { ...all, cluster: 'kv-0=kv-0.kv:7001@dc1/a,kv-1=kv-1.kv:7001@dc1/b' };
   for (const nodeId of ['kv-0', 'kv-7']) {
     const config = await readNodeConfig(
       { ...placed, nodeId, advertise: `${nodeId}.kv`, rack: 'a' },
       {},
     );
-    equal(config.member.rack, 'a', 'of the list, or its own');
+    equal(config.member.rack, 'a', 'the rack comes from the list or from the flag');
   }
-  await refused({ ...placed, nodeId: 'kv-1', rack: 'a' }, /--rack would be known/);
+  await assertRejected({ ...placed, nodeId: 'kv-1', rack: 'a' }, /--rack would be known/);
 });
 
 test('contradictory or incomplete join settings are rejected', async () => {
-  await refused({ join: '127.0.0.1:7001' }, /--join: .* a name of its own[\s\S]*--node-id/);
-  await refused({ ...JOIN, join: '127.0.0.1' }, /--join: "127\.0\.0\.1" is not an address/);
-  await refused({ advertise: 'n1.example.org' }, /--advertise is for nodes that join/);
-  await refused({ ...JOIN, advertise: 'n4.example.org:7001' }, /with a port\nWrite n4.* alone/);
-  await refused({ ...JOIN, nodeId: 'n2', cluster: THREE, rack: 'b' }, /--rack would be known/);
-  await refused({ nodeId: 'n4', cluster: THREE }, /not in the list[\s\S]*starts with --join/);
+  await assertRejected({ join: '127.0.0.1:7001' }, /--join: .* a unique name[\s\S]*--node-id/);
+  await assertRejected({ ...JOIN, join: '127.0.0.1' }, /--join: "127\.0\.0\.1" is not an address/);
+  await assertRejected({ advertise: 'n1.example.org' }, /--advertise requires --join/);
+  await assertRejected(
+    { ...JOIN, advertise: 'n4.example.org:7001' },
+    /with a port\nWrite n4.* alone/,
+  );
+  await assertRejected(
+    { ...JOIN, nodeId: 'n2', cluster: THREE, rack: 'b' },
+    /--rack would be known/,
+  );
+  await assertRejected(
+    { nodeId: 'n4', cluster: THREE },
+    /not in the list[\s\S]*starts with --join/,
+  );
 });

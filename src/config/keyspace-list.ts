@@ -55,12 +55,15 @@ export interface KeyspaceSource {
 }
 
 /** Builds all keyspaces, ordered by number. Throws BAD_OPTION. */
-export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSource): Keyspace[] {
+export function parseKeyspaces(
+  tables: readonly KeyspaceTable[],
+  source: KeyspaceSource,
+): Keyspace[] {
   const { path, at } = source;
   const keyspaces = eachOf(tables, (table, index) => {
-    return keyspaceOf(table, path, (key) => {
-      const place = key === undefined ? at('keyspaces', index) : at('keyspaces', index, key);
-      return `${place}: keyspace "${table.name}"`;
+    return parseKeyspace(table, path, (key) => {
+      const location = key === undefined ? at('keyspaces', index) : at('keyspaces', index, key);
+      return `${location}: keyspace "${table.name}"`;
     });
   });
   const first = keyspaces.find(({ number }) => number === 0);
@@ -69,9 +72,12 @@ export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSo
   const names = new Set<string>();
   for (const [index, { number, name }] of keyspaces.entries()) {
     if (numbers.has(number) || names.has(name)) {
-      const place = at('keyspaces', Math.min(index, tables.length - 1));
-      const why = `${place}: keyspace ${number} ("${name}") repeats a number or a name`;
-      throw badOption(why, 'Give each keyspace its own; number 0 named "default" exists always.');
+      const location = at('keyspaces', Math.min(index, tables.length - 1));
+      const why = `${location}: keyspace ${number} ("${name}") repeats a number or a name`;
+      throw badOption(
+        why,
+        'Give each keyspace a unique number and name; number 0, named "default", always exists.',
+      );
     }
     numbers.add(number);
     names.add(name);
@@ -80,12 +86,12 @@ export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSo
   for (const table of BUILT_IN) {
     if (numbers.has(table.number) || names.has(table.name)) continue;
     keyspaces.push(
-      keyspaceOf({ ...table, n: copies, r, w }, path, () => `keyspace "${table.name}"`),
+      parseKeyspace({ ...table, n: copies, r, w }, path, () => `keyspace "${table.name}"`),
     );
     numbers.add(table.number);
   }
-  const usual = { number: 0, name: 'database', n: copies, r, w };
-  const database = keyspaceOf(usual, path, () => 'databases that no table defines');
+  const defaults = { number: 0, name: 'database', n: copies, r, w };
+  const database = parseKeyspace(defaults, path, () => 'databases that no table defines');
   for (let number = 1 as KeyspaceNumber; number < DATABASES; number++) {
     if (!numbers.has(number)) keyspaces.push({ ...database, number, name: String(number) });
   }
@@ -95,7 +101,7 @@ export function keyspacesOf(tables: readonly KeyspaceTable[], source: KeyspaceSo
 /** Returns the name and location of a keyspace, or of one of its keys, for error messages. */
 type Where = (key?: keyof KeyspaceTable) => string;
 
-function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace {
+function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspace {
   const { number, ttl } = table;
   const {
     copies,
@@ -105,13 +111,13 @@ function keyspaceOf(table: KeyspaceTable, path: string, where: Where): Keyspace 
     ...others
   } = allOf({
     name: () => keyspaceName(table.name, where),
-    copies: () => copiesOf(table, where),
-    conflicts: () => conflictsOf(table, where, path),
+    copies: () => parseReplication(table, where),
+    conflicts: () => parseConflictRule(table, where, path),
     ttlMs: () => {
       const isNever = ttl === undefined || ttl.toLowerCase() === 'never';
       return isNever ? 0 : durationMs(ttl, `${where('ttl')}: ttl`);
     },
-    limits: () => limitsOf(table, copiesOf(table, where).n, where),
+    limits: () => parseLimits(table, parseReplication(table, where).n, where),
     sizeLimit: () => sizeLimitOf(table, where),
     consistency: () => refuseForLinearizable(table, where),
   });
@@ -143,7 +149,7 @@ function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
   eachOf(keys, (key) => {
     if (weaker[key] === undefined) return;
     const why = `${where(key)} has ${key} = "${weaker[key]}" and consistency = "linearizable"`;
-    throw badOption(why, `Leave ${key} out: most copies must agree, durably, on every request.`);
+    throw badOption(why, `Remove ${key}: every request needs a durable majority of the replicas.`);
   });
 }
 
@@ -169,17 +175,20 @@ function sizeLimitOf(table: KeyspaceTable, where: Where): SizeLimit | undefined 
 function keyspaceName(name: string, where: Where): string {
   if (NAME.test(name)) return name;
   const fix = 'Begin with a letter; then letters, digits, "-", "_" and ".", at most 64.';
-  throw badOption(`${where('name')} cannot be called so`, fix);
+  throw badOption(`${where('name')} has an invalid name`, fix);
 }
 
-function copiesOf(table: KeyspaceTable, where: Where): Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'> {
+function parseReplication(
+  table: KeyspaceTable,
+  where: Where,
+): Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'> {
   const { n = DEFAULT_KEYSPACE.n } = table;
   const copies = typeof n === 'number' ? undefined : n;
-  const usual = PRESETS[table.preset ?? 'quorum'](typeof n === 'number' ? n : sumOf(n));
-  const levels = { n: usual.n, r: table.r ?? usual.r, w: table.w ?? usual.w };
+  const defaults = PRESETS[table.preset ?? 'quorum'](typeof n === 'number' ? n : sumOf(n));
+  const levels = { n: defaults.n, r: table.r ?? defaults.r, w: table.w ?? defaults.w };
   if (levels.n < 1 || levels.n > COPIES_MAX) {
     const why = `${where('n')} has ${levels.n} copies in all its data centers together`;
-    throw badOption(why, `Ask for 1 to ${COPIES_MAX}: more copies serve nobody.`);
+    throw badOption(why, `Configure 1 to ${COPIES_MAX} replicas.`);
   }
   eachOf(['r', 'w'] as const, (letter) => {
     const level = levels[letter];
@@ -194,7 +203,7 @@ function sumOf(copies: Copies): number {
   return Object.values(copies).reduce((sum, count) => sum + count, 0);
 }
 
-function limitsOf(table: KeyspaceTable, n: number, where: Where): ObjectLimits {
+function parseLimits(table: KeyspaceTable, n: number, where: Where): ObjectLimits {
   const { limits } = DEFAULT_KEYSPACE;
   const siblingsMax = table['siblings-max'] ?? limits.siblingsMax;
   const siblingsWarned = table['siblings-warned'] ?? Math.min(limits.siblingsWarned, siblingsMax);
@@ -207,22 +216,23 @@ function limitsOf(table: KeyspaceTable, n: number, where: Where): ObjectLimits {
   }
   const isLatest = table.merge === undefined && (table['conflict-rule'] ?? 'latest') === 'latest';
   const writers = isLatest ? 1 : n;
-  const mostForEach = Math.floor(OBJECT_BYTES_OF_ALL_COPIES / writers);
-  const objectBytesMost = Math.max(OBJECT_BYTES_MIN, mostForEach);
+  const bytesPerWriter = Math.floor(OBJECT_BYTES_OF_ALL_COPIES / writers);
+  const objectBytesLimit = Math.max(OBJECT_BYTES_MIN, bytesPerWriter);
   const size = table['object-max'];
   const objectBytesMax =
     size === undefined
-      ? Math.min(limits.objectBytesMax, objectBytesMost)
+      ? Math.min(limits.objectBytesMax, objectBytesLimit)
       : byteSize({ value: size, from: `${where('object-max')}: object-max` }, OBJECT_BYTES_MIN);
-  if (objectBytesMax > objectBytesMost) {
-    const why = `${where('object-max')}: object-max is ${size}, more than ${objectBytesMost} bytes`;
-    throw badOption(why, `Give ${Math.floor(objectBytesMost / MIB)}mb at most.`);
+  if (objectBytesMax > objectBytesLimit) {
+    const why =
+      `${where('object-max')}: object-max is ${size}, more than ` + `${objectBytesLimit} bytes`;
+    throw badOption(why, `Give ${Math.floor(objectBytesLimit / MIB)}mb at most.`);
   }
   return { siblingsWarned, siblingsMax, objectBytesMax };
 }
 
 /**
- * What a keyspace does with siblings. `merge = "set-union"` names a built-in function, and `merge =
+ * How a keyspace resolves siblings. `merge = "set-union"` names a built-in function, and `merge =
  * "./cart-merge.ts"` a module relative to the configuration file.
  */
 export interface Conflicts {
@@ -240,7 +250,7 @@ const MODULE = /[\\/]|\.[cm]?[jt]s$/;
 /**
  * Parses the conflict rule of a keyspace. Module paths are relative to `file`. Throws BAD_OPTION.
  */
-export function conflictsOf(
+export function parseConflictRule(
   table: KeyspaceTable,
   where: (key: keyof KeyspaceTable) => string,
   file: string,
@@ -255,29 +265,31 @@ export function conflictsOf(
     throw badOption(`${where(key)} has ${key} = "${table[key]}" but no merge function`, fix);
   }
   if (rule !== undefined && rule !== 'merge') {
-    const fix = 'Leave conflict-rule out: merge implies it.';
+    const fix = 'Remove conflict-rule: merge implies it.';
     throw badOption(`${where('merge')} has merge = "${name}" and conflict-rule = "${rule}"`, fix);
   }
-  const merge = ruleOf(name, where('merge'), file);
+  const merge = resolveMergeRule(name, where('merge'), file);
   const limit = table['merge-limit'];
   if (limit === undefined) return { conflictRule: 'merge', merge };
-  const limitMs = limitMsIn(limit, where('merge-limit'));
+  const limitMs = parseMergeLimit(limit, where('merge-limit'));
   return { conflictRule: 'merge', merge: { ...merge, limitMs } };
 }
 
 /** Resolves a merge rule. `name` is a built-in function, or a module path relative to `file`. */
-export function ruleOf(name: string, where: string, file: string): MergeRule {
+export function resolveMergeRule(name: string, where: string, file: string): MergeRule {
   const limitMs = LIMIT_MS_DEFAULT;
   if (MODULE.test(name)) {
     return { name, module: pathToFileURL(resolve(dirname(file), name)).href, limitMs };
   }
   const builtIn = Object.keys(BUILT_IN_FUNCTIONS).find((each) => isSameKey(each, name));
   if (builtIn !== undefined) return { name: builtIn, module: undefined, limitMs };
-  const fix = `${didYouMean(name, Object.keys(BUILT_IN_FUNCTIONS))} A module begins with "./".`;
+  const fix =
+    `${didYouMean(name, Object.keys(BUILT_IN_FUNCTIONS))} The path of a module begins ` +
+    'with "./".';
   throw badOption(`${where}: there is no merge function "${name}"`, fix);
 }
 
-function limitMsIn(limit: string, where: string): number {
+function parseMergeLimit(limit: string, where: string): number {
   const ms = durationMs(limit, `${where}: merge-limit`);
   if (ms <= LIMIT_MS_MAX) return ms;
   const fix = `Give ${LIMIT_MS_MAX}ms at most: clients wait for it.`;

@@ -19,7 +19,7 @@ import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { badOption } from './bad-option.ts';
 import { allOf, eachOf } from './config-errors.ts';
 import type { MemberTable } from './config-schema.ts';
-import { addressWithPort, nameFrom, type Setting } from './node-setting.ts';
+import { addressWithPort, parseName, type Setting } from './node-setting.ts';
 
 /**
  * Default offset of the HTTP port from the client port. The peer port's offset is twice as large.
@@ -40,9 +40,14 @@ export function parseClusterFlag({ value, from }: Setting): MemberTable[] {
   const parts = value.split(',').filter((part, index) => index === 0 || part.trim() !== '');
   return parts.map((part) => {
     const [, name, listen, dc, rack] = MEMBER.exec(part.trim()) ?? [];
-    const placeIn = (place?: string) => place && nameFrom({ value: place.trim(), from });
+    const parseLocation = (place?: string) => place && parseName({ value: place.trim(), from });
     if (name && listen) {
-      return { name: name.trim(), ...portsOf(listen), dc: placeIn(dc), rack: placeIn(rack) };
+      return {
+        name: name.trim(),
+        ...parsePorts(listen),
+        dc: parseLocation(dc),
+        rack: parseLocation(rack),
+      };
     }
     const fix =
       'Write name=host:port for each node, with commas between: n1=127.0.0.1:7001,… ' +
@@ -51,7 +56,7 @@ export function parseClusterFlag({ value, from }: Setting): MemberTable[] {
   });
 }
 
-function portsOf(listen: string): Pick<MemberTable, 'listen' | 'http' | 'peer'> {
+function parsePorts(listen: string): Pick<MemberTable, 'listen' | 'http' | 'peer'> {
   const [, host, client, http, peer] = PORTS.exec(listen) ?? [];
   if (host === undefined) return { listen };
   return { listen: `${host}:${client}`, http: `${host}:${http}`, peer: `${host}:${peer}` };
@@ -64,16 +69,16 @@ export interface MemberTables {
 }
 
 /** Parses the member tables. Throws BAD_OPTION for a malformed, duplicate or invalid member. */
-export function membersOf({ tables, at }: MemberTables, clusterName: string): ClusterMember[] {
+export function parseMembers({ tables, at }: MemberTables, clusterName: string): ClusterMember[] {
   const members = eachOf(tables, (table, index) => {
-    return memberOf(table, clusterName, (...key) => at(index, ...key));
+    return parseMember(table, clusterName, (...key) => at(index, ...key));
   });
   const names = new Set<string>();
   const uses = new Map<Address, string>();
   for (const [index, { name, clientAddress, httpAddress, peerAddress }] of members.entries()) {
     if (names.has(name)) {
       const why = `${at(index, 'name')}: the name ${name} is given twice`;
-      throw badOption(why, 'Give every node a name of its own.');
+      throw badOption(why, 'Give every node a unique name.');
     }
     names.add(name);
     const claims = { listen: clientAddress, http: httpAddress, peer: peerAddress };
@@ -82,7 +87,7 @@ export function membersOf({ tables, at }: MemberTables, clusterName: string): Cl
       const other = uses.get(address);
       if (other !== undefined) {
         const why = `the address ${address} is given twice, to ${other} and to ${use}`;
-        throw badOption(`${at(index, key)}: ${why}`, 'Give every node three ports of its own.');
+        throw badOption(`${at(index, key)}: ${why}`, 'Give every node three distinct ports.');
       }
       uses.set(address, use);
     }
@@ -93,9 +98,9 @@ export function membersOf({ tables, at }: MemberTables, clusterName: string): Cl
 const ADDRESS_USES = { listen: 'for Redis clients', http: 'for HTTP', peer: 'for other nodes' };
 
 /** The default cluster name. */
-export const USUAL_NAME = 'kvorum';
+export const DEFAULT_CLUSTER_NAME = 'kvorum';
 /** The name of the cluster that `kvorum dev` starts. */
-export const DEV_NAME = 'dev';
+export const DEV_CLUSTER_NAME = 'dev';
 
 export function nodeIdOf(clusterName: string, name: string): NodeId {
   return asNodeId(digest(['node', clusterName, name]).slice(0, 40));
@@ -105,23 +110,23 @@ export function clusterIdOf(
   clusterName: string,
   { members, keyspaces }: Pick<Topology, 'members' | 'keyspaces'>,
 ): ClusterId {
-  const places = members
+  const locations = members
     .map(({ name, host, rack, dataCenter, capacity }) => [name, host, rack, dataCenter, capacity])
     .sort(([a], [b]) => ((a as string) < (b as string) ? -1 : 1));
   const placed = keyspaces.map(({ number, n, copies }) => [number, copies ?? n] as const);
-  const usual = JSON.stringify(placed.find(([number]) => number === 0)?.[1]);
+  const defaultPlacement = JSON.stringify(placed.find(([number]) => number === 0)?.[1]);
   // Keyspaces with the same placement as the default keyspace do not affect the id, because adding
   // or removing them moves no key.
   const copies = placed
-    .filter(([number, count]) => number === 0 || JSON.stringify(count) !== usual)
+    .filter(([number, count]) => number === 0 || JSON.stringify(count) !== defaultPlacement)
     .sort(([a], [b]) => a - b);
-  return asClusterId(digest(['cluster', clusterName, places, copies]).slice(0, 32));
+  return asClusterId(digest(['cluster', clusterName, locations, copies]).slice(0, 32));
 }
 
 /** Returns the location of a member or of one of its keys, for error messages. */
-type At = (...key: readonly (keyof MemberTable)[]) => string;
+type LocationOf = (...key: readonly (keyof MemberTable)[]) => string;
 
-function memberOf(table: MemberTable, clusterName: string, at: At): ClusterMember {
+function parseMember(table: MemberTable, clusterName: string, at: LocationOf): ClusterMember {
   const { name, host = name, rack = 'rack1', dc = 'dc1', capacity = 1 } = table;
   const from = `${at('listen')}: the address of ${name}`;
   const clientAddress = () => addressWithPort({ value: table.listen, from });
@@ -137,7 +142,7 @@ function memberOf(table: MemberTable, clusterName: string, at: At): ClusterMembe
   };
 }
 
-function nodeName(name: string, at: At): string {
+function nodeName(name: string, at: LocationOf): string {
   if (NAME.test(name)) return name;
   const fix = 'Use letters, digits, "-", "_" and ".", at most 64.';
   throw badOption(`${at('name')}: "${name}" cannot be the name of a node`, fix);
@@ -151,7 +156,7 @@ function serverAddress(
   client: () => Address,
   table: MemberTable,
   key: 'http' | 'peer',
-  at: At,
+  at: LocationOf,
 ): Address {
   const value = table[key];
   const { name } = table;

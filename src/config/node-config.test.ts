@@ -5,8 +5,13 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { hasCode } from '../base/errors.ts';
-import { isPlainDatabase, type Keyspace, keyspaceCalled } from '../protocol/keyspace.ts';
-import { memoryAvailable, memoryWithin, type NodeConfig, readNodeConfig } from './node-config.ts';
+import { findKeyspace, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
+import {
+  defaultMemoryFor,
+  memoryAvailable,
+  type NodeConfig,
+  readNodeConfig,
+} from './node-config.ts';
 
 const THREE = 'n1=127.0.0.1:7001, n2=127.0.0.1:7002,n3=127.0.0.1:7003';
 
@@ -24,10 +29,10 @@ function members({ topology }: NodeConfig): string[] {
   });
 }
 
-async function refused(flags: object, says: RegExp, environment = {}): Promise<void> {
+async function assertRejected(flags: object, expected: RegExp, environment = {}): Promise<void> {
   await rejects(readNodeConfig({ ...flags }, environment), (error) => {
     ok(hasCode(error, 'BAD_OPTION'), String(error));
-    match(`${error.message}\n${error.fix}`, says);
+    match(`${error.message}\n${error.fix}`, expected);
     return true;
   });
 }
@@ -46,7 +51,7 @@ test('without any setting: one node on loopback', async () => {
   equal(config.redirect, 'auto');
   equal(config.logLevel, 'info');
   equal(config.gossip, 'lan');
-  deepEqual(config.storage, { memoryBytes: memoryWithin(memoryAvailable()) });
+  deepEqual(config.storage, { memoryBytes: defaultMemoryFor(memoryAvailable()) });
   deepEqual(
     named(config).map(({ number, name, n, r, w, conflictRule, durability, ttlMs }) =>
       [number, name, n, r, w, conflictRule, durability, ttlMs].join(' '),
@@ -191,8 +196,8 @@ test('databases 1 to 15 exist as in Redis, and move no key', async (t) => {
     usual.keyspaces.map(({ number }) => number),
     Array.from({ length: 16 }, (_, number) => number),
   );
-  const { number, name, ...two } = keyspaceCalled(usual.keyspaces, '2');
-  const { number: zero, name: called, ...first } = keyspaceCalled(usual.keyspaces, 'default');
+  const { number, name, ...two } = findKeyspace(usual.keyspaces, '2');
+  const { number: zero, name: called, ...first } = findKeyspace(usual.keyspaces, 'default');
   deepEqual(
     [zero, called, number, name, two],
     [0, 'default', 2, '2', { ...first, copies: undefined }],
@@ -201,7 +206,7 @@ test('databases 1 to 15 exist as in Redis, and move no key', async (t) => {
   // Databases inherit the placement of the default keyspace, but not its TTL or conflict rule.
   const five = 'number = 0\nname = "default"\nn = 5\nttl = "1d"\nconflict-rule = "siblings"';
   const { keyspaces } = await configWith(`[[keyspaces]]\n${five}`);
-  const { n, r, w, ttlMs, conflictRule } = keyspaceCalled(keyspaces, '15');
+  const { n, r, w, ttlMs, conflictRule } = findKeyspace(keyspaces, '15');
   deepEqual([n, r, w, ttlMs, conflictRule], [5, 3, 3, 0, 'latest']);
 
   // If a file uses a built-in keyspace's name for another number, the original number becomes an
@@ -210,11 +215,11 @@ test('databases 1 to 15 exist as in Redis, and move no key', async (t) => {
     '[[keyspaces]]\nnumber = 3\nname = "carts"\n[[keyspaces]]\nnumber = 20\nname = "siblings"',
   );
   deepEqual(
-    [1, 3, 15, 20].map((number) => keyspaceCalled(own.keyspaces, String(number)).name),
+    [1, 3, 15, 20].map((number) => findKeyspace(own.keyspaces, String(number)).name),
     ['1', 'carts', '15', 'siblings'],
   );
   equal(own.clusterId, usual.clusterId);
-  throws(() => keyspaceCalled(own.keyspaces, '16'), {
+  throws(() => findKeyspace(own.keyspaces, '16'), {
     fix: 'There are: default (0), carts (3), siblings (20), and the databases up to 15.',
   });
 });
@@ -293,9 +298,9 @@ test('[[keyspaces]]: durability, default TTL and limits', async (t) => {
     `,
   );
   const { keyspaces } = (await readNodeConfig({ config }, {})).topology;
-  const { durability, ttlMs, limits } = keyspaceCalled(keyspaces, '7');
+  const { durability, ttlMs, limits } = findKeyspace(keyspaces, '7');
   deepEqual([durability, ttlMs], ['interval', 1_800_000]);
-  equal(keyspaceCalled(keyspaces, 'profiles').ttlMs, 0);
+  equal(findKeyspace(keyspaces, 'profiles').ttlMs, 0);
   deepEqual(limits, { siblingsWarned: 10, siblingsMax: 10, objectBytesMax: 2 * 1024 ** 2 });
 });
 
@@ -327,7 +332,7 @@ test('[[keyspaces]]: a merge function by its name, or by its path beside the fil
 
 test('an invalid keyspace is rejected with the reason', async (t) => {
   const cases = [
-    ['name = "7"', /cannot be called so/],
+    ['name = "7"', /has an invalid name/],
     ['n = 2\nr = 3', /r = 3 but n = 2/],
     ['n = 2\nw = 3', /w = 3 but n = 2/],
     ['n = { east = 1, west = 1 }\nw = 3', /w = 3 but n = 2/],
@@ -379,7 +384,7 @@ test('the cluster id depends only on what determines key placement', async (t) =
   equal(
     await idOf({ config: await fileWith(t, five) }),
     await idOf({ config: await fileWith(t, `${five}${asFive}`) }),
-    'keyspaces that come with every node lie as the default one does',
+    'built-in keyspaces have the default placement',
   );
   equal(
     await idOf({ config: await fileWith(t, `${five}r = 1`) }),
@@ -387,7 +392,7 @@ test('the cluster id depends only on what determines key placement', async (t) =
     'R and W may change',
   );
   const more = '[[keyspaces]]\nnumber = 4\nname = "more"\n';
-  equal(await idOf({ config: await fileWith(t, more) }), await idOf({}), 'it lies as the default');
+  equal(await idOf({ config: await fileWith(t, more) }), await idOf({}), 'default placement');
   notEqual(await idOf({ config: await fileWith(t, `${more}n = 2`) }), await idOf({}));
 });
 
@@ -401,17 +406,17 @@ test('node ids differ by cluster and by name', async () => {
 });
 
 test('non-loopback needs an opt-in; bind and advertised addresses may differ', async () => {
-  await refused({ listen: '0.0.0.0:7001' }, /--insecure-no-auth/);
-  await refused({ http: '192.168.1.1:80' }, /192\.168\.1\.1:80 is reachable/);
-  await refused({ cluster: 'n1=db.example:7001' }, /db\.example:7001 is reachable/);
+  await assertRejected({ listen: '0.0.0.0:7001' }, /--insecure-no-auth/);
+  await assertRejected({ http: '192.168.1.1:80' }, /192\.168\.1\.1:80 is reachable/);
+  await assertRejected({ cluster: 'n1=db.example:7001' }, /db\.example:7001 is reachable/);
   for (const host of ['localhost', '127.3.2.1', '[::1]']) {
     await readNodeConfig({ listen: `${host}:7001` }, {});
   }
   const binds = { listen: '0.0.0.0:1', http: '0.0.0.0:2', peer: '[::]:3' };
   const cluster = 'n1=10.0.0.5:7001,n2=10.0.0.6:7001';
-  const told = { cluster, nodeId: 'n1', insecureNoAuth: true };
+  const advertised = { cluster, nodeId: 'n1', insecureNoAuth: true };
   const { clientBind, httpBind, peerBind, member } = await readNodeConfig(
-    { ...told, ...binds },
+    { ...advertised, ...binds },
     {},
   );
   deepEqual([clientBind, httpBind, peerBind], Object.values(binds));
@@ -420,31 +425,43 @@ test('non-loopback needs an opt-in; bind and advertised addresses may differ', a
     [clientAddress, httpAddress, peerAddress],
     ['10.0.0.5:7001', '10.0.0.5:8001', '10.0.0.5:9001'],
   );
-  equal((await readNodeConfig(told, {})).peerBind, '10.0.0.5:9001');
-  await refused({ cluster: THREE, nodeId: 'n1', peer: '10.0.0.5:1' }, /10\.0\.0\.5:1 is reachable/);
-  await refused({ ...told, peer: '0.0.0.0:0' }, /--peer has port 0/);
+  equal((await readNodeConfig(advertised, {})).peerBind, '10.0.0.5:9001');
+  await assertRejected(
+    { cluster: THREE, nodeId: 'n1', peer: '10.0.0.5:1' },
+    /10\.0\.0\.5:1 is reachable/,
+  );
+  await assertRejected({ ...advertised, peer: '0.0.0.0:0' }, /--peer has port 0/);
 });
 
 test('contradictory settings are rejected', async (t) => {
   const twice = await fileWith(t, '[[members]]\nname = "n1"\nlisten = "127.0.0.1:7001"');
-  await refused({ cluster: THREE }, /which of n1, n2, n3 is this node\?/);
-  await refused({ cluster: THREE, nodeId: 'm1' }, /--node-id is "m1"[\s\S]*Did you mean n1\?/);
-  await refused({ cluster: THREE, nodeId: 'n1', rack: 'a' }, /--rack would be known to this node/);
-  await refused({ cluster: THREE, config: twice }, /members are given twice/);
-  await refused({ cluster: 'n1=127.0.0.1:1,n1=127.0.0.1:2' }, /the name n1 is given twice/);
-  await refused({ cluster: 'n1=127.0.0.1:1,n2=127.0.0.1:1001' }, /address 127\.0\.0\.1:1001 is/);
+  await assertRejected({ cluster: THREE }, /which of n1, n2, n3 is this node\?/);
+  await assertRejected(
+    { cluster: THREE, nodeId: 'm1' },
+    /--node-id is "m1"[\s\S]*Did you mean n1\?/,
+  );
+  await assertRejected(
+    { cluster: THREE, nodeId: 'n1', rack: 'a' },
+    /--rack would be known only to this node/,
+  );
+  await assertRejected({ cluster: THREE, config: twice }, /members are given twice/);
+  await assertRejected({ cluster: 'n1=127.0.0.1:1,n1=127.0.0.1:2' }, /the name n1 is given twice/);
+  await assertRejected(
+    { cluster: 'n1=127.0.0.1:1,n2=127.0.0.1:1001' },
+    /address 127\.0\.0\.1:1001 is/,
+  );
   const shared = { cluster: THREE, nodeId: 'n1', listen: '127.0.0.1:8001' };
-  await refused(shared, /listen at 127\.0\.0\.1:8001 twice, for "listen" and for "http"/);
-  await refused({ cluster: 'n1' }, /"n1" in --cluster is not a member/);
-  await refused({ cluster: '-=127.0.0.1:1' }, /"-" cannot be the name of a node/);
-  await refused({ listen: '127.0.0.1:0' }, /has port 0/);
-  await refused({ listen: '127.0.0.1:65000' }, /the http port of n1 would be 65000 \+ 1000/);
-  await refused({ logLevel: 'verbos' }, /--log-level cannot be "verbos"/);
-  await refused({ gossip: 'mars' }, /--gossip cannot be "mars"/);
-  await refused({ redirect: 'mooved' }, /Did you mean moved\?/);
-  await refused({ capacity: '-1' }, /--capacity is "-1"/);
-  await refused({ memory: '1g' }, /--memory is "1g", not a size[\s\S]*Write 1gb/);
-  await refused({ memory: '5mb' }, /--memory is "5mb", less than 6mb/);
+  await assertRejected(shared, /listen at 127\.0\.0\.1:8001 twice, for "listen" and for "http"/);
+  await assertRejected({ cluster: 'n1' }, /"n1" in --cluster is not a member/);
+  await assertRejected({ cluster: '-=127.0.0.1:1' }, /"-" cannot be the name of a node/);
+  await assertRejected({ listen: '127.0.0.1:0' }, /has port 0/);
+  await assertRejected({ listen: '127.0.0.1:65000' }, /the http port of n1 would be 65000 \+ 1000/);
+  await assertRejected({ logLevel: 'verbos' }, /--log-level cannot be "verbos"/);
+  await assertRejected({ gossip: 'mars' }, /--gossip cannot be "mars"/);
+  await assertRejected({ redirect: 'mooved' }, /Did you mean moved\?/);
+  await assertRejected({ capacity: '-1' }, /--capacity is "-1"/);
+  await assertRejected({ memory: '1g' }, /--memory is "1g", not a size[\s\S]*Write 1gb/);
+  await assertRejected({ memory: '5mb' }, /--memory is "5mb", less than 6mb/);
 });
 
 test('a file with a wrong key, type or number is refused', async (t) => {
@@ -457,7 +474,8 @@ test('a file with a wrong key, type or number is refused', async (t) => {
     [`${keyspace}n = 3\nw = 4`, /keyspace "default" has w = 4 but n = 3/],
     [`${keyspace}r = 0`, /keyspaces\[0\]\.r in .* must be >= 1/],
   ] as const;
-  for (const [toml, says] of cases) await refused({ config: await fileWith(t, toml) }, says);
+  for (const [toml, expected] of cases)
+    await assertRejected({ config: await fileWith(t, toml) }, expected);
 });
 
 test('all errors are reported together, once each, in file order', async (t) => {
@@ -492,7 +510,7 @@ test('the disk reserve is a size or a percentage', async () => {
   deepEqual(await reserveOf('2.5%'), { kind: 'share', share: 0.025 });
   deepEqual(await reserveOf(' 5 % '), { kind: 'share', share: 0.05 });
   for (const value of ['5', '', '%', '51%', '-1%', '1g']) {
-    await refused({ diskReserve: value }, /--disk-reserve is/);
+    await assertRejected({ diskReserve: value }, /--disk-reserve is/);
   }
 });
 
@@ -501,8 +519,8 @@ test('the move rate is a size, or unlimited by default', async () => {
     (await readNodeConfig({ moveRate }, {})).moveBytesPerSecond;
   equal(await rateOf('20mb'), 20 * 1024 ** 2);
   equal(await rateOf(), undefined);
-  await refused({ moveRate: '20' }, /--move-rate is/);
-  await refused({ moveRate: '100kb' }, /--move-rate is "100kb", less than 1mb/);
+  await assertRejected({ moveRate: '20' }, /--move-rate is/);
+  await assertRejected({ moveRate: '100kb' }, /--move-rate is "100kb", less than 1mb/);
 });
 
 test('the scrub period is a duration, or never', async () => {
@@ -512,18 +530,20 @@ test('the scrub period is a duration, or never', async () => {
   equal(await periodOf('never'), Number.POSITIVE_INFINITY);
   equal(await periodOf('1s'), 1_000);
   equal(await periodOf('365d'), 365 * 86_400_000);
-  await refused({ scrubPeriod: 'soon' }, /--scrub-period "soon" is not a duration/);
+  await assertRejected({ scrubPeriod: 'soon' }, /--scrub-period "soon" is not a duration/);
   for (const value of ['999ms', '366d']) {
-    await refused({ scrubPeriod: value }, /--scrub-period is .*, not between 1s and 365d/);
+    await assertRejected({ scrubPeriod: value }, /--scrub-period is .*, not between 1s and 365d/);
   }
 });
 
 test('misspelt variables are rejected, and Kubernetes variables are ignored', async () => {
-  await refused({}, /KVORUM_LISTNE[\s\S]*Did you mean KVORUM_LISTEN\?/, { KVORUM_LISTNE: 'x' });
-  await refused({}, /\nappendfsync is a setting of Redis/, { KVORUM_APPENDFSYNC: 'no' });
-  await refused({}, /KVORUM_CAPACITY is "x"/, { KVORUM_CAPACITY: 'x' });
-  await refused({}, /KVORUM_PORT .*\nDid you mean KVORUM_LISTEN\?/, { KVORUM_PORT: '7001' });
-  await refused({}, /KVORUM_USR .*\nDid you mean KVORUM_USER\?/, { KVORUM_USR: 'shop' });
+  await assertRejected({}, /KVORUM_LISTNE[\s\S]*Did you mean KVORUM_LISTEN\?/, {
+    KVORUM_LISTNE: 'x',
+  });
+  await assertRejected({}, /\nappendfsync is a setting of Redis/, { KVORUM_APPENDFSYNC: 'no' });
+  await assertRejected({}, /KVORUM_CAPACITY is "x"/, { KVORUM_CAPACITY: 'x' });
+  await assertRejected({}, /KVORUM_PORT .*\nDid you mean KVORUM_LISTEN\?/, { KVORUM_PORT: '7001' });
+  await assertRejected({}, /KVORUM_USR .*\nDid you mean KVORUM_USER\?/, { KVORUM_USR: 'shop' });
   await readNodeConfig(
     {},
     {
@@ -540,12 +560,12 @@ test('--http-names is a comma-separated list of host names', async () => {
   const { httpNames } = await readNodeConfig({ httpNames: 'db.example.org, *.shop.svc' }, {});
   deepEqual(httpNames, ['db.example.org', '*.shop.svc']);
   for (const value of ['http://db.example.org', 'db.example.org:8001', 'a,,b', '*', 'a b']) {
-    await refused({ httpNames: value }, /--http-names: ".*" is not a host name/);
+    await assertRejected({ httpNames: value }, /--http-names: ".*" is not a host name/);
   }
 });
 
 test('the default data memory leaves room for the process in a container', () => {
-  const mb = (limit: number) => memoryWithin(limit * 1024 ** 2) / 1024 ** 2;
+  const mb = (limit: number) => defaultMemoryFor(limit * 1024 ** 2) / 1024 ** 2;
   deepEqual([16, 256, 400, 512].map(mb), [6, 32, 100, 212]);
   deepEqual([684, 1024, 3072, 4096, 8192, 65_536].map(mb), [384, 384, 384, 512, 1024, 1024]);
 });

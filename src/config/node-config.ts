@@ -15,31 +15,38 @@ import type { SecurityOptions } from '../host/security.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import type { NodeOptions } from '../node/node.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
-import { eventClassesIn } from '../server/resp/notify/event-classes.ts';
+import { parseEventClasses } from '../server/resp/notify/event-classes.ts';
 import type { Redirect } from '../server/resp/session/server-state.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { badOption } from './bad-option.ts';
-import { allOf, didYouMean, eachOf, faultsIn, sorted, throwFaults } from './config-errors.ts';
+import {
+  allOf,
+  combineInFileOrder,
+  didYouMean,
+  eachOf,
+  throwIfAny,
+  unwrapErrors,
+} from './config-errors.ts';
 import type { ReadConfig } from './config-file.ts';
 import type { ConfigFile, MemberTable } from './config-schema.ts';
-import { keyspacesOf } from './keyspace-list.ts';
+import { parseKeyspaces } from './keyspace-list.ts';
 import {
   clusterIdOf,
+  DEFAULT_CLUSTER_NAME,
   type MemberTables,
-  membersOf,
   parseClusterFlag,
-  USUAL_NAME,
+  parseMembers,
 } from './member-list.ts';
 import {
-  addressesFrom,
-  addressFrom,
   addressWithPort,
   byteSize,
   durationMs,
-  hostNamesFrom,
   mergedSettings,
   NODE_SETTINGS,
   oneOf,
+  parseAddressList,
+  parseAddressSetting,
+  parseHostNames,
   SETTING_CHOICES,
   type Setting,
   type SettingName,
@@ -48,8 +55,12 @@ import {
   settingsFromFile,
   settingsFromFlags,
 } from './node-setting.ts';
-import { type ScalingConfig, scalingFrom } from './scaling-config.ts';
-import { knowsPeers, refuseBlindTls, securityFrom } from './security-config.ts';
+import { parseScalingConfig, type ScalingConfig } from './scaling-config.ts';
+import {
+  authenticatesPeers,
+  parseSecuritySettings,
+  rejectUnauthenticatedTls,
+} from './security-config.ts';
 import { parseSizeLimit } from './size-limit-config.ts';
 import { type UserSources, userSources } from './user-sources.ts';
 
@@ -100,7 +111,7 @@ type GossipName = NonNullable<NodeOptions['gossip']>;
  * Settings that apply only to a node that is not in a member list. Listed nodes get them from the
  * list.
  */
-const LONE_SETTINGS = ['host', 'rack', 'dc', 'capacity', 'advertise'] as const;
+const UNLISTED_NODE_SETTINGS = ['host', 'rack', 'dc', 'capacity', 'advertise'] as const;
 /**
  * Minimum move rate. At a lower rate a node would need days to copy what clients write in minutes.
  */
@@ -133,7 +144,7 @@ export async function readNodeConfig(
   environment: NodeJS.ProcessEnv,
 ): Promise<NodeConfig> {
   const configuration = await readConfiguration(flags, environment);
-  return withAllFaults(configuration, () => {
+  return withAllErrors(configuration, () => {
     return ownConfig(sharedConfig(configuration), configuration.settings.get('node-id'));
   });
 }
@@ -150,7 +161,7 @@ export async function readConfiguration(
     try {
       return read();
     } catch (error) {
-      faults.push(...faultsIn(error));
+      faults.push(...unwrapErrors(error));
       return new Map();
     }
   };
@@ -175,7 +186,7 @@ async function loadFile(path: string): Promise<ReadConfig> {
  * Throws BAD_OPTION.
  */
 export function nodeConfigs(configuration: Configuration): readonly [NodeConfig, ...NodeConfig[]] {
-  return withAllFaults(configuration, () => {
+  return withAllErrors(configuration, () => {
     const shared = sharedConfig(configuration);
     const [first, ...others] = shared.topology.members.map(({ name }) => {
       return { value: name, from: 'the name' };
@@ -190,11 +201,11 @@ export function nodeConfigs(configuration: Configuration): readonly [NodeConfig,
  * Returns the result of `read`. If it throws, its errors are combined with the errors found
  * earlier.
  */
-function withAllFaults<Result>({ faults, path = '' }: Configuration, read: () => Result): Result {
+function withAllErrors<Result>({ faults, path = '' }: Configuration, read: () => Result): Result {
   try {
     return read();
   } catch (error) {
-    throw sorted([...faults, ...faultsIn(error)], path);
+    throw combineInFileOrder([...faults, ...unwrapErrors(error)], path);
   }
 }
 
@@ -205,13 +216,13 @@ export function mergesOf({ keyspaces }: Topology): MergeRule[] {
 /** Builds the part of the configuration that is the same for all members. */
 function sharedConfig(configuration: Configuration) {
   const { settings, file, path, at } = configuration;
-  const clusterName = settings.get('cluster-name')?.value ?? USUAL_NAME;
+  const clusterName = settings.get('cluster-name')?.value ?? DEFAULT_CLUSTER_NAME;
   const { members, keyspaces, ...own } = allOf({
     members: () => {
-      const list = () => membersOf(memberTables(configuration), clusterName);
-      return allOf({ list, alone: () => refuseLoneSettings(configuration) }).list;
+      const list = () => parseMembers(memberTables(configuration), clusterName);
+      return allOf({ list, alone: () => rejectUnlistedNodeSettings(configuration) }).list;
     },
-    keyspaces: () => keyspacesOf(file.keyspaces ?? [], { path: path ?? '', at }),
+    keyspaces: () => parseKeyspaces(file.keyspaces ?? [], { path: path ?? '', at }),
     join: () => joinAddresses(configuration),
     replace: () => settings.get('replace')?.value,
     clientBind: () => bindAddress(settings.get('listen')),
@@ -224,19 +235,19 @@ function sharedConfig(configuration: Configuration) {
     moveBytesPerSecond: () => moveRate(settings.get('move-rate')),
     relieveAfterMs: () => {
       const setting = settings.get('relieve-after');
-      return setting && periodFrom(setting);
+      return setting && parsePeriod(setting);
     },
     redirect: () => oneOf<Redirect>(settings, 'redirect', SETTING_CHOICES.redirect) ?? 'auto',
     notifyKeyspaceEvents: () => eventClasses(settings.get('notify-keyspace-events')),
     logLevel: () => oneOf<LogLevel>(settings, 'log-level', SETTING_CHOICES['log-level']) ?? 'info',
     gossip: () => oneOf<GossipName>(settings, 'gossip', SETTING_CHOICES.gossip) ?? 'lan',
-    scaling: () => scalingFrom(settings),
-    security: () => securityFrom(settings),
+    scaling: () => parseScalingConfig(settings),
+    security: () => parseSecuritySettings(settings),
     users: () => userSources(configuration),
     isOpen: () => oneOf(settings, 'insecure-no-auth', ['true', 'false']) === 'true',
   });
   // Stops here, because invalid values would only cause follow-up errors.
-  throwFaults(configuration.faults);
+  throwIfAny(configuration.faults);
   const clusterId = clusterIdOf(clusterName, { members, keyspaces });
   const dataDirectory = settings.get('data')?.value;
   const topology = { clusterId, epoch: 1, members, keyspaces };
@@ -263,11 +274,11 @@ function ownConfig(
     security: { ...shared.security, isOpen },
   };
   refuseSharedPorts(config);
-  if (shared.topology.members.length > 1 || isJoining) refuseBlindTls(config.security);
+  if (shared.topology.members.length > 1 || isJoining) rejectUnauthenticatedTls(config.security);
   if (!isOpen) {
     const { aclFile, password, passwordFile } = config.users;
     const clients = (aclFile ?? password ?? passwordFile) !== undefined;
-    refuseOpenDoors(config, { clients, peers: knowsPeers(config.security) });
+    rejectUnauthenticatedPorts(config, { clients, peers: authenticatesPeers(config.security) });
   }
   return config;
 }
@@ -275,24 +286,27 @@ function ownConfig(
 /** Returns the addresses of the seed nodes to join. Throws BAD_OPTION. */
 function joinAddresses(configuration: Configuration): Address[] {
   const { settings } = configuration;
-  const asked = settings.get('join');
-  if (asked === undefined) {
-    const useless = settings.get('advertise') ?? settings.get('replace');
-    if (useless === undefined) return [];
-    throw badOption(`${useless.from} is for nodes that join`, 'Add --join, or leave it out.');
+  const joinSetting = settings.get('join');
+  if (joinSetting === undefined) {
+    const joinOnlySetting = settings.get('advertise') ?? settings.get('replace');
+    if (joinOnlySetting === undefined) return [];
+    throw badOption(
+      `${joinOnlySetting.from} requires --join`,
+      'Add --join, or remove the setting.',
+    );
   }
   if (listedMembers(configuration) === undefined && !settings.has('node-id')) {
-    const why = `${asked.from}: a node that joins needs a name of its own`;
-    throw badOption(why, 'Say --node-id n4, or another name that no node of the cluster has.');
+    const why = `${joinSetting.from}: a node that joins needs a unique name`;
+    throw badOption(why, 'Set --node-id n4, or another name that is unused in the cluster.');
   }
-  return addressesFrom(asked);
+  return parseAddressList(joinSetting);
 }
 
 /** Returns the member with its advertised addresses. Throws BAD_OPTION. */
 function advertisedMember(member: ClusterMember, advertised: Setting | undefined): ClusterMember {
   if (advertised !== undefined && /^[^:]+:\d+$/.test(advertised.value)) {
     const host = advertised.value.replace(/:.*/, '');
-    const fix = `Write ${host} alone: the ports are those where it listens.`;
+    const fix = `Write only ${host}: the advertised ports are the ports on which the node listens.`;
     throw badOption(`${advertised.from} is "${advertised.value}", with a port`, fix);
   }
   const told = (address: Address): Address => {
@@ -303,7 +317,7 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
     }
     if (host !== '0.0.0.0' && host !== '::') return address;
     const why = `other nodes cannot reach this one at ${address}`;
-    throw badOption(why, 'Say by which name or address they can: --advertise n4.example.org');
+    throw badOption(why, 'Set the name or address to advertise: --advertise n4.example.org');
   };
   const { clientAddress, httpAddress, peerAddress } = member;
   return {
@@ -315,15 +329,15 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
 }
 
 function httpNames(setting: Setting | undefined): string[] {
-  return setting === undefined ? [] : hostNamesFrom(setting);
+  return setting === undefined ? [] : parseHostNames(setting);
 }
 
 /** Parses the keyspace event classes. Throws BAD_OPTION. */
 function eventClasses(setting: Setting | undefined): string {
-  const classes = eventClassesIn(setting?.value ?? '');
-  const isHeard = setting === undefined || /[KE]/.test(classes ?? '');
-  if (classes !== undefined && isHeard) return classes;
-  const fix = 'Write KEA for all events; docs/reference/redis.md has the letters.';
+  const classes = parseEventClasses(setting?.value ?? '');
+  const hasChannelClass = setting === undefined || /[KE]/.test(classes ?? '');
+  if (classes !== undefined && hasChannelClass) return classes;
+  const fix = 'Use KEA for all events; docs/reference/redis.md lists the classes.';
   throw badOption(`${setting?.from} cannot be "${setting?.value}"`, fix);
 }
 
@@ -338,7 +352,12 @@ function moveRate(setting: Setting | undefined): number | undefined {
 
 function memberTables(configuration: Configuration): MemberTables {
   const { settings } = configuration;
-  return listedMembers(configuration) ?? { tables: [loneMember(settings)], at: loneFrom(settings) };
+  return (
+    listedMembers(configuration) ?? {
+      tables: [standaloneMember(settings)],
+      at: standaloneLocations(settings),
+    }
+  );
 }
 
 /**
@@ -350,7 +369,7 @@ function listedMembers({ settings, file, path, at }: Configuration): MemberTable
   const cluster = settings.get('cluster');
   if (cluster !== undefined && file.members !== undefined) {
     const why = `the members are given twice: by ${cluster.from} and by [[members]] in ${path}`;
-    throw badOption(why, 'Keep one of the two lists; kvorum dev makes one itself.');
+    throw badOption(why, 'Keep one of the two lists; kvorum dev creates its own.');
   }
   const tables = cluster === undefined ? file.members : parseClusterFlag(cluster);
   const id = settings.get('node-id')?.value;
@@ -360,33 +379,33 @@ function listedMembers({ settings, file, path, at }: Configuration): MemberTable
   return { tables, at: (index, ...key) => at('members', index, ...key) };
 }
 
-function refuseLoneSettings(configuration: Configuration): void {
+function rejectUnlistedNodeSettings(configuration: Configuration): void {
   const { settings } = configuration;
   const listed = listedMembers(configuration)?.tables;
   if (listed === undefined) return;
   const own = listed.find(({ name }) => name === settings.get('node-id')?.value);
-  eachOf(LONE_SETTINGS, (name) => {
+  eachOf(UNLISTED_NODE_SETTINGS, (name) => {
     const setting = settings.get(name);
     if (setting === undefined) return;
     // A setting that agrees with the list is allowed, so that listed nodes and later joiners can
     // share the same settings.
     if (name === 'advertise' && own?.listen.startsWith(`${setting.value}:`)) return;
     if (name !== 'advertise' && String(own?.[name]) === setting.value) return;
-    const why = `${setting.from} would be known to this node only, but all must know it`;
+    const why = `${setting.from} would be known only to this node, but all nodes need it`;
     const key = name === 'advertise' ? 'listen' : name;
     throw badOption(why, `Give "${key}" in the [[members]] tables of one file for all nodes.`);
   });
 }
 
 /** Returns the source of each setting of a node without a member list, for error messages. */
-function loneFrom(settings: Settings): MemberTables['at'] {
+function standaloneLocations(settings: Settings): MemberTables['at'] {
   return (_, key = 'listen') => {
     const setting = settings.get(key === 'name' ? 'node-id' : (key as SettingName));
     return setting?.from ?? 'the defaults';
   };
 }
 
-function loneMember(settings: Settings): MemberTable {
+function standaloneMember(settings: Settings): MemberTable {
   const text = (name: SettingName) => settings.get(name)?.value;
   const capacity = settings.get('capacity');
   return {
@@ -397,14 +416,17 @@ function loneMember(settings: Settings): MemberTable {
     host: text('host'),
     rack: text('rack'),
     dc: text('dc'),
-    capacity: capacity === undefined ? undefined : capacityFrom(capacity),
+    capacity: capacity === undefined ? undefined : parseCapacity(capacity),
   };
 }
 
-function capacityFrom({ value, from }: Setting): number {
+function parseCapacity({ value, from }: Setting): number {
   const capacity = Number(value);
   if (capacity > 0 && Number.isFinite(capacity)) return capacity;
-  throw badOption(`${from} is "${value}", not a number above 0`, 'Give 1 to an ordinary server.');
+  throw badOption(
+    `${from} is "${value}", not a number above 0`,
+    'Use 1 for a server of ordinary size.',
+  );
 }
 
 function ownMember(members: readonly ClusterMember[], id: Setting | undefined): ClusterMember {
@@ -412,20 +434,23 @@ function ownMember(members: readonly ClusterMember[], id: Setting | undefined): 
   if (id === undefined) {
     if (members.length === 1) return members[0] as ClusterMember;
     const why = `which of ${names.join(', ')} is this node?`;
-    throw badOption(why, `Say --node-id ${names[0]} (or one of the others).`);
+    throw badOption(why, `Set --node-id ${names[0]} (or one of the others).`);
   }
   const own = members.find(({ name }) => name === id.value);
   if (own !== undefined) return own;
   const why = `${id.from} is "${id.value}", which is not in the list of members`;
-  const fix = `${didYouMean(id.value, names)} One that has joined starts with --join, as at first.`;
+  const fix = `${didYouMean(id.value, names)} A node that has joined must be restarted with --join.`;
   throw badOption(why, fix);
 }
 
 function bindAddress(setting: Setting | undefined): Address | undefined {
   if (setting === undefined) return undefined;
-  const address = addressFrom(setting);
+  const address = parseAddressSetting(setting);
   if (splitAddress(address).port > 0) return address;
-  throw badOption(`${setting.from} has port 0`, 'Give the port that others are told, or lead to.');
+  throw badOption(
+    `${setting.from} has port 0`,
+    'Give the advertised port, or the port that it is mapped to.',
+  );
 }
 
 type Binds = Pick<NodeConfig, 'clientBind' | 'httpBind' | 'peerBind'>;
@@ -435,9 +460,9 @@ type Binds = Pick<NodeConfig, 'clientBind' | 'httpBind' | 'peerBind'>;
  * member list is valid.
  */
 function refuseSharedPorts({ clientBind, httpBind, peerBind }: Binds): void {
-  const doors = Object.entries({ listen: clientBind, http: httpBind, peer: peerBind });
-  for (const [index, [name, address]] of doors.entries()) {
-    const other = doors.slice(0, index).find(([, before]) => before === address);
+  const servers = Object.entries({ listen: clientBind, http: httpBind, peer: peerBind });
+  for (const [index, [name, address]] of servers.entries()) {
+    const other = servers.slice(0, index).find(([, before]) => before === address);
     if (other === undefined) continue;
     const why = `this node would listen at ${address} twice, for "${other[0]}" and for "${name}"`;
     throw badOption(why, `Give "${name}" another port.`);
@@ -445,7 +470,7 @@ function refuseSharedPorts({ clientBind, httpBind, peerBind }: Binds): void {
 }
 
 /** Which kinds of connections must authenticate. */
-interface Guards {
+interface AuthRequirements {
   /** Whether Redis and HTTP clients must authenticate. */
   readonly clients: boolean;
   /** Whether other nodes must authenticate. */
@@ -453,26 +478,29 @@ interface Guards {
 }
 
 /** Throws BAD_OPTION if a port is reachable from other machines without authentication. */
-function refuseOpenDoors({ clientBind, httpBind, peerBind }: Binds, guards: Guards): void {
-  const doors = [
-    { address: clientBind, isGuarded: guards.clients, ...CLIENTS_DOOR },
-    { address: httpBind, isGuarded: guards.clients, ...CLIENTS_DOOR },
-    { address: peerBind, isGuarded: guards.peers, ...PEERS_DOOR },
+function rejectUnauthenticatedPorts(
+  { clientBind, httpBind, peerBind }: Binds,
+  guards: AuthRequirements,
+): void {
+  const servers = [
+    { address: clientBind, isGuarded: guards.clients, ...CLIENT_PORT_TEXTS },
+    { address: httpBind, isGuarded: guards.clients, ...CLIENT_PORT_TEXTS },
+    { address: peerBind, isGuarded: guards.peers, ...PEER_PORT_TEXTS },
   ];
-  for (const { address, isGuarded, lack, remedy } of doors) {
+  for (const { address, isGuarded, lack, remedy } of servers) {
     if (isGuarded || isLoopback(splitAddress(address).host)) continue;
     const why = `${address} is reachable from other machines, and ${lack}`;
     throw badOption(why, `${remedy}, or add --insecure-no-auth if a firewall guards this network.`);
   }
 }
 
-const CLIENTS_DOOR = {
+const CLIENT_PORT_TEXTS = {
   lack: 'clients need no password',
-  remedy: 'Give them one with --password-file, keep to 127.0.0.1',
+  remedy: 'Set a password with --password-file, listen on 127.0.0.1',
 };
-const PEERS_DOOR = {
-  lack: 'other nodes need not say who they are',
-  remedy: 'Give all nodes a cluster-secret-file, keep to 127.0.0.1',
+const PEER_PORT_TEXTS = {
+  lack: 'other nodes need not authenticate',
+  remedy: 'Give all nodes a cluster-secret-file, listen on 127.0.0.1',
 };
 
 /**
@@ -480,7 +508,8 @@ const PEERS_DOOR = {
  * leave `default` without a password. Throws BAD_OPTION.
  */
 export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
-  if (!config.security.isOpen) refuseOpenDoors(config, { clients: !isOpen, peers: true });
+  if (!config.security.isOpen)
+    rejectUnauthenticatedPorts(config, { clients: !isOpen, peers: true });
 }
 
 function isLoopback(host: string): boolean {
@@ -500,14 +529,14 @@ const MEMORY_BYTES_MIN = 6 * MIB;
  * Default memory on small machines, and on machines with 8 GB or more. In between, the default is a
  * fraction of the available memory.
  */
-const MEMORY_BYTES_USUAL = [384 * MIB, 1024 * MIB] as const;
+const DEFAULT_MEMORY_BYTES = [384 * MIB, 1024 * MIB] as const;
 /** The most that the process takes beside `--memory`: see docs/operating/install.md. */
 const PROCESS_BYTES = 300 * MIB;
 /**
  * Fraction of the available memory that is used for data, both when memory is scarce and when it is
  * plentiful.
  */
-const SHARE = 1 / 8;
+const MEMORY_FRACTION = 1 / 8;
 /**
  * Maximum disk reserve. A larger reserve would leave most of the disk unused: "95%" probably means
  * the usable part.
@@ -529,14 +558,14 @@ export function storageOptions(settings: Settings): StorageOptions {
   const reserve = settings.get('disk-reserve');
   const period = settings.get('scrub-period');
   return allOf({
-    memoryBytes: () => (memory ? memoryFrom(memory) : memoryWithin(memoryAvailable())),
-    ...(reserve && { reserve: () => reserveFrom(reserve) }),
-    ...(period && { scrubPeriodMs: () => periodFrom(period) }),
+    memoryBytes: () => (memory ? parseMemory(memory) : defaultMemoryFor(memoryAvailable())),
+    ...(reserve && { reserve: () => parseReserve(reserve) }),
+    ...(period && { scrubPeriodMs: () => parsePeriod(period) }),
   });
 }
 
 /** Parses the memory setting into bytes. Throws BAD_OPTION. */
-export function memoryFrom(setting: Setting): number {
+export function parseMemory(setting: Setting): number {
   return byteSize(setting, MEMORY_BYTES_MIN);
 }
 
@@ -544,9 +573,9 @@ export function memoryFrom(setting: Setting): number {
  * Returns the default memory for memtables and the block cache of a node whose process may use
  * `limitBytes`.
  */
-export function memoryWithin(limitBytes: number): number {
-  const [least, most] = MEMORY_BYTES_USUAL;
-  const share = limitBytes * SHARE;
+export function defaultMemoryFor(limitBytes: number): number {
+  const [least, most] = DEFAULT_MEMORY_BYTES;
+  const share = limitBytes * MEMORY_FRACTION;
   const bytes = Math.max(Math.min(limitBytes - PROCESS_BYTES, least), share, MEMORY_BYTES_MIN);
   return Math.floor(Math.min(bytes, most));
 }
@@ -558,7 +587,7 @@ export function memoryAvailable(): number {
 }
 
 /** Parses a size, or a share of the disk such as `5%`; throws BAD_OPTION. */
-function reserveFrom(setting: Setting): NonNullable<StorageOptions['reserve']> {
+function parseReserve(setting: Setting): NonNullable<StorageOptions['reserve']> {
   const { value, from } = setting;
   if (/^[\d.]+$/.test(value)) {
     throw badOption(`${from} is "${value}", without a unit`, `Write ${value}% or ${value}gb.`);
@@ -571,7 +600,7 @@ function reserveFrom(setting: Setting): NonNullable<StorageOptions['reserve']> {
 }
 
 /** Parses a period into milliseconds, `never` into Infinity; throws BAD_OPTION. */
-function periodFrom({ value, from }: Setting): number {
+function parsePeriod({ value, from }: Setting): number {
   if (value.toLowerCase() === 'never') return Number.POSITIVE_INFINITY;
   const ms = durationMs(value, from);
   if (ms >= PERIOD_MS_MIN && ms <= PERIOD_MS_MAX) return ms;

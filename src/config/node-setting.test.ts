@@ -1,7 +1,7 @@
 import { equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
-import { byteSize, durationMs, timeoutMsIn } from './node-setting.ts';
+import { byteSize, durationMs, parseTimeoutMs } from './node-setting.ts';
 
 const from = '--memory';
 const MIB = 1024 * 1024;
@@ -91,6 +91,6 @@ test('a number without a unit is rejected with advice to add one', () => {
 });
 
 test('a timeout beyond the timer limit is rejected', () => {
-  equal(timeoutMsIn('24d'), 24 * 86_400_000);
-  throws(() => timeoutMsIn('25d'), /--timeout "25d" is longer than 24 days/);
+  equal(parseTimeoutMs('24d'), 24 * 86_400_000);
+  throws(() => parseTimeoutMs('25d'), /--timeout "25d" is longer than 24 days/);
 });

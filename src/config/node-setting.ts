@@ -13,7 +13,7 @@ import { EVICTION_POLICIES } from '../protocol/size-limit.ts';
 import { badOption } from './bad-option.ts';
 import { didYouMean, nearestName } from './config-errors.ts';
 import { adviseOnRedisSetting } from './redis-settings.ts';
-import { isSameKey, misleadingCharacterIn } from './text-file.ts';
+import { findMisleadingCharacter, isSameKey } from './text-file.ts';
 
 /**
  * Name, value placeholder and help text of each setting. Each row defines the flag, the variable
@@ -21,21 +21,21 @@ import { isSameKey, misleadingCharacterIn } from './text-file.ts';
  * describes them.
  */
 const SETTING_TABLE = [
-  ['node-id', '<name>', 'which of the members this node is (n1)'],
-  ['data', '<directory>', 'where it keeps its data (.kvorum/<node-id>)'],
+  ['node-id', '<name>', 'name of this node (n1)'],
+  ['data', '<directory>', 'data directory (.kvorum/<node-id>)'],
   ['listen', '<address>', 'where Redis clients connect (127.0.0.1:7001)'],
   ['http', '<address>', 'where HTTP is served (client port + 1000)'],
-  ['http-names', '<names>', 'more host names that HTTP requests may call it by: a.example.org,…'],
+  ['http-names', '<names>', 'additional host names accepted in HTTP requests: a.example.org,…'],
   ['peer', '<address>', 'where other nodes connect (client port + 2000)'],
   ['cluster', '<members>', 'all members, the same on every node: n1=host:port@dc/rack,n2=…'],
-  ['join', '<addresses>', 'of nodes of a running cluster, which this one is to join'],
-  ['replace', '<name>', 'with --join: the member whose place it takes, dead or alive'],
-  ['advertise', '<host>', 'with --join: where others reach it, if not where it listens'],
-  ['cluster-name', '<name>', 'part of who the cluster is (kvorum)'],
-  ['host', '<name>', 'the physical server, for a node on its own (its name)'],
-  ['rack', '<name>', 'its rack (rack1)'],
-  ['dc', '<name>', 'its data center (dc1)'],
-  ['capacity', '<number>', 'its share of the keys, relative to the others (1)'],
+  ['join', '<addresses>', 'seed nodes of a running cluster to join'],
+  ['replace', '<name>', 'with --join: the member to replace, dead or alive'],
+  ['advertise', '<host>', 'with --join: advertised host, if not the listen host'],
+  ['cluster-name', '<name>', 'cluster name, part of the cluster id (kvorum)'],
+  ['host', '<name>', 'physical server of an unlisted node (its name)'],
+  ['rack', '<name>', 'rack of this node (rack1)'],
+  ['dc', '<name>', 'data center of this node (dc1)'],
+  ['capacity', '<number>', "this node's relative share of the keys (1)"],
   [
     'memory',
     '<size>',
@@ -44,43 +44,39 @@ const SETTING_TABLE = [
   ['maxmemory', '<size>', 'size limit of the keys of the databases, in the whole cluster (none)'],
   ['maxmemory-policy', '<policy>', 'which keys are evicted at that limit (noeviction)'],
   ['maxmemory-samples', '<number>', 'keys examined for each evicted key (5)'],
-  ['disk-reserve', '<size>', 'free space below which it takes only deletes (5%, at most 2gb)'],
-  [
-    'scrub-period',
-    '<duration>',
-    'all on the disk is checked once in it: 1s to 365d, or never (7d)',
-  ],
+  ['disk-reserve', '<size>', 'free space below which only deletes are accepted (5%, at most 2gb)'],
+  ['scrub-period', '<duration>', 'period of a full disk scrub: 1s to 365d, or never (7d)'],
   ['anti-entropy', '<duration>', 'pause between comparisons with other replicas (10s)'],
-  ['move-rate', '<size>', 'most that it copies from other nodes in a second (no limit)'],
+  ['move-rate', '<size>', 'maximum bytes per second copied from other nodes (no limit)'],
   [
     'relieve-after',
     '<duration>',
-    'a node that is busier than others for so long gets fewer keys (10m)',
+    'how long a node must be hotter than others before it sheds keys (10m)',
   ],
-  ['redirect', '<rule>', 'what clients hear of keys of other nodes (auto)'],
-  ['notify-keyspace-events', '<classes>', 'changes of keys that channels tell, as Redis does: KEA'],
-  ['gossip', '<network>', 'what lies between the nodes; the same on all (lan)'],
-  ['scale', '<range>', 'follow the traffic with so many nodes: 3..12'],
-  ['scale-command', '<program>', 'starts and stops machines: is called with the number of nodes'],
-  ['scale-webhook', '<url>', 'the same by a POST'],
-  ['scale-statefulset', '<name>', 'the same by Kubernetes, whose pods the nodes are'],
+  ['redirect', '<rule>', 'how requests for keys of other nodes are handled (auto)'],
+  ['notify-keyspace-events', '<classes>', 'keyspace events to publish, as in Redis: KEA'],
+  ['gossip', '<network>', 'network type between the nodes; the same on all (lan)'],
+  ['scale', '<range>', 'autoscale within this range of nodes: 3..12'],
+  ['scale-command', '<program>', 'program that starts and stops machines; gets the node count'],
+  ['scale-webhook', '<url>', 'URL that gets the wanted node count by POST'],
+  ['scale-statefulset', '<name>', 'Kubernetes StatefulSet of the nodes, to be scaled'],
   ['scale-token-file', '<path>', 'token for the webhook or Kubernetes (that of the pod)'],
-  ['scale-ca-file', '<path>', 'certificates to trust there (that of the pod)'],
-  ['scale-up-after', '<duration>', 'for how long the load must be high (2m)'],
-  ['scale-down-after', '<duration>', 'for how long it must be low (30m)'],
-  [
-    'scale-requests',
-    '<number>',
-    'requests a second that are too many for a node, whatever its load',
-  ],
+  ['scale-ca-file', '<path>', 'CA for the webhook or Kubernetes (that of the pod)'],
+  ['scale-up-after', '<duration>', 'how long the load must be high to scale up (2m)'],
+  ['scale-down-after', '<duration>', 'how long the load must be low to scale down (30m)'],
+  ['scale-requests', '<number>', 'requests per second at which a node counts as overloaded'],
   ['tls', '<rule>', 'for clients and other nodes (required with tls-cert)'],
-  ['tls-cert', '<path>', 'certificate of this node, then those between it and its authority'],
-  ['tls-key', '<path>', 'its private key (in the file of the certificate)'],
-  ['tls-ca', '<path>', 'authorities that sign the certificates of the nodes'],
-  ['cluster-secret-file', '<path>', 'a secret by which the nodes know each other'],
-  ['password-file', '<path>', 'holds the password of the user default (any password will do)'],
-  ['acl-file', '<path>', 'users and their rights, as an ACL file of Redis'],
-  ['log-level', '<level>', 'what is logged (info)'],
+  ['tls-cert', '<path>', 'certificate of this node, followed by intermediate certificates'],
+  ['tls-key', '<path>', 'private key (in the file of the certificate)'],
+  ['tls-ca', '<path>', 'certificate authorities that sign the node certificates'],
+  ['cluster-secret-file', '<path>', 'shared secret with which nodes authenticate each other'],
+  [
+    'password-file',
+    '<path>',
+    'file with the password of the user default (without it, any password is accepted)',
+  ],
+  ['acl-file', '<path>', 'users and their permissions, as a Redis ACL file'],
+  ['log-level', '<level>', 'minimum level of log lines (info)'],
   ['insecure-no-auth', '', 'allow addresses beyond loopback without passwords and secrets'],
 ] as const;
 
@@ -157,7 +153,7 @@ const OTHER_NAMES: Readonly<Record<string, SettingName>> = {
 };
 
 /** Returns the setting that an unknown name probably refers to. */
-export function settingMeant(typed: string): string | undefined {
+export function suggestSetting(typed: string): string | undefined {
   const own = typed.replace(/^kvorum[-_]/i, '').replaceAll('_', '-');
   const other = Object.keys(OTHER_NAMES).find((name) => isSameKey(name, own));
   return other === undefined ? nearestName(own, NODE_SETTINGS) : OTHER_NAMES[other];
@@ -183,34 +179,38 @@ const NAMES: readonly SettingName[] = [
 /**
  * Matches paths that rely on shell expansion, which does not happen here: `~/data`, `$HOME/data`.
  */
-const FOR_A_SHELL = /^(~[\w.-]*|\$\w+|\$\{[^}]*\})(\/|$)/;
+const SHELL_EXPANSION = /^(~[\w.-]*|\$\w+|\$\{[^}]*\})(\/|$)/;
 const IN_QUOTES = /^(["'“”„«‘`]).*["'”“»’`]$/su;
 
 /**
  * Returns a path exactly as written. Throws BAD_OPTION for invisible characters, because silently
  * removing them could select a different directory than before.
  */
-export function pathFrom({ value, from }: Setting): string {
+export function parsePath({ value, from }: Setting): string {
   const seen = trimmed({ value, from });
-  const unseen = misleadingCharacterIn(value) ?? (seen === value ? undefined : 'a space at an end');
+  const unseen =
+    findMisleadingCharacter(value) ?? (seen === value ? undefined : 'a leading or trailing space');
   if (unseen === undefined) return value;
-  throw badOption(`${from} is "${seen}" with ${unseen}`, 'Type the value anew, without it.');
+  throw badOption(`${from} is "${seen}" with ${unseen}`, 'Retype the value without it.');
 }
 
 /** Returns a name exactly as written, apart from Unicode NFC normalization. Throws BAD_OPTION. */
-export function nameFrom(setting: Setting): string {
-  return pathFrom(setting).normalize('NFC');
+export function parseName(setting: Setting): string {
+  return parsePath(setting).normalize('NFC');
 }
 
 /** Validates and normalizes the value of a setting. Throws BAD_OPTION. */
-function settingFrom(name: SettingName, value: string, from: string): Setting {
+function parseSetting(name: SettingName, value: string, from: string): Setting {
   if (PATHS.includes(name)) {
-    const isMeant = !FOR_A_SHELL.test(value) || existsSync(value);
-    if (isMeant) return { value: pathFrom({ value, from }), from };
-    const why = `${from} is "${value}", which only a shell would replace`;
-    throw badOption(why, `Write the whole path; or ./${value}, if the directory is called so.`);
+    const isLiteral = !SHELL_EXPANSION.test(value) || existsSync(value);
+    if (isLiteral) return { value: parsePath({ value, from }), from };
+    const why = `${from} is "${value}", which only a shell would expand`;
+    throw badOption(
+      why,
+      `Write the full path, or ./${value} if that is the name of the directory.`,
+    );
   }
-  if (NAMES.includes(name)) return { value: nameFrom({ value, from }), from };
+  if (NAMES.includes(name)) return { value: parseName({ value, from }), from };
   return { value: trimmed({ value, from }), from };
 }
 
@@ -224,9 +224,9 @@ function trimmed({ value, from }: Setting): string {
  * not remove them.
  */
 function unquotedSetting(name: SettingName, value: string, from: string): Setting {
-  if (!IN_QUOTES.test(value)) return settingFrom(name, value, from);
-  const fix = 'Leave the quotes out: they are part of the value here.';
-  throw badOption(`${from} is ${value}, quotes and all`, fix);
+  if (!IN_QUOTES.test(value)) return parseSetting(name, value, from);
+  const fix = 'Remove the quotes: here they would be part of the value.';
+  throw badOption(`${from} is ${value}, including the quotes`, fix);
 }
 
 /**
@@ -253,7 +253,7 @@ export function settingsFromFile(
   for (const name of NODE_SETTINGS) {
     const value = file[name];
     if (value === undefined) continue;
-    settings.set(name, settingFrom(name, String(value), `${name} in ${at(name)}`));
+    settings.set(name, parseSetting(name, String(value), `${name} in ${at(name)}`));
   }
   return settings;
 }
@@ -267,7 +267,7 @@ export function settingsFromEnvironment(environment: NodeJS.ProcessEnv): Setting
     const name = byVariable.get(variable);
     if (name !== undefined) settings.set(name, unquotedSetting(name, value, variable));
     else if (!OTHER_VARIABLES.includes(variable) && !SERVICE_LINK.test(`${variable}=${value}`)) {
-      const meant = settingMeant(variable);
+      const meant = suggestSetting(variable);
       const other =
         meant === undefined ? nearestName(variable, OTHER_VARIABLES) : variableOf(meant);
       const guess = other === undefined ? '' : `Did you mean ${other}? `;
@@ -315,22 +315,22 @@ const SIZE = /^(\d+(?:\.\d+)?)\s*([kmgt])(?:i?b|i)$/i;
 const LONE_LETTER = /^(\d+(?:\.\d+)?)\s*([kmgt])$/i;
 
 /**
- * Parses a size such as `64mb`, `1.5 GB` or `2GiB` into bytes, at least `least`. A kilobyte has
- * 1,024 bytes, as in redis.conf. A single `m` is refused: it means 1,000² for Redis but 1,024² for
- * Docker and Java. Throws BAD_OPTION.
+ * Parses a size such as `64mb`, `1.5 GB` or `2GiB` into bytes, at least `minBytes`. A kilobyte has
+ * 1,024 bytes, as in redis.conf. A bare `m` is rejected, because it means 1,000² for Redis but
+ * 1,024² for Docker and Java. Throws BAD_OPTION.
  */
-export function byteSize({ value, from }: Setting, least: number): number {
+export function byteSize({ value, from }: Setting, minBytes: number): number {
   const [, digits = '', unit = ''] = SIZE.exec(value.trim()) ?? [];
   const bytes = Math.round(Number(digits) * (UNIT_BYTES[unit.toLowerCase()] ?? Number.NaN));
-  if (bytes >= least && Number.isSafeInteger(bytes)) return bytes;
-  if (bytes < least) {
-    const why = `${from} is "${value}", less than ${least / MIB}mb`;
-    throw badOption(why, `Give it ${least / MIB}mb or more.`);
+  if (bytes >= minBytes && Number.isSafeInteger(bytes)) return bytes;
+  if (bytes < minBytes) {
+    const why = `${from} is "${value}", less than ${minBytes / MIB}mb`;
+    throw badOption(why, `Give it ${minBytes / MIB}mb or more.`);
   }
-  throw badOption(`${from} is "${value}", not a size`, fixOf(value.trim()));
+  throw badOption(`${from} is "${value}", not a size`, adviseOnSize(value.trim()));
 }
 
-function fixOf(value: string): string {
+function adviseOnSize(value: string): string {
   const [, digits, unit] = LONE_LETTER.exec(value) ?? [];
   if (unit !== undefined) return `Write ${digits}${unit.toLowerCase()}b: a kb is 1,024 bytes.`;
   if (/^\d+$/.test(value)) return 'Give a unit: 512mb or 2gb.';
@@ -364,7 +364,7 @@ export function durationMs(text: string, option: string): number {
 }
 
 /** Parses `--timeout`. Throws BAD_OPTION if it is longer than timers allow. */
-export function timeoutMsIn(text: string): number {
+export function parseTimeoutMs(text: string): number {
   const ms = durationMs(text, '--timeout');
   if (ms < 2 ** 31) return ms;
   throw badOption(`--timeout "${text}" is longer than 24 days`, 'Write 10s or 5m.');
@@ -380,7 +380,7 @@ const HOST_NAME =
 const SCHEME = /^[a-z]+:\/\//i;
 
 /** Parses `host:port`. Throws BAD_OPTION with the source of the setting. */
-export function addressFrom({ value: typed, from }: Setting): Address {
+export function parseAddressSetting({ value: typed, from }: Setting): Address {
   const value = typed.trim();
   const refused = (fix: string) => badOption(`${from}: "${value}" is not an address`, fix);
   if (SCHEME.test(value)) {
@@ -396,22 +396,22 @@ export function addressFrom({ value: typed, from }: Setting): Address {
 }
 
 /** Parses comma-separated host names; `*.example.org` matches all subdomains. Throws BAD_OPTION. */
-export function hostNamesFrom({ value, from }: Setting): string[] {
+export function parseHostNames({ value, from }: Setting): string[] {
   const names = value.split(',').map((name) => name.trim());
   const wrong = names.find((name) => !HOST_NAME.test(name.replace(/^\*\./, '')));
   if (wrong === undefined) return names;
-  const fix = 'Write names alone, with commas between: kvorum.example.org,*.shop.svc';
+  const fix = 'Write only host names, separated by commas: kvorum.example.org,*.shop.svc';
   throw badOption(`${from}: "${wrong}" is not a host name`, fix);
 }
 
 /** Parses comma-separated addresses. Throws BAD_OPTION. */
-export function addressesFrom({ value, from }: Setting): Address[] {
+export function parseAddressList({ value, from }: Setting): Address[] {
   return value.split(',').map((each) => addressWithPort({ value: each, from }));
 }
 
 /** Parses an address that others connect to, so port 0 is rejected. */
 export function addressWithPort(setting: Setting): Address {
-  const address = addressFrom(setting);
+  const address = parseAddressSetting(setting);
   if (splitAddress(address).port > 0) return address;
   const fix = 'Give a port: other nodes and clients must know it.';
   throw badOption(`${setting.from}: ${address} has port 0`, fix);

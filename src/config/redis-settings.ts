@@ -1,10 +1,10 @@
 // Advice for redis.conf settings that Kvorum does not have. Each has its own advice, because
 // suggesting the nearest name would mislead: `cluster-name`, for example, enables nothing.
 
-const NO_REPLICAS = 'Every node holds copies of its own: list the nodes in cluster, or use join.';
+const NO_REPLICAS = 'Nodes replicate without a primary: list them in cluster, or use join.';
 
 const ADVICE: Readonly<Record<string, string>> = {
-  appendfsync: 'When writes reach the disk is set for each keyspace, by its key durability.',
+  appendfsync: 'Set durability for each keyspace to choose when writes are synced.',
   save: 'Every write goes to the disk, so there are no snapshots. kvorum backup makes a copy.',
   'cluster-enabled': 'Every node speaks Redis Cluster. Leave it out.',
   'cluster-node-timeout': 'gossip sets how soon a silent node counts as down.',

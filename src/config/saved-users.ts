@@ -6,7 +6,7 @@
 
 import { existsSync } from 'node:fs';
 import type { UserRecord } from '../access/user.ts';
-import { userFrom } from '../access/user-rules.ts';
+import { parseUserRules } from '../access/user-rules.ts';
 import { KvorumError } from '../base/errors.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { readWhole, replaceWhole } from '../storage/whole-file.ts';
@@ -27,7 +27,7 @@ export async function readSavedUsers(directory: string): Promise<UserRecord[] | 
       'The node rewrites it.',
     );
   }
-  for (const { name, rules } of users) userFrom(name, rules);
+  for (const { name, rules } of users) parseUserRules(name, rules);
   return users;
 }
 

@@ -2,7 +2,7 @@ import { deepEqual, equal, match, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { type SettingName, settingsFromFlags } from './node-setting.ts';
-import { scalingFrom } from './scaling-config.ts';
+import { parseScalingConfig } from './scaling-config.ts';
 
 type Flags = Partial<Record<SettingName, string>>;
 
@@ -11,15 +11,15 @@ function scaling(flags: Flags) {
   const camel = Object.entries(flags).map(([name, value]) => {
     return [name.replace(/-(.)/g, (_, letter: string) => letter.toUpperCase()), value];
   });
-  return scalingFrom(settingsFromFlags(Object.fromEntries(camel)), {});
+  return parseScalingConfig(settingsFromFlags(Object.fromEntries(camel)), {});
 }
 
-function refused(flags: Flags, says: RegExp): void {
+function assertRejected(flags: Flags, expected: RegExp): void {
   throws(
     () => scaling(flags),
     (error) => {
       ok(hasCode(error, 'BAD_OPTION'), String(error));
-      match(`${error.message} (${error.fix})`, says);
+      match(`${error.message} (${error.fix})`, expected);
       return true;
     },
   );
@@ -27,9 +27,9 @@ function refused(flags: Flags, says: RegExp): void {
 
 test('autoscaling is enabled when a range is given', () => {
   equal(scaling({}), undefined);
-  const usual = { min: 3, max: 12, upAfterMs: 120_000, downAfterMs: 1_800_000 };
+  const defaults = { min: 3, max: 12, upAfterMs: 120_000, downAfterMs: 1_800_000 };
   const { rules, provider } = scaling({ scale: '3..12' }) ?? {};
-  deepEqual({ ...rules }, { ...usual, requestsMax: undefined });
+  deepEqual({ ...rules }, { ...defaults, requestsMax: undefined });
   equal(provider, undefined);
   const times = { 'scale-up-after': '5s', 'scale-down-after': '10s', 'scale-requests': '500' };
   deepEqual(scaling({ scale: '3 .. 3', ...times })?.rules, {
@@ -46,25 +46,34 @@ test('machines are started by one of three providers', () => {
 
 test('invalid or contradictory scaling settings are rejected', () => {
   for (const scale of ['3', '3-12', '12..3', '0..3', '3..5000', '3..x', '-1..3']) {
-    refused({ scale }, /--scale is ".*", not a range.*Write the fewest and the most: 3\.\.12/);
+    assertRejected(
+      { scale },
+      /--scale is ".*", not a range.*Write the minimum and the maximum: 3\.\.12/,
+    );
   }
   const scale = '3..12';
-  refused({ 'scale-command': 'x' }, /--scale-command needs "scale"/);
-  refused(
+  assertRejected({ 'scale-command': 'x' }, /--scale-command needs "scale"/);
+  assertRejected(
     { scale, 'scale-command': 'x', 'scale-statefulset': 'y' },
     /by --scale-command and by --scale-statefulset \(Keep one/,
   );
-  refused({ scale, 'scale-command': '/opt/scale --fast' }, /with options \(Name the program alone/);
-  refused({ scale, 'scale-token-file': '/token' }, /is for scale-webhook and scale-statefulset/);
-  refused(
+  assertRejected(
+    { scale, 'scale-command': '/opt/scale --fast' },
+    /with options \(Give only the path/,
+  );
+  assertRejected(
+    { scale, 'scale-token-file': '/token' },
+    /is for scale-webhook and scale-statefulset/,
+  );
+  assertRejected(
     { scale, 'scale-command': 'x', 'scale-ca-file': '/ca' },
     /--scale-ca-file is for scale-w/,
   );
-  refused({ scale, 'scale-statefulset': '../x' }, /names no StatefulSet/);
-  refused({ scale, 'scale-webhook': 'a.example' }, /is no URL/);
-  refused({ scale, 'scale-webhook': 'https://a:b@a.example' }, /has a user or a password/);
+  assertRejected({ scale, 'scale-statefulset': '../x' }, /is not the name of a StatefulSet/);
+  assertRejected({ scale, 'scale-webhook': 'a.example' }, /is not a URL/);
+  assertRejected({ scale, 'scale-webhook': 'https://a:b@a.example' }, /has a user or a password/);
   const plain = { 'scale-webhook': 'http://a.example', 'scale-token-file': '/token' };
-  refused({ scale, ...plain }, /unencrypted \(Use https/);
-  refused({ scale, 'scale-requests': 'many' }, /not a number above 0/);
-  refused({ scale, 'scale-up-after': '5' }, /is not a duration/);
+  assertRejected({ scale, ...plain }, /unencrypted \(Use https/);
+  assertRejected({ scale, 'scale-requests': 'many' }, /not a number above 0/);
+  assertRejected({ scale, 'scale-up-after': '5' }, /is not a duration/);
 });

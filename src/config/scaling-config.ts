@@ -5,7 +5,7 @@ import { commandProvider } from '../autoscale/command-provider.ts';
 import { kubernetesProvider } from '../autoscale/kubernetes-provider.ts';
 import type { MachineProvider } from '../autoscale/machine-driver.ts';
 import { webhookProvider } from '../autoscale/webhook-provider.ts';
-import { type ScalingOptions, USUAL_SCALE_TIMES } from '../node/control/machines.ts';
+import { DEFAULT_SCALE_DELAYS, type ScalingOptions } from '../node/control/machines.ts';
 import { badOption } from './bad-option.ts';
 import { durationMs, type Setting, type SettingName, type Settings } from './node-setting.ts';
 
@@ -17,7 +17,7 @@ export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
 /** Maximum node count. A higher number is probably a typo, which would start machines. */
 const NODES_MAX = 1_000;
 const PROVIDERS = ['scale-command', 'scale-webhook', 'scale-statefulset'] as const;
-const OTHERS: readonly SettingName[] = [
+const DEPENDENT_SETTINGS: readonly SettingName[] = [
   ...PROVIDERS,
   'scale-token-file',
   'scale-ca-file',
@@ -30,70 +30,74 @@ const KUBERNETES_NAME =
   /^([a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\/)?[a-z0-9]([-.a-z0-9]{0,251}[a-z0-9])?$/;
 
 /** Returns the autoscaling configuration, or undefined if autoscaling is off. Throws BAD_OPTION. */
-export function scalingFrom(
+export function parseScalingConfig(
   settings: Settings,
   environment: NodeJS.ProcessEnv = process.env,
 ): ScalingConfig | undefined {
   const range = settings.get('scale');
   if (range === undefined) {
-    const [other] = OTHERS.flatMap((name) => settings.get(name) ?? []);
+    const [other] = DEPENDENT_SETTINGS.flatMap((name) => settings.get(name) ?? []);
     if (other === undefined) return undefined;
-    throw badOption(`${other.from} needs "scale"`, 'Say how many nodes there may be: 3..12.');
+    throw badOption(`${other.from} needs "scale"`, 'Set the range of nodes, such as 3..12.');
   }
   const rules = {
-    ...rangeFrom(range),
-    upAfterMs: timeFrom(settings.get('scale-up-after')) ?? USUAL_SCALE_TIMES.upAfterMs,
-    downAfterMs: timeFrom(settings.get('scale-down-after')) ?? USUAL_SCALE_TIMES.downAfterMs,
-    requestsMax: requestsFrom(settings.get('scale-requests')),
+    ...parseRange(range),
+    upAfterMs: parseDelay(settings.get('scale-up-after')) ?? DEFAULT_SCALE_DELAYS.upAfterMs,
+    downAfterMs: parseDelay(settings.get('scale-down-after')) ?? DEFAULT_SCALE_DELAYS.downAfterMs,
+    requestsMax: parseRequestRate(settings.get('scale-requests')),
   };
-  return { rules, provider: providerFrom(settings, environment) };
+  return { rules, provider: createProvider(settings, environment) };
 }
 
-function rangeFrom({ value, from }: Setting): { min: number; max: number } {
+function parseRange({ value, from }: Setting): { min: number; max: number } {
   const [, least = '', most = ''] = /^(\d+)\s*\.\.\s*(\d+)$/.exec(value) ?? [];
   const [min, max] = [Number(least), Number(most)];
   if (least !== '' && min >= 1 && min <= max && max <= NODES_MAX) return { min, max };
   const why = `${from} is "${value}", not a range of 1 to ${NODES_MAX} nodes`;
-  throw badOption(why, 'Write the fewest and the most: 3..12.');
+  throw badOption(why, 'Write the minimum and the maximum: 3..12.');
 }
 
-function timeFrom(setting: Setting | undefined): number | undefined {
+function parseDelay(setting: Setting | undefined): number | undefined {
   return setting && durationMs(setting.value, setting.from);
 }
 
-function requestsFrom(setting: Setting | undefined): number | undefined {
+function parseRequestRate(setting: Setting | undefined): number | undefined {
   if (setting === undefined) return undefined;
   const requests = Number(setting.value);
   if (requests > 0 && Number.isFinite(requests)) return requests;
   const why = `${setting.from} is "${setting.value}", not a number above 0`;
-  throw badOption(why, 'Write how many requests a second are too many for a node: 20000.');
+  throw badOption(
+    why,
+    'Give the requests per second at which a node is overloaded, such as 20000.',
+  );
 }
 
-function providerFrom(
+function createProvider(
   settings: Settings,
   environment: NodeJS.ProcessEnv,
 ): MachineProvider | undefined {
-  const given = PROVIDERS.flatMap((name) => settings.get(name) ?? []);
-  if (given.length > 1) {
-    const why = `machines are started by ${given.map(({ from }) => from).join(' and by ')}`;
+  const providerSettings = PROVIDERS.flatMap((name) => settings.get(name) ?? []);
+  if (providerSettings.length > 1) {
+    const why = `machines are started by ${providerSettings.map(({ from }) => from).join(' and by ')}`;
     throw badOption(why, 'Keep one of them.');
   }
   const tokenFile = settings.get('scale-token-file')?.value;
   const caFile = settings.get('scale-ca-file')?.value;
-  const useless = settings.get('scale-token-file') ?? settings.get('scale-ca-file');
+  const credentialSetting = settings.get('scale-token-file') ?? settings.get('scale-ca-file');
   if (
-    useless !== undefined &&
+    credentialSetting !== undefined &&
     !settings.has('scale-webhook') &&
     !settings.has('scale-statefulset')
   ) {
-    const why = `${useless.from} is for scale-webhook and scale-statefulset`;
+    const why = `${credentialSetting.from} is for scale-webhook and scale-statefulset`;
     throw badOption(why, 'Add one of them, or leave it out.');
   }
   const command = settings.get('scale-command');
-  if (command !== undefined) return commandProvider({ program: programFrom(command), environment });
+  if (command !== undefined)
+    return commandProvider({ program: parseProgram(command), environment });
   const webhook = settings.get('scale-webhook');
   if (webhook !== undefined) {
-    return webhookProvider({ url: webhookFrom(webhook, tokenFile), tokenFile, caFile });
+    return webhookProvider({ url: parseWebhookUrl(webhook, tokenFile), tokenFile, caFile });
   }
   const statefulSet = settings.get('scale-statefulset');
   if (statefulSet === undefined) return undefined;
@@ -101,23 +105,26 @@ function providerFrom(
   if (KUBERNETES_NAME.test(value)) {
     return kubernetesProvider({ statefulSet: value, environment, tokenFile, caFile });
   }
-  throw badOption(`${from}: "${value}" names no StatefulSet`, 'Write NAME or NAMESPACE/NAME.');
+  throw badOption(
+    `${from}: "${value}" is not the name of a StatefulSet`,
+    'Write NAME or NAMESPACE/NAME.',
+  );
 }
 
 /**
  * Returns the program's path, which may contain spaces because no shell splits it. Throws
  * BAD_OPTION if it seems to include options.
  */
-function programFrom({ value, from }: Setting): string {
+function parseProgram({ value, from }: Setting): string {
   if (!/\s--?\w/.test(value)) return value;
-  const fix = 'Name the program alone: it gets the number of nodes. A script may add the rest.';
+  const fix = 'Give only the path of the program, and put any options into a script.';
   throw badOption(`${from} is "${value}", with options`, fix);
 }
 
-function webhookFrom({ value, from }: Setting, tokenFile: string | undefined): URL {
+function parseWebhookUrl({ value, from }: Setting, tokenFile: string | undefined): URL {
   const url = URL.canParse(value) ? new URL(value) : undefined;
   if (url === undefined || !/^https?:$/.test(url.protocol)) {
-    throw badOption(`${from} is no URL`, 'Write https://scaler.example.org/kvorum.');
+    throw badOption(`${from} is not a URL`, 'Write https://scaler.example.org/kvorum.');
   }
   if (url.username !== '' || url.password !== '') {
     const fix = 'Put a token into a file, and give its path with scale-token-file.';

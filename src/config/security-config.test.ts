@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
 import { readNodeConfig } from './node-config.ts';
 import { settingsFromFlags } from './node-setting.ts';
-import { securityFrom } from './security-config.ts';
+import { parseSecuritySettings } from './security-config.ts';
 
 type Flags = Readonly<Record<string, string | undefined>>;
 
@@ -12,7 +12,7 @@ const TWO = 'n1=127.0.0.1:7001,n2=127.0.0.1:7002';
 test('a certificate alone enables TLS, and its file may contain the key', () => {
   const cert = { path: 'a.pem', from: '--tls-cert' };
   const security = (flags: Flags) => {
-    return securityFrom(settingsFromFlags(flags));
+    return parseSecuritySettings(settingsFromFlags(flags));
   };
   const none = { tls: undefined, isTlsRequired: false, secret: undefined };
   deepEqual(security({}), none);

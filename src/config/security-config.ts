@@ -11,27 +11,28 @@ type Rule = (typeof SETTING_CHOICES.tls)[number];
 export type TlsSettings = Omit<SecurityOptions, 'isOpen'>;
 
 /** Parses the TLS and cluster secret settings. Throws BAD_OPTION. */
-export function securityFrom(settings: Settings): TlsSettings {
+export function parseSecuritySettings(settings: Settings): TlsSettings {
   const path = (name: SettingName): TlsPath | undefined => {
     const setting = settings.get(name);
     return setting && { path: setting.value, from: setting.from };
   };
   const [cert, key, ca] = [path('tls-cert'), path('tls-key'), path('tls-ca')];
-  const given = cert ?? key ?? ca;
+  const anyTlsFile = cert ?? key ?? ca;
   const rule =
-    oneOf<Rule>(settings, 'tls', SETTING_CHOICES.tls) ?? (given === undefined ? 'off' : 'required');
+    oneOf<Rule>(settings, 'tls', SETTING_CHOICES.tls) ??
+    (anyTlsFile === undefined ? 'off' : 'required');
   const secret = path('cluster-secret-file');
   if (rule === 'off') return { tls: undefined, isTlsRequired: false, secret };
   if (cert === undefined) {
-    const from = (given ?? settings.get('tls'))?.from;
-    const fix = 'Give one with tls-cert: docs/operating/tls.md shows how to make it.';
+    const from = (anyTlsFile ?? settings.get('tls'))?.from;
+    const fix = 'Set tls-cert; docs/operating/tls.md shows how to create a certificate.';
     throw badOption(`${from} needs a certificate of this node`, fix);
   }
   return { tls: { cert, key: key ?? cert, ca }, isTlsRequired: rule === 'required', secret };
 }
 
 /** Returns whether other nodes must authenticate. */
-export function knowsPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean {
+export function authenticatesPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean {
   return secret !== undefined || (isTlsRequired && tls?.ca !== undefined);
 }
 
@@ -39,9 +40,10 @@ export function knowsPeers({ tls, isTlsRequired, secret }: TlsSettings): boolean
  * Throws BAD_OPTION if TLS is enabled without a CA or cluster secret, because nodes could not
  * distinguish each other from unknown peers that have a certificate.
  */
-export function refuseBlindTls({ tls, secret }: TlsSettings): void {
+export function rejectUnauthenticatedTls({ tls, secret }: TlsSettings): void {
   if (tls === undefined || tls.ca !== undefined || secret !== undefined) return;
-  const why = `${tls.cert.from}: TLS between nodes needs more than their certificates`;
-  const fix = 'Add cluster-secret-file, or tls-ca with the authority that signs for the nodes.';
+  const why = `${tls.cert.from}: TLS between nodes needs a way to authenticate them`;
+  const fix =
+    'Add cluster-secret-file, or tls-ca with the authority that signed the node certificates.';
   throw badOption(why, fix);
 }

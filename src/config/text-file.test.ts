@@ -1,7 +1,7 @@
 import { deepEqual, throws } from 'node:assert/strict';
 import { resolve } from 'node:path';
 import { test } from 'node:test';
-import { decoded, readTextFile } from './text-file.ts';
+import { decodeText, readTextFile } from './text-file.ts';
 
 const TEXT = 'name = "Müller"\nrack = "東京"\n';
 const MARK = '\uFEFF';
@@ -22,13 +22,14 @@ test('every encoding and line ending decodes to the same text', () => {
     [Buffer.from(TEXT, 'utf16le'), 'UTF-16'],
     [utf16be(TEXT), 'UTF-16'],
   ];
-  for (const [bytes, encoding] of forms) deepEqual(decoded(bytes, 'a'), { text: TEXT, encoding });
-  deepEqual(decoded(Buffer.alloc(0), 'a').text, '');
+  for (const [bytes, encoding] of forms)
+    deepEqual(decodeText(bytes, 'a'), { text: TEXT, encoding });
+  deepEqual(decodeText(Buffer.alloc(0), 'a').text, '');
 });
 
 test('bytes of an unknown encoding are rejected with their line', () => {
   const latin1 = Buffer.from('a = 1\r\n# x\rname = "Müller"\n', 'latin1');
-  throws(() => decoded(latin1, 'a.toml'), {
+  throws(() => decodeText(latin1, 'a.toml'), {
     code: 'BAD_OPTION',
     message: 'a.toml:3 is not UTF-8; as Windows-1252 it would be: name = "Müller"',
     fix: /Save the file as UTF-8/,
@@ -43,9 +44,9 @@ test('an error says where a relative path was looked for', () => {
 
 test('binary or truncated files are rejected', () => {
   const cases: readonly (readonly [Buffer, RegExp])[] = [
-    [Buffer.from('a = 1\nb\0c'), /:2 has a byte 0: it is no text file/],
+    [Buffer.from('a = 1\nb\0c'), /:2 contains a NUL byte, so it is not a text file/],
     [Buffer.from(MARK + TEXT, 'utf16le').subarray(0, -1), /is damaged or cut off/],
     [Buffer.from([0x89, 0x50, 0x4e, 0x47]), /:1 is not UTF-8/],
   ];
-  for (const [bytes, message] of cases) throws(() => decoded(bytes, 'a'), { message });
+  for (const [bytes, message] of cases) throws(() => decodeText(bytes, 'a'), { message });
 });

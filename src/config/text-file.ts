@@ -24,24 +24,24 @@ const SHOWN_MAX = 80;
  * absolute path.
  */
 export function readTextFile(path: string): TextFile {
-  return decoded(readFileSync(resolve(path)), path);
+  return decodeText(readFileSync(resolve(path)), path);
 }
 
 /** Decodes the bytes of a file; `name` is used in error messages. Throws BAD_OPTION. */
-export function decoded(bytes: Buffer, name: string): TextFile {
+export function decodeText(bytes: Buffer, name: string): TextFile {
   const form = utf16Form(bytes);
-  const text = form === undefined ? utf8Text(bytes, name) : utf16Text(bytes, form, name);
+  const text = form === undefined ? decodeUtf8(bytes, name) : decodeUtf16(bytes, form, name);
   const content = text.startsWith(BYTE_ORDER_MARK) ? text.slice(1) : text;
   const nul = content.indexOf('\0');
   if (nul >= 0) {
-    const why = `${name}:${lineAt(content, nul)} has a byte 0: it is no text file`;
+    const why = `${name}:${lineAt(content, nul)} contains a NUL byte, so it is not a text file`;
     throw badOption(why, 'Check that the path is right, and that the file was saved whole.');
   }
   const encoding = form === undefined ? 'UTF-8' : 'UTF-16';
   return { text: content.replaceAll(/\r\n?/g, '\n'), encoding };
 }
 
-function utf16Text(bytes: Buffer, form: Utf16Form, name: string): string {
+function decodeUtf16(bytes: Buffer, form: Utf16Form, name: string): string {
   try {
     return new TextDecoder(form, { ignoreBOM: true, fatal: true }).decode(bytes);
   } catch (error) {
@@ -50,7 +50,7 @@ function utf16Text(bytes: Buffer, form: Utf16Form, name: string): string {
   }
 }
 
-function utf8Text(bytes: Buffer, name: string): string {
+function decodeUtf8(bytes: Buffer, name: string): string {
   if (isUtf8(bytes)) return bytes.toString('utf8');
   let start = 0;
   let line = 1;
@@ -63,7 +63,7 @@ function utf8Text(bytes: Buffer, name: string): string {
   const wrong = bytes.subarray(start, lineEnd(bytes, start));
   const guess = new TextDecoder('windows-1252').decode(wrong).trim().slice(0, SHOWN_MAX);
   const why = `${name}:${line} is not UTF-8; as Windows-1252 it would be: ${guess}`;
-  throw badOption(why, 'Save the file as UTF-8: nothing in it says which letters are meant.');
+  throw badOption(why, 'Save the file as UTF-8, because its encoding cannot be detected reliably.');
 }
 
 /** Returns the offset after the line that begins at `start`, including its line ending. */
@@ -77,14 +77,14 @@ function lineAt(text: string, offset: number): number {
   return text.slice(0, offset).split(/\r\n?|\n/).length;
 }
 
-const KINDS: readonly (readonly [RegExp, string])[] = [
+const MISLEADING_CHARACTERS: readonly (readonly [RegExp, string])[] = [
   [/[\u00A0\u2007\u202F]/, 'a no-break space'],
-  [/(?! )\p{Zs}/u, 'a space of another kind'],
+  [/(?! )\p{Zs}/u, 'a non-ASCII space'],
   [/[\u00AD\u200B\u200E\u200F\u2028-\u202E\u2060-\u2069\uFEFF]/, 'an invisible character'],
   [/\t/, 'a tab'],
   [/[\r\n]/, 'a line end'],
   [/\p{Cc}/u, 'a control character'],
-  [/\uFFFD/, 'the mark of a letter that was lost'],
+  [/\uFFFD/, 'a Unicode replacement character'],
 ];
 
 /**
@@ -92,9 +92,9 @@ const KINDS: readonly (readonly [RegExp, string])[] = [
  * Such characters come from web pages, word processors and chats, and make names differ that look
  * identical. Letters of all scripts are allowed.
  */
-export function misleadingCharacterIn(text: string): string | undefined {
+export function findMisleadingCharacter(text: string): string | undefined {
   for (const character of text) {
-    const kind = KINDS.find(([pattern]) => pattern.test(character))?.[1];
+    const kind = MISLEADING_CHARACTERS.find(([pattern]) => pattern.test(character))?.[1];
     if (kind !== undefined) return `${kind} (${codePoint(character)})`;
   }
   return undefined;
@@ -102,7 +102,7 @@ export function misleadingCharacterIn(text: string): string | undefined {
 
 /** Describes a character for an error message. */
 export function characterName(character: string): string {
-  return misleadingCharacterIn(character) ?? `${character} (${codePoint(character)})`;
+  return findMisleadingCharacter(character) ?? `${character} (${codePoint(character)})`;
 }
 
 function codePoint(character: string): string {
@@ -143,10 +143,10 @@ export function lineOfValue(text: string, path: TomlPath): number {
 
 /** Whether two keys are equal except for case, "-" and "_": `node_id`, `NodeId` and `node-id`. */
 export function isSameKey(a: string | number, b: string | number | undefined): boolean {
-  return b !== undefined && plain(a) === plain(b);
+  return b !== undefined && normalizeKey(a) === normalizeKey(b);
 }
 
-function plain(key: string | number): string {
+function normalizeKey(key: string | number): string {
   return String(key)
     .toLowerCase()
     .replaceAll(/[-_\s]/g, '');

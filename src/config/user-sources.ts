@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { DEFAULT_USER, OPEN_USER, type User, type UserRecord } from '../access/user.ts';
-import { changedUser, userFrom } from '../access/user-rules.ts';
+import { applyAclRules, parseUserRules } from '../access/user-rules.ts';
 import { toByteString } from '../base/byte-text.ts';
 import { messageOf } from '../base/errors.ts';
 import { hashPasswordRules, type Passwords } from '../server/access/passwords.ts';
@@ -12,7 +12,7 @@ import { CATALOG } from '../server/resp/command-table.ts';
 import { parseAclFile } from './acl-file.ts';
 import { badOption } from './bad-option.ts';
 import type { Settings } from './node-setting.ts';
-import { decoded } from './text-file.ts';
+import { decodeText } from './text-file.ts';
 
 export interface UserSources {
   readonly aclFile: string | undefined;
@@ -21,13 +21,13 @@ export interface UserSources {
   readonly password: string | undefined;
 }
 
-interface Given {
+interface UserSettings {
   readonly settings: Settings;
   readonly password: string | undefined;
 }
 
 /** Collects the user sources from the settings. Throws BAD_OPTION. */
-export function userSources({ settings, password }: Given): UserSources {
+export function userSources({ settings, password }: UserSettings): UserSources {
   const passwordFile = settings.get('password-file');
   if (password !== undefined && passwordFile !== undefined) {
     const why = `there are two passwords: KVORUM_PASSWORD and ${passwordFile.from}`;
@@ -38,48 +38,53 @@ export function userSources({ settings, password }: Given): UserSources {
 }
 
 /** Returns the configured plaintext password, or undefined if there is none. Throws BAD_OPTION. */
-export function passwordIn({ password, passwordFile }: UserSources): string | undefined {
-  return passwordFile === undefined ? password : passwordInFile(passwordFile);
+export function readPassword({ password, passwordFile }: UserSources): string | undefined {
+  return passwordFile === undefined ? password : readPasswordFile(passwordFile);
 }
 
 /** Returns the only non-blank line of a password file. Throws BAD_OPTION. */
-export function passwordInFile(path: string): string {
-  const { text } = decoded(readBytes(path), path);
+export function readPasswordFile(path: string): string {
+  const { text } = decodeText(readBytes(path), path);
   const lines = text.split('\n').filter((line) => !/^[ \t]*$/.test(line));
   const [password] = lines;
   if (password !== undefined && lines.length === 1) return password;
   const what = password === undefined ? 'is empty' : `has ${lines.length} lines`;
-  throw badOption(`the password file ${path} ${what}`, 'Write the password alone into it.');
+  throw badOption(`the password file ${path} ${what}`, 'The file must contain only the password.');
 }
 
 /**
  * Reads the users and hashes their passwords. A password that matches a hash of the same user in
  * `known` keeps that hash. Rejects with BAD_OPTION.
  */
-export async function configuredUsers(
+export async function readConfiguredUsers(
   sources: UserSources,
   passwords: Passwords,
   known: readonly UserRecord[] = [],
 ): Promise<readonly User[]> {
   const byName = Map.groupBy(known, ({ name }) => name);
   const hash = (name: string, words: readonly string[], own: readonly string[] = []) => {
-    const secrets = byName.get(name)?.flatMap(({ rules = '' }) => userFrom(name, rules).secrets);
+    const secrets = byName
+      .get(name)
+      ?.flatMap(({ rules = '' }) => parseUserRules(name, rules).secrets);
     return hashPasswordRules(words, [...new Set([...own, ...(secrets ?? [])])], passwords);
   };
   const { aclFile } = sources;
   const users = aclFile === undefined ? [] : await parseAclFile(readBytes(aclFile), aclFile, hash);
-  const password = passwordIn(sources);
+  const password = readPassword(sources);
   if (password === undefined) return users;
   const before = users.find(({ name }) => name === DEFAULT_USER) ?? OPEN_USER;
   // The ACL file may have the same password, which must not get a second hash.
   const rules = await hash(DEFAULT_USER, [`>${toByteString(password)}`], before.secrets);
-  return [...users.filter((user) => user !== before), changedUser(before, rules, CATALOG)];
+  return [...users.filter((user) => user !== before), applyAclRules(before, rules, CATALOG)];
 }
 
 function readBytes(path: string): Buffer {
   try {
     return readFileSync(resolve(path));
   } catch (error) {
-    throw badOption(`cannot read ${path}: ${messageOf(error)}`, 'Check the path and its rights.');
+    throw badOption(
+      `cannot read ${path}: ${messageOf(error)}`,
+      'Check the path and its permissions.',
+    );
   }
 }

@@ -1,23 +1,23 @@
 // Tests the persisted vote record. The consensus protocol itself is tested in
-// sim/models/decrees.long.test.ts.
+// sim/models/consensus.long.test.ts.
 
 import { deepEqual, equal, notDeepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { answerOf, mutants } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { nodeRandom } from '../host/node-random.ts';
 import { corruption } from '../storage/storage-errors.ts';
 import { TestServer } from '../storage/test-engine.ts';
-import { Acceptor, type KnownDecrees, readVote, type Vote, votePut } from './acceptor.ts';
+import { Acceptor, type KnownDecisions, readVote, type Vote, votePut } from './acceptor.ts';
 
 const VOTE: Vote = {
   ...{ birth: 4_660, epoch: 4, promised: { round: 2, node: 7 } },
   accepted: { ballot: { round: 1, node: 5 }, value: Buffer.from('any') },
 };
-const NOTHING_DECIDED: KnownDecrees = {
-  decree: { epoch: 1, value: Buffer.alloc(0) },
-  remembers: async (epoch) => epoch <= 1,
+const NOTHING_DECIDED: KnownDecisions = {
+  decision: { epoch: 1, value: Buffer.alloc(0) },
+  hasStored: async (epoch) => epoch <= 1,
 };
 
 test('a vote is stored as in docs/internals/disk-format.md', () => {
@@ -30,7 +30,7 @@ test('a vote is stored as in docs/internals/disk-format.md', () => {
 test('a mutated record decodes to a vote or fails with BAD_BYTES', () => {
   const samples = [VOTE, { ...VOTE, accepted: undefined }].map((vote) => votePut(vote, true).value);
   const property = fc.property(mutants(samples), (bytes) => {
-    answerOf(() => readVote(bytes), ['BAD_BYTES']);
+    readOrExpectedError(() => readVote(bytes), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(2_000));
 });
@@ -40,15 +40,15 @@ test('a vote survives a power cut; a corrupt vote gives a new acceptor disk id',
   const random = nodeRandom();
   const engine = await server.restart();
   const before = new Acceptor(engine, random, NOTHING_DECIDED);
-  const told = await server.settle(before.answer({ kind: 'read-birth' }));
+  const response = await server.settle(before.handleRequest({ kind: 'read-birth' }));
   const again = new Acceptor(await server.restart(), random, NOTHING_DECIDED);
-  deepEqual(await server.settle(again.answer({ kind: 'read-birth' })), told);
+  deepEqual(await server.settle(again.handleRequest({ kind: 'read-birth' })), response);
   const restarted = await server.restart();
-  const damaged = {
+  const corrupt = {
     get: () => Promise.reject(corruption('table', 'its checksum is wrong')),
     write: restarted.write.bind(restarted),
   };
-  const other = new Acceptor(damaged, random, NOTHING_DECIDED);
-  notDeepEqual(await server.settle(other.answer({ kind: 'read-birth' })), told);
+  const other = new Acceptor(corrupt, random, NOTHING_DECIDED);
+  notDeepEqual(await server.settle(other.handleRequest({ kind: 'read-birth' })), response);
   await server.settle(restarted.close());
 });

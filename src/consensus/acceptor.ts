@@ -24,9 +24,9 @@ import type { Random } from '../host/host.ts';
 import {
   type Accepted,
   type Ballot,
-  type Decree,
-  type DecreeReply,
-  type DecreeRequest,
+  type ConsensusReply,
+  type ConsensusRequest,
+  type Decision,
   readAccepted,
   readBallot,
   writeAccepted,
@@ -40,7 +40,7 @@ import type { EngineKey, Put } from '../storage/engine-key.ts';
  * The disk id of the first epoch's voters, which come from the configuration rather than from a
  * decision. Any data directory may vote for such a voter, so all voters must agree (see Proposer).
  */
-export const UNKNOWN_BIRTH = 0;
+export const UNKNOWN_DISK_ID = 0;
 
 export interface Vote {
   /** The acceptor's disk id, generated randomly when the record is first written. */
@@ -52,34 +52,34 @@ export interface Vote {
 }
 
 const NO_VOTE: Vote = {
-  ...{ birth: UNKNOWN_BIRTH, epoch: 0 },
+  ...{ birth: UNKNOWN_DISK_ID, epoch: 0 },
   ...{ promised: { round: 0, node: 0 }, accepted: undefined },
 };
 
 type VoteStore = Pick<Engine, 'get' | 'write'>;
 
 /** The topology decisions known to the voter's node. */
-export interface KnownDecrees {
+export interface KnownDecisions {
   /** The latest decision that the node has applied. */
-  readonly decree: Decree;
+  readonly decision: Decision;
   /**
    * Resolves to whether the node has stored the decision of this epoch or a later one. Waits a
    * limited time for it.
    */
-  remembers(epoch: number): Promise<boolean>;
+  hasStored(epoch: number): Promise<boolean>;
 }
 
 export class Acceptor {
   readonly #engine: VoteStore;
   readonly #random: Random;
-  readonly #known: KnownDecrees;
+  readonly #known: KnownDecisions;
   #loading: Promise<void> | undefined;
   /** The current vote. Its disk id is set once the record has been loaded. */
   #vote: Vote = NO_VOTE;
   /** Whether the engine has a vote record, durable or not. */
   #isStored = false;
 
-  constructor(engine: VoteStore, random: Random, known: KnownDecrees) {
+  constructor(engine: VoteStore, random: Random, known: KnownDecisions) {
     this.#engine = engine;
     this.#random = random;
     this.#known = known;
@@ -90,7 +90,7 @@ export class Acceptor {
    * NOT_ENOUGH_REPLICAS if the node has not stored the previous decision. A rejected request does
    * not count as a vote.
    */
-  async answer(request: DecreeRequest): Promise<DecreeReply> {
+  async handleRequest(request: ConsensusRequest): Promise<ConsensusReply> {
     await this.#load();
     if (request.kind === 'read-birth') {
       // The record is always written, because it may exist without being durable yet.
@@ -98,12 +98,12 @@ export class Acceptor {
       return { kind: 'birth', birth: this.#vote.birth };
     }
     const { epoch, ballot } = request;
-    const isReady = await this.#known.remembers(epoch - 1);
-    const { decree } = this.#known;
-    if (decree.epoch >= epoch) return { kind: 'decided', ...decree };
+    const isReady = await this.#known.hasStored(epoch - 1);
+    const { decision } = this.#known;
+    if (decision.epoch >= epoch) return { kind: 'decided', ...decision };
     if (!isReady) throw notReady(epoch);
     const vote = this.#vote;
-    if (request.birth !== UNKNOWN_BIRTH && request.birth !== vote.birth) {
+    if (request.birth !== UNKNOWN_DISK_ID && request.birth !== vote.birth) {
       return { kind: 'birth', birth: vote.birth };
     }
     if (vote.epoch > epoch) return { kind: 'outvoted', ballot: vote.promised };
@@ -121,9 +121,9 @@ export class Acceptor {
     return { kind: 'accepted' };
   }
 
-  /** What it has promised and accepted. Rejects as voteOn(). */
+  /** Returns what this acceptor has promised and accepted. Rejects like loadVote(). */
   async vote(): Promise<Vote | undefined> {
-    return this.#isStored ? this.#vote : await voteOn(this.#engine);
+    return this.#isStored ? this.#vote : await loadVote(this.#engine);
   }
 
   /** Resolves when the vote is durable. */
@@ -143,7 +143,7 @@ export class Acceptor {
   }
 
   async #read(): Promise<void> {
-    const stored = await voteOn(this.#engine);
+    const stored = await loadVote(this.#engine);
     this.#vote = stored ?? { ...NO_VOTE, birth: this.#random.u32() + 1 };
     this.#isStored = stored !== undefined;
   }
@@ -151,14 +151,14 @@ export class Acceptor {
 
 function notReady(epoch: number): KvorumError {
   const why = `this voter has not recorded the topology before epoch ${epoch}`;
-  return new KvorumError('NOT_ENOUGH_REPLICAS', why, 'Ask again.');
+  return new KvorumError('NOT_ENOUGH_REPLICAS', why, 'Try again.');
 }
 
 /**
  * Loads the stored vote. Returns undefined if it is missing or corrupt, and otherwise rejects like
  * Engine.get.
  */
-export async function voteOn(engine: Pick<Engine, 'get'>): Promise<Vote | undefined> {
+export async function loadVote(engine: Pick<Engine, 'get'>): Promise<Vote | undefined> {
   try {
     const stored = await engine.get(VOTE_KEY);
     return stored && readVote(stored.value);

@@ -1,22 +1,24 @@
 // Tests how one proposer handles the voters' responses. Competing proposers are tested in
-// sim/models/decrees.long.test.ts.
+// sim/models/consensus.long.test.ts.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { nodeClock } from '../host/node-clock.ts';
 import { nodeRandom } from '../host/node-random.ts';
-import type { DecreeReply, DecreeRequest } from '../protocol/consensus-messages.ts';
+import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import { Proposer } from './proposer.ts';
 
 const VOTERS = [0, 1, 2].map((member) => ({ member, birth: member + 1 }));
 const PROPOSAL = { epoch: 2, value: Buffer.from('own'), voters: VOTERS, followers: [0, 1, 2] };
 
 /** Creates a proposer whose voters respond with the result of `reply`. */
-function proposerAmong(reply: (member: number, request: DecreeRequest) => DecreeReply): Proposer {
+function proposerAmong(
+  reply: (member: number, request: ConsensusRequest) => ConsensusReply,
+): Proposer {
   return new Proposer({
     ...{ number: 7, clock: nodeClock(), random: nodeRandom(), answerMs: 1_000 },
-    ask: async (member, request) => reply(member, request),
-    takesDecrees: () => true,
+    sendRequest: async (member, request) => reply(member, request),
+    supportsConsensus: () => true,
   });
 }
 

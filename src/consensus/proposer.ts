@@ -12,34 +12,34 @@
 import { assert } from '../base/assert.ts';
 import type { Clock, Random } from '../host/host.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Answer } from '../protocol/cluster-view.ts';
+import type { PeerResponse } from '../protocol/cluster-view.ts';
 import type {
   Accepted,
   Ballot,
-  Decree,
-  DecreeReply,
-  DecreeRequest,
+  ConsensusReply,
+  ConsensusRequest,
+  Decision,
 } from '../protocol/consensus-messages.ts';
-import { compareBallots, UNKNOWN_BIRTH } from './acceptor.ts';
+import { compareBallots, UNKNOWN_DISK_ID } from './acceptor.ts';
 
 export interface Voter {
   readonly member: MemberIndex;
-  /** Tells its directory from others: see acceptor.ts. UNKNOWN_BIRTH in the first epoch. */
+  /** The voter's acceptor disk id (see acceptor.ts). UNKNOWN_DISK_ID in the first epoch. */
   readonly birth: number;
 }
 
-export interface Proposal extends Decree {
+export interface Proposal extends Decision {
   /** The voters named by the previous epoch's decision. */
   readonly voters: readonly Voter[];
   /** All members that would have to apply the decision. */
   readonly followers: readonly MemberIndex[];
 }
 
-export type Decision =
+export type ProposalOutcome =
   /**
    * The decision for the epoch, proposed by this node or another, or the decision of a later epoch.
    */
-  | (Decree & { readonly kind: 'decided' })
+  | (Decision & { readonly kind: 'decided' })
   /**
    * The time limit passed because too few voters responded or other proposers were faster. The
    * value may still be decided, because the next proposer finds it on the voters that accepted it.
@@ -48,7 +48,7 @@ export type Decision =
   /** Nothing was proposed, because these members run a release without topology decisions. */
   | { readonly kind: 'unknown-to'; readonly members: readonly MemberIndex[] };
 
-export interface ProposerParts {
+export interface ProposerDependencies {
   /** This node's number, which makes its ballots unique. */
   readonly number: number;
   readonly clock: Clock;
@@ -56,71 +56,83 @@ export interface ProposerParts {
   /** Timeout for one request, in milliseconds. */
   readonly answerMs: number;
   /** Sends a request to any member, including this node. */
-  readonly ask: (member: MemberIndex, request: DecreeRequest, budgetMs: number) => Promise<Answer>;
+  readonly sendRequest: (
+    member: MemberIndex,
+    request: ConsensusRequest,
+    budgetMs: number,
+  ) => Promise<PeerResponse>;
   /** Returns whether the member supports consensus requests; undefined if that is not known yet. */
-  readonly takesDecrees: (member: MemberIndex) => boolean | undefined;
+  readonly supportsConsensus: (member: MemberIndex) => boolean | undefined;
 }
 
 /** Maximum backoff after the first attempt, roughly the duration of one attempt. */
-const REST_MS = 50;
-const REST_MS_MAX = 1_000;
+const BACKOFF_MS = 50;
+const BACKOFF_MS_MAX = 1_000;
 
 export class Proposer {
-  readonly #parts: ProposerParts;
+  readonly #dependencies: ProposerDependencies;
   /** The highest round that this node has seen. */
   #round = 0;
 
-  constructor(parts: ProposerParts) {
-    this.#parts = parts;
+  constructor(dependencies: ProposerDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /**
    * Runs attempts until the epoch is decided. Resolves within about `limitMs` milliseconds and
    * never rejects.
    */
-  async decide(proposal: Proposal, limitMs: number): Promise<Decision> {
-    const { clock, random } = this.#parts;
+  async decide(proposal: Proposal, limitMs: number): Promise<ProposalOutcome> {
+    const { clock, random } = this.#dependencies;
     const endMs = clock.monotonicMs() + limitMs;
-    assert(proposal.voters.length > 0, 'somebody decides');
-    for (let restMsMax = REST_MS; ; restMsMax = Math.min(REST_MS_MAX, 2 * restMsMax)) {
-      const members = this.unknownTo(proposal.followers);
+    assert(proposal.voters.length > 0, 'a proposal must have at least one voter');
+    for (
+      let backoffMsMax = BACKOFF_MS;
+      ;
+      backoffMsMax = Math.min(BACKOFF_MS_MAX, 2 * backoffMsMax)
+    ) {
+      const members = this.findUnsupportedMembers(proposal.followers);
       if (members.length > 0) return { kind: 'unknown-to', members };
       const decided = await this.#attempt(proposal, endMs);
       if (decided !== undefined) return decided;
-      const restMs = (restMsMax * random.u32()) / 2 ** 32;
-      if (clock.monotonicMs() + restMs >= endMs) return { kind: 'no-majority' };
-      await new Promise<void>((resolve) => clock.after(restMs, resolve));
+      const backoffMs = (backoffMsMax * random.u32()) / 2 ** 32;
+      if (clock.monotonicMs() + backoffMs >= endMs) return { kind: 'no-majority' };
+      await new Promise<void>((resolve) => clock.after(backoffMs, resolve));
     }
   }
 
   /** Returns the members that run a release without topology decisions. */
-  unknownTo(members: readonly MemberIndex[]): readonly MemberIndex[] {
-    return members.filter((member) => this.#parts.takesDecrees(member) === false);
+  findUnsupportedMembers(members: readonly MemberIndex[]): readonly MemberIndex[] {
+    return members.filter((member) => this.#dependencies.supportsConsensus(member) === false);
   }
 
   /**
    * Fetches the members' disk ids, which a decision needs to name them as voters. Members that do
    * not respond are left out.
    */
-  async birthsOf(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>> {
-    const births = new Map<MemberIndex, number>();
-    const asked = members.map(async (member) => {
-      const answer = await this.#ask(member, { kind: 'read-birth' }, this.#parts.answerMs);
-      if (answer.kind === 'birth') births.set(member, answer.birth);
+  async fetchDiskIds(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>> {
+    const diskIds = new Map<MemberIndex, number>();
+    const requests = members.map(async (member) => {
+      const response = await this.#send(
+        member,
+        { kind: 'read-birth' },
+        this.#dependencies.answerMs,
+      );
+      if (response.kind === 'birth') diskIds.set(member, response.birth);
     });
-    await Promise.all(asked);
-    return births;
+    await Promise.all(requests);
+    return diskIds;
   }
 
-  async #attempt(proposal: Proposal, endMs: number): Promise<Decision | undefined> {
+  async #attempt(proposal: Proposal, endMs: number): Promise<ProposalOutcome | undefined> {
     const { epoch, voters } = proposal;
     this.#round += 1;
-    const ballot: Ballot = { round: this.#round, node: this.#parts.number };
+    const ballot: Ballot = { round: this.#round, node: this.#dependencies.number };
     const promises = await this.#poll(voters, endMs, 'promised', ({ birth }) => {
       return { kind: 'prepare', epoch, ballot, birth };
     });
     if (promises === undefined || promises.kind === 'decided') return promises;
-    const value = latestOf(promises.granted)?.value ?? proposal.value;
+    const value = highestAccepted(promises.granted)?.value ?? proposal.value;
     const acceptances = await this.#poll(voters, endMs, 'accepted', ({ birth }) => {
       return { kind: 'accept', epoch, ballot, birth, value };
     });
@@ -136,25 +148,26 @@ export class Proposer {
     voters: readonly Voter[],
     endMs: number,
     kind: Kind,
-    requestTo: (voter: Voter) => DecreeRequest,
-  ): Promise<Granted<Kind> | (Decree & { readonly kind: 'decided' }) | undefined> {
+    requestTo: (voter: Voter) => ConsensusRequest,
+  ): Promise<Granted<Kind> | (Decision & { readonly kind: 'decided' }) | undefined> {
     const needed = quorumOf(voters);
-    const { answerMs, clock } = this.#parts;
+    const { answerMs, clock } = this.#dependencies;
     const budgetMs = Math.min(answerMs, Math.max(1, endMs - clock.monotonicMs()));
-    const granted: Extract<DecreeReply, { kind: Kind }>[] = [];
+    const granted: Extract<ConsensusReply, { kind: Kind }>[] = [];
     let left = voters.length;
     return new Promise((resolve) => {
-      const take = (answer: Answer) => {
+      const handleResponse = (response: PeerResponse) => {
         left -= 1;
-        if (answer.kind === 'decided') resolve(answer);
-        else if (answer.kind === kind) granted.push(answer as (typeof granted)[number]);
-        else if (answer.kind === 'outvoted') {
-          this.#round = Math.max(this.#round, answer.ballot.round);
+        if (response.kind === 'decided') resolve(response);
+        else if (response.kind === kind) granted.push(response as (typeof granted)[number]);
+        else if (response.kind === 'outvoted') {
+          this.#round = Math.max(this.#round, response.ballot.round);
         }
         if (granted.length >= needed) resolve({ kind: 'granted', granted });
         else if (granted.length + left < needed) resolve(undefined);
       };
-      for (const voter of voters) this.#ask(voter.member, requestTo(voter), budgetMs).then(take);
+      for (const voter of voters)
+        this.#send(voter.member, requestTo(voter), budgetMs).then(handleResponse);
     });
   }
 
@@ -162,15 +175,20 @@ export class Proposer {
    * Sends a request only to a member that has announced support for it, because any other member
    * would skip the rest of the frame.
    */
-  async #ask(member: MemberIndex, request: DecreeRequest, budgetMs: number): Promise<Answer> {
-    if (this.#parts.takesDecrees(member)) return await this.#parts.ask(member, request, budgetMs);
+  async #send(
+    member: MemberIndex,
+    request: ConsensusRequest,
+    budgetMs: number,
+  ): Promise<PeerResponse> {
+    if (this.#dependencies.supportsConsensus(member))
+      return await this.#dependencies.sendRequest(member, request, budgetMs);
     return { kind: 'lost', wasSent: false };
   }
 }
 
-interface Granted<Kind extends DecreeReply['kind']> {
+interface Granted<Kind extends ConsensusReply['kind']> {
   readonly kind: 'granted';
-  readonly granted: readonly Extract<DecreeReply, { kind: Kind }>[];
+  readonly granted: readonly Extract<ConsensusReply, { kind: Kind }>[];
 }
 
 /**
@@ -179,13 +197,13 @@ interface Granted<Kind extends DecreeReply['kind']> {
  * intact vote is enough.
  */
 export function quorumOf(voters: readonly Voter[]): number {
-  const areNamed = voters.every(({ birth }) => birth !== UNKNOWN_BIRTH);
-  return areNamed ? Math.floor(voters.length / 2) + 1 : voters.length;
+  const haveDiskIds = voters.every(({ birth }) => birth !== UNKNOWN_DISK_ID);
+  return haveDiskIds ? Math.floor(voters.length / 2) + 1 : voters.length;
 }
 
 /** Returns the accepted value with the highest ballot among the promises. */
-function latestOf(
-  promises: readonly Extract<DecreeReply, { kind: 'promised' }>[],
+function highestAccepted(
+  promises: readonly Extract<ConsensusReply, { kind: 'promised' }>[],
 ): Accepted | undefined {
   return promises
     .flatMap(({ accepted }) => accepted ?? [])

@@ -23,7 +23,7 @@ export interface ChartProps {
 const HEIGHT = 200;
 const SPAN_SECONDS_MIN = 600;
 
-function timeText(seconds: number): string {
+function formatTime(seconds: number): string {
   return new Date(seconds * 1_000).toLocaleTimeString('en-GB', { timeStyle: 'short' });
 }
 
@@ -31,7 +31,7 @@ function timeText(seconds: number): string {
  * Returns whether dark mode is on. A chart must be redrawn when that changes, because its colours
  * are fixed when it is drawn.
  */
-function useDarkness(): boolean {
+function useDarkMode(): boolean {
   const query = matchMedia('(prefers-color-scheme: dark)');
   const [isDark, setDark] = useState(query.matches);
   useEffect(() => {
@@ -43,16 +43,16 @@ function useDarkness(): boolean {
 }
 
 export function Chart({ title, times, lines, text }: ChartProps): ComponentChild {
-  const place = useRef<HTMLDivElement>(null);
+  const container = useRef<HTMLDivElement>(null);
   const plot = useRef<UPlot>(undefined);
   const data = [
     times.map((ms) => ms / 1_000),
     ...lines.map(({ values }) => [...values]),
   ] as UPlot.AlignedData;
   const shape = lines.map(({ name }) => name).join();
-  const isDark = useDarkness();
+  const isDark = useDarkMode();
   useEffect(() => {
-    const element = place.current as HTMLDivElement;
+    const element = container.current as HTMLDivElement;
     const color = (value: string) => {
       element.style.color = value;
       const known = getComputedStyle(element).color;
@@ -64,9 +64,9 @@ export function Chart({ title, times, lines, text }: ChartProps): ComponentChild
       grid: { stroke: color('var(--line)'), width: 1 },
       ticks: { show: false },
     };
-    const clock = (_: UPlot, splits: number[]) => splits.map(timeText);
+    const clock = (_: UPlot, splits: number[]) => splits.map(formatTime);
     const values = (_: UPlot, splits: number[]) => splits.map(text);
-    const drawn = new UPlot(
+    const chart = new UPlot(
       {
         width: element.clientWidth,
         height: HEIGHT,
@@ -82,7 +82,7 @@ export function Chart({ title, times, lines, text }: ChartProps): ComponentChild
         series: [
           {
             label: 'Time',
-            value: (_: UPlot, value: number | null) => (value === null ? '' : timeText(value)),
+            value: (_: UPlot, value: number | null) => (value === null ? '' : formatTime(value)),
           },
           ...lines.map((line) => ({
             label: line.name,
@@ -95,18 +95,23 @@ export function Chart({ title, times, lines, text }: ChartProps): ComponentChild
       data,
       element,
     );
-    plot.current = drawn;
+    plot.current = chart;
     const watch = new ResizeObserver(() => {
-      drawn.setSize({ width: element.clientWidth, height: HEIGHT });
+      chart.setSize({ width: element.clientWidth, height: HEIGHT });
     });
     watch.observe(element);
     return () => {
       watch.disconnect();
-      drawn.destroy();
+      chart.destroy();
       plot.current = undefined;
     };
   }, [shape, isDark]);
   useEffect(() => plot.current?.setData(data), [data]);
   const latest = lines.map(({ name, values }) => `${name} ${text(values.at(-1) ?? 0)}`).join(', ');
-  return h('div', { class: 'chart', ref: place, role: 'img', 'aria-label': `${title}: ${latest}` });
+  return h('div', {
+    class: 'chart',
+    ref: container,
+    role: 'img',
+    'aria-label': `${title}: ${latest}`,
+  });
 }

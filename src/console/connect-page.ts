@@ -1,8 +1,8 @@
 // The Connect page: copyable snippets that connect a client to this cluster.
 
 import { type ComponentChild, h } from 'preact';
+import { CopyText, panel } from './components.ts';
 import { isLoggedIn, originOf, type Status } from './node-api.ts';
-import { CopyText, panel } from './parts.ts';
 
 export function ConnectPage({ status }: { readonly status: Status }): ComponentChild {
   const members = status.members.filter(({ isAlive }) => isAlive);
@@ -17,8 +17,8 @@ export function ConnectPage({ status }: { readonly status: Status }): ComponentC
   const isSecure = location.protocol === 'https:';
   const hasUser = isLoggedIn();
   const scheme = isSecure ? 'rediss' : 'redis';
-  const who = hasUser ? 'USER:PASSWORD@' : '';
-  const urls = members.map(({ clientAddress }) => `'${scheme}://${who}${clientAddress}'`);
+  const credentials = hasUser ? 'USER:PASSWORD@' : '';
+  const urls = members.map(({ clientAddress }) => `'${scheme}://${credentials}${clientAddress}'`);
   const nodes = pairs.map(([each, at]) => `{ host: '${each}', port: ${at} }`);
   const [first] = urls;
   const http = members[0] === undefined ? location.origin : originOf(members[0]);
@@ -58,22 +58,22 @@ export function ConnectPage({ status }: { readonly status: Status }): ComponentC
     'Shell: redis-cli': [`redis-cli -h ${host} -p ${port}${cli} set greeting hello`],
     'Shell: curl': [`curl ${curl}-X PUT ${http}/v1/keyspaces/default/keys/greeting -d hello`],
   };
-  const advice = 'Give it several addresses, so that it starts when one is away.';
+  const advice = 'Configure several addresses, so that the client can start when a node is down.';
   return h(
     'div',
     { class: 'page' },
     h('h1', null, 'Connect'),
-    h('p', null, `Any Redis client talks to any node. ${advice}`),
+    h('p', null, `Any Redis client can connect to any node. ${advice}`),
     isSecure &&
       h(
         'p',
         null,
-        'Where an authority of your own signs the certificates, clients need its file too: ' +
-          'docs/operating/tls.md shows how each takes it.',
+        'If your own certificate authority signs the certificates, clients also need its CA ' +
+          'file. docs/operating/tls.md shows how to configure each client.',
       ),
     Object.entries(snippets).map(([name, lines]) =>
       panel(name, h(CopyText, { text: lines.join('\n') })),
     ),
-    h('p', null, h('a', { href: '/v1/docs' }, 'All of the HTTP API')),
+    h('p', null, h('a', { href: '/v1/docs' }, 'HTTP API reference')),
   );
 }

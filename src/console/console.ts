@@ -10,13 +10,15 @@
 
 import { type ComponentChild, h, render } from 'preact';
 import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks';
+import { renderError } from './components.ts';
 import { ConnectPage } from './connect-page.ts';
 import { CopiesPage } from './copies-page.ts';
 import { DataPage } from './data-page.ts';
+import { formatDuration } from './formatting.ts';
 import {
-  askedOrigin,
-  askStatus,
-  isBarred,
+  currentOrigin,
+  fetchStatus,
+  isBlockedByBrowser,
   isLoggedIn,
   logIn,
   logOut,
@@ -24,14 +26,12 @@ import {
   type Status,
 } from './node-api.ts';
 import { OverviewPage, verdictOf } from './overview-page.ts';
-import { trouble } from './parts.ts';
 import { RingPage } from './ring-page.ts';
 import { TrafficPage } from './traffic-page.ts';
-import { spanText } from './words.ts';
 
-const ASK_MS = 1_000;
+const POLL_MS = 1_000;
 /** Age at which the status counts as stale. A single failed poll is not reported. */
-const OLD_MS = 4_000;
+const STALE_MS = 4_000;
 const PAGES = [
   ['', 'Overview'],
   ['data', 'Data'],
@@ -43,7 +43,7 @@ const PAGES = [
 
 const LIGHTS = { ok: 'healthy', warning: 'a problem', bad: 'requests are refused' };
 
-function placeIn(hash: string): readonly string[] {
+function parseRoute(hash: string): readonly string[] {
   return hash
     .replace(/^#\/?/, '')
     .split('/')
@@ -57,62 +57,62 @@ function placeIn(hash: string): readonly string[] {
 }
 
 /** The latest status, and when it was received, by performance.now(). */
-interface Heard {
+interface ReceivedStatus {
   readonly status: Status;
   readonly atMs: number;
 }
 
 function Console(): ComponentChild {
-  const [heard, setHeard] = useState<Heard>();
+  const [received, setReceived] = useState<ReceivedStatus>();
   const [error, setError] = useState<unknown>();
-  const [place, setPlace] = useState(placeIn(location.hash));
+  const [place, setRoute] = useState(parseRoute(location.hash));
   const [round, setRound] = useState(0);
   const mustReload = useRef(false);
   useEffect(() => {
-    const turn = ({ oldURL }: HashChangeEvent) => {
-      const next = placeIn(location.hash);
-      const [before] = placeIn(new URL(oldURL).hash);
+    const handleHashChange = ({ oldURL }: HashChangeEvent) => {
+      const next = parseRoute(location.hash);
+      const [before] = parseRoute(new URL(oldURL).hash);
       if (mustReload.current && next[0] !== before) location.reload();
-      else setPlace(next);
+      else setRoute(next);
     };
-    addEventListener('hashchange', turn);
-    return () => removeEventListener('hashchange', turn);
+    addEventListener('hashchange', handleHashChange);
+    return () => removeEventListener('hashchange', handleHashChange);
   }, []);
   useEffect(() => {
     let timer = 0;
-    let isOver = false;
+    let isUnmounted = false;
     const next = async () => {
-      const answer = await askStatus().catch((cause: unknown) => cause);
-      if (isOver) return;
-      const isError = answer instanceof Error;
-      setError(isError ? answer : undefined);
-      if (!isError) setHeard({ status: answer as Status, atMs: performance.now() });
+      const result = await fetchStatus().catch((cause: unknown) => cause);
+      if (isUnmounted) return;
+      const isError = result instanceof Error;
+      setError(isError ? result : undefined);
+      if (!isError) setReceived({ status: result as Status, atMs: performance.now() });
       // Polling stops after a rejected login, because each retry would be another failed login.
-      if (!isRefused(answer)) timer = setTimeout(next, ASK_MS);
+      if (!isRefused(result)) timer = setTimeout(next, POLL_MS);
     };
     next();
     return () => {
-      isOver = true;
+      isUnmounted = true;
       clearTimeout(timer);
     };
   }, [round]);
   if (isRefused(error)) return h(Login, { error, again: () => setRound(round + 1) });
-  const status = heard?.status;
+  const status = received?.status;
   // The browser allows requests to newly joined nodes only after the page is reloaded.
   mustReload.current =
     error === undefined &&
-    askedOrigin() === location.origin &&
-    status?.members.some((member) => member.isAlive && isBarred(member)) === true;
-  if (heard === undefined || status === undefined) {
+    currentOrigin() === location.origin &&
+    status?.members.some((member) => member.isAlive && isBlockedByBrowser(member)) === true;
+  if (received === undefined || status === undefined) {
     return h(
       'main',
       { class: 'page' },
-      error === undefined ? h('p', null, 'Loading …') : trouble(error),
+      error === undefined ? h('p', null, 'Loading …') : renderError(error),
     );
   }
   const [page = '', ...rest] = place;
-  const ageMs = performance.now() - heard.atMs;
-  const isOld = error !== undefined && ageMs > OLD_MS;
+  const ageMs = performance.now() - received.atMs;
+  const isOld = error !== undefined && ageMs > STALE_MS;
   const verdict = isOld ? 'bad' : verdictOf(status);
   document.title = `${verdict === 'ok' ? '' : '⚠ '}Kvorum ${status.self.name}`;
   return h(
@@ -122,8 +122,8 @@ function Console(): ComponentChild {
     h(
       'main',
       null,
-      isOld && noAnswer(error, ageMs),
-      h(Page, { address: place.join('/') }, pageOf(page, rest, status, isOld)),
+      isOld && renderOutage(error, ageMs),
+      h(Page, { address: place.join('/') }, renderPage(page, rest, status, isOld)),
     ),
   );
 }
@@ -132,7 +132,7 @@ function isRefused(error: unknown): error is NodeError {
   return error instanceof NodeError && (error.status === 401 || error.status === 403);
 }
 
-function noAnswer(error: unknown, silentMs: number): ComponentChild {
+function renderOutage(error: unknown, silentMs: number): ComponentChild {
   const isSilence = error instanceof NodeError && error.status === 0;
   return h(
     'div',
@@ -140,9 +140,13 @@ function noAnswer(error: unknown, silentMs: number): ComponentChild {
     h(
       'section',
       { class: 'verdict bad', role: 'alert' },
-      h('h1', null, isSilence ? 'No node answers' : 'The nodes do not say how they are'),
-      trouble(error),
-      h('p', null, `What this page shows is ${spanText(silentMs)} old.`),
+      h(
+        'h1',
+        null,
+        isSilence ? 'No node is responding' : 'The nodes are not reporting their status',
+      ),
+      renderError(error),
+      h('p', null, `The data on this page is ${formatDuration(silentMs)} old.`),
     ),
   );
 }
@@ -162,10 +166,10 @@ function Page({
   useEffect(() => {
     if (error !== undefined) reset();
   }, [address]);
-  return error === undefined ? children : h('div', { class: 'page' }, trouble(error));
+  return error === undefined ? children : h('div', { class: 'page' }, renderError(error));
 }
 
-function pageOf(
+function renderPage(
   page: string,
   place: readonly string[],
   status: Status,
@@ -188,7 +192,7 @@ function navigation(
     logOut();
     location.reload();
   };
-  const isElsewhere = askedOrigin() !== location.origin;
+  const isElsewhere = currentOrigin() !== location.origin;
   return h(
     'header',
     null,
@@ -212,7 +216,7 @@ function navigation(
     h(
       'div',
       { class: 'self' },
-      h('small', { class: isElsewhere ? 'elsewhere' : '' }, `as ${status.self.name} sees it`),
+      h('small', { class: isElsewhere ? 'elsewhere' : '' }, `as seen by ${status.self.name}`),
       isLoggedIn() && h('button', { type: 'button', onClick: leave }, 'Log out'),
     ),
   );
@@ -255,7 +259,7 @@ function Login({
         h('input', { name: 'password', type: 'password', autocomplete: 'current-password' }),
       ),
       h('button', { class: 'main', disabled: tried === error }, 'Log in'),
-      isLoggedIn() && trouble(error),
+      isLoggedIn() && renderError(error),
     ),
   );
 }

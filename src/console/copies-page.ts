@@ -3,9 +3,9 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useState } from 'preact/hooks';
-import { askAt, askedOrigin, type Status } from './node-api.ts';
-import { bar, panel, table, trouble, useTask } from './parts.ts';
-import { agoText, countText, listText, sizeText, spanText } from './words.ts';
+import { bar, panel, renderError, table, useTask } from './components.ts';
+import { formatAgo, formatCount, formatDuration, formatList, formatSize } from './formatting.ts';
+import { currentOrigin, requestNode, type Status } from './node-api.ts';
 
 interface Repair {
   readonly id: number;
@@ -18,71 +18,72 @@ interface Repair {
   readonly missed: readonly string[];
 }
 
-const ASK_MS = 500;
+const POLL_MS = 500;
 
 export function CopiesPage({ status }: { readonly status: Status }): ComponentChild {
   const { engine, self, members, sync } = status;
   const { disk, scrub, damaged } = engine;
-  const holders = members.filter(({ health }) => health.load.hints > 0);
+  const hintingMembers = members.filter(({ health }) => health.load.hints > 0);
   const rebuilt = members.filter(({ health }) => health.load.isRebuilding);
   const checked =
     scrub.checkedAsOfMs > 0
-      ? `all was checked ${agoText(scrub.checkedAsOfMs)}`
-      : 'the first round is under way';
+      ? `the last full pass covers all data as of ${formatAgo(scrub.checkedAsOfMs)}`
+      : 'the first pass is in progress';
   return h(
     'div',
     { class: 'page' },
     h('h1', null, 'Copies'),
     panel(
-      'Are all copies the same?',
-      h('p', null, `${self.name} compares its copies with the other nodes all the time.`),
+      'Are all replicas in sync?',
+      h('p', null, `${self.name} continuously compares its replicas with the other nodes.`),
       table(
-        ['With', 'Known to be the same', 'Slots that differed'],
+        ['With', 'Last in sync', 'Slots that differed'],
         Object.entries(sync).map(([name, { inSyncMs, slotsDiffering }]) => [
           name,
-          inSyncMs > 0 ? agoText(inSyncMs) : 'not yet',
-          countText(slotsDiffering),
+          inSyncMs > 0 ? formatAgo(inSyncMs) : 'not yet',
+          formatCount(slotsDiffering),
         ]),
       ),
       h(RepairForm, {}),
     ),
     panel(
-      'Kept for others',
-      holders.length === 0
+      'Hints',
+      hintingMembers.length === 0
         ? h('p', null, 'No node has missed a write.')
-        : holders.map(({ name, health }) =>
+        : hintingMembers.map(({ name, health }) =>
             h(
               'p',
               { key: name },
-              `${name} keeps ${countText(health.load.hints)} writes for nodes that missed them.`,
+              `${name} stores ${formatCount(health.load.hints)} writes for nodes that missed them.`,
             ),
           ),
       rebuilt.length > 0 &&
         h(
           'p',
           null,
-          `${listText(rebuilt.map(({ name }) => name))} refill lost copies from the others.`,
+          'Rebuilding lost replicas from other nodes: ' +
+            `${formatList(rebuilt.map(({ name }) => name))}.`,
         ),
     ),
     panel(
       `Disk and memory of ${self.name}`,
       disk !== undefined && [
         bar(1 - disk.freeBytes / disk.totalBytes, 'disk used'),
-        h('p', null, `${sizeText(disk.freeBytes)} of ${sizeText(disk.totalBytes)} are free.`),
+        h('p', null, `${formatSize(disk.freeBytes)} of ${formatSize(disk.totalBytes)} are free.`),
       ],
       h(
         'p',
         null,
-        `Tables ${sizeText(engine.tableBytes)}, large values ${sizeText(engine.valueFileBytes)}, ` +
-          `log ${sizeText(engine.logBytes)}. ` +
-          `Memtables take ${sizeText(engine.memoryBytes)} of memory.`,
+        `Tables ${formatSize(engine.tableBytes)}, large values ` +
+          `${formatSize(engine.valueFileBytes)}, log ${formatSize(engine.logBytes)}. Memtables ` +
+          `use ${formatSize(engine.memoryBytes)} of memory.`,
       ),
-      h('p', null, `Files are read again now and then: ${checked}.`),
+      h('p', null, `Files are scrubbed periodically: ${checked}.`),
       damaged.length > 0 &&
         h(
           'p',
           { class: 'trouble' },
-          `${damaged.length} files are damaged: their slots are restored from other nodes.`,
+          `${damaged.length} files are corrupt: their slots are being restored from other nodes.`,
         ),
     ),
   );
@@ -93,12 +94,14 @@ function RepairForm(): ComponentChild {
   const task = useTask();
   const start = () =>
     task.run(async () => {
-      const node = askedOrigin(); // only this node knows the repair
-      let latest: Repair = await (await askAt(node, '/v1/repairs', { method: 'POST' })).json();
+      const node = currentOrigin(); // only this node knows the repair
+      let latest: Repair = await (
+        await requestNode(node, '/v1/repairs', { method: 'POST' })
+      ).json();
       setRepair(latest);
       while (latest.isRunning) {
-        await new Promise((resolve) => setTimeout(resolve, ASK_MS));
-        latest = await (await askAt(node, `/v1/repairs/${latest.id}`)).json();
+        await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+        latest = await (await requestNode(node, `/v1/repairs/${latest.id}`)).json();
         setRepair(latest);
       }
     });
@@ -112,16 +115,16 @@ function RepairForm(): ComponentChild {
     ),
     repair !== undefined &&
       bar(repair.slotsDone / Math.max(repair.slotsTotal, 1), 'slots compared'),
-    repair !== undefined && h('p', { role: 'status' }, repairText(repair)),
-    trouble(task.error),
+    repair !== undefined && h('p', { role: 'status' }, formatRepair(repair)),
+    renderError(task.error),
   );
 }
 
-function repairText({ isRunning, keys, bytes, leftMs, missed }: Repair): string {
+function formatRepair({ isRunning, keys, bytes, leftMs, missed }: Repair): string {
   const found =
-    keys === 0 ? 'No key differed' : `${countText(keys)} keys differed (${sizeText(bytes)})`;
+    keys === 0 ? 'No key differed' : `${formatCount(keys)} keys differed (${formatSize(bytes)})`;
   if (isRunning)
-    return leftMs === undefined ? 'Comparing …' : `Comparing, ${spanText(leftMs)} left …`;
-  const unseen = missed.length > 0 ? ` ${listText(missed)} could not be compared.` : '';
+    return leftMs === undefined ? 'Comparing …' : `Comparing, ${formatDuration(leftMs)} left …`;
+  const unseen = missed.length > 0 ? ` ${formatList(missed)} could not be compared.` : '';
   return `Done. ${found}.${unseen}`;
 }

@@ -2,32 +2,32 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
+import { panel, renderError, renderKeyName, useLatest } from './components.ts';
 import { dataAddress } from './data-address.ts';
-import { codeOf, countKeys, type KeyName, listKeys } from './key-access.ts';
+import { formatCount } from './formatting.ts';
+import { countKeys, encodeKeyName, type KeyName, listKeys } from './key-access.ts';
 import { KeyPage } from './key-page.ts';
-import { askJson, type Keyspace } from './node-api.ts';
-import { keyText, panel, trouble, useLatest } from './parts.ts';
-import { countText } from './words.ts';
+import { type Keyspace, requestJson } from './node-api.ts';
 
 /** Number of matching keys that are added to the list at a time. */
-const FOUND_PER_TURN = 200;
+const KEYS_PER_BATCH = 200;
 const KEYSPACES_MS = 30_000;
 const COUNT_MS = 10_000;
 
-interface Found {
+interface SearchResult {
   readonly keys: readonly KeyName[];
   readonly seen: number;
   /** The cursor at which the search continues; null at the end. */
   readonly next: string | null | undefined;
 }
 
-const NOTHING: Found = { keys: [], seen: 0, next: undefined };
+const NOTHING: SearchResult = { keys: [], seen: 0, next: undefined };
 
 export function DataPage({ place }: { readonly place: readonly string[] }): ComponentChild {
   const [keyspace = 'default', code] = place;
   const [listRound, setListRound] = useState(0);
   const known = useLatest(
-    () => askJson<{ readonly keyspaces: readonly Keyspace[] }>('/v1/keyspaces'),
+    () => requestJson<{ readonly keyspaces: readonly Keyspace[] }>('/v1/keyspaces'),
     KEYSPACES_MS,
   );
   const keyspaces = known?.keyspaces ?? [];
@@ -77,11 +77,11 @@ export function DataPage({ place }: { readonly place: readonly string[] }): Comp
 
 function KeyCount({ keyspace }: { readonly keyspace: string }): ComponentChild {
   const count = useLatest(() => countKeys(keyspace), COUNT_MS);
-  return count === undefined ? null : `${countText(count)} ${count === 1 ? 'key' : 'keys'}, `;
+  return count === undefined ? null : `${formatCount(count)} ${count === 1 ? 'key' : 'keys'}, `;
 }
 
 interface Search {
-  readonly found: Found;
+  readonly found: SearchResult;
   readonly isRunning: boolean;
   readonly error?: unknown;
 }
@@ -102,46 +102,47 @@ function KeyList({
     isRunning: true,
   });
   /** The id of the latest search. Earlier searches stop when it changes. */
-  const turn = useRef(0);
+  const latestSearchId = useRef(0);
   const stop = () => {
-    turn.current += 1;
+    latestSearchId.current += 1;
     setSearch((search) => ({ ...search, isRunning: false }));
   };
-  const look = async (from: Found) => {
-    turn.current += 1;
-    const own = turn.current;
+  const runSearch = async (from: SearchResult) => {
+    latestSearchId.current += 1;
+    const searchId = latestSearchId.current;
     const matches = matcherOf(pattern);
-    const enough = from.keys.length + FOUND_PER_TURN;
+    const enough = from.keys.length + KEYS_PER_BATCH;
     let now = from;
-    const tell = (search: Partial<Search>) => {
-      if (turn.current === own) setSearch({ found: now, isRunning: true, ...search });
+    const publish = (search: Partial<Search>) => {
+      if (latestSearchId.current === searchId)
+        setSearch({ found: now, isRunning: true, ...search });
     };
-    tell({});
+    publish({});
     try {
-      while (now.keys.length < enough && now.next !== null && turn.current === own) {
+      while (now.keys.length < enough && now.next !== null && latestSearchId.current === searchId) {
         const page = await listKeys(keyspace, now.next);
         const keys = [...now.keys, ...page.keys.filter(({ key }) => matches(key))];
         now = { keys, seen: now.seen + page.keys.length, next: page.next };
-        tell({});
+        publish({});
       }
-      tell({ isRunning: false });
+      publish({ isRunning: false });
     } catch (cause) {
-      tell({ isRunning: false, error: cause });
+      publish({ isRunning: false, error: cause });
     }
   };
   useEffect(() => {
-    look(NOTHING);
+    runSearch(NOTHING);
     return () => {
-      turn.current += 1;
+      latestSearchId.current += 1;
     };
   }, [round]);
   const submit = (event: Event) => {
     event.preventDefault();
-    look(NOTHING);
+    runSearch(NOTHING);
   };
   const open = () => {
     if (pattern !== '')
-      location.hash = dataAddress(keyspace, codeOf({ key: pattern, encoding: 'utf8' }));
+      location.hash = dataAddress(keyspace, encodeKeyName({ key: pattern, encoding: 'utf8' }));
   };
   const type = (event: Event) => setPattern((event.currentTarget as HTMLInputElement).value);
   return panel(
@@ -163,29 +164,33 @@ function KeyList({
       'ul',
       { class: 'keys' },
       found.keys.map((name) => {
-        const code = codeOf(name);
+        const code = encodeKeyName(name);
         const current = code === opened ? 'page' : undefined;
         return h(
           'li',
           { key: code },
-          h('a', { href: dataAddress(keyspace, code), 'aria-current': current }, keyText(name)),
+          h(
+            'a',
+            { href: dataAddress(keyspace, code), 'aria-current': current },
+            renderKeyName(name),
+          ),
         );
       }),
     ),
-    error === undefined && h('p', { role: 'status' }, progressText(found, isRunning)),
-    trouble(error),
+    error === undefined && h('p', { role: 'status' }, formatProgress(found, isRunning)),
+    renderError(error),
     isRunning
       ? h('button', { type: 'button', onClick: stop }, 'Stop')
       : found.next !== null &&
-          h('button', { type: 'button', onClick: () => look(found) }, 'Look further'),
+          h('button', { type: 'button', onClick: () => runSearch(found) }, 'Load more'),
   );
 }
 
-function progressText({ keys, seen, next }: Found, isRunning: boolean): string {
+function formatProgress({ keys, seen, next }: SearchResult, isRunning: boolean): string {
   if (next === null && keys.length === 0)
     return seen === 0 ? 'There are no keys yet.' : 'No key matches.';
-  const state = isRunning ? ' …' : next === null ? ', all of them.' : '.';
-  return `${countText(keys.length)} found among ${countText(seen)} keys${state}`;
+  const state = isRunning ? ' …' : next === null ? '; search complete.' : '.';
+  return `${formatCount(keys.length)} found among ${formatCount(seen)} keys${state}`;
 }
 
 /**

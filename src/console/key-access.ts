@@ -1,7 +1,7 @@
 // Reads and writes keys and values for the console, over the HTTP API. Keys are sent as base64url,
 // because a URL path cannot carry every key.
 
-import { ask, askJson, NodeError } from './node-api.ts';
+import { NodeError, requestCluster, requestJson } from './node-api.ts';
 import { bytesOfText, textOfBytes } from './value-text.ts';
 
 /** A key as it appears in a listing: text, or base64 for binary keys. */
@@ -29,8 +29,8 @@ export interface LoadedKey {
 
 export interface Explanation {
   readonly slot: number;
-  readonly replicas: readonly Holder[];
-  readonly standIns: readonly Holder[];
+  readonly replicas: readonly ReplicaState[];
+  readonly standIns: readonly ReplicaState[];
   readonly hintsFor: readonly string[];
   readonly writes: readonly {
     readonly dot: string;
@@ -41,7 +41,7 @@ export interface Explanation {
   readonly isAgreed: boolean;
 }
 
-export interface Holder {
+export interface ReplicaState {
   readonly node: string;
   readonly isAlive: boolean;
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
@@ -61,16 +61,16 @@ function base64Of(bytes: Uint8Array): string {
 }
 
 /** Encodes a key as base64url, for request paths and page URLs. */
-export function codeOf({ key, encoding }: KeyName): string {
+export function encodeKeyName({ key, encoding }: KeyName): string {
   const base64 = encoding === 'base64' ? key : base64Of(bytesOfText(key));
   return base64.replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '');
 }
 
 /** Decodes a key from base64url. Throws if the URL was mistyped. */
-export function keyOfCode(code: string): KeyName {
+export function decodeKeyName(code: string): KeyName {
   const base64 = code.replaceAll('-', '+').replaceAll('_', '/');
   if (!/^[\w+/]*$/.test(base64) || base64.length % 4 === 1) {
-    throw new Error('The address of this page names no key.');
+    throw new Error('The URL of this page does not contain a valid key.');
   }
   const key = textOfBytes(bytesOfBase64(base64));
   return key === undefined ? { key: base64, encoding: 'base64' } : { key, encoding: 'utf8' };
@@ -83,16 +83,16 @@ function pathOf(keyspace: string, code: string, query = ''): string {
 export async function loadKey(keyspace: string, code: string): Promise<LoadedKey> {
   const path = pathOf(keyspace, code, '?encoding=base64url');
   const headers = { range: `bytes=0-${SHOWN_BYTES_MAX - 1}` };
-  const response = await ask(path, { headers }).catch((error: unknown) => {
+  const response = await requestCluster(path, { headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
     if (error.code === 'NO_SUCH_KEY') return undefined;
     // A range request fails for an empty value, because it has no first byte.
-    if (error.status === 416) return ask(path);
+    if (error.status === 416) return requestCluster(path);
     throw error;
   });
   if (response === undefined) return { context: undefined, values: [] };
   const context = response.headers.get('x-kvorum-context') ?? undefined;
-  if (response.status === 300) return { context, values: siblingsIn(await response.json()) };
+  if (response.status === 300) return { context, values: parseSiblings(await response.json()) };
   const bytes = new Uint8Array(await response.arrayBuffer());
   const [, whole] = /\/(\d+)$/.exec(response.headers.get('content-range') ?? '') ?? [];
   const expires = response.headers.get('x-kvorum-expires');
@@ -109,12 +109,12 @@ function loadedValue(
 }
 
 /** Fetches a complete value, however large. */
-export async function wholeValue(keyspace: string, code: string): Promise<Blob> {
-  const response = await ask(pathOf(keyspace, code, '?encoding=base64url'));
+export async function fetchWholeValue(keyspace: string, code: string): Promise<Blob> {
+  const response = await requestCluster(pathOf(keyspace, code, '?encoding=base64url'));
   return response.blob();
 }
 
-interface SiblingsAnswer {
+interface SiblingsResponse {
   readonly siblings: readonly {
     readonly value: string;
     readonly encoding: 'utf8' | 'base64';
@@ -122,7 +122,7 @@ interface SiblingsAnswer {
   }[];
 }
 
-function siblingsIn({ siblings }: SiblingsAnswer): LoadedValue[] {
+function parseSiblings({ siblings }: SiblingsResponse): LoadedValue[] {
   return siblings.map(({ value, encoding, expiresAt }) => {
     const bytes = encoding === 'utf8' ? bytesOfText(value) : bytesOfBase64(value);
     return loadedValue(bytes, expiresAt ?? undefined);
@@ -132,15 +132,15 @@ function siblingsIn({ siblings }: SiblingsAnswer): LoadedValue[] {
 /**
  * Returns the precondition headers that make a write fail if the key has changed since it was read.
  */
-function guard({ context }: Pick<LoadedKey, 'context'>): Record<string, string> {
+function preconditionHeaders({ context }: Pick<LoadedKey, 'context'>): Record<string, string> {
   return context === undefined ? { 'if-none-match': '*' } : { 'if-match': `"${context}"` };
 }
 
-async function change(...asked: Parameters<typeof ask>): Promise<void> {
-  await ask(...asked).catch((error: unknown) => {
+async function sendConditionalWrite(...args: Parameters<typeof requestCluster>): Promise<void> {
+  await requestCluster(...args).catch((error: unknown) => {
     if (!(error instanceof NodeError) || error.status !== 412) throw error;
-    const what = 'Somebody has changed this key since it was read here, and nothing was saved';
-    throw new NodeError(412, what, 'Copy what you typed, and read the key again.');
+    const what = 'Another client has changed this key since it was loaded, so nothing was saved';
+    throw new NodeError(412, what, 'Copy your changes, then reload the key.');
   });
 }
 
@@ -152,7 +152,11 @@ export async function saveKey(
 ): Promise<void> {
   const ttl = ttlMs === undefined ? '' : `&ttl=${ttlMs}`;
   const path = pathOf(keyspace, code, `?encoding=base64url${ttl}`);
-  await change(path, { method: 'PUT', headers: guard(before), body: new Blob([value]) });
+  await sendConditionalWrite(path, {
+    method: 'PUT',
+    headers: preconditionHeaders(before),
+    body: new Blob([value]),
+  });
 }
 
 export async function deleteKey(
@@ -161,11 +165,11 @@ export async function deleteKey(
   before: Pick<LoadedKey, 'context'>,
 ): Promise<void> {
   const path = pathOf(keyspace, code, '?encoding=base64url');
-  await change(path, { method: 'DELETE', headers: guard(before) });
+  await sendConditionalWrite(path, { method: 'DELETE', headers: preconditionHeaders(before) });
 }
 
 export function explainKey(keyspace: string, code: string): Promise<Explanation> {
-  return askJson(pathOf(keyspace, code, '/explanation?encoding=base64url'));
+  return requestJson(pathOf(keyspace, code, '/explanation?encoding=base64url'));
 }
 
 export interface KeysPage {
@@ -175,10 +179,10 @@ export interface KeysPage {
 
 export function listKeys(keyspace: string, cursor: string | undefined): Promise<KeysPage> {
   const from = cursor === undefined ? '' : `&cursor=${cursor}`;
-  return askJson(`/v1/keyspaces/${encodeURIComponent(keyspace)}/keys?count=1000${from}`);
+  return requestJson(`/v1/keyspaces/${encodeURIComponent(keyspace)}/keys?count=1000${from}`);
 }
 
 export async function countKeys(keyspace: string): Promise<number> {
   const path = `/v1/keyspaces/${encodeURIComponent(keyspace)}/count`;
-  return (await askJson<{ readonly keys: number }>(path)).keys;
+  return (await requestJson<{ readonly keys: number }>(path)).keys;
 }

@@ -3,32 +3,39 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { dataAddress } from './data-address.ts';
 import {
+  ConfirmButton,
+  ConfirmDialog,
+  panel,
+  renderError,
+  renderKeyName,
+  useTask,
+} from './components.ts';
+import { dataAddress } from './data-address.ts';
+import { formatAgo, formatList, formatSize } from './formatting.ts';
+import {
+  decodeKeyName,
   deleteKey,
   type Explanation,
   explainKey,
-  type Holder,
-  keyOfCode,
+  fetchWholeValue,
   type LoadedKey,
   type LoadedValue,
   loadKey,
+  type ReplicaState,
   saveKey,
-  wholeValue,
 } from './key-access.ts';
 import { clusterMs } from './node-api.ts';
-import { Confirmed, keyText, panel, Question, trouble, useTask } from './parts.ts';
-import { bytesOfText, hexOf, indentedJson, lineEndIn } from './value-text.ts';
-import { agoText, listText, sizeText } from './words.ts';
+import { bytesOfText, detectLineEnding, formatHexDump, indentedJson } from './value-text.ts';
 
 type View = 'Text' | 'JSON' | 'Bytes';
 
-interface Place {
+interface KeyLocation {
   readonly keyspace: string;
   readonly code: string;
 }
 
-interface KeyPageProps extends Place {
+interface KeyPageProps extends KeyLocation {
   /** The keyspace's default TTL; 0 means no expiry. */
   readonly usualTtlMs: number;
   /** Called when the key was created or deleted. */
@@ -52,23 +59,23 @@ export function KeyPage({
     let isLatest = true;
     explainKey(keyspace, code)
       .catch((error: Error) => error)
-      .then((answer) => isLatest && setExplanation(answer));
+      .then((result) => isLatest && setExplanation(result));
     return () => {
       isLatest = false;
     };
   }, [round]);
   const again = () => setRound(round + 1);
-  const name = keyOfCode(code);
+  const name = decodeKeyName(code);
   const first = loaded?.values[0];
   return h(
     'section',
     { class: 'panel key' },
     h('a', { class: 'back', href: dataAddress(keyspace) }, 'All keys'),
-    h('h2', null, keyText(name)),
-    trouble(loading.error),
+    h('h2', null, renderKeyName(name)),
+    renderError(loading.error),
     loaded !== undefined &&
       first === undefined &&
-      h('p', null, 'There is no such key. Save a value to make it.'),
+      h('p', null, 'This key does not exist. Save a value to create it.'),
     loaded !== undefined &&
       h(
         'fieldset',
@@ -79,12 +86,12 @@ export function KeyPage({
         }),
       ),
     explanation instanceof Error
-      ? loading.error === undefined && trouble(explanation)
-      : explanation && picture(explanation),
+      ? loading.error === undefined && renderError(explanation)
+      : explanation && renderVersionTable(explanation),
     h(
       'p',
       { class: 'actions' },
-      h('button', { type: 'button', disabled: loading.isRunning, onClick: again }, 'Read again'),
+      h('button', { type: 'button', disabled: loading.isRunning, onClick: again }, 'Reload'),
     ),
   );
 }
@@ -93,15 +100,15 @@ export function KeyPage({
  * Renders all siblings side by side. Any of them can be chosen as the starting point for the new
  * value.
  */
-function siblings({ values }: LoadedKey, take: (value: LoadedValue) => void): ComponentChild {
-  const why = 'Their writers did not know of each other. What you save replaces them all.';
+function renderSiblings({ values }: LoadedKey, take: (value: LoadedValue) => void): ComponentChild {
+  const why = 'They were written concurrently. Saving replaces all of them.';
   return h(
     'div',
     null,
     h(
       'p',
       { class: 'trouble' },
-      h('b', null, `${values.length} values stand beside each other. `),
+      h('b', null, `This key has ${values.length} conflicting values (siblings). `),
       why,
     ),
     h(
@@ -112,8 +119,8 @@ function siblings({ values }: LoadedKey, take: (value: LoadedValue) => void): Co
           'article',
           { key: index },
           h('h3', null, `Value ${index + 1}`),
-          h('pre', null, shown(value, 'JSON')),
-          h('button', { type: 'button', onClick: () => take(value) }, `Take value ${index + 1}`),
+          h('pre', null, formatValue(value, 'JSON')),
+          h('button', { type: 'button', onClick: () => take(value) }, `Use value ${index + 1}`),
         ),
       ),
     ),
@@ -130,8 +137,8 @@ function viewOf(value: LoadedValue): View {
   return viewsOf(value)[0] as View;
 }
 
-function shown({ bytes, text }: Pick<LoadedValue, 'bytes' | 'text'>, view: View): string {
-  if (view === 'Bytes' || text === undefined) return hexOf(bytes);
+function formatValue({ bytes, text }: Pick<LoadedValue, 'bytes' | 'text'>, view: View): string {
+  if (view === 'Bytes' || text === undefined) return formatHexDump(bytes);
   return view === 'JSON' ? (indentedJson(text) ?? text) : text;
 }
 
@@ -151,7 +158,7 @@ function ValueForm({
   const task = useTask();
   const isWhole = chosen === undefined || chosen.size === chosen.bytes.length;
   const { bytes, text, possible, isEditable } = useMemo(
-    () => drawn(chosen, typedText, view),
+    () => computeFormState(chosen, typedText, view),
     [chosen, typedText, view],
   );
   const take = (value: LoadedValue) => {
@@ -172,23 +179,23 @@ function ValueForm({
   };
   const download = () =>
     task.run(async () => {
-      const blob = isWhole ? new Blob([bytes]) : await wholeValue(keyspace, code);
-      offerFile(blob, keyOfCode(code).key);
+      const blob = isWhole ? new Blob([bytes]) : await fetchWholeValue(keyspace, code);
+      offerFile(blob, decodeKeyName(code).key);
     });
   const notes = [
-    chosen === undefined ? [] : sizeText(isWhole ? bytes.length : chosen.size),
-    isWhole ? [] : `only the first ${sizeText(bytes.length)} are shown`,
+    chosen === undefined ? [] : formatSize(isWhole ? bytes.length : chosen.size),
+    isWhole ? [] : `only the first ${formatSize(bytes.length)} are shown`,
     view === 'JSON' ? 'indented only for reading: edit it as Text' : [],
-    isEditable ? [] : 'its lines end in several ways, so it cannot be edited here',
+    isEditable ? [] : 'it has mixed line endings, so it cannot be edited here',
   ].flat();
   return h(
     'form',
     { class: 'value', onSubmit: save },
-    loaded.values.length > 1 && siblings(loaded, take),
+    loaded.values.length > 1 && renderSiblings(loaded, take),
     viewButtons(view, setView, possible, notes),
     h('textarea', {
       value: text,
-      onInput: typed(setTypedText),
+      onInput: inputHandler(setTypedText),
       readOnly: view !== 'Text' || !isWhole || !isEditable,
       rows: 12,
       spellcheck: false,
@@ -202,7 +209,7 @@ function ValueForm({
         type: 'number',
         min: 1,
         value: typedSeconds ?? secondsLeft(chosen),
-        onInput: typed(setTypedSeconds),
+        onInput: inputHandler(setTypedSeconds),
         placeholder: usualTtlMs === 0 ? 'never' : String(usualTtlMs / 1_000),
       }),
     ),
@@ -214,25 +221,29 @@ function ValueForm({
       chosen !== undefined && h('button', { type: 'button', onClick: download }, 'Download'),
       chosen !== undefined && h(DeleteButton, { keyspace, code, loaded, onListChange }),
     ),
-    trouble(task.error),
+    renderError(task.error),
   );
 }
 
 /** Computes what the form shows and would save, given the value and the text typed in its place. */
-function drawn(value: LoadedValue | undefined, typedText: string | undefined, view: View) {
+function computeFormState(
+  value: LoadedValue | undefined,
+  typedText: string | undefined,
+  view: View,
+) {
   const { text = '' } = value ?? {};
-  const lineEnd = lineEndIn(text);
+  const lineEnd = detectLineEnding(text);
   const isEditable = lineEnd !== undefined;
   if (typedText === undefined) {
     const { bytes } = value ?? { bytes: bytesOfText('') };
     const now = { bytes, text: value === undefined ? '' : value.text };
-    return { bytes, text: shown(now, view), possible: viewsOf(now), isEditable };
+    return { bytes, text: formatValue(now, view), possible: viewsOf(now), isEditable };
   }
   // A text field uses `
   // ` between lines, so the value's original line ending is restored.
   const bytes = bytesOfText(typedText.replaceAll('\n', lineEnd ?? '\n'));
   const possible = viewsOf({ text: typedText });
-  return { bytes, text: shown({ bytes, text: typedText }, view), possible, isEditable };
+  return { bytes, text: formatValue({ bytes, text: typedText }, view), possible, isEditable };
 }
 
 /** Returns the TTL to save. A value keeps its expiry time unless the user typed another. */
@@ -253,7 +264,7 @@ function offerFile(blob: Blob, name: string): void {
   setTimeout(() => URL.revokeObjectURL(url), 60_000);
 }
 
-function typed(set: (value: string) => void): (event: Event) => void {
+function inputHandler(set: (value: string) => void): (event: Event) => void {
   return ({ currentTarget }) =>
     set((currentTarget as HTMLInputElement | HTMLTextAreaElement).value);
 }
@@ -300,8 +311,8 @@ function UploadButton({
       store(offered);
       no();
     };
-    const question = `Replace ${replaced} with ${offered.name} (${sizeText(offered.size)})?`;
-    return h(Question, { label: 'Replace', yes, no }, question);
+    const call = `Replace ${replaced} with ${offered.name} (${formatSize(offered.size)})?`;
+    return h(ConfirmDialog, { label: 'Replace', yes, no }, call);
   }
   const onChange = (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
@@ -328,7 +339,7 @@ function DeleteButton({
     onListChange();
     location.hash = dataAddress(keyspace);
   };
-  return h(Confirmed, { label: 'Delete', question: 'Delete this key on all nodes?', action });
+  return h(ConfirmButton, { label: 'Delete', call: 'Delete this key on all nodes?', action });
 }
 
 function secondsLeft(value: LoadedValue | undefined): string {
@@ -336,39 +347,39 @@ function secondsLeft(value: LoadedValue | undefined): string {
   return String(Math.max(1, Math.round((value.expiresAt - clusterMs()) / 1_000)));
 }
 
-const FATES = {
-  answered: 'is what reads answer',
+const WRITE_OUTCOMES = {
+  answered: 'returned by reads',
   deleted: 'deleted the key',
   expired: 'has expired',
   replaced: 'was replaced',
-  older: 'is older than another',
+  older: 'older than a concurrent write',
 } as const;
 
 /** Describes whether the replicas that responded agree. */
-function agreementText({ replicas, writes, isAgreed }: Explanation): string {
-  if (isAgreed) return 'All nodes have the same.';
+function describeAgreement({ replicas, writes, isAgreed }: Explanation): string {
+  if (isAgreed) return 'All replicas agree.';
   const [silent, answered] = [true, false].map((wanted) => {
     return replicas
       .filter(({ state }) => (state === 'silent' || state === 'refuses') === wanted)
       .map(({ node }) => node);
   }) as [string[], string[]];
   const isSame = writes.every(({ nodes }) => {
-    const holders = answered.filter((node) => nodes.includes(node));
-    return holders.length === 0 || holders.length === answered.length;
+    const replicaNodes = answered.filter((node) => nodes.includes(node));
+    return replicaNodes.length === 0 || replicaNodes.length === answered.length;
   });
-  if (!isSame || silent.length === 0) return 'The nodes do not have the same yet.';
-  const others = answered.length > 1 ? ' The others have the same.' : '';
-  return `No answer from ${listText(silent)}.${others}`;
+  if (!isSame || silent.length === 0) return 'The replicas do not agree yet.';
+  const others = answered.length > 1 ? ' The other replicas agree.' : '';
+  return `No response from ${formatList(silent)}.${others}`;
 }
 
 /** Renders which node has which version: one column per node, one row per write. */
-function picture(explanation: Explanation): ComponentChild {
+function renderVersionTable(explanation: Explanation): ComponentChild {
   const { replicas, standIns, writes, hintsFor, slot } = explanation;
-  const holders = [...replicas, ...standIns];
-  const verdict = agreementText(explanation);
-  const late = hintsFor.length > 0 ? ` It is still to be brought to ${hintsFor.join(', ')}.` : '';
+  const replicaNodes = [...replicas, ...standIns];
+  const verdict = describeAgreement(explanation);
+  const late = hintsFor.length > 0 ? ` Hints are pending for ${hintsFor.join(', ')}.` : '';
   return panel(
-    'Who has it',
+    'Replicas',
     h('p', null, `Slot ${slot}. ${verdict}${late}`),
     h(
       'table',
@@ -380,8 +391,8 @@ function picture(explanation: Explanation): ComponentChild {
           'tr',
           null,
           h('th', null, 'Write'),
-          holders.map((each) => h('th', { key: each.node }, each.node)),
-          h('th', null, 'What it is'),
+          replicaNodes.map((each) => h('th', { key: each.node }, each.node)),
+          h('th', null, 'Status'),
         ),
       ),
       h(
@@ -391,21 +402,31 @@ function picture(explanation: Explanation): ComponentChild {
           h(
             'tr',
             { key: dot, class: fate },
-            h('td', null, agoText(writtenMs)),
-            holders.map((holder) => h('td', { key: holder.node }, mark(holder, nodes))),
-            h('td', null, FATES[fate]),
+            h('td', null, formatAgo(writtenMs)),
+            replicaNodes.map((replica) =>
+              h('td', { key: replica.node }, renderMark(replica, nodes)),
+            ),
+            h('td', null, WRITE_OUTCOMES[fate]),
           ),
         ),
         writes.length === 0 &&
-          h('tr', null, h('td', { colSpan: holders.length + 2 }, 'No node has anything of it.')),
+          h(
+            'tr',
+            null,
+            h(
+              'td',
+              { colSpan: replicaNodes.length + 2 },
+              'No node stores any version of this key.',
+            ),
+          ),
       ),
     ),
   );
 }
 
-function mark({ node, state }: Holder, nodes: readonly string[]): ComponentChild {
+function renderMark({ node, state }: ReplicaState, nodes: readonly string[]): ComponentChild {
   if (state === 'silent') return h('span', { class: 'mark silent' }, 'silent');
   if (state === 'refuses') return h('span', { class: 'mark silent' }, 'refuses');
   const has = nodes.includes(node);
-  return h('span', { class: `mark ${has ? 'has' : ''}` }, has ? 'has it' : '–');
+  return h('span', { class: `mark ${has ? 'has' : ''}` }, has ? 'stored' : '–');
 }

@@ -97,7 +97,7 @@ export class NodeError extends Error {
   }
 }
 
-interface Asked {
+interface RequestOptions {
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
   readonly body?: BodyInit;
@@ -128,13 +128,13 @@ let login = sessionStorage.getItem(SAVED_LOGIN);
  * The wall-clock time reported by the node that responded last, and when it was received, by
  * performance.now().
  */
-let told = { wallMs: Date.now(), atMs: performance.now() };
+let serverTime = { wallMs: Date.now(), atMs: performance.now() };
 /** The nodes that this page may send requests to: those known when it was opened. */
 const allowed =
   document.querySelector<HTMLMetaElement>('meta[name=nodes]')?.content.split(' ') ?? [];
 
 /** Returns the origin of the node that currently serves the console. */
-export function askedOrigin(): string {
+export function currentOrigin(): string {
   return origin;
 }
 
@@ -142,14 +142,14 @@ export function askedOrigin(): string {
  * Returns the current time by the nodes' clocks, because the browser's clock may be wrong or jump.
  */
 export function clusterMs(): number {
-  return Math.round(told.wallMs + performance.now() - told.atMs);
+  return Math.round(serverTime.wallMs + performance.now() - serverTime.atMs);
 }
 
 /**
  * Returns whether the browser blocks this page's requests to a node, because the node joined after
  * the page was opened.
  */
-export function isBarred({ httpAddress }: Pick<Member, 'httpAddress'>): boolean {
+export function isBlockedByBrowser({ httpAddress }: Pick<Member, 'httpAddress'>): boolean {
   return !allowed.includes(httpAddress);
 }
 
@@ -174,9 +174,13 @@ export function isLoggedIn(): boolean {
 }
 
 /** Sends a request to one node. Rejects with a NodeError for any status of 400 or above. */
-export async function askAt(node: string, path: string, asked: Asked = {}): Promise<Response> {
-  const { method = 'GET', body, timeoutMs = TIMEOUT_MS } = asked;
-  const headers = new Headers(asked.headers);
+export async function requestNode(
+  node: string,
+  path: string,
+  options: RequestOptions = {},
+): Promise<Response> {
+  const { method = 'GET', body, timeoutMs = TIMEOUT_MS } = options;
+  const headers = new Headers(options.headers);
   if (login !== null) headers.set('authorization', login);
   // Over plain HTTP a browser does not tell the node that a request is same-origin.
   if (node === location.origin) headers.set('x-requested-with', 'kvorum-console');
@@ -190,16 +194,16 @@ export async function askAt(node: string, path: string, asked: Asked = {}): Prom
     credentials: 'omit',
     cache: 'no-store',
   } as const;
-  const response = await whole(fetch(new URL(path, node), request)).catch((cause) => {
-    const why = signal.aborted ? `did not answer within ${timeoutMs} ms` : 'does not answer';
+  const response = await bufferResponse(fetch(new URL(path, node), request)).catch((cause) => {
+    const why = signal.aborted ? `did not respond within ${timeoutMs} ms` : 'is not responding';
     const doubt =
-      method === 'GET' ? '' : 'It may have done it all the same: see before you repeat it. ';
-    throw new NodeError(0, `${node} ${why}`, `${doubt}See whether the node runs (${cause}).`);
+      method === 'GET' ? '' : 'The request may still have taken effect: check before you retry. ';
+    throw new NodeError(0, `${node} ${why}`, `${doubt}Check that the node is running (${cause}).`);
   });
   const wallMs = Date.parse(response.headers.get('date') ?? '');
   if (!Number.isNaN(wallMs)) {
     const isSame = Math.abs(wallMs - Date.now()) < CLOCK_ERROR_MS;
-    told = { wallMs: isSame ? Date.now() : wallMs, atMs: performance.now() };
+    serverTime = { wallMs: isSame ? Date.now() : wallMs, atMs: performance.now() };
   }
   if (response.status < 400) return response;
   const problem = await response.json().catch(() => ({}));
@@ -208,8 +212,8 @@ export async function askAt(node: string, path: string, asked: Asked = {}): Prom
 }
 
 /** Buffers the whole body, so that a response that stops midway counts as no response. */
-async function whole(begun: Promise<Response>): Promise<Response> {
-  const response = await begun;
+async function bufferResponse(pending: Promise<Response>): Promise<Response> {
+  const response = await pending;
   const { status, statusText, headers } = response;
   const body = await response.blob();
   return new Response(body.size === 0 ? null : body, { status, statusText, headers });
@@ -219,12 +223,15 @@ async function whole(begun: Promise<Response>): Promise<Response> {
  * Sends a request to the node that served this page. If it does not respond to a read, the other
  * nodes are tried in turn, and it is retried later. Writes go to the node that responded last.
  */
-export async function ask(path: string, asked: Asked = {}): Promise<Response> {
-  const nodes = asked.method === undefined ? candidates() : [origin];
+export async function requestCluster(
+  path: string,
+  options: RequestOptions = {},
+): Promise<Response> {
+  const nodes = options.method === undefined ? candidates() : [origin];
   let failure: unknown;
   for (const node of nodes) {
     try {
-      const response = await askAt(node, path, asked);
+      const response = await requestNode(node, path, options);
       origin = node;
       silentSince.delete(node);
       return response;
@@ -240,11 +247,11 @@ export async function ask(path: string, asked: Asked = {}): Promise<Response> {
 
 function candidates(): readonly string[] {
   const all = [...new Set([location.origin, ...others])];
-  const able = all.filter((node) => {
+  const available = all.filter((node) => {
     const silent = silentSince.get(node);
     return silent === undefined || performance.now() - silent > RETRY_MS;
   });
-  return able.length > 0 ? able : all;
+  return available.length > 0 ? available : all;
 }
 
 /** Returns whether the node recently failed to respond to this browser. */
@@ -253,12 +260,12 @@ export function isSilent(member: Member): boolean {
   return silent !== undefined && performance.now() - silent < FORGET_MS;
 }
 
-export async function askJson<T>(path: string, asked?: Asked): Promise<T> {
-  return (await ask(path, asked)).json();
+export async function requestJson<T>(path: string, options?: RequestOptions): Promise<T> {
+  return (await requestCluster(path, options)).json();
 }
 
-export async function askStatus(): Promise<Status> {
-  const status = await askJson<Status>('/v1/status', { timeoutMs: STATUS_MS });
+export async function fetchStatus(): Promise<Status> {
+  const status = await requestJson<Status>('/v1/status', { timeoutMs: STATUS_MS });
   others = status.members.filter(({ isAlive }) => isAlive).map(originOf);
   const byName = new Intl.Collator('en', { numeric: true }).compare;
   return { ...status, members: status.members.toSorted((a, b) => byName(a.name, b.name)) };

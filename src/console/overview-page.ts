@@ -1,9 +1,9 @@
 // The Overview page: the cluster's health, its problems with recommended actions, and the nodes.
 
 import { type ComponentChild, h } from 'preact';
+import { bar, colorOf, panel } from './components.ts';
+import { formatCount, formatDuration, formatList } from './formatting.ts';
 import { isSilent, type Member, type Status } from './node-api.ts';
-import { bar, colorOf, panel } from './parts.ts';
-import { countText, listText, spanText } from './words.ts';
 
 export interface Advice {
   readonly level: 'bad' | 'warning' | 'info';
@@ -22,14 +22,14 @@ export function isDown({ isAlive, state }: Member): boolean {
 }
 
 /** Returns the problems that an operator should know about, worst first. */
-export function adviceOn(status: Status): readonly Advice[] {
+export function collectAdvice(status: Status): readonly Advice[] {
   const { members, moves, reads, writes } = status;
   const advice: Advice[] = [];
   const refused = [reads === 'all' ? [] : 'reads', writes === 'all' ? [] : 'writes'].flat();
   // A suspended node explains its rejections in a warning of its own.
   if (refused.length > 0 && status.self.stage !== 'suspended') {
     const extent = reads === 'none' || writes === 'none' ? 'all' : 'some';
-    const what = `The nodes refuse ${refused.join(' and ')} of ${extent} keys`;
+    const what = `The nodes reject ${refused.join(' and ')} of ${extent} keys`;
     advice.push({
       level: 'bad',
       what,
@@ -38,73 +38,80 @@ export function adviceOn(status: Status): readonly Advice[] {
   }
   for (const member of members.filter(isDown)) {
     const { silentMs } = member.health;
-    const since = silentMs === undefined ? '' : `, and silent for ${spanText(silentMs)}`;
+    const since =
+      silentMs === undefined ? '' : `and has not responded for ${formatDuration(silentMs)}`;
     const what = `${member.name} is down${since}`;
     const remedy =
-      'Start it again: it gets what it missed. If its machine is gone for good, start another ' +
-      `node with --join and --replace ${member.name}, or see the page “Ring”.`;
+      'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
+      `start another node with --join and --replace ${member.name}, or see the “Ring” page.`;
     advice.push({ level: refused.length > 0 ? 'bad' : 'warning', what, remedy });
   }
   for (const { name } of members.filter((each) => isSilent(each) && !isDown(each))) {
-    const remedy = 'See whether it runs, and whether its address can be reached from here.';
-    advice.push({ level: 'warning', what: `${name} does not answer this browser`, remedy });
+    const remedy = 'Check that the node is running and that its address is reachable from here.';
+    advice.push({ level: 'warning', what: `${name} is not reachable from this browser`, remedy });
   }
   for (const { name, health } of members.filter((each) => each.isAlive)) {
     const { freePercent, isRebuilding } = health.load;
     if (health.isDiskFull) {
-      const remedy = 'Free space on it, delete keys, or let another node join.';
+      const remedy = 'Free up disk space, delete keys, or add a node.';
       advice.push({
         level: 'warning',
-        what: `The disk of ${name} is full: it takes no writes`,
+        what: `The disk of ${name} is full: the node rejects writes`,
         remedy,
       });
     } else if (freePercent < FULL_SOON_PERCENT) {
-      const what = `The disk of ${name} has ${freePercent} % left`;
+      const what = `The disk of ${name} has ${freePercent} % free`;
       advice.push({
         level: 'info',
         what,
-        remedy: 'Let another node join, or give it a larger disk.',
+        remedy: 'Add a node, or give this node a larger disk.',
       });
     }
     if (isRebuilding && !status.warnings.some(({ kind }) => kind === 'rebuilding')) {
-      const remedy = 'It refills its copies from the other nodes by itself: keep those running.';
+      const remedy =
+        'It restores its replicas from the other nodes automatically: keep those nodes running.';
       advice.push({ level: 'info', what: `${name} is being rebuilt`, remedy });
     }
   }
-  const told = status.warnings.map(({ kind, message }): Advice => {
+  const warningAdvice = status.warnings.map(({ kind, message }): Advice => {
     const colon = message.indexOf(': ');
     const what = colon < 0 ? message : message.slice(0, colon);
     const level = kind === 'copies' ? 'info' : 'warning';
     return { level, what, remedy: colon < 0 ? '' : message.slice(colon + 2) };
   });
   if (members.length === 1 && !status.warnings.some(({ kind }) => kind === 'copies-given-up')) {
-    const remedy = 'Take backups, or let two more nodes join, each on a host of its own.';
-    advice.push({ level: 'info', what: 'Each key has one copy, on this node alone', remedy });
+    const remedy = 'Take backups, or add two more nodes, each on its own host.';
+    advice.push({ level: 'info', what: 'Each key has only one replica, on this node', remedy });
   }
   if (moves !== undefined) {
     const done = moves.slotsTotal - moves.slotsLeft;
-    const total = countText(moves.slotsTotal);
-    const what = `Keys move between nodes: ${countText(done)} of ${total} slots are done`;
+    const total = formatCount(moves.slotsTotal);
+    const what = `Slot migration in progress: ${formatCount(done)} of ${total} slots are done`;
     const { slotsWaiting = 0, waitsFor = [] } = moves;
     const remedy =
       slotsWaiting === 0
-        ? 'Nothing to do. The page “Ring” shows how far it is.'
-        : `${countText(slotsWaiting)} slots wait until ${listText(waitsFor)} is back.`;
+        ? 'No action is needed. The “Ring” page shows the progress.'
+        : `${formatCount(slotsWaiting)} slots are blocked until ${formatList(waitsFor)} is back.`;
     advice.push({ level: 'info', what, remedy });
   }
-  return [...advice, ...told].sort((a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level));
+  return [...advice, ...warningAdvice].sort(
+    (a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level),
+  );
 }
 
 const LEVELS = ['bad', 'warning', 'info'];
 
-export function verdictOf(status: Status, advice = adviceOn(status)): 'ok' | 'warning' | 'bad' {
+export function verdictOf(
+  status: Status,
+  advice = collectAdvice(status),
+): 'ok' | 'warning' | 'bad' {
   if (status.reads !== 'all' || status.writes !== 'all') return 'bad';
   return advice.some(({ level }) => level !== 'info') ? 'warning' : 'ok';
 }
 
 const VERDICTS = {
   ok: ['Healthy', 'Every key can be read and written.'],
-  warning: ['Works, with a problem', 'Every key can be read and written.'],
+  warning: ['Degraded', 'Every key can be read and written.'],
   bad: ['Requests are refused', 'Not every key can be read and written.'],
 } as const;
 
@@ -116,7 +123,7 @@ export function OverviewPage({
   /** Whether the status is stale because no node responds, so that the health is unknown. */
   readonly isOld: boolean;
 }): ComponentChild {
-  const advice = adviceOn(status);
+  const advice = collectAdvice(status);
   const verdict = verdictOf(status, advice);
   const [title, text] = VERDICTS[verdict];
   const present = status.members.filter(({ state }) => state !== 'gone' && state !== 'lost');
@@ -163,14 +170,14 @@ function nodeCard(member: Member, names: readonly string[]): ComponentChild {
   return h(
     'article',
     { class: `node ${down ? 'down' : ''}`, key: name, style: { '--node': colorOf(name, names) } },
-    h('h3', null, name, h('small', null, down ? 'down' : stateText(member))),
+    h('h3', null, name, h('small', null, down ? 'down' : formatState(member))),
     h('p', { class: 'where' }, `${clientAddress} · ${dataCenter} · ${rack}`),
     !down && [
       h(
         'dl',
         null,
         h('dt', null, 'Requests'),
-        h('dd', null, `${countText(requestsPerSecond)} / s`),
+        h('dd', null, `${formatCount(requestsPerSecond)} / s`),
       ),
       h('dl', null, h('dt', null, 'Busy'), h('dd', null, bar(busyPercent / 100, 'busy'))),
       freePercent <= 100 &&
@@ -184,7 +191,7 @@ function nodeCard(member: Member, names: readonly string[]): ComponentChild {
   );
 }
 
-function stateText({ state, health }: Member): string {
+function formatState({ state, health }: Member): string {
   if (state === 'joining') return 'joins';
   if (state === 'leaving') return 'leaves';
   if (health.state === 'suspect') return 'silent';

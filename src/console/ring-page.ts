@@ -3,10 +3,19 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useState } from 'preact/hooks';
-import { ask, askJson, type Member, NodeError, type Status } from './node-api.ts';
+import {
+  bar,
+  ConfirmButton,
+  ConfirmDialog,
+  CopyText,
+  colorOf,
+  panel,
+  renderError,
+  useTask,
+} from './components.ts';
+import { formatCount, formatDuration, formatList, formatSize } from './formatting.ts';
+import { type Member, NodeError, requestCluster, requestJson, type Status } from './node-api.ts';
 import { isDown } from './overview-page.ts';
-import { bar, Confirmed, CopyText, colorOf, panel, Question, trouble, useTask } from './parts.ts';
-import { countText, listText, sizeText, spanText } from './words.ts';
 
 const SLOTS = 16_384;
 const RADIUS = 42;
@@ -33,8 +42,13 @@ export function RingPage({ status }: { readonly status: Status }): ComponentChil
       ),
     ),
     panel(
-      'Let a node join',
-      h('p', null, 'Run this on its machine. Keys move to it by themselves while clients go on.'),
+      'Add a node',
+      h(
+        'p',
+        null,
+        'Run this on the new machine. Keys migrate to the new node automatically, without ' +
+          'interrupting clients.',
+      ),
       h(CopyText, { text: joinCommand(members) }),
     ),
   );
@@ -54,29 +68,30 @@ function progressPanel(moves: NonNullable<Status['moves']>): ComponentChild {
   const { slotsWaiting = 0, waitsFor = [] } = moves;
   const done = moves.slotsTotal - moves.slotsLeft;
   const left = [
-    moves.bytesLeft === undefined ? [] : `${sizeText(moves.bytesLeft)} left`,
-    moves.leftMs === undefined ? [] : `about ${spanText(moves.leftMs)}`,
+    moves.bytesLeft === undefined ? [] : `${formatSize(moves.bytesLeft)} left`,
+    moves.leftMs === undefined ? [] : `about ${formatDuration(moves.leftMs)}`,
   ].flat();
   return panel(
-    'Keys are moving',
+    'Migration in progress',
     bar(done / moves.slotsTotal, 'slots moved'),
     h(
       'p',
       null,
-      `${countText(done)} of ${countText(moves.slotsTotal)} slots have moved. ${left.join(', ')}`,
+      `${formatCount(done)} of ${formatCount(moves.slotsTotal)} slots have moved. ` +
+        `${left.join(', ')}`,
     ),
     waitsFor.length > 0 &&
       h(
         'p',
         { class: 'trouble' },
-        `${countText(slotsWaiting)} slots wait for ${listText(waitsFor)}: start it again, ` +
-          'replace it, or give it up below.',
+        `${formatCount(slotsWaiting)} slots are waiting for ${formatList(waitsFor)}: restart it, ` +
+          'replace it, or declare it lost below.',
       ),
-    h(Confirmed, {
-      label: 'Move them back',
-      question: 'Nodes that were to leave stay, and nodes without slots leave. Go on?',
+    h(ConfirmButton, {
+      label: 'Cancel migration',
+      call: 'Leaving nodes will stay, and nodes without slots will leave. Continue?',
       action: async () => {
-        await ask('/v1/plan', { method: 'DELETE' });
+        await requestCluster('/v1/plan', { method: 'DELETE' });
       },
     }),
   );
@@ -100,7 +115,7 @@ function ring({ owners, members }: Status): ComponentChild {
     const text = `${name} ${((100 * slots) / SLOTS).toFixed(1)} %`;
     return h('li', { key: name, style: { '--node': colorOf(name, names) } }, text);
   });
-  const label = 'Ring of slots, coloured by the node that answers for them';
+  const label = 'Ring of slots, coloured by the node that serves them';
   return h(
     'figure',
     { class: 'ring' },
@@ -127,34 +142,34 @@ function MemberRow({
   readonly status: Status;
 }): ComponentChild {
   const { name, capacity, dataCenter, rack } = member;
-  const [idea, setIdea] = useState<Idea>();
+  const [proposal, setProposal] = useState<ProposedChange>();
   const task = useTask();
-  const preview = (change: Omit<Idea, keyof Preview>) =>
+  const preview = (change: Omit<ProposedChange, keyof Preview>) =>
     task.run(async () => {
       const body = JSON.stringify(change.body);
-      const counted = await askJson<Preview>('/v1/plan', {
+      const counted = await requestJson<Preview>('/v1/plan', {
         method: 'POST',
         body,
       });
-      setIdea({ ...change, ...counted });
+      setProposal({ ...change, ...counted });
     });
-  const confirm = (shown: Idea) =>
+  const confirm = (shown: ProposedChange) =>
     task.run(async () => {
       const query = new URLSearchParams(shown.query);
       if (givesUpCopies(shown)) query.set('force', 'true');
       try {
-        await ask(`/v1/members/${encodeURIComponent(name)}?${query}`, shown.request);
-        setIdea(undefined);
+        await requestCluster(`/v1/members/${encodeURIComponent(name)}?${query}`, shown.request);
+        setProposal(undefined);
       } catch (error) {
         if (!(error instanceof NodeError && error.code === 'CONFIRMATION_REQUIRED')) throw error;
         // The cluster has changed since the preview, so the user is asked again and shown the
         // consequence.
-        setIdea({ ...shown, copyLoss: [error.message] });
+        setProposal({ ...shown, copyLoss: [error.message] });
       }
     });
   const leave = isDown(member)
     ? {
-        what: `${name} is given up, and must never be started with its data again`,
+        what: `${name} is declared lost and must never be restarted with its data`,
         ...{ body: { remove: name }, request: { method: 'DELETE' }, query: '?lost=true' },
       }
     : { what: `${name} leaves`, body: { remove: name }, request: { method: 'DELETE' } };
@@ -162,36 +177,36 @@ function MemberRow({
   return h(
     'article',
     { class: 'member', style: { '--node': colorOf(name, names) } },
-    h('h3', null, name, h('small', null, memberText(member))),
+    h('h3', null, name, h('small', null, formatMemberState(member))),
     h('p', { class: 'where' }, `${dataCenter} · ${rack} · share ${capacity}`),
-    idea === undefined
+    proposal === undefined
       ? h(
           'p',
           { class: 'actions' },
           h(
             'button',
             { type: 'button', disabled: task.isRunning, onClick: () => preview(leave) },
-            isDown(member) ? 'Give it up …' : 'Let it leave …',
+            isDown(member) ? 'Declare lost …' : 'Remove …',
           ),
           h(ShareForm, { member, isBusy: task.isRunning, preview }),
         )
       : h(
-          Question,
+          ConfirmDialog,
           {
-            label: givesUpCopies(idea) ? 'Yes, give up the copies' : 'Yes, move them',
+            label: givesUpCopies(proposal) ? 'Yes, discard the replicas' : 'Yes, move them',
             isBusy: task.isRunning,
-            ...{ yes: () => confirm(idea), no: () => setIdea(undefined) },
+            ...{ yes: () => confirm(proposal), no: () => setProposal(undefined) },
           },
-          h('b', null, `${idea.what}: `),
-          movesText(idea),
-          givesUpCopies(idea) && h('strong', null, ` But ${idea.copyLoss?.join('; ')}.`),
+          h('b', null, `${proposal.what}: `),
+          formatMigrationPreview(proposal),
+          givesUpCopies(proposal) && h('strong', null, ` But ${proposal.copyLoss?.join('; ')}.`),
         ),
-    trouble(task.error),
+    renderError(task.error),
   );
 }
 
-function memberText(member: Member): string {
-  const slots = `${countText(member.slots)} slots`;
+function formatMemberState(member: Member): string {
+  const slots = `${formatCount(member.slots)} slots`;
   if (isDown(member)) return `down, ${slots}`;
   return member.state === 'in' ? slots : `${member.state}, ${slots}`;
 }
@@ -208,7 +223,7 @@ function givesUpCopies({ copyLoss = [] }: Preview): boolean {
   return copyLoss.length > 0;
 }
 
-interface Idea extends Preview {
+interface ProposedChange extends Preview {
   readonly what: string;
   /** The request body for POST /v1/plan. */
   readonly body: object;
@@ -216,11 +231,11 @@ interface Idea extends Preview {
   readonly query?: string;
 }
 
-function movesText({ slots, bytes }: Idea): string {
+function formatMigrationPreview({ slots, bytes }: ProposedChange): string {
   if (slots === 0) return 'No slots would move.';
-  if (bytes === 0) return `${countText(slots)} slots would move without copying any data.`;
-  const size = bytes === undefined ? '' : `, about ${sizeText(bytes)}`;
-  return `${countText(slots)} slots would move${size}.`;
+  if (bytes === 0) return `${formatCount(slots)} slots would move without copying any data.`;
+  const size = bytes === undefined ? '' : `, about ${formatSize(bytes)}`;
+  return `${formatCount(slots)} slots would move${size}.`;
 }
 
 function ShareForm({
@@ -230,14 +245,14 @@ function ShareForm({
 }: {
   readonly member: Member;
   readonly isBusy: boolean;
-  readonly preview: (change: Omit<Idea, keyof Preview>) => void;
+  readonly preview: (change: Omit<ProposedChange, keyof Preview>) => void;
 }): ComponentChild {
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const form = new FormData(event.currentTarget as HTMLFormElement);
     const capacity = Number(form.get('share'));
     preview({
-      what: `${member.name} gets the share ${capacity}`,
+      what: `The share of ${member.name} changes to ${capacity}`,
       body: { capacity: { [member.name]: capacity } },
       request: { method: 'PATCH', body: JSON.stringify({ capacity }) },
     });

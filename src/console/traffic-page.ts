@@ -4,19 +4,19 @@
 import { type ComponentChild, h } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 import { Chart, type Line } from './chart.ts';
+import { colorOf, panel, renderKeyName, table, useLatest } from './components.ts';
 import { dataAddress } from './data-address.ts';
-import { codeOf, type KeyName } from './key-access.ts';
+import { formatCount, formatList, formatMillis } from './formatting.ts';
+import { encodeKeyName, type KeyName } from './key-access.ts';
 import {
-  askAt,
-  askedOrigin,
-  isBarred,
+  currentOrigin,
+  isBlockedByBrowser,
   type Member,
   NodeError,
   originOf,
+  requestNode,
   type Status,
 } from './node-api.ts';
-import { colorOf, keyText, panel, table, useLatest } from './parts.ts';
-import { countText, listText, millisText } from './words.ts';
 
 /** The response of GET /v1/traffic, with one point per `everyMs`. */
 interface Traffic {
@@ -42,7 +42,7 @@ interface NodeTraffic extends Traffic {
   readonly name: string;
 }
 
-const ASK_MS = 5_000;
+const POLL_MS = 5_000;
 const HOT_SHOWN = 10;
 const ALL = '';
 
@@ -51,8 +51,8 @@ export function TrafficPage({ status }: { readonly status: Status }): ComponentC
   const members = status.members.filter(({ isAlive }) => isAlive);
   const names = status.members.map(({ name }) => name);
   const load = async (): Promise<readonly NodeTraffic[]> => {
-    const answers = originsOf(members, status).map(async ([member, origin]) => {
-      const response = await askAt(origin, '/v1/traffic', { timeoutMs: ASK_MS });
+    const requests = originsOf(members, status).map(async ([member, origin]) => {
+      const response = await requestNode(origin, '/v1/traffic', { timeoutMs: POLL_MS });
       const { node = member.name, everyMs, points } = (await response.json()) as Traffic;
       // Points are aligned to a common grid, because the nodes do not sample at the same moment.
       const aligned = points.map((each) => ({
@@ -61,11 +61,11 @@ export function TrafficPage({ status }: { readonly status: Status }): ComponentC
       }));
       return { name: node, everyMs, points: aligned };
     });
-    const settled = await Promise.allSettled(answers);
-    const told = settled.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
-    return [...new Map(told.map((each) => [each.name, each])).values()];
+    const settled = await Promise.allSettled(requests);
+    const results = settled.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []));
+    return [...new Map(results.map((each) => [each.name, each])).values()];
   };
-  const known = useLatest(load, ASK_MS, askedNames(members, status));
+  const known = useLatest(load, POLL_MS, pollingKeyOf(members, status));
   const nodes = (known ?? []).filter(({ name }) => chosen === ALL || name === chosen);
   const silent = members.filter(
     ({ name }) => known !== undefined && !known.some((each) => each.name === name),
@@ -89,9 +89,9 @@ export function TrafficPage({ status }: { readonly status: Status }): ComponentC
           members.map(({ name }) => h('option', { key: name, value: name }, name)),
         ),
       ),
-      h('small', null, ' the last hour, a point every 10 seconds'),
+      h('small', null, ' last hour, one point every 10 seconds'),
     ),
-    silent.length > 0 && h('p', { class: 'trouble' }, unreachedText(silent)),
+    silent.length > 0 && h('p', { class: 'trouble' }, describeUnreachable(silent)),
     known === undefined ? h('p', null, 'Loading …') : charts(nodes, names),
     known !== undefined && commandTable(nodes),
     h(HotKeyTable, { members, status }),
@@ -108,22 +108,22 @@ function originsOf(
   { self }: Status,
 ): readonly (readonly [member: Member, origin: string])[] {
   return members.map((member) => {
-    return [member, member.name === self.name ? askedOrigin() : originOf(member)];
+    return [member, member.name === self.name ? currentOrigin() : originOf(member)];
   });
 }
 
 /** Returns a key for the set of queried nodes. Polling restarts when it changes. */
-function askedNames(members: readonly Member[], { self }: Status): string {
+function pollingKeyOf(members: readonly Member[], { self }: Status): string {
   return [self, ...members].map(({ name }) => name).join();
 }
 
-function unreachedText(silent: readonly Member[]): string {
+function describeUnreachable(silent: readonly Member[]): string {
   const [later, others] = [true, false].map((wanted) => {
-    return silent.filter((each) => isBarred(each) === wanted).map(({ name }) => name);
+    return silent.filter((each) => isBlockedByBrowser(each) === wanted).map(({ name }) => name);
   }) as [string[], string[]];
   return [
-    others.length === 0 ? [] : `This browser cannot reach ${listText(others)}.`,
-    later.length === 0 ? [] : `Reload this page to see ${listText(later)} too.`,
+    others.length === 0 ? [] : `This browser cannot reach ${formatList(others)}.`,
+    later.length === 0 ? [] : `Reload this page to see ${formatList(later)} too.`,
   ]
     .flat()
     .join(' ');
@@ -160,13 +160,13 @@ function charts(nodes: readonly NodeTraffic[], names: readonly string[]): Compon
     chart(
       'Requests per second',
       rate(({ reads, writes }) => reads + writes),
-      countText,
+      formatCount,
     ),
-    chart('Latency', latencies, millisText),
+    chart('Latency', latencies, formatMillis),
     chart(
       'Failed requests per second',
       rate(({ failed }) => failed),
-      countText,
+      formatCount,
     ),
   ];
 }
@@ -181,15 +181,15 @@ function commandTable(nodes: readonly NodeTraffic[]): ComponentChild {
   }
   const rows = [...totals].sort(([, [a]], [, [b]]) => b - a);
   return panel(
-    'Commands of Redis clients',
+    'Redis commands',
     rows.length === 0
       ? h('p', null, 'None in the last hour.')
       : table(
           ['Command', 'Calls', 'Failed'],
           rows.map(([name, [calls, failed]]) => [
             name.replace('|', ' ').toUpperCase(),
-            countText(calls),
-            countText(failed),
+            formatCount(calls),
+            formatCount(failed),
           ]),
         ),
   );
@@ -215,33 +215,33 @@ function HotKeyTable({
   const isRefused = useRef(false);
   const load = async (): Promise<readonly HotKey[]> => {
     if (isRefused.current) return [];
-    const answers = originsOf(members, status).map(async ([, origin]) => {
-      const response = await askAt(origin, '/v1/hot-keys', { timeoutMs: ASK_MS });
+    const requests = originsOf(members, status).map(async ([, origin]) => {
+      const response = await requestNode(origin, '/v1/hot-keys', { timeoutMs: POLL_MS });
       return ((await response.json()) as { readonly keys: readonly HotKey[] }).keys;
     });
-    const settled = await Promise.allSettled(answers);
+    const settled = await Promise.allSettled(requests);
     isRefused.current = settled.some((each) => {
       return (
         each.status === 'rejected' && each.reason instanceof NodeError && each.reason.status === 403
       );
     });
     const all = settled.flatMap((each) => (each.status === 'fulfilled' ? each.value : []));
-    const same = Map.groupBy(all, (each) => `${each.keyspace}/${codeOf(each)}`);
+    const same = Map.groupBy(all, (each) => `${each.keyspace}/${encodeKeyName(each)}`);
     const summed = [...same.values()].map((each) => {
       const perSecond = each.reduce((sum, one) => sum + one.perSecond, 0);
       return { ...(each[0] as HotKey), perSecond };
     });
     return summed.sort((a, b) => b.perSecond - a.perSecond).slice(0, HOT_SHOWN);
   };
-  const keys = useLatest(load, ASK_MS, askedNames(members, status));
+  const keys = useLatest(load, POLL_MS, pollingKeyOf(members, status));
   if (keys === undefined || keys.length === 0) return null;
   return panel(
-    'Hot keys of the last minute',
+    'Hot keys in the last minute',
     table(
       ['Key', 'Requests'],
       keys.map((each) => [
-        h('a', { href: dataAddress(each.keyspace, codeOf(each)) }, keyText(each)),
-        `${countText(each.perSecond)} / s`,
+        h('a', { href: dataAddress(each.keyspace, encodeKeyName(each)) }, renderKeyName(each)),
+        `${formatCount(each.perSecond)} / s`,
       ]),
     ),
   );

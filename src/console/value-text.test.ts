@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import {
   bytesOfText,
-  hexOf,
+  detectLineEnding,
+  formatHexDump,
   indentedJson,
-  lineEndIn,
   textOfBytes,
   visiblePieces,
 } from './value-text.ts';
@@ -33,10 +33,10 @@ test('deeply nested JSON stays small', () => {
 });
 
 test('line endings are detected, unless they are mixed', () => {
-  equal(lineEndIn('one line'), '\n');
-  equal(lineEndIn('a\r\nb\r\n'), '\r\n');
-  equal(lineEndIn('a\rb'), '\r');
-  equal(lineEndIn('a\r\nb\n'), undefined);
+  equal(detectLineEnding('one line'), '\n');
+  equal(detectLineEnding('a\r\nb\r\n'), '\r\n');
+  equal(detectLineEnding('a\rb'), '\r');
+  equal(detectLineEnding('a\r\nb\n'), undefined);
 });
 
 test('a truncated text may end inside a character', () => {
@@ -47,8 +47,8 @@ test('a truncated text may end inside a character', () => {
 });
 
 test('bytes that are not shown are counted', () => {
-  equal(hexOf(Uint8Array.of(0, 65)), `000000  00 41${' '.repeat(44)}·A`);
-  equal(hexOf(new Uint8Array(65_537)).split('\n').at(-1), '… and 1 more bytes');
+  equal(formatHexDump(Uint8Array.of(0, 65)), `000000  00 41${' '.repeat(44)}·A`);
+  equal(formatHexDump(new Uint8Array(65_537)).split('\n').at(-1), '… and 1 more bytes');
 });
 
 test('invisible characters are shown as escapes', () => {

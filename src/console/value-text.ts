@@ -8,7 +8,7 @@ const ROW_BYTES = 16;
 const ROWS_MAX = 4_096;
 const JSON_PART = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
 /** Matches characters that are invisible or change the text direction. */
-const UNSEEN = /[\p{Cc}\u200b\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/u;
+const INVISIBLE = /[\p{Cc}\u200b\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/u;
 
 export function bytesOfText(text: string): Uint8Array<ArrayBuffer> {
   return new TextEncoder().encode(text);
@@ -60,13 +60,13 @@ export function indentedJson(text: string): string | undefined {
  * all of them to `
  * `.
  */
-export function lineEndIn(text: string): string | undefined {
+export function detectLineEnding(text: string): string | undefined {
   const [end = '\n', ...others] = new Set(text.match(/\r\n|\r|\n/g));
   return others.length === 0 ? end : undefined;
 }
 
 /** Formats a hex dump with sixteen bytes per row, in hexadecimal and as characters. */
-export function hexOf(bytes: Uint8Array): string {
+export function formatHexDump(bytes: Uint8Array): string {
   const rows: string[] = [];
   for (let at = 0; at < bytes.length && rows.length < ROWS_MAX; at += ROW_BYTES) {
     const row = Array.from(bytes.subarray(at, at + ROW_BYTES));
@@ -87,7 +87,7 @@ export function hexOf(bytes: Uint8Array): string {
 export function visiblePieces(
   text: string,
 ): readonly { readonly text: string; readonly isEscape: boolean }[] {
-  return text.split(new RegExp(`(${UNSEEN.source}+)`, 'u')).flatMap((piece, index) => {
+  return text.split(new RegExp(`(${INVISIBLE.source}+)`, 'u')).flatMap((piece, index) => {
     if (piece === '') return [];
     const isEscape = index % 2 === 1;
     return { text: isEscape ? Array.from(piece, escapeOf).join('') : piece, isEscape };

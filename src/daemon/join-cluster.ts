@@ -6,16 +6,16 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
-import { askNode } from '../admin/http-request.ts';
+import { requestJson } from '../admin/http-request.ts';
 import type { Login } from '../admin/login.ts';
 import { type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
 import { RespConnection } from '../client/resp-connection.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import { passwordIn } from '../config/user-sources.ts';
+import { readPassword } from '../config/user-sources.ts';
 import type { Disk, Log } from '../host/host.ts';
 import { readAuthorities } from '../host/tls-files.ts';
-import { readUndamagedRecord } from '../node/identity/cluster-identity.ts';
+import { readIntactRecord } from '../node/identity/cluster-identity.ts';
 import type { Node } from '../node/node.ts';
 import { copiesOf, type TopologyReport } from '../node/store.ts';
 import { readIdentity } from '../storage/open-engine.ts';
@@ -23,8 +23,8 @@ import { type AgreedTopology, isPresent, type Topology } from '../topology/topol
 import { decodeTopology } from '../topology/topology-codec.ts';
 
 /** Timeout for joining. It is long enough for seed nodes that start at the same time. */
-const PATIENCE_MS = 30_000;
-const REST_MS = 500;
+const JOIN_TIMEOUT_MS = 30_000;
+const RETRY_MS = 500;
 /** Timeout for one join request, which includes a topology change. */
 const JOIN_MS = 15_000;
 /** Request timeout for a node that can start without a response. */
@@ -63,16 +63,16 @@ export async function joinCluster(
     keyspaces: copiesOf(keyspaces),
     replace: config.replace,
   };
-  const uuid = identity && (await readUndamagedRecord({ disk, log }))?.uuid;
+  const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
   const path = uuid === undefined ? '/v1/members' : `/v1/members?clusterUuid=${uuid}`;
-  const addresses = [...config.join, ...othersIn(known, member.name)];
-  const places = await placesAt(addresses, config);
-  const endMs = performance.now() + (canStart ? 0 : PATIENCE_MS);
+  const addresses = [...config.join, ...otherMemberAddresses(known, member.name)];
+  const endpoints = await listEndpoints(addresses, config);
+  const endMs = performance.now() + (canStart ? 0 : JOIN_TIMEOUT_MS);
   for (let attempt = 1; ; attempt++) {
     try {
       const timeoutMs = canStart ? BRIEF_MS : JOIN_MS;
-      const { agreed, clusterUuid } = await firstAnswer(places, (place) => {
-        return requestMembership({ ...place, timeoutMs }, path, body);
+      const { agreed, clusterUuid } = await firstResponse(endpoints, (endpoint) => {
+        return requestMembership({ ...endpoint, timeoutMs }, path, body);
       });
       return { topology: { ...agreed, keyspaces }, clusterUuid };
     } catch (error) {
@@ -84,7 +84,7 @@ export async function joinCluster(
       }
       if (performance.now() > endMs || FINAL.some((code) => hasCode(error, code))) throw error;
       if (attempt === 1) log.warn('not joined yet', { why });
-      await sleep(REST_MS);
+      await sleep(RETRY_MS);
     }
   }
 }
@@ -94,25 +94,28 @@ export async function joinCluster(
  * addresses while they were stopped, they find each other through the addresses in `--join` or the
  * member list.
  */
-export async function findMembers(config: NodeConfig, node: Node, isOver: () => boolean) {
+export async function findMembers(config: NodeConfig, node: Node, isClosed: () => boolean) {
   const { join, isListed, member, topology } = config;
   const listed = isListed ? topology.members.filter(({ name }) => name !== member.name) : [];
   const addresses = [...join, ...listed.map(({ httpAddress }) => httpAddress)];
   if (addresses.length === 0) return;
-  const places = await placesAt(addresses, config);
-  for (let restMs = SEARCH_MS; ; restMs = Math.min(2 * restMs, SEARCH_MS_MAX)) {
-    await sleep(restMs, undefined, { ref: false });
-    if (isOver()) return;
-    if (!node.members.isAnyMissing) restMs = SEARCH_MS;
-    else await Promise.allSettled(places.map((place) => learnFrom(place, node)));
+  const endpoints = await listEndpoints(addresses, config);
+  for (let pauseMs = SEARCH_MS; ; pauseMs = Math.min(2 * pauseMs, SEARCH_MS_MAX)) {
+    await sleep(pauseMs, undefined, { ref: false });
+    if (isClosed()) return;
+    if (!node.members.isAnyMissing) pauseMs = SEARCH_MS;
+    else await Promise.allSettled(endpoints.map((endpoint) => learnFrom(endpoint, node)));
   }
 }
 
-async function learnFrom(place: Place, node: Node): Promise<void> {
-  const question = { ...place, timeoutMs: BRIEF_MS };
-  const http = await httpAddressOf(question);
-  const answer = await askNode({ ...callTo(http, '/v1/topology', question), method: 'GET' });
-  node.members.learnPlaces(answer as TopologyReport);
+async function learnFrom(endpoint: Endpoint, node: Node): Promise<void> {
+  const target = { ...endpoint, timeoutMs: BRIEF_MS };
+  const http = await resolveHttpAddress(target);
+  const response = await requestJson({
+    ...buildRequest(http, '/v1/topology', target),
+    method: 'GET',
+  });
+  node.members.learnAddresses(response as TopologyReport);
 }
 
 /**
@@ -120,18 +123,18 @@ async function learnFrom(place: Place, node: Node): Promise<void> {
  * `default`.
  */
 function nodeLogin({ users }: NodeConfig): Login | undefined {
-  const password = passwordIn(users);
+  const password = readPassword(users);
   const user = process.env.KVORUM_USER ?? DEFAULT_USER;
   return password === undefined ? undefined : { user, password };
 }
 
 /** Returns the HTTP addresses of the other members in a stored topology. */
-function othersIn(known: AgreedTopology | undefined, name: string): Address[] {
+function otherMemberAddresses(known: AgreedTopology | undefined, name: string): Address[] {
   const others = known?.members.filter((member) => member.name !== name && isPresent(member)) ?? [];
   return others.map(({ httpAddress }) => httpAddress);
 }
 
-interface Place {
+interface Endpoint {
   readonly address: Address;
   /** Undefined for a plaintext connection. */
   readonly tls: { readonly ca: Buffer | undefined } | undefined;
@@ -142,7 +145,10 @@ interface Place {
  * Returns the endpoints to try for these addresses: with TLS if this node uses it, and also without
  * TLS unless it is required.
  */
-async function placesAt(addresses: readonly Address[], config: NodeConfig): Promise<Place[]> {
+async function listEndpoints(
+  addresses: readonly Address[],
+  config: NodeConfig,
+): Promise<Endpoint[]> {
   const { tls, isTlsRequired } = config.security;
   const login = nodeLogin(config);
   const ca = tls?.ca && (await readAuthorities(tls.ca));
@@ -153,14 +159,14 @@ async function placesAt(addresses: readonly Address[], config: NodeConfig): Prom
 }
 
 /** Tries the endpoints in order. Rejects with the first error if none responds. */
-async function firstAnswer<Answer>(
-  places: readonly Place[],
-  ask: (place: Place) => Promise<Answer>,
-): Promise<Answer> {
+async function firstResponse<Result>(
+  endpoints: readonly Endpoint[],
+  request: (endpoint: Endpoint) => Promise<Result>,
+): Promise<Result> {
   let first: unknown;
-  for (const place of places) {
+  for (const endpoint of endpoints) {
     try {
-      return await ask(place);
+      return await request(endpoint);
     } catch (error) {
       if (hasCode(error, 'BAD_OPTION')) throw error;
       first ??= error;
@@ -169,35 +175,35 @@ async function firstAnswer<Answer>(
   throw first;
 }
 
-interface Question extends Place {
+interface TimedEndpoint extends Endpoint {
   readonly timeoutMs: number;
 }
 
-async function requestMembership(question: Question, path: string, body: object) {
-  const http = await httpAddressOf(question);
-  const answer = await askNode({ ...callTo(http, path, question), method: 'POST', body });
-  const { topology, clusterUuid } = answer as { topology: unknown; clusterUuid?: string };
+async function requestMembership(target: TimedEndpoint, path: string, body: object) {
+  const http = await resolveHttpAddress(target);
+  const response = await requestJson({ ...buildRequest(http, path, target), method: 'POST', body });
+  const { topology, clusterUuid } = response as { topology: unknown; clusterUuid?: string };
   return {
     agreed: decodeTopology(Buffer.from(JSON.stringify(topology))),
     clusterUuid: clusterUuid === undefined ? undefined : asClusterUuid(clusterUuid),
   };
 }
 
-function callTo(address: Address, path: string, { login, tls, timeoutMs }: Question) {
+function buildRequest(address: Address, path: string, { login, tls, timeoutMs }: TimedEndpoint) {
   const url = new URL(path, `${tls === undefined ? 'http' : 'https'}://${address}`);
   return { url, login, timeoutMs, ca: tls?.ca };
 }
 
 /** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */
-async function httpAddressOf(question: Question): Promise<Address> {
-  const { address, tls, timeoutMs } = question;
+async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
+  const { address, tls, timeoutMs } = target;
   try {
-    await askNode({ ...callTo(address, '/healthz', question), method: 'GET' });
+    await requestJson({ ...buildRequest(address, '/healthz', target), method: 'GET' });
     return address;
   } catch (error) {
     if (!isOtherProtocol(error)) throw error;
   }
-  const connection = await RespConnection.open(address, { timeoutMs, tls, login: question.login });
+  const connection = await RespConnection.open(address, { timeoutMs, tls, login: target.login });
   const info = String(await connection.send('INFO', 'kvorum'));
   await connection.close();
   const [, http] = /^http_address:(.+)$/m.exec(info) ?? [];

@@ -4,18 +4,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { guestJobs, tryMerges } from './merge-candidates.ts';
+import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 
 const FIRST = `export const values = 'json'; export const merge = (a) => a;`;
 
 test('a corpus holds the same values in every encoding', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-corpus-'));
-  const guests = guestJobs();
+  const guests = createUserModuleJobs();
   t.after(() => Promise.all([guests.close(), rm(directory, { recursive: true })]));
   const module = join(directory, 'first.js');
   await writeFile(module, FIRST);
   const rule = { name: 'first.js', module: pathToFileURL(module).href, limitMs: 100 };
-  const said: unknown[] = [];
+  const outcomes: unknown[] = [];
   const text = '"ä"\n"bcde"\n';
   for (const bytes of [
     Buffer.from(text),
@@ -24,13 +24,13 @@ test('a corpus holds the same values in every encoding', async (t) => {
     Buffer.from(text.replaceAll('\n', '\r')),
   ]) {
     await writeFile(join(directory, 'first.corpus'), bytes);
-    said.push(
-      await tryMerges(guests, [rule]).then(
+    outcomes.push(
+      await checkMergeFunctions(guests, [rule]).then(
         () => 'lawful',
         (error) => error.message,
       ),
     );
   }
-  equal(new Set(said).size, 1, said.join('\n'));
-  match(said.join(), /not commutative: for a = "ä", b = "bcde"/);
+  equal(new Set(outcomes).size, 1, outcomes.join('\n'));
+  match(outcomes.join(), /not commutative: for a = "ä", b = "bcde"/);
 });

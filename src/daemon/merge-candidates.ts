@@ -9,10 +9,10 @@ import { readTextFile } from '../config/text-file.ts';
 import type { Jobs } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { nodeJobs } from '../host/node-jobs.ts';
-import { MERGE_JOBS } from '../merge/guest-modules.ts';
-import { type Candidate, register } from '../merge/laws.ts';
+import { type Candidate, validateMergeFunction } from '../merge/laws.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { badMerge } from '../merge/module-function.ts';
+import { MERGE_JOBS } from '../merge/user-module-runner.ts';
 
 /**
  * Heap limit for user modules. A merge needs kilobytes, so a function that exceeds the limit is
@@ -21,7 +21,7 @@ import { badMerge } from '../merge/module-function.ts';
 const HEAP_MB = 128;
 const BASE64 = 'base64:';
 
-export interface Tried {
+export interface MergeCheckResult {
   readonly name: string;
   /**
    * Number of law checks; undefined for a built-in function, whose laws are tested with Kvorum
@@ -32,20 +32,20 @@ export interface Tried {
   readonly recordedIn: string | undefined;
 }
 
-export function triedText({ name, triedCount, recordedIn }: Tried): string {
-  if (triedCount === undefined) return `${name}: lawful, it comes with Kvorum`;
+export function formatCheckResult({ name, triedCount, recordedIn }: MergeCheckResult): string {
+  if (triedCount === undefined) return `${name}: lawful, built into Kvorum`;
   const values = recordedIn === undefined ? 'generated values' : `the values of ${recordedIn}`;
   return `${name}: lawful, ${triedCount} equations hold on ${values}`;
 }
 
 /** Values sampled from a running cluster. */
-export interface Stored {
+export interface StoredSample {
   readonly values: readonly Uint8Array[];
   readonly keyspace: string;
 }
 
 /** Creates the worker threads that run user modules. */
-export function guestJobs(): Jobs {
+export function createUserModuleJobs(): Jobs {
   return nodeJobs({
     directory: undefined,
     modules: MERGE_JOBS,
@@ -55,27 +55,27 @@ export function guestJobs(): Jobs {
 }
 
 /** Tests each rule, also with the `stored` values. Rejects with BAD_MERGE or UNLAWFUL_MERGE. */
-export async function tryMerges(
+export async function checkMergeFunctions(
   guests: Jobs,
   rules: readonly MergeRule[],
-  stored?: Stored,
-): Promise<Tried[]> {
-  const tried: Tried[] = [];
+  stored?: StoredSample,
+): Promise<MergeCheckResult[]> {
+  const results: MergeCheckResult[] = [];
   for (const { name, module } of rules) {
     if (module === undefined) {
-      tried.push({ name, triedCount: undefined, recordedIn: undefined });
+      results.push({ name, triedCount: undefined, recordedIn: undefined });
       continue;
     }
     for (const candidate of candidatesOf(name, module, stored)) {
-      const triedCount = await register({ guests, clock: nodeClock() }, candidate);
+      const triedCount = await validateMergeFunction({ guests, clock: nodeClock() }, candidate);
       const isRecorded = candidate.recorded.length > 0;
-      tried.push({ name, triedCount, recordedIn: isRecorded ? candidate.recordedIn : undefined });
+      results.push({ name, triedCount, recordedIn: isRecorded ? candidate.recordedIn : undefined });
     }
   }
-  return tried;
+  return results;
 }
 
-function candidatesOf(name: string, module: string, stored: Stored | undefined): Candidate[] {
+function candidatesOf(name: string, module: string, stored: StoredSample | undefined): Candidate[] {
   const candidate = candidateOf(name, module);
   if (stored === undefined || stored.values.length === 0) return [candidate];
   const recordedIn = `keyspace "${stored.keyspace}"`;
@@ -84,18 +84,18 @@ function candidatesOf(name: string, module: string, stored: Stored | undefined):
 
 function candidateOf(name: string, module: string): Candidate {
   const path = fileURLToPath(module);
-  if (textOf(path) === undefined) {
+  if (readTextIfExists(path) === undefined) {
     const fix = 'Paths are relative to the configuration file.';
     throw badMerge(`there is no merge function at ${path}`, fix);
   }
   const corpus = path.replace(/\.[^.]+$/, '.corpus');
-  const lines = textOf(corpus)?.split('\n') ?? [];
-  const recorded = lines.filter((line) => line !== '').map(valueIn);
+  const lines = readTextIfExists(corpus)?.split('\n') ?? [];
+  const recorded = lines.filter((line) => line !== '').map(parseCorpusLine);
   const corpusName = basename(corpus);
   return { name, module, recorded, recordedIn: corpusName, corpusName };
 }
 
-function valueIn(line: string): Buffer {
+function parseCorpusLine(line: string): Buffer {
   return line.startsWith(BASE64)
     ? Buffer.from(line.slice(BASE64.length), 'base64')
     : Buffer.from(line);
@@ -105,7 +105,7 @@ function valueIn(line: string): Buffer {
  * Returns the text of a file, or undefined if it does not exist. Throws BAD_OPTION if the file is
  * not text, and BAD_MERGE if it is unreadable.
  */
-function textOf(path: string): string | undefined {
+function readTextIfExists(path: string): string | undefined {
   try {
     return readTextFile(path).text;
   } catch (error) {

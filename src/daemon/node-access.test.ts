@@ -16,7 +16,7 @@ import type { Node } from '../node/node.ts';
 import type { ChangeOutcome } from '../node/store.ts';
 import type { AccessControl } from '../server/access/access-control.ts';
 import { tokenHash } from '../server/access/passwords.ts';
-import { accessControlOf } from './node-access.ts';
+import { openAccessControl } from './node-access.ts';
 
 const VISITOR = { host: '127.0.0.1', client: '127.0.0.1:1', way: 'AUTH', describe: () => '' };
 const hashed = (password: string) => `#${tokenHash(password)}`;
@@ -50,7 +50,7 @@ class Cluster {
     const clock = nodeClock();
     const hurried = { ...clock, after: (_: number, run: () => void) => clock.after(1, run) };
     const parts = { clock: hurried, log: silentLog, running: () => node };
-    const access = await accessControlOf(config, parts);
+    const access = await openAccessControl(config, parts);
     this.#nodes.set(name, access);
     access.follow(this.#records);
     await access.publishSettings();
@@ -69,7 +69,7 @@ class Cluster {
 
 /** Returns which of the passwords `one`, `two` and `three` the user can log in with. */
 function validPasswords(access: AccessControl, name: string): string[] {
-  const { secrets = [], isOn = false } = access.userCalled(name) ?? {};
+  const { secrets = [], isOn = false } = access.findUser(name) ?? {};
   return ['one', 'two', 'three'].filter((each) => isOn && secrets.includes(tokenHash(each)));
 }
 
@@ -98,9 +98,9 @@ test('a changed user removed from the file is gone on all nodes, and can return'
   const line = `user app on ${hashed('one')}`;
   const n2 = await cluster.start('n2', line);
   await (await cluster.start('n1', line)).setUser('app', [hashed('two')]);
-  equal((await cluster.start('n1', '')).userCalled('app'), undefined);
-  equal(n2.userCalled('app'), undefined);
-  equal((await cluster.start('wiped', '')).userCalled('app'), undefined);
+  equal((await cluster.start('n1', '')).findUser('app'), undefined);
+  equal(n2.findUser('app'), undefined);
+  equal((await cluster.start('wiped', '')).findUser('app'), undefined);
   await cluster.start('n1', line);
   deepEqual(validPasswords(n2, 'app'), ['one']);
 });
@@ -111,8 +111,8 @@ test('a node that returns with an outdated file changes nothing', async (t) => {
   await cluster.start('n2', line);
   const n1 = await cluster.start('n1', line);
   await n1.deleteUsers(['app']);
-  equal((await cluster.start('n2', line)).userCalled('app'), undefined);
-  equal((await cluster.start('new', line)).userCalled('app'), undefined);
+  equal((await cluster.start('n2', line)).findUser('app'), undefined);
+  equal((await cluster.start('new', line)).findUser('app'), undefined);
 });
 
 test('a password is rotated without a moment in which the new one fails', async (t) => {
@@ -175,7 +175,7 @@ test('a corrupt file of saved users is replaced', async (t) => {
   await (await cluster.start('n1', 'user app on')).setUser('app', [hashed('one')]);
   writeFileSync(cluster.path('n1', 'users'), '{"format":1,"users":[{"na');
   deepEqual(validPasswords(await cluster.start('n1', 'user app on'), 'app'), ['one']);
-  equal((await cluster.start('n1', '')).userCalled('app'), undefined);
+  equal((await cluster.start('n1', '')).findUser('app'), undefined);
 });
 
 test('a password present in both settings does not count as a change at restart', async (t) => {
@@ -189,5 +189,5 @@ test('a password present in both settings does not count as a change at restart'
 test('removing a password removes each of its hashes', async (t) => {
   const n1 = await new Cluster(t).start('n1', `user app on >one ${hashed('one')} ${hashed('two')}`);
   await n1.setUser('app', ['<one']);
-  deepEqual(n1.userCalled('app')?.secrets, [tokenHash('two')]);
+  deepEqual(n1.findUser('app')?.secrets, [tokenHash('two')]);
 });

@@ -7,7 +7,7 @@ import { printable } from '../base/byte-text.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
 import { type NodeConfig, refuseOpenClients } from '../config/node-config.ts';
 import { readSavedUsers, saveUsers } from '../config/saved-users.ts';
-import { configuredUsers } from '../config/user-sources.ts';
+import { readConfiguredUsers } from '../config/user-sources.ts';
 import type { Clock, Log } from '../host/host.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import type { Node } from '../node/node.ts';
@@ -20,7 +20,7 @@ import { decodeTopology } from '../topology/topology-codec.ts';
 
 export type NodeAccess = AccessControl;
 
-interface Parts {
+interface Dependencies {
   readonly clock: Clock;
   readonly log: Log;
   /** Returns the node, or undefined while it is still opening. */
@@ -31,14 +31,17 @@ interface Parts {
  * Creates the access control for the servers. They listen before the node is open, so the users are
  * read from its data directory. Rejects with BAD_OPTION.
  */
-export async function accessControlOf(config: NodeConfig, parts: Parts): Promise<AccessControl> {
-  const decided = await decidedUsers(config.dataDirectory);
+export async function openAccessControl(
+  config: NodeConfig,
+  parts: Dependencies,
+): Promise<AccessControl> {
+  const decided = await readDecidedUsers(config.dataDirectory);
   const saved = await readSavedUsers(config.dataDirectory).catch((error) => {
     parts.log.warn('changes of users are not detected: send ACL LOAD', { why: messageOf(error) });
     return undefined;
   });
-  const access = await configuredAccess(config, parts, { decided, saved });
-  refuseOpenClients(config, access.newcomer.mayAll);
+  const access = await createAccessControl(config, parts, { decided, saved });
+  refuseOpenClients(config, access.initialAccount.mayAll);
   return access;
 }
 
@@ -50,16 +53,16 @@ interface StoredUsers {
 }
 
 /** Creates the access control without reading a data directory. Rejects with BAD_OPTION. */
-export async function configuredAccess(
+export async function createAccessControl(
   config: NodeConfig,
-  parts: Parts,
+  parts: Dependencies,
   { decided, saved }: StoredUsers = { decided: [] },
 ): Promise<AccessControl> {
   const passwords = new Passwords();
   const { clock, log, running } = parts;
   const source: UserSettingsSource = {
     hasFiles: (config.users.aclFile ?? config.users.passwordFile) !== undefined,
-    read: (known) => configuredUsers(config.users, passwords, known),
+    read: (known) => readConfiguredUsers(config.users, passwords, known),
     refuseOpenAccess: () => refuseOpenClients(config, true),
     save: (users) => saveUsers(config.dataDirectory, users),
   };
@@ -69,7 +72,7 @@ export async function configuredAccess(
     async changeUsers(change) {
       const node = running();
       if (node !== undefined) return await node.members.changeUsers(change);
-      throw new KvorumError('UNREACHABLE', 'this node is starting', 'Ask again in a second.');
+      throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
     },
   });
   access.follow(decided);
@@ -80,7 +83,7 @@ export async function configuredAccess(
  * Reads the users that the cluster has decided on. If the directory is unreadable, all logins are
  * denied; the node reports the cause when it opens the directory.
  */
-async function decidedUsers(directory: string): Promise<readonly UserRecord[]> {
+async function readDecidedUsers(directory: string): Promise<readonly UserRecord[]> {
   if (!existsSync(directory)) return [];
   try {
     const identity = await readIdentity(await openNodeDisk(directory));
@@ -98,6 +101,7 @@ export function applyUserSettings(access: AccessControl, log: Log): void {
   void access.publishSettings();
   const { overruled } = access;
   if (overruled.length === 0) return;
-  const why = 'they were changed later, in the cluster; ACL LOAD applies the settings again';
+  const why =
+    'the users were changed in the cluster more recently; ACL LOAD applies the settings again';
   log.warn('users in the settings are not read', { users: printable(overruled.join(' ')), why });
 }

@@ -1,13 +1,13 @@
-// One run of a node on the real machine: its host, its Redis and HTTP servers, and its data
-// directory. The servers listen first and answer "starting" until the node is open.
+// One run of a node on a real machine: its host services, its Redis and HTTP servers, and its data
+// directory. The servers listen first and respond with "starting" until the node is open.
 
 import { hostname } from 'node:os';
 import type { UserRecord } from '../access/user.ts';
-import { NodeRefusal } from '../admin/node-refusal.ts';
+import { NodeError } from '../admin/node-refusal.ts';
 import { MachineDriver } from '../autoscale/machine-driver.ts';
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
-import { DEV_NAME, nodeIdOf, USUAL_NAME } from '../config/member-list.ts';
+import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import type { Disk, Host } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
@@ -28,8 +28,8 @@ import { type RespServer, startRespServer } from '../server/resp/resp-server.ts'
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
-import { guestJobs, tryMerges } from './merge-candidates.ts';
-import { accessControlOf, applyUserSettings, type NodeAccess } from './node-access.ts';
+import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
+import { applyUserSettings, type NodeAccess, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { StartingStore } from './starting-store.ts';
@@ -40,13 +40,13 @@ import { StartingStore } from './starting-store.ts';
  * slot suffices after the first timeout. After the second timeout the node serves the slots that
  * have a quorum.
  */
-const EVERYBODY_WAIT_MS = 2_000;
+const ALL_MEMBERS_WAIT_MS = 2_000;
 const QUORUM_WAIT_MS = 5_000;
 const POLL_MS = 10;
 
 /** Responses to plaintext clients on ports that require TLS. */
-const PLAIN_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
-const PLAIN_HTTP =
+const TLS_REQUIRED_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls with redis-cli\r\n';
+const TLS_REQUIRED_HTTP =
   'HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n' +
   'This port speaks TLS: use https://.\n';
 
@@ -70,7 +70,7 @@ export class NodeProcess {
     this.#log = log;
     this.#security = security;
     const jobs = nodeJobs({ directory: config.dataDirectory, modules: FILTERED_JOBS });
-    const guests = guestJobs();
+    const guests = createUserModuleJobs();
     const network = tcpNetwork({ log, security });
     this.#host = { clock, log, random: nodeRandom(), network, jobs, guests };
     this.#store = new StartingStore(config.topology, config.member, () => clock.wallMs());
@@ -101,8 +101,8 @@ export class NodeProcess {
     const { antiEntropyMs, moveBytesPerSecond, relieveAfterMs } = this.#config;
     const { gossip, peerBind, storage } = this.#config;
     const merges = topology.keyspaces.flatMap(({ merge }) => merge ?? []);
-    await tryMerges(this.#host.guests, merges);
-    const access = await accessControlOf(this.#config, {
+    await checkMergeFunctions(this.#host.guests, merges);
+    const access = await openAccessControl(this.#config, {
       clock: this.#host.clock,
       log: this.#log,
       running: () => this.#store.node,
@@ -112,22 +112,24 @@ export class NodeProcess {
       const disk = await openNodeDisk(dataDirectory);
       const moveFiles = fileMoverFor(dataDirectory);
       await finishRejoin({ disk, log: this.#log }, this.#config.member.id, moveFiles);
-      const { placed, self, clusterUuid } = await this.#ownTopology(disk);
+      const { placed, self, clusterUuid } = await this.#initialTopology(disk);
       const scaling = this.#scaling();
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
       const onUsers = (users: readonly UserRecord[]) => access.follow(users);
       const { isListed, join, member, sizeLimit } = this.#config;
       const { clientAddress, httpAddress, peerAddress } = member;
-      const isTold = isListed || join.length > 0;
-      const addresses = isTold ? { clientAddress, httpAddress, peerAddress } : undefined;
+      const hasConfiguredAddresses = isListed || join.length > 0;
+      const addresses = hasConfiguredAddresses
+        ? { clientAddress, httpAddress, peerAddress }
+        : undefined;
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
       const options = { ...parts, clusterUuid, servers, onUsers, onRejoin, ...pace };
       const node = await startNode({ ...this.#host, disk }, options);
       await this.#inspectDirectory();
-      this.#warnOfPlace(node);
-      this.#warnOfList(node);
+      this.#warnIfLocationDiffers(node);
+      this.#warnIfMemberListDiffers(node);
       this.#store.node = node;
       findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {
         this.#log.warn('members not searched for', { why: messageOf(error) });
@@ -150,7 +152,7 @@ export class NodeProcess {
   /**
    * Returns the node's initial topology, which applies unless its data directory has a later one.
    */
-  async #ownTopology(disk: Disk) {
+  async #initialTopology(disk: Disk) {
     const { join, member, topology } = this.#config;
     const { topology: stated, clusterUuid }: JoinedCluster =
       join.length === 0 ? { topology } : await joinCluster(this.#config, disk, this.#log);
@@ -162,16 +164,16 @@ export class NodeProcess {
    * Warns if the configured location differs from the topology, because replicas are placed by the
    * location in the topology.
    */
-  #warnOfPlace({ topology }: Node): void {
+  #warnIfLocationDiffers({ topology }: Node): void {
     const { isListed, member } = this.#config;
     const known = topology.members.find(({ name }) => name === member.name);
-    const fields = PLACE_FIELDS.filter((field) => known?.[field] !== member[field]);
+    const fields = LOCATION_FIELDS.filter((field) => known?.[field] !== member[field]);
     if (isListed || fields.length === 0) return;
     const differing = fields.map((field) => `${field} ${known?.[field]}, not ${member[field]}`);
     this.#log.warn('a node keeps its place as long as it has slots', { why: differing.join('; ') });
   }
 
-  #warnOfList({ topology }: Node): void {
+  #warnIfMemberListDiffers({ topology }: Node): void {
     const { isListed, topology: stated } = this.#config;
     if (!isListed || topology.epoch === 1) return;
     const differences = differencesBetween(stated.members, topology.members);
@@ -224,7 +226,7 @@ export class NodeProcess {
     // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
     const isIdentified = node.status().clusterUuid !== undefined;
     if (membersAlive === members && slotsRebuilding === 0 && isIdentified) return true;
-    if (waitedMs < EVERYBODY_WAIT_MS) return false;
+    if (waitedMs < ALL_MEMBERS_WAIT_MS) return false;
     if (membersAlive === members) return true;
     const missing = members - membersAlive;
     if (node.served().hasQuorum) {
@@ -252,7 +254,7 @@ export class NodeProcess {
       redirect,
       notifyKeyspaceEvents,
       isReady,
-      guard: (server) => this.#security.guardClients(server, PLAIN_REDIS),
+      guard: (server) => this.#security.guardClients(server, TLS_REQUIRED_REDIS),
     });
     this.#resp = resp;
     const running = (): Node | undefined => store.node;
@@ -269,7 +271,7 @@ export class NodeProcess {
       access,
       log,
       guard: (server) => {
-        this.#security.guardClients(server, PLAIN_HTTP, { ALPNProtocols: ['http/1.1'] });
+        this.#security.guardClients(server, TLS_REQUIRED_HTTP, { ALPNProtocols: ['http/1.1'] });
       },
     });
   }
@@ -291,10 +293,10 @@ function differencesBetween(
   return [...gone.map(({ name }) => `${name} has left`), ...changed];
 }
 
-const PLACE_FIELDS = ['host', 'rack', 'dataCenter'] as const;
+const LOCATION_FIELDS = ['host', 'rack', 'dataCenter'] as const;
 const LISTED_FIELDS = [
   ...(['clientAddress', 'httpAddress', 'peerAddress'] as const),
-  ...PLACE_FIELDS,
+  ...LOCATION_FIELDS,
   'capacity' as const,
 ];
 
@@ -311,23 +313,23 @@ function hostNames({ topology, httpNames }: NodeConfig): string[] {
   return [hostname(), ...members, ...httpNames];
 }
 
-const FIX =
-  'Keep this directory: it may hold the only copy of its keys. Start it with the list of ' +
-  'members, the cluster name and every n that its cluster began with, or name another directory ' +
-  'with --data. To grow a cluster, let nodes join (docs/operating/scale.md).';
+const FOREIGN_DIRECTORY_FIX =
+  'Keep this directory: it may hold the only copy of its keys. Start the node with its ' +
+  "cluster's original member list, cluster name and n values, or choose another directory with " +
+  '--data. To grow a cluster, let nodes join (docs/operating/scale.md).';
 
 /** Adds the directory and the remedy to a FOREIGN_DIRECTORY error; other errors are unchanged. */
 async function explainForeignDirectory(error: unknown, config: NodeConfig): Promise<unknown> {
-  if (!hasCode(error, 'FOREIGN_DIRECTORY') || error instanceof NodeRefusal) return error;
+  if (!hasCode(error, 'FOREIGN_DIRECTORY') || error instanceof NodeError) return error;
   const { dataDirectory, member } = config;
   const identity = await readIdentity(await openNodeDisk(dataDirectory));
-  const name = [USUAL_NAME, DEV_NAME].find(
+  const name = [DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME].find(
     (each) => nodeIdOf(each, member.name) === identity?.nodeId,
   );
   const isNamed = name !== undefined && nodeIdOf(name, member.name) !== member.id;
   const fix = isNamed
-    ? `It is that of ${member.name} in the cluster "${name}": add --cluster-name ${name}, and ` +
-      'give the members that it began with.'
-    : FIX;
+    ? `The directory belongs to ${member.name} in the cluster "${name}": add --cluster-name ` +
+      `${name}, and specify that cluster's original members.`
+    : FOREIGN_DIRECTORY_FIX;
   return new KvorumError('FOREIGN_DIRECTORY', `${dataDirectory}: ${error.message}`, fix);
 }

@@ -56,9 +56,9 @@ export async function watchSetAside(
     .map((name) => join(directory, name));
   const describe = (path: string): ClusterWarning => {
     const message =
-      `${nodeName} accepted writes before it found its cluster again, and the cluster lacks ` +
-      `them: they are kept in ${path}; recover them (docs/operating/troubleshoot.md), then ` +
-      'move that directory away';
+      `${nodeName} accepted writes before it found its cluster again, and the cluster does not ` +
+      `have them: they are kept in ${path}; recover them (docs/operating/troubleshoot.md), ` +
+      'then move that directory away';
     return { kind: 'set-aside', name: nodeName, message };
   };
   return () => paths.filter((path) => existsSync(path)).map(describe);

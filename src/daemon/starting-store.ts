@@ -16,8 +16,8 @@ import {
   HEALTHY,
   type ListRequest,
   type MemberStatus,
+  NO_FAST_PATH,
   NO_LIMITS,
-  NO_PLAIN_REQUESTS,
   type Store,
   type TransactionRequest,
   type WriteRequest,
@@ -41,7 +41,7 @@ export class StartingStore implements Store {
   /** The node, once it is open. */
   node: Node | undefined;
   readonly cluster: ClusterInfo = {
-    route: (keyspace, slot) => this.#opened().cluster.route(keyspace, slot),
+    route: (keyspace, slot) => this.#requireNode().cluster.route(keyspace, slot),
     status: () => this.node?.cluster.status() ?? this.#startingStatus(),
     ownersTag: () => this.node?.cluster.ownersTag() ?? '',
     ownersWithoutSelf: () => this.node?.cluster.ownersWithoutSelf() ?? [],
@@ -72,40 +72,40 @@ export class StartingStore implements Store {
   }
 
   async changeLibraries(change: ChangeLibraries) {
-    return await this.#opened().changeLibraries(change);
+    return await this.#requireNode().changeLibraries(change);
   }
 
   get plain() {
     const { node } = this;
-    return node === undefined || node.foreignClusters.isSuspended ? NO_PLAIN_REQUESTS : node.plain;
+    return node === undefined || node.foreignClusters.isSuspended ? NO_FAST_PATH : node.plain;
   }
 
   get(request: GetRequest) {
-    return this.#opened().get(request);
+    return this.#requireNode().get(request);
   }
 
   write(request: WriteRequest) {
-    return this.#opened().write(request);
+    return this.#requireNode().write(request);
   }
 
   async transact(request: TransactionRequest, willRetry: boolean) {
-    return this.#opened().transact(request, willRetry);
+    return this.#requireNode().transact(request, willRetry);
   }
 
   async listKeys(request: ListRequest) {
-    return this.#opened().listKeys(request);
+    return this.#requireNode().listKeys(request);
   }
 
   async countKeys(keyspace: KeyspaceNumber) {
-    return this.#opened().countKeys(keyspace);
+    return this.#requireNode().countKeys(keyspace);
   }
 
   async flush(keyspace: KeyspaceNumber) {
-    return this.#opened().flush(keyspace);
+    return this.#requireNode().flush(keyspace);
   }
 
   async explain(keyspace: KeyspaceNumber, key: Buffer) {
-    return this.#opened().explain(keyspace, key);
+    return this.#requireNode().explain(keyspace, key);
   }
 
   keyFigures() {
@@ -128,12 +128,12 @@ export class StartingStore implements Store {
     return { clusterId, epoch, self: this.#self.id, ...nobody };
   }
 
-  #opened(): Node {
+  #requireNode(): Node {
     if (this.node?.foreignClusters.isSuspended) {
-      const fix = 'Nothing was done. Ask another node; kvorum status says why.';
+      const fix = 'The request was not executed. Use another node; kvorum status shows the cause.';
       throw new KvorumError('UNREACHABLE', 'this node is suspended', fix);
     }
     if (this.node !== undefined) return this.node;
-    throw new KvorumError('UNREACHABLE', 'this node is starting', 'Ask again in a second.');
+    throw new KvorumError('UNREACHABLE', 'this node is starting', 'Try again in a second.');
   }
 }

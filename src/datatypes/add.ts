@@ -3,7 +3,7 @@
 import { integer64, isInteger64 } from '../base/integer64.ts';
 import type { Edited, ValueBefore } from './edited.ts';
 import { malformed, NOT_AN_INTEGER, refused, valued } from './edited.ts';
-import { longDouble, longDoubleText, sumOf } from './long-double.ts';
+import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
 
 const OVERFLOW = refused('ERR increment or decrement would overflow');
 const NOT_A_FLOAT = 'ERR value is not a valid float';
@@ -23,12 +23,12 @@ export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefi
 
 /** Adds a floating-point number to the value. The only argument is the increment. */
 export function addFloat([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
-  const added = longDouble(by?.toString('latin1') ?? '');
+  const added = parseLongDouble(by?.toString('latin1') ?? '');
   if (added === undefined) return malformed(NOT_A_FLOAT);
-  const old = longDouble(before?.value.toString('latin1') ?? '0');
+  const old = parseLongDouble(before?.value.toString('latin1') ?? '0');
   if (old === undefined) return refused(NOT_A_FLOAT);
   const sum = sumOf(old, added);
   if (sum === 'infinite') return INFINITE;
-  const text = longDoubleText(sum);
+  const text = formatLongDouble(sum);
   return valued(text, text);
 }

@@ -2,7 +2,7 @@
 // string.
 
 import { INT64_MAX, integer64 } from '../base/integer64.ts';
-import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
+import type { Edited, EditReply, ValueBefore } from './edited.ts';
 import { answered, EMPTY, malformed, NOT_AN_INTEGER, STRING_BYTES_MAX } from './edited.ts';
 
 type Overflow = 'wrap' | 'sat' | 'fail';
@@ -44,7 +44,7 @@ export function editBitField(words: readonly Buffer[], before: ValueBefore | und
 }
 
 function applyOperations(words: readonly Buffer[], before: ValueBefore | undefined): Edited {
-  const operations = operationsIn(words);
+  const operations = parseOperations(words);
   if (typeof operations === 'string') return malformed(ERRORS[operations]);
   const value = new ChangedBytes(before?.value ?? EMPTY);
   const answer = operations.map((operation) => run(operation, value));
@@ -65,30 +65,30 @@ class ChangedBytes {
     this.#old = old;
   }
 
-  at(place: number): number {
-    return this.#changed.get(place) ?? this.#old[place] ?? 0;
+  at(index: number): number {
+    return this.#changed.get(index) ?? this.#old[index] ?? 0;
   }
 
-  set(place: number, byte: number): void {
-    this.#changed.set(place, byte);
+  set(index: number, byte: number): void {
+    this.#changed.set(index, byte);
   }
 
   /** Returns the new length. The value extends to cover all write operations, even failed ones. */
   lengthFor(operations: readonly Operation[]): number {
     const writes = operations.filter(({ kind }) => kind !== 'get');
     const ends = writes.map(({ offset, bits }) => Math.ceil((offset + bits) / 8));
-    return ends.reduce((most, end) => Math.max(most, end), this.#old.length);
+    return ends.reduce((longest, end) => Math.max(longest, end), this.#old.length);
   }
 
   make(operations: readonly Operation[]): Buffer {
     const value = Buffer.alloc(this.lengthFor(operations));
     this.#old.copy(value);
-    for (const [place, byte] of this.#changed) value[place] = byte;
+    for (const [index, byte] of this.#changed) value[index] = byte;
     return value;
   }
 }
 
-function operationsIn(words: readonly Buffer[]): readonly Operation[] | keyof typeof ERRORS {
+function parseOperations(words: readonly Buffer[]): readonly Operation[] | keyof typeof ERRORS {
   const operations: Operation[] = [];
   let overflow: Overflow = 'wrap';
   for (let at = 0; at < words.length; ) {
@@ -103,9 +103,9 @@ function operationsIn(words: readonly Buffer[]): readonly Operation[] | keyof ty
     }
     const isWrite = name === 'set' || name === 'incrby';
     if (!(name === 'get' && left >= 2) && !(isWrite && left >= 3)) return 'syntax';
-    const type = typeOf(words[at + 1] as Buffer);
+    const type = parseType(words[at + 1] as Buffer);
     if (type === undefined) return 'type';
-    const offset = offsetOf(words[at + 2] as Buffer, type.bits);
+    const offset = parseOffset(words[at + 2] as Buffer, type.bits);
     if (offset === undefined) return 'offset';
     const operand = isWrite ? integer64(words[at + 3]) : 0n;
     if (operand === undefined) return 'operand';
@@ -119,7 +119,7 @@ function wordAt(words: readonly Buffer[], at: number): string {
   return (words[at] as Buffer).toString('latin1').toLowerCase();
 }
 
-function typeOf(word: Buffer): Pick<Operation, 'isSigned' | 'bits'> | undefined {
+function parseType(word: Buffer): Pick<Operation, 'isSigned' | 'bits'> | undefined {
   const sign = String.fromCharCode(word[0] ?? 0);
   const bits = integer64(word.subarray(1));
   const isSigned = sign === 'i';
@@ -128,26 +128,26 @@ function typeOf(word: Buffer): Pick<Operation, 'isSigned' | 'bits'> | undefined 
 }
 
 /** Parses a bit offset. `#3` means the fourth integer of this width. */
-function offsetOf(word: Buffer, bits: number): number | undefined {
-  const isPlace = word[0] === 0x23;
-  const given = integer64(isPlace ? word.subarray(1) : word);
+function parseOffset(word: Buffer, bits: number): number | undefined {
+  const isIndexed = word[0] === 0x23;
+  const given = integer64(isIndexed ? word.subarray(1) : word);
   if (given === undefined) return undefined;
-  const offset = isPlace ? given * BigInt(bits) : given;
-  const isIn = offset >= 0n && offset <= INT64_MAX && offset / 8n < STRING_BYTES_MAX;
-  return isIn ? Number(offset) : undefined;
+  const offset = isIndexed ? given * BigInt(bits) : given;
+  const isInRange = offset >= 0n && offset <= INT64_MAX && offset / 8n < STRING_BYTES_MAX;
+  return isInRange ? Number(offset) : undefined;
 }
 
-function run(operation: Operation, value: ChangedBytes): EditAnswer {
+function run(operation: Operation, value: ChangedBytes): EditReply {
   const old = read(value, operation);
   if (operation.kind === 'get') return old;
-  const next = nextOf(operation, old);
+  const next = computeNext(operation, old);
   if (next === undefined) return null;
   write(value, operation, next);
   return operation.kind === 'set' ? old : next;
 }
 
 /** Returns the new field value, or undefined if it overflows under OVERFLOW FAIL. */
-function nextOf(
+function computeNext(
   { kind, isSigned, bits, operand, overflow }: Operation,
   old: bigint,
 ): bigint | undefined {

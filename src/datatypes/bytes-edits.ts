@@ -1,7 +1,7 @@
 // Implements APPEND, SETRANGE and SETBIT.
 
 import { integer64 } from '../base/integer64.ts';
-import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
+import type { Edited, EditReply, ValueBefore } from './edited.ts';
 import {
   answered,
   EMPTY,
@@ -11,9 +11,9 @@ import {
   TOO_LONG,
 } from './edited.ts';
 
-const OFFSET_REFUSED = malformed('ERR offset is out of range');
-const BIT_OFFSET_REFUSED = malformed('ERR bit offset is not an integer or out of range');
-const BIT_REFUSED = malformed('ERR bit is not an integer or out of range');
+const BAD_OFFSET = malformed('ERR offset is out of range');
+const BAD_BIT_OFFSET = malformed('ERR bit offset is not an integer or out of range');
+const BAD_BIT = malformed('ERR bit is not an integer or out of range');
 
 /** Applies APPEND. The only argument is the bytes to append. */
 export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
@@ -27,46 +27,46 @@ export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBef
 export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
   const offset = integer64(at);
   if (offset === undefined) return malformed(NOT_AN_INTEGER);
-  if (offset < 0n) return OFFSET_REFUSED;
+  if (offset < 0n) return BAD_OFFSET;
   const old = before?.value ?? EMPTY;
   if (bytes.length === 0) return answered(old.length);
   if (offset + BigInt(bytes.length) > STRING_BYTES_MAX) return TOO_LONG;
   const from = Number(offset);
   const length = Math.max(old.length, from + bytes.length);
-  return changed(old, length, length, (value) => bytes.copy(value, from));
+  return modifiedResult(old, length, length, (value) => bytes.copy(value, from));
 }
 
 /** Applies SETBIT. The arguments are a bit offset and 0 or 1. */
 export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edited {
   const offset = bitOffset(at);
-  if (offset === undefined) return BIT_OFFSET_REFUSED;
+  if (offset === undefined) return BAD_BIT_OFFSET;
   const wanted = integer64(bit);
-  if (wanted !== 0n && wanted !== 1n) return BIT_REFUSED;
+  if (wanted !== 0n && wanted !== 1n) return BAD_BIT;
   const old = before?.value ?? EMPTY;
-  const place = Math.floor(offset / 8);
+  const index = Math.floor(offset / 8);
   const mask = 0x80 >> (offset % 8);
-  const answer = ((old[place] ?? 0) & mask) === 0 ? 0 : 1;
-  return changed(old, Math.max(old.length, place + 1), answer, (value) => {
-    const byte = value[place] as number;
-    value[place] = wanted === 1n ? byte | mask : byte & ~mask;
+  const answer = ((old[index] ?? 0) & mask) === 0 ? 0 : 1;
+  return modifiedResult(old, Math.max(old.length, index + 1), answer, (value) => {
+    const byte = value[index] as number;
+    value[index] = wanted === 1n ? byte | mask : byte & ~mask;
   });
 }
 
 /** Parses a bit offset as Redis does. Returns undefined if it is invalid. */
 export function bitOffset(word: Buffer | undefined): number | undefined {
   const offset = integer64(word);
-  const isIn = offset !== undefined && offset >= 0n && offset / 8n < STRING_BYTES_MAX;
-  return isIn ? Number(offset) : undefined;
+  const isInRange = offset !== undefined && offset >= 0n && offset / 8n < STRING_BYTES_MAX;
+  return isInRange ? Number(offset) : undefined;
 }
 
 /**
  * Returns a result whose new value is the old value, zero-padded to `length` and then modified by
  * `change`.
  */
-export function changed(
+export function modifiedResult(
   old: Buffer,
   length: number,
-  answer: EditAnswer,
+  answer: EditReply,
   change: (value: Buffer) => void,
 ): Edited {
   const make = () => {

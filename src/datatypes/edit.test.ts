@@ -2,8 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { casesOf } from '../base/test-repeats.ts';
-import { EDIT_NAMES, type Edit, edited, refusalOf } from './edit.ts';
-import { longDouble, longDoubleText, sumOf } from './long-double.ts';
+import { EDIT_NAMES, type Edit, evaluateEdit, validateEdit } from './edit.ts';
+import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
 
 const edit = (name: Edit['name'], ...words: string[]): Edit => {
   return { kind: 'edit', name, words: words.map((word) => Buffer.from(word, 'latin1')) };
@@ -22,10 +22,10 @@ test('an Edit does not mutate the previous value and reports the correct new len
   fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
       const copy = before && Buffer.from(before.value);
-      const { next, answer } = edited(each, before);
+      const { next, answer } = evaluateEdit(each, before);
       if (next !== undefined && next !== 'deleted') assert.equal(next.make().length, next.length);
       assert.deepEqual(before?.value, copy);
-      assert.deepEqual(edited(each, before).answer, answer);
+      assert.deepEqual(evaluateEdit(each, before).answer, answer);
     }),
     casesOf(1_000),
   );
@@ -34,15 +34,15 @@ test('an Edit does not mutate the previous value and reports the correct new len
 test('an Edit is rejected before sending only if it is invalid for every value', () => {
   fc.assert(
     fc.property(anyEdit, anyBefore, (each, before) => {
-      const refusal = refusalOf(each);
-      if (refusal !== undefined) assert.deepEqual(edited(each, before).answer, refusal);
+      const refusal = validateEdit(each);
+      if (refusal !== undefined) assert.deepEqual(evaluateEdit(each, before).answer, refusal);
     }),
     casesOf(1_000),
   );
 });
 
 test('a long value is not allocated before its size has been checked', () => {
-  const { next, answer } = edited(edit('set-range', '400000000', 'x'), undefined);
+  const { next, answer } = evaluateEdit(edit('set-range', '400000000', 'x'), undefined);
   assert.equal(answer, 400_000_001);
   assert.equal(typeof next === 'object' && next.length, 400_000_001);
 });
@@ -60,13 +60,13 @@ const SUMS: readonly (readonly [string, string, string | undefined])[] = [
 
 test('numbers have 64 significant bits and 17 digits after the point', () => {
   for (const [a, b, text] of SUMS) {
-    const [x, y] = [longDouble(a), longDouble(b)];
+    const [x, y] = [parseLongDouble(a), parseLongDouble(b)];
     assert.ok(x !== undefined && y !== undefined);
     const sum = sumOf(x, y);
     assert.ok(sum !== 'infinite');
-    if (text !== undefined) assert.equal(longDoubleText(sum), text);
+    if (text !== undefined) assert.equal(formatLongDouble(sum), text);
   }
   for (const text of ['', 'x', ' 1', '1 ', 'nan', '1e4933', '1e-5000', '.', '1e999999999']) {
-    assert.equal(longDouble(text), undefined, text);
+    assert.equal(parseLongDouble(text), undefined, text);
   }
 });

@@ -9,7 +9,7 @@
 import { addFloat, addInteger } from './add.ts';
 import { editBitField } from './bit-field.ts';
 import { appendBytes, setBit, setRange } from './bytes-edits.ts';
-import type { EditAnswer, Edited, ValueBefore } from './edited.ts';
+import type { Edited, EditReply, ValueBefore } from './edited.ts';
 import { changeExpiry } from './expiry-edit.ts';
 
 export interface Edit {
@@ -38,7 +38,7 @@ export type EditName = keyof typeof FUNCTIONS;
 
 export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
 
-export function edited({ name, words }: Edit, before: ValueBefore | undefined): Edited {
+export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): Edited {
   return FUNCTIONS[name](words, before);
 }
 
@@ -46,7 +46,7 @@ export function edited({ name, words }: Edit, before: ValueBefore | undefined): 
  * Returns the error reply if the arguments are invalid regardless of the value, otherwise
  * undefined.
  */
-export function refusalOf(edit: Edit): EditAnswer | undefined {
-  const { answer, isMalformed } = edited(edit, undefined);
+export function validateEdit(edit: Edit): EditReply | undefined {
+  const { answer, isMalformed } = evaluateEdit(edit, undefined);
   return isMalformed ? answer : undefined;
 }

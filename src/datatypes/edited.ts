@@ -8,7 +8,7 @@ export const STRING_BYTES_MAX = 512 * 1024 * 1024;
 export const EMPTY = Buffer.alloc(0);
 
 /** Returns a result that replies without writing anything. */
-export function answered(answer: EditAnswer): Edited {
+export function answered(answer: EditReply): Edited {
   return { answer, next: undefined };
 }
 
@@ -17,7 +17,7 @@ export function refused(text: string): Edited {
   return answered({ kind: 'error', text });
 }
 
-/** Set if the arguments are invalid regardless of the value. */
+/** Returns an error result for arguments that are invalid regardless of the value. */
 export function malformed(text: string): Edited {
   return { ...refused(text), isMalformed: true };
 }
@@ -26,7 +26,7 @@ export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
 export const TOO_LONG = refused('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
 
 /** Returns a result that writes the short string `text`. */
-export function valued(text: string, answer: EditAnswer): Edited {
+export function valued(text: string, answer: EditReply): Edited {
   const value = Buffer.from(text, 'latin1');
   return { answer, next: { length: value.length, make: () => value } };
 }
@@ -39,19 +39,19 @@ export interface ValueBefore {
 }
 
 /** The reply to the client, in Redis protocol types. */
-export type EditAnswer =
+export type EditReply =
   | string
   | number
   | bigint
   | null
-  | readonly EditAnswer[]
+  | readonly EditReply[]
   | { readonly kind: 'error'; readonly text: string };
 
 export interface Edited {
-  readonly answer: EditAnswer;
+  readonly answer: EditReply;
   /** The new value, or undefined if nothing is written. */
   readonly next: NextValue | 'deleted' | undefined;
-  /** Returns an error result for arguments that are invalid regardless of the value. */
+  /** Set if the arguments are invalid regardless of the value. */
   readonly isMalformed?: true;
 }
 

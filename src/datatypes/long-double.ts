@@ -27,7 +27,7 @@ const INFINITE = /^[+-]?inf(inity)?$/i;
  * Parses the text as the C function `strtold` does. Returns undefined if Redis would not accept it
  * as a number.
  */
-export function longDouble(text: string): LongDouble | undefined {
+export function parseLongDouble(text: string): LongDouble | undefined {
   if (text.length >= TEXT_MAX) return undefined;
   if (INFINITE.test(text)) return 'infinite';
   const hexadecimal = HEXADECIMAL.exec(text);
@@ -54,17 +54,17 @@ export function longDouble(text: string): LongDouble | undefined {
 }
 
 function finite(value: Finite): Finite | undefined {
-  return isTooGreat(value) ? undefined : value;
+  return isOverflow(value) ? undefined : value;
 }
 
 export function sumOf(a: LongDouble, b: LongDouble): LongDouble {
   if (a === 'infinite' || b === 'infinite') return 'infinite';
   const exponent = Math.min(a.exponent, b.exponent);
   const sum = rounded(shifted(a, exponent) + shifted(b, exponent), exponent);
-  return isTooGreat(sum) ? 'infinite' : sum;
+  return isOverflow(sum) ? 'infinite' : sum;
 }
 
-function isTooGreat({ mantissa, exponent }: Finite): boolean {
+function isOverflow({ mantissa, exponent }: Finite): boolean {
   return bitsOf(mantissa) + exponent > BITS_MAX;
 }
 
@@ -76,7 +76,7 @@ function shifted(value: Finite, exponent: number): bigint {
  * Formats a number like `%.17Lf` in C: at most 17 digits after the point, but without trailing
  * zeros.
  */
-export function longDoubleText({ mantissa, exponent }: Finite): string {
+export function formatLongDouble({ mantissa, exponent }: Finite): string {
   const scaled = mantissa * 10n ** BigInt(FRACTION_DIGITS);
   const units = exponent >= 0 ? scaled << BigInt(exponent) : dividedByPower(scaled, -exponent);
   const digits = String(units < 0n ? -units : units).padStart(FRACTION_DIGITS + 1, '0');

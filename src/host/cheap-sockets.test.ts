@@ -60,9 +60,9 @@ test('a half-closed client still gets a response, and then the server can close'
   socket.on('data', () => undefined);
   client.end('bye');
   await once(socket, 'end');
-  const answer = received(client, 4);
+  const response = received(client, 4);
   socket.end('good');
-  equal(String(Buffer.concat(await answer)), 'good');
+  equal(String(Buffer.concat(await response)), 'good');
   server.close();
   await once(server, 'close');
 });
@@ -70,11 +70,11 @@ test('a half-closed client still gets a response, and then the server can close'
 test('direct writes never overtake buffered writes, however late the peer reads', async () => {
   const { server, client, socket } = await connected();
   const parts = Array.from({ length: 200 }, (_, i) => Buffer.alloc(100_003, i));
-  const taken: number[] = [];
+  const sentCounts: number[] = [];
   const chunks: Buffer[] = [];
   for (const [i, part] of parts.entries()) {
     const sent = writeAtOnce(socket, part, part.length);
-    taken.push(sent);
+    sentCounts.push(sent);
     if (sent < part.length) socket.write(part.subarray(sent));
     if (i === 150) client.on('data', (chunk: Buffer) => chunks.push(chunk));
     await new Promise(setImmediate);
@@ -83,8 +83,8 @@ test('direct writes never overtake buffered writes, however late the peer reads'
   equal(writeAtOnce(socket, Buffer.from('late'), 4), 0);
   await once(client, 'end');
   ok(Buffer.concat(chunks).equals(Buffer.concat(parts)));
-  ok(taken.includes(0), 'the kernel was full');
-  equal(taken[0] !== 0, process.platform !== 'win32');
+  ok(sentCounts.includes(0), 'the kernel buffer was full');
+  equal(sentCounts[0] !== 0, process.platform !== 'win32');
   socket.destroy();
   server.close();
   await once(server, 'close');

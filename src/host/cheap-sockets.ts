@@ -15,7 +15,7 @@ import { type Server, Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
 import { noteTraffic } from './heap-governor.ts';
 
-interface InnerSocket {
+interface SocketInternals {
   /** The connection handle. On Windows its descriptor is -1. */
   _handle: { useUserBuffer?: unknown; fd?: number } | null;
   /** The owning server, which counts its open sockets and finishes closing when there are none. */
@@ -34,11 +34,12 @@ const BUFFER = Buffer.allocUnsafeSlow(64 * 1024);
  * as usual, but not through read(), pipe() or an iterator.
  */
 export function withCheapReads(accepted: Socket): Socket {
-  const inner = accepted as unknown as InnerSocket;
-  const { _handle: handle, _server: server } = inner;
-  const isUsual = typeof handle?.useUserBuffer === 'function' && server !== undefined;
-  // A socket whose first bytes were peeked at (tls-door.ts) buffers them for the next reader.
-  if (!isUsual || accepted.readableLength > 0 || accepted instanceof TLSSocket) return accepted;
+  const internals = accepted as unknown as SocketInternals;
+  const { _handle: handle, _server: server } = internals;
+  const hasExpectedInternals = typeof handle?.useUserBuffer === 'function' && server !== undefined;
+  // A socket whose first bytes were peeked at (tls-listener.ts) buffers them for the next reader.
+  if (!hasExpectedInternals || accepted.readableLength > 0 || accepted instanceof TLSSocket)
+    return accepted;
   const callback = (length: number) => {
     noteTraffic(length);
     const chunk = Buffer.allocUnsafe(length);
@@ -46,15 +47,15 @@ export function withCheapReads(accepted: Socket): Socket {
     socket.emit('data', chunk);
     return true;
   };
-  inner._handle = null;
-  inner._server = null;
+  internals._handle = null;
+  internals._server = null;
   const { allowHalfOpen } = accepted;
   const socket = new Socket({
     handle,
     allowHalfOpen,
     onread: { buffer: BUFFER, callback },
   } as object);
-  (socket as unknown as InnerSocket)._server = server;
+  (socket as unknown as SocketInternals)._server = server;
   return socket;
 }
 
@@ -65,7 +66,7 @@ export function withCheapReads(accepted: Socket): Socket {
 export function writeAtOnce(socket: Socket, bytes: Buffer, length: number): number {
   noteTraffic(length);
   if (socket instanceof TLSSocket || !socket.writable || socket.writableLength > 0) return 0;
-  const fd = (socket as unknown as InnerSocket)._handle?.fd ?? -1;
+  const fd = (socket as unknown as SocketInternals)._handle?.fd ?? -1;
   if (fd < 0) return 0;
   try {
     return writeSync(fd, bytes, 0, length);

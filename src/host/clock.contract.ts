@@ -7,8 +7,8 @@ import type { Clock } from './host.ts';
 export type WithClock = (body: (clock: Clock) => Promise<void>) => Promise<void>;
 
 export function clockContract(kind: string, withClock: WithClock): void {
-  for (const [promise, body] of Object.entries(promises)) {
-    test(`${kind}: ${promise}`, () => withClock(body));
+  for (const [guarantee, body] of Object.entries(guarantees)) {
+    test(`${kind}: ${guarantee}`, () => withClock(body));
   }
 }
 
@@ -25,7 +25,7 @@ async function orderOf(clock: Clock, delaysMs: readonly number[]): Promise<numbe
   return fired;
 }
 
-const promises: Record<string, (clock: Clock) => Promise<void>> = {
+const guarantees: Record<string, (clock: Clock) => Promise<void>> = {
   'a timer fires once, later, and never early': async (clock) => {
     for (const ms of [0, 1, 2.5, 10, 33]) {
       const from = clock.monotonicMs();
@@ -35,7 +35,7 @@ const promises: Record<string, (clock: Clock) => Promise<void>> = {
           calls += 1;
           resolve();
         });
-        equal(calls, 0, 'not within the call');
+        equal(calls, 0, 'the timer does not fire synchronously');
       });
       ok(clock.monotonicMs() - from >= ms, `${clock.monotonicMs() - from} ms of ${ms}`);
       equal(calls, 1);
@@ -64,10 +64,10 @@ const promises: Record<string, (clock: Clock) => Promise<void>> = {
     deepEqual(fired, [1, 300, 500]);
   },
 
-  'the end of a turn comes once, later, after the promises of the turn': async (clock) => {
+  'a tick-end callback runs once, after the promises of the tick': async (clock) => {
     const order: string[] = [];
     await new Promise<void>((resolve) => {
-      clock.atTurnEnd(() => {
+      clock.atTickEnd(() => {
         order.push('turn end');
         resolve();
       });
@@ -91,9 +91,7 @@ const promises: Record<string, (clock: Clock) => Promise<void>> = {
     equal(fired, false);
   },
 
-  'the event loop works in no more than all of the time, and no less as time goes on': async (
-    clock,
-  ) => {
+  'busy time never decreases and never exceeds the elapsed time': async (clock) => {
     const [fromMs, busyFromMs] = [clock.monotonicMs(), clock.busyMs()];
     await new Promise<void>((resolve) => clock.after(25, resolve));
     const busyMs = clock.busyMs() - busyFromMs;
@@ -101,7 +99,7 @@ const promises: Record<string, (clock: Clock) => Promise<void>> = {
     ok(busyMs >= 0 && busyMs <= passedMs + 1, `${busyMs} of ${passedMs} ms`);
   },
 
-  'wall time is whole milliseconds since 1970 and moves on': async (clock) => {
+  'wall time is in whole Unix milliseconds and advances': async (clock) => {
     const from = clock.wallMs();
     ok(Number.isInteger(from) && from > Date.UTC(2020, 0, 1), String(from));
     await new Promise<void>((resolve) => clock.after(25, resolve));

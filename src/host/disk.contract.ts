@@ -12,13 +12,18 @@ const LARGE_BYTES = 32 * 1024 * 1024;
 export type WithDisk = (body: (disk: Disk) => Promise<void>) => Promise<void>;
 
 export function diskContract(kind: string, withDisk: WithDisk): void {
-  const promises = { ...filePromises, ...namePromises, ...spacePromises, ...lockPromises };
-  for (const [promise, body] of Object.entries(promises)) {
-    test(`${kind}: ${promise}`, () => withDisk(body));
+  const guarantees = {
+    ...fileGuarantees,
+    ...nameGuarantees,
+    ...spaceGuarantees,
+    ...lockGuarantees,
+  };
+  for (const [guarantee, body] of Object.entries(guarantees)) {
+    test(`${kind}: ${guarantee}`, () => withDisk(body));
   }
 }
 
-const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
+const fileGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
   'appended bytes are read back before and after a sync': async (disk) => {
     const file = await disk.create('a.log');
     equal(file.size(), 0);
@@ -32,7 +37,7 @@ const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
-  'a read is cut where the file ends, and never reaches beyond': async (disk) => {
+  'a read stops at the end of the file': async (disk) => {
     const file = await disk.create('a.log');
     await file.append(Buffer.from('abc'));
     equal((await file.read(1, 100)).toString(), 'bc');
@@ -41,7 +46,7 @@ const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
-  'a read is no piece of some larger memory, which it would keep': async (disk) => {
+  'a read returns its own buffer, not a view of a larger one': async (disk) => {
     const file = await disk.create('a.log');
     await file.append(Buffer.alloc(10_000, 1));
     equal((await file.read(100, 5_000)).buffer.byteLength, 5_000);
@@ -72,7 +77,7 @@ const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
-  'bytes are written through: over others, across the end, behind it': async (disk) => {
+  'writeThrough works inside the file, across its end and at its end': async (disk) => {
     const file = await disk.create('a.log');
     await file.append(Buffer.from('0000000000'));
     await file.sync();
@@ -104,7 +109,7 @@ const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
-  'a closed file opens again with its bytes and takes more': async (disk) => {
+  'a reopened file keeps its bytes and accepts appends': async (disk) => {
     const file = await disk.create('a.log');
     await file.append(Buffer.from('one'));
     await file.close();
@@ -117,14 +122,14 @@ const filePromises: Record<string, (disk: Disk) => Promise<void>> = {
   },
 };
 
-const namePromises: Record<string, (disk: Disk) => Promise<void>> = {
+const nameGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
   'names are listed sorted': async (disk) => {
     deepEqual(await disk.list(), []);
     for (const name of ['b', 'a-2', 'a-10', 'c.log']) await (await disk.create(name)).close();
     deepEqual(await disk.list(), ['a-10', 'a-2', 'b', 'c.log']);
   },
 
-  'create refuses a name that exists, open one that does not': async (disk) => {
+  'create rejects an existing name, and open a missing name': async (disk) => {
     await (await disk.create('a')).close();
     await rejects(disk.create('a'), isIoErrorNaming('a'));
     await rejects(disk.open('missing'), isIoErrorNaming('missing'));
@@ -143,7 +148,7 @@ const namePromises: Record<string, (disk: Disk) => Promise<void>> = {
     await file.close();
   },
 
-  'a removed file is gone from the list, and readable by who has it open': async (disk) => {
+  'a removed file is not listed, but stays readable while open': async (disk) => {
     await writeText(disk, 'a', 'still here');
     const file = await disk.open('a');
     await disk.remove('a');
@@ -154,8 +159,8 @@ const namePromises: Record<string, (disk: Disk) => Promise<void>> = {
   },
 };
 
-const spacePromises: Record<string, (disk: Disk) => Promise<void>> = {
-  'what is written takes space': async (disk) => {
+const spaceGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
+  'writes reduce the free space': async (disk) => {
     const file = await disk.create('a');
     const first = await disk.space();
     ok(first.totalBytes >= first.freeBytes && first.freeBytes > 0, 'a disk with some space');
@@ -174,7 +179,7 @@ const spacePromises: Record<string, (disk: Disk) => Promise<void>> = {
   },
 };
 
-const lockPromises: Record<string, (disk: Disk) => Promise<void>> = {
+const lockGuarantees: Record<string, (disk: Disk) => Promise<void>> = {
   'a second lock is refused until the first is released': async (disk) => {
     const lock = await disk.lock();
     await rejects(disk.lock(), (error) => hasCode(error, 'DIRECTORY_LOCKED'));

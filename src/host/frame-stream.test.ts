@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { ByteReader } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { Address } from '../base/ids.ts';
-import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { FrameReader, FrameWriter, frameOf, preambleOf, readPreamble } from './frame-stream.ts';
 import { FRAME_BYTES_MAX } from './host.ts';
@@ -47,13 +47,13 @@ test('a frame with a flipped bit is never accepted', () => {
   for (let bit = 0; bit < frame.length * 8; bit++) {
     const bad = Buffer.from(frame);
     bad[bit >> 3] = (bad[bit >> 3] as number) ^ (1 << (bit & 7));
-    const heard: Buffer[] = [];
+    const received: Buffer[] = [];
     try {
-      heard.push(...readAll([bad]));
+      received.push(...readAll([bad]));
     } catch (error) {
       equal(hasCode(error, 'BAD_BYTES'), true, String(error));
     }
-    deepEqual(heard, [], `bit ${bit}`);
+    deepEqual(received, [], `bit ${bit}`);
   }
 });
 
@@ -65,13 +65,13 @@ test('a mutated stream gives frames that were sent, or BAD_BYTES', () => {
     mutants([stream]),
     fc.integer({ min: 1, max: 4000 }),
     (bytes, cut) => {
-      const heard: string[] = [];
-      const reader = new FrameReader((frame) => heard.push(frame.toString()));
-      answerOf(() => {
+      const received: string[] = [];
+      const reader = new FrameReader((frame) => received.push(frame.toString()));
+      readOrExpectedError(() => {
         reader.read(bytes.subarray(0, cut));
         reader.read(bytes.subarray(cut));
       }, ['BAD_BYTES']);
-      for (const frame of heard) ok(texts.has(frame));
+      for (const frame of received) ok(texts.has(frame));
     },
   );
   fc.assert(property, casesOf(2_000));
@@ -82,7 +82,7 @@ test('a mutated preamble is parsed or rejected', () => {
     preambleOf(text as Address).subarray(8),
   );
   const property = fc.property(mutants(samples), (bytes) => {
-    answerOf(() => readPreamble(bytes), ['BAD_BYTES', 'BAD_OPTION']);
+    readOrExpectedError(() => readPreamble(bytes), ['BAD_BYTES', 'BAD_OPTION']);
   });
   fc.assert(property, casesOf(2_000));
 });
@@ -128,7 +128,7 @@ test('a writer never reuses a buffer that the socket is still reading', () => {
   };
   for (let round = 0; round < 5; round++) {
     send(`a${round}`);
-    writer.startAfresh();
+    writer.switchBuffer();
     writer.write(frame('waits'));
     deepEqual(sent.at(-1)?.view, sent.at(-1)?.copy);
     writer.written();

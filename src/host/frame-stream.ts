@@ -63,7 +63,7 @@ export class FrameWriter {
    * Switches to another buffer. Use it while the socket is still reading the buffer that view()
    * returned, and call written() when it has finished.
    */
-  startAfresh(): void {
+  switchBuffer(): void {
     const { buffer, other } = { buffer: this.#buffer, other: this.#other };
     const isFree = other !== undefined && this.#isOtherFree;
     this.#buffer = isFree ? other : Buffer.allocUnsafeSlow(FIRST_CAPACITY);
@@ -172,7 +172,7 @@ export class FrameReader {
 
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.readUInt32BE(at);
-    if (length > this.bytesMax) throw badBytes(`a frame of ${length} bytes is announced`);
+    if (length > this.bytesMax) throw badBytes(`a frame of ${length} bytes exceeds the size limit`);
     return length;
   }
 }
@@ -226,9 +226,9 @@ export function preambleOf(sender: Address, knowsSecret = false): Buffer {
  */
 export function readPreamble(frame: Buffer): Preamble {
   const reader = new ByteReader(frame);
-  if (!reader.raw(MAGIC.length).equals(MAGIC)) throw badBytes('no Kvorum node speaks here');
+  if (!reader.raw(MAGIC.length).equals(MAGIC)) throw badBytes('the peer is not a Kvorum node');
   const format = reader.u16();
-  if (format !== FORMAT) throw badBytes(`the peer speaks format ${format}, not ${FORMAT}`);
+  if (format !== FORMAT) throw badBytes(`the peer uses format ${format}, not ${FORMAT}`);
   const length = reader.varint();
   const knowsSecret = frame[reader.at - 1] === 0 && length > 0;
   const sender = asAddress(reader.raw(length).toString('utf8'));

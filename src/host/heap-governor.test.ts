@@ -10,7 +10,7 @@ async function measureGrowthMib(mode: string): Promise<number> {
   return Number((await promisify(execFile)(process.execPath, [PROGRAM, mode])).stdout);
 }
 
-test('dead buffers take less memory with the governor than V8 alone allows', async () => {
+test('the heap governor frees unused buffers sooner than V8 does on its own', async () => {
   const [governed, alone] = [await measureGrowthMib('governed'), await measureGrowthMib('alone')];
   ok(governed < 0.75 * alone, `${governed} MiB with the governor, ${alone} MiB without it`);
 });

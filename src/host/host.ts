@@ -48,7 +48,7 @@ export interface Clock {
    * Calls `run` once at the end of the current event-loop tick, when all input of the tick has been
    * handled, and never synchronously. Use it for work that is cheaper in batches.
    */
-  atTurnEnd(run: () => void): void;
+  atTickEnd(run: () => void): void;
 }
 
 export interface Timer {
@@ -221,7 +221,7 @@ export interface Jobs {
    * Runs the job body `name`. Jobs with the same name run one after the other, jobs with different
    * names concurrently.
    */
-  start(name: string, order: unknown): Job;
+  start(name: string, request: unknown): Job;
   /**
    * Closes without waiting for running jobs, which reject with CLOSED and may leave files behind.
    */
@@ -249,7 +249,7 @@ export interface Job {
 }
 
 /** The body of a job, which its module exports as `runJob`. */
-export type JobBody = (disk: Disk, order: unknown, pace: JobPace) => Promise<unknown>;
+export type JobBody = (disk: Disk, request: unknown, pace: JobPace) => Promise<unknown>;
 
 export interface JobPace {
   /** Resolves when the rate limit allows the next bytes. Await it after every few hundred KiB. */

@@ -5,7 +5,7 @@ import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import type { Clock, Disk, Jobs } from './host.ts';
-import type { TestOrder } from './test-job.ts';
+import type { TestRequest } from './test-job.ts';
 
 export interface JobsHost {
   readonly jobs: Jobs;
@@ -16,21 +16,21 @@ export interface JobsHost {
 export type WithJobs = (body: (host: JobsHost) => Promise<void>) => Promise<void>;
 
 export function jobsContract(kind: string, withJobs: WithJobs): void {
-  for (const [promise, body] of Object.entries(promises)) {
-    test(`${kind}: ${promise}`, () => withJobs(body));
+  for (const [guarantee, body] of Object.entries(guarantees)) {
+    test(`${kind}: ${guarantee}`, () => withJobs(body));
   }
 }
 
-const STEPS: TestOrder = { kind: 'steps', file: 'a', steps: 10, bytes: 1000 };
+const STEPS: TestRequest = { kind: 'steps', file: 'a', steps: 10, bytes: 1000 };
 
-const promises: Record<string, (host: JobsHost) => Promise<void>> = {
-  'orders and answers are copies, in which Buffers are arrays of bytes': async ({ jobs }) => {
+const guarantees: Record<string, (host: JobsHost) => Promise<void>> = {
+  'requests and results are copied, and Buffers become byte arrays': async ({ jobs }) => {
     const bytes = Buffer.from('hello');
     const job = jobs.start('test', { kind: 'echo', bytes });
     bytes.fill(0);
-    const answer = (await job.done) as { isBuffer: boolean; bytes: Uint8Array };
-    deepEqual(answer, { isBuffer: false, bytes: new Uint8Array(Buffer.from('hello')) });
-    ok(!Buffer.isBuffer(answer.bytes));
+    const result = (await job.done) as { isBuffer: boolean; bytes: Uint8Array };
+    deepEqual(result, { isBuffer: false, bytes: new Uint8Array(Buffer.from('hello')) });
+    ok(!Buffer.isBuffer(result.bytes));
   },
 
   'a job works on the directory of the node': async ({ jobs, disk }) => {
@@ -40,24 +40,24 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     await file.close();
   },
 
-  'a SharedArrayBuffer is the same memory here and there': async ({ jobs }) => {
+  'a SharedArrayBuffer is shared with the job thread': async ({ jobs }) => {
     const memory = new SharedArrayBuffer(4);
     await jobs.start('test', { kind: 'mark', memory }).done;
     deepEqual(new Uint8Array(memory), new Uint8Array([1, 0, 0, 0]));
   },
 
-  'jobs of a name run one after the other, in the order of their start': async ({ jobs, disk }) => {
+  'jobs with the same name run sequentially, in start order': async ({ jobs, disk }) => {
     const ended: string[] = [];
-    const orders = ['a', 'b', 'c'].map(async (file) => {
+    const runs = ['a', 'b', 'c'].map(async (file) => {
       await jobs.start('test', { ...STEPS, file }).done;
       ended.push(file);
     });
-    await Promise.all(orders);
+    await Promise.all(runs);
     deepEqual(ended, ['a', 'b', 'c']);
     deepEqual(await disk.list(), ['a', 'b', 'c']);
   },
 
-  'jobs of different names run beside each other': async ({ jobs }) => {
+  'jobs with different names run concurrently': async ({ jobs }) => {
     const paused = jobs.start('test', STEPS);
     paused.setPace(0);
     equal(await jobs.start('other', { ...STEPS, file: 'b' }).done, 'did 10');
@@ -65,9 +65,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     equal(await paused.done, 'cancelled after 1');
   },
 
-  'an operating failure keeps its code and fix, a bug its words; the next job runs': async ({
-    jobs,
-  }) => {
+  'a failure keeps its code and fix, a bug its message; the next job runs': async ({ jobs }) => {
     await rejects(jobs.start('test', { kind: 'fail' }).done, (error) => {
       ok(hasCode(error, 'DISK_FULL'));
       return error.message === 'no space left for a' && error.fix === 'Free some.';
@@ -76,7 +74,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     equal(await jobs.start('test', STEPS).done, 'did 10');
   },
 
-  'the pace holds': async ({ jobs, clock }) => {
+  'a job keeps to its rate limit': async ({ jobs, clock }) => {
     await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const fromMs = clock.monotonicMs();
     const job = jobs.start('test', STEPS);
@@ -86,7 +84,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     ok(ms >= 150, `10,000 bytes at 50,000 a second took ${ms} ms`);
   },
 
-  'a paused job goes on when it may, and not before': async ({ jobs, clock }) => {
+  'a paused job continues only once it is resumed': async ({ jobs, clock }) => {
     const job = jobs.start('test', STEPS);
     job.setPace(0);
     let isDone = false;
@@ -99,7 +97,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     equal(await job.done, 'did 10');
   },
 
-  'a cancelled job tidies up and says so, also from its pause': async ({ jobs, clock }) => {
+  'a cancelled job cleans up and reports it, even while paused': async ({ jobs, clock }) => {
     await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const job = jobs.start('test', STEPS);
     job.setPace(0);
@@ -111,7 +109,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     job.cancel();
   },
 
-  'an aborted job fails whatever it does, and one that waited for it runs': async ({ jobs }) => {
+  'an aborted job fails even if it hangs, and the next queued job runs': async ({ jobs }) => {
     const hanging = jobs.start('test', { kind: 'hang' });
     const [waiting, next] = [jobs.start('test', STEPS), jobs.start('test', STEPS)];
     waiting.abort();
@@ -124,7 +122,7 @@ const promises: Record<string, (host: JobsHost) => Promise<void>> = {
     equal(await next.done, 'did 10');
   },
 
-  'after close() jobs reject with CLOSED, those under way too': async ({ jobs }) => {
+  'after close() jobs reject with CLOSED, including running jobs': async ({ jobs }) => {
     const job = jobs.start('test', STEPS);
     job.setPace(0);
     const later = jobs.start('test', STEPS);

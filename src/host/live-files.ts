@@ -6,7 +6,7 @@
 import { messageOf } from '../base/errors.ts';
 import type { Clock, Log, Timer } from './host.ts';
 
-const LOOK_MS = 10_000;
+const POLL_MS = 10_000;
 
 export interface LiveFilesOptions<Content> {
   /** The name for log lines, such as `certificate`. */
@@ -38,7 +38,7 @@ export class LiveFiles<Content> {
   private constructor(options: LiveFilesOptions<Content>, content: Content) {
     this.#options = options;
     this.#content = content;
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   get content(): Content {
@@ -63,13 +63,13 @@ export class LiveFiles<Content> {
     this.#timer?.cancel();
   }
 
-  #lookLater(): void {
+  #schedulePoll(): void {
     if (this.#isClosed) return;
-    const { clock, lookMs = LOOK_MS } = this.#options;
-    this.#timer = clock.about(lookMs, () => void this.#look().finally(() => this.#lookLater()));
+    const { clock, lookMs = POLL_MS } = this.#options;
+    this.#timer = clock.about(lookMs, () => void this.#poll().finally(() => this.#schedulePoll()));
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { name, read, log, onLook } = this.#options;
     try {
       const content = await read(this.#content);

@@ -22,8 +22,8 @@ export interface NetworkPair {
 export type WithNetworks = (body: (pair: NetworkPair) => Promise<void>) => Promise<void>;
 
 export function networkContract(kind: string, withNetworks: WithNetworks): void {
-  for (const [promise, body] of Object.entries(promises)) {
-    test(`${kind}: ${promise}`, () => withNetworks(body));
+  for (const [guarantee, body] of Object.entries(guarantees)) {
+    test(`${kind}: ${guarantee}`, () => withNetworks(body));
   }
 }
 
@@ -47,15 +47,15 @@ export class Listener implements Receiver {
 /**
  * Waits until `condition` holds. Checks every millisecond, and fails after five seconds on `clock`.
  */
-export async function eventually(clock: Clock, isSo: () => boolean): Promise<void> {
+export async function eventually(clock: Clock, condition: () => boolean): Promise<void> {
   const from = clock.monotonicMs();
-  while (!isSo()) {
-    ok(clock.monotonicMs() - from < 5000, `within 5 s: ${isSo}`);
+  while (!condition()) {
+    ok(clock.monotonicMs() - from < 5000, `within 5 s: ${condition}`);
     await new Promise<void>((resolve) => clock.after(1, resolve));
   }
 }
 
-const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
+const guarantees: Record<string, (pair: NetworkPair) => Promise<void>> = {
   'frames arrive whole in both directions': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, b);
@@ -79,7 +79,7 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), there.close()]);
   },
 
-  'thousands of frames sent in one turn all arrive, each once': async (pair) => {
+  'thousands of frames sent in one tick all arrive, each once': async (pair) => {
     const b = new Listener();
     const { here, there } = await openBoth(pair, new Listener(), b);
     const count = 5000;
@@ -89,7 +89,7 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), there.close()]);
   },
 
-  'many megabytes over many turns arrive unaltered': async (pair) => {
+  'many megabytes over many ticks arrive unaltered': async (pair) => {
     const b = new Listener();
     const { here, there } = await openBoth(pair, new Listener(), b);
     const count = 600;
@@ -119,8 +119,8 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     const { here, there } = await openBoth(pair, new Listener(), new Listener());
     ok(!here.address.endsWith(':0'));
     notEqual(here.address, there.address);
-    const taken = pair.here.open(here.address, new Listener());
-    await rejects(taken, (error) => {
+    const secondOpen = pair.here.open(here.address, new Listener());
+    await rejects(secondOpen, (error) => {
       ok(hasCode(error, 'PORT_IN_USE'), String(error));
       ok(error.message.includes(here.address), error.message);
       return true;
@@ -128,28 +128,26 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), there.close()]);
   },
 
-  'a node that listens on all its addresses is found at the one that others are told': async (
-    pair,
-  ) => {
+  'a node bound to a wildcard address is reachable at its advertised address': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, new Listener());
     await there.close();
     const { port } = splitAddress(there.address);
-    const told = await pair.there.open(there.address, b, joinAddress('0.0.0.0', port));
-    equal(told.address, there.address);
-    here.send(told.address, Buffer.from('hello'));
-    told.send(here.address, Buffer.from('and back'));
+    const advertised = await pair.there.open(there.address, b, joinAddress('0.0.0.0', port));
+    equal(advertised.address, there.address);
+    here.send(advertised.address, Buffer.from('hello'));
+    advertised.send(here.address, Buffer.from('and back'));
     await eventually(pair.clock, () => b.frames.length === 1 && a.frames.length === 1);
-    await Promise.all([here.close(), told.close()]);
+    await Promise.all([here.close(), advertised.close()]);
   },
 
-  'a peer that does not listen is lost, but never within send': async (pair) => {
+  'a peer that does not listen is reported lost, but not synchronously': async (pair) => {
     const a = new Listener();
     const { here, there } = await openBoth(pair, a, new Listener());
     await there.close();
     for (let n = 0; n < 20; n++) {
       here.send(there.address, Buffer.from('anyone?'));
-      equal(a.lost.length, 0, 'not within send');
+      equal(a.lost.length, 0, 'not reported synchronously');
     }
     await eventually(pair.clock, () => a.lost.length > 0);
     deepEqual(new Set(a.lost), new Set([there.address]));
@@ -171,16 +169,16 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), again.close()]);
   },
 
-  'a connection that was given up is replaced, and nobody is told': async (pair) => {
+  'reconnect replaces a connection without calling onLost': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, b);
     for (const lane of ['data', 'gossip'] as const) {
-      equal(here.reconnect(there.address, lane, 0), false, 'there was none');
+      equal(here.reconnect(there.address, lane, 0), false, 'there was no connection');
       here.send(there.address, Buffer.from(`first ${lane}`), lane);
       await eventually(pair.clock, () => here.reconnect(there.address, lane, 0));
       here.send(there.address, Buffer.from(`second ${lane}`), lane);
       await eventually(pair.clock, () => b.frames.map(String).includes(`second ${lane}`));
-      equal(here.reconnect(there.address, lane, 60_000), false, 'it is young');
+      equal(here.reconnect(there.address, lane, 60_000), false, 'the connection is too new');
     }
     there.send(here.address, Buffer.from('and back'));
     await eventually(pair.clock, () => a.frames.length === 1);
@@ -188,7 +186,7 @@ const promises: Record<string, (pair: NetworkPair) => Promise<void>> = {
     await Promise.all([here.close(), there.close()]);
   },
 
-  'a closed endpoint neither sends nor hears': async (pair) => {
+  'a closed endpoint neither sends nor receives': async (pair) => {
     const [a, b] = [new Listener(), new Listener()];
     const { here, there } = await openBoth(pair, a, b);
     await here.close();

@@ -39,11 +39,11 @@ test('a nested tick-end callback runs immediately, but only one level deep', asy
   const clock = nodeClock();
   const order: string[] = [];
   await new Promise<void>((resolve) => {
-    clock.atTurnEnd(() => {
+    clock.atTickEnd(() => {
       setImmediate(() => order.push('next turn'));
-      clock.atTurnEnd(() => {
+      clock.atTickEnd(() => {
         order.push('frame');
-        clock.atTurnEnd(() => resolve(void order.push('again')));
+        clock.atTickEnd(() => resolve(void order.push('again')));
       });
       order.push('batch');
     });

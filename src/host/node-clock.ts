@@ -27,27 +27,27 @@ export function nodeClock(): Clock {
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) => (ms < ROUND_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run)),
     // setImmediate runs right after the sockets have been read, so it adds no delay.
-    atTurnEnd: (run) => void (following?.push(run) ?? setImmediate(endTurn, run)),
+    atTickEnd: (run) => void (nestedCallbacks?.push(run) ?? setImmediate(runAtTickEnd, run)),
   };
 }
 
 /** The callbacks that the running tick-end callback has scheduled; undefined at other times. */
-let following: (() => void)[] | undefined;
+let nestedCallbacks: (() => void)[] | undefined;
 
 /**
  * Runs a tick-end callback, and then the callbacks that it scheduled. So a batch that closes at the
  * end of a tick has its frame sent immediately, not after the next socket poll. Callbacks nested
  * any deeper wait for the next tick, so that sockets are still read.
  */
-function endTurn(run: () => void): void {
-  const asked: (() => void)[] = [];
-  following = asked;
+function runAtTickEnd(run: () => void): void {
+  const scheduled: (() => void)[] = [];
+  nestedCallbacks = scheduled;
   try {
     run();
   } finally {
-    following = undefined;
+    nestedCallbacks = undefined;
   }
-  for (const each of asked) each();
+  for (const each of scheduled) each();
 }
 
 /**
@@ -66,9 +66,9 @@ function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => 
     });
   }
   // Wrap `run` in a new function, because another timer may be waiting with the same function.
-  const called = () => run();
-  waiting.add(called);
-  return { cancel: () => void waiting.delete(called) };
+  const callback = () => run();
+  waiting.add(callback);
+  return { cancel: () => void waiting.delete(callback) };
 }
 
 class NodeTimer implements Timer {

@@ -28,7 +28,7 @@ export class NodeDiskFile implements DiskFile {
   /** The handle for durable writes, opened by the first writeThrough(). */
   #through: Promise<WriteThrough> | undefined;
   /** Resolves, even after a failure, when the last append or truncation has finished. */
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #lastOperation: Promise<unknown> = Promise.resolve();
 
   constructor({ name, path, handle, size, directReads }: OpenedFile) {
     this.name = name;
@@ -44,7 +44,7 @@ export class NodeDiskFile implements DiskFile {
 
   append(bytes: Buffer): Promise<void> {
     noteTraffic(bytes.length);
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       for (let done = 0; done < bytes.length; ) {
         const left = bytes.length - done;
         const { bytesWritten } = await this.#handle.write(bytes, done, left, this.#size);
@@ -69,7 +69,7 @@ export class NodeDiskFile implements DiskFile {
   readNow(into: Buffer, offset: number): number | undefined {
     noteTraffic(into.length);
     const fromMs = performance.now();
-    if (!this.#directReads.may(fromMs, into.length)) return undefined;
+    if (!this.#directReads.allows(fromMs, into.length)) return undefined;
     let done = 0;
     try {
       while (done < into.length) {
@@ -81,7 +81,7 @@ export class NodeDiskFile implements DiskFile {
     } catch (error) {
       throw diskError(this.name, error);
     }
-    this.#directReads.took(fromMs, performance.now());
+    this.#directReads.recordRead(fromMs, performance.now());
     return done;
   }
 
@@ -105,7 +105,7 @@ export class NodeDiskFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       await this.#handle.truncate(length);
       this.#size = length;
     });
@@ -134,13 +134,13 @@ export class NodeDiskFile implements DiskFile {
     });
   }
 
-  #inTurn(change: () => Promise<void>): Promise<void> {
-    const turn = this.#lastTurn.then(change).catch((error: unknown) => {
+  #serialize(change: () => Promise<void>): Promise<void> {
+    const operation = this.#lastOperation.then(change).catch((error: unknown) => {
       throw diskError(this.name, error);
     });
     const settled = () => undefined;
-    this.#lastTurn = turn.then(settled, settled);
-    return turn;
+    this.#lastOperation = operation.then(settled, settled);
+    return operation;
   }
 }
 
@@ -153,7 +153,7 @@ export function diskError(name: string, cause: unknown): KvorumError {
   const errno = errnoOf(cause);
   if (errno === undefined) throw cause;
   if (errno === 'ENOSPC' || errno === 'EDQUOT') {
-    const fix = 'Free space on the disk or raise the quota; writes then resume by themselves.';
+    const fix = 'Free space on the disk or raise the quota; writes then resume automatically.';
     return new KvorumError('DISK_FULL', `no space left for ${name} (${errno})`, fix, cause);
   }
   const message = `${name}: ${messageOf(cause)} (${errno})`;
@@ -177,8 +177,8 @@ function fixOf(errno: string): string {
       return 'Raise the limit of open files (ulimit -n).';
     case 'EIO':
       return (
-        'The disk is failing: replace it; docs/reference/errors.md says how the data ' +
-        'comes back.'
+        'The disk is failing: replace it. docs/reference/errors.md explains how the data is ' +
+        'recovered.'
       );
     default:
       return 'Check the data directory, its disk and the mount.';
@@ -234,7 +234,7 @@ export class WriteThrough {
  * access.
  */
 const SLOW_MS = 0.06;
-const REST_SHARE = 50;
+const BACKOFF_FACTOR = 50;
 /**
  * Maximum size of a synchronous read. For larger reads the cost of another thread does not matter.
  */
@@ -244,8 +244,8 @@ const BYTES_MAX = 64 * 1024;
  * Decides whether a read may run synchronously on the event loop. If its bytes are in the page
  * cache, such a read takes 2 µs, and 5 to 10 µs through a promise and the thread pool. If it must
  * wait for the device, it blocks all requests. Node.js cannot tell the two apart beforehand
- * (RWF_NOWAIT of preadv2 could), so the last read decides: after a slow one during which this
- * thread read from a device, reads use the thread pool for REST_SHARE times as long as it took.
+ * (RWF_NOWAIT of preadv2 could), so the last read decides: after a slow read during which this
+ * thread read from a device, reads use the thread pool for BACKOFF_FACTOR times as long as it took.
  *
  * So waiting for the device takes at most 1/50 of the time of the event loop, one read at a time.
  * If the data of a node does not fit into the page cache, nearly all reads use the thread pool.
@@ -253,7 +253,7 @@ const BYTES_MAX = 64 * 1024;
 export class DirectReads {
   readonly #deviceReads: () => number;
   #deviceReadsSeen: number;
-  #restUntilMs = Number.NEGATIVE_INFINITY;
+  #backoffUntilMs = Number.NEGATIVE_INFINITY;
 
   /**
    * `deviceReads` returns how much this thread has read from devices so far, in any unit. It is
@@ -264,16 +264,17 @@ export class DirectReads {
     this.#deviceReadsSeen = deviceReads();
   }
 
-  may(nowMs: number, bytes: number): boolean {
-    return nowMs >= this.#restUntilMs && bytes <= BYTES_MAX;
+  allows(nowMs: number, bytes: number): boolean {
+    return nowMs >= this.#backoffUntilMs && bytes <= BYTES_MAX;
   }
 
   /** Records the duration of a synchronous read. */
-  took(fromMs: number, toMs: number): void {
+  recordRead(fromMs: number, toMs: number): void {
     const tookMs = toMs - fromMs;
     if (tookMs <= SLOW_MS) return;
     const deviceReads = this.#deviceReads();
-    if (deviceReads !== this.#deviceReadsSeen) this.#restUntilMs = toMs + REST_SHARE * tookMs;
+    if (deviceReads !== this.#deviceReadsSeen)
+      this.#backoffUntilMs = toMs + BACKOFF_FACTOR * tookMs;
     this.#deviceReadsSeen = deviceReads;
   }
 }

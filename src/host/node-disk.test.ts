@@ -10,7 +10,7 @@ import { diskContract } from './disk.contract.ts';
 import { openNodeDisk, spaceOf } from './node-disk.ts';
 import { diskError } from './node-disk-file.ts';
 
-const NOBODY = 65_534;
+const NO_MEMBERS = 65_534;
 
 async function withDirectory(body: (directory: string) => Promise<void>): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-disk-'));
@@ -33,7 +33,7 @@ test('an unwritable directory is an IO_ERROR that explains the fix', () =>
     await chmod(directory, 0o555);
     // Root may write anywhere, so this test drops its privileges for this one call.
     const isRoot = process.geteuid?.() === 0;
-    if (isRoot) process.seteuid?.(NOBODY);
+    if (isRoot) process.seteuid?.(NO_MEMBERS);
     try {
       await rejects(openNodeDisk(join(directory, 'data')), (error) => {
         ok(hasCode(error, 'IO_ERROR') && error.fix.includes('write access'));
@@ -95,6 +95,6 @@ test('errno determines the error code', () => {
 test('space is counted in file system blocks, not in the optimal read size', () => {
   const virtiofs = { blocks: 1_000, bavail: 250, bsize: 1_048_576, frsize: 4_096 };
   deepEqual(spaceOf(virtiofs), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
-  const unsaid = { blocks: 1_000, bavail: 250, bsize: 4_096 };
-  deepEqual(spaceOf(unsaid), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
+  const withoutFrsize = { blocks: 1_000, bavail: 250, bsize: 4_096 };
+  deepEqual(spaceOf(withoutFrsize), { freeBytes: 1_024_000, totalBytes: 4_096_000 });
 });

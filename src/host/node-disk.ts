@@ -25,7 +25,7 @@ const PRIVATE_FILE_MODE = 0o600;
 /** Opens the disk, creating `directory` if it is missing. Rejects with IO_ERROR or DISK_FULL. */
 export async function openNodeDisk(directory: string): Promise<Disk> {
   const path = resolve(directory);
-  await naming(path, async () => {
+  await withDiskErrors(path, async () => {
     const firstMade = await mkdir(path, { recursive: true, mode: PRIVATE_DIRECTORY_MODE });
     if (firstMade === undefined) return;
     for (let made = path; ; made = dirname(made)) {
@@ -79,7 +79,7 @@ class NodeDisk implements Disk {
   }
 
   async list(): Promise<string[]> {
-    const entries = await naming(this.#directory, () =>
+    const entries = await withDiskErrors(this.#directory, () =>
       readdir(this.#directory, { withFileTypes: true }),
     );
     return entries
@@ -89,19 +89,19 @@ class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return naming(from, () => rename(this.#path(from), this.#path(to)));
+    return withDiskErrors(from, () => rename(this.#path(from), this.#path(to)));
   }
 
   remove(name: string): Promise<void> {
-    return naming(name, () => rm(this.#path(name)));
+    return withDiskErrors(name, () => rm(this.#path(name)));
   }
 
   syncDirectory(): Promise<void> {
-    return naming(this.#directory, () => syncDirectoryAt(this.#directory));
+    return withDiskErrors(this.#directory, () => syncDirectoryAt(this.#directory));
   }
 
   async space(): Promise<DiskSpace> {
-    return spaceOf(await naming(this.#directory, () => statfs(this.#directory)));
+    return spaceOf(await withDiskErrors(this.#directory, () => statfs(this.#directory)));
   }
 
   lock(): Promise<DiskLock> {
@@ -109,7 +109,7 @@ class NodeDisk implements Disk {
   }
 
   #openWith(name: string, flags: string): Promise<DiskFile> {
-    return naming(name, async () => {
+    return withDiskErrors(name, async () => {
       const path = this.#path(name);
       const handle = await open(path, flags, PRIVATE_FILE_MODE);
       const { size } = await handle.stat();
@@ -125,8 +125,8 @@ class NodeDisk implements Disk {
 
 /** File names never come from users, so an invalid one is a bug. */
 function assertPlainName(name: string): void {
-  assert(/^[\w-][\w.-]*$/.test(name), `a file name is plain: "${name}"`);
-  assert(!name.startsWith(LOCK_NAME_PREFIX), `the disk keeps "${name}" for its lock`);
+  assert(/^[\w-][\w.-]*$/.test(name), `a file name has only plain characters: "${name}"`);
+  assert(!name.startsWith(LOCK_NAME_PREFIX), `"${name}" is reserved for the directory lock`);
 }
 
 async function syncDirectoryAt(path: string): Promise<void> {
@@ -139,9 +139,9 @@ async function syncDirectoryAt(path: string): Promise<void> {
 }
 
 /** Runs `operation`, and converts its errors to KvorumErrors that name the file. */
-async function naming<T>(name: string, act: () => Promise<T>): Promise<T> {
+async function withDiskErrors<T>(name: string, operation: () => Promise<T>): Promise<T> {
   try {
-    return await act();
+    return await operation();
   } catch (error) {
     throw diskError(name, error);
   }
@@ -170,12 +170,12 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   const pidFile = join(directory, 'lock.pid');
   const database = lockDatabase(join(directory, 'lock.db'));
   if (database === undefined) throw await lockedError(directory, pidFile);
-  const unwritten = () => undefined;
-  await writeFile(pidFile, `${process.pid}\n`, { mode: PRIVATE_FILE_MODE }).catch(unwritten);
+  const ignoreError = () => undefined;
+  await writeFile(pidFile, `${process.pid}\n`, { mode: PRIVATE_FILE_MODE }).catch(ignoreError);
   return {
     async release() {
       if (!database.isOpen) return;
-      await rm(pidFile, { force: true }).catch(unwritten);
+      await rm(pidFile, { force: true }).catch(ignoreError);
       if (database.isOpen) database.close();
     },
   };
@@ -216,6 +216,6 @@ async function lockedError(directory: string, pidFile: string): Promise<KvorumEr
     () => '',
   );
   const holder = pid === '' ? 'another process' : `process ${pid}`;
-  const fix = 'Stop the other node, or give this one a data directory of its own (--data).';
+  const fix = 'Stop the other node, or give this node its own data directory (--data).';
   return new KvorumError('DIRECTORY_LOCKED', `${directory} is in use by ${holder}`, fix);
 }

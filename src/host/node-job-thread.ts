@@ -11,7 +11,7 @@ import { JobPacer } from './job-pacer.ts';
 import { detectModuleSyntax } from './module-syntax.ts';
 import { nodeClock } from './node-clock.ts';
 import { openNodeDisk } from './node-disk.ts';
-import type { ThreadAnswer, ThreadData, ThreadMessage, ThreadOutcome } from './node-jobs.ts';
+import type { ThreadData, ThreadMessage, ThreadOutcome, ThreadResponse } from './node-jobs.ts';
 
 /**
  * Period of a timer that keeps the thread alive while a job is throttled. Any long period will do.
@@ -30,7 +30,7 @@ const NO_DISK = undefined as unknown as Disk;
 
 const { directory, modules, loadsUserModules } = workerData as ThreadData;
 const port = parentPort;
-assert(port !== null, 'this module runs on a thread of its own');
+assert(port !== null, 'this module runs on a worker thread');
 if (process.platform === 'linux') yieldToRequests();
 if (loadsUserModules) detectModuleSyntax();
 else governJobHeap();
@@ -56,22 +56,22 @@ function yieldToRequests(): void {
   }
 }
 
-async function run(name: string, order: unknown): Promise<void> {
+async function run(name: string, request: unknown): Promise<void> {
   const pacer = new JobPacer(nodeClock());
   pacers.set(name, pacer);
   const awake = setInterval(() => undefined, AWAKE_MS);
-  const outcome = await outcomeOf(name, order, pacer);
+  const outcome = await outcomeOf(name, request, pacer);
   clearInterval(awake);
   pacers.delete(name);
-  port?.postMessage({ name, ...outcome } satisfies ThreadAnswer);
+  port?.postMessage({ name, ...outcome } satisfies ThreadResponse);
 }
 
-async function outcomeOf(name: string, order: unknown, pacer: JobPacer): Promise<ThreadOutcome> {
+async function outcomeOf(name: string, request: unknown, pacer: JobPacer): Promise<ThreadOutcome> {
   try {
     const module: unknown = await import(modules[name] as string);
     const { runJob } = module as { readonly runJob: JobBody };
     const disk = directory === undefined ? NO_DISK : await openNodeDisk(directory);
-    return { kind: 'done', answer: await runJob(disk, order, pacer) };
+    return { kind: 'done', answer: await runJob(disk, request, pacer) };
   } catch (error) {
     return failure(error);
   }

@@ -1,29 +1,31 @@
-// The real background jobs of a node. They run on one thread, which starts with the first job. One
-// job of each name runs at a time; jobs with different names alternate whenever they wait for the
-// disk. A second thread would take 20 MB of memory, and more processor time than requests can
-// spare. If the thread dies, only its jobs fail, and the next job gets a new thread. The
-// composition root names the modules that the thread loads.
+// The production implementation of a node's background jobs. Jobs run on one worker thread, which
+// starts with the first job. Only one job of each name runs at a time; jobs with different names
+// interleave whenever they wait for the disk. A second thread would cost 20 MB of memory and CPU
+// time that requests need. If the thread dies, only its jobs fail, and the next job starts a new
+// thread. The composition root specifies the modules that the thread loads.
 
 import { Worker } from 'node:worker_threads';
 import { type ErrorCode, KvorumError, messageOf } from '../base/errors.ts';
 import type { Job, Jobs } from './host.ts';
 
 /**
- * Limit of the young generation of the thread's heap, which holds the short-lived entries of a job.
- * Without it, V8 lets it grow to 48 MiB before it collects garbage.
+ * Maximum size of the young generation of the worker's heap, which holds a job's short-lived
+ * entries. Without this limit, V8 lets the young generation grow to 48 MiB before it collects
+ * garbage.
  */
 const YOUNG_MB_MAX = 12;
 
 export interface NodeJobsOptions {
   /** The data directory of the node; undefined for jobs without a disk. */
   readonly directory: string | undefined;
-  /** By the name of the job: the URL of a module that exports `runJob`. */
+  /** Maps a job name to the URL of a module that exports `runJob`. */
   readonly modules: Readonly<Record<string, string>>;
   /**
-   * Limit of the thread's heap in MB; a thread that needs more dies. By default Node.js decides.
+   * Maximum size of the worker's heap in MB; a worker that needs more dies. Defaults to the Node.js
+   * limit.
    */
   readonly heapMb?: number;
-  /** Whether the jobs import modules of users: see module-syntax.ts. */
+  /** Whether the jobs import user modules: see module-syntax.ts. */
   readonly loadsUserModules?: boolean;
 }
 
@@ -38,7 +40,7 @@ type ThreadRequest =
   | { readonly kind: 'cancel' };
 
 /** The outcome of the running job `name`. */
-export type ThreadAnswer = { readonly name: string } & ThreadOutcome;
+export type ThreadResponse = { readonly name: string } & ThreadOutcome;
 
 export type ThreadOutcome =
   | { readonly kind: 'done'; readonly answer: unknown }
@@ -68,9 +70,9 @@ class NodeJobs implements Jobs {
 
   start(name: string, order: unknown): Job {
     const job = new NodeJob(name, structuredClone(order), (each) => this.#abort(each));
-    if (this.#isClosed) job.fail(closed());
+    if (this.#isClosed) job.fail(closedError());
     else this.#waiting.push(job);
-    this.#next();
+    this.#startWaitingJobs();
     return job;
   }
 
@@ -78,13 +80,13 @@ class NodeJobs implements Jobs {
     this.#isClosed = true;
     const thread = this.#thread;
     this.#thread = undefined;
-    for (const job of [...this.#running.values(), ...this.#waiting]) job.fail(closed());
+    for (const job of [...this.#running.values(), ...this.#waiting]) job.fail(closedError());
     this.#running.clear();
     this.#waiting = [];
     await thread?.terminate();
   }
 
-  #next(): void {
+  #startWaitingJobs(): void {
     const before = this.#waiting;
     this.#waiting = [];
     for (const job of before) {
@@ -102,7 +104,7 @@ class NodeJobs implements Jobs {
       job.begin(this.#thread);
     } catch (error) {
       this.#running.delete(job.name);
-      job.fail(jobFailed(job, messageOf(error)));
+      job.fail(jobFailedError(job, messageOf(error)));
     }
   }
 
@@ -114,9 +116,10 @@ class NodeJobs implements Jobs {
     const workerData: ThreadData = this.#options;
     const thread = new Worker(url, { workerData, name: 'kvorum jobs', resourceLimits });
     let why: unknown;
-    thread.on('message', (answer: ThreadAnswer) => {
-      // After an abort, a job of the same name may run on the next thread.
-      if (this.#thread === thread) this.#end(answer);
+    thread.on('message', (answer: ThreadResponse) => {
+      // Ignore messages from a replaced thread: after an abort, a job of the same name may be
+      // running on the new thread.
+      if (this.#thread === thread) this.#handleResponse(answer);
     });
     thread.on('error', (error) => {
       why = error;
@@ -134,89 +137,89 @@ class NodeJobs implements Jobs {
       const thread = this.#thread;
       this.#thread = undefined;
       void thread?.terminate();
-      this.#failRunning('it was ended');
+      this.#failRunning('it was aborted');
       return;
     }
     this.#waiting = this.#waiting.filter((each) => each !== job);
-    job.fail(jobFailed(job, 'it was ended before it began'));
+    job.fail(jobFailedError(job, 'the job was aborted before it started'));
   }
 
   /** Fails all running jobs, because their thread has ended. */
   #failRunning(why: string): void {
-    for (const job of this.#running.values()) job.fail(jobFailed(job, why));
+    for (const job of this.#running.values()) job.fail(jobFailedError(job, why));
     this.#running.clear();
-    this.#next();
+    this.#startWaitingJobs();
   }
 
-  #end(answer: ThreadAnswer): void {
+  #handleResponse(answer: ThreadResponse): void {
     this.#running.get(answer.name)?.end(answer);
     this.#running.delete(answer.name);
-    this.#next();
+    this.#startWaitingJobs();
   }
 }
 
 class NodeJob implements Job {
   readonly name: string;
   readonly done: Promise<unknown>;
-  readonly #order: unknown;
+  readonly #request: unknown;
   readonly #onAbort: (job: NodeJob) => void;
   readonly #settle = Promise.withResolvers<unknown>();
   #thread: Worker | undefined;
-  /** Messages from before the start of the job; sent when it starts. */
-  readonly #early: ThreadRequest[] = [];
-  #isOver = false;
+  /** Messages buffered until the job starts. */
+  readonly #bufferedRequests: ThreadRequest[] = [];
+  #isFinished = false;
 
   constructor(name: string, order: unknown, onAbort: (job: NodeJob) => void) {
     this.name = name;
-    this.#order = order;
+    this.#request = order;
     this.#onAbort = onAbort;
     this.done = this.#settle.promise;
   }
 
   setPace(bytesPerSecond: number): void {
-    this.#tell({ kind: 'pace', bytesPerSecond });
+    this.#send({ kind: 'pace', bytesPerSecond });
   }
 
   cancel(): void {
-    this.#tell({ kind: 'cancel' });
+    this.#send({ kind: 'cancel' });
   }
 
   abort(): void {
-    if (!this.#isOver) this.#onAbort(this);
+    if (!this.#isFinished) this.#onAbort(this);
   }
 
   begin(thread: Worker): void {
     this.#thread = thread;
-    this.#tell({ kind: 'run', order: this.#order });
-    for (const request of this.#early) this.#tell(request);
+    this.#send({ kind: 'run', order: this.#request });
+    for (const request of this.#bufferedRequests) this.#send(request);
   }
 
   end(outcome: ThreadOutcome): void {
-    this.#isOver = true;
+    this.#isFinished = true;
     if (outcome.kind === 'done') this.#settle.resolve(outcome.answer);
     else if (outcome.kind === 'broke') this.#settle.reject(new Error(outcome.stack));
     else this.#settle.reject(new KvorumError(outcome.code, outcome.message, outcome.fix));
   }
 
   fail(error: KvorumError): void {
-    this.#isOver = true;
+    this.#isFinished = true;
     this.#settle.reject(error);
   }
 
-  #tell(request: ThreadRequest): void {
-    if (this.#isOver) return;
-    if (this.#thread === undefined) this.#early.push(request);
+  #send(request: ThreadRequest): void {
+    if (this.#isFinished) return;
+    if (this.#thread === undefined) this.#bufferedRequests.push(request);
     else this.#thread.postMessage({ name: this.name, ...request } satisfies ThreadMessage);
   }
 }
 
-function jobFailed(job: NodeJob, why: string): KvorumError {
+function jobFailedError(job: NodeJob, why: string): KvorumError {
   const message = `the thread of the background job "${job.name}" died: ${why}`;
-  const fix = 'The node tries again by itself. If it repeats, give the process more memory.';
+  const fix = 'The node retries automatically. If the error repeats, give the process more memory.';
   return new KvorumError('JOB_FAILED', message, fix);
 }
 
-function closed(): KvorumError {
-  const fix = 'Nothing to do: the work goes on when the node starts again.';
-  return new KvorumError('CLOSED', 'the background jobs of this node are closed', fix);
+function closedError(): KvorumError {
+  const fix = 'No action is needed: the work resumes when the node restarts.';
+  return new KvorumError('CLOSED', 'the background jobs of this node have been shut down', fix);
 }

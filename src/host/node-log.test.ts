@@ -61,7 +61,7 @@ test('a line is one JSON object with its time, level, node, event and fields', (
   equal(more.length, 0);
 });
 
-test('what lies below the level is left out', (t) => {
+test('lines below the log level are omitted', (t) => {
   const { descriptor, read } = pipe(t);
   const all = (log: Log) => {
     log.error('e');
@@ -80,7 +80,7 @@ test('what lies below the level is left out', (t) => {
   all(silentLog);
 });
 
-test('a log that nobody reads holds nobody up, and later tells of the gap', async (t) => {
+test('an unread log does not block the node, and dropped lines are reported later', async (t) => {
   const { descriptor, read } = pipe(t);
   const log = nodeLog({ node: 'n1', descriptor });
   const lines = 5_000;
@@ -96,14 +96,14 @@ test('a log that nobody reads holds nobody up, and later tells of the gap', asyn
   deepEqual(
     kept.map(({ number }) => number),
     Array.from({ length: lines - dropped }, (_, index) => index),
-    'the first lines, whole and in order',
+    'the first lines are complete and in order',
   );
   equal(all.at(-1)?.lines, dropped);
   log.info('afterwards');
   equal(read()[0]?.event, 'afterwards');
 });
 
-test('a full disk holds nobody up either', () => {
+test('a full disk does not block logging', () => {
   const descriptor = openSync('/dev/full', 'w');
   const log = nodeLog({ node: 'n1', descriptor });
   for (let number = 0; number < 5_000; number += 1) log.info('x'.repeat(500), { number });
@@ -130,7 +130,7 @@ test('lines for a file are written by a thread, in order', async (t) => {
   closeSync(descriptor);
 });
 
-test('what repeats itself is said once, and then how often', (t) => {
+test('a repeated line is written once, followed by a repeat count', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { descriptor, read } = pipe(t);
   const log = nodeLog({ node: 'n1', descriptor });
@@ -142,7 +142,7 @@ test('what repeats itself is said once, and then how often', (t) => {
   deepEqual(
     read().map(({ from }) => from),
     ['10.0.0.9:40000', '10.0.0.8:40000'],
-    'each stranger once',
+    'each unknown peer is logged once',
   );
   const afterMinutes = (minutes: number) => {
     for (let minute = 0; minute < minutes; minute += 1) t.mock.timers.tick(MINUTE_MS);
@@ -150,15 +150,15 @@ test('what repeats itself is said once, and then how often', (t) => {
   };
   deepEqual(afterMinutes(1), [['10.0.0.9:40299', 299]]);
   refuse(50_000);
-  deepEqual(read(), [], 'it is still the same trouble');
+  deepEqual(read(), [], 'the duplicate is still suppressed');
   deepEqual(afterMinutes(1), [['10.0.0.9:50000', 1]]);
   deepEqual(afterMinutes(2), []);
   refuse(50_001);
-  equal(read()[0]?.from, '10.0.0.9:50001', 'after a quiet minute it is news');
+  equal(read()[0]?.from, '10.0.0.9:50001', 'logged again after a quiet minute');
   equal(log.counts().repeated, 300);
 });
 
-test('warnings that differ in details only are counted after ten in a minute', (t) => {
+test('warnings that differ only in their fields are limited to ten a minute', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const { descriptor, read } = pipe(t);
   const log = nodeLog({ node: 'n1', descriptor });
@@ -166,7 +166,7 @@ test('warnings that differ in details only are counted after ten in a minute', (
   for (let table = 0; table < 50; table += 1) log.info('flushed', { table });
   const events = read().map(({ event }) => event);
   equal(events.filter((event) => event === 'hint not delivered').length, 10);
-  equal(events.filter((event) => event === 'flushed').length, 50, 'what goes well is all there');
+  equal(events.filter((event) => event === 'flushed').length, 50, 'info lines are not suppressed');
   t.mock.timers.tick(MINUTE_MS);
   deepEqual(
     read().map(({ event, similar }) => [event, similar]),
@@ -174,7 +174,7 @@ test('warnings that differ in details only are counted after ten in a minute', (
   );
 });
 
-test('lines that were counted are reported before the process ends', (t) => {
+test('counts of suppressed lines are reported before the process exits', (t) => {
   const { descriptor, read } = pipe(t);
   const log = nodeLog({ node: 'n1', descriptor });
   for (let i = 0; i < 3; i += 1) log.error('damage-found', { file: 'a' });

@@ -1,10 +1,10 @@
-// The real log: one JSON object per line on standard error, written by pino. Standard output
-// belongs to the commands.
+// The production logger: pino writes one JSON object per line to standard error. Standard output is
+// reserved for command output.
 //
 //   {"level":"warn","time":"2026-12-18T09:00:00Z","node":"n1","member":"n2","event":"node down"}
 //
-// A line first passes LogRepeats, which counts repeated lines instead of writing them, and then
-// LogOutput, which never makes the node wait.
+// A line passes through LogRepeats, which suppresses and counts duplicates, and then through
+// LogOutput, which never blocks the node.
 
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs';
 import { pino } from 'pino';
@@ -22,22 +22,22 @@ export interface NodeLogOptions {
   readonly descriptor?: number;
 }
 
-/** Numbers of lines since the start of the process. */
+/** Log line counters since the start of the process. */
 export interface LogCounts {
   readonly written: number;
-  /** Lost, because nobody read the log or its disk was full for too long. */
+  /** Number of lines dropped because the log was not read, or its disk was full, for too long. */
   readonly dropped: number;
-  /** Counted instead of written, because they repeated earlier lines. */
+  /** Number of lines suppressed as duplicates of earlier lines. */
   readonly repeated: number;
-  /** Waiting to be written. */
+  /** Number of lines waiting to be written. */
   readonly waiting: number;
 }
 
 export interface NodeLog extends Log {
   counts(): LogCounts;
   /**
-   * Writes all waiting lines before the process ends. It gives up after a moment if nobody reads
-   * them.
+   * Writes all buffered lines before the process exits. Gives up after a short timeout if the log
+   * is not being read.
    */
   flush(): void;
 }
@@ -73,10 +73,13 @@ export function nodeLog({ node, level = 'info', descriptor = 2 }: NodeLogOptions
   };
 }
 
-/** Writes nothing: for tests, and for commands with output of their own. */
+/** A logger that writes nothing, for tests and for commands that print their own output. */
 export const silentLog: Log = { error() {}, warn() {}, info() {}, debug() {} };
 
-/** About 5,000 lines: the beginning of the trouble and some minutes of what followed. */
+/**
+ * Maximum size of buffered log output. It holds about 5,000 lines: the start of an incident and the
+ * next few minutes.
+ */
 const WAITING_BYTES_MAX = 1024 * 1024;
 const RETRY_MS = 100;
 /** How long flush() waits for a slow reader at the end of the process. */
@@ -93,17 +96,17 @@ export interface LogOutputOptions {
 }
 
 /**
- * Writes log lines without ever waiting: a log that nobody reads, or whose disk is full, must not
- * stop a database.
+ * Writes log lines without blocking, because an unread log or a full log disk must not stop the
+ * database.
  *
  *   write(line) → waiting lines (at most 1 MiB) → the descriptor
  *                    │ full: this line and the next ones are dropped and counted
  *                    └ until all waiting lines are written; then onGap gets their number
  *
- * A pipe, socket or terminal is written to directly, and reports EAGAIN if nobody reads it. After
- * this or any other error the lines wait, and the write is repeated. A write to a file may block
- * for as long as the disk needs (the kernel may delay it because of an fsync), so it runs in the
- * thread pool.
+ * A pipe, socket or terminal is written to directly, and reports EAGAIN if it is not being read.
+ * After any error the lines stay buffered and the write is retried. A write to a file may block for
+ * as long as the disk needs (the kernel may delay it because of an fsync), so file writes run in
+ * the thread pool.
  */
 export class LogOutput {
   readonly counts = { written: 0, dropped: 0 };
@@ -111,18 +114,18 @@ export class LogOutput {
   readonly #descriptor: number;
   readonly #isFile: boolean;
   readonly #queue: Buffer[] = [];
-  /** The bytes that are being written, or what is left of them. */
+  /** The unwritten remainder of the current batch. */
   #batch: Buffer = Buffer.alloc(0);
   #batchLines = 0;
   #waitingBytes = 0;
   #state: 'idle' | 'writing' | 'failing' = 'idle';
-  #gap = 0;
-  #why = '';
+  #droppedInGap = 0;
+  #lastErrno = '';
 
   constructor({ descriptor, onGap }: LogOutputOptions) {
     this.#onGap = onGap;
     this.#isFile = fstatSync(descriptor).isFile();
-    this.#descriptor = this.#isFile ? descriptor : withoutBlocking(descriptor);
+    this.#descriptor = this.#isFile ? descriptor : reopenNonBlocking(descriptor);
   }
 
   /** Number of lines that are not written yet. */
@@ -130,11 +133,11 @@ export class LogOutput {
     return this.#queue.length + (this.#batch.length > 0 ? this.#batchLines : 0);
   }
 
-  /** Never throws, and never waits. */
+  /** Queues a line for writing. Never throws and never blocks. */
   write(line: string): void {
     const bytes = Buffer.from(line);
-    if (this.#gap > 0 || this.#waitingBytes + bytes.length > WAITING_BYTES_MAX) {
-      this.#gap += 1;
+    if (this.#droppedInGap > 0 || this.#waitingBytes + bytes.length > WAITING_BYTES_MAX) {
+      this.#droppedInGap += 1;
       this.counts.dropped += 1;
       return;
     }
@@ -143,7 +146,7 @@ export class LogOutput {
     if (this.#state === 'idle') this.#send();
   }
 
-  /** Writes what can still be written before the process ends. */
+  /** Writes as many buffered lines as possible before the process exits. */
   flush(): void {
     const endMs = performance.now() + FLUSH_MS_MAX;
     // The thread pool is writing this batch to the file, and finishes before the process ends.
@@ -151,7 +154,7 @@ export class LogOutput {
     do {
       while (this.#takeBatch()) {
         try {
-          this.#written(writeSync(this.#descriptor, this.#batch));
+          this.#recordWritten(writeSync(this.#descriptor, this.#batch));
         } catch (error) {
           if (errnoOf(error) !== 'EAGAIN' || performance.now() > endMs) return;
           sleepSync(10);
@@ -166,13 +169,13 @@ export class LogOutput {
       if (this.#isFile) {
         write(this.#descriptor, this.#batch, (error, count) => {
           if (error !== null) return this.#retryLater(error);
-          this.#written(count);
+          this.#recordWritten(count);
           this.#send();
         });
         return;
       }
       try {
-        this.#written(writeSync(this.#descriptor, this.#batch));
+        this.#recordWritten(writeSync(this.#descriptor, this.#batch));
       } catch (error) {
         this.#retryLater(error);
         return;
@@ -184,13 +187,16 @@ export class LogOutput {
 
   /** Reports dropped lines. Returns whether there were any. */
   #reportGap(): boolean {
-    const lines = this.#gap;
-    this.#gap = 0;
-    if (lines > 0) this.#onGap(lines, this.#why);
+    const lines = this.#droppedInGap;
+    this.#droppedInGap = 0;
+    if (lines > 0) this.#onGap(lines, this.#lastErrno);
     return lines > 0;
   }
 
-  /** Returns false if no line waits. */
+  /**
+   * Moves the queued lines into the current batch if that batch is empty. Returns false if there is
+   * nothing to write.
+   */
   #takeBatch(): boolean {
     if (this.#batch.length > 0) return true;
     this.#batchLines = this.#queue.length;
@@ -198,7 +204,7 @@ export class LogOutput {
     return this.#batch.length > 0;
   }
 
-  #written(count: number): void {
+  #recordWritten(count: number): void {
     this.#batch = this.#batch.subarray(count);
     this.#waitingBytes -= count;
     if (this.#batch.length === 0) this.counts.written += this.#batchLines;
@@ -206,7 +212,7 @@ export class LogOutput {
 
   #retryLater(error: unknown): void {
     this.#state = 'failing';
-    this.#why = errnoOf(error) ?? 'unknown';
+    this.#lastErrno = errnoOf(error) ?? 'unknown';
     setTimeout(() => this.#send(), RETRY_MS).unref();
   }
 }
@@ -216,13 +222,13 @@ export class LogOutput {
  * O_NONBLOCK applies to the open file, which other processes may share, so it must not be set on
  * the original one.
  */
-function withoutBlocking(descriptor: number): number {
+function reopenNonBlocking(descriptor: number): number {
   const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants;
   try {
     return openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY);
   } catch {
-    // This fails for a socket, for another user's pipe, and on other systems than Linux. Node.js
-    // makes those non-blocking when it opens its own stream on them.
+    // Reopening fails for a socket, for another user's pipe, and on systems other than Linux.
+    // Node.js makes such descriptors non-blocking when it opens its own stream on them.
     if (descriptor === process.stderr.fd) process.stderr.on('error', () => undefined);
     return descriptor;
   }
@@ -235,10 +241,10 @@ function sleepSync(ms: number): void {
 const PERIOD_MS = 60_000;
 const SIMILAR_MAX = 10;
 /**
- * Most lines that are remembered. Beyond it, lines of the level `info` are written without being
- * remembered.
+ * Maximum number of log lines tracked for duplicate suppression. Further `info` lines are written
+ * without being tracked.
  */
-const REMEMBERED_MAX = 1_000;
+const TRACKED_LINES_MAX = 1_000;
 
 export type LineLevel = 'error' | 'warn' | 'info' | 'debug';
 
@@ -248,7 +254,7 @@ export interface Line {
   readonly fields: LogFields;
 }
 
-interface Remembered {
+interface TrackedLine {
   line: Line;
   /** Number of repetitions since the last report. */
   held: number;
@@ -257,25 +263,24 @@ interface Remembered {
 }
 
 /**
- * Suppresses repeated lines. One cause may produce many of them: a peer with a wrong setting is
- * refused five times a second, for weeks. The first line is written and the next ones are counted;
- * once a minute one line says how many there were. After a minute without any, the next one is
+ * Suppresses duplicate log lines. One cause may produce many duplicates: a misconfigured peer is
+ * rejected five times a second, for weeks. The first line is written and duplicates are counted;
+ * the count is logged once a minute. After a minute without duplicates, the next occurrence is
  * written again.
  *
- * Two lines are equal if they have the same event and the same fields, except for the port in
+ * Two lines are duplicates if they have the same event and the same fields, except for the port in
  * `from`, which is random for each connection. Warnings and errors whose fields differ each time
- * are written ten times a minute, and then counted too.
+ * are written up to ten times a minute; the rest are only counted.
  */
 export class LogRepeats {
-  /** Number of lines that were counted instead of written. */
+  /** Total number of suppressed lines. */
   held = 0;
   readonly #write: (line: Line) => void;
-  readonly #same = new Map<string, Remembered>();
-  /** By event: how many different lines were written in this period, and how many were counted. */
+  readonly #trackedLines = new Map<string, TrackedLine>();
+  /** Maps an event to the number of distinct lines written and suppressed in the current period. */
   readonly #similar = new Map<string, { line: Line; written: number; held: number }>();
   #timer: NodeJS.Timeout | undefined;
 
-  /** `write` writes a line. */
   constructor(write: (line: Line) => void) {
     this.#write = write;
   }
@@ -285,12 +290,12 @@ export class LogRepeats {
     else this.held += 1;
   }
 
-  /** Writes how many lines were counted since the last report. */
+  /** Logs how many lines were suppressed since the last report. */
   report(): void {
-    for (const [key, remembered] of this.#same) {
+    for (const [key, remembered] of this.#trackedLines) {
       const { line, held, isQuiet } = remembered;
       if (held > 0) this.#write({ ...line, fields: { ...line.fields, repeated: held } });
-      else if (isQuiet) this.#same.delete(key);
+      else if (isQuiet) this.#trackedLines.delete(key);
       remembered.isQuiet = held === 0;
       remembered.held = 0;
     }
@@ -303,18 +308,19 @@ export class LogRepeats {
   #mustWrite(line: Line): boolean {
     this.#timer ??= setTimeout(() => this.#endPeriod(), PERIOD_MS).unref();
     const key = keyOf(line);
-    const known = this.#same.get(key);
+    const known = this.#trackedLines.get(key);
     if (known !== undefined) {
       known.line = line;
       known.held += 1;
       return false;
     }
-    if (line.level !== 'info' && !this.#isAmongFirst(line)) return false;
-    if (this.#same.size < REMEMBERED_MAX) this.#same.set(key, { line, held: 0, isQuiet: false });
+    if (line.level !== 'info' && !this.#isWithinRateLimit(line)) return false;
+    if (this.#trackedLines.size < TRACKED_LINES_MAX)
+      this.#trackedLines.set(key, { line, held: 0, isQuiet: false });
     return true;
   }
 
-  #isAmongFirst(line: Line): boolean {
+  #isWithinRateLimit(line: Line): boolean {
     const similar = this.#similar.get(line.event) ?? { line, written: 0, held: 0 };
     this.#similar.set(line.event, similar);
     if (similar.written < SIMILAR_MAX) {
@@ -328,7 +334,8 @@ export class LogRepeats {
   #endPeriod(): void {
     this.#timer = undefined;
     this.report();
-    if (this.#same.size > 0) this.#timer = setTimeout(() => this.#endPeriod(), PERIOD_MS).unref();
+    if (this.#trackedLines.size > 0)
+      this.#timer = setTimeout(() => this.#endPeriod(), PERIOD_MS).unref();
   }
 }
 

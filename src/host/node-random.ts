@@ -1,5 +1,5 @@
-// Random numbers from the cryptographic generator of the operating system. They are drawn in
-// blocks, because one call per number would cost a microsecond.
+// Random numbers from the operating system's cryptographic generator. They are generated in blocks,
+// because one call per number would cost a microsecond.
 
 import { randomBytes, randomFillSync } from 'node:crypto';
 import type { Random } from './host.ts';

@@ -7,14 +7,15 @@
 //     +--- reconnect(): peer silent --+                                           |
 //     +--------------- the first send after the back-off connects again ----------+
 //
-// A frame is written at once. Only while the socket is connecting or a write is in progress, frames
-// collect in a buffer and are then written together. So there are usually two buffers: one that the
-// kernel reads and one that is filled. For a slow peer, full buffers queue in the socket. If the
-// connection breaks, all are dropped and onLost is called once, never within send().
+// A frame is normally written immediately. While the socket is connecting or a write is in
+// progress, frames collect in a buffer and are then written together. So there are usually two
+// buffers: one that the kernel reads and one that is being filled. For a slow peer, full buffers
+// queue in the socket. If the connection breaks, all buffers are dropped and onLost is called once,
+// never from within send().
 //
-// TCP notices a broken connection with keep-alive only while no data is in flight. Otherwise it
-// retransmits for a quarter of an hour, at intervals that double up to two minutes. So a caller
-// that misses answers calls reconnect().
+// TCP keep-alive detects a broken connection only while no data is in flight. Otherwise TCP
+// retransmits for 15 minutes, at intervals that double up to two minutes. A caller that gets no
+// responses must therefore call reconnect().
 
 import { connect, type Socket } from 'node:net';
 import { TLSSocket, connect as tlsConnect } from 'node:tls';
@@ -29,8 +30,8 @@ import type { PeerNames } from './peer-names.ts';
 import type { PeerSecurity } from './peer-security.ts';
 
 /**
- * Most bytes queued for one peer: four of the largest frames. Beyond it the connection counts as
- * broken.
+ * Maximum number of bytes queued for one peer: four frames of the maximum size. A connection that
+ * exceeds this limit is treated as broken.
  */
 export const QUEUED_BYTES_MAX = 96 * 1024 * 1024;
 
@@ -51,7 +52,7 @@ const BACK_OFF_MS_MAX = 1000;
 export interface OutgoingOptions {
   readonly peer: Address;
   readonly lane: Lane;
-  /** The address of this node, with which it greets its peer. */
+  /** The address of this node, which it sends to the peer in the handshake. */
   readonly own: Address;
   readonly security: PeerSecurity;
   readonly names: PeerNames;
@@ -62,14 +63,20 @@ export interface OutgoingOptions {
 export class OutgoingConnection {
   readonly #options: OutgoingOptions;
   #socket: Socket | undefined;
-  /** Since when the peer takes frames, by performance.now(); undefined if it does not. */
+  /**
+   * The time (performance.now()) at which the connection became ready for frames; undefined if it
+   * is not ready.
+   */
   #openedMs: number | undefined;
   #isClosed = false;
   #writer: FrameWriter | undefined;
   #backOffMs = BACK_OFF_MS_MIN;
   #mayDialAtMs = 0;
   #isLossScheduled = false;
-  /** Reason of the last loss. The same reason is not logged again before the peer has answered. */
+  /**
+   * The reason for the last connection loss. The same reason is not logged again until the peer has
+   * responded.
+   */
   #loggedReason: string | undefined;
 
   constructor(options: OutgoingOptions) {
@@ -86,14 +93,17 @@ export class OutgoingConnection {
     this.#writer ??= new FrameWriter();
     this.#writer.write(frame);
     if (this.#writer.length + (this.#socket?.writableLength ?? 0) > QUEUED_BYTES_MAX) {
-      this.#break(`more than ${QUEUED_BYTES_MAX} bytes wait for it`);
+      this.#fail(`more than ${QUEUED_BYTES_MAX} bytes are queued for the peer`);
       return;
     }
     this.#socket ??= this.#dial();
     this.#flush();
   }
 
-  /** The peer has called, so it runs: the next send dials at once. */
+  /**
+   * Ends the back-off so that the next send connects immediately. Called when the peer has
+   * connected to this node, which proves that it is up.
+   */
   endBackOff(): void {
     this.#mayDialAtMs = 0;
   }
@@ -107,8 +117,8 @@ export class OutgoingConnection {
     if (socket === undefined || this.#openedMs === undefined) return false;
     if (performance.now() - this.#openedMs < forMs) return false;
     this.#release();
-    // An orderly close would keep the data in flight in the memory of the kernel; a reset does not.
-    // Node.js resets no TLS sockets.
+    // Reset the connection, because a graceful close would keep in-flight data in kernel memory.
+    // Node.js cannot reset TLS sockets.
     if (!(socket instanceof TLSSocket)) socket.resetAndDestroy();
     socket.destroy();
     this.#options.log.info('peer-silent', { ...this.#logFields, forMs });
@@ -116,8 +126,8 @@ export class OutgoingConnection {
   }
 
   /**
-   * Closes the connection after sending what the kernel accepts of the queue. onLost is not called
-   * any more.
+   * Closes the connection after sending as much queued data as the kernel accepts. onLost is not
+   * called afterwards.
    */
   close(): void {
     this.#flush();
@@ -125,7 +135,10 @@ export class OutgoingConnection {
     this.#release()?.destroy();
   }
 
-  /** Writes the buffer, unless the dial is under way, or a write and the buffer has room. */
+  /**
+   * Writes the buffer to the socket. Does nothing while connecting, or while a write is in progress
+   * and the buffer is not full.
+   */
   #flush(): void {
     const [socket, writer] = [this.#socket, this.#writer];
     if (socket === undefined || this.#openedMs === undefined) return;
@@ -134,9 +147,9 @@ export class OutgoingConnection {
     const bytes = writer.view();
     const sent = writeAtOnce(socket, bytes, bytes.length);
     if (sent < bytes.length) socket.write(bytes.subarray(sent), this.#onWritten);
-    // Most writes fit into the kernel's buffer; then this memory can be used again at once.
+    // Most writes fit into the kernel's buffer, so the writer's memory can be reused immediately.
     if (socket.writableLength === 0) writer.clear();
-    else writer.startAfresh();
+    else writer.switchBuffer();
   }
 
   readonly #onWritten = (error?: Error | null): void => {
@@ -146,7 +159,10 @@ export class OutgoingConnection {
     this.#flush();
   };
 
-  /** Dials with TLS if the node has it; `isPlain` if the peer has turned out not to speak it. */
+  /**
+   * Connects to the peer, with TLS if it is configured. `isPlain` forces plaintext for a peer that
+   * turned out not to support TLS.
+   */
   #dial(isPlain = false): Socket {
     const { peer, names, security } = this.#options;
     const address = { ...splitAddress(peer), lookup: names.lookup, timeout: CONNECT_TIMEOUT_MS };
@@ -157,7 +173,7 @@ export class OutgoingConnection {
     const lost = (why: string) => {
       if (this.#socket !== socket) return;
       if (tls === undefined || isReady || !isConnected || !security.mayBePlain) {
-        return this.#break(why);
+        return this.#fail(why);
       }
       this.#options.log.info('peer-not-encrypted', { ...this.#logFields, why });
       this.#socket = this.#dial(true);
@@ -170,18 +186,18 @@ export class OutgoingConnection {
     });
     socket.on(tls === undefined ? 'connect' : 'secureConnect', () => {
       isReady = true;
-      this.#greet(socket, lost);
+      this.#startHandshake(socket, lost);
     });
     socket.on('timeout', () => {
-      if (this.#socket === socket) this.#break(`no connection within ${CONNECT_TIMEOUT_MS} ms`);
+      if (this.#socket === socket) this.#fail(`no connection within ${CONNECT_TIMEOUT_MS} ms`);
     });
     socket.on('error', (error) => lost(reasonOf(error)));
-    socket.on('end', () => lost('it closed the connection'));
+    socket.on('end', () => lost('the peer closed the connection'));
     socket.on('close', () => lost('the connection closed'));
     return socket;
   }
 
-  #greet(socket: Socket, lost: (why: string) => void): void {
+  #startHandshake(socket: Socket, lost: (why: string) => void): void {
     const { own, security } = this.#options;
     const send = (bytes: Buffer) => socket.write(bytes, this.#onWritten);
     const greeting = new CallerGreeting({ socket, send, own, ...security.proofs() });
@@ -192,11 +208,11 @@ export class OutgoingConnection {
     };
     let isAnswered = false;
     const reader = new FrameReader((frame) => {
-      if (isAnswered) return lost('it sent frames the wrong way');
+      if (isAnswered) return lost('the peer sent frames in the wrong direction');
       const answerer = greeting.read(frame);
       if (answerer === undefined || this.#socket !== socket) return;
       isAnswered = true;
-      this.#onAnswer(answerer, socket);
+      this.#handleHandshakeDone(answerer, socket);
       if (this.#openedMs === undefined) open();
     }, PREAMBLE_BYTES_MAX);
     socket.on('data', (chunk: Buffer) => {
@@ -209,10 +225,10 @@ export class OutgoingConnection {
     if (greeting.begin()) open();
   }
 
-  #onAnswer(answerer: Address, socket: Socket): void {
+  #handleHandshakeDone(answerer: Address, socket: Socket): void {
     this.#backOffMs = BACK_OFF_MS_MIN;
     this.#loggedReason = undefined;
-    // If names or published ports are mixed up, another node than expected answers.
+    // If host names or published ports are misconfigured, a different node than expected responds.
     const callsItself = answerer === this.#options.peer ? undefined : answerer;
     const tls = socket instanceof TLSSocket ? (socket.getProtocol() ?? undefined) : undefined;
     this.#options.log.info('peer-connected', { ...this.#logFields, callsItself, tls });
@@ -222,7 +238,7 @@ export class OutgoingConnection {
     return { peer: this.#options.peer, lane: this.#options.lane };
   }
 
-  #break(why: string): void {
+  #fail(why: string): void {
     this.#release()?.destroy();
     if (this.#isClosed) return;
     this.#mayDialAtMs = performance.now() + this.#backOffMs;
@@ -242,7 +258,7 @@ export class OutgoingConnection {
     return socket;
   }
 
-  /** Calls onLost once for all losses of this turn of the event loop. */
+  /** Calls onLost once for all losses in the current event-loop tick. */
   #reportLoss(): void {
     if (this.#isLossScheduled) return;
     this.#isLossScheduled = true;
@@ -253,7 +269,10 @@ export class OutgoingConnection {
   }
 }
 
-/** If a name has several addresses, each may have failed for a different reason. */
+/**
+ * Describes a connection error. If a host name has several addresses, each may have failed for a
+ * different reason.
+ */
 function reasonOf(error: Error): string {
   if (error instanceof AggregateError) return error.errors.map(messageOf).join(', ');
   return reasonOfFailure(error);

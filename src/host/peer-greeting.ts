@@ -1,11 +1,11 @@
-// How two nodes get to know each other on a new connection. Without a cluster secret each says its
-// address in a preamble, and the caller goes on at once:
+// The handshake between two nodes on a new connection. Without a cluster secret, each node sends
+// its address in a preamble, and the caller continues without waiting:
 //
 //   caller   preamble, frames …
 //   answerer preamble
 //
-// A node that knows a secret says so in its preamble (frame-stream.ts). If both do, they prove it
-// before any other frame, which takes two round trips:
+// A node that has a secret sets a flag in its preamble (frame-stream.ts). If both nodes have a
+// secret, they authenticate each other before any other frame, which takes two round trips:
 //
 //   caller   preamble                     proof                            frames …
 //   answerer          preamble, challenge        proof
@@ -16,10 +16,10 @@
 //               | both random numbers, that of the answerer first | text address of the caller
 //               | text address of the answerer | bytes channel
 //
-// So the secret itself is never sent, and what somebody has overheard is of no use: both sides add
-// random bytes. `channel` is what only the two ends of a TLS connection know (RFC 9266), or empty
-// without TLS. So nobody can stand in the middle of an encrypted connection and pass the proofs on,
-// and certificates of nodes that share a secret need not be verified.
+// The secret itself is never sent, and a recorded handshake cannot be replayed because both sides
+// contribute a nonce. `channel` is the TLS channel binding (RFC 9266), or empty without TLS. A man
+// in the middle of an encrypted connection therefore cannot relay the proofs, and nodes that share
+// a secret need not verify certificates.
 
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -37,13 +37,16 @@ export interface GreetingOptions {
   readonly send: (bytes: Buffer) => void;
   /** The address of this node. */
   readonly own: Address;
-  /** The secrets that this node accepts. It proves the first one. Empty: it knows none. */
+  /**
+   * The secrets that this node accepts. The node authenticates itself with the first secret. Empty
+   * if it has no secret.
+   */
   readonly secrets: readonly Buffer[];
-  /** Whether a peer that knows no secret is refused, if this node knows one. */
+  /** Whether a node that has a secret rejects peers without a secret. */
   readonly mustProve: boolean;
 }
 
-/** The part of the node that opened the connection. */
+/** The handshake on the side of the node that opened the connection. */
 export class CallerGreeting {
   readonly #options: GreetingOptions;
   #answerer: Address | undefined;
@@ -53,7 +56,7 @@ export class CallerGreeting {
     this.#options = options;
   }
 
-  /** Sends the preamble; answers whether other frames may follow at once. */
+  /** Sends the preamble. Returns whether other frames may follow immediately. */
   begin(): boolean {
     const { send, own, secrets } = this.#options;
     const knowsSecret = secrets.length > 0;
@@ -62,40 +65,46 @@ export class CallerGreeting {
   }
 
   /**
-   * Reads the next frame of the peer; answers its address when the greeting is over. Throws
-   * a KvorumError if the peer is no node of this cluster.
+   * Reads the peer's next frame. Returns the peer's address once the handshake is complete. Throws
+   * a KvorumError if the peer is not a node of this cluster.
    */
   read(frame: Buffer): Address | undefined {
     const { secrets, mustProve } = this.#options;
     const [secret] = secrets;
     if (this.#answerer === undefined) {
       const { sender, knowsSecret } = readPreamble(frame);
-      if (secret !== undefined && !knowsSecret && mustProve) throw stranger(UNPROVEN);
+      if (secret !== undefined && !knowsSecret && mustProve) throw handshakeError(UNPROVEN);
       this.#answerer = sender;
       return secret === undefined || !knowsSecret ? sender : undefined;
     }
-    if (secret === undefined) throw stranger('it sent frames the wrong way');
+    if (secret === undefined) throw handshakeError('the peer sent frames in the wrong direction');
     const parties = { ...this.#options, caller: this.#options.own, answerer: this.#answerer };
     if (this.#nonces === undefined) {
-      if (frame.length !== NONCE_BYTES) throw stranger('its challenge has another length');
+      if (frame.length !== NONCE_BYTES)
+        throw handshakeError("the peer's challenge has the wrong length");
       const own = randomBytes(NONCE_BYTES);
       this.#nonces = Buffer.concat([frame, own]);
-      const proof = proofOf({ ...parties, by: 'caller', secret, nonces: this.#nonces });
+      const proof = computeProof({ ...parties, by: 'caller', secret, nonces: this.#nonces });
       this.#options.send(frameOf(Buffer.concat([own, proof])));
       return undefined;
     }
-    const expected = proofOf({ ...parties, by: 'answerer', secret, nonces: this.#nonces });
+    const expected = computeProof({ ...parties, by: 'answerer', secret, nonces: this.#nonces });
     if (isSame(frame, expected)) return this.#answerer;
-    throw stranger(OTHER_SECRET);
+    throw handshakeError(OTHER_SECRET);
   }
 }
 
 export interface AnswererOptions extends GreetingOptions {
-  /** Why a caller may not come in whatever it knows; undefined if it may. */
+  /**
+   * Returns the reason to reject a caller regardless of its secret, or undefined if there is none.
+   */
   readonly refusalOf: (caller: Address) => string | undefined;
 }
 
-/** The part of the node that accepted the connection. It says nothing to whom it refuses. */
+/**
+ * The handshake on the side of the node that accepted the connection. It sends nothing to a caller
+ * that it rejects.
+ */
 export class AnswererGreeting {
   readonly #options: AnswererOptions;
   #caller: Address | undefined;
@@ -105,14 +114,14 @@ export class AnswererGreeting {
     this.#options = options;
   }
 
-  /** The address that the caller says it has, which it may not have proven. */
+  /** The address that the caller claims, which may not be authenticated yet. */
   get caller(): Address | undefined {
     return this.#caller;
   }
 
   /**
-   * Reads the next frame of the caller; answers its address when the greeting is over. Throws
-   * a KvorumError if the caller is no node of this cluster.
+   * Reads the caller's next frame. Returns the caller's address once the handshake is complete.
+   * Throws a KvorumError if the caller is not a node of this cluster.
    */
   read(frame: Buffer): Address | undefined {
     const { socket, send, own, secrets, mustProve } = this.#options;
@@ -120,8 +129,8 @@ export class AnswererGreeting {
       const { sender, knowsSecret } = readPreamble(frame);
       this.#caller = sender;
       const refusal = this.#options.refusalOf(sender);
-      if (refusal !== undefined) throw stranger(refusal);
-      if (secrets.length > 0 && !knowsSecret && mustProve) throw stranger(UNPROVEN);
+      if (refusal !== undefined) throw handshakeError(refusal);
+      if (secrets.length > 0 && !knowsSecret && mustProve) throw handshakeError(UNPROVEN);
       const preamble = preambleOf(own, secrets.length > 0);
       if (secrets.length === 0 || !knowsSecret) {
         send(preamble);
@@ -135,18 +144,18 @@ export class AnswererGreeting {
     const parties = { socket, nonces, caller: this.#caller, answerer: own };
     const proof = frame.subarray(NONCE_BYTES);
     const secret = secrets.find((each) => {
-      return isSame(proof, proofOf({ ...parties, by: 'caller', secret: each }));
+      return isSame(proof, computeProof({ ...parties, by: 'caller', secret: each }));
     });
-    if (secret === undefined) throw stranger(OTHER_SECRET);
-    send(frameOf(proofOf({ ...parties, by: 'answerer', secret })));
+    if (secret === undefined) throw handshakeError(OTHER_SECRET);
+    send(frameOf(computeProof({ ...parties, by: 'answerer', secret })));
     return this.#caller;
   }
 }
 
 const UNPROVEN = 'it does not prove that it knows the cluster secret';
-const OTHER_SECRET = 'it has another cluster secret';
+const OTHER_SECRET = 'it has a different cluster secret';
 
-function stranger(why: string): KvorumError {
+function handshakeError(why: string): KvorumError {
   return new KvorumError('UNREACHABLE', why, 'See docs/operating/tls.md.');
 }
 
@@ -159,7 +168,7 @@ interface Proof {
   readonly socket: Socket;
 }
 
-function proofOf({ by, secret, nonces, caller, answerer, socket }: Proof): Buffer {
+function computeProof({ by, secret, nonces, caller, answerer, socket }: Proof): Buffer {
   const writer = new ByteWriter();
   writer.text(`kvorum ${by}`);
   writer.raw(nonces);
@@ -174,6 +183,6 @@ function channelOf(socket: Socket): Buffer {
   return socket.exportKeyingMaterial(HMAC_BYTES, 'EXPORTER-Channel-Binding', Buffer.alloc(0));
 }
 
-function isSame(given: Buffer, expected: Buffer): boolean {
-  return given.length === expected.length && timingSafeEqual(given, expected);
+function isSame(actual: Buffer, expected: Buffer): boolean {
+  return actual.length === expected.length && timingSafeEqual(actual, expected);
 }

@@ -9,17 +9,17 @@ import { PeerNames } from './peer-names.ts';
 const FIRST = [{ address: '192.0.2.1', family: 4 }];
 const SECOND = [{ address: '192.0.2.2', family: 4 }];
 
-/** A name service whose answers the test gives. */
+/** A fake DNS resolver whose responses the test controls. */
 class NameService {
-  readonly said: [event: string, fields: LogFields | undefined][] = [];
-  asked = 0;
+  readonly logged: [event: string, fields: LogFields | undefined][] = [];
+  lookups = 0;
   answer: () => Promise<readonly LookupAddress[]> = async () => FIRST;
   readonly #names: PeerNames;
 
   constructor() {
-    const say = (...line: (typeof this.said)[0]) => this.said.push(line);
+    const say = (...line: (typeof this.logged)[0]) => this.logged.push(line);
     this.#names = new PeerNames({ ...silentLog, info: say, warn: say }, () => {
-      this.asked += 1;
+      this.lookups += 1;
       return this.answer();
     });
   }
@@ -34,15 +34,15 @@ const missing = async () => {
   throw Object.assign(new Error('getaddrinfo ENOTFOUND'), { code: 'ENOTFOUND' });
 };
 
-test('a name is looked up anew for every connection', async () => {
+test('a name is resolved again for every connection', async () => {
   const service = new NameService();
   deepEqual(await service.addressesOf('n2'), FIRST);
   service.answer = async () => SECOND;
   deepEqual(await service.addressesOf('n2'), SECOND);
-  deepEqual(service.said, []);
+  deepEqual(service.logged, []);
 });
 
-test('a name without an address is told once, and found later', async () => {
+test('a failed lookup is logged once, and so is the later success', async () => {
   const service = new NameService();
   service.answer = missing;
   for (let attempt = 0; attempt < 3; attempt++) {
@@ -50,23 +50,23 @@ test('a name without an address is told once, and found later', async () => {
   }
   service.answer = async () => FIRST;
   deepEqual(await service.addressesOf('n2'), FIRST);
-  deepEqual(service.said, [
+  deepEqual(service.logged, [
     ['peer-name-not-found', { name: 'n2', why: 'ENOTFOUND', goesOnWith: undefined }],
     ['peer-name-found', { name: 'n2' }],
   ]);
 });
 
-test('without a name service the last addresses serve, and one question waits for it', async () => {
+test('while DNS is down, the last addresses are used and only one lookup runs', async () => {
   const service = new NameService();
   await service.addressesOf('n2');
   service.answer = missing;
   deepEqual(await service.addressesOf('n2'), FIRST);
-  equal(service.said[0]?.[1]?.goesOnWith, '192.0.2.1');
-  const asked = service.asked;
+  equal(service.logged[0]?.[1]?.goesOnWith, '192.0.2.1');
+  const lookups = service.lookups;
   service.answer = () => new Promise(() => undefined);
   const awake = setInterval(() => undefined, 1_000);
   const found = await Promise.all(['n2', 'n2', 'n2'].map((name) => service.addressesOf(name)));
   clearInterval(awake);
   deepEqual(found, [FIRST, FIRST, FIRST]);
-  equal(service.asked, asked + 1);
+  equal(service.lookups, lookups + 1);
 });

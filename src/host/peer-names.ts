@@ -1,17 +1,17 @@
 // Resolves the host names of peers. A name is resolved again for every connection, because
-// containers and virtual machines come back with other addresses.
+// containers and virtual machines may restart with different addresses.
 //
-// A slow or unavailable name service must not stop the cluster. So only one lookup per name runs at
-// a time, however many connections wait for it, because lookups use the same thread pool as the
-// disk. And if the answer is late or an error, the last known addresses are used. A failure is
-// logged once, until the name can be resolved again.
+// Slow or unavailable DNS must not stop the cluster. Only one lookup per name runs at a time,
+// however many connections wait for it, because lookups share the thread pool with disk I/O. If a
+// lookup is slow or fails, the last known addresses are used. A failure is logged only once until
+// the name resolves again.
 
 import { type LookupAddress, type LookupOptions, lookup } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 import type { Log } from './host.ts';
 
 /** How long to wait for a lookup if earlier addresses are known. */
-const LATE_MS = 500;
+const LOOKUP_WAIT_MS = 500;
 
 type Resolve = (name: string) => Promise<readonly LookupAddress[]>;
 
@@ -33,7 +33,7 @@ export class PeerNames {
     this.#resolve = resolve;
   }
 
-  /** For the option `lookup` of net.connect(). */
+  /** The function to pass as the `lookup` option of net.connect(). */
   readonly lookup: LookupFunction = (name, options: LookupOptions, callback) => {
     this.#addressesOf(name).then(
       (addresses) => {
@@ -51,7 +51,7 @@ export class PeerNames {
       known.lookup = undefined;
     });
     if (known.addresses.length === 0) return known.lookup;
-    return Promise.race([known.lookup, later(LATE_MS).then(() => known.addresses)]);
+    return Promise.race([known.lookup, delay(LOOKUP_WAIT_MS).then(() => known.addresses)]);
   }
 
   async #lookUp(name: string, known: KnownName): Promise<readonly LookupAddress[]> {
@@ -83,7 +83,7 @@ function resolveBySystem(name: string): Promise<readonly LookupAddress[]> {
   });
 }
 
-function later(ms: number): Promise<void> {
+function delay(ms: number): Promise<void> {
   return new Promise((resolve) => {
     setTimeout(resolve, ms).unref();
   });

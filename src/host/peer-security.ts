@@ -1,5 +1,5 @@
-// What the network between nodes knows of TLS and secrets. Without settings there is neither:
-// OPEN_PEERS. security.ts makes it from files.
+// The interface through which the peer network uses TLS and cluster secrets. OPEN_PEERS is the
+// default and has neither. security.ts implements the interface from the configured files.
 
 import type { Server, Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
@@ -7,15 +7,20 @@ import type { Address } from '../base/ids.ts';
 import type { GreetingOptions } from './peer-greeting.ts';
 
 export interface PeerSecurity {
-  /** What this node proves and wants to have proven, on a connection that begins now. */
+  /** Returns the secrets for a new connection, and whether the peer must authenticate. */
   proofs(): Pick<GreetingOptions, 'secrets' | 'mustProve'>;
-  /** Undefined if this node speaks no TLS. */
+  /**
+   * Returns the TLS options for outgoing connections, or undefined if this node does not use TLS.
+   */
   dialOptions(): ConnectionOptions | undefined;
-  /** Whether a peer that speaks no TLS is dialed without it. */
+  /** Whether this node falls back to plaintext for a peer that does not support TLS. */
   readonly mayBePlain: boolean;
-  /** Puts TLS between the connections of a server and its listener. */
+  /** Adds TLS termination between a server's incoming connections and its listener. */
   guard(server: Server): void;
-  /** Why a node may not come in with the certificate that it has or lacks; undefined if it may. */
+  /**
+   * Returns the reason to reject a peer because of its invalid or missing certificate, or undefined
+   * if the peer is accepted.
+   */
   refusalOf(socket: Socket, caller: Address): string | undefined;
 }
 

@@ -13,7 +13,7 @@ import { nodeClock } from './node-clock.ts';
 import { silentLog } from './node-log.ts';
 import { type NodeSecurity, openSecurity, type SecurityOptions } from './security.ts';
 import { tcpNetwork } from './tcp-network.ts';
-import { type Issued, placeOf, TestAuthority } from './test-certificates.ts';
+import { type Issued, TestAuthority, tlsPathOf } from './test-certificates.ts';
 
 const DAY_MS = 86_400_000;
 const LOOPBACK = '127.0.0.1:0' as Address;
@@ -50,12 +50,12 @@ function optionsOf({ issued = node, ca, secret, tls = 'required', isOpen = false
       tls === 'off'
         ? undefined
         : {
-            cert: placeOf(issued.cert),
-            key: placeOf(issued.key),
-            ca: ca === undefined ? undefined : placeOf(ca),
+            cert: tlsPathOf(issued.cert),
+            key: tlsPathOf(issued.key),
+            ca: ca === undefined ? undefined : tlsPathOf(ca),
           },
     isTlsRequired: tls === 'required',
-    secret: secret === undefined ? undefined : placeOf(secret, '--cluster-secret-file'),
+    secret: secret === undefined ? undefined : tlsPathOf(secret, '--cluster-secret-file'),
     isOpen,
   };
   return options;
@@ -67,14 +67,14 @@ async function secured(kind: Kind, log: Log = silentLog): Promise<NodeSecurity> 
   return security;
 }
 
-/** One end of a network, with what it has heard and logged. */
-class End {
+/** A network endpoint that records the frames it receives and the lines it logs. */
+class TestEndpoint {
   readonly heard = new Listener();
   readonly lines: (LogFields & { readonly event: string })[] = [];
   endpoint!: Endpoint;
 
-  static async open(kind: Kind | 'plain'): Promise<End> {
-    const end = new End();
+  static async open(kind: Kind | 'plain'): Promise<TestEndpoint> {
+    const end = new TestEndpoint();
     const write = (event: string, fields?: LogFields) => void end.lines.push({ event, ...fields });
     const log = { error: write, warn: write, info: write, debug: write };
     const security = kind === 'plain' ? undefined : await secured(kind, log);
@@ -88,15 +88,15 @@ class End {
   }
 }
 
-async function talk(from: End, to: End): Promise<void> {
+async function assertDelivery(from: TestEndpoint, to: TestEndpoint): Promise<void> {
   const before = to.heard.frames.length;
   from.endpoint.send(to.endpoint.address, Buffer.from('hello'));
   await eventually(clock, () => to.heard.frames.length > before);
   equal(String(to.heard.frames.at(-1)), 'hello');
 }
 
-/** Expects that `to` lets `from` not in, and answers why. */
-async function refusal(from: End, to: End): Promise<string> {
+/** Asserts that `to` rejects `from`, and returns the reason. */
+async function refusal(from: TestEndpoint, to: TestEndpoint): Promise<string> {
   from.endpoint.send(to.endpoint.address, Buffer.from('hello'));
   await eventually(clock, () => from.heard.lost.length > 0);
   return String((to.logged('connection-refused') ?? from.logged('peer-lost'))?.why);
@@ -108,33 +108,36 @@ networkContract('tcp network with TLS and a secret', async (body) => {
   await body({ here: network, there: network, ...addresses, clock });
 });
 
-test('a secret or mutual TLS alone will do', async () => {
+test('either a secret or mutual TLS is enough to connect', async () => {
   for (const kind of [{ secret, tls: 'off' }, { ca: authority.ca }] as const) {
-    const [a, b] = [await End.open(kind), await End.open(kind)];
-    await talk(a, b);
-    await talk(b, a);
+    const [a, b] = [await TestEndpoint.open(kind), await TestEndpoint.open(kind)];
+    await assertDelivery(a, b);
+    await assertDelivery(b, a);
   }
 });
 
-test('the same secret in a file of another encoding is the same', async () => {
-  const ours = await End.open({ secret, tls: 'off' });
+test('a secret matches regardless of the encoding of its file', async () => {
+  const ours = await TestEndpoint.open({ secret, tls: 'off' });
   for (const [name, bytes] of [
     ['utf-8 with a mark', Buffer.from(`\uFEFF${OURS}\r\n`)],
     ['utf-16', Buffer.from(`\uFEFF${OURS}\r\n`, 'utf16le')],
   ] as const) {
     const path = secretFile(name);
     writeFileSync(path, bytes);
-    const other = await End.open({ secret: path, tls: 'off' });
-    await talk(ours, other);
-    await talk(other, ours);
+    const other = await TestEndpoint.open({ secret: path, tls: 'off' });
+    await assertDelivery(ours, other);
+    await assertDelivery(other, ours);
   }
 });
 
-test('who knows no secret or another one is refused, in both directions', async () => {
-  const ours = await End.open({ secret, tls: 'off' });
-  const other = await End.open({ secret: secretFile('other', 'b'.repeat(32)), tls: 'off' });
-  const stranger = await End.open('plain');
-  equal(await refusal(other, ours), 'it has another cluster secret');
+test('a peer with a missing or different secret is rejected in both directions', async () => {
+  const ours = await TestEndpoint.open({ secret, tls: 'off' });
+  const other = await TestEndpoint.open({
+    secret: secretFile('other', 'b'.repeat(32)),
+    tls: 'off',
+  });
+  const stranger = await TestEndpoint.open('plain');
+  equal(await refusal(other, ours), 'it has a different cluster secret');
   equal(ours.logged('connection-refused')?.sender, other.endpoint.address);
   ours.lines.length = 0;
   equal(await refusal(stranger, ours), 'it does not prove that it knows the cluster secret');
@@ -143,10 +146,10 @@ test('who knows no secret or another one is refused, in both directions', async 
   equal(await refusal(ours, stranger), 'it does not prove that it knows the cluster secret');
 });
 
-test('what somebody has overheard lets nobody in', async () => {
+test('a replayed handshake is rejected', async () => {
   const [ours, friend] = [
-    await End.open({ secret, tls: 'off' }),
-    await End.open({ secret, tls: 'off' }),
+    await TestEndpoint.open({ secret, tls: 'off' }),
+    await TestEndpoint.open({ secret, tls: 'off' }),
   ];
   const overheard: Buffer[] = [];
   const relay = createServer((outside) => {
@@ -170,11 +173,11 @@ test('what somebody has overheard lets nobody in', async () => {
     'close',
   );
   equal(ours.heard.frames.length, 1);
-  equal(ours.logged('connection-refused')?.why, 'it has another cluster secret');
+  equal(ours.logged('connection-refused')?.why, 'it has a different cluster secret');
 });
 
-test('nobody can stand between two nodes that speak TLS and share a secret', async () => {
-  const [ours, friend] = [await End.open({ secret }), await End.open({ secret })];
+test('a man in the middle fails between nodes that use TLS and share a secret', async () => {
+  const [ours, friend] = [await TestEndpoint.open({ secret }), await TestEndpoint.open({ secret })];
   const middle = await secured({ secret: secretFile('third', 'c'.repeat(32)) });
   const relay = createServer((outside) => {
     const inside = tlsConnect({
@@ -191,32 +194,32 @@ test('nobody can stand between two nodes that speak TLS and share a secret', asy
   friend.endpoint.send(`127.0.0.1:${port}` as Address, Buffer.from('hello'));
   await eventually(clock, () => friend.heard.lost.length > 0);
   deepEqual(ours.heard.frames, []);
-  equal(ours.logged('connection-refused')?.why, 'it has another cluster secret');
+  equal(ours.logged('connection-refused')?.why, 'it has a different cluster secret');
 });
 
 test('a foreign, misnamed or missing certificate is refused with the reason', async () => {
   const strict = { ca: authority.ca };
-  const ours = await End.open(strict);
+  const ours = await TestEndpoint.open(strict);
   const foreign = new TestAuthority();
   closers.push(() => foreign.remove());
   const cases: readonly (readonly [Kind, RegExp])[] = [
-    [{ ...strict, issued: foreign.issue('n2') }, /no authority .* has signed/],
+    [{ ...strict, issued: foreign.issue('n2') }, /not signed by a trusted authority/],
     [
       { ...strict, issued: authority.issue('n2', { hosts: 'DNS:n2.test' }) },
       /IP: 127.0.0.1 is not/,
     ],
   ];
   for (const [kind, why] of cases) {
-    const from = await End.open(kind);
+    const from = await TestEndpoint.open(kind);
     match(await refusal(from, ours), why);
     equal(ours.logged('connection-refused')?.sender, from.endpoint.address);
     ours.lines.length = 0;
     ours.heard.lost.length = 0;
-    // The other way round the one who dials looks first.
-    match(await refusal(ours, from), /no authority|altnames|is not in/);
+    // In the other direction, the connecting node verifies the certificate first.
+    match(await refusal(ours, from), /trusted authority|altnames|is not in/);
     ours.lines.length = 0;
   }
-  match(await refusal(await End.open('plain'), ours), /does not speak TLS/);
+  match(await refusal(await TestEndpoint.open('plain'), ours), /does not speak TLS/);
   const bare = tlsConnect({ ...splitAddress(ours.endpoint.address), rejectUnauthorized: false });
   bare.on('error', () => undefined).write(preambleOf('127.0.0.1:1' as Address));
   bare.write(frameOf(Buffer.from('hello')));
@@ -225,25 +228,28 @@ test('a foreign, misnamed or missing certificate is refused with the reason', as
   deepEqual(ours.heard.frames, []);
 });
 
-test('nodes are moved over one by one: each step talks to the one before', async () => {
+test('TLS can be enabled node by node: each stage connects to the previous stage', async () => {
   const steps: readonly (Kind | 'plain')[] = [
     'plain',
     { secret, tls: 'optional', isOpen: true },
     { secret, tls: 'required' },
   ];
-  const ends = await Promise.all(steps.map((kind) => End.open(kind)));
-  const [plain, between, strict] = ends as [End, End, End];
-  const [plainToo, betweenToo] = [await End.open('plain'), await End.open(steps[1] as Kind)];
+  const ends = await Promise.all(steps.map((kind) => TestEndpoint.open(kind)));
+  const [plain, between, strict] = ends as [TestEndpoint, TestEndpoint, TestEndpoint];
+  const [plainToo, betweenToo] = [
+    await TestEndpoint.open('plain'),
+    await TestEndpoint.open(steps[1] as Kind),
+  ];
   for (const [a, b] of [
     [plain, plainToo],
     [plain, between],
     [between, betweenToo],
     [between, strict],
   ]) {
-    await talk(a as End, b as End);
-    await talk(b as End, a as End);
+    await assertDelivery(a as TestEndpoint, b as TestEndpoint);
+    await assertDelivery(b as TestEndpoint, a as TestEndpoint);
   }
-  const tlsOf = (from: End, to: End) => {
+  const tlsOf = (from: TestEndpoint, to: TestEndpoint) => {
     return from.lines.find(
       ({ peer, event }) => peer === to.endpoint.address && event === 'peer-connected',
     )?.tls;
@@ -261,11 +267,11 @@ test('a node that closes during a handshake does not dial again without TLS', as
   await once(frozen.listen(0, '127.0.0.1'), 'listening');
   closers.push(() => frozen.close());
   const { port } = frozen.address() as { readonly port: number };
-  const { endpoint } = await End.open({ tls: 'optional' });
+  const { endpoint } = await TestEndpoint.open({ tls: 'optional' });
   endpoint.send(`127.0.0.1:${port}` as Address, Buffer.from('hello'));
   await eventually(clock, () => callers.length === 1);
   await endpoint.close();
-  // Another dial of the node would arrive before the last of these.
+  // A second connection from the node would arrive before the last of these probe connections.
   for (let count = 0; count < 3; count++) {
     const socket = connect(port, '127.0.0.1');
     closers.push(() => socket.destroy());
@@ -275,7 +281,7 @@ test('a node that closes during a handshake does not dial again without TLS', as
   equal(callers.length, 4);
 });
 
-test('files that change are taken without a restart; unusable ones are not', async () => {
+test('changed files are reloaded without a restart; invalid files are ignored', async () => {
   const [cert, key] = [join(authority.folder, 'live.pem'), join(authority.folder, 'live.key')];
   const install = (from: Issued) => {
     copyFileSync(from.cert, cert);
@@ -297,7 +303,7 @@ test('files that change are taken without a restart; unusable ones are not', asy
   const first = await dial();
   deepEqual(security.warnings(), []);
   aheadMs = 360 * DAY_MS;
-  match(security.warnings()[0] ?? '', /its certificate ends on .*: renew it/);
+  match(security.warnings()[0] ?? '', /its certificate expires on .*: renew it/);
   aheadMs = 0;
   const endsMs = security.certificateEndsMs;
   install(authority.issue('renewed', { days: 2 }));
@@ -305,29 +311,32 @@ test('files that change are taken without a restart; unusable ones are not', asy
   equal((await dial()).getPeerCertificate().subject.CN, 'renewed');
   writeFileSync(cert, 'rubbish');
   await eventually(clock, () => security.warnings().length === 1);
-  match(security.warnings()[0] ?? '', /goes on with earlier files, because .*has no certificate/);
+  match(
+    security.warnings()[0] ?? '',
+    /still uses the previous files, because .*has no certificate/,
+  );
   equal((await dial()).getPeerCertificate().subject.CN, 'renewed');
   first.write('still here');
   equal(String((await once(first, 'data'))[0]), 'still here');
 });
 
-test('a secret is replaced while nodes talk: the first is proven, all are accepted', async () => {
+test('secret rotation works online: the first secret is sent, all are accepted', async () => {
   const next = 'd'.repeat(32);
-  const old = await End.open({ secret, tls: 'off' });
-  const both = await End.open({ secret: secretFile('both', OURS, next), tls: 'off' });
-  const turned = await End.open({ secret: secretFile('turned', next, OURS), tls: 'off' });
-  const last = await End.open({ secret: secretFile('last', next), tls: 'off' });
+  const old = await TestEndpoint.open({ secret, tls: 'off' });
+  const both = await TestEndpoint.open({ secret: secretFile('both', OURS, next), tls: 'off' });
+  const turned = await TestEndpoint.open({ secret: secretFile('turned', next, OURS), tls: 'off' });
+  const last = await TestEndpoint.open({ secret: secretFile('last', next), tls: 'off' });
   for (const [a, b] of [
     [old, both],
     [both, turned],
     [turned, last],
   ] as const) {
-    await talk(a, b);
-    await talk(b, a);
+    await assertDelivery(a, b);
+    await assertDelivery(b, a);
   }
 });
 
-test('a secret that could be guessed is refused', async () => {
+test('a secret that is too short is rejected', async () => {
   for (const short of ['', 'letmein']) {
     await rejects(secured({ secret: secretFile('short', short) }), { code: 'BAD_OPTION' });
   }

@@ -1,11 +1,12 @@
-// TLS and secrets of one node, from its files: what its three ports and its connections to other
-// nodes share. How nodes know each other:
+// Loads a node's TLS certificates and cluster secrets from files. They are shared by its three
+// ports and its connections to other nodes. Nodes authenticate each other in one of two ways:
 //
-//   a secret           they prove it on every connection (peer-greeting.ts)
-//   authorities alone  each has a certificate that they signed, for the address it says it has
+// - cluster secret: both nodes prove it on every connection (peer-greeting.ts)
+// - CA only: each node has a certificate signed by the CA for the address that it claims
 //
-// The secret goes first, because its proof is bound to the TLS connection: nobody can stand between
-// two nodes, whatever certificates they show. Authorities are then checked by who connects.
+// The secret takes precedence, because its proof is bound to the TLS connection: a man in the
+// middle fails whatever certificates it presents. If a CA is also configured, only the connecting
+// node verifies the certificate.
 
 import type { Server, Socket } from 'node:net';
 import {
@@ -22,35 +23,38 @@ import { utf16Form } from '../base/utf16.ts';
 import type { Clock, Log } from './host.ts';
 import { LiveFiles } from './live-files.ts';
 import type { PeerSecurity } from './peer-security.ts';
-import { addTlsDoor } from './tls-door.ts';
 import {
-  bytesOf,
   type Credentials,
-  fault,
   readCredentials,
+  readTlsFile,
   type TlsPath,
   type TlsPaths,
+  tlsFileError,
 } from './tls-files.ts';
+import { addTlsListener } from './tls-listener.ts';
 
 export interface SecurityOptions {
-  /** Undefined: the node speaks no TLS. */
+  /** Paths of the TLS files; undefined if the node does not use TLS. */
   readonly tls: TlsPaths | undefined;
   /** Whether connections without TLS are refused. */
   readonly isTlsRequired: boolean;
   /** A file with a secret that all nodes of the cluster know. */
   readonly secret: TlsPath | undefined;
-  /** Whether nodes are let in that know no secret, as long as not all nodes have it. */
+  /** Whether nodes without a secret are accepted, for use while the secret is being rolled out. */
   readonly isOpen: boolean;
 }
 
-interface Parts {
+interface Dependencies {
   readonly clock: Clock;
   readonly log: Log;
   readonly lookMs?: number;
 }
 
 /** Rejects with BAD_OPTION if one of the files cannot be used. */
-export async function openSecurity(options: SecurityOptions, parts: Parts): Promise<NodeSecurity> {
+export async function openSecurity(
+  options: SecurityOptions,
+  parts: Dependencies,
+): Promise<NodeSecurity> {
   const { tls, secret } = options;
   let security: NodeSecurity | undefined;
   const onLook = () => security?.logWarnings();
@@ -80,16 +84,19 @@ interface Files {
   readonly secrets: LiveFiles<Secrets> | undefined;
 }
 
-/** A certificate is renewed before this share of its time, or this long before its end. */
+/**
+ * A certificate should be renewed once less than SHARE_LEFT of its lifetime and less than MS_LEFT
+ * remain.
+ */
 const SHARE_LEFT = 1 / 5;
 const MS_LEFT = 14 * 86_400_000;
 
-const LETS_STRANGERS_IN =
-  'nodes without the cluster secret are let in: when all have it, leave insecure-no-auth out';
+const OPEN_CLUSTER_WARNING =
+  'nodes without the cluster secret are accepted: once all have it, remove insecure-no-auth';
 
 export class NodeSecurity implements PeerSecurity {
   readonly mayBePlain: boolean;
-  /** Connections of clients since the start: with TLS, without, and those that did not get in. */
+  /** Number of client connections since startup: with TLS, in plaintext, and rejected. */
   readonly connections = { tls: 0, plain: 0, refused: 0 };
   readonly #options: SecurityOptions;
   readonly #clock: Clock;
@@ -98,7 +105,7 @@ export class NodeSecurity implements PeerSecurity {
   #context: SecureContext | undefined;
   #warned: readonly string[] = [];
 
-  constructor(options: SecurityOptions, { clock, log }: Parts, files: Files) {
+  constructor(options: SecurityOptions, { clock, log }: Dependencies, files: Files) {
     this.#options = options;
     this.#clock = clock;
     this.#log = log;
@@ -109,23 +116,26 @@ export class NodeSecurity implements PeerSecurity {
     });
   }
 
-  /** When the certificate ends, in milliseconds since 1970; undefined without one. */
+  /**
+   * The time at which the certificate expires, in milliseconds since 1970; undefined without a
+   * certificate.
+   */
   get certificateEndsMs(): number | undefined {
     return this.#files.credentials?.content.endsMs;
   }
 
-  /** What an operator should know before it does harm. */
+  /** Returns operator warnings about certificates and secrets, such as an upcoming expiry. */
   warnings(): string[] {
     const { credentials, secrets } = this.#files;
     const faults = [credentials, secrets].flatMap((files) => files?.fault ?? []);
-    const warnings = faults.map((why) => `it goes on with earlier files, because ${why}`);
-    if (secrets !== undefined && this.#options.isOpen) warnings.push(LETS_STRANGERS_IN);
+    const warnings = faults.map((why) => `it still uses the previous files, because ${why}`);
+    if (secrets !== undefined && this.#options.isOpen) warnings.push(OPEN_CLUSTER_WARNING);
     if (credentials === undefined) return warnings;
     const { certificate, endsMs } = credentials.content;
     const leftMs = endsMs - this.#clock.wallMs();
     const lifeMs = endsMs - Date.parse(certificate.validFrom);
     if (leftMs > Math.min(MS_LEFT, lifeMs * SHARE_LEFT)) return warnings;
-    const verb = leftMs > 0 ? 'ends' : 'ended';
+    const verb = leftMs > 0 ? 'expires' : 'expired';
     return [`its certificate ${verb} on ${certificate.validTo}: renew it`, ...warnings];
   }
 
@@ -138,11 +148,14 @@ export class NodeSecurity implements PeerSecurity {
     this.#warned = warnings;
   }
 
-  /** Lets the port of Redis clients or of HTTP take TLS. `refusal` is for those without it. */
+  /**
+   * Enables TLS on the Redis or HTTP port. `refusal` is the message sent to plaintext clients if
+   * TLS is required.
+   */
   guardClients(server: Server, refusal: string, tls?: TlsOptions): void {
     const { credentials } = this.#files;
     if (credentials === undefined) return;
-    addTlsDoor(server, {
+    addTlsListener(server, {
       credentials,
       tls,
       plainRefusal: this.mayBePlain ? undefined : refusal,
@@ -159,12 +172,13 @@ export class NodeSecurity implements PeerSecurity {
   guard(server: Server): void {
     const { credentials } = this.#files;
     if (credentials === undefined) return;
-    addTlsDoor(server, {
+    addTlsListener(server, {
       credentials,
-      // refusalOf() says why a certificate is refused; OpenSSL would only hang up.
+      // Certificates are checked in refusalOf(), which reports a reason; OpenSSL would only close
+      // the connection.
       tls: {
         minVersion: 'TLSv1.3',
-        requestCert: this.#knowsByCertificate,
+        requestCert: this.#usesMutualTls,
         rejectUnauthorized: false,
       },
       plainRefusal: this.mayBePlain ? undefined : '',
@@ -186,7 +200,7 @@ export class NodeSecurity implements PeerSecurity {
   }
 
   refusalOf(socket: Socket, caller: Address): string | undefined {
-    if (!this.#knowsByCertificate || this.mayBePlain) return undefined;
+    if (!this.#usesMutualTls || this.mayBePlain) return undefined;
     if (!(socket instanceof TLSSocket)) return 'it does not speak TLS';
     const certificate = socket.getPeerCertificate();
     if (certificate.subject === undefined) return 'it has no certificate';
@@ -202,31 +216,37 @@ export class NodeSecurity implements PeerSecurity {
     this.#files.secrets?.close();
   }
 
-  get #knowsByCertificate(): boolean {
+  get #usesMutualTls(): boolean {
     return this.#options.tls?.ca !== undefined && this.#files.secrets === undefined;
   }
 }
 
 interface Secrets {
   readonly text: string;
-  /** As keys of HMACs; the first one is the one that this node proves. */
+  /** The secrets as HMAC keys. This node authenticates itself with the first key. */
   readonly all: readonly Buffer[];
 }
 
-/** What `openssl rand -hex 16` makes. Shorter ones could be guessed from an overheard proof. */
+/**
+ * Minimum length of a secret: the output of `openssl rand -hex 16`. A shorter secret could be
+ * brute-forced from a captured proof.
+ */
 const SECRET_LENGTH_MIN = 32;
 
-/** Reads the secrets, one a line: the others are accepted while the first one is replaced. */
-async function readSecrets(place: TlsPath, known?: Secrets): Promise<Secrets> {
-  const bytes = await bytesOf(place);
+/**
+ * Reads the secrets, one per line. The additional secrets are accepted so that the first secret can
+ * be rotated.
+ */
+async function readSecrets(file: TlsPath, known?: Secrets): Promise<Secrets> {
+  const bytes = await readTlsFile(file);
   const text = new TextDecoder(utf16Form(bytes)).decode(bytes);
   if (text === known?.text) return known;
   const lines = text.split('\n').map((line) => line.trim());
   const secrets = lines.filter((line) => line !== '');
-  const fix = `Make one for all nodes: openssl rand -hex 32 > ${place.path}`;
-  if (secrets.length === 0) throw fault(place, 'is empty', fix);
+  const fix = `Generate one secret for all nodes: openssl rand -hex 32 > ${file.path}`;
+  if (secrets.length === 0) throw tlsFileError(file, 'is empty', fix);
   if (secrets.some(({ length }) => length < SECRET_LENGTH_MIN)) {
-    throw fault(place, `has a secret of less than ${SECRET_LENGTH_MIN} letters`, fix);
+    throw tlsFileError(file, `contains a secret shorter than ${SECRET_LENGTH_MIN} characters`, fix);
   }
   return { text, all: secrets.map((secret) => Buffer.from(secret)) };
 }

@@ -7,9 +7,9 @@
 import { isatty } from 'node:tty';
 
 export interface StopHandler {
-  /** Called once. */
+  /** Called once, on the first signal, to stop gracefully. */
   onStop(signal: NodeJS.Signals): void;
-  /** Called when the user asks again: stop at once. */
+  /** Called on a repeated signal, to stop immediately. */
   onSecond(signal: NodeJS.Signals): void;
 }
 
@@ -17,7 +17,7 @@ export interface StopHandler {
  * Signals within this time after the first one are duplicates. Ctrl-C reaches every foreground
  * process of a terminal, and npm also forwards the signals that it receives to its children.
  */
-const ECHO_MS = 1_000;
+const DUPLICATE_WINDOW_MS = 1_000;
 
 /** Returns a function that removes the handlers; signals then have their default effect. */
 export function onStopSignals({ onStop, onSecond }: StopHandler): () => void {
@@ -30,7 +30,7 @@ export function onStopSignals({ onStop, onSecond }: StopHandler): () => void {
     if (firstMs === undefined) {
       firstMs = performance.now();
       onStop(signal);
-    } else if (performance.now() - firstMs >= ECHO_MS) onSecond(signal);
+    } else if (performance.now() - firstMs >= DUPLICATE_WINDOW_MS) onSecond(signal);
   };
   const signals = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
   for (const signal of signals) process.on(signal, handle);

@@ -27,16 +27,16 @@ networkContract('tcp network', (body) =>
   }),
 );
 
-test('an address of nobody here is a BAD_OPTION', async () => {
-  // No machine can have either, so no name service is asked: 100::/64 only discards (RFC 6666), and
-  // a label of a name has at most 63 letters.
+test('listening on a non-local address fails with BAD_OPTION', async () => {
+  // No machine can have either address, and no DNS query is sent: 100::/64 is the discard prefix
+  // (RFC 6666), and a DNS label has at most 63 characters.
   for (const address of ['[100::1]:7001', `${'x'.repeat(64)}.invalid:7001`]) {
     const opened = tcpNetwork({ log: silentLog }).open(address as Address, new Listener());
     await rejects(opened, (error) => hasCode(error, 'BAD_OPTION'));
   }
 });
 
-test('behind address translation a node says where others dial, not where it listens', () =>
+test('behind NAT a node advertises its public address, not its listen address', () =>
   withClock(async (clock) => {
     const heard = new Listener();
     const gateway = createServer((outside) => {
@@ -44,7 +44,7 @@ test('behind address translation a node says where others dial, not where it lis
       outside.on('error', () => inside.destroy()).pipe(inside);
       inside.on('error', () => outside.destroy()).pipe(outside);
     });
-    const { address, endpoint: other, heard: heardByOther } = await besideServer(gateway);
+    const { address, endpoint: other, heard: heardByOther } = await openServerAndEndpoint(gateway);
     const free = await tcpNetwork({ log: silentLog }).open(LOOPBACK, heard);
     await free.close();
     const boundPort = splitAddress(free.address).port;
@@ -66,17 +66,17 @@ test('behind address translation a node says where others dial, not where it lis
 const damaged = frameOf(Buffer.from('payload'));
 damaged[damaged.length - 1] = 0;
 
-const strangers = [
+const unknownPeers = [
   { who: 'a web browser', says: Buffer.from('GET / HTTP/1.1\r\n\r\n') },
-  { who: 'one who skips the preamble', says: frameOf(Buffer.from('hello')) },
+  { who: 'a caller without a preamble', says: frameOf(Buffer.from('hello')) },
   {
-    who: 'one whose frame is damaged',
+    who: 'a caller with a corrupt frame',
     says: Buffer.concat([preambleOf(LOOPBACK), damaged]),
   },
 ];
 
-for (const { who, says } of strangers) {
-  test(`${who} is logged and left; the others are served`, () =>
+for (const { who, says } of unknownPeers) {
+  test(`${who} is logged and disconnected; other peers are still served`, () =>
     withClock(async (clock) => {
       const warnings: [string, LogFields | undefined][] = [];
       const log = { ...silentLog, warn: (...line: (typeof warnings)[0]) => warnings.push(line) };
@@ -95,7 +95,7 @@ for (const { who, says } of strangers) {
     }));
 }
 
-test('one who announces megabytes before he says who he is is left at once', () =>
+test('a caller that announces a huge frame before its preamble is disconnected', () =>
   withClock(async () => {
     const server = await tcpNetwork({ log: silentLog }).open(LOOPBACK, new Listener());
     const socket = connect({ ...splitAddress(server.address) });
@@ -107,7 +107,7 @@ test('one who announces megabytes before he says who he is is left at once', () 
     await server.close();
   }));
 
-test('a thousand who say nothing keep no node away', () =>
+test('a thousand idle connections do not lock out a real node', () =>
   withClock(async (clock) => {
     const heard = new Listener();
     const server = await tcpNetwork({ log: silentLog }).open(LOOPBACK, heard);
@@ -125,12 +125,12 @@ test('a thousand who say nothing keep no node away', () =>
     await Promise.all([server.close(), friend.close()]);
   }));
 
-test('a service of another kind on the port of a peer is a lost peer', () =>
+test("a different service on a peer's port is reported as a lost peer", () =>
   withClock(async (clock) => {
     const service = createServer((socket) => {
       socket.on('error', () => undefined).write('220 mail.example ESMTP');
     });
-    const { address, endpoint, heard } = await besideServer(service);
+    const { address, endpoint, heard } = await openServerAndEndpoint(service);
     endpoint.send(address, Buffer.from('hello'));
     await eventually(clock, () => heard.lost.length > 0);
     deepEqual([heard.lost[0], heard.frames], [address, []]);
@@ -141,7 +141,7 @@ test('a service of another kind on the port of a peer is a lost peer', () =>
 test('a peer that reads nothing is lost when the queue is full, and memory stays bounded', () =>
   withClock(async (clock) => {
     const service = createServer({ pauseOnConnect: true });
-    const { address, endpoint, heard } = await besideServer(service);
+    const { address, endpoint, heard } = await openServerAndEndpoint(service);
     const accepted = once(service, 'connection');
     const frame = Buffer.alloc(1024 * 1024);
     endpoint.send(address, frame);
@@ -158,12 +158,16 @@ test('a peer that reads nothing is lost when the queue is full, and memory stays
     service.close();
   }));
 
-test('a peer that is frozen keeps neither connections nor memory', () =>
+test('the connections and buffers of a frozen peer are released', () =>
   withClock(async (clock) => {
     const service = createServer({ pauseOnConnect: true });
     const accepted: Socket[] = [];
     service.on('connection', (socket) => accepted.push(socket.on('error', () => undefined)));
-    const { address, endpoint: node, heard } = await besideServer(service, { quietMsMax: 20 });
+    const {
+      address,
+      endpoint: node,
+      heard,
+    } = await openServerAndEndpoint(service, { quietMsMax: 20 });
     const dialed = ['frozen', 'talking'].map((who) => {
       const socket = connect(splitAddress(node.address)).on('error', () => undefined);
       socket.write(preambleOf(who === 'frozen' ? address : LOOPBACK));
@@ -171,14 +175,14 @@ test('a peer that is frozen keeps neither connections nor memory', () =>
       return socket.resume();
     }) as [Socket, Socket];
     await eventually(clock, () => heard.frames.length === 2);
-    // More than the kernel buffers on both sides.
+    // Send more data than the kernel buffers on both sides.
     for (let n = 0; n < 32; n++) node.send(address, Buffer.alloc(1024 * 1024));
     await eventually(clock, () => node.reconnect(address, 'data', 0));
     await eventually(clock, () => {
       node.reconnect(address, 'data', 60_000);
       return dialed[0].closed;
     });
-    equal(dialed[1].closed, false, 'those of others stay');
+    equal(dialed[1].closed, false, 'other peers stay connected');
     node.send(address, Buffer.from('again'));
     await eventually(clock, () => accepted.length === 2);
     const [first, second] = accepted as [Socket, Socket];
@@ -192,14 +196,14 @@ test('a peer that is frozen keeps neither connections nor memory', () =>
     service.close();
   }));
 
-test('a peer that hangs up at once is not dialed without pause', () =>
+test('reconnects back off when a peer closes the connection immediately', () =>
   withClock(async (clock) => {
     let dials = 0;
     const service = createServer((socket) => {
       dials += 1;
       socket.destroy();
     });
-    const { address, endpoint, heard } = await besideServer(service);
+    const { address, endpoint, heard } = await openServerAndEndpoint(service);
     const startMs = clock.monotonicMs();
     while (dials < 4) {
       endpoint.send(address, Buffer.from('hello'));
@@ -213,14 +217,14 @@ test('a peer that hangs up at once is not dialed without pause', () =>
     service.close();
   }));
 
-test('a peer that calls after an outage is answered at once', () =>
+test('a peer that connects after an outage ends the back-off', () =>
   withClock(async (clock) => {
     const network = tcpNetwork({ log: silentLog });
     const [heard, heardByPeer] = [new Listener(), new Listener()];
     const node = await network.open(LOOPBACK, heard);
     const gone = await network.open(LOOPBACK, heardByPeer);
     await gone.close();
-    // Until the back-off is at its longest.
+    // Fail repeatedly until the back-off reaches its maximum.
     for (const backOffMs of [0, 50, 100, 200, 400, 800]) {
       await new Promise<void>((resolve) => clock.after(backOffMs + 5, resolve));
       const losses = heard.lost.length;
@@ -235,16 +239,16 @@ test('a peer that calls after an outage is answered at once', () =>
     await Promise.all([node.close(), peer.close()]);
   }));
 
-interface Beside {
+interface ServerAndEndpoint {
   readonly address: Address;
   readonly endpoint: Endpoint;
   readonly heard: Listener;
 }
 
-async function besideServer(
+async function openServerAndEndpoint(
   service: ReturnType<typeof createServer>,
   options: Omit<TcpOptions, 'log'> = {},
-): Promise<Beside> {
+): Promise<ServerAndEndpoint> {
   await once(service.listen(0, '127.0.0.1'), 'listening');
   const { port } = service.address() as AddressInfo;
   ok(port > 0);

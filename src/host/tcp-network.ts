@@ -1,14 +1,15 @@
-// The real network: TCP between nodes. There is one connection for each direction and lane in use,
-// so that gossip does not wait behind client traffic.
+// The production network: TCP between nodes. There is one connection for each direction and lane in
+// use, so that gossip does not wait behind client traffic.
 //
 // A node sends over connections that it opened (outgoing-connection.ts) and receives over
-// connections that it accepted, so an answer uses the connection of the answering node. The two
-// nodes need not agree which connection to keep if both open one at the same time.
+// connections that it accepted, so a response travels over the responding node's connection. Two
+// nodes that connect to each other at the same time therefore need not agree on which connection to
+// keep.
 //
-// The only allocation per frame is the view that the receiver gets. Invalid data from an unknown
-// peer is logged and closes its connection, but never ends the process. Before a peer has
-// identified itself as a node, it gets little memory, and only STRANGERS_MAX such connections are
-// kept.
+// The only allocation per frame is the view passed to the receiver. Invalid data from an unknown
+// peer is logged and closes its connection, but never crashes the process. Until a peer has
+// identified itself as a node, it gets only a small buffer, and at most UNIDENTIFIED_MAX such
+// connections are kept.
 
 import { createServer, type Server, type Socket } from 'node:net';
 import { KvorumError, messageOf } from '../base/errors.ts';
@@ -29,7 +30,7 @@ import { KEEP_ALIVE_MS, OutgoingConnection } from './outgoing-connection.ts';
 import { AnswererGreeting } from './peer-greeting.ts';
 import { PeerNames } from './peer-names.ts';
 import { OPEN_PEERS, type PeerSecurity } from './peer-security.ts';
-import { TLS_FIRST_BYTE } from './tls-door.ts';
+import { TLS_FIRST_BYTE } from './tls-listener.ts';
 
 /**
  * A node sends its preamble as soon as it is connected. A peer that takes longer than this is not a
@@ -38,23 +39,28 @@ import { TLS_FIRST_BYTE } from './tls-door.ts';
 const PREAMBLE_TIMEOUT_MS = 5000;
 
 /**
- * Most connections whose peer has not identified itself as a node. A further one closes the oldest.
+ * Maximum number of connections whose peer has not identified itself as a node. Exceeding it closes
+ * the oldest such connection.
  */
-const STRANGERS_MAX = 256;
+const UNIDENTIFIED_MAX = 256;
 
-/** See TcpOptions. */
+/** Default for TcpOptions.quietMsMax. */
 const QUIET_MS_MAX = 60_000;
 
 /**
- * Enough for two lanes from each of a thousand nodes, and as many connections that broke unnoticed.
+ * Maximum number of incoming connections: two lanes from each of a thousand nodes, plus as many
+ * half-open connections.
  */
 const CONNECTIONS_MAX = 4096;
 
 export interface TcpOptions {
   readonly log: Log;
-  /** How long a silent peer may send nothing on a connection before it is closed; one minute. */
+  /**
+   * How long an incoming connection of an unresponsive peer may be idle before it is closed.
+   * Defaults to one minute.
+   */
   readonly quietMsMax?: number;
-  /** How nodes know each other; by default they do not ask. */
+  /** How nodes authenticate each other. By default there is no authentication. */
   readonly security?: PeerSecurity;
 }
 
@@ -78,8 +84,8 @@ interface Incoming {
   /** Undefined until the peer has identified itself as a node. */
   sender: Sender | undefined;
   /**
-   * Bytes received when the connection was last checked, and the time since which there were no
-   * more.
+   * The number of bytes received as of the last check, and the time since which no more have
+   * arrived.
    */
   bytesRead: number;
   quietSinceMs: number;
@@ -95,7 +101,7 @@ class TcpEndpoint implements Endpoint {
   readonly #names: PeerNames;
   readonly #incoming = new Map<Socket, Incoming>();
   /** Connections whose peer has not identified itself yet, oldest first. */
-  readonly #strangers = new Set<Socket>();
+  readonly #unidentified = new Set<Socket>();
   readonly #outgoing: Readonly<Record<Lane, Map<Address, OutgoingConnection>>> = {
     data: new Map(),
     gossip: new Map(),
@@ -124,7 +130,7 @@ class TcpEndpoint implements Endpoint {
   }
 
   reconnect(peer: Address, lane: Lane, forMs: number): boolean {
-    this.#closeQuiet(peer);
+    this.#closeIdleConnections(peer);
     return this.#outgoing[lane].get(peer)?.reconnect(forMs) ?? false;
   }
 
@@ -153,10 +159,8 @@ class TcpEndpoint implements Endpoint {
     return connection;
   }
 
-  /**
-   * Closes the quiet connections of a peer that is frozen or has lost its end without closing it.
-   */
-  #closeQuiet(peer: Address): void {
+  /** Closes the idle incoming connections of a peer that is frozen or has left them half-open. */
+  #closeIdleConnections(peer: Address): void {
     const nowMs = performance.now();
     for (const [socket, incoming] of this.#incoming) {
       if (incoming.sender?.address !== peer) continue;
@@ -164,7 +168,7 @@ class TcpEndpoint implements Endpoint {
         incoming.bytesRead = socket.bytesRead;
         incoming.quietSinceMs = nowMs;
       } else if (nowMs - incoming.quietSinceMs >= this.#quietMsMax) {
-        this.#log.info('connection-closed', { from: peer, why: 'its peer is silent' });
+        this.#log.info('connection-closed', { from: peer, why: 'the peer is unresponsive' });
         socket.destroy();
       }
     }
@@ -190,7 +194,7 @@ class TcpEndpoint implements Endpoint {
       if (incoming.sender !== undefined) return this.#receiver.onFrame(frame, incoming.sender);
       const caller = greeting.read(frame);
       if (caller === undefined) return;
-      this.#strangers.delete(socket);
+      this.#unidentified.delete(socket);
       clearTimeout(deadline);
       incoming.sender = { address: caller, machine: machineOf(socket) };
       reader.bytesMax = FRAME_BYTES_MAX;
@@ -198,8 +202,9 @@ class TcpEndpoint implements Endpoint {
         connections.get(caller)?.endBackOff();
     }, PREAMBLE_BYTES_MAX);
     this.#incoming.set(socket, incoming);
-    this.#addStranger(socket);
-    // The timeout of the socket would start again with every byte that trickles in.
+    this.#addUnidentified(socket);
+    // Use a separate timer, because the socket's idle timeout would restart with every byte that
+    // trickles in.
     const deadline = setTimeout(() => {
       refuse(`it did not identify itself as a node in ${PREAMBLE_TIMEOUT_MS} ms`);
     }, PREAMBLE_TIMEOUT_MS).unref();
@@ -207,7 +212,7 @@ class TcpEndpoint implements Endpoint {
     socket.on('close', () => {
       clearTimeout(deadline);
       this.#incoming.delete(socket);
-      this.#strangers.delete(socket);
+      this.#unidentified.delete(socket);
     });
     socket.on('data', (chunk: Buffer) => {
       try {
@@ -220,22 +225,23 @@ class TcpEndpoint implements Endpoint {
     });
   }
 
-  #addStranger(stranger: Socket): void {
-    this.#strangers.add(stranger);
-    if (this.#strangers.size <= STRANGERS_MAX) return;
-    const [oldest] = this.#strangers;
-    this.#strangers.delete(oldest as Socket);
+  #addUnidentified(socket: Socket): void {
+    this.#unidentified.add(socket);
+    if (this.#unidentified.size <= UNIDENTIFIED_MAX) return;
+    const [oldest] = this.#unidentified;
+    this.#unidentified.delete(oldest as Socket);
     oldest?.destroy();
   }
 }
 
-/** The address without the port, which is random for each connection. */
+/** Returns the remote IP address without the port, which is random for each connection. */
 function machineOf({ remoteAddress = '' }: Socket): string {
   return remoteAddress.replace(/^::ffff:(?=\d+\.)/, '');
 }
 
 /**
- * Whether invalid bytes of the sender caused the error. A bug in the receiver must surface instead.
+ * Whether the error was caused by invalid bytes from the sender. Other errors are bugs in the
+ * receiver and must propagate.
  */
 function isSendersFault(error: unknown): boolean {
   return error instanceof KvorumError;
@@ -263,11 +269,11 @@ function listenError(address: Address, cause: unknown): KvorumError {
     }
     case 'EMFILE':
     case 'ENFILE':
-      return new KvorumError('IO_ERROR', why, 'Raise the limit of open files (ulimit -n).', cause);
+      return new KvorumError('IO_ERROR', why, 'Raise the open file limit (ulimit -n).', cause);
     default: {
       const fix =
-        'Choose an address of this machine and a port that you may open with --peer: ' +
-        '0.0.0.0:9001 listens on all addresses, whatever the list of members tells other nodes.';
+        'Set --peer to an address of this machine and a port that you may open. 0.0.0.0:9001 ' +
+        'listens on all addresses, regardless of the address in the member list.';
       return new KvorumError('BAD_OPTION', why, fix, cause);
     }
   }

@@ -1,4 +1,4 @@
-// Certificates for tests, made with the program openssl as docs/operating/tls.md shows.
+// Generates test certificates with the openssl program, as described in docs/operating/tls.md.
 
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -9,24 +9,26 @@ import type { TlsPath } from './tls-files.ts';
 const NEW_KEY = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256', '-nodes'];
 
 export interface Issued {
-  /** PEM files. */
+  /** Paths of the PEM files. */
   readonly cert: string;
   readonly key: string;
 }
 
-interface Wanted {
-  /** As openssl takes them; by default this machine: `DNS:localhost,IP:127.0.0.1`. */
+interface CertificateOptions {
+  /** Subject alternative names in openssl syntax. Defaults to `DNS:localhost,IP:127.0.0.1`. */
   readonly hosts?: string;
-  /** Until its end; less than 0 if it has ended. */
+  /** Number of days until the certificate expires; negative for an expired certificate. */
   readonly days?: number;
-  /** Whether it may sign others. */
+  /** Whether the certificate may sign other certificates. */
   readonly isAuthority?: boolean;
 }
 
-/** A folder with an authority and what it has signed. */
+/**
+ * A temporary directory with a certificate authority (CA) and the certificates that it has issued.
+ */
 export class TestAuthority {
   readonly folder: string;
-  /** The certificate of the authority. */
+  /** Path of the CA certificate. */
   readonly ca: string;
   #issued = 0;
 
@@ -37,9 +39,11 @@ export class TestAuthority {
     openssl('req', '-x509', ...NEW_KEY, '-days', '3650', '-subj', '/CN=test authority', ...files);
   }
 
-  /** `signer` is a certificate of this authority that may sign; by default the authority's own. */
-  issue(name: string, wanted: Wanted = {}, signer?: Issued): Issued {
-    const { hosts = 'DNS:localhost,IP:127.0.0.1', days = 365, isAuthority = false } = wanted;
+  /**
+   * Issues a certificate. `signer` is an intermediate CA certificate; by default the root CA signs.
+   */
+  issue(name: string, options: CertificateOptions = {}, signer?: Issued): Issued {
+    const { hosts = 'DNS:localhost,IP:127.0.0.1', days = 365, isAuthority = false } = options;
     const file = join(this.folder, `${name}-${this.#issued++}`);
     const [cert, key, request] = [`${file}.pem`, `${file}.key`, `${file}.csr`];
     const added = [
@@ -62,6 +66,6 @@ export function openssl(...args: readonly string[]): void {
   execFileSync('openssl', args, { stdio: ['ignore', 'ignore', 'pipe'] });
 }
 
-export function placeOf(path: string, from = '--tls-cert'): TlsPath {
+export function tlsPathOf(path: string, from = '--tls-cert'): TlsPath {
   return { path, from };
 }

@@ -6,7 +6,10 @@ import { governMainHeap, noteTraffic } from './heap-governor.ts';
 
 const CHUNK_BYTES = 64 * 1024;
 const CHUNKS = 6_000;
-/** Every third chunk stays for so many further chunks that it becomes old. */
+/**
+ * Every third chunk is kept alive for this many further chunks, so that it is promoted to the old
+ * generation.
+ */
 const KEPT_CHUNKS = 128;
 
 if (process.argv[2] === 'governed') governMainHeap();

@@ -1,10 +1,10 @@
-// A background job for tests, which does what its order says and reports what it saw.
+// A background job for tests. It executes a TestRequest and returns what it observed.
 
 import { getPriority } from 'node:os';
 import { KvorumError } from '../base/errors.ts';
 import type { Disk, JobPace } from './host.ts';
 
-export type TestOrder =
+export type TestRequest =
   | { readonly kind: 'echo'; readonly bytes: Uint8Array }
   | { readonly kind: 'priority' }
   /** Sets the first byte of the memory to 1. */
@@ -24,17 +24,17 @@ export type TestOrder =
   | { readonly kind: 'die' };
 
 export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise<unknown> {
-  const asked = order as TestOrder;
-  switch (asked.kind) {
+  const request = order as TestRequest;
+  switch (request.kind) {
     case 'echo':
-      return { isBuffer: Buffer.isBuffer(asked.bytes), bytes: asked.bytes };
+      return { isBuffer: Buffer.isBuffer(request.bytes), bytes: request.bytes };
     case 'priority':
       return getPriority();
     case 'mark':
-      new Uint8Array(asked.memory)[0] = 1;
+      new Uint8Array(request.memory)[0] = 1;
       return undefined;
     case 'steps':
-      return steps(disk, asked, pace);
+      return steps(disk, request, pace);
     case 'fail':
       throw new KvorumError('DISK_FULL', 'no space left for a', 'Free some.');
     case 'bug':
@@ -48,7 +48,7 @@ export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise
 
 async function steps(
   disk: Disk,
-  { file: name, steps, bytes }: TestOrder & { kind: 'steps' },
+  { file: name, steps, bytes }: TestRequest & { kind: 'steps' },
   pace: JobPace,
 ): Promise<string> {
   const file = await disk.create(name);

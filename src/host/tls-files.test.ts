@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
-import { openssl, placeOf, TestAuthority } from './test-certificates.ts';
+import { openssl, TestAuthority, tlsPathOf } from './test-certificates.ts';
 import { readCredentials } from './tls-files.ts';
 
 const authority = new TestAuthority();
@@ -11,8 +11,8 @@ after(() => authority.remove());
 const node = authority.issue('n1');
 
 function read({ cert = node.cert, key = node.key, ca = authority.ca, at = Date.now() }) {
-  const paths = { cert: placeOf(cert), key: placeOf(key, '--tls-key') };
-  return readCredentials({ ...paths, ca: placeOf(ca, '--tls-ca') }, at);
+  const paths = { cert: tlsPathOf(cert), key: tlsPathOf(key, '--tls-key') };
+  return readCredentials({ ...paths, ca: tlsPathOf(ca, '--tls-ca') }, at);
 }
 
 function fileOf(name: string, ...texts: readonly (string | Buffer)[]): string {
@@ -21,23 +21,27 @@ function fileOf(name: string, ...texts: readonly (string | Buffer)[]): string {
   return path;
 }
 
-async function refused(given: Parameters<typeof read>[0], why: RegExp, fix: RegExp) {
-  await rejects(read(given), (error) => {
+async function assertRejected(files: Parameters<typeof read>[0], why: RegExp, fix: RegExp) {
+  await rejects(read(files), (error) => {
     match((error as Error).message, why);
     match((error as KvorumError).fix, fix);
     return error instanceof KvorumError && error.code === 'BAD_OPTION';
   });
 }
 
-test('a certificate, its key and its authority are taken, and known again', async () => {
+test('a valid certificate, key and CA are loaded, and reused while unchanged', async () => {
   const credentials = await read({});
   equal(credentials.certificate.subject, 'CN=n1');
   const days = Math.round((credentials.endsMs - Date.now()) / 86_400_000);
   equal(days, 365);
-  const places = { cert: placeOf(node.cert), key: placeOf(node.key), ca: placeOf(authority.ca) };
+  const places = {
+    cert: tlsPathOf(node.cert),
+    key: tlsPathOf(node.key),
+    ca: tlsPathOf(authority.ca),
+  };
   equal(await readCredentials(places, Date.now(), credentials), credentials);
   const other = authority.issue('n1');
-  const renewed = { ...places, cert: placeOf(other.cert), key: placeOf(other.key) };
+  const renewed = { ...places, cert: tlsPathOf(other.cert), key: tlsPathOf(other.key) };
   notEqual(await readCredentials(renewed, Date.now(), credentials), credentials);
 });
 
@@ -48,37 +52,49 @@ test('one file may hold the key and the whole chain', async () => {
   const all = fileOf('all.pem', key ?? '', cert ?? '', signer ?? '');
   equal((await read({ cert: all, key: all })).certificate.subject, 'CN=n2');
   const wrong = fileOf('wrong.pem', signer ?? '', cert ?? '');
-  await refused(
+  await assertRejected(
     { cert: wrong, key: leaf.key },
-    /wrong order: that of the key is number 2/,
+    /wrong order: the key matches number 2/,
     /first/,
   );
   const unrelated = fileOf('unrelated.pem', cert ?? '', readFileSync(node.cert));
-  await refused({ cert: unrelated, key: leaf.key }, /CN=n1 has not signed CN=n2/, /cat node.pem/);
+  await assertRejected(
+    { cert: unrelated, key: leaf.key },
+    /CN=n1 did not sign CN=n2/,
+    /cat node.pem/,
+  );
 });
 
-test('what cannot be used is refused with its file, the cause and a remedy', async () => {
+test('unusable files are rejected with the path, the cause and a fix', async () => {
   const other = authority.issue('n9');
-  await refused({ key: other.key }, /--tls-key: .* does not belong to .*CN=n1/, /requested/);
+  await assertRejected({ key: other.key }, /--tls-key: .* does not belong to .*CN=n1/, /requested/);
   const old = authority.issue('old', { days: -1 });
-  await refused(old, /--tls-cert: .* has expired: CN=old ended on /, /Renew/);
-  await refused({ at: Date.now() - 86_400_000 }, /is not valid yet: CN=n1 begins on/, /clock/);
-  await refused({ cert: 'nowhere.pem' }, /cannot be read: ENOENT.* '\/.*nowhere\.pem'/, /path/);
-  await refused({ ca: fileOf('empty.pem') }, /--tls-ca: .* has no certificate/, /PEM/);
-  await refused({ cert: node.key }, /has no certificate, but a key/, /PEM/);
-  await refused({ key: node.cert }, /has no private key/, /PEM/);
+  await assertRejected(old, /--tls-cert: .* has expired: CN=old was valid until /, /Renew/);
+  await assertRejected(
+    { at: Date.now() - 86_400_000 },
+    /is not valid yet: CN=n1 is valid from/,
+    /clock/,
+  );
+  await assertRejected(
+    { cert: 'nowhere.pem' },
+    /cannot be read: ENOENT.* '\/.*nowhere\.pem'/,
+    /path/,
+  );
+  await assertRejected({ ca: fileOf('empty.pem') }, /--tls-ca: .* has no certificate/, /PEM/);
+  await assertRejected({ cert: node.key }, /has no certificate, only a key/, /PEM/);
+  await assertRejected({ key: node.cert }, /has no private key/, /PEM/);
   const [half = ''] = readFileSync(node.cert, 'latin1').split(/(?<=\n.{64}\n)/);
   const damaged = fileOf('damaged.pem', half, '-----END CERTIFICATE-----\n');
-  await refused({ cert: damaged }, /has a damaged certificate/, /whole/);
+  await assertRejected({ cert: damaged }, /has a corrupt certificate/, /complete/);
 });
 
-test('DER and encrypted keys are told how to become usable', async () => {
+test('errors for DER files and encrypted keys explain how to convert them', async () => {
   const der = join(authority.folder, 'n1.der');
   openssl('x509', '-in', node.cert, '-outform', 'der', '-out', der);
-  await refused({ cert: der }, /is no PEM file but DER/, /openssl x509 -inform der -in/);
+  await assertRejected({ cert: der }, /is DER, not PEM/, /openssl x509 -inform der -in/);
   openssl('pkey', '-in', node.key, '-outform', 'der', '-out', `${der}.key`);
-  await refused({ key: `${der}.key` }, /is no PEM file but DER/, /openssl pkey -inform der/);
+  await assertRejected({ key: `${der}.key` }, /is DER, not PEM/, /openssl pkey -inform der/);
   const encrypted = join(authority.folder, 'encrypted.key');
   openssl('pkey', '-in', node.key, '-aes256', '-passout', 'pass:x', '-out', encrypted);
-  await refused({ key: encrypted }, /has an encrypted key/, /openssl pkey -in/);
+  await assertRejected({ key: encrypted }, /has an encrypted key/, /openssl pkey -in/);
 });

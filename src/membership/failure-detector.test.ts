@@ -15,11 +15,11 @@ class Watch {
   nowMs = 0;
 
   constructor() {
-    this.detector.arrived(1, true, 0);
-    this.detector.answered(1, 0);
+    this.detector.recordHeartbeat(1, true, 0);
+    this.detector.recordResponse(1, 0);
     for (let round = 0; round < 50; round++) {
       this.pass(intervalMs);
-      this.detector.arrived(1, false, this.nowMs);
+      this.detector.recordHeartbeat(1, false, this.nowMs);
     }
   }
 
@@ -50,9 +50,9 @@ test('a member is not alive before direct contact or a new heartbeat', () => {
   const detector = new FailureDetector(2, PRESET, 0);
   detector.tick(0);
   deepEqual([detector.state(1), detector.isAlive(1)], ['unheard', false]);
-  detector.arrived(1, true, 100);
+  detector.recordHeartbeat(1, true, 100);
   equal(detector.state(1), 'unheard');
-  detector.arrived(1, false, 200);
+  detector.recordHeartbeat(1, false, 200);
   equal(detector.state(1), 'alive');
 });
 
@@ -64,7 +64,7 @@ test('a silent member is suspect, then down within 2.5 s; one message clears it'
   const untilDown = untilSuspect + watch.while('suspect');
   equal(watch.state, 'down');
   ok(untilSuspect >= 1_400 && untilDown <= 2_500, `${untilSuspect} and ${untilDown} ms`);
-  watch.detector.arrived(1, false, watch.nowMs);
+  watch.detector.recordHeartbeat(1, false, watch.nowMs);
   equal(watch.state, 'alive');
 });
 
@@ -72,43 +72,44 @@ test('a member with relayed heartbeats but no responses is down within 2.5 s', (
   const watch = new Watch();
   const fromMs = watch.nowMs;
   const relay = () => {
-    watch.detector.arrived(1, false, watch.nowMs);
-    const askedMs = watch.nowMs - PRESET.answerMs;
-    if (askedMs >= fromMs) watch.detector.failed(1, askedMs, watch.nowMs);
+    watch.detector.recordHeartbeat(1, false, watch.nowMs);
+    const sentMs = watch.nowMs - PRESET.answerMs;
+    if (sentMs >= fromMs) watch.detector.recordTimeout(1, sentMs, watch.nowMs);
   };
   const ms = watch.while('alive', relay) + watch.while('suspect', relay);
   equal(watch.state, 'down');
   ok(ms <= 2_500, `${ms} ms`);
-  watch.detector.answered(1, watch.nowMs);
+  watch.detector.recordResponse(1, watch.nowMs);
   equal(watch.state, 'alive');
 });
 
 test('after a broken connection a member is down at once, until it responds', () => {
   const watch = new Watch();
-  watch.detector.broke(1, watch.nowMs);
+  watch.detector.recordDisconnect(1, watch.nowMs);
   equal(watch.state, 'down');
-  watch.detector.arrived(1, false, watch.nowMs);
+  watch.detector.recordHeartbeat(1, false, watch.nowMs);
   equal(watch.state, 'down');
-  watch.detector.answered(1, watch.nowMs);
+  watch.detector.recordResponse(1, watch.nowMs);
   equal(watch.state, 'alive');
 });
 
 test('a member that left keeps that state until its next heartbeat', () => {
   const watch = new Watch();
-  watch.detector.left(1, watch.nowMs);
-  watch.detector.broke(1, watch.nowMs);
+  watch.detector.recordLeave(1, watch.nowMs);
+  watch.detector.recordDisconnect(1, watch.nowMs);
   watch.pass(60_000);
   deepEqual([watch.state, watch.detector.phi(1, watch.nowMs)], ['left', 0]);
-  watch.detector.arrived(1, false, watch.nowMs);
-  watch.detector.answered(1, watch.nowMs);
+  watch.detector.recordHeartbeat(1, false, watch.nowMs);
+  watch.detector.recordResponse(1, watch.nowMs);
   equal(watch.state, 'alive');
 });
 
 test('a node does not hold its own pause against other members', () => {
   const watch = new Watch();
-  const askedMs = watch.nowMs;
+  const sentMs = watch.nowMs;
   watch.nowMs += 30_000;
-  for (let i = 0; i < 20; i++) watch.detector.failed(1, askedMs, watch.nowMs + i * intervalMs);
+  for (let i = 0; i < 20; i++)
+    watch.detector.recordTimeout(1, sentMs, watch.nowMs + i * intervalMs);
   watch.detector.tick(watch.nowMs);
   equal(watch.state, 'alive');
   const ms = watch.while('alive') + watch.while('suspect');
@@ -119,16 +120,16 @@ test('a node does not hold its own pause against other members', () => {
 test('a response right after a pause does not delay failure detection', () => {
   const watch = new Watch();
   watch.nowMs += 30_000;
-  watch.detector.answered(1, watch.nowMs);
+  watch.detector.recordResponse(1, watch.nowMs);
   const ms = watch.while('alive') + watch.while('suspect');
   ok(ms <= 2_500, `${ms} ms`);
 });
 
 test('late responses make a member slow, and fast responses clear that', () => {
   const watch = new Watch();
-  for (let i = 0; i < 20; i++) watch.detector.answered(1, watch.nowMs, PRESET.slowMs * 2);
+  for (let i = 0; i < 20; i++) watch.detector.recordResponse(1, watch.nowMs, PRESET.slowMs * 2);
   ok(watch.detector.isSlow(1));
-  for (let i = 0; i < 20; i++) watch.detector.answered(1, watch.nowMs, 1);
+  for (let i = 0; i < 20; i++) watch.detector.recordResponse(1, watch.nowMs, 1);
   ok(!watch.detector.isSlow(1));
 });
 
@@ -136,9 +137,9 @@ test('timeouts make a member slow, but not down while it responds to gossip', ()
   const watch = new Watch();
   for (let round = 0; round < 40; round++) {
     watch.pass(intervalMs);
-    watch.detector.arrived(1, false, watch.nowMs);
-    watch.detector.failed(1, watch.nowMs - 3_000, watch.nowMs);
-    watch.detector.answered(1, watch.nowMs, 1);
+    watch.detector.recordHeartbeat(1, false, watch.nowMs);
+    watch.detector.recordTimeout(1, watch.nowMs - 3_000, watch.nowMs);
+    watch.detector.recordResponse(1, watch.nowMs, 1);
   }
   deepEqual([watch.detector.isSlow(1), watch.state], [true, 'alive']);
 });

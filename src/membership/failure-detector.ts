@@ -42,7 +42,7 @@ const OWN_PAUSE_MS = 1_000;
 const FORGOTTEN_ROUNDS = 8;
 
 /** Weight of a new sample in the smoothed response time. */
-const ANSWER_WEIGHT = 1 / 8;
+const RESPONSE_WEIGHT = 1 / 8;
 
 interface MemberRecord {
   state: MemberState;
@@ -50,7 +50,7 @@ interface MemberRecord {
   /** Monotonic time of the last heartbeat; undefined if the next interval must not be measured. */
   arrivedMs: number | undefined;
   /** Monotonic time of the last heartbeat or response; undefined if there was none. */
-  heardMs: number | undefined;
+  receivedMs: number | undefined;
   hasLeft: boolean;
   isBroken: boolean;
   /** Number of rounds with a failed request since the last response. */
@@ -88,7 +88,7 @@ export class FailureDetector {
         state: 'unheard',
         arrivals: new ArrivalWindow(this.#preset.intervalMs),
         arrivedMs: undefined,
-        heardMs: undefined,
+        receivedMs: undefined,
         hasLeft: false,
         isBroken: false,
         failures: 0,
@@ -100,11 +100,11 @@ export class FailureDetector {
   }
 
   state(member: number): MemberState {
-    return this.#of(member).state;
+    return this.#recordOf(member).state;
   }
 
   isAlive(member: number): boolean {
-    const { state } = this.#of(member);
+    const { state } = this.#recordOf(member);
     return state === 'alive' || state === 'suspect';
   }
 
@@ -113,7 +113,7 @@ export class FailureDetector {
    * because its first response may be in flight.
    */
   isUnknown(member: number, nowMs: number): boolean {
-    const { state, isBroken } = this.#of(member);
+    const { state, isBroken } = this.#recordOf(member);
     if (state !== 'unheard' || isBroken) return false;
     const { answerMs, pauseMs } = this.#preset;
     return nowMs - (this.#firstTickMs ?? nowMs) < pauseMs + answerMs;
@@ -121,7 +121,7 @@ export class FailureDetector {
 
   /** Returns whether a live member responds late or misses deadlines. */
   isSlow(member: number): boolean {
-    return this.#of(member).isSlow && this.isAlive(member);
+    return this.#recordOf(member).isSlow && this.isAlive(member);
   }
 
   /**
@@ -129,8 +129,8 @@ export class FailureDetector {
    * none.
    */
   silentMs(member: number, nowMs: number): number | undefined {
-    const { heardMs } = this.#of(member);
-    return heardMs === undefined ? undefined : Math.max(0, nowMs - heardMs);
+    const { receivedMs } = this.#recordOf(member);
+    return receivedMs === undefined ? undefined : Math.max(0, nowMs - receivedMs);
   }
 
   /**
@@ -138,15 +138,15 @@ export class FailureDetector {
    * responded.
    */
   answerMs(member: number): number | undefined {
-    return this.#of(member).answerMs;
+    return this.#recordOf(member).answerMs;
   }
 
   /** Returns the member's suspicion level; 0 if it was never heard from or has left. */
   phi(member: number, nowMs: number): number {
-    const record = this.#of(member);
-    if (record.heardMs === undefined || record.hasLeft) return 0;
+    const record = this.#recordOf(member);
+    if (record.receivedMs === undefined || record.hasLeft) return 0;
     const { intervalMs, pauseMs, deviationMsMin } = this.#preset;
-    const silentMs = nowMs - record.heardMs;
+    const silentMs = nowMs - record.receivedMs;
     // If each round reaches every member, longer intervals only mean that an idle cluster gossips
     // less often. That must not delay failure detection.
     const isSmall = reachesAll(this.#preset, this.#records.length);
@@ -159,59 +159,59 @@ export class FailureDetector {
    * Records a new heartbeat, received directly or through other members. The very first one does
    * not prove that the member is alive, because it may be old.
    */
-  arrived(member: number, isFirst: boolean, nowMs: number): void {
-    this.awake(nowMs);
-    const record = this.#of(member);
+  recordHeartbeat(member: number, isFirst: boolean, nowMs: number): void {
+    this.detectOwnPause(nowMs);
+    const record = this.#recordOf(member);
     record.hasLeft = false;
     if (isFirst) return;
     const { arrivedMs, state } = record;
     const isRegular = state === 'alive' || state === 'suspect';
     if (isRegular && arrivedMs !== undefined) record.arrivals.add(nowMs - arrivedMs);
     record.arrivedMs = nowMs;
-    record.heardMs = nowMs;
-    this.#judge(member, nowMs);
+    record.receivedMs = nowMs;
+    this.#updateState(member, nowMs);
   }
 
   /** Records a sign of life from a live member that is neither a heartbeat nor a response. */
-  heard(member: number, nowMs: number): void {
-    this.awake(nowMs);
-    this.#of(member).heardMs = nowMs;
+  recordActivity(member: number, nowMs: number): void {
+    this.detectOwnPause(nowMs);
+    this.#recordOf(member).receivedMs = nowMs;
   }
 
   /** Records a response, which proves that both directions work. `tookMs` is the response time. */
-  answered(member: number, nowMs: number, tookMs?: number): void {
-    this.awake(nowMs);
-    const record = this.#of(member);
-    record.heardMs = nowMs;
+  recordResponse(member: number, nowMs: number, tookMs?: number): void {
+    this.detectOwnPause(nowMs);
+    const record = this.#recordOf(member);
+    record.receivedMs = nowMs;
     record.failures = 0;
     record.isBroken = false;
     if (tookMs !== undefined) this.#measure(record, tookMs);
-    if (record.state !== 'alive') this.#judge(member, nowMs);
+    if (record.state !== 'alive') this.#updateState(member, nowMs);
   }
 
   /** Records that a request sent at `sentMs` timed out. */
-  failed(member: number, askedMs: number, nowMs: number): void {
-    this.awake(nowMs);
-    const record = this.#of(member);
-    if (askedMs < this.#wokeMs || record.heardMs === undefined) return;
+  recordTimeout(member: number, sentMs: number, nowMs: number): void {
+    this.detectOwnPause(nowMs);
+    const record = this.#recordOf(member);
+    if (sentMs < this.#wokeMs || record.receivedMs === undefined) return;
     // One cause can fail hundreds of requests, so failures count at most once in a round.
     if (nowMs - record.failedMs < this.#preset.intervalMs / 2) return;
-    this.#measure(record, nowMs - askedMs);
+    this.#measure(record, nowMs - sentMs);
     record.failures = this.#failuresOf(record, nowMs) + 1;
     record.failedMs = nowMs;
-    this.#judge(member, nowMs);
+    this.#updateState(member, nowMs);
   }
 
   /** Records that the connection broke or could not be opened. */
-  broke(member: number, nowMs: number): void {
-    this.awake(nowMs);
-    this.#of(member).isBroken = true;
-    this.#judge(member, nowMs);
+  recordDisconnect(member: number, nowMs: number): void {
+    this.detectOwnPause(nowMs);
+    this.#recordOf(member).isBroken = true;
+    this.#updateState(member, nowMs);
   }
 
-  left(member: number, nowMs: number): void {
-    this.#of(member).hasLeft = true;
-    this.#judge(member, nowMs);
+  recordLeave(member: number, nowMs: number): void {
+    this.#recordOf(member).hasLeft = true;
+    this.#updateState(member, nowMs);
   }
 
   /**
@@ -219,53 +219,53 @@ export class FailureDetector {
    */
   tick(nowMs: number): void {
     this.#firstTickMs ??= nowMs;
-    this.awake(nowMs);
-    for (let member = 0; member < this.#records.length; member++) this.#judge(member, nowMs);
+    this.detectOwnPause(nowMs);
+    for (let member = 0; member < this.#records.length; member++) this.#updateState(member, nowMs);
   }
 
   /** Detects a pause of this process, and shifts all recorded times by its length. */
-  awake(nowMs: number): void {
+  detectOwnPause(nowMs: number): void {
     const pausedMs = nowMs - this.#awakeMs;
     this.#awakeMs = nowMs;
     if (pausedMs < OWN_PAUSE_MS) return;
     this.#wokeMs = nowMs;
     for (const record of this.#records) {
-      if (record.heardMs !== undefined) record.heardMs += pausedMs;
+      if (record.receivedMs !== undefined) record.receivedMs += pausedMs;
       record.failedMs += pausedMs;
       record.arrivedMs = undefined;
     }
   }
 
-  #of(member: number): MemberRecord {
+  #recordOf(member: number): MemberRecord {
     return this.#records[member] as MemberRecord;
   }
 
   #failuresOf({ failures, failedMs }: MemberRecord, nowMs: number): number {
-    const isOver = nowMs - failedMs > FORGOTTEN_ROUNDS * this.#preset.intervalMs;
-    return isOver && failures < DOWN_PHI ? 0 : failures;
+    const isExpired = nowMs - failedMs > FORGOTTEN_ROUNDS * this.#preset.intervalMs;
+    return isExpired && failures < DOWN_PHI ? 0 : failures;
   }
 
   #measure(record: MemberRecord, tookMs: number): void {
     // The sample is capped, so that a member becomes slow after about six late responses, not after
     // a single one.
     const boundedMs = Math.min(tookMs, 2 * this.#preset.slowMs);
-    const usualMs = record.answerMs ?? 0;
-    record.answerMs = usualMs + (boundedMs - usualMs) * ANSWER_WEIGHT;
+    const smoothedMs = record.answerMs ?? 0;
+    record.answerMs = smoothedMs + (boundedMs - smoothedMs) * RESPONSE_WEIGHT;
     const limitMs = record.isSlow ? this.#preset.slowMs / 2 : this.#preset.slowMs;
     record.isSlow = record.answerMs > limitMs;
   }
 
-  #judge(member: number, nowMs: number): void {
-    const record = this.#of(member);
+  #updateState(member: number, nowMs: number): void {
+    const record = this.#recordOf(member);
     const state = this.#stateOf(member, nowMs);
     if (state === 'down' && record.state !== 'down') this.downs += 1;
     record.state = state;
   }
 
   #stateOf(member: number, nowMs: number): MemberState {
-    const { hasLeft, heardMs, isBroken } = this.#of(member);
+    const { hasLeft, receivedMs, isBroken } = this.#recordOf(member);
     if (hasLeft) return 'left';
-    if (heardMs === undefined) return 'unheard';
+    if (receivedMs === undefined) return 'unheard';
     const phi = this.phi(member, nowMs);
     if (isBroken || phi >= DOWN_PHI) return 'down';
     return phi >= SUSPECT_PHI ? 'suspect' : 'alive';
@@ -317,9 +317,12 @@ export class ArrivalWindow {
     this.#variance = (1 - this.#weight) * (this.#variance + this.#weight * beyondMs * beyondMs);
   }
 
-  /** 0 while the silence is shorter than the mean interval plus `forgivenMs`. */
-  phi(silentMs: number, forgivenMs: number, deviationMsMin: number): number {
-    const beyondMs = silentMs - this.#meanMs - forgivenMs;
+  /**
+   * Returns phi for a silence. It is 0 while the silence is shorter than the mean interval plus
+   * `toleratedMs`.
+   */
+  phi(silentMs: number, toleratedMs: number, deviationMsMin: number): number {
+    const beyondMs = silentMs - this.#meanMs - toleratedMs;
     if (beyondMs <= 0) return 0;
     const y = beyondMs / Math.max(this.deviationMs, deviationMsMin);
     const exponent = y * (1.5976 + 0.070566 * y * y);

@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
-import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import {
   type GossipMessage,
@@ -23,7 +23,7 @@ const N7: Heartbeat = {
   epoch: 3,
   load: { ...IDLE, isDiskFull: true, freePercent: 4, lateMs: 2, requestsPerSecond: 200 },
 };
-const STRAIN = {
+const LOAD_EXTENSION = {
   busyPercent: 83,
   dataPercent: 40,
   refusedPerSecond: 150,
@@ -51,7 +51,7 @@ const load = fc.record(
   },
   plain,
 );
-const strain = fc.record(
+const loadExtension = fc.record(
   {
     busyPercent: fc.nat(100),
     dataPercent: fc.nat(100),
@@ -62,9 +62,9 @@ const strain = fc.record(
   plain,
 );
 const heartbeat = fc
-  .tuple(stamp, fc.nat(), load, fc.option(strain, { nil: undefined }))
-  .map(([stamped, epoch, carried, strained]): Heartbeat => {
-    return { ...stamped, epoch, load: { ...IDLE, ...carried, ...strained } };
+  .tuple(stamp, fc.nat(), load, fc.option(loadExtension, { nil: undefined }))
+  .map(([stamped, epoch, carried, extended]): Heartbeat => {
+    return { ...stamped, epoch, load: { ...IDLE, ...carried, ...extended } };
   });
 const message: fc.Arbitrary<GossipMessage> = fc.oneof(
   fc.record(
@@ -86,7 +86,7 @@ const message: fc.Arbitrary<GossipMessage> = fc.oneof(
   fc.record({ kind: fc.constant('closing' as const), heartbeats: fc.array(heartbeat) }, plain),
 );
 
-function written(each: GossipMessage): Buffer {
+function encode(each: GossipMessage): Buffer {
   const w = new ByteWriter();
   writeGossip(w, each);
   return w.copy();
@@ -101,7 +101,7 @@ function read(bytes: Buffer): GossipMessage {
 
 test('messages are equal after decoding, and no longer than computed', () => {
   const property = fc.property(message, (each) => {
-    const bytes = written(each);
+    const bytes = encode(each);
     deepEqual(read(bytes), each);
     ok(bytes.length <= messageBytes(each), `${bytes.length} of ${messageBytes(each)}`);
   });
@@ -111,21 +111,21 @@ test('messages are equal after decoding, and no longer than computed', () => {
 test('gossip encodes as in docs/internals/wire-protocol.md', () => {
   const { member, generation, version, hasLeft } = N7;
   const stamps = [{ member, generation, version, hasLeft }];
-  const hex = (each: GossipMessage) => written(each).toString('hex');
+  const hex = (each: GossipMessage) => encode(each).toString('hex');
   equal(hex({ kind: 'digest', sentMs: 5, stamps }), '010501' + '07c0843dd804');
   equal(hex({ kind: 'answer', heartbeats: [], wanted: stamps }), '020001' + '07c0843dd804');
   equal(hex({ kind: 'closing', heartbeats: [N7] }), '0301' + '07c0843dd804' + '03010402c801');
-  const strained = { ...N7, load: { ...N7.load, ...STRAIN } };
+  const extended = { ...N7, load: { ...N7.load, ...LOAD_EXTENSION } };
   equal(
-    hex({ kind: 'closing', heartbeats: [strained] }),
+    hex({ kind: 'closing', heartbeats: [extended] }),
     '0302' + '07c0843dd804' + '03010402c801' + '878080010000' + '000153289601',
   );
 });
 
 test("the first release reads a load extension as an unknown member's heartbeat", () => {
-  const bytes = written({ kind: 'closing', heartbeats: [N7, { ...N7, member: 9 }] });
-  const strained = { ...N7, load: { ...N7.load, ...STRAIN } };
-  const longer = written({ kind: 'closing', heartbeats: [strained, { ...N7, member: 9 }] });
+  const bytes = encode({ kind: 'closing', heartbeats: [N7, { ...N7, member: 9 }] });
+  const extended = { ...N7, load: { ...N7.load, ...LOAD_EXTENSION } };
+  const longer = encode({ kind: 'closing', heartbeats: [extended, { ...N7, member: 9 }] });
   deepEqual(firstReleaseMembers(bytes), [7, 9]);
   deepEqual(firstReleaseMembers(longer), [7, 2 ** 21 + 7, 9]);
 });
@@ -150,9 +150,9 @@ function firstReleaseMembers(bytes: Buffer): number[] {
 }
 
 test('mutated gossip is decoded or refused with BAD_BYTES', () => {
-  const samples = fc.sample(message, { numRuns: 20, seed: 1 }).map(written);
+  const samples = fc.sample(message, { numRuns: 20, seed: 1 }).map(encode);
   const property = fc.property(mutants(samples), (bytes) => {
-    answerOf(() => read(bytes), ['BAD_BYTES']);
+    readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(5_000));
 });

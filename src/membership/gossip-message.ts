@@ -101,7 +101,7 @@ export interface Load {
   readonly hints: number;
 }
 
-const NO_STRAIN = {
+const NO_LOAD_EXTENSION = {
   busyPercent: undefined,
   dataPercent: 0,
   refusedPerSecond: 0,
@@ -114,14 +114,14 @@ export const IDLE: Load = {
   freePercent: 255,
   lateMs: 0,
   requestsPerSecond: 0,
-  ...NO_STRAIN,
+  ...NO_LOAD_EXTENSION,
 };
 
 const KINDS = ['digest', 'answer', 'closing'] as const;
 const DISK_FULL = 1;
 const REBUILDING = 1;
 /** Offset added to a member's node number to mark its load extension. */
-const STRAIN = 2 ** 21;
+const EXTENSION_OFFSET = 2 ** 21;
 /**
  * Maximum generation: milliseconds up to the year 10889. A refuted generation plus one can still be
  * encoded.
@@ -159,7 +159,7 @@ export function readGossip(r: ByteReader): GossipMessage {
     case 'closing':
       return { kind, heartbeats: readHeartbeats(r) };
     default:
-      throw badBytes(`there is no kind of gossip ${number}`);
+      throw badBytes(`unknown gossip message kind ${number}`);
   }
 }
 
@@ -170,14 +170,14 @@ export function stampBytes({ member, generation, version }: Stamp): number {
 export function heartbeatBytes(heartbeat: Heartbeat): number {
   const { epoch, load } = heartbeat;
   const loadBytes = 2 + varintBytes(load.lateMs) + varintBytes(load.requestsPerSecond);
-  return stampBytes(heartbeat) + varintBytes(epoch) + loadBytes + strainBytes(heartbeat);
+  return stampBytes(heartbeat) + varintBytes(epoch) + loadBytes + extensionBytes(heartbeat);
 }
 
-function strainBytes({ member, load }: Heartbeat): number {
+function extensionBytes({ member, load }: Heartbeat): number {
   if (load.busyPercent === undefined) return 0;
   const { dataPercent, refusedPerSecond, hints } = load;
   const figures = varintBytes(dataPercent) + varintBytes(refusedPerSecond) + varintBytes(hints);
-  return varintBytes(STRAIN + member) + 4 + figures;
+  return varintBytes(EXTENSION_OFFSET + member) + 4 + figures;
 }
 
 export function messageBytes(message: GossipMessage): number {
@@ -208,8 +208,8 @@ function writeStamp(w: ByteWriter, { member, generation, version, hasLeft }: Sta
 }
 
 function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void {
-  const strains = heartbeats.filter(({ load }) => load.busyPercent !== undefined);
-  w.varint(heartbeats.length + strains.length);
+  const extended = heartbeats.filter(({ load }) => load.busyPercent !== undefined);
+  w.varint(heartbeats.length + extended.length);
   for (const heartbeat of heartbeats) {
     const { epoch, load } = heartbeat;
     writeStamp(w, heartbeat);
@@ -218,12 +218,12 @@ function writeHeartbeats(w: ByteWriter, heartbeats: readonly Heartbeat[]): void 
     w.u8(load.freePercent);
     w.varint(load.lateMs);
     w.varint(load.requestsPerSecond);
-    if (load.busyPercent !== undefined) writeStrain(w, heartbeat);
+    if (load.busyPercent !== undefined) writeExtension(w, heartbeat);
   }
 }
 
-function writeStrain(w: ByteWriter, { member, load }: Heartbeat): void {
-  writeStamp(w, { member: STRAIN + member, generation: 0, version: 0, hasLeft: false });
+function writeExtension(w: ByteWriter, { member, load }: Heartbeat): void {
+  writeStamp(w, { member: EXTENSION_OFFSET + member, generation: 0, version: 0, hasLeft: false });
   w.varint(load.hints);
   w.u8(load.isRebuilding ? REBUILDING : 0);
   w.u8(load.busyPercent ?? 0);
@@ -250,15 +250,18 @@ function readHeartbeats(r: ByteReader): Heartbeat[] {
   const heartbeats: Heartbeat[] = [];
   for (const each of readAll(r, readHeartbeat)) {
     const last = heartbeats.at(-1);
-    if (each.member < STRAIN) heartbeats.push(each);
-    else if (last?.member === each.member - STRAIN) {
-      heartbeats[heartbeats.length - 1] = { ...last, load: { ...last.load, ...strainIn(each) } };
+    if (each.member < EXTENSION_OFFSET) heartbeats.push(each);
+    else if (last?.member === each.member - EXTENSION_OFFSET) {
+      heartbeats[heartbeats.length - 1] = {
+        ...last,
+        load: { ...last.load, ...decodeExtension(each) },
+      };
     }
   }
   return heartbeats;
 }
 
-function strainIn({ epoch, load }: Heartbeat): Partial<Load> {
+function decodeExtension({ epoch, load }: Heartbeat): Partial<Load> {
   return {
     busyPercent: load.freePercent,
     dataPercent: load.lateMs,
@@ -273,10 +276,10 @@ function readHeartbeat(r: ByteReader): Heartbeat {
   const epoch = r.varint();
   const flags = r.u8();
   const freePercent = r.u8();
-  if (flags > DISK_FULL) throw badBytes(`there are no flags ${flags} of a heartbeat`);
+  if (flags > DISK_FULL) throw badBytes(`invalid heartbeat flags ${flags}`);
   const isDiskFull = flags === DISK_FULL;
   const [lateMs, requestsPerSecond] = [r.varint(), r.varint()];
-  const load = { isDiskFull, freePercent, lateMs, requestsPerSecond, ...NO_STRAIN };
+  const load = { isDiskFull, freePercent, lateMs, requestsPerSecond, ...NO_LOAD_EXTENSION };
   return { ...stamp, epoch, load };
 }
 

@@ -17,11 +17,11 @@ const LAN = GOSSIP_PRESETS.lan;
 
 function netOf(seed: number, options: Partial<GossipNetOptions> = {}): GossipNet {
   let state = seed;
-  const dice = (below: number) => {
+  const rng = (below: number) => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
     return Math.floor((state / 2 ** 32) * below);
   };
-  return new GossipNet({ nodes: 5, preset: LAN, dice, ...options });
+  return new GossipNet({ nodes: 5, preset: LAN, rng: rng, ...options });
 }
 
 /** Returns the state of `member` according to each running node. */
@@ -31,16 +31,16 @@ function verdictsOn(net: GossipNet, member: number): (string | undefined)[] {
   });
 }
 
-function allSay(net: GossipNet, member: number, state: string): () => boolean {
+function allReport(net: GossipNet, member: number, state: string): () => boolean {
   return () => verdictsOn(net, member).every((each) => each === state);
 }
 
 function allAlive(net: GossipNet): () => boolean {
-  return () => net.nodes.every((_, member) => allSay(net, member, 'alive')());
+  return () => net.nodes.every((_, member) => allReport(net, member, 'alive')());
 }
 
 test('all nodes discover each other despite lost, duplicated and reordered messages', () => {
-  const weather = fc.record(
+  const conditions = fc.record(
     {
       nodes: fc.integer({ min: 2, max: 12 }),
       lossRate: fc.double({ min: 0, max: 0.3, noNaN: true }),
@@ -49,16 +49,16 @@ test('all nodes discover each other despite lost, duplicated and reordered messa
     },
     { noNullPrototype: true },
   );
-  const property = fc.property(fc.nat(), weather, (seed, options) => {
+  const property = fc.property(fc.nat(), conditions, (seed, options) => {
     const net = netOf(seed, options);
-    ok(net.until(allAlive(net), 20_000) < 20_000, 'everybody is alive to everybody');
+    ok(net.until(allAlive(net), 20_000) < 20_000, 'every node sees every node as alive');
     const versions = net.nodes.map((node, index) => node?.heartbeat(index).version ?? 0);
     const isSpread = () => {
       return versions.every((version, member) => {
         return net.nodes.every((node) => (node?.heartbeat(member).version ?? 0) >= version);
       });
     };
-    ok(net.until(isSpread, 30_000) < 30_000, 'what each had said is known to all');
+    ok(net.until(isSpread, 30_000) < 30_000, 'every heartbeat has reached all nodes');
   });
   fc.assert(property, { numRuns: 30 });
 });
@@ -67,7 +67,7 @@ test('all nodes mark a silent node down within 2.5 s, and alive when it returns'
   const net = netOf(1);
   net.run(10_000);
   net.silence(2);
-  ok(net.until(allSay(net, 2, 'down'), 9_000) <= 2_500);
+  ok(net.until(allReport(net, 2, 'down'), 9_000) <= 2_500);
   net.start(2, 2);
   ok(net.until(allAlive(net), 9_000) < 1_000);
 });
@@ -83,7 +83,7 @@ test('a small idle cluster gossips less, and detects a silent node as quickly', 
     ok((idleBytes as number) < 0.6 * (busyBytes as number), `${idleBytes} and ${busyBytes} bytes`);
     for (const net of [idle, busy]) {
       net.silence(1);
-      ok(net.until(allSay(net, 1, 'down'), 9_000) <= 2_500);
+      ok(net.until(allReport(net, 1, 'down'), 9_000) <= 2_500);
       net.start(1, 2);
       ok(net.until(allAlive(net), 9_000) < 1_000);
     }
@@ -94,8 +94,8 @@ test('all nodes learn that a node has left, and it keeps that state', () => {
   const net = netOf(2, { nodes: 8, lossRate: 0.1 });
   net.run(10_000);
   net.leave(3);
-  ok(net.until(allSay(net, 3, 'left'), 5_000) < 5_000);
-  net.run(60_000, () => ok(allSay(net, 3, 'left')()));
+  ok(net.until(allReport(net, 3, 'left'), 5_000) < 5_000);
+  net.run(60_000, () => ok(allReport(net, 3, 'left')()));
   net.start(3, 2);
   ok(net.until(allAlive(net), 9_000) < 9_000);
 });
@@ -134,10 +134,10 @@ test('no message exceeds its maximum size, however many members there are', () =
   equal(sent.length, LAN.fanOut);
   for (const { message } of sent) {
     ok(messageBytes(message) <= 200);
-    const replies = net.nodes[1]?.hear(0, 1, message, net.nowMs) ?? [];
+    const replies = net.nodes[1]?.receive(0, 1, message, net.nowMs) ?? [];
     for (const reply of replies) ok(messageBytes(reply.message) <= 200);
   }
-  ok(net.until(allAlive(net), 30_000) < 30_000, 'and still all hear of all');
+  ok(net.until(allAlive(net), 30_000) < 30_000, 'all nodes still see each other');
 });
 
 test('a single node sends no gossip', () => {
@@ -152,7 +152,12 @@ function tableOf(self: number, generation = 1, messageBytesMax = 10_000): Member
   return new MemberTable({ members: MEMBERS, self, generation, epoch: 1, messageBytesMax });
 }
 
-function said(member: number, generation: number, version: number, hasLeft = false): Heartbeat {
+function heartbeatOf(
+  member: number,
+  generation: number,
+  version: number,
+  hasLeft = false,
+): Heartbeat {
   return { member, generation, version, hasLeft, epoch: 1, load: IDLE };
 }
 
@@ -171,24 +176,24 @@ const heartbeats = fc.array(
 );
 
 test('tables agree whatever the order and repetition of heartbeats', () => {
-  const property = fc.property(heartbeats, fc.infiniteStream(fc.nat()), (words, dice) => {
+  const property = fc.property(heartbeats, fc.infiniteStream(fc.nat()), (received, rng) => {
     const [one, other] = [tableOf(0), tableOf(0)];
-    for (const word of words) one.merge(word);
-    const doubled = [...words, ...words].sort(() => (dice.next().value % 3) - 1);
-    for (const word of doubled) other.merge(word);
+    for (const heartbeat of received) one.merge(heartbeat);
+    const doubled = [...received, ...received].sort(() => (rng.next().value % 3) - 1);
+    for (const heartbeat of doubled) other.merge(heartbeat);
     for (const index of MEMBERS.keys()) deepEqual(other.of(index), one.of(index));
   });
   fc.assert(property);
 });
 
 test('a member that left stays so until it starts again', () => {
-  const property = fc.property(heartbeats, fc.nat(9), (words, version) => {
+  const property = fc.property(heartbeats, fc.nat(9), (received, version) => {
     const table = tableOf(0);
-    table.merge(said(12, 3, version, true));
-    for (const word of words) table.merge(word);
+    table.merge(heartbeatOf(12, 3, version, true));
+    for (const heartbeat of received) table.merge(heartbeat);
     ok(table.of(1).hasLeft);
-    equal(table.merge(said(12, 3, version + 100)), undefined);
-    equal(table.merge(said(12, 4, 0)), 1);
+    equal(table.merge(heartbeatOf(12, 3, version + 100)), undefined);
+    equal(table.merge(heartbeatOf(12, 4, 0)), 1);
     ok(!table.of(1).hasLeft);
   });
   fc.assert(property);
@@ -196,40 +201,45 @@ test('a member that left stays so until it starts again', () => {
 
 test('a node refutes a newer heartbeat of itself with a higher generation', () => {
   for (const rumour of [
-    said(11, 1, 9),
-    said(11, 1, 0, true),
-    said(11, 8, 2),
-    said(11, 8, 2, true),
+    heartbeatOf(11, 1, 9),
+    heartbeatOf(11, 1, 0, true),
+    heartbeatOf(11, 8, 2),
+    heartbeatOf(11, 8, 2, true),
   ]) {
     const table = tableOf(0);
     equal(table.merge(rumour), undefined);
-    ok(isLater(table.of(0), rumour), 'what it says is later than the rumour');
+    ok(isLater(table.of(0), rumour), 'its own heartbeat is later than the rumour');
     ok(!table.of(0).hasLeft);
   }
   const table = tableOf(0);
-  table.compare([said(11, 5, 5)]);
-  ok(isLater(table.of(0), said(11, 5, 5)), 'a digest is a rumour too');
+  table.compare([heartbeatOf(11, 5, 5)]);
+  ok(isLater(table.of(0), heartbeatOf(11, 5, 5)), 'a digest is a rumour too');
 });
 
 test('heartbeats of unknown nodes are ignored', () => {
   const table = tableOf(0);
-  equal(table.merge(said(99, 1, 1)), undefined);
-  deepEqual(table.compare([said(99, 1, 1)]), { heartbeats: [], wanted: [] });
+  equal(table.merge(heartbeatOf(99, 1, 1)), undefined);
+  deepEqual(table.compare([heartbeatOf(99, 1, 1)]), { heartbeats: [], wanted: [] });
 });
 
 test('if not all heartbeats fit, the most outdated go first', () => {
-  const fresh = said(12, 1, 9);
+  const fresh = heartbeatOf(12, 1, 9);
   const table = tableOf(0, 1, 20 + 2 * heartbeatBytes(fresh) + 1);
-  for (const word of [fresh, said(13, 1, 7), said(14, 2, 1)]) table.merge(word);
-  const { heartbeats: told } = table.compare([said(12, 1, 3), said(13, 1, 6), said(14, 1, 8)]);
+  for (const heartbeat of [fresh, heartbeatOf(13, 1, 7), heartbeatOf(14, 2, 1)])
+    table.merge(heartbeat);
+  const { heartbeats: selected } = table.compare([
+    heartbeatOf(12, 1, 3),
+    heartbeatOf(13, 1, 6),
+    heartbeatOf(14, 1, 8),
+  ]);
   deepEqual(
-    told.map(({ member }) => member),
+    selected.map(({ member }) => member),
     [14, 12],
   );
 });
 
 test('digests that are too small for all members cover each of them in turn', () => {
-  const own = said(11, 1, 0);
+  const own = heartbeatOf(11, 1, 0);
   const table = tableOf(0, 1, 20 + 2 * stampBytes(own));
   const digests = [1, 2, 3, 4].map(() => table.digest().map(({ member }) => member));
   deepEqual(digests, [

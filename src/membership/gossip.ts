@@ -56,13 +56,13 @@ export interface GossipOptions {
   readonly epoch: number;
   readonly preset: GossipPreset;
   /** Returns a random integer from 0 to `below` - 1. */
-  readonly dice: (below: number) => number;
+  readonly rng: (below: number) => number;
   readonly nowMs: number;
   /** Extra stamps that are added to every digest and do not represent members. */
   readonly beside?: readonly Stamp[];
 }
 
-export interface Moment {
+export interface ClockReading {
   /** Monotonic clock. */
   readonly nowMs: number;
   /** Wall clock of this machine, in ms since 1970. */
@@ -76,9 +76,9 @@ export interface Outgoing {
   readonly message: GossipMessage;
 }
 
-interface OpenExchange {
+interface PendingExchange {
   readonly to: number;
-  readonly askedMs: number;
+  readonly startedMs: number;
 }
 
 export class Gossip {
@@ -93,7 +93,7 @@ export class Gossip {
   readonly #table: MemberTable;
   readonly #options: GossipOptions;
   /** Exchanges started by this node that are awaiting a response, oldest first. */
-  readonly #open = new Map<number, OpenExchange>();
+  readonly #pendingExchanges = new Map<number, PendingExchange>();
   #lastExchange: number;
   #nextRoundMs: number;
   #exchangesLost = 0;
@@ -103,7 +103,7 @@ export class Gossip {
     this.#options = options;
     this.detector = new FailureDetector(members.length, preset, nowMs);
     this.#table = new MemberTable({ ...options, messageBytesMax: preset.messageBytesMax });
-    this.#lastExchange = options.dice(2 ** 32);
+    this.#lastExchange = options.rng(2 ** 32);
     this.#nextRoundMs = nowMs;
   }
 
@@ -119,8 +119,8 @@ export class Gossip {
   }
 
   /** Announces, from the next heartbeat on, that this node has applied the topology `epoch`. */
-  took(epoch: number): void {
-    this.#table.took(epoch);
+  setEpoch(epoch: number): void {
+    this.#table.setEpoch(epoch);
   }
 
   /** Returns the latest heartbeat of `member`. Its generation is 0 if none has been received. */
@@ -132,7 +132,7 @@ export class Gossip {
    * Updates the failure detector and starts a round if one is due. `load` is called only for a new
    * round.
    */
-  tick({ nowMs, wallMs }: Moment, load: () => Load): Outgoing[] {
+  tick({ nowMs, wallMs }: ClockReading, load: () => Load): Outgoing[] {
     this.#expire(nowMs);
     this.detector.tick(nowMs);
     if (nowMs < this.#nextRoundMs && !this.#isEager(nowMs)) return [];
@@ -146,19 +146,19 @@ export class Gossip {
    * Returns the milliseconds until the next tick(). Idle nodes align their ticks to the wall clock,
    * so that each wakes up only once for its own round and the rounds of the others.
    */
-  nextTickMs({ nowMs, wallMs }: Moment): number {
+  nextTickMs({ nowMs, wallMs }: ClockReading): number {
     if (!this.#isCalm(nowMs)) return GOSSIP_TICK_MS;
     return Math.max(CALM_TICK_MS - (wallMs % CALM_TICK_MS), CALM_TICK_MS - GOSSIP_TICK_MS);
   }
 
   /** Processes a message from `from` and returns the messages to send in reply. */
-  hear(from: number, exchange: number, message: GossipMessage, nowMs: number): Outgoing[] {
+  receive(from: number, exchange: number, message: GossipMessage, nowMs: number): Outgoing[] {
     if (message.kind === 'digest') {
       const isUsual = this.#isSmall && !this.isAwaited && this.#isUnsuspicious(from, nowMs);
       // The first stamp is the sender's.
       const [sender] = message.stamps;
       if (isUsual && sender !== undefined && isLater(sender, this.heartbeat(from))) {
-        this.detector.heard(from, nowMs);
+        this.detector.recordActivity(from, nowMs);
       }
       // A suspected member is asked for any newer heartbeat, because its closing message clears the
       // suspicion.
@@ -166,12 +166,12 @@ export class Gossip {
       return [{ to: from, exchange, message: { kind: 'answer', ...compared } }];
     }
     for (const heartbeat of message.heartbeats) this.#merge(heartbeat, nowMs);
-    const asked = message.kind === 'answer' ? this.#open.get(exchange) : undefined;
-    const tookMs = asked?.to === from ? nowMs - asked.askedMs : undefined;
-    if (tookMs !== undefined) this.#open.delete(exchange);
-    this.detector.answered(from, nowMs, tookMs);
+    const asked = message.kind === 'answer' ? this.#pendingExchanges.get(exchange) : undefined;
+    const tookMs = asked?.to === from ? nowMs - asked.startedMs : undefined;
+    if (tookMs !== undefined) this.#pendingExchanges.delete(exchange);
+    this.detector.recordResponse(from, nowMs, tookMs);
     if (message.kind === 'closing' || message.wanted.length === 0) return [];
-    const heartbeats = this.#table.told(message.wanted);
+    const heartbeats = this.#table.toSend(message.wanted);
     return [{ to: from, exchange, message: { kind: 'closing', heartbeats } }];
   }
 
@@ -180,22 +180,22 @@ export class Gossip {
     const last = this.#table.leave();
     const message = { kind: 'closing', heartbeats: [last] } as const;
     const alive = this.#others((member) => this.detector.isAlive(member));
-    const told = this.#drawn(alive, 3 * this.#options.preset.fanOut);
-    return told.map((to) => ({ to, exchange: 0, message }));
+    const toSend = this.#pickRandom(alive, 3 * this.#options.preset.fanOut);
+    return toSend.map((to) => ({ to, exchange: 0, message }));
   }
 
   #merge(heartbeat: Heartbeat, nowMs: number): void {
     const index = this.#table.indexOf(heartbeat.member);
-    const isFirst = index !== undefined && !this.#table.isHeardOf(index);
+    const isFirst = index !== undefined && !this.#table.isKnown(index);
     const member = this.#table.merge(heartbeat);
     if (member === undefined) return;
-    if (heartbeat.hasLeft) this.detector.left(member, nowMs);
-    else this.detector.arrived(member, isFirst, nowMs);
+    if (heartbeat.hasLeft) this.detector.recordLeave(member, nowMs);
+    else this.detector.recordHeartbeat(member, isFirst, nowMs);
   }
 
-  #begin(to: number, { nowMs, wallMs }: Moment): Outgoing {
+  #begin(to: number, { nowMs, wallMs }: ClockReading): Outgoing {
     this.#lastExchange = (this.#lastExchange + 1) >>> 0;
-    this.#open.set(this.#lastExchange, { to, askedMs: nowMs });
+    this.#pendingExchanges.set(this.#lastExchange, { to, startedMs: nowMs });
     return { to, exchange: this.#lastExchange, message: this.#digest(wallMs) };
   }
 
@@ -205,7 +205,7 @@ export class Gossip {
    */
   #probeStopped(wallMs: number): Outgoing[] {
     const stopped = this.#others((member) => this.detector.state(member) === 'left');
-    return this.#drawn(stopped, 1).map((to) => {
+    return this.#pickRandom(stopped, 1).map((to) => {
       return { to, exchange: 0, message: this.#digest(wallMs) };
     });
   }
@@ -216,11 +216,11 @@ export class Gossip {
   }
 
   #expire(nowMs: number): void {
-    for (const [exchange, { to, askedMs }] of this.#open) {
-      if (nowMs - askedMs < this.#options.preset.answerMs) return;
-      this.#open.delete(exchange);
+    for (const [exchange, { to, startedMs }] of this.#pendingExchanges) {
+      if (nowMs - startedMs < this.#options.preset.answerMs) return;
+      this.#pendingExchanges.delete(exchange);
       this.#exchangesLost += 1;
-      this.detector.failed(to, askedMs, nowMs);
+      this.detector.recordTimeout(to, startedMs, nowMs);
     }
   }
 
@@ -256,14 +256,14 @@ export class Gossip {
     const { fanOut } = this.#options.preset;
     const { detector } = this;
     const isEager = this.#isEager(nowMs);
-    const isCalled = (member: number) => {
+    const isCandidate = (member: number) => {
       return detector.isAlive(member) || (isEager && detector.state(member) === 'unheard');
     };
-    const chosen = this.#drawn(this.#others(isCalled), fanOut);
+    const chosen = this.#pickRandom(this.#others(isCandidate), fanOut);
     const missing = this.#others((member) => {
-      return !isCalled(member) && detector.state(member) !== 'left';
+      return !isCandidate(member) && detector.state(member) !== 'left';
     });
-    return [...chosen, ...this.#drawn(missing, Math.max(1, fanOut - chosen.length))];
+    return [...chosen, ...this.#pickRandom(missing, Math.max(1, fanOut - chosen.length))];
   }
 
   #others(isWanted: (member: number) => boolean): number[] {
@@ -276,15 +276,15 @@ export class Gossip {
   }
 
   /** Picks `count` random entries, or all if there are fewer. Modifies `list`. */
-  #drawn(list: number[], count: number): number[] {
-    const drawn: number[] = [];
-    while (drawn.length < count && list.length > 0) {
-      const at = this.#options.dice(list.length);
-      drawn.push(list[at] as number);
+  #pickRandom(list: number[], count: number): number[] {
+    const picked: number[] = [];
+    while (picked.length < count && list.length > 0) {
+      const at = this.#options.rng(list.length);
+      picked.push(list[at] as number);
       list[at] = list.at(-1) as number;
       list.pop();
     }
-    return drawn;
+    return picked;
   }
 }
 
@@ -316,7 +316,7 @@ export class MemberTable {
   #cursor = 0;
 
   constructor({ members, self, generation, epoch, messageBytesMax }: MemberTableOptions) {
-    assert(self >= 0 && self < members.length, 'a node is a member of its cluster');
+    assert(self >= 0 && self < members.length, 'a node must be a member of its own cluster');
     this.#self = self;
     this.#bytesMax = messageBytesMax - MESSAGE_OVERHEAD_BYTES;
     this.#heartbeats = [];
@@ -331,12 +331,12 @@ export class MemberTable {
   extend(members: readonly number[]): void {
     for (const member of members) {
       this.#indexes.set(member, this.#heartbeats.length);
-      const unheard = { generation: 0, version: 0, hasLeft: false, epoch: 0, load: IDLE };
-      this.#heartbeats.push({ member, ...unheard });
+      const unknownMembers = { generation: 0, version: 0, hasLeft: false, epoch: 0, load: IDLE };
+      this.#heartbeats.push({ member, ...unknownMembers });
     }
   }
 
-  took(epoch: number): void {
+  setEpoch(epoch: number): void {
     this.#heartbeats[this.#self] = { ...this.of(this.#self), epoch };
   }
 
@@ -348,7 +348,7 @@ export class MemberTable {
     return this.#indexes.get(member);
   }
 
-  isHeardOf(index: number): boolean {
+  isKnown(index: number): boolean {
     return this.of(index).generation > 0;
   }
 
@@ -438,7 +438,7 @@ export class MemberTable {
   }
 
   /** Returns the wanted heartbeats that are newer than the other node's, as many as fit. */
-  told(wanted: readonly Stamp[]): Heartbeat[] {
+  toSend(wanted: readonly Stamp[]): Heartbeat[] {
     return this.compare(wanted).heartbeats;
   }
 

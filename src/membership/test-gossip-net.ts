@@ -10,28 +10,28 @@ export interface GossipNetOptions {
   readonly nodes: number;
   readonly preset: GossipPreset;
   /** Returns a random integer from 0 to `below` - 1. */
-  readonly dice: (below: number) => number;
+  readonly rng: (below: number) => number;
   /** Fractions of all messages, 0 … 1. */
   readonly lossRate?: number;
   readonly duplicateRate?: number;
-  /** In whole milliseconds, below LATEST_MS. */
+  /** Maximum message delay in whole milliseconds, below RING_BUFFER_MS. */
   readonly delayMsMax?: number;
   /** The load that each node reports; idle by default. */
   readonly load?: Load;
 }
 
 /** Size of the ring buffer for messages in flight, with one slot for each millisecond. */
-const LATEST_MS = 1_024;
+const RING_BUFFER_MS = 1_024;
 
 /** Resolution of the random fractions. */
-const DICE_SIDES = 1_000_000;
+const RANDOM_RESOLUTION = 1_000_000;
 
 export class GossipNet {
   readonly nodes: (Gossip | undefined)[] = [];
   /** Number of bytes sent, by node. */
   readonly bytes: Float64Array;
   readonly #options: GossipNetOptions;
-  readonly #slots: (() => void)[][] = Array.from({ length: LATEST_MS }, () => []);
+  readonly #slots: (() => void)[][] = Array.from({ length: RING_BUFFER_MS }, () => []);
   /** When each node ticks next. */
   readonly #ticksMs: number[] = [];
   readonly #cuts = new Set<string>();
@@ -41,20 +41,20 @@ export class GossipNet {
     this.#options = options;
     this.bytes = new Float64Array(options.nodes);
     for (let index = 0; index < options.nodes; index++) {
-      this.#ticksMs.push(options.dice(GOSSIP_TICK_MS));
+      this.#ticksMs.push(options.rng(GOSSIP_TICK_MS));
       this.start(index, 1);
     }
   }
 
   start(index: number, generation: number): void {
-    const { nodes, preset, dice } = this.#options;
+    const { nodes, preset, rng } = this.#options;
     this.nodes[index] = new Gossip({
       members: Array.from({ length: nodes }, (_, member) => 1_000 + member),
       self: index,
       generation,
       epoch: 1,
       preset,
-      dice,
+      rng,
       nowMs: this.nowMs,
     });
   }
@@ -91,15 +91,15 @@ export class GossipNet {
    * Runs until the condition holds, checking it every 10 ms, for at most `msMax`. Returns the
    * elapsed milliseconds.
    */
-  until(isSo: () => boolean, msMax: number): number {
+  until(condition: () => boolean, msMax: number): number {
     const fromMs = this.nowMs;
-    while (!isSo() && this.nowMs - fromMs < msMax) this.run(10);
+    while (!condition() && this.nowMs - fromMs < msMax) this.run(10);
     return this.nowMs - fromMs;
   }
 
   #step(): void {
     this.nowMs += 1;
-    const slot = this.nowMs % LATEST_MS;
+    const slot = this.nowMs % RING_BUFFER_MS;
     const due = this.#slots[slot] as (() => void)[];
     this.#slots[slot] = [];
     for (const deliver of due) deliver();
@@ -124,14 +124,14 @@ export class GossipNet {
 
   #deliver(from: number, { to, exchange, message }: Outgoing): void {
     if (this.#chance(this.#options.lossRate ?? 0) || this.#cuts.has(`${from}>${to}`)) return;
-    const delayMs = 1 + this.#options.dice(this.#options.delayMsMax ?? 1);
-    this.#slots[(this.nowMs + delayMs) % LATEST_MS]?.push(() => {
-      const replies = this.nodes[to]?.hear(from, exchange, message, this.nowMs);
+    const delayMs = 1 + this.#options.rng(this.#options.delayMsMax ?? 1);
+    this.#slots[(this.nowMs + delayMs) % RING_BUFFER_MS]?.push(() => {
+      const replies = this.nodes[to]?.receive(from, exchange, message, this.nowMs);
       if (replies !== undefined) this.#send(to, replies);
     });
   }
 
   #chance(rate: number): boolean {
-    return rate > 0 && this.#options.dice(DICE_SIDES) < rate * DICE_SIDES;
+    return rate > 0 && this.#options.rng(RANDOM_RESOLUTION) < rate * RANDOM_RESOLUTION;
   }
 }

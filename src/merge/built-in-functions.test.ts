@@ -6,14 +6,14 @@ import { AT, BUILT_IN_FUNCTIONS, jsonFields } from './built-in-functions.ts';
 import { parseJson } from './canonical-json.ts';
 import { type MergeFunction, type MergeInput, mergeAll } from './merge-function.ts';
 
-function ready(name: string): MergeFunction {
+function builtInFunction(name: string): MergeFunction {
   return BUILT_IN_FUNCTIONS[name] as MergeFunction;
 }
 
 /** Merges values that were written one after the other. */
 function merged(name: string, ...values: readonly string[]): string {
   const inputs = values.map((value, index) => ({ value: Buffer.from(value), time: index + 1 }));
-  return Buffer.from(mergeAll(ready(name), inputs)).toString();
+  return Buffer.from(mergeAll(builtInFunction(name), inputs)).toString();
 }
 
 const LONG_UNION = '[-9007199254740993,1.5,12345678901234567891]';
@@ -50,7 +50,7 @@ test('built-in functions reject values of the wrong type', () => {
   ] as const;
   for (const [name, value] of refused) throws(() => merged(name, value, value), Error, value);
   const bytes = Buffer.from([0x22, 0xff, 0x22]);
-  throws(() => mergeAll(ready('set-union'), [{ value: bytes, time: 1 }]), TypeError);
+  throws(() => mergeAll(builtInFunction('set-union'), [{ value: bytes, time: 1 }]), TypeError);
 });
 
 const SHAPES = {
@@ -61,7 +61,7 @@ const SHAPES = {
 
 for (const [name, shape] of Object.entries(SHAPES)) {
   test(`${name}: order, grouping and repetition do not change the result`, () => {
-    const fn = ready(name);
+    const fn = builtInFunction(name);
     const sibling = fc.record({
       value: shape.map((value): Uint8Array => Buffer.from(JSON.stringify(value))),
       // Few different times, so that concurrent writes with equal times occur.
@@ -70,22 +70,26 @@ for (const [name, shape] of Object.entries(SHAPES)) {
     const siblings = fc.array(sibling, { minLength: 1, maxLength: 6 });
     const picks = fc.array(fc.nat(), { minLength: 12, maxLength: 12 });
     fc.assert(
-      fc.property(siblings, picks, (inputs, dice) => {
+      fc.property(siblings, picks, (inputs, randoms) => {
         const straight = Buffer.from(mergeAll(fn, inputs)).toString();
-        equal(Buffer.from(fn.close(mergedAnyhow(fn, inputs, dice))).toString(), straight);
+        equal(Buffer.from(fn.close(mergeInRandomOrder(fn, inputs, randoms))).toString(), straight);
       }),
     );
   });
 }
 
 /** Merges two random states until one is left. Some siblings occur twice. */
-function mergedAnyhow(fn: MergeFunction, inputs: readonly MergeInput[], dice: readonly number[]) {
-  const twice = inputs.filter((_, index) => (dice[0] as number) & (1 << index));
+function mergeInRandomOrder(
+  fn: MergeFunction,
+  inputs: readonly MergeInput[],
+  randoms: readonly number[],
+) {
+  const twice = inputs.filter((_, index) => (randoms[0] as number) & (1 << index));
   const states = [...inputs, ...twice].map((each) => fn.open(each));
   let throws = 0;
   const pick = () => {
-    const place = (dice[throws++ % dice.length] as number) % states.length;
-    return states.splice(place, 1)[0];
+    const position = (randoms[throws++ % randoms.length] as number) % states.length;
+    return states.splice(position, 1)[0];
   };
   while (states.length > 1) states.push(fn.merge(pick(), pick()));
   return states[0];
@@ -95,7 +99,7 @@ type Json = Readonly<Record<string, unknown>>;
 type Written = readonly [value: Json, time: number];
 
 /** Returns what a read returns after these concurrent writes. */
-function shown(...writes: readonly Written[]): Json {
+function readAfter(...writes: readonly Written[]): Json {
   const inputs = writes.map(([value, time]) => ({ value: bytes(value), time }));
   return parseJson(mergeAll(jsonFields, inputs)) as Json;
 }
@@ -109,37 +113,40 @@ function fieldsOf(value: Json): Json {
   return fields;
 }
 
-const ANN = shown([{ name: 'Ann', town: 'Ulm', age: 7 }, 10]);
+const ANN = readAfter([{ name: 'Ann', town: 'Ulm', age: 7 }, 10]);
 
 test('concurrent changes to different fields do not undo each other', () => {
   const moved = { ...ANN, town: 'Bonn' };
   const older = { ...ANN, age: 8 };
   const expected = { name: 'Ann', town: 'Bonn', age: 8 };
-  deepEqual(fieldsOf(shown([moved, 20], [older, 21])), expected);
-  deepEqual(fieldsOf(shown([older, 20], [moved, 21])), expected);
+  deepEqual(fieldsOf(readAfter([moved, 20], [older, 21])), expected);
+  deepEqual(fieldsOf(readAfter([older, 20], [moved, 21])), expected);
 });
 
 test('the later of two changes to a field wins, and a removal is a change', () => {
-  deepEqual(fieldsOf(shown([{ ...ANN, age: 9 }, 20], [{ ...ANN, age: 8 }, 21])).age, 8);
+  deepEqual(fieldsOf(readAfter([{ ...ANN, age: 9 }, 20], [{ ...ANN, age: 8 }, 21])).age, 8);
   const { age: _, ...ageless } = ANN;
-  deepEqual(fieldsOf(shown([ageless, 21], [{ ...ANN, age: 8 }, 20])), { name: 'Ann', town: 'Ulm' });
-  deepEqual(fieldsOf(shown([ageless, 20], [{ ...ANN, age: 8 }, 21])).age, 8);
-  const gone = shown([ageless, 20], [ANN, 21]);
+  deepEqual(fieldsOf(readAfter([ageless, 21], [{ ...ANN, age: 8 }, 20])), {
+    name: 'Ann',
+    town: 'Ulm',
+  });
+  deepEqual(fieldsOf(readAfter([ageless, 20], [{ ...ANN, age: 8 }, 21])).age, 8);
+  const gone = readAfter([ageless, 20], [ANN, 21]);
   deepEqual(fieldsOf(gone), { name: 'Ann', town: 'Ulm' });
-  equal(fieldsOf(shown([{ ...gone, age: 1 }, 30], [gone, 31])).age, 1);
+  equal(fieldsOf(readAfter([{ ...gone, age: 1 }, 30], [gone, 31])).age, 1);
 });
 
 test('an object without timestamps counts as written as a whole', () => {
   const whole = { name: 'Ann', town: 'Bonn' };
-  deepEqual(fieldsOf(shown([{ ...ANN, age: 8 }, 20], [whole, 21])), { ...whole, age: 8 });
+  deepEqual(fieldsOf(readAfter([{ ...ANN, age: 8 }, 20], [whole, 21])), { ...whole, age: 8 });
 });
 
 test('a field timestamp cannot be later than its write', () => {
   const forged = {
     town: 'Rome',
-    [AT]: { town: [2 ** 50, digestIn(shown([{ town: 'Rome' }, 1]))] },
+    [AT]: { town: [2 ** 50, digestIn(readAfter([{ town: 'Rome' }, 1]))] },
   };
-  equal(fieldsOf(shown([forged, 20], [{ ...ANN, town: 'Bonn' }, 21])).town, 'Bonn');
+  equal(fieldsOf(readAfter([forged, 20], [{ ...ANN, town: 'Bonn' }, 21])).town, 'Bonn');
 });
 
 function digestIn(value: Json): unknown {
@@ -157,8 +164,9 @@ test('invalid timestamps are rejected with the field name', () => {
     { a: [-1, 2] },
     { a: [1, 2, 3] },
   ];
-  for (const at of odd) throws(() => shown([{ a: 1, [AT]: at }, 1]), /\$at/, JSON.stringify(at));
-  throws(() => shown([{ [AT]: { a: [1.5, 2] } }, 1]), /no \[time, digest\] for "a"/);
+  for (const at of odd)
+    throws(() => readAfter([{ a: 1, [AT]: at }, 1]), /\$at/, JSON.stringify(at));
+  throws(() => readAfter([{ [AT]: { a: [1.5, 2] } }, 1]), /no \[time, digest\] for "a"/);
 });
 
 test('timestamps are encoded as in docs/guides/merge-functions.md', async () => {
@@ -184,9 +192,9 @@ const written = fc.tuple(object, fc.integer({ min: 1, max: 4 }));
 test('writing back an unchanged value changes nothing', () => {
   fc.assert(
     fc.property(fc.array(written, { minLength: 1, maxLength: 4 }), written, (writes, other) => {
-      const read = shown(...writes);
-      deepEqual(shown([read, 9]), read);
-      deepEqual(shown([read, 9], other), shown(...writes, other));
+      const read = readAfter(...writes);
+      deepEqual(readAfter([read, 9]), read);
+      deepEqual(readAfter([read, 9], other), readAfter(...writes, other));
     }),
   );
 });

@@ -21,7 +21,7 @@ type Union = ReadonlySet<string>;
 const setUnion: MergeFunction = {
   open({ value }): Union {
     const array = parseExactJson(value);
-    if (!Array.isArray(array)) throw new TypeError(`${kindOf(array)} is no JSON array`);
+    if (!Array.isArray(array)) throw new TypeError(`${kindOf(array)} is not a JSON array`);
     return new Set(array.map(canonicalJson));
   },
   merge: (a, b): Union => new Set([...(a as Union), ...(b as Union)]),
@@ -31,7 +31,7 @@ const setUnion: MergeFunction = {
 const max: MergeFunction = {
   open({ value }): string {
     const text = Buffer.from(value).toString('latin1').trim();
-    if (!NUMBER.test(text)) throw new TypeError('the value is no number');
+    if (!NUMBER.test(text)) throw new TypeError('the value is not a number');
     return text;
   },
   merge: (a, b): string => greaterNumber(a as string, b as string),
@@ -42,7 +42,7 @@ const max: MergeFunction = {
  * Returns the text of the greater number. If both denote the same number, returns the greater text.
  */
 function greaterNumber(a: string, b: string): string {
-  const [x, y] = [numberIn(a), numberIn(b)];
+  const [x, y] = [parseNumber(a), parseNumber(b)];
   // `<` and `>` compare numbers and bigints by their values; `===` would also compare their types.
   if (x > y) return a;
   if (x < y) return b;
@@ -50,7 +50,7 @@ function greaterNumber(a: string, b: string): string {
 }
 
 /** Parses a number. Integers become bigints, so that long integers stay exact. */
-function numberIn(text: string): number | bigint {
+function parseNumber(text: string): number | bigint {
   return INTEGER.test(text) ? BigInt(text) : Number(text);
 }
 
@@ -93,7 +93,7 @@ interface Stamp {
  */
 export const jsonFields: MergeFunction = {
   convertsSingleValue: true,
-  open: ({ value, time }) => fieldsIn(value, time),
+  open: ({ value, time }) => parseFields(value, time),
   merge(a, b): Fields {
     const merged = a as Fields;
     for (const [name, field] of b as Fields) {
@@ -102,13 +102,13 @@ export const jsonFields: MergeFunction = {
     }
     return merged;
   },
-  close: (fields) => bytesOf(fields as Fields),
+  close: (fields) => serializeFields(fields as Fields),
 };
 
-function fieldsIn(value: Uint8Array, time: HybridTime): Fields {
+function parseFields(value: Uint8Array, time: HybridTime): Fields {
   const record = parseExactJson(value);
-  if (!isRecord(record)) throw new TypeError(`${kindOf(record)} is no JSON object`);
-  const stamps = Object.hasOwn(record, AT) ? stampsIn(record[AT]) : new Map<string, Stamp>();
+  if (!isRecord(record)) throw new TypeError(`${kindOf(record)} is not a JSON object`);
+  const stamps = Object.hasOwn(record, AT) ? parseStamps(record[AT]) : new Map<string, Stamp>();
   const fields: Fields = new Map();
   for (const [name, field] of Object.entries(record)) {
     if (name === AT) continue;
@@ -131,7 +131,7 @@ function timeOf(stamp: Stamp | undefined, digest: Stamp['digest'], written: Hybr
   return isUnchanged ? Math.min(stamp.time, written) : written;
 }
 
-function stampsIn(at: unknown): Map<string, Stamp> {
+function parseStamps(at: unknown): Map<string, Stamp> {
   if (!isRecord(at)) throw new TypeError(`the field ${AT} is ${kindOf(at)}`);
   const stamps = new Map<string, Stamp>();
   for (const [name, entry] of Object.entries(at)) {
@@ -154,7 +154,7 @@ function isLater(a: Field, b: Field): boolean {
   return a.text !== undefined && (b.text === undefined || a.text > b.text);
 }
 
-function bytesOf(fields: Fields): Buffer {
+function serializeFields(fields: Fields): Buffer {
   const members: string[] = [];
   const stamps: string[] = [];
   for (const [name, { time, text }] of [...fields].sort(([a], [b]) => (a < b ? -1 : 1))) {

@@ -8,7 +8,7 @@ function nested(depth: number, inner: string): string {
   return `${'{"a":['.repeat(depth / 2)}${inner}${']}'.repeat(depth / 2)}`;
 }
 
-test('JSON is read and written up to the maximum depth, and refused beyond it', () => {
+test('JSON is accepted up to the maximum depth and rejected beyond it', () => {
   for (const parse of [parseJson, parseExactJson]) {
     const deepest = nested(JSON_DEPTH_MAX, '1234567890123456');
     equal(canonicalJson(parse(Buffer.from(deepest))), deepest);
@@ -17,12 +17,12 @@ test('JSON is read and written up to the maximum depth, and refused beyond it', 
   }
 });
 
-test('brackets in strings and closed brackets do not count', () => {
+test('brackets in strings and closed brackets do not add to the depth', () => {
   const text = JSON.stringify([`\\"${'['.repeat(1_000)}`, ...Array(1_000).fill([{}])]);
   equal(canonicalJson(parseJson(Buffer.from(text))), text);
 });
 
-test('a result that contains itself is refused', () => {
+test('a cyclic result is rejected', () => {
   const cycle: unknown[] = [];
   cycle.push({ cycle });
   throws(() => canonicalJson(cycle), TOO_DEEP);

@@ -80,7 +80,7 @@ function serialize(value: unknown, depth: number): string {
     return `[${Array.from(value, (item) => serialize(item, depth + 1)).join(',')}]`;
   }
   if (isRecord(value)) return serializeRecord(value, depth + 1);
-  throw new TypeError(`${kindOf(value)} is no JSON`);
+  throw new TypeError(`${kindOf(value)} is not a JSON value`);
 }
 
 /** Whether the value is a plain object: neither an array nor an instance of a class. */
@@ -94,7 +94,7 @@ export function isRecord(value: unknown): value is Readonly<Record<string, unkno
 export function kindOf(value: unknown): string {
   if (typeof value === 'function') return 'a function';
   if (typeof value !== 'object' || value === null) return String(value);
-  return `a ${value.constructor?.name ?? 'strange object'}`;
+  return `a ${value.constructor?.name ?? 'unknown object'}`;
 }
 
 function serializeRecord(record: Readonly<Record<string, unknown>>, depth: number): string {

@@ -2,8 +2,8 @@ import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { BUILT_IN_FUNCTIONS } from './built-in-functions.ts';
 import type { LawVerdict } from './law-verdict.ts';
-import { diceFrom, lawVerdict, sampleFamilies } from './laws.ts';
-import { functionOf } from './module-function.ts';
+import { checkMergeLaws, createUint32Rng, sampleFamilies } from './laws.ts';
+import { toMergeFunction } from './module-function.ts';
 
 type Carts = Readonly<Record<string, number>>;
 
@@ -12,12 +12,12 @@ function verdictOf(
   values: 'bytes' | 'json' = 'json',
   recorded: readonly string[] = [],
 ): LawVerdict {
-  const dice = diceFrom(1);
+  const rng = createUint32Rng(1);
   const families = sampleFamilies(
     recorded.map((each) => Buffer.from(each)),
-    dice,
+    rng,
   );
-  return lawVerdict(functionOf({ merge, values }), families, dice);
+  return checkMergeLaws(toMergeFunction({ merge, values }), families, rng);
 }
 
 const bothCarts = (count: (a: number, b: number) => number) => (a: Carts, b: Carts) => {
@@ -100,9 +100,9 @@ test('only recorded values count, and each must be accepted', () => {
   equal(verdictOf(noNegatives as never, 'json', onCarts).kind, 'lawful');
   const broken = verdictOf(noNegatives as never, 'json', [...onCarts, '{"milk":-1}']);
   equal(broken.kind, 'broken');
-  const untaken = verdictOf(noNegatives as never, 'json', [...onCarts, 'milk']);
-  ok(untaken.kind === 'untried');
-  match(untaken.why, /\(for milk\)$/);
+  const rejected = verdictOf(noNegatives as never, 'json', [...onCarts, 'milk']);
+  ok(rejected.kind === 'untried');
+  match(rejected.why, /\(for milk\)$/);
 });
 
 test('a function that accepts no value is not lawful', () => {
@@ -128,8 +128,8 @@ test('a function with a constant result is rejected for losing data', () => {
 
 for (const [name, fn] of Object.entries(BUILT_IN_FUNCTIONS)) {
   test(`${name} satisfies the same laws as user functions`, () => {
-    const dice = diceFrom(2);
-    const verdict = lawVerdict(fn, sampleFamilies([], dice), dice);
+    const rng = createUint32Rng(2);
+    const verdict = checkMergeLaws(fn, sampleFamilies([], rng), rng);
     ok(verdict.kind === 'lawful' && verdict.triedCount > 500, JSON.stringify(verdict));
   });
 }

@@ -18,23 +18,27 @@
 import { KvorumError, messageOf } from '../base/errors.ts';
 import type { Clock, Jobs } from '../host/host.ts';
 import { canonicalJson, isRecord, parseJson } from './canonical-json.ts';
-import { GuestModules } from './guest-modules.ts';
 import type { BrokenLaw, Law, LawVerdict } from './law-verdict.ts';
 import type { MergeFunction, MergeInput } from './merge-function.ts';
 import { badMerge } from './module-function.ts';
+import { UserModuleRunner } from './user-module-runner.ts';
 
 /** Number of random triples that are checked per family, in addition to all pairs. */
 const TRIPLES_PER_FAMILY = 300;
 const SHOWN_CHARACTERS_MAX = 120;
 
-export function lawVerdict(fn: MergeFunction, families: readonly Family[], dice: Dice): LawVerdict {
+export function checkMergeLaws(
+  fn: MergeFunction,
+  families: readonly Family[],
+  rng: Uint32Rng,
+): LawVerdict {
   const trial = new Trial(fn);
   for (const { kind, values } of families) {
-    const taken = values.filter((each) => trial.takes(each));
-    const isWhole = taken.length === values.length;
-    if (kind === 'recorded' && !isWhole) break;
-    if (kind === 'generated' && !isWhole) continue;
-    const broken = brokenByPairs(trial, taken) ?? brokenByTriples(trial, taken, dice);
+    const accepted = values.filter((each) => trial.accepts(each));
+    const acceptsAll = accepted.length === values.length;
+    if (kind === 'recorded' && !acceptsAll) break;
+    if (kind === 'generated' && !acceptsAll) continue;
+    const broken = brokenByPairs(trial, accepted) ?? brokenByTriples(trial, accepted, rng);
     if (broken !== undefined) return broken;
   }
   const constant = trial.constant();
@@ -51,31 +55,31 @@ class Trial {
   /** The first value that the function rejected, and its error. */
   firstRefusal: string | undefined;
   #lastFailure = '';
-  readonly #taken = new Set<string>();
+  readonly #accepted = new Set<string>();
   /** The distinct results of merging each accepted value with itself. */
-  readonly #made = new Set<string>();
+  readonly #results = new Set<string>();
   readonly #fn: MergeFunction;
 
   constructor(fn: MergeFunction) {
     this.#fn = fn;
   }
 
-  takes(value: MergeInput): boolean {
-    const made = this.#valueOf([value, value]);
-    if (made !== undefined) {
-      this.#taken.add(latin1(value.value));
-      this.#made.add(latin1(made));
+  accepts(value: MergeInput): boolean {
+    const result = this.#valueOf([value, value]);
+    if (result !== undefined) {
+      this.#accepted.add(latin1(value.value));
+      this.#results.add(latin1(result));
       return true;
     }
-    this.firstRefusal ??= `${this.#lastFailure} (for ${shown(value.value)})`;
+    this.firstRefusal ??= `${this.#lastFailure} (for ${formatValue(value.value)})`;
     return false;
   }
 
   /** Returns the function's result if it is the same for all values; otherwise undefined. */
   constant(): string | undefined {
-    const [made, ...others] = this.#made;
-    const isConstant = made !== undefined && others.length === 0 && this.#taken.size > 1;
-    return isConstant ? shown(Buffer.from(made, 'latin1')) : undefined;
+    const [result, ...others] = this.#results;
+    const isConstant = result !== undefined && others.length === 0 && this.#accepted.size > 1;
+    return isConstant ? formatValue(Buffer.from(result, 'latin1')) : undefined;
   }
 
   /** Checks one law on some values. Returns the two sides if they differ, otherwise undefined. */
@@ -84,8 +88,14 @@ class Trial {
     if (a === undefined && b === undefined) return undefined;
     this.count += 1;
     if (a !== undefined && b !== undefined && Buffer.compare(a, b) === 0) return undefined;
-    const shownValues = values.map(({ value }) => shown(value));
-    return { kind: 'broken', law, values: shownValues, left: shown(a), right: shown(b) } as const;
+    const shownValues = values.map(({ value }) => formatValue(value));
+    return {
+      kind: 'broken',
+      law,
+      values: shownValues,
+      left: formatValue(a),
+      right: formatValue(b),
+    } as const;
   }
 
   /** Evaluates an expression. Returns undefined if the function throws. */
@@ -120,10 +130,10 @@ function brokenByPairs(trial: Trial, family: readonly MergeInput[]): BrokenLaw |
 function brokenByTriples(
   trial: Trial,
   family: readonly MergeInput[],
-  dice: Dice,
+  rng: Uint32Rng,
 ): BrokenLaw | undefined {
   if (family.length === 0) return undefined;
-  const one = () => family[dice() % family.length] as MergeInput;
+  const one = () => family[rng() % family.length] as MergeInput;
   for (let n = 0; n < TRIPLES_PER_FAMILY; n++) {
     const [a, b, c] = [one(), one(), one()];
     const broken = trial.broken('associative', [a, b, c], [[a, b], c], [a, [b, c]]);
@@ -137,7 +147,7 @@ function latin1(bytes: Uint8Array): string {
 }
 
 /** Formats a value for a message: as text if it is printable UTF-8, otherwise in hexadecimal. */
-function shown(value: Uint8Array | undefined): string {
+function formatValue(value: Uint8Array | undefined): string {
   if (value === undefined) return 'an error';
   const text = Buffer.from(value).toString('utf8');
   const isText = !/[\p{Cc}\uFFFD]/u.test(text);
@@ -172,11 +182,11 @@ const EQUATIONS: Readonly<Record<BrokenLaw['law'], readonly [string, string]>> =
  * Returns the number of law checks. Rejects with BAD_MERGE if the module is unusable, accepts no
  * values or returns a constant, and with UNLAWFUL_MERGE and a counter-example if it breaks a law.
  */
-export async function register(
+export async function validateMergeFunction(
   host: { readonly guests: Jobs; readonly clock: Clock },
   { name, module, recorded, recordedIn, corpusName }: Candidate,
 ): Promise<number> {
-  const verdict = await new GuestModules(host).tryLaws(module, recorded);
+  const verdict = await new UserModuleRunner(host).checkLaws(module, recorded);
   switch (verdict.kind) {
     case 'lawful':
       return verdict.triedCount;
@@ -184,25 +194,25 @@ export async function register(
       throw unlawful(name, verdict, corpusName);
     case 'constant': {
       const values = recorded.length > 0 ? `the values of ${recordedIn}` : 'generated values';
-      const why = `the merge function ${name} makes ${verdict.value} of all ${values}`;
-      throw badMerge(`${why}: nothing is left of them`, correctIt(corpusName));
+      const why = `the merge function ${name} returns ${verdict.value} for all ${values}`;
+      throw badMerge(`${why}, which discards their content`, adviseOnCorpus(corpusName));
     }
     case 'untried': {
       const values = recorded.length > 0 ? `a value of ${recordedIn}` : 'all generated values';
       const why = `the merge function ${name} throws on ${values}: ${verdict.why}`;
-      throw badMerge(why, correctIt(corpusName));
+      throw badMerge(why, adviseOnCorpus(corpusName));
     }
     case 'failed':
     case 'late':
     case 'unbegun': {
       const why = `the merge function ${name} cannot be used: ${verdict.why}`;
-      throw badMerge(why, 'Correct the module; kvorum keyspace check tries it.');
+      throw badMerge(why, 'Fix the module, and test it with kvorum keyspace check.');
     }
   }
 }
 
-function correctIt(corpusName: string): string {
-  return `Correct it; values that it is made for stand in ${corpusName}, one a line.`;
+function adviseOnCorpus(corpusName: string): string {
+  return `Fix the function, or add sample values to ${corpusName}, one per line.`;
 }
 
 function unlawful(
@@ -214,12 +224,14 @@ function unlawful(
   const named = values.map((value, index) => `${'abc'[index]} = ${value}`).join(', ');
   const sides = `${leftText} is ${left}, but ${rightText} is ${right}`;
   const message = `the merge function ${name} is not ${law}: for ${named}, ${sides}`;
-  const fix = `Make the two equal; if no such value occurs, put those that do into ${corpusName}.`;
+  const fix =
+    'Make both results equal. If such values never occur, add realistic sample values to ' +
+    `${corpusName}.`;
   return new KvorumError('UNLAWFUL_MERGE', message, fix);
 }
 
 /** A random number generator that returns an integer from 0 to 2^32 - 1. */
-export type Dice = () => number;
+export type Uint32Rng = () => number;
 
 /**
  * A set of values that may be merged with each other. A `varied` family has recorded values and
@@ -240,7 +252,7 @@ const FIELDS = ['a', 'b', 'name', 'count'];
 /**
  * A linear congruential generator (Press et al.: "Numerical Recipes", 3rd ed., 2007, section 7.1).
  */
-export function diceFrom(seed: number): Dice {
+export function createUint32Rng(seed: number): Uint32Rng {
   let state = seed >>> 0;
   return () => {
     state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
@@ -255,98 +267,96 @@ export function diceFrom(seed: number): Dice {
  * used. Otherwise values of common shapes are generated. Each shape is a separate family, because a
  * function never has to merge a number with a list.
  */
-export function sampleFamilies(recorded: readonly Uint8Array[], dice: Dice): Family[] {
+export function sampleFamilies(recorded: readonly Uint8Array[], rng: Uint32Rng): Family[] {
   if (recorded.length > 0) {
     return [
-      { kind: 'recorded', values: timed(recorded.slice(0, RECORDED_MAX)) },
-      { kind: 'varied', values: timed(withVariations(recorded, dice)) },
+      { kind: 'recorded', values: withTimes(recorded.slice(0, RECORDED_MAX)) },
+      { kind: 'varied', values: withTimes(withVariations(recorded, rng)) },
     ];
   }
   return SHAPES.map((shape) => {
-    const values = timed(Array.from({ length: PER_FAMILY }, () => shape(dice)));
+    const values = withTimes(Array.from({ length: PER_FAMILY }, () => shape(rng)));
     return { kind: 'generated', values };
   });
 }
 
 /** Gives each value a different time, in an order on which a function cannot rely. */
-function timed(values: readonly Uint8Array[]): MergeInput[] {
+function withTimes(values: readonly Uint8Array[]): MergeInput[] {
   return values.map((value, index) => ({ value, time: 1 + ((index * 7) % values.length) }));
 }
 
-const SHAPES: readonly ((dice: Dice) => Buffer)[] = [
-  (dice) => json(recordOf(dice, scalar)),
-  (dice) => json(recordOf(dice, count)),
-  (dice) => json(recordOf(dice, () => listOf(dice, word))),
-  (dice) => json({ items: listOf(dice, word), at: count(dice) }),
-  (dice) => json(listOf(dice, word)),
-  (dice) => json(listOf(dice, count)),
-  (dice) => json(number(dice)),
-  (dice) => json(word(dice)),
-  (dice) => Buffer.from(listOf(dice, word).join(',')),
-  (dice) => Buffer.from(listOf(dice, (each) => each() % 256)),
+const SHAPES: readonly ((rng: Uint32Rng) => Buffer)[] = [
+  (rng) => json(recordOf(rng, scalar)),
+  (rng) => json(recordOf(rng, count)),
+  (rng) => json(recordOf(rng, () => listOf(rng, word))),
+  (rng) => json({ items: listOf(rng, word), at: count(rng) }),
+  (rng) => json(listOf(rng, word)),
+  (rng) => json(listOf(rng, count)),
+  (rng) => json(number(rng)),
+  (rng) => json(word(rng)),
+  (rng) => Buffer.from(listOf(rng, word).join(',')),
+  (rng) => Buffer.from(listOf(rng, (each) => each() % 256)),
 ];
 
 function json(value: unknown): Buffer {
   return Buffer.from(canonicalJson(value));
 }
 
-function word(dice: Dice): string {
-  return WORDS[dice() % WORDS.length] as string;
+function word(rng: Uint32Rng): string {
+  return WORDS[rng() % WORDS.length] as string;
 }
 
 /**
  * Generates a non-negative number, because most numbers in objects and lists are prices, amounts or
  * times.
  */
-function count(dice: Dice): number {
-  return dice() % 3 === 0 ? (dice() % 2000) / 8 : dice() % 10;
+function count(rng: Uint32Rng): number {
+  return rng() % 3 === 0 ? (rng() % 2000) / 8 : rng() % 10;
 }
 
-function number(dice: Dice): number {
-  return count(dice) - 100 * (dice() % 2);
+function number(rng: Uint32Rng): number {
+  return count(rng) - 100 * (rng() % 2);
 }
 
-function scalar(dice: Dice): unknown {
-  return [word, count, () => dice() % 2 === 0][dice() % 3]?.(dice);
+function scalar(rng: Uint32Rng): unknown {
+  return [word, count, () => rng() % 2 === 0][rng() % 3]?.(rng);
 }
 
 /** Generates a list of up to four distinct elements. */
-function listOf<T>(dice: Dice, one: (dice: Dice) => T): T[] {
-  return [...new Set(Array.from({ length: dice() % 5 }, () => one(dice)))];
+function listOf<T>(rng: Uint32Rng, one: (rng: Uint32Rng) => T): T[] {
+  return [...new Set(Array.from({ length: rng() % 5 }, () => one(rng)))];
 }
 
-function recordOf(dice: Dice, one: (dice: Dice) => unknown): Record<string, unknown> {
-  const names = FIELDS.filter(() => dice() % 2 === 0);
-  return Object.fromEntries(names.map((name) => [name, one(dice)]));
+function recordOf(rng: Uint32Rng, one: (rng: Uint32Rng) => unknown): Record<string, unknown> {
+  const names = FIELDS.filter(() => rng() % 2 === 0);
+  return Object.fromEntries(names.map((name) => [name, one(rng)]));
 }
 
-function withVariations(recorded: readonly Uint8Array[], dice: Dice): Uint8Array[] {
+function withVariations(recorded: readonly Uint8Array[], rng: Uint32Rng): Uint8Array[] {
   const values = recorded.slice(0, VARIED_MAX / 2);
   for (let n = 0; values.length < VARIED_MAX && n < VARIED_MAX; n++) {
-    const varied = variationOf(recorded[n % recorded.length] as Uint8Array, dice);
+    const varied = variationOf(recorded[n % recorded.length] as Uint8Array, rng);
     if (varied !== undefined) values.push(varied);
   }
   return values;
 }
 
 /** Returns a value of the same shape with different content; undefined if the value is not JSON. */
-function variationOf(value: Uint8Array, dice: Dice): Uint8Array | undefined {
+function variationOf(value: Uint8Array, rng: Uint32Rng): Uint8Array | undefined {
   try {
-    return json(varied(parseJson(value), dice));
+    return json(varied(parseJson(value), rng));
   } catch {
     return undefined;
   }
 }
 
-function varied(value: unknown, dice: Dice): unknown {
-  if (typeof value === 'number') return value + (dice() % 3);
-  if (typeof value === 'boolean') return dice() % 2 === 0;
+function varied(value: unknown, rng: Uint32Rng): unknown {
+  if (typeof value === 'number') return value + (rng() % 3);
+  if (typeof value === 'boolean') return rng() % 2 === 0;
   if (Array.isArray(value)) {
-    const left = dice() % (value.length + 1);
-    return value.filter((_, index) => index !== left).map((each) => varied(each, dice));
+    const left = rng() % (value.length + 1);
+    return value.filter((_, index) => index !== left).map((each) => varied(each, rng));
   }
   if (!isRecord(value)) return value;
-  return Object.fromEntries(
-    Object.entries(value).map(([name, each]) => [name, varied(each, dice)]),
-  );
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, varied(each, rng)]));
 }

@@ -38,7 +38,7 @@ export function mergeAll(fn: MergeFunction, inputs: readonly MergeInput[]): Uint
 
 /** The merge function of a keyspace: a built-in function or a user module. */
 export interface MergeRule {
-  /** As in the configuration: `set-union`, `./cart-merge.ts`. */
+  /** The name as configured: `set-union`, `./cart-merge.ts`. */
   readonly name: string;
   /** URL of the module; undefined for a built-in function (built-in-functions.ts). */
   readonly module: string | undefined;

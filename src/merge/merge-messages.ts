@@ -6,12 +6,12 @@ import type { MergeInput } from './merge-function.ts';
 /**
  * A request to the merge job. `module` is the URL of a module or the name of a built-in function.
  */
-export type MergeOrder =
+export type MergeJobRequest =
   | { readonly kind: 'load'; readonly module: string }
   | { readonly kind: 'merge'; readonly module: string; readonly inputs: readonly MergeInput[] }
   | { readonly kind: 'try'; readonly module: string; readonly recorded: readonly Uint8Array[] };
 
-export type MergeAnswer =
+export type MergeJobResponse =
   | { readonly kind: 'loaded' }
   | { readonly kind: 'merged'; readonly value: Uint8Array }
   | { readonly kind: 'tried'; readonly verdict: LawVerdict }

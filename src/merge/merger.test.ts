@@ -4,9 +4,9 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../sim/world/sim-host.ts';
 import type { Dot } from '../causality/dot.ts';
-import type { GuestMerge } from './guest-modules.ts';
-import type { MergeOrder } from './merge-messages.ts';
+import type { MergeJobRequest } from './merge-messages.ts';
 import { MergeCache, Merger, type Merging } from './merger.ts';
+import type { MergeOutcome } from './user-module-runner.ts';
 
 const LIMIT_MS = 100;
 
@@ -17,8 +17,8 @@ class Bench {
   begun = 0;
 
   constructor() {
-    const body = async (_: unknown, order: unknown) => {
-      const { kind, ...rest } = order as MergeOrder;
+    const body = async (_: unknown, request: unknown) => {
+      const { kind, ...rest } = request as MergeJobRequest;
       if (kind === 'load') return { kind: 'loaded' };
       this.begun += 1;
       const [first] = 'inputs' in rest ? rest.inputs : [];
@@ -66,9 +66,9 @@ test('a key whose merge loops does not block the thread for other keys', async (
   equal(bench.begun, 3, 'it is tried again');
 });
 
-const MERGED: GuestMerge = { kind: 'merged', value: Buffer.from('ab') };
-const FAILED: GuestMerge = { kind: 'failed', why: 'no milk' };
-const UNBEGUN: GuestMerge = { kind: 'unbegun', why: 'others' };
+const MERGED: MergeOutcome = { kind: 'merged', value: Buffer.from('ab') };
+const FAILED: MergeOutcome = { kind: 'failed', why: 'no milk' };
+const UNBEGUN: MergeOutcome = { kind: 'unbegun', why: 'others' };
 
 test('a pending merge is shared, and its result is cached without expiry', async () => {
   const cache = new MergeCache();
@@ -90,7 +90,7 @@ test('a failure is cached for seconds, and an unstarted merge not at all', async
 
 test('the cache holds a few megabytes and evicts the oldest result first', async () => {
   const cache = new MergeCache();
-  const large: GuestMerge = { kind: 'merged', value: Buffer.alloc(3 * 1024 * 1024) };
+  const large: MergeOutcome = { kind: 'merged', value: Buffer.alloc(3 * 1024 * 1024) };
   for (const name of ['a', 'b', 'c']) await cache.keep(name, Promise.resolve(large), () => 0);
   equal(cache.get('a', 0), undefined);
   ok(cache.get('b', 0) === large && cache.get('c', 0) === large);

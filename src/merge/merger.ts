@@ -12,10 +12,10 @@ import { type MaybePromise, thenOrNow } from '../base/maybe-promise.ts';
 import type { Dot } from '../causality/dot.ts';
 import type { Clock, Jobs, Log } from '../host/host.ts';
 import { BUILT_IN_FUNCTIONS } from './built-in-functions.ts';
-import { type GuestMerge, GuestModules } from './guest-modules.ts';
 import { type MergeInput, type MergeRule, mergeAll } from './merge-function.ts';
+import { type MergeOutcome, UserModuleRunner } from './user-module-runner.ts';
 
-export interface MergerParts {
+export interface MergerDependencies {
   readonly guests: Jobs;
   readonly clock: Clock;
   readonly log: Log;
@@ -52,7 +52,7 @@ export interface MergeTask {
  * Total size of siblings up to which built-in functions run synchronously. `set-union`, the slowest
  * of them, takes two milliseconds for it.
  */
-const ON_THE_SPOT_BYTES_MAX = 32 * 1024;
+const SYNC_MERGE_BYTES_MAX = 32 * 1024;
 /** Time limit of built-in functions: five times what the largest object takes. */
 const BUILT_IN_LIMIT_MS = 1_000;
 const LOG_PAUSE_MS = 1_000;
@@ -65,16 +65,16 @@ const KEY_CHARACTERS_MAX = 100;
 
 export class Merger {
   readonly counters: MergeCounters = { merged: 0, failed: 0, late: 0 };
-  readonly #modules: GuestModules;
+  readonly #modules: UserModuleRunner;
   readonly #clock: Clock;
   readonly #log: Log;
   readonly #cache = new MergeCache();
   #logAfterMs = Number.NEGATIVE_INFINITY;
 
-  constructor(parts: MergerParts) {
-    this.#modules = new GuestModules(parts);
-    this.#clock = parts.clock;
-    this.#log = parts.log;
+  constructor(dependencies: MergerDependencies) {
+    this.#modules = new UserModuleRunner(dependencies);
+    this.#clock = dependencies.clock;
+    this.#log = dependencies.log;
   }
 
   /** Whether reads must convert a value without siblings: see MergeFunction. */
@@ -95,11 +95,11 @@ export class Merger {
     return thenOrNow(this.#run(task), (each) => this.#outcomeOf(task, each));
   }
 
-  #run(task: MergeTask): MaybePromise<GuestMerge> {
+  #run(task: MergeTask): MaybePromise<MergeOutcome> {
     const { name, module, limitMs } = task.rule;
     if (module !== undefined) return this.#runCached(task, module, limitMs);
     const bytes = task.inputs.reduce((sum, { value }) => sum + value.length, 0);
-    if (bytes <= ON_THE_SPOT_BYTES_MAX) return mergedByBuiltIn(name, task.inputs);
+    if (bytes <= SYNC_MERGE_BYTES_MAX) return mergedByBuiltIn(name, task.inputs);
     return this.#runCached(task, name, BUILT_IN_LIMIT_MS);
   }
 
@@ -108,7 +108,7 @@ export class Merger {
     { inputs, dots }: MergeTask,
     module: string,
     limitMs: number,
-  ): MaybePromise<GuestMerge> {
+  ): MaybePromise<MergeOutcome> {
     const siblings = dots.map(({ actor, counter }) => `${actor}:${counter}`).join(' ');
     const known = this.#cache.get(siblings, this.#clock.monotonicMs());
     if (known !== undefined) return known;
@@ -116,13 +116,13 @@ export class Merger {
     return this.#cache.keep(siblings, merge, () => this.#clock.monotonicMs());
   }
 
-  #outcomeOf(task: MergeTask, merge: GuestMerge): Merging {
+  #outcomeOf(task: MergeTask, merge: MergeOutcome): Merging {
     if (merge.kind !== 'merged') {
       return this.#failure(task, merge.kind === 'failed' ? 'failed' : 'late', merge.why);
     }
     const { value } = merge;
     if (value.length > task.bytesMax) {
-      const why = `what it returned has ${value.length} bytes, more than ${task.bytesMax}`;
+      const why = `the merged value has ${value.length} bytes; the maximum is ${task.bytesMax}`;
       return this.#failure(task, 'failed', why);
     }
     this.counters.merged += 1;
@@ -144,7 +144,7 @@ export class Merger {
   }
 }
 
-function mergedByBuiltIn(name: string, inputs: readonly MergeInput[]): GuestMerge {
+function mergedByBuiltIn(name: string, inputs: readonly MergeInput[]): MergeOutcome {
   const fn = BUILT_IN_FUNCTIONS[name];
   try {
     if (fn === undefined) throw new Error(`there is no merge function "${name}"`);
@@ -166,8 +166,8 @@ const ENTRIES_MAX = 4_096;
  */
 const FAILURE_MS = 5_000;
 
-interface Remembered {
-  merge: MaybePromise<GuestMerge>;
+interface CacheEntry {
+  merge: MaybePromise<MergeOutcome>;
   bytes: number;
   untilMs: number;
 }
@@ -180,45 +180,45 @@ interface Remembered {
  */
 export class MergeCache {
   /** Maps the dots of the siblings to their merge, oldest first. */
-  readonly #known = new Map<string, Remembered>();
+  readonly #entries = new Map<string, CacheEntry>();
   #bytes = 0;
 
-  get(siblings: string, nowMs: number): MaybePromise<GuestMerge> | undefined {
-    const known = this.#known.get(siblings);
+  get(siblings: string, nowMs: number): MaybePromise<MergeOutcome> | undefined {
+    const known = this.#entries.get(siblings);
     if (known === undefined || known.untilMs > nowMs) return known?.merge;
-    this.#forget(siblings, known);
+    this.#evict(siblings, known);
     return undefined;
   }
 
   /**
    * Caches a merge that has started. `merge` must not reject. `nowMs` is called when it has ended.
    */
-  keep(siblings: string, merge: Promise<GuestMerge>, nowMs: () => number): Promise<GuestMerge> {
-    const known: Remembered = { merge, bytes: 0, untilMs: Number.POSITIVE_INFINITY };
-    this.#known.set(siblings, known);
-    return merge.then((made) => {
-      if (this.#known.get(siblings) === known) this.#conclude(siblings, known, made, nowMs());
-      return made;
+  keep(siblings: string, merge: Promise<MergeOutcome>, nowMs: () => number): Promise<MergeOutcome> {
+    const known: CacheEntry = { merge, bytes: 0, untilMs: Number.POSITIVE_INFINITY };
+    this.#entries.set(siblings, known);
+    return merge.then((outcome) => {
+      if (this.#entries.get(siblings) === known) this.#conclude(siblings, known, outcome, nowMs());
+      return outcome;
     });
   }
 
-  #conclude(siblings: string, known: Remembered, made: GuestMerge, nowMs: number): void {
-    if (made.kind === 'unbegun') {
-      this.#forget(siblings, known);
+  #conclude(siblings: string, known: CacheEntry, outcome: MergeOutcome, nowMs: number): void {
+    if (outcome.kind === 'unbegun') {
+      this.#evict(siblings, known);
       return;
     }
-    known.merge = made;
-    if (made.kind === 'merged') known.bytes = made.value.length;
+    known.merge = outcome;
+    if (outcome.kind === 'merged') known.bytes = outcome.value.length;
     else known.untilMs = nowMs + FAILURE_MS;
     this.#bytes += known.bytes;
-    for (const [name, oldest] of this.#known) {
-      if (this.#bytes <= BYTES_MAX && this.#known.size <= ENTRIES_MAX) break;
-      this.#forget(name, oldest);
+    for (const [name, oldest] of this.#entries) {
+      if (this.#bytes <= BYTES_MAX && this.#entries.size <= ENTRIES_MAX) break;
+      this.#evict(name, oldest);
     }
   }
 
-  #forget(siblings: string, known: Remembered): void {
-    this.#known.delete(siblings);
+  #evict(siblings: string, known: CacheEntry): void {
+    this.#entries.delete(siblings);
     this.#bytes -= known.bytes;
   }
 }

@@ -2,11 +2,11 @@ import { equal, match, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { mergeAll } from './merge-function.ts';
-import { functionOf } from './module-function.ts';
+import { toMergeFunction } from './module-function.ts';
 
 function merged(exported: Readonly<Record<string, unknown>>, ...values: readonly string[]): string {
   const inputs = values.map((value) => ({ value: Buffer.from(value), time: 1 }));
-  return Buffer.from(mergeAll(functionOf(exported), inputs)).toString();
+  return Buffer.from(mergeAll(toMergeFunction(exported), inputs)).toString();
 }
 
 test('a function on bytes may return bytes or a string', () => {
@@ -31,12 +31,12 @@ test('a module without a usable function is rejected with an explanation', () =>
     [{ merge: 3 }, /merge is 3/],
     [{ merge: () => 1, values: 'text' }, /"values" is text, neither 'bytes' nor 'json'/],
   ];
-  for (const [exported, says] of cases) {
+  for (const [exported, expected] of cases) {
     throws(
-      () => functionOf(exported),
+      () => toMergeFunction(exported),
       (error) => {
         ok(hasCode(error, 'BAD_MERGE'));
-        match(error.message, says);
+        match(error.message, expected);
         return true;
       },
     );

@@ -14,17 +14,20 @@ import type { MergeFunction } from './merge-function.ts';
 type Merge = (a: unknown, b: unknown) => unknown;
 
 /** Creates a merge function from a module's exports. Throws BAD_MERGE. */
-export function functionOf(exported: Readonly<Record<string, unknown>>): MergeFunction {
+export function toMergeFunction(exported: Readonly<Record<string, unknown>>): MergeFunction {
   // Node.js finds only some of the names that a CommonJS module exports; `default` has them all.
   const { merge, values = 'bytes' } = { ...Object(exported.default), ...exported };
   if (typeof merge !== 'function') {
     const names = Object.keys(exported).join(', ') || 'nothing';
     const why = merge === undefined ? `it exports ${names}` : `merge is ${kindOf(merge)}`;
-    throw badMerge(`no function "merge" is exported: ${why}`, 'Write: export function merge(a, b)');
+    throw badMerge(
+      `no function "merge" is exported: ${why}`,
+      'Export it like this: export function merge(a, b)',
+    );
   }
   if (values === 'bytes') return onBytes(merge as Merge);
   if (values === 'json') return onJson(merge as Merge);
-  const fix = "Write: export const values = 'json'; or leave it out.";
+  const fix = "Use export const values = 'json'; or omit the export.";
   throw badMerge(`"values" is ${kindOf(values)}, neither 'bytes' nor 'json'`, fix);
 }
 
@@ -35,7 +38,7 @@ export function badMerge(message: string, fix: string, cause?: unknown): KvorumE
 function onBytes(merge: Merge): MergeFunction {
   return {
     open: ({ value }) => new Uint8Array(value),
-    merge: (a, b) => bytesIn(merge(a, b)),
+    merge: (a, b) => requireBytes(merge(a, b)),
     close: (state) => state as Uint8Array,
   };
 }
@@ -50,8 +53,8 @@ function onJson(merge: Merge): MergeFunction {
   };
 }
 
-function bytesIn(result: unknown): Uint8Array {
+function requireBytes(result: unknown): Uint8Array {
   if (typeof result === 'string') return Buffer.from(result);
   if (result instanceof Uint8Array) return result;
-  throw new TypeError(`merge returned ${kindOf(result)}, neither bytes nor a string`);
+  throw new TypeError(`merge returned ${kindOf(result)} instead of bytes or a string`);
 }

@@ -11,14 +11,14 @@ import {
 } from '../replication/scan/quorum-copies.ts';
 import {
   type Restored,
-  type RestoreOrder,
+  type RestoreRequest,
   Restorer,
   type Write,
 } from '../replication/scan/restorer.ts';
-import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 
 /** Length of a pause while this node is rejecting client requests. */
-const REST_MS = 200;
+const PAUSE_MS = 200;
 
 export interface BackupSurvey {
   /** A hybrid timestamp for a restore that starts now. */
@@ -32,9 +32,9 @@ export class Backup {
   readonly #copies: QuorumCopies;
   readonly #restorer: Restorer;
 
-  constructor(context: ReplicationContext, ask: Ask, write: Write) {
+  constructor(context: ReplicationContext, sendRequest: SendRequest, write: Write) {
     this.#context = context;
-    this.#copies = new QuorumCopies(context, ask);
+    this.#copies = new QuorumCopies(context, sendRequest);
     this.#restorer = new Restorer(context.view, this.#copies, write);
   }
 
@@ -49,18 +49,18 @@ export class Backup {
 
   /** Reads one page of a backup. Rejects with the errors of QuorumCopies.page(). */
   async copies(request: CopiesRequest): Promise<CopiesPage> {
-    await this.#whenCalm();
+    await this.#waitUntilNotBusy();
     return await this.#copies.page(request);
   }
 
   /** Restores one page of a backup. Rejects with the errors of Restorer.restore(). */
-  async restore(order: RestoreOrder): Promise<Restored> {
-    await this.#whenCalm();
-    return await this.#restorer.restore(order);
+  async restore(request: RestoreRequest): Promise<Restored> {
+    await this.#waitUntilNotBusy();
+    return await this.#restorer.restore(request);
   }
 
-  async #whenCalm(): Promise<void> {
+  async #waitUntilNotBusy(): Promise<void> {
     const { admission, clock } = this.#context;
-    while (admission.isBusy) await new Promise<void>((resolve) => clock.after(REST_MS, resolve));
+    while (admission.isBusy) await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
   }
 }

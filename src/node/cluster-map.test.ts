@@ -20,7 +20,7 @@ const LAST: Keyspace = { ...CARTS, number: 253 as KeyspaceNumber, name: 'last' }
 const MERGE = { name: './a.ts', module: 'file:///here/a.ts', limitMs: 100 };
 
 /** Returns the stamps in a node's gossip digest, as the receiver decodes them. */
-function told(keyspaces: readonly Keyspace[]): readonly Stamp[] {
+function receivedStamps(keyspaces: readonly Keyspace[]): readonly Stamp[] {
   const w = new ByteWriter(64);
   const { stamps } = new KeyspaceFingerprints(keyspaces);
   writeGossip(w, { kind: 'digest', sentMs: 1, stamps });
@@ -52,11 +52,11 @@ test('both nodes detect keyspaces that they configure differently', () => {
       [one, other],
       [other, one],
     ] as const) {
-      const prints = new KeyspaceFingerprints([...BOTH, ...mine]);
-      prints.heard(1, told([...BOTH, ...theirs]));
-      deepEqual(prints.differing(1), differing);
-      prints.heard(1, told([...BOTH, ...mine]));
-      deepEqual(prints.differing(1), [], 'started again with the same');
+      const fingerprints = new KeyspaceFingerprints([...BOTH, ...mine]);
+      fingerprints.recordDigest(1, receivedStamps([...BOTH, ...theirs]));
+      deepEqual(fingerprints.differing(1), differing);
+      fingerprints.recordDigest(1, receivedStamps([...BOTH, ...mine]));
+      deepEqual(fingerprints.differing(1), [], 'restarted with the same keyspaces');
     }
   }
 });
@@ -64,18 +64,18 @@ test('both nodes detect keyspaces that they configure differently', () => {
 test('a keyspace that is linearizable on one node overrules the other definitions', () => {
   const linearizable = { ...CARTS, isLinearizable: true };
   for (const weaker of [[CARTS], []]) {
-    const prints = new KeyspaceFingerprints([...BOTH, ...weaker]);
-    prints.heard(1, told([...BOTH, linearizable]));
-    deepEqual([...prints.overruled], [2]);
-    deepEqual(prints.linearizableOn(2), [1]);
-    prints.heard(1, told([...BOTH, CARTS]));
-    deepEqual([...prints.overruled], [], 'started again without it');
+    const fingerprints = new KeyspaceFingerprints([...BOTH, ...weaker]);
+    fingerprints.recordDigest(1, receivedStamps([...BOTH, linearizable]));
+    deepEqual([...fingerprints.overruled], [2]);
+    deepEqual(fingerprints.linearizableOn(2), [1]);
+    fingerprints.recordDigest(1, receivedStamps([...BOTH, CARTS]));
+    deepEqual([...fingerprints.overruled], [], 'restarted without linearizability');
     const stronger = new KeyspaceFingerprints([...BOTH, linearizable]);
-    equal(stronger.isWeakerOn(1, 2), true, 'not heard yet');
-    stronger.heard(1, told([...BOTH, ...weaker]));
+    equal(stronger.isWeakerOn(1, 2), true, 'no digest received yet');
+    stronger.recordDigest(1, receivedStamps([...BOTH, ...weaker]));
     deepEqual([stronger.isWeakerOn(1, 2), stronger.isWeakerOn(1, 0)], [true, false]);
     deepEqual([...stronger.overruled], []);
-    stronger.heard(1, told([...BOTH, linearizable]));
+    stronger.recordDigest(1, receivedStamps([...BOTH, linearizable]));
     equal(stronger.isWeakerOn(1, 2), false);
   }
 });
@@ -83,22 +83,22 @@ test('a keyspace that is linearizable on one node overrules the other definition
 test('nodes without fingerprints ignore them and cause no warning', () => {
   const options = { members: [11, 12], self: 0, generation: 1, epoch: 1, messageBytesMax: 999 };
   const table = new MemberTable(options);
-  deepEqual(table.compare(told([...BOTH, LAST])), { wanted: [], heartbeats: [] });
-  const prints = new KeyspaceFingerprints([...BOTH, CARTS]);
-  prints.heard(1, table.digest());
-  deepEqual(prints.differing(1), []);
+  deepEqual(table.compare(receivedStamps([...BOTH, LAST])), { wanted: [], heartbeats: [] });
+  const fingerprints = new KeyspaceFingerprints([...BOTH, CARTS]);
+  fingerprints.recordDigest(1, table.digest());
+  deepEqual(fingerprints.differing(1), []);
 });
 
 test('warnings name the keyspaces that have too few hosts for their replicas', () => {
-  const said = (configured: Keyspace[], hosts: number) => {
+  const warningsFor = (configured: Keyspace[], hosts: number) => {
     const keyspaces = configured.map((each) => cappedTo(each, hosts, ['dc1']));
     return copyWarnings({ configured, keyspaces }).map(({ message }) => message.split(':')[0]);
   };
   const pair = { ...CARTS, n: 2 };
-  deepEqual(said([...BOTH, pair, PLAIN], 3), []);
-  deepEqual(said([...BOTH, pair], 2), ['keys of default, siblings have 2 of 3 copies']);
-  deepEqual(said([...BOTH, PLAIN], 2), ['keys have 2 of 3 copies']);
-  deepEqual(said([...BOTH, pair], 1), [
+  deepEqual(warningsFor([...BOTH, pair, PLAIN], 3), []);
+  deepEqual(warningsFor([...BOTH, pair], 2), ['keys of default, siblings have 2 of 3 copies']);
+  deepEqual(warningsFor([...BOTH, PLAIN], 2), ['keys have 2 of 3 copies']);
+  deepEqual(warningsFor([...BOTH, pair], 1), [
     'keys of default, siblings have 1 of 3 copies',
     'keys of carts have 1 of 2 copies',
   ]);

@@ -26,7 +26,7 @@ import {
   numberOf,
   type PlacedTopology,
 } from '../topology/topology.ts';
-import { CommonTime } from './common-time.ts';
+import { ClusterTime } from './cluster-time.ts';
 import { KeyspaceFingerprints } from './keyspace-fingerprints.ts';
 
 export interface ClusterMapOptions {
@@ -56,17 +56,17 @@ export class ClusterMap implements ClusterView {
   members: readonly ClusterMember[];
   isSettled = false;
   /** The highest epoch that another node has reported. */
-  heardEpoch = 0;
+  highestSeenEpoch = 0;
   readonly gossip: Gossip;
-  readonly time: CommonTime;
+  readonly time: ClusterTime;
   readonly fingerprints: KeyspaceFingerprints;
   /** When this node started, by the monotonic clock. */
   readonly startMs: number;
   /** Maps each lost member that is still running to the time of its last message. */
-  readonly lostHeardMs = new Map<MemberIndex, number>();
+  readonly lostContactMs = new Map<MemberIndex, number>();
   readonly clock: Clock;
   readonly #byAddress = new Map<Address, MemberIndex>();
-  readonly #moved = new Map<MemberIndex, Moved>();
+  readonly #addressChanges = new Map<MemberIndex, AddressChange>();
   readonly #byNumber = new Map<number, MemberIndex>();
   /** Node numbers, by member index. */
   #numbers: readonly number[] = [];
@@ -82,8 +82,8 @@ export class ClusterMap implements ClusterView {
     this.members = topology.members;
     this.self = this.members.findIndex((member) => member.id === self);
     if (this.self < 0) throw notAMember(self);
-    this.time = new CommonTime(clock, this.members.length);
-    this.#index();
+    this.time = new ClusterTime(clock, this.members.length);
+    this.#rebuildIndexes();
     this.selfNumber = this.#numbers[this.self] as number;
     this.fingerprints = new KeyspaceFingerprints(topology.keyspaces);
     this.gossip = new Gossip({
@@ -92,7 +92,7 @@ export class ClusterMap implements ClusterView {
       generation: Math.max(1, clock.wallMs() - INCARNATION_EPOCH_MS),
       epoch: this.epoch,
       preset,
-      dice: (below) => Math.floor((random.u32() / 2 ** 32) * below),
+      rng: (below) => Math.floor((random.u32() / 2 ** 32) * below),
       nowMs: clock.monotonicMs(),
       beside: this.fingerprints.stamps,
     });
@@ -104,38 +104,38 @@ export class ClusterMap implements ClusterView {
   }
 
   get isChanging(): boolean {
-    return !this.isSettled || this.heardEpoch > this.epoch;
+    return !this.isSettled || this.highestSeenEpoch > this.epoch;
   }
 
   /** Switches routing to a new topology. Existing members keep their indexes in it. */
-  take(topology: PlacedTopology): void {
+  setTopology(topology: PlacedTopology): void {
     this.isSettled = false;
     this.gossip.isAwaited = true;
     const known = this.members.length;
     this.topology = topology;
     this.members = topology.members;
-    this.#index();
+    this.#rebuildIndexes();
     this.gossip.extend(this.#numbers.slice(known));
     this.gossip.absent = this.#absent;
-    this.fingerprints.take(topology.keyspaces);
+    this.fingerprints.setKeyspaces(topology.keyspaces);
   }
 
   /**
    * Records where a member is that has moved: this node, or one that said so itself. The cluster
    * decides it later (address-updater.ts), which it can only when its voters have found each other.
    */
-  foundAt(member: MemberIndex, to: Partial<Addresses>): void {
+  recordAddresses(member: MemberIndex, to: Partial<Addresses>): void {
     const known = this.topology.members[member];
     if (known === undefined || (member !== this.self && this.isAlive(member))) return;
-    this.#moved.set(member, { from: known.peerAddress, to });
-    this.#index();
+    this.#addressChanges.set(member, { from: known.peerAddress, to });
+    this.#rebuildIndexes();
   }
 
-  #index(): void {
+  #rebuildIndexes(): void {
     const members = this.topology.members.map((member, index) => {
-      const { from, to } = this.#moved.get(index) ?? {};
+      const { from, to } = this.#addressChanges.get(index) ?? {};
       if (index === this.self || member.peerAddress === from) return { ...member, ...to };
-      this.#moved.delete(index);
+      this.#addressChanges.delete(index);
       return member;
     });
     this.members = members;
@@ -147,7 +147,7 @@ export class ClusterMap implements ClusterView {
       this.#byNumber.set(this.#numbers[index] as number, index);
       if (!this.#absent.has(index)) this.#byAddress.set(peerAddress, index);
     }
-    this.time.expect(members.length - this.#absent.size);
+    this.time.setMemberCount(members.length - this.#absent.size);
   }
 
   /** The active members: all except those that have left permanently. */
@@ -202,7 +202,7 @@ export class ClusterMap implements ClusterView {
     const { name } = this.keyspace(number);
     const nameOf = (member: MemberIndex) => this.nameOf(member);
     const others = this.fingerprints.linearizableOn(number).map(nameOf).join(', ');
-    const where = `on ${others}, but not on ${nameOf(this.self)}, which refuses its requests`;
+    const where = `on ${others}, but not on ${nameOf(this.self)}, which therefore rejects requests for it`;
     const why = `keyspace ${number} ("${name}") is linearizable ${where}`;
     const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
     throw new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);
@@ -229,8 +229,8 @@ export class ClusterMap implements ClusterView {
     return this.topology.heldBy(keyspace, member);
   }
 
-  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet {
-    return this.topology.slotsWhere(isMeant);
+  slotsWhere(predicate: (slot: Slot) => boolean): SlotSet {
+    return this.topology.slotsWhere(predicate);
   }
 
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined {
@@ -249,8 +249,8 @@ export class ClusterMap implements ClusterView {
     return !this.#absent.has(member);
   }
 
-  isAway(member: MemberIndex): boolean {
-    return this.topology.isAway(member);
+  isUnreachable(member: MemberIndex): boolean {
+    return this.topology.isUnreachable(member);
   }
 
   /** Whether a message with this epoch predates the time at which the member was marked as away. */
@@ -273,8 +273,8 @@ export class ClusterMap implements ClusterView {
   }
 
   /** Records that a lost member is still running. Its messages are still ignored. */
-  heardLost(member: MemberIndex): void {
-    this.lostHeardMs.set(member, this.clock.monotonicMs());
+  recordLostMemberContact(member: MemberIndex): void {
+    this.lostContactMs.set(member, this.clock.monotonicMs());
   }
 
   hasClients(): boolean {
@@ -325,7 +325,7 @@ export class ClusterMap implements ClusterView {
   }
 }
 
-interface Moved {
+interface AddressChange {
   /**
    * The member's peer address in the topology at the time. A different one there is more recent.
    */

@@ -2,11 +2,11 @@
 // clocks, keyspaces that differ between nodes, and missing replicas.
 
 import type { MemberIndex } from '../protocol/addressing.ts';
-import { isPlainDatabase, type Keyspace, keyspaceNumbered } from '../protocol/keyspace.ts';
+import { findKeyspaceByNumber, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import type { PlacedTopology } from '../topology/topology.ts';
 import { memberStatus } from './cluster-info.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { isClockOff } from './common-time.ts';
+import { isClockOff } from './cluster-time.ts';
 import type { ClusterWarning, MemberStatus } from './status.ts';
 
 /** Nodes that start together have compared their replicas within this time. */
@@ -14,14 +14,14 @@ const FIRST_COMPARISON_MS = 10_000;
 /**
  * How long a message from a lost member causes a warning. Such a member sends more often than this.
  */
-const STRAY_MS = 30_000;
+const LOST_NODE_WARNING_MS = 30_000;
 
 export function clusterWarnings(map: ClusterMap): ClusterWarning[] {
   const members = map.present.map((index) => memberStatus(map, index));
-  const sinceMs = map.clock.monotonicMs() - STRAY_MS;
-  const strays = [...map.lostHeardMs].filter(([, heardMs]) => heardMs >= sinceMs);
+  const sinceMs = map.clock.monotonicMs() - LOST_NODE_WARNING_MS;
+  const runningLost = [...map.lostContactMs].filter(([, contactMs]) => contactMs >= sinceMs);
   return [
-    ...strays.map(([index]) => strayWarning(map.nameOf(index))),
+    ...runningLost.map(([index]) => lostNodeWarning(map.nameOf(index))),
     ...warningsOf({ self: map.self, members, keyspaces: map.topology.keyspaces }),
     ...redundancyWarnings(map),
     ...rebuildWarnings(map),
@@ -53,12 +53,12 @@ function rebuildWarnings(map: ClusterMap): ClusterWarning[] {
   });
   return rebuilding.map((index) => {
     const name = map.nameOf(index);
-    const message = `${name} is rebuilding its copies from the other nodes: keep those running`;
+    const message = `${name} is rebuilding its copies from the other nodes: keep them running`;
     return { kind: 'rebuilding', name, message };
   });
 }
 
-interface Known {
+interface ClusterFacts {
   readonly self: MemberIndex;
   readonly members: readonly MemberStatus[];
   readonly keyspaces: readonly Keyspace[];
@@ -66,7 +66,7 @@ interface Known {
 
 const NAMES_MAX = 5;
 
-function warningsOf(known: Known): ClusterWarning[] {
+function warningsOf(known: ClusterFacts): ClusterWarning[] {
   const clocks = known.members.flatMap(({ name, health }) => {
     return clockWarning(name, health.clockAheadMs) ?? [];
   });
@@ -78,27 +78,30 @@ function warningsOf(known: Known): ClusterWarning[] {
 /**
  * Warns of a lost member that still runs. It receives nothing, so it only sees the others as down.
  */
-function strayWarning(name: string): ClusterWarning {
-  const fix = 'stop it and keep its directory, or let it join under another name with a new --data';
-  const message = `${name} runs, but was declared lost, and nobody listens to it: ${fix}`;
+function lostNodeWarning(name: string): ClusterWarning {
+  const fix = 'stop it and keep its directory, or rejoin it under another name with a new --data';
+  const message = `${name} is running but was declared lost, so the cluster ignores it: ${fix}`;
   return { kind: 'lost-node', name, message };
 }
 
 function clockWarning(name: string, aheadMs: number | undefined): ClusterWarning | undefined {
   if (aheadMs === undefined || !isClockOff(aheadMs)) return undefined;
   const direction = aheadMs > 0 ? 'ahead of' : 'behind';
-  const apart = `${durationText(Math.abs(aheadMs))} ${direction} the other nodes`;
-  const message = `the clock of ${name} is ${apart}: set it right, and keep it so with NTP`;
+  const apart = `${formatDuration(Math.abs(aheadMs))} ${direction} the other nodes`;
+  const message = `the clock of ${name} is ${apart}: correct it and keep it synchronized with NTP`;
   return { kind: 'clock', name, message };
 }
 
-function keyspaceWarning({ self, members, keyspaces }: Known, number: number): ClusterWarning {
+function keyspaceWarning(
+  { self, members, keyspaces }: ClusterFacts,
+  number: number,
+): ClusterWarning {
   const own = keyspaces.find((each) => each.number === number && !isPlainDatabase(each));
   const others = members.filter(({ health }) => health.keyspacesDiffering.includes(number));
-  const called = own === undefined ? `${number}` : `${number} ("${own.name}")`;
+  const label = own === undefined ? `${number}` : `${number} ("${own.name}")`;
   const where = `on ${members[self]?.name} as on ${namesOf(others)}`;
   const fix = 'give all nodes the same [[keyspaces]] and restart them';
-  const message = `keyspace ${called} is not the same ${where}: ${fix}`;
+  const message = `keyspace ${label} is not the same ${where}: ${fix}`;
   return { kind: 'keyspace', name: own?.name ?? String(number), message };
 }
 
@@ -108,7 +111,7 @@ type Copies = Pick<PlacedTopology, 'configured' | 'keyspaces'>;
 export function copiesMissing({ configured, keyspaces }: Copies): Map<string, number> {
   const named = configured.filter((keyspace) => !isPlainDatabase(keyspace));
   return new Map(
-    named.map(({ name, number, n }) => [name, n - keyspaceNumbered(keyspaces, number).n]),
+    named.map(({ name, number, n }) => [name, n - findKeyspaceByNumber(keyspaces, number).n]),
   );
 }
 
@@ -120,7 +123,7 @@ export function copyWarnings(topology: Copies): ClusterWarning[] {
   return [...groups].map(([copies, group]) => {
     const name = namesOf(group);
     const keys = group.length === missing.size ? 'keys' : `keys of ${name}`;
-    const fix = 'let more nodes join, each on a host of its own';
+    const fix = 'add more nodes, each on its own host';
     return { kind: 'copies', name, message: `${keys} have ${copies} copies: ${fix}` };
   });
 }
@@ -138,7 +141,7 @@ function namesOf(named: readonly { readonly name: string }[]): string {
   return names.join(', ');
 }
 
-function durationText(ms: number): string {
+function formatDuration(ms: number): string {
   const seconds = Math.round(ms / 1_000);
   return seconds < 120 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
 }

@@ -57,12 +57,12 @@ export function explanationOf(
   explanation: KeyExplanation,
 ): Explanation {
   const [replicas, standIns] = [explanation.reports, explanation.fallbacks].map((reports) => {
-    return reports.map((report) => explained(map, report));
+    return reports.map((report) => explainReplica(map, report));
   }) as [ExplainedReplica[], ExplainedReplica[]];
-  const holders = [...replicas, ...standIns];
+  const allReplicas = [...replicas, ...standIns];
   const writes = explanation.verdicts.map(({ sibling, fate }) => {
     const dot = nameOfDot(map, sibling.dot);
-    const nodes = holders.filter(({ dots }) => dots.includes(dot)).map(({ node }) => node);
+    const nodes = allReplicas.filter(({ dots }) => dots.includes(dot)).map(({ node }) => node);
     return { dot, fate, ...timesOf(sibling), nodes };
   });
   const { name, conflictRule } = keyspace;
@@ -78,7 +78,7 @@ export function explanationOf(
   };
 }
 
-function explained(map: ClusterMap, report: ReplicaReport): ExplainedReplica {
+function explainReplica(map: ClusterMap, report: ReplicaReport): ExplainedReplica {
   const { member, state, version, why } = report;
   return {
     node: map.nameOf(member),

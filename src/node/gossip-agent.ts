@@ -33,20 +33,20 @@ const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
   rebuilding: 'node rebuilding',
 };
 
-export interface GossipAgentParts {
+export interface GossipAgentDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly say: (outgoing: Outgoing) => void;
+  readonly send: (outgoing: Outgoing) => void;
   /**
    * Returns the load of this node, except for the rates and times that the agent measures itself.
    */
-  readonly burden: () => Burden;
+  readonly loadSnapshot: () => LoadSnapshot;
   /** Called at least every second, with the monotonic time. */
   readonly onTick: (nowMs: number) => void;
 }
 
-export interface Burden
+export interface LoadSnapshot
   extends Pick<Load, 'isDiskFull' | 'freePercent' | 'dataPercent' | 'isRebuilding' | 'hints'> {
   /** Number of reads and writes coordinated since startup. */
   readonly requests: number;
@@ -55,9 +55,9 @@ export interface Burden
 }
 
 export class GossipAgent {
-  readonly #parts: GossipAgentParts;
+  readonly #dependencies: GossipAgentDependencies;
   /** The health that was last logged, by member. */
-  readonly #told: MemberHealth[] = [];
+  readonly #loggedHealth: MemberHealth[] = [];
   /** Logged warnings that still apply, by kind and name. */
   #warned = new Map<string, ClusterWarning>();
   #warnedMs: number;
@@ -66,9 +66,9 @@ export class GossipAgent {
   #busyShare = 0;
   #measured = { atMs: 0, busyMs: 0, requests: 0, refused: 0 };
 
-  constructor(parts: GossipAgentParts) {
-    this.#parts = parts;
-    const { clock } = parts;
+  constructor(dependencies: GossipAgentDependencies) {
+    this.#dependencies = dependencies;
+    const { clock } = dependencies;
     this.#measured.atMs = clock.monotonicMs();
     this.#measured.busyMs = clock.busyMs();
     this.#warnedMs = this.#measured.atMs;
@@ -82,24 +82,24 @@ export class GossipAgent {
   leave(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    for (const outgoing of this.#parts.map.gossip.leave()) this.#parts.say(outgoing);
+    for (const outgoing of this.#dependencies.map.gossip.leave()) this.#dependencies.send(outgoing);
   }
 
-  hear(member: MemberIndex, exchange: number, message: GossipMessage): void {
-    const { map, clock, say } = this.#parts;
+  receive(member: MemberIndex, exchange: number, message: GossipMessage): void {
+    const { map, clock, send } = this.#dependencies;
     if (this.#timer === undefined) return;
-    for (const outgoing of map.gossip.hear(member, exchange, message, clock.monotonicMs())) {
-      say(outgoing);
+    for (const outgoing of map.gossip.receive(member, exchange, message, clock.monotonicMs())) {
+      send(outgoing);
     }
   }
 
   #tick(): void {
-    const { map, clock, say } = this.#parts;
+    const { map, clock, send } = this.#dependencies;
     const nowMs = clock.monotonicMs();
-    this.#parts.onTick(nowMs);
+    this.#dependencies.onTick(nowMs);
     const moment = { nowMs, wallMs: clock.wallMs() };
-    const said = map.gossip.tick(moment, () => this.#load(nowMs));
-    for (const outgoing of said) say(outgoing);
+    const messages = map.gossip.tick(moment, () => this.#load(nowMs));
+    for (const outgoing of messages) send(outgoing);
     for (let member = 0; member < map.members.length; member++) {
       if (member !== map.self) this.#logChange(member);
     }
@@ -113,29 +113,29 @@ export class GossipAgent {
   }
 
   #load(nowMs: number): Load {
-    const { requests, refused, ...copies } = this.#parts.burden();
-    const before = this.#measured;
-    const now = { atMs: nowMs, busyMs: this.#parts.clock.busyMs(), requests, refused };
-    const passedMs = now.atMs - before.atMs;
+    const { requests, refused, ...copies } = this.#dependencies.loadSnapshot();
+    const previous = this.#measured;
+    const now = { atMs: nowMs, busyMs: this.#dependencies.clock.busyMs(), requests, refused };
+    const passedMs = now.atMs - previous.atMs;
     this.#measured = now;
     const perSecond = (count: number) => {
       return passedMs > 0 ? Math.round((1_000 * count) / passedMs) : 0;
     };
     if (passedMs > 0) {
-      const share = Math.min(1, (now.busyMs - before.busyMs) / passedMs);
+      const share = Math.min(1, (now.busyMs - previous.busyMs) / passedMs);
       this.#busyShare += (share - this.#busyShare) * (1 - Math.exp(-passedMs / BUSY_MS));
     }
     return {
       ...copies,
       lateMs: Math.round(this.#lateMs),
-      requestsPerSecond: perSecond(requests - before.requests),
+      requestsPerSecond: perSecond(requests - previous.requests),
       busyPercent: Math.round(100 * this.#busyShare),
-      refusedPerSecond: perSecond(refused - before.refused),
+      refusedPerSecond: perSecond(refused - previous.refused),
     };
   }
 
   #logWarnings(nowMs: number): void {
-    const { map, log } = this.#parts;
+    const { map, log } = this.#dependencies;
     this.#warnedMs = nowMs;
     const named = clusterWarnings(map).map((each) => [`${each.kind} ${each.name}`, each] as const);
     const warnings = new Map<string, ClusterWarning>(named);
@@ -152,28 +152,28 @@ export class GossipAgent {
   }
 
   #logChange(member: MemberIndex): void {
-    const { map, log } = this.#parts;
+    const { map, log } = this.#dependencies;
     const health = memberHealth(map, member);
-    const told = this.#told[member];
-    this.#told[member] = health;
+    const logged = this.#loggedHealth[member];
+    this.#loggedHealth[member] = health;
     const { state, phi, silentMs } = health;
     const name = map.members[member]?.name;
-    if (state !== (told?.state ?? 'unheard')) {
+    if (state !== (logged?.state ?? 'unheard')) {
       const change = {
         member: name,
         phi: round(phi),
         silentMs: round(silentMs ?? 0),
-        was: told?.state,
+        was: logged?.state,
       };
       if (state === 'alive' || state === 'left') log.info(`node ${state}`, change);
       else log.warn(`node ${state}`, change);
     }
-    if (health.isSlow !== (told?.isSlow ?? false)) {
+    if (health.isSlow !== (logged?.isSlow ?? false)) {
       const fields = { member: name, answerMs: round(health.answerMs ?? 0) };
       if (health.isSlow) log.warn('node slow', fields);
       else log.info('node no longer slow', fields);
     }
-    if (health.isDiskFull === (told?.isDiskFull ?? false)) return;
+    if (health.isDiskFull === (logged?.isDiskFull ?? false)) return;
     if (health.isDiskFull) log.warn('node disk-full', { member: name });
     else log.info('node no longer disk-full', { member: name });
   }

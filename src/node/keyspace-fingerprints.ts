@@ -41,11 +41,11 @@ export class KeyspaceFingerprints {
   readonly #linearizable: (ReadonlySet<number> | undefined)[] = [];
 
   constructor(keyspaces: readonly Keyspace[]) {
-    this.take(keyspaces);
+    this.setKeyspaces(keyspaces);
   }
 
   /** Replaces the keyspaces of this node. */
-  take(keyspaces: readonly Keyspace[]): void {
+  setKeyspaces(keyspaces: readonly Keyspace[]): void {
     this.stamps.length = 0;
     for (const keyspace of keyspaces) {
       if (isPlainDatabase(keyspace)) continue;
@@ -55,18 +55,18 @@ export class KeyspaceFingerprints {
     }
     this.#own = fingerprintsIn(this.stamps);
     this.#ownLinearizable = linearizableIn(this.stamps);
-    this.#overrule();
+    this.#updateOverruled();
   }
 
   /** Compares the stamps of a digest from `member`. Earlier releases send no fingerprints. */
-  heard(member: MemberIndex, stamps: readonly Stamp[]): void {
+  recordDigest(member: MemberIndex, stamps: readonly Stamp[]): void {
     const theirs = fingerprintsIn(stamps);
     if (theirs.size === 0) return;
     const numbers = new Set([...this.#own.keys(), ...theirs.keys()]);
     const differing = [...numbers].filter((each) => theirs.get(each) !== this.#own.get(each));
     this.#differing[member] = differing.sort((a, b) => a - b);
     this.#linearizable[member] = linearizableIn(stamps);
-    this.#overrule();
+    this.#updateOverruled();
   }
 
   /**
@@ -81,7 +81,7 @@ export class KeyspaceFingerprints {
     return [...this.#linearizable.keys()].filter((each) => this.#linearizable[each]?.has(number));
   }
 
-  #overrule(): void {
+  #updateOverruled(): void {
     const all = this.#linearizable.flatMap((numbers) => [...(numbers ?? [])]);
     this.overruled = new Set(all.filter((number) => !this.#ownLinearizable.has(number)));
   }
@@ -92,8 +92,10 @@ export class KeyspaceFingerprints {
 }
 
 function linearizableIn(stamps: readonly Stamp[]): ReadonlySet<number> {
-  const said = stamps.filter(({ member, version }) => member >= FIRST_MARKER && version > 0);
-  return new Set(said.map(({ member }) => member - FIRST_MARKER));
+  const linearizableStamps = stamps.filter(
+    ({ member, version }) => member >= FIRST_MARKER && version > 0,
+  );
+  return new Set(linearizableStamps.map(({ member }) => member - FIRST_MARKER));
 }
 
 function fingerprintsIn(stamps: readonly Stamp[]): Map<number, number> {
@@ -109,9 +111,18 @@ function fingerprintsIn(stamps: readonly Stamp[]): Map<number, number> {
 function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): number {
   const { name, n, r, w, conflictRule, isLinearizable, isSloppy, durability, ttlMs } = keyspace;
   const { siblingsWarned, siblingsMax, objectBytesMax } = limits;
-  const places = Object.entries(copies).sort(([a], [b]) => (a < b ? -1 : 1));
-  const told = [name, n, places, r, w, conflictRule, merge?.name, merge?.limitMs];
-  const kept = [isSloppy, durability, ttlMs, siblingsWarned, siblingsMax, objectBytesMax];
+  const copiesByDataCenter = Object.entries(copies).sort(([a], [b]) => (a < b ? -1 : 1));
+  const coreSettings = [
+    name,
+    n,
+    copiesByDataCenter,
+    r,
+    w,
+    conflictRule,
+    merge?.name,
+    merge?.limitMs,
+  ];
+  const otherSettings = [isSloppy, durability, ttlMs, siblingsWarned, siblingsMax, objectBytesMax];
   const added = isLinearizable ? ['linearizable'] : [];
-  return crc32(Buffer.from(JSON.stringify([...told, ...kept, ...added])));
+  return crc32(Buffer.from(JSON.stringify([...coreSettings, ...otherSettings, ...added])));
 }

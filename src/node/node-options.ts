@@ -26,7 +26,7 @@ export interface NodeOptions {
   readonly requestMs?: number;
   readonly storage?: EngineOptions;
   /** Milliseconds between the latest delete in a slot and the purge round that erases it. */
-  readonly purgeRestMs?: number;
+  readonly purgePauseMs?: number;
   /**
    * Grace period in milliseconds before an expired value's bytes are removed
    * (expiry/expiry-horizon.ts).

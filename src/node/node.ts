@@ -16,9 +16,9 @@ import type { Outgoing } from '../membership/gossip.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import { answerOf, type Peers } from '../protocol/cluster-view.ts';
+import { callPeer, type Peers } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
-import { TurnBatches } from '../replication/batch/turn-batches.ts';
+import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
@@ -30,7 +30,7 @@ import {
 } from '../replication/load/admission.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
-import { DamageHealer } from '../replication/repair/corruption-repair.ts';
+import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { PendingHints } from '../replication/replica/hint-store.ts';
@@ -40,7 +40,7 @@ import { Responder } from '../replication/responder.ts';
 import { explainKey } from '../replication/scan/explain.ts';
 import { countKeys, keyFigures, listKeys } from '../replication/scan/key-listing.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
-import type { Ask } from '../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 import { RoundMember } from '../replication/tombstone-gc/round-member.ts';
 import { TombstoneCollector } from '../replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../ring/slot.ts';
@@ -58,12 +58,12 @@ import { StopReservations } from './control/stop-reservations.ts';
 import { TopologyFollower } from './control/topology-follower.ts';
 import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
 import { type Explanation, explanationOf } from './explanation.ts';
-import { type Burden, GossipAgent } from './gossip-agent.ts';
+import { GossipAgent, type LoadSnapshot } from './gossip-agent.ts';
 import { ClusterIdentity } from './identity/cluster-identity.ts';
 import { ForeignClusters } from './identity/foreign-clusters.ts';
 import type { NodeMetrics } from './metrics.ts';
 import type { NodeOptions } from './node-options.ts';
-import { Healing } from './repair-scheduler.ts';
+import { RepairScheduler } from './repair-scheduler.ts';
 import { RequestMeter } from './request-meter.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
@@ -81,24 +81,24 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from './store.ts';
-import { baseContext, followedTopology, loadContext, loadLimitSettings } from './stored-state.ts';
+import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
 import { RemotePeers } from './transport/remote-peers.ts';
 
 export type { NodeOptions };
 
 const REQUEST_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
-const AROUND_VALUE_BYTES = 64 * 1024;
-const PURGE_REST_MS = 5_000;
+const MESSAGE_OVERHEAD_BYTES = 64 * 1024;
+const PURGE_PAUSE_MS = 5_000;
 /**
  * Purge rounds get this multiple of the request timeout, because a slot may hold very many keys.
  */
-const ROUND_QUESTION_FACTOR = 3;
+const PURGE_TIMEOUT_FACTOR = 3;
 const ANTI_ENTROPY_MS = 10_000;
 /**
  * Time for the leave announcement to reach other nodes, and for their earlier requests to arrive.
  */
-const GOODBYE_MS = 100;
+const LEAVE_GRACE_MS = 100;
 
 const NO_GETS = { found: 0, missing: 0, 'no-answer': 0, error: 0 };
 const NO_WRITES = { ok: 0, 'condition-failed': 0, 'not-applied': 0, indeterminate: 0, error: 0 };
@@ -112,7 +112,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
   const engine = await openEngine(host, owner, options.storage);
   try {
     const known = { directory: engine.identity, joined: options.clusterUuid };
-    const topology = await followedTopology(engine, configured);
+    const topology = await loadTopology(engine, configured);
     const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });
     const requestMs = options.requestMs ?? REQUEST_MS;
     const context = baseContext(host, map, engine, requestMs);
@@ -138,14 +138,14 @@ interface LoadedState {
 export class Node implements Store {
   readonly foreignClusters: ForeignClusters;
   readonly cluster: ClusterInfo;
-  readonly healing: Healing;
+  readonly repairScheduler: RepairScheduler;
   readonly members: MemberChanges;
-  readonly plain: TurnBatches;
+  readonly plain: FastPath;
   readonly backup: Backup;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
   /** The proposer through which the cluster decides its next topology. */
-  readonly decrees: Proposer;
+  readonly proposer: Proposer;
   readonly #host: Host;
   readonly #map: ClusterMap;
   readonly #identity: ClusterIdentity;
@@ -156,9 +156,9 @@ export class Node implements Store {
   readonly #responder: Responder;
   readonly #delivery: HintDelivery;
   readonly #rounds: RoundMember;
-  readonly #damageHealer: DamageHealer;
+  readonly #corruptionRepairer: CorruptionRepairer;
   readonly #tombstoneCollector: TombstoneCollector;
-  readonly #ask: Ask;
+  readonly #sendRequest: SendRequest;
   readonly #gets: RequestMeter<GetOutcome['kind']>;
   readonly #writes: RequestMeter<WriteOutcome['kind']>;
   readonly #growingEdits = new GrowingEdits();
@@ -190,15 +190,15 @@ export class Node implements Store {
     this.#merger = new Merger(host);
     this.#coordinator = new Coordinator(context, this.#merger);
     const meters = { gets: this.#gets, puts: this.#writes };
-    this.plain = new TurnBatches(context, this.#coordinator, meters);
+    this.plain = new FastPath(context, this.#coordinator, meters);
     this.#delivery = new HintDelivery(context);
-    this.healing = new Healing(context, map, {
+    this.repairScheduler = new RepairScheduler(context, map, {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
     this.#rounds = new RoundMember(context);
-    this.#damageHealer = new DamageHealer(context, this.#rounds);
-    const { comparison } = this.healing;
+    this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
+    const { comparison } = this.repairScheduler;
     this.#follower = new TopologyFollower({
       ...{ map, host, context, rounds: this.#rounds },
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
@@ -225,33 +225,40 @@ export class Node implements Store {
       topologies: this.#follower,
       voter,
     });
-    const askWithin = (budgetMs: number) => {
-      return anyMember(map.self, this.#responder, peers, budgetMs);
+    const requestWithin = (budgetMs: number) => {
+      return requestSender(map.self, this.#responder, peers, budgetMs);
     };
     this.#control = new ControlPlane(options, {
-      ...{ context, map, identity, peers, voter, reservations, askWithin },
+      ...{ context, map, identity, peers, voter, reservations, requestWithin },
       follower: this.#follower,
     });
-    this.decrees = this.#control.proposer;
+    this.proposer = this.#control.proposer;
     this.members = this.#control.members;
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
-    this.#ask = askWithin(ROUND_QUESTION_FACTOR * requestMs);
-    this.backup = new Backup(context, this.#ask, (request) => this.write(request));
+    this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * requestMs);
+    this.backup = new Backup(context, this.#sendRequest, (request) => this.write(request));
     this.#tombstoneCollector = new TombstoneCollector(context, {
-      ask: this.#ask,
+      sendRequest: this.#sendRequest,
       member: this.#rounds,
       snapshots: comparison.snapshots,
-      restMs: options.purgeRestMs ?? PURGE_REST_MS,
+      restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
     startExpiryHorizon(loaded, map.time, options.expiryGraceMs);
-    const say = (outgoing: Outgoing) => peers.gossip(outgoing);
+    const send = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
-      context.admission.awake(nowMs);
-      this.#control.steward.tick(nowMs);
+      context.admission.recordTick(nowMs);
+      this.#control.controller.tick(nowMs);
       identity.tick(nowMs);
     };
-    this.#gossip = new GossipAgent({ map, clock, log, say, burden: () => this.#burden(), onTick });
+    this.#gossip = new GossipAgent({
+      map,
+      clock,
+      log,
+      send,
+      loadSnapshot: () => this.#loadSnapshot(),
+      onTick,
+    });
   }
 
   /**
@@ -260,13 +267,13 @@ export class Node implements Store {
    */
   async open(peerBind?: Address): Promise<void> {
     const { network, log } = this.#host;
-    const hearers = {
+    const handlers = {
       responder: this.#responder,
       gossip: this.#gossip,
       topology: this.#follower,
       foreignClusters: this.foreignClusters,
     };
-    await this.#peers.open(network, hearers, peerBind);
+    await this.#peers.open(network, handlers, peerBind);
     this.#onUsers?.(this.topology.users);
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
     this.#gossip.start();
@@ -274,8 +281,8 @@ export class Node implements Store {
     this.#follower.start();
     this.#control.start();
     this.#delivery.start();
-    this.healing.start();
-    this.#damageHealer.start();
+    this.repairScheduler.start();
+    this.#corruptionRepairer.start();
     this.#tombstoneCollector.start();
   }
 
@@ -286,11 +293,11 @@ export class Node implements Store {
     this.#follower.close();
     await this.#control.close();
     this.#delivery.close();
-    this.healing.close();
-    this.#damageHealer.close();
+    this.repairScheduler.close();
+    this.#corruptionRepairer.close();
     this.#tombstoneCollector.close();
     this.#context.expiring.close();
-    if (this.#map.members.length > 1) await this.#answerForwarded();
+    if (this.#map.members.length > 1) await this.#drainForwarded();
     await this.#peers.close();
     await Promise.all([this.#identity.close(), limitsClosed]);
     await this.#context.engine.close();
@@ -299,7 +306,7 @@ export class Node implements Store {
   /** Updates the components after routing has switched to a new topology. */
   #followTopology(): void {
     const { expiring, keyspaces } = this.#context;
-    this.healing.comparison.follow();
+    this.repairScheduler.comparison.follow();
     this.#coordinator.extend();
     for (const { number } of keyspaces) expiring.recount(number);
     this.#control.followTopology();
@@ -318,7 +325,7 @@ export class Node implements Store {
 
   /** Changes the topology through consensus; see the controller's change(). */
   changeTopology(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
-    return this.#control.steward.change(change);
+    return this.#control.controller.change(change);
   }
 
   /**
@@ -326,12 +333,12 @@ export class Node implements Store {
    * Otherwise the outcome of such a write would be unknown to the clients of nodes that keep
    * running.
    */
-  async #answerForwarded(): Promise<void> {
+  async #drainForwarded(): Promise<void> {
     const { admission, clock, requestMs } = this.#context;
     const endMs = clock.monotonicMs() + requestMs;
-    do await new Promise<void>((resolve) => clock.after(GOODBYE_MS, resolve));
+    do await new Promise<void>((resolve) => clock.after(LEAVE_GRACE_MS, resolve));
     while (admission.inFlight > 0 && clock.monotonicMs() < endMs);
-    await this.#coordinator.transactor.close(GOODBYE_MS);
+    await this.#coordinator.transactor.close(LEAVE_GRACE_MS);
   }
 
   get keyspaces(): readonly Keyspace[] {
@@ -378,17 +385,17 @@ export class Node implements Store {
    * Rejects a value before it is written anywhere if some member could never receive a copy of it.
    */
   #refuseTooLarge(bytes: number): void {
-    const member = this.#peers.tooSmallFor(bytes + AROUND_VALUE_BYTES);
+    const member = this.#peers.tooSmallFor(bytes + MESSAGE_OVERHEAD_BYTES);
     if (member === undefined) return;
     const name = this.#map.members[member]?.name;
-    const message = `the value has ${bytes} bytes, and ${name} runs a release that takes less`;
-    const fix = 'Nothing was written. Update that node, or split the value over several keys.';
+    const message = `the value has ${bytes} bytes, and ${name} runs a release with a lower size limit`;
+    const fix = 'Nothing was written. Upgrade that node, or split the value over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', message, fix);
   }
 
   async listKeys(request: ListRequest) {
     return this.#context.admission.run('scan', 0, () =>
-      listKeys(this.#context, request, (each) => this.#isThere(each)),
+      listKeys(this.#context, request, (each) => this.#keyExists(each)),
     );
   }
 
@@ -402,7 +409,7 @@ export class Node implements Store {
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
     const members = this.#map.present;
     if (!members.every((member) => this.#map.isAlive(member))) return false;
-    return await flushKeyspace(this.#ask, members, keyspace, this.#map.formerWrites());
+    return await flushKeyspace(this.#sendRequest, members, keyspace, this.#map.formerWrites());
   }
 
   keyFigures(): KeyFigures {
@@ -443,7 +450,7 @@ export class Node implements Store {
       home: map.dataCenterOf(map.self),
       dataCenterOf: (member) => map.dataCenterOf(member),
       isAlive: (member) => map.isAlive(member),
-      takesWrites: (member) => (member === map.self ? hasSpace : !map.isDiskFull(member)),
+      acceptsWrites: (member) => (member === map.self ? hasSpace : !map.isDiskFull(member)),
     });
   }
 
@@ -465,10 +472,10 @@ export class Node implements Store {
       admission,
       objects: replica.counters,
       merges: this.#merger.counters,
-      antiEntropy: this.healing.counters,
-      sync: this.healing.states,
+      antiEntropy: this.repairScheduler.counters,
+      sync: this.repairScheduler.states,
       slotsRebuilding: rebuild.slotsWaiting,
-      damagedSlotsDropped: this.#damageHealer.counters.slotsDropped,
+      damagedSlotsDropped: this.#corruptionRepairer.counters.slotsDropped,
       hints: hints.counters,
       hintsPending: this.#hintsPending(),
       purging: { ...this.#rounds.counters, slots: dead.size },
@@ -496,7 +503,7 @@ export class Node implements Store {
     return new Map(named);
   }
 
-  #burden(): Burden {
+  #loadSnapshot(): LoadSnapshot {
     const { engine, admission, rebuild } = this.#context;
     const { state, disk, dataBytes } = engine.condition();
     const { read, write } = admission.refused;
@@ -512,7 +519,7 @@ export class Node implements Store {
   }
 
   /** Whether the key exists. Also true if that cannot be determined. */
-  async #isThere(request: GetRequest): Promise<boolean> {
+  async #keyExists(request: GetRequest): Promise<boolean> {
     return (await this.#coordinator.get(request)).kind !== 'missing';
   }
 
@@ -534,9 +541,14 @@ function totalOf(counts: Readonly<Record<string, number>>): number {
 }
 
 /** Returns a function that sends a request to any member, including this node. */
-function anyMember(self: MemberIndex, responder: Responder, peers: Peers, budgetMs: number): Ask {
+function requestSender(
+  self: MemberIndex,
+  responder: Responder,
+  peers: Peers,
+  budgetMs: number,
+): SendRequest {
   return (member, request) => {
-    if (member !== self) return answerOf(peers, member, request, budgetMs);
-    return new Promise((resolve) => responder.answer(request, resolve));
+    if (member !== self) return callPeer(peers, member, request, budgetMs);
+    return new Promise((resolve) => responder.respond(request, resolve));
   };
 }

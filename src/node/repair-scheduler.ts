@@ -27,7 +27,7 @@ export interface RepairRequest {
 /** A repair that refers to members by name. */
 export type NamedRepair = Omit<Repair, 'missed'> & { readonly missed: readonly string[] };
 
-export class Healing {
+export class RepairScheduler {
   readonly comparison: Comparison;
   readonly #context: ReplicationContext;
   readonly #map: ClusterMap;
@@ -66,12 +66,12 @@ export class Healing {
   /** Starts comparing slots with all other replicas. Throws OVERLOADED or NO_SUCH_KEYSPACE. */
   beginRepair({ keyspace, fromSlot, toSlot }: RepairRequest): NamedRepair {
     const numbers = keyspace === undefined ? this.#usedKeyspaces() : [keyspace];
-    const order = {
+    const request = {
       keyspaces: numbers.map((number) => this.#map.keyspace(number)),
       fromSlot: fromSlot ?? ALL_SLOTS.fromSlot,
       toSlot: toSlot ?? ALL_SLOTS.toSlot,
     };
-    return this.#named(this.#repairs.begin(order));
+    return this.#withMemberNames(this.#repairs.begin(request));
   }
 
   /** Returns all keyspaces, except unconfigured databases that are empty on this node. */
@@ -89,7 +89,7 @@ export class Healing {
    */
   findRepair(id: number): NamedRepair | undefined {
     const repair = this.#repairs.find(id);
-    return repair === undefined ? undefined : this.#named(repair);
+    return repair === undefined ? undefined : this.#withMemberNames(repair);
   }
 
   /** Returns when each slot of this node was last known to be in sync with all other primaries. */
@@ -97,7 +97,7 @@ export class Healing {
     return this.comparison.syncTimes.slotsOf(this.#map.keyspace(keyspace));
   }
 
-  #named(repair: Repair): NamedRepair {
+  #withMemberNames(repair: Repair): NamedRepair {
     return {
       ...repair,
       missed: repair.missed.map((member) => this.#map.nameOf(member)),

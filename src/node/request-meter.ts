@@ -41,7 +41,7 @@ export class RequestMeter<Kind extends string> {
     const startMs = this.#clock.monotonicMs();
     try {
       const outcome = request();
-      if (outcome instanceof Promise) return this.#whenEnded(outcome, bytes, startMs);
+      if (outcome instanceof Promise) return this.#measureAsync(outcome, bytes, startMs);
       this.#admission.leave(bytes);
       this.#add(outcome.kind, this.#clock.monotonicMs() - startMs);
       return outcome;
@@ -68,26 +68,26 @@ export class RequestMeter<Kind extends string> {
     this.latency.add(tookMs, count);
   }
 
-  #whenEnded<Outcome extends { readonly kind: Kind }>(
+  #measureAsync<Outcome extends { readonly kind: Kind }>(
     outcome: Promise<Outcome>,
     bytes: number,
     startMs: number,
   ): Promise<Outcome> {
     return outcome.then(
       (each) => {
-        this.#ended(each.kind, bytes, startMs);
+        this.#recordCompletion(each.kind, bytes, startMs);
         return each;
       },
       (error) => {
-        this.#ended('error', bytes, startMs);
+        this.#recordCompletion('error', bytes, startMs);
         throw error;
       },
     );
   }
 
-  #ended(kind: Kind | 'error', bytes: number, startMs: number): void {
+  #recordCompletion(kind: Kind | 'error', bytes: number, startMs: number): void {
     const nowMs = this.#clock.monotonicMs();
-    this.#admission.ended(bytes, nowMs - startMs, nowMs);
+    this.#admission.recordCompletion(bytes, nowMs - startMs, nowMs);
     this.#add(kind, nowMs - startMs);
   }
 

@@ -6,8 +6,8 @@ import { PlacedTopology } from '../topology/topology.ts';
 import { servedRequests } from './served-requests.ts';
 
 /** Builds a topology. `dataCenters` has one letter for each node, which names its data center. */
-function topologyOf(places: string, keyspace: Partial<Keyspace> = {}): PlacedTopology {
-  const members = [...places].map((dataCenter, index) => {
+function topologyOf(dataCenters: string, keyspace: Partial<Keyspace> = {}): PlacedTopology {
+  const members = [...dataCenters].map((dataCenter, index) => {
     const name = `n${index}`;
     const address = `${name}:1` as Address;
     const addresses = { clientAddress: address, httpAddress: address, peerAddress: address };
@@ -24,7 +24,7 @@ function served(topology: PlacedTopology, states: string): string {
     home: topology.members[0]?.dataCenter as string,
     dataCenterOf: (member) => topology.members[member]?.dataCenter as string,
     isAlive: (member) => states[member] !== 'd',
-    takesWrites: (member) => states[member] !== 'f',
+    acceptsWrites: (member) => states[member] !== 'f',
   });
   return `${reads} ${writes}${hasQuorum ? '' : ' no quorum'}`;
 }
@@ -52,8 +52,8 @@ test('the served requests depend on which nodes are down and which disks are ful
     ['aaabbb', each, 'uuuddd', 'all none no quorum'],
     ['aaabbb', each, 'uuuuud', 'all all'],
   ];
-  for (const [places, keyspace, states, said] of cases) {
-    const topology = topologyOf(places, keyspace);
-    deepEqual([places, states, served(topology, states)], [places, states, said]);
+  for (const [dataCenters, keyspace, states, expected] of cases) {
+    const topology = topologyOf(dataCenters, keyspace);
+    deepEqual([dataCenters, states, served(topology, states)], [dataCenters, states, expected]);
   }
 });

@@ -5,10 +5,10 @@
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
 import {
-  counts,
+  countsTowardShare,
+  defaultRequirement,
   type QuorumRequirement,
   type Share,
-  usualRequirement,
 } from '../protocol/quorum-requirement.ts';
 import type { PreferenceList } from '../ring/preference-list.ts';
 import type { PlacedTopology } from '../topology/topology.ts';
@@ -34,7 +34,7 @@ export interface MemberView {
   dataCenterOf(member: MemberIndex): string;
   isAlive(member: MemberIndex): boolean;
   /** Whether a live member has room on its disk for writes. */
-  takesWrites(member: MemberIndex): boolean;
+  acceptsWrites(member: MemberIndex): boolean;
 }
 
 export function servedRequests(topology: PlacedTopology, view: MemberView): ServedRequests {
@@ -46,13 +46,13 @@ export function servedRequests(topology: PlacedTopology, view: MemberView): Serv
     const database = layout.keyspaces.find(isPlainDatabase);
     for (const keyspace of layout.keyspaces) {
       if (isPlainDatabase(keyspace) && keyspace !== database) continue;
-      const needOfReads = usualRequirement(keyspace, 'R', view.home);
-      const needOfWrites = usualRequirement(keyspace, 'W', view.home);
+      const readRequirement = defaultRequirement(keyspace, 'R', view.home);
+      const writeRequirement = defaultRequirement(keyspace, 'W', view.home);
       for (const list of layout.listsOf(keyspace)) {
-        if (needOfReads !== undefined) reads.push(areAlive(list, needOfReads, view));
-        if (needOfWrites === undefined) continue;
-        writes.push(isWritable(keyspace, list, needOfWrites, view));
-        hasQuorum &&= areAlive(list, needOfWrites, view);
+        if (readRequirement !== undefined) reads.push(areAlive(list, readRequirement, view));
+        if (writeRequirement === undefined) continue;
+        writes.push(isWritable(keyspace, list, writeRequirement, view));
+        hasQuorum &&= areAlive(list, writeRequirement, view);
       }
     }
   }
@@ -88,27 +88,27 @@ function isWritable(
   need: QuorumRequirement,
   view: MemberView,
 ): boolean {
-  const takers = (members: readonly MemberIndex[]) => {
-    return members.filter((member) => view.isAlive(member) && view.takesWrites(member));
+  const writableAmong = (members: readonly MemberIndex[]) => {
+    return members.filter((member) => view.isAlive(member) && view.acceptsWrites(member));
   };
-  const owners = takers(primaries);
+  const owners = writableAmong(primaries);
   const isOrphaned = !primaries.some((member) => view.isAlive(member));
   if (owners.length === 0 && !(isOrphaned && keyspace.isSloppy)) return false;
-  const able = keyspace.isSloppy ? [...owners, ...takers(fallbacks)] : owners;
-  const placesOf = (share: Share) =>
-    Math.min(countOf(primaries, share, view), countOf(able, share, view));
+  const candidates = keyspace.isSloppy ? [...owners, ...writableAmong(fallbacks)] : owners;
+  const availableFor = (share: Share) =>
+    Math.min(countOf(primaries, share, view), countOf(candidates, share, view));
   return need.every((share) => {
     if (share.dataCenter !== undefined || keyspace.copies === undefined) {
-      return placesOf(share) >= share.needed;
+      return availableFor(share) >= share.needed;
     }
     // A fallback substitutes only for primaries of its own data center.
     const each = Object.keys(keyspace.copies).map((dataCenter) =>
-      placesOf({ ...share, dataCenter }),
+      availableFor({ ...share, dataCenter }),
     );
-    return each.reduce((sum, places) => sum + places, 0) >= share.needed;
+    return each.reduce((sum, count) => sum + count, 0) >= share.needed;
   });
 }
 
 function countOf(members: readonly MemberIndex[], share: Share, view: MemberView): number {
-  return members.filter((member) => counts(share, view, member)).length;
+  return members.filter((member) => countsTowardShare(share, view, member)).length;
 }

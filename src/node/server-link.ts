@@ -1,5 +1,5 @@
 // Lets the Redis servers of the nodes ask each other, about publish and subscribe. What they say is
-// bytes here: server/resp/notify/server-questions.ts has its form. It also tells the server of this
+// bytes here: server/resp/notify/server-requests.ts has its form. It also tells the server of this
 // node what happens to keys without a command.
 //
 // A node that does not respond in time is skipped: its clients miss the message, as if they were
@@ -7,65 +7,69 @@
 
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { Capability } from '../protocol/capabilities.ts';
-import type { Answer, Peers } from '../protocol/cluster-view.ts';
-import type { EndedKeys, TellEnded, TellExpiredCopy } from '../replication/replica/ended-keys.ts';
+import type { PeerResponse, Peers } from '../protocol/cluster-view.ts';
+import type {
+  CopyExpiryListener,
+  ExpiryListener,
+  ExpiryNotifier,
+} from '../replication/replica/expiry-notifier.ts';
 import type { Replica } from '../replication/replica/replica.ts';
 import type { ClusterMap } from './cluster-map.ts';
 
 /** Response timeout: longer than any healthy node takes, but short for the waiting client. */
-const ANSWER_MS = 1_000;
+const RESPONSE_TIMEOUT_MS = 1_000;
 const NOTHING = Buffer.alloc(0);
 
-interface NodeParts {
+interface NodeDependencies {
   readonly map: ClusterMap;
   readonly peers: Peers;
-  readonly ended: Pick<EndedKeys, 'tellTo' | 'tellCopiesTo'>;
+  readonly ended: Pick<ExpiryNotifier, 'setListener' | 'setCopyListener'>;
   readonly replica: Pick<Replica, 'onChange'>;
 }
 
 export class ServerLink {
   /** Called for each key that this node evicts. */
-  onEvicted: TellEnded | undefined;
-  #others: NodeParts | undefined;
-  #tellEnded: TellEnded | undefined;
-  #tellExpiredCopy: TellExpiredCopy | undefined;
+  onEvicted: ExpiryListener | undefined;
+  #node: NodeDependencies | undefined;
+  #onKeyExpired: ExpiryListener | undefined;
+  #onCopyExpired: CopyExpiryListener | undefined;
   #onChange: Replica['onChange'];
-  #answer: (question: Buffer) => Buffer = () => NOTHING;
+  #handler: (call: Buffer) => Buffer = () => NOTHING;
 
   /** Called by the node when it can reach other nodes. */
-  open(parts: NodeParts): void {
-    this.#others = parts;
-    parts.ended.tellTo(this.#tellEnded);
-    parts.ended.tellCopiesTo(this.#tellExpiredCopy);
-    parts.replica.onChange = this.#onChange;
+  open(dependencies: NodeDependencies): void {
+    this.#node = dependencies;
+    dependencies.ended.setListener(this.#onKeyExpired);
+    dependencies.ended.setCopyListener(this.#onCopyExpired);
+    dependencies.replica.onChange = this.#onChange;
   }
 
   /** Sets the listener for keys that expire in the slots that this node leads. */
-  hearEnded(tell: TellEnded | undefined): void {
-    this.#tellEnded = tell;
-    this.#others?.ended.tellTo(tell);
+  setExpiryListener(listener: ExpiryListener | undefined): void {
+    this.#onKeyExpired = listener;
+    this.#node?.ended.setListener(listener);
   }
 
   /** Sets the listener for local replicas that expire. */
-  hearExpiredCopies(tell: TellExpiredCopy | undefined): void {
-    this.#tellExpiredCopy = tell;
-    this.#others?.ended.tellCopiesTo(tell);
+  setCopyExpiryListener(listener: CopyExpiryListener | undefined): void {
+    this.#onCopyExpired = listener;
+    this.#node?.ended.setCopyListener(listener);
   }
 
   /** Sets the listener for every change of a local replica; see Replica.onChange. */
-  hearChanges(onChange: Replica['onChange']): void {
+  watchChanges(onChange: Replica['onChange']): void {
     this.#onChange = onChange;
-    if (this.#others !== undefined) this.#others.replica.onChange = onChange;
+    if (this.#node !== undefined) this.#node.replica.onChange = onChange;
   }
 
   /** The node number of this node; 0 while it is starting. */
   get number(): number {
-    return this.#others?.map.selfNumber ?? 0;
+    return this.#node?.map.selfNumber ?? 0;
   }
 
   /** The node numbers of the other members, whether reachable or not. */
   get others(): readonly number[] {
-    const map = this.#others?.map;
+    const map = this.#node?.map;
     if (map === undefined) return [];
     const members = map.present.filter((member) => member !== map.self);
     return members.map((member) => map.nodeNumber(member));
@@ -73,69 +77,72 @@ export class ServerLink {
 
   /** The node numbers of the other live members that support server requests. */
   get reachable(): readonly number[] {
-    const map = this.#others?.map;
+    const map = this.#node?.map;
     return map === undefined ? [] : this.#reachable('edits').map((each) => map.nodeNumber(each));
   }
 
   /** Whether the member is known to have the capability. */
   supports(number: number, capability: Capability): boolean {
-    const member = this.#others?.map.memberNumbered(number);
-    return member !== undefined && this.#others?.peers.supports(member, capability) === true;
+    const member = this.#node?.map.memberNumbered(number);
+    return member !== undefined && this.#node?.peers.supports(member, capability) === true;
   }
 
   /**
    * Sends a request to one node. The response is undefined if none arrived, and is valid only
    * during the callback.
    */
-  askNode(
+  requestFromNode(
     number: number,
-    question: Buffer,
-    onAnswer: (answer: Buffer | undefined) => void = () => undefined,
+    call: Buffer,
+    onResponse: (response: Buffer | undefined) => void = () => undefined,
   ): void {
-    const { map, peers } = this.#others ?? {};
+    const { map, peers } = this.#node ?? {};
     const member = map?.memberNumbered(number);
     if (peers === undefined || member === undefined || !peers.supports(member, 'edits')) {
-      onAnswer(undefined);
+      onResponse(undefined);
       return;
     }
-    peers.ask([member], {
-      request: { kind: 'ask-server', question },
-      budgetMs: ANSWER_MS,
-      onAnswer: (_, answer) => {
-        onAnswer(answer.kind === 'server-says' ? answer.answer : undefined);
+    peers.sendRequest([member], {
+      request: { kind: 'ask-server', call },
+      budgetMs: RESPONSE_TIMEOUT_MS,
+      onResponse: (_, response) => {
+        onResponse(response.kind === 'server-says' ? response.response : undefined);
       },
     });
   }
 
   /** Sets the handler for requests from other servers. */
-  answerWith(answer: (question: Buffer) => Buffer): void {
-    this.#answer = answer;
+  setRequestHandler(response: (call: Buffer) => Buffer): void {
+    this.#handler = response;
   }
 
-  answer(question: Buffer): Buffer {
-    return this.#answer(question);
+  respond(call: Buffer): Buffer {
+    return this.#handler(call);
   }
 
   /**
    * Sends a request to all other live nodes that have the capability, and resolves with the
    * responses that arrive. Returns undefined if there are no such nodes.
    */
-  ask(question: Buffer, capability: Capability = 'edits'): Promise<readonly Buffer[]> | undefined {
+  broadcast(
+    call: Buffer,
+    capability: Capability = 'edits',
+  ): Promise<readonly Buffer[]> | undefined {
     const members = this.#reachable(capability);
-    if (this.#others === undefined || members.length === 0) return undefined;
-    const { peers } = this.#others;
+    if (this.#node === undefined || members.length === 0) return undefined;
+    const { peers } = this.#node;
     return new Promise((resolve) => {
-      const answers: Buffer[] = [];
+      const responses: Buffer[] = [];
       let missing = members.length;
-      const onAnswer = (_: MemberIndex, answer: Answer) => {
-        if (answer.kind === 'server-says') answers.push(Buffer.from(answer.answer));
+      const onResponse = (_: MemberIndex, response: PeerResponse) => {
+        if (response.kind === 'server-says') responses.push(Buffer.from(response.response));
         missing -= 1;
-        if (missing === 0) resolve(answers);
+        if (missing === 0) resolve(responses);
       };
-      peers.ask(members, {
-        request: { kind: 'ask-server', question },
-        budgetMs: ANSWER_MS,
-        onAnswer,
+      peers.sendRequest(members, {
+        request: { kind: 'ask-server', call },
+        budgetMs: RESPONSE_TIMEOUT_MS,
+        onResponse,
       });
     });
   }
@@ -144,18 +151,18 @@ export class ServerLink {
    * Returns the names of the live nodes that do not respond to a request, such as earlier releases
    * that do not know it.
    */
-  async silentTo(question: Buffer): Promise<readonly string[]> {
-    if (this.#others === undefined) return [];
-    const { map } = this.#others;
+  async findUnresponsive(call: Buffer): Promise<readonly string[]> {
+    if (this.#node === undefined) return [];
+    const { map } = this.#node;
     const alive = map.present.filter((member) => member !== map.self && map.isAlive(member));
-    const asked = alive.map((member) => {
+    const results = alive.map((member) => {
       return new Promise<readonly string[]>((resolve) => {
-        this.askNode(map.nodeNumber(member), question, (answer) => {
-          resolve(answer === undefined ? [map.members[member]?.name ?? ''] : []);
+        this.requestFromNode(map.nodeNumber(member), call, (response) => {
+          resolve(response === undefined ? [map.members[member]?.name ?? ''] : []);
         });
       });
     });
-    return (await Promise.all(asked)).flat();
+    return (await Promise.all(results)).flat();
   }
 
   /**
@@ -163,8 +170,8 @@ export class ServerLink {
    * requests.
    */
   #reachable(capability: Capability): readonly MemberIndex[] {
-    if (this.#others === undefined) return [];
-    const { map, peers } = this.#others;
+    if (this.#node === undefined) return [];
+    const { map, peers } = this.#node;
     return map.present.filter((member) => {
       return member !== map.self && map.isAlive(member) && peers.supports(member, capability);
     });

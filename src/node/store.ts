@@ -5,11 +5,11 @@ import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
+  FastPathRequests,
   GetOutcome,
   GetRequest,
   KeyPage,
   ListRequest,
-  PlainRequests,
   TransactionRequest,
   WriteOutcome,
   WriteRequest,
@@ -26,8 +26,8 @@ export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
 export { descends, type VersionVector } from '../causality/version-vector.ts';
-export { type Edit, edited, refusalOf } from '../datatypes/edit.ts';
-export type { EditAnswer } from '../datatypes/edited.ts';
+export { type Edit, evaluateEdit, validateEdit } from '../datatypes/edit.ts';
+export type { EditReply } from '../datatypes/edited.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
 export {
   type ConsistencyLevel,
@@ -35,20 +35,20 @@ export {
   type LevelName,
 } from '../protocol/consistency-level.ts';
 export {
+  consistentReadLevel,
+  findKeyspace,
+  findKeyspaceByNumber,
+  formatKeyspaceNames,
   isPlainDatabase,
   type Keyspace,
-  keyspaceCalled,
-  keyspaceNumbered,
-  namesOf,
-  sureLevel,
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
-export { levelIn, levelRule } from '../protocol/quorum-requirement.ts';
+export { levelRule, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
 export type {
   Change,
   Condition,
-  ExpectedAnswers,
   Failure,
+  FastPathRequests,
   FoundCopy,
   GetOutcome,
   GetRequest,
@@ -57,8 +57,8 @@ export type {
   ListRequest,
   LiveValue,
   MergeReport,
-  NoAnswer,
-  PlainRequests,
+  NoResponse,
+  PreparedReplies,
   PutAll,
   PutExpiry,
   Receipt,
@@ -69,7 +69,10 @@ export type {
   WriteReceipt,
   WriteRequest,
 } from '../protocol/request.ts';
-export { NO_PLAIN_REQUESTS, PlainValue } from '../protocol/request.ts';
+export {
+  FastPathValue,
+  NO_FAST_PATH,
+} from '../protocol/request.ts';
 export {
   EVICTION_POLICIES,
   type EvictionPolicy,
@@ -91,19 +94,19 @@ export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restore
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
 export type { Backup } from './backup.ts';
-export type { ChangeIdea } from './control/change-preview.ts';
+export type { ProposedChange } from './control/change-preview.ts';
 export type {
   ChangeOutcome,
+  JoiningNode,
   MemberChanges,
   MemberReport,
-  Newcomer,
   TopologyReport,
 } from './control/member-changes.ts';
 export type { MovePreview, Moves } from './control/move-progress.ts';
 export type { ScaleReport } from './control/scaler.ts';
 export type { StopAdvice } from './control/stop-advice.ts';
 export type { Explanation } from './explanation.ts';
-export type { Healing, NamedRepair } from './repair-scheduler.ts';
+export type { NamedRepair, RepairScheduler } from './repair-scheduler.ts';
 export { EXTENTS, type Extent, type ServedRequests } from './served-requests.ts';
 export type { ServerLink } from './server-link.ts';
 export type { ClusterWarning } from './status.ts';
@@ -134,7 +137,7 @@ export interface Store {
    */
   transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome>;
   /** The fast path, which batches simple reads and writes. */
-  readonly plain: PlainRequests;
+  readonly plain: FastPathRequests;
   /** The function libraries that the cluster stores; see AgreedTopology. */
   readonly libraries: readonly string[];
   /** Changes the function libraries on all nodes. Rejects with any error that `change` throws. */

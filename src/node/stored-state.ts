@@ -8,14 +8,14 @@ import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
-import { HintBook, type HintLimits } from '../replication/replica/hint-store.ts';
+import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
 import { RebuildState } from '../replication/replica/rebuild-state.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';
 import { readLimitFile, writeLimitFile } from '../storage/open-engine.ts';
-import { copiesOf, refuseOtherCopies } from '../topology/keyspace-copies.ts';
+import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.ts';
 import { PlacedTopology } from '../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -25,7 +25,7 @@ import type { ClusterMap } from './cluster-map.ts';
  * or, for a joining node, the one received from the cluster. Rejects with BAD_OPTION if the
  * configured keyspaces have different replica counts.
  */
-export async function followedTopology(
+export async function loadTopology(
   engine: Engine,
   configured: PlacedTopology,
 ): Promise<PlacedTopology> {
@@ -35,7 +35,7 @@ export async function followedTopology(
     return configured;
   }
   const agreed = decodeTopology(identity.topology);
-  refuseOtherCopies(agreed.copies ?? configured.copies, copiesOf(configured.configured));
+  checkReplicationFactors(agreed.copies ?? configured.copies, copiesOf(configured.configured));
   return new PlacedTopology({ ...agreed, keyspaces: configured.configured });
 }
 
@@ -59,7 +59,7 @@ export async function loadContext(
   hintLimits: HintLimits | undefined,
 ): Promise<ReplicaContext> {
   const { engine, view } = context;
-  const hints = new HintBook(context, hintLimits);
+  const hints = new HintStore(context, hintLimits);
   await hints.load();
   const { unreadable, ...purging } = await loadPurgeState(context);
   const rebuild = new RebuildState(context);

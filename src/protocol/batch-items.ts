@@ -121,7 +121,7 @@ export class ItemReader {
   }
 
   /** Returns the bytes of the current item and all following items. */
-  fromPresent(): Buffer {
+  fromCurrent(): Buffer {
     return this.#items.subarray(this.key.from - HEAD_BYTES);
   }
 
@@ -130,14 +130,14 @@ export class ItemReader {
     const items = this.#items;
     const start = this.#at;
     if (start === items.length) return false;
-    if (start + HEAD_BYTES > items.length) throw badBytes('an item of a batch is cut off');
+    if (start + HEAD_BYTES > items.length) throw badBytes('a batch item is truncated');
     const slot = items.readUInt16BE(start);
     const keyLength = items.readUInt16BE(start + 2);
     const length = items.readUInt32BE(start + 4);
     const from = start + HEAD_BYTES;
     const end = from + keyLength + length;
-    if (slot >= SLOT_COUNT) throw badBytes(`there is no slot ${slot}`);
-    if (end > items.length) throw badBytes('an item of a batch is cut off');
+    if (slot >= SLOT_COUNT) throw badBytes(`slot ${slot} is out of range`);
+    if (end > items.length) throw badBytes('a batch item is truncated');
     this.key.slot = slot as Slot;
     this.key.pointAt(items, from, keyLength);
     this.value.pointAt(items, from + keyLength, length);

@@ -91,7 +91,7 @@ export const OWN_CAPABILITIES = CapabilitySet.of(Object.keys(CAPABILITIES) as Ca
  * Combines the support of several members: false if any value is false, otherwise undefined if any
  * is undefined, otherwise true.
  */
-export function combineSupport(answers: readonly (boolean | undefined)[]): boolean | undefined {
-  if (answers.includes(false)) return false;
-  return answers.includes(undefined) ? undefined : true;
+export function combineSupport(replies: readonly (boolean | undefined)[]): boolean | undefined {
+  if (replies.includes(false)) return false;
+  return replies.includes(undefined) ? undefined : true;
 }

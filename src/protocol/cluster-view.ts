@@ -55,7 +55,7 @@ export interface ClusterView {
    * represents its neighbours, so it may depend only on a slot's old and new replicas and on its
    * migration stage.
    */
-  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet;
+  slotsWhere(predicate: (slot: Slot) => boolean): SlotSet;
   /**
    * Returns the primaries on the other side of a slot's migration, or undefined if the slot is not
    * migrating.
@@ -77,7 +77,7 @@ export interface ClusterView {
    * Whether the member is down and migrations proceed without waiting for it, except for the slots
    * that it replicates.
    */
-  isAway(member: MemberIndex): boolean;
+  isUnreachable(member: MemberIndex): boolean;
   /**
    * Returns the members that replace unreachable primaries, in order of preference, each on a
    * distinct host.
@@ -137,8 +137,8 @@ export function* availableFallbacks(
   const full: MemberIndex[] = [];
   const holders = view.holders(keyspace, slot);
   for (const member of view.fallbacks(keyspace, slot)) {
-    const isThere = dataCenter === undefined || view.dataCenterOf(member) === dataCenter;
-    if (!isThere || member === view.self || !view.isAlive(member)) continue;
+    const isInDataCenter = dataCenter === undefined || view.dataCenterOf(member) === dataCenter;
+    if (!isInDataCenter || member === view.self || !view.isAlive(member)) continue;
     if (holders.includes(member)) continue;
     if (view.isDiskFull(member)) full.push(member);
     else yield member;
@@ -223,7 +223,7 @@ export function byDataCenter(
   return [...groups.values()];
 }
 
-export type Answer = Reply | Lost;
+export type PeerResponse = Reply | Lost;
 
 /**
  * Means that no response will arrive. If `wasSent` is false, the request certainly never reached
@@ -238,14 +238,14 @@ export interface Lost {
  * A request to one or more members, with its timeout and callbacks. Each member either responds or
  * counts as lost.
  */
-export interface Question {
+export interface PeerCall {
   readonly request: Request;
   /** Timeout in milliseconds, after which members that have not responded count as lost. */
   readonly budgetMs: number;
   /**
    * Called once for each member that the request was sent to, and never synchronously within ask().
    */
-  readonly onAnswer: (member: MemberIndex, answer: Answer) => void;
+  readonly onResponse: (member: MemberIndex, response: PeerResponse) => void;
   /**
    * If a member has not responded after this many milliseconds, onSlow is called once, shortly
    * afterwards.
@@ -256,7 +256,7 @@ export interface Question {
    * Whether to keep waiting if the connection breaks, in which case onSlow is called. A live member
    * may still execute the request, and it sends its response on its own connection.
    */
-  readonly isPatient?: boolean;
+  readonly waitsForDeadline?: boolean;
   /**
    * Whether the request is sent before the end of the event-loop tick, along with everything queued
    * for the same member.
@@ -265,15 +265,15 @@ export interface Question {
 }
 
 /** A call that another member may relay, because its request is idempotent. */
-export interface PassedQuestion extends Question {
+export interface RelayableCall extends PeerCall {
   readonly request: PassedRequest;
 }
 
-export interface Asking {
-  ask(members: readonly MemberIndex[], question: Question): void;
+export interface RequestSender {
+  sendRequest(members: readonly MemberIndex[], call: PeerCall): void;
 }
 
-export interface Peers extends Asking {
+export interface Peers extends RequestSender {
   /**
    * Returns the clock value that this node reports to peers: monotonic milliseconds from an origin
    * that differs after each start.
@@ -297,19 +297,19 @@ export interface Peers extends Asking {
    * member does not respond in the usual time, or its relay is lost, the request is sent to it
    * directly.
    */
-  askThrough(members: readonly MemberIndex[], question: PassedQuestion): void;
+  requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
 /** Sends a request to one member and resolves with its response. Never rejects. */
-export function answerOf(
-  peers: Asking,
+export function callPeer(
+  peers: RequestSender,
   member: MemberIndex,
   request: Request,
   budgetMs: number,
-  isPatient = false,
-): Promise<Answer> {
+  waitsForDeadline = false,
+): Promise<PeerResponse> {
   return new Promise((resolve) => {
-    const onAnswer = (_: MemberIndex, answer: Answer) => resolve(answer);
-    peers.ask([member], { request, budgetMs, isPatient, onAnswer });
+    const onResponse = (_: MemberIndex, response: PeerResponse) => resolve(response);
+    peers.sendRequest([member], { request, budgetMs, waitsForDeadline, onResponse });
   });
 }

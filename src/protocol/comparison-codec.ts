@@ -16,9 +16,9 @@ import {
   type NodeDigests,
 } from './hash-tree.ts';
 import type {
-  AnsweredPart,
   BeginFlushRequest,
   BucketsRequest,
+  ComparedPart,
   CompareRequest,
   CopyPosition,
   CopyRequest,
@@ -53,7 +53,7 @@ export function writeComparison(w: ByteWriter, request: ComparisonRequest): void
   w.u8(request.keyspace);
   w.u32(request.salt);
   w.varint(request.parts.length);
-  for (const part of request.parts) writePrinted(w, part);
+  for (const part of request.parts) writeFingerprintedPart(w, part);
 }
 
 export function readComparison(r: ByteReader, kind: ComparisonRequest['kind']): ComparisonRequest {
@@ -64,7 +64,7 @@ export function readComparison(r: ByteReader, kind: ComparisonRequest['kind']): 
   if (kind === 'compare-buckets') {
     return { kind, keyspace, slot: readSlot(r), buckets: r.raw(BUCKETS_BYTES) };
   }
-  return { kind, keyspace, salt: r.u32(), parts: readMany(r, readPrinted) };
+  return { kind, keyspace, salt: r.u32(), parts: readMany(r, readFingerprintedPart) };
 }
 
 export function writeCompared(w: ByteWriter, reply: ComparedReply): void {
@@ -93,11 +93,11 @@ function writeNodes(w: ByteWriter, nodes: readonly NodeDigests[]): void {
 
 function readNode(r: ByteReader): NodeDigests {
   const node = r.u16();
-  if (node >= NODE_COUNT) throw badBytes(`the tree over all slots has no node ${node}`);
+  if (node >= NODE_COUNT) throw badBytes(`hash tree node ${node} is out of range`);
   return { node, digests: r.raw(digestCountOf(node) * DIGEST_BYTES) };
 }
 
-function writePrinted(
+function writeFingerprintedPart(
   w: ByteWriter,
   { slot, fromHash, toHash, fingerprints }: FingerprintedPart,
 ): void {
@@ -108,20 +108,20 @@ function writePrinted(
   w.raw(fingerprints);
 }
 
-function readPrinted(r: ByteReader): FingerprintedPart {
+function readFingerprintedPart(r: ByteReader): FingerprintedPart {
   const [slot, fromHash, toHash] = [readSlot(r), r.u32(), r.u32()];
   return { slot, fromHash, toHash, fingerprints: r.raw(r.varint() * FINGERPRINT_BYTES) };
 }
 
-function writeAnswered(w: ByteWriter, { toHash, digest, places, keys }: AnsweredPart): void {
+function writeAnswered(w: ByteWriter, { toHash, digest, places, keys }: ComparedPart): void {
   w.u32(toHash);
   w.u32(digest.high >>> 0);
   w.u32(digest.low >>> 0);
   w.varint(places.length);
   let next = 0;
-  for (const place of places) {
-    w.varint(place - next);
-    next = place + 1;
+  for (const index of places) {
+    w.varint(index - next);
+    next = index + 1;
   }
   w.varint(keys.length);
   for (const { key, version } of keys) {
@@ -130,14 +130,14 @@ function writeAnswered(w: ByteWriter, { toHash, digest, places, keys }: Answered
   }
 }
 
-function readAnswered(r: ByteReader): AnsweredPart {
+function readAnswered(r: ByteReader): ComparedPart {
   const toHash = r.u32();
   const digest = { high: r.u32() | 0, low: r.u32() | 0 };
   let next = 0;
   const places = readMany(r, (each) => {
-    const place = next + each.varint();
-    next = place + 1;
-    return place;
+    const index = next + each.varint();
+    next = index + 1;
+    return index;
   });
   return { toHash, digest, places, keys: readMany(r, readKeyVersion) };
 }
@@ -238,7 +238,7 @@ function readSlotVectors(r: ByteReader): SlotWatermark[] {
   const vectors = readMany(r, readVector);
   return readMany(r, (each) => {
     const [slot, watermark] = [readSlot(each), vectors[each.varint()]];
-    if (watermark === undefined) throw badBytes('a slot refers to a vector that is not listed');
+    if (watermark === undefined) throw badBytes('a slot refers to an unknown version vector');
     return { slot, watermark };
   });
 }
@@ -341,7 +341,8 @@ export function readMoveReply(r: ByteReader, kind: MoveReply['kind']): MoveReply
     case 'topology': {
       const [epoch, taken, topology] = [r.varint(), r.varint(), readOptionalBytes(r)];
       const handedOver = r.bytes();
-      if (![0, SLOT_COUNT / 8].includes(handedOver.length)) throw badBytes('no set of slots');
+      if (![0, SLOT_COUNT / 8].includes(handedOver.length))
+        throw badBytes('the slot bitmap has an invalid length');
       const keepsForOthers = r.u8() === 1;
       const incarnation = r.varint();
       return { kind, epoch, taken, topology, handedOver, keepsForOthers, incarnation };

@@ -4,7 +4,7 @@
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 
 /** A value that the cluster has agreed on. There is one decision per epoch. */
-export interface Decree {
+export interface Decision {
   readonly epoch: number;
   readonly value: Buffer;
 }
@@ -29,7 +29,7 @@ interface Attempt {
   readonly birth: number;
 }
 
-export type DecreeRequest =
+export type ConsensusRequest =
   /**
    * Asks the voter to promise not to accept earlier ballots. The response is `promised` once the
    * promise is durable, or `outvoted`, `birth` or `decided`.
@@ -43,7 +43,7 @@ export type DecreeRequest =
   /** Requests the node's acceptor disk id. The response is `birth`, once the id is durable. */
   | { readonly kind: 'read-birth' };
 
-export type DecreeReply =
+export type ConsensusReply =
   | { readonly kind: 'promised'; readonly accepted: Accepted | undefined }
   | { readonly kind: 'accepted' }
   /**
@@ -52,14 +52,14 @@ export type DecreeReply =
    */
   | { readonly kind: 'outvoted'; readonly ballot: Ballot }
   /** The latest decision that the node has adopted, for the requested epoch or a later epoch. */
-  | (Decree & { readonly kind: 'decided' })
+  | (Decision & { readonly kind: 'decided' })
   /**
    * The node's acceptor disk id. In response to a vote request, it means that the request named a
    * different disk.
    */
   | { readonly kind: 'birth'; readonly birth: number };
 
-export function writeDecreeRequest(w: ByteWriter, request: DecreeRequest): void {
+export function writeConsensusRequest(w: ByteWriter, request: ConsensusRequest): void {
   if (request.kind === 'read-birth') return;
   w.varint(request.epoch);
   writeBallot(w, request.ballot);
@@ -67,13 +67,16 @@ export function writeDecreeRequest(w: ByteWriter, request: DecreeRequest): void 
   if (request.kind === 'accept') w.bytes(request.value);
 }
 
-export function readDecreeRequest(r: ByteReader, kind: DecreeRequest['kind']): DecreeRequest {
+export function readConsensusRequest(
+  r: ByteReader,
+  kind: ConsensusRequest['kind'],
+): ConsensusRequest {
   if (kind === 'read-birth') return { kind };
   const attempt = { epoch: r.varint(), ballot: readBallot(r), birth: r.varint() };
   return kind === 'prepare' ? { kind, ...attempt } : { kind, ...attempt, value: r.bytes() };
 }
 
-export function writeDecreeReply(w: ByteWriter, reply: DecreeReply): void {
+export function writeConsensusReply(w: ByteWriter, reply: ConsensusReply): void {
   if (reply.kind === 'promised') writeAccepted(w, reply.accepted);
   else if (reply.kind === 'outvoted') writeBallot(w, reply.ballot);
   else if (reply.kind === 'birth') w.varint(reply.birth);
@@ -83,7 +86,7 @@ export function writeDecreeReply(w: ByteWriter, reply: DecreeReply): void {
   }
 }
 
-export function readDecreeReply(r: ByteReader, kind: DecreeReply['kind']): DecreeReply {
+export function readConsensusReply(r: ByteReader, kind: ConsensusReply['kind']): ConsensusReply {
   if (kind === 'accepted') return { kind };
   if (kind === 'promised') return { kind, accepted: readAccepted(r) };
   if (kind === 'outvoted') return { kind, ballot: readBallot(r) };

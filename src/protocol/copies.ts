@@ -1,14 +1,14 @@
-// Copies of keys as they travel in requests that write several keys.
+// The wire form of key copies in multi-key write requests.
 
 import type { VersionVector } from '../causality/version-vector.ts';
 
-export interface JointCopy {
+export interface MultiKeyCopy {
   readonly key: Buffer;
   readonly object: Buffer;
 }
 
 export interface OtherCopy {
-  /** Number of the item, from 0 on. */
+  /** Zero-based index of the item in the request. */
   readonly index: number;
   readonly context: VersionVector;
 }

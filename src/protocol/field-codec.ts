@@ -32,15 +32,15 @@ export function readDot(r: ByteReader): Dot {
 /** Reads a count and that many elements. Throws BAD_BYTES if the count exceeds the bytes left. */
 export function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
   const count = r.varint();
-  if (count > r.left) throw badBytes(`a list of ${count} cannot stand in ${r.left} bytes`);
+  if (count > r.left) throw badBytes(`a list of ${count} elements cannot fit in ${r.left} bytes`);
   const list: T[] = [];
   for (let index = 0; index < count; index++) list.push(readOne(r));
   return list;
 }
 
-/** The element at `index`. Throws BAD_BYTES if there is none. */
+/** Returns the element at `index`. Throws BAD_BYTES if the index is out of range. */
 export function oneOf<const T>(list: readonly T[], index: number, what: string): T {
-  if (index >= list.length) throw badBytes(`there is no ${what} kind ${index}`);
+  if (index >= list.length) throw badBytes(`unknown ${what} kind ${index}`);
   return list[index] as T;
 }
 
@@ -58,7 +58,7 @@ export function readKeyspace(r: ByteReader): KeyspaceNumber {
 /** Reads a slot number. Throws BAD_BYTES if it is out of range. */
 export function readSlot(r: ByteReader): Slot {
   const slot = r.u16();
-  if (slot >= SLOT_COUNT) throw badBytes(`there is no slot ${slot}`);
+  if (slot >= SLOT_COUNT) throw badBytes(`slot ${slot} is out of range`);
   return slot as Slot;
 }
 
@@ -76,10 +76,10 @@ export function writeItems(w: ByteWriter, items: readonly TransactionItem[]): vo
   }
 }
 
-/** Throws BAD_BYTES. */
+/** Reads the items of a transaction. Throws BAD_BYTES if they are malformed. */
 export function readItems(r: ByteReader): TransactionItem[] {
   const count = r.varint();
-  if (count > r.left) throw badBytes(`${count} items cannot stand in ${r.left} bytes`);
+  if (count > r.left) throw badBytes(`${count} items do not fit in ${r.left} bytes`);
   return Array.from({ length: count }, () => {
     return { key: r.bytes(), context: readVector(r), change: readChange(r) };
   });
@@ -87,7 +87,7 @@ export function readItems(r: ByteReader): TransactionItem[] {
 
 function readChange(r: ByteReader): TransactionItem['change'] {
   const kind = CHANGES[r.u8()];
-  if (kind === undefined) throw badBytes('there is no such change of a transaction');
+  if (kind === undefined) throw badBytes('unknown change kind in a transaction');
   if (kind === 'put') return { kind, expiresAt: r.varint(), value: r.bytes() };
   return kind === 'none' ? undefined : { kind };
 }

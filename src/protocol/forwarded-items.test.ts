@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteSpan, ByteWriter } from '../base/bytes.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { answerOf, mutants } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../base/test-fuzz.ts';
 import { KeySpan } from '../storage/engine.ts';
 import { BatchItems, ItemReader } from './batch-items.ts';
 import {
@@ -14,7 +14,7 @@ import {
   readPutItem,
 } from './forwarded-items.ts';
 import { EntryReader, writeEntry } from './read-items.ts';
-import { PlainValue } from './request.ts';
+import { FastPathValue } from './request.ts';
 
 const FUZZ = { numRuns: 1_000, seed: 1 };
 const receipt = { nodes: [], fallbacks: [], durability: 'fsync', epoch: 3 } as const;
@@ -35,7 +35,7 @@ function readRequests(items: Buffer): string[] {
   const requests: string[] = [];
   while (reader.next()) {
     const operation = readOperation(reader.value);
-    const put = operation === 'put' ? readPutItem(reader.value, new PlainValue()) : undefined;
+    const put = operation === 'put' ? readPutItem(reader.value, new FastPathValue()) : undefined;
     requests.push([operation, reader.key.view(), put?.view(), put?.expiresAt].join());
   }
   return requests;
@@ -52,7 +52,7 @@ function readEntries(entries: Buffer): string[] {
 }
 
 test('forwarded requests round-trip, and malformed bytes are rejected', () => {
-  const [items, key, value] = [new BatchItems(), new KeySpan(), new PlainValue()];
+  const [items, key, value] = [new BatchItems(), new KeySpan(), new FastPathValue()];
   key.pointAt(Buffer.from('k'));
   addGetItem(items, key);
   addPutItem(items, key, value);
@@ -60,7 +60,8 @@ test('forwarded requests round-trip, and malformed bytes are rejected', () => {
   value.expiresAt = 2 ** 45;
   addPutItem(items, key, value);
   deepEqual(readRequests(items.view()), ['get,k,,', 'put,k,,0', `put,k,v,${2 ** 45}`]);
-  const read = (bytes: Buffer) => void answerOf(() => readRequests(bytes), ['BAD_BYTES']);
+  const read = (bytes: Buffer) =>
+    void readOrExpectedError(() => readRequests(bytes), ['BAD_BYTES']);
   fc.assert(fc.property(mutants([items.view()]), read), FUZZ);
 });
 
@@ -69,10 +70,10 @@ test('results decode to outcomes unless corrected, and malformed bytes are rejec
   deepEqual(kinds([]), [undefined, 'missing', 'found', 'ok']);
   deepEqual(kinds([2]), [undefined, 'missing', undefined, 'ok']);
   equal(
-    answerOf(() => kinds([4]), ['BAD_BYTES']),
+    readOrExpectedError(() => kinds([4]), ['BAD_BYTES']),
     undefined,
   );
-  const read = (bytes: Buffer) => void answerOf(() => decode(bytes), ['BAD_BYTES']);
+  const read = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
   fc.assert(fc.property(mutants([RESULTS]), read), FUZZ);
 });
 
@@ -82,6 +83,6 @@ test('direct-read entries round-trip, and malformed bytes are rejected', () => {
   content.pointAt(Buffer.from('object'));
   writeEntry(w, 0, 3, content);
   deepEqual(readEntries(w.view()), ['300,0,', '0,3,object']);
-  const read = (bytes: Buffer) => void answerOf(() => readEntries(bytes), ['BAD_BYTES']);
+  const read = (bytes: Buffer) => void readOrExpectedError(() => readEntries(bytes), ['BAD_BYTES']);
   fc.assert(fc.property(mutants([w.copy()]), read), FUZZ);
 });

@@ -28,7 +28,7 @@ import {
   readValue,
   writeOutcomes,
 } from './outcome-codec.ts';
-import type { GetOutcome, PlainValue, Receipt, WriteOutcome, WriteReceipt } from './request.ts';
+import type { FastPathValue, GetOutcome, Receipt, WriteOutcome, WriteReceipt } from './request.ts';
 
 export const OPERATIONS = { get: 0, put: 1, delete: 2 } as const;
 export type Operation = keyof typeof OPERATIONS;
@@ -50,7 +50,7 @@ export function addDeleteItem(items: BatchItems, key: KeySpan): void {
   items.end(at, at + 1);
 }
 
-export function addPutItem(items: BatchItems, key: KeySpan, value: PlainValue): void {
+export function addPutItem(items: BatchItems, key: KeySpan, value: FastPathValue): void {
   const at = items.begin(key, PUT_HEAD_BYTES + value.length);
   const { buffer } = items;
   buffer[at] = OPERATIONS.put;
@@ -67,7 +67,10 @@ export function readOperation({ bytes, from, length }: ByteSpan): Operation | un
 }
 
 /** Decodes a put item by pointing `value` at the value inside it. */
-export function readPutItem({ bytes, from, length }: ByteSpan, value: PlainValue): PlainValue {
+export function readPutItem(
+  { bytes, from, length }: ByteSpan,
+  value: FastPathValue,
+): FastPathValue {
   value.expiresAt = bytes.readDoubleBE(from + 1);
   value.pointAt(bytes, from + PUT_HEAD_BYTES, length - PUT_HEAD_BYTES);
   return value;
@@ -88,7 +91,7 @@ export function decodeOutcomes(reply: CoordinatedMany): (GetOutcome | WriteOutco
       outcomes.push(readResult(r, result, oneOf(receipts, r.varint(), 'receipt'), readVector(r)));
   }
   for (const [at, index] of reply.corrected.entries()) {
-    if (index >= outcomes.length) throw badBytes(`there is no result ${index} to correct`);
+    if (index >= outcomes.length) throw badBytes(`a correction refers to unknown result ${index}`);
     const outcome = reply.corrections[at];
     const isWritten = outcome?.kind === 'ok';
     outcomes[index] = isWritten
@@ -112,7 +115,7 @@ function readResult(
     case RESULTS.written:
       return { kind: 'ok', dot: readDot(r), context, previous: undefined, receipt };
     default:
-      throw badBytes(`there is no result kind ${result}`);
+      throw badBytes(`unknown result kind ${result}`);
   }
 }
 

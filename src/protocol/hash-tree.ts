@@ -69,7 +69,7 @@ export function digestCountOf(node: TreeNode): number {
 }
 
 /** The indexes at which two lists of digests differ. */
-export function* differingPlaces(ours: Buffer, theirs: Buffer): Generator<number> {
+export function* differingIndexes(ours: Buffer, theirs: Buffer): Generator<number> {
   for (let at = 0; at < ours.length; at += DIGEST_BYTES) {
     const isSame = ours.compare(theirs, at, at + DIGEST_BYTES, at, at + DIGEST_BYTES) === 0;
     if (!isSame) yield at / DIGEST_BYTES;
@@ -152,8 +152,8 @@ export class DigestSum implements Digest {
       high = mixHigh(mixHigh(mixHigh(mixHigh(high, node), incarnation), counterLow), counterHigh);
       low = mixLow(mixLow(mixLow(mixLow(low, node), incarnation), counterLow), counterHigh);
     }
-    this.high ^= finished(high);
-    this.low ^= finished(low);
+    this.high ^= finalize(high);
+    this.low ^= finalize(low);
   }
 
   #varint(bytes: Buffer): number {
@@ -187,12 +187,12 @@ function contextDigest(key: Digest, context: VersionVector): Digest {
     high = mixHigh(mixHigh(high, counter | 0), Math.floor(counter / WORD));
     low = mixLow(mixLow(low, counter | 0), Math.floor(counter / WORD));
   }
-  return { high: finished(high), low: finished(low) };
+  return { high: finalize(high), low: finalize(low) };
 }
 
 /** Hashes two words and a salt to 32 bits. */
 export function mixed(salt: number, high: number, low: number): number {
-  return finished(mixHigh(mixHigh(salt, high), low)) >>> 0;
+  return finalize(mixHigh(mixHigh(salt, high), low)) >>> 0;
 }
 
 function mixHigh(lane: number, word: number): number {
@@ -205,7 +205,7 @@ function mixLow(lane: number, word: number): number {
   return (mixed << 13) | (mixed >>> 19);
 }
 
-function finished(lane: number): number {
+function finalize(lane: number): number {
   let hash = lane;
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);

@@ -154,7 +154,7 @@ export const SIBLINGS_KEYSPACE: Keyspace = {
  * Applies the conflict rule of the keyspace to the siblings of an object. Every write, merge and
  * read uses this function.
  */
-export function resolved({ conflictRule }: Keyspace, object: StoredObject): StoredObject {
+export function applyConflictRule({ conflictRule }: Keyspace, object: StoredObject): StoredObject {
   return conflictRule === 'latest' ? keepLatest(object) : object;
 }
 
@@ -180,34 +180,41 @@ export function cappedTo(
  * Returns the R with which a read sees every acknowledged write. Returns undefined for a
  * linearizable keyspace, where every read does so and consistency levels are not accepted.
  */
-export function sureLevel({ isLinearizable }: Keyspace): 'quorum' | undefined {
+export function consistentReadLevel({ isLinearizable }: Keyspace): 'quorum' | undefined {
   return isLinearizable ? undefined : 'quorum';
 }
 
 /** Finds a keyspace by its name, or by its number in digits. Throws NO_SUCH_KEYSPACE. */
-export function keyspaceCalled(keyspaces: readonly Keyspace[], called: string): Keyspace {
+export function findKeyspace(keyspaces: readonly Keyspace[], nameOrNumber: string): Keyspace {
   for (const keyspace of keyspaces) {
-    if (keyspace.name === called || String(keyspace.number) === called) return keyspace;
+    if (keyspace.name === nameOrNumber || String(keyspace.number) === nameOrNumber) return keyspace;
   }
-  throw noSuchKeyspace(keyspaces, called);
+  throw noSuchKeyspace(keyspaces, nameOrNumber);
 }
 
 /** Finds a keyspace by its number. Throws NO_SUCH_KEYSPACE. */
-export function keyspaceNumbered(keyspaces: readonly Keyspace[], number: KeyspaceNumber): Keyspace {
+export function findKeyspaceByNumber(
+  keyspaces: readonly Keyspace[],
+  number: KeyspaceNumber,
+): Keyspace {
   for (const keyspace of keyspaces) if (keyspace.number === number) return keyspace;
   throw noSuchKeyspace(keyspaces, String(number));
 }
 
-function noSuchKeyspace(keyspaces: readonly Keyspace[], called: string): KvorumError {
-  const message = `there is no keyspace "${called}"`;
-  return new KvorumError('NO_SUCH_KEYSPACE', message, `There are: ${namesOf(keyspaces)}.`);
+function noSuchKeyspace(keyspaces: readonly Keyspace[], nameOrNumber: string): KvorumError {
+  const message = `there is no keyspace "${nameOrNumber}"`;
+  return new KvorumError(
+    'NO_SUCH_KEYSPACE',
+    message,
+    `There are: ${formatKeyspaceNames(keyspaces)}.`,
+  );
 }
 
 /**
  * Formats the keyspaces for a message, for example `default (0), siblings (1), and the databases up
  * to 15`.
  */
-export function namesOf(keyspaces: readonly Keyspace[]): string {
+export function formatKeyspaceNames(keyspaces: readonly Keyspace[]): string {
   const named = keyspaces.filter((each) => !isPlainDatabase(each));
   const names = named.map(({ number, name }) => `${name} (${number})`).join(', ');
   const hasPlain = named.length < keyspaces.length;

@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { ERROR_CODES, hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
-import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { actorOf } from '../causality/dot.ts';
 import { readReply, readRequest, writeReply, writeRequest } from './message-codec.ts';
@@ -179,14 +179,14 @@ const REQUESTS: Request[] = [
   { kind: 'prepare', epoch: 8, ballot, birth: 2 ** 32 - 1 },
   { kind: 'accept', epoch: 8, ballot, birth: 0, value: Buffer.from('any topology') },
   { kind: 'read-birth' },
-  { kind: 'ask-server', question: Buffer.from('any question') },
+  { kind: 'ask-server', call: Buffer.from('any question') },
   { kind: 'copy-slots', keyspace, from: { slot, after: undefined }, toSlot: slot },
   { kind: 'copy-slots', keyspace, from: { slot, after: Buffer.alloc(0) }, toSlot: slot },
 ];
 
 const REPLIES: Reply[] = [
-  { kind: 'server-says', answer: Buffer.from('any answer') },
-  { kind: 'terms', answers: [{ isPromised: true, term: 300, digest: { high: -1, low: 7 } }] },
+  { kind: 'server-says', response: Buffer.from('any answer') },
+  { kind: 'terms', replies: [{ isPromised: true, term: 300, digest: { high: -1, low: 7 } }] },
   { kind: 'promises', terms: [{ slot, term: 300 }] },
   { kind: 'clock', ms: 2 ** 45 },
   { kind: 'kept-many', refused: [], others: [] },
@@ -294,13 +294,13 @@ const REPLIES: Reply[] = [
 
 for (const request of REQUESTS) {
   test(`a ${request.kind} request round-trips`, () => {
-    assert.deepEqual(overTheWire(writeRequest, readRequest, request), request);
+    assert.deepEqual(roundTrip(writeRequest, readRequest, request), request);
   });
 }
 
 for (const reply of REPLIES) {
   test(`a ${reply.kind} response round-trips`, () => {
-    assert.deepEqual(overTheWire(writeReply, readReply, reply), reply);
+    assert.deepEqual(roundTrip(writeReply, readReply, reply), reply);
   });
 }
 
@@ -343,7 +343,7 @@ test('a mutated message decodes to a message or throws BAD_BYTES', () => {
   for (const [what, samples, read] of readers) {
     fc.assert(
       fc.property(mutants(samples), (bytes) => {
-        const message = answerOf(() => read(new ByteReader(bytes)), ['BAD_BYTES']);
+        const message = readOrExpectedError(() => read(new ByteReader(bytes)), ['BAD_BYTES']);
         assert.ok(message === undefined || typeof message.kind === 'string', what);
       }),
       casesOf(5_000),
@@ -363,7 +363,7 @@ test('a request truncated at any length throws BAD_BYTES', () => {
   }
 });
 
-function overTheWire<T>(
+function roundTrip<T>(
   write: (w: ByteWriter, message: T) => void,
   read: (r: ByteReader) => T,
   message: T,

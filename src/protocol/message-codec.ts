@@ -28,10 +28,10 @@ import {
   writeRoundRequest,
 } from './comparison-codec.ts';
 import {
-  readDecreeReply,
-  readDecreeRequest,
-  writeDecreeReply,
-  writeDecreeRequest,
+  readConsensusReply,
+  readConsensusRequest,
+  writeConsensusReply,
+  writeConsensusRequest,
 } from './consensus-messages.ts';
 import {
   oneOf,
@@ -257,13 +257,13 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'prepare':
     case 'accept':
     case 'read-birth':
-      writeDecreeRequest(w, request);
+      writeConsensusRequest(w, request);
       return;
     case 'ask-server':
-      w.bytes(request.question);
+      w.bytes(request.call);
       return;
     case 'store-together':
-      writeJointCopies(w, request);
+      writeMultiKeyCopies(w, request);
       return;
     case 'coordinate-together':
       writeTransaction(w, request);
@@ -305,7 +305,7 @@ function writeTransaction(
   writeItems(w, request.items);
 }
 
-function writeJointCopies(
+function writeMultiKeyCopies(
   w: ByteWriter,
   request: Extract<Request, { kind: 'store-together' }>,
 ): void {
@@ -332,7 +332,7 @@ export function readRequest(r: ByteReader): Request {
   const kind = oneOf(REQUEST_KINDS, r.u8(), 'request');
   switch (kind) {
     case undefined:
-      throw badBytes('there is no request of that kind');
+      throw badBytes('unknown request kind');
     case 'store-copy':
       return { kind, ...readKeyAt(r), object: r.bytes() };
     case 'compare-digests':
@@ -387,9 +387,9 @@ export function readRequest(r: ByteReader): Request {
     case 'prepare':
     case 'accept':
     case 'read-birth':
-      return readDecreeRequest(r, kind);
+      return readConsensusRequest(r, kind);
     case 'ask-server':
-      return { kind, question: r.bytes() };
+      return { kind, call: r.bytes() };
     case 'store-together':
       return {
         kind,
@@ -483,7 +483,7 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'outvoted':
     case 'decided':
     case 'birth':
-      writeDecreeReply(w, reply);
+      writeConsensusReply(w, reply);
       return;
     case 'watermarks':
     case 'copies':
@@ -491,7 +491,7 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
       writeMoveReply(w, reply);
       return;
     case 'server-says':
-      w.bytes(reply.answer);
+      w.bytes(reply.response);
       return;
     case 'terms':
     case 'promises':
@@ -518,7 +518,7 @@ export function readReply(r: ByteReader): Reply {
   const kind = oneOf(REPLY_KINDS, r.u8(), 'reply');
   switch (kind) {
     case undefined:
-      throw badBytes('there is no reply of that kind');
+      throw badBytes('unknown reply kind');
     case 'raised':
     case 'flushed':
       return { kind };
@@ -561,13 +561,13 @@ export function readReply(r: ByteReader): Reply {
     case 'outvoted':
     case 'decided':
     case 'birth':
-      return readDecreeReply(r, kind);
+      return readConsensusReply(r, kind);
     case 'watermarks':
     case 'copies':
     case 'topology':
       return readMoveReply(r, kind);
     case 'server-says':
-      return { kind, answer: r.bytes() };
+      return { kind, response: r.bytes() };
     case 'terms':
     case 'promises':
     case 'kept-many':

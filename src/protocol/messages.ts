@@ -10,8 +10,8 @@ import type { ObjectVersion } from '../causality/siblings.ts';
 import type { VersionVector } from '../causality/version-vector.ts';
 import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt, SlotAt } from './addressing.ts';
-import type { DecreeReply, DecreeRequest } from './consensus-messages.ts';
-import type { JointCopy, OtherCopy } from './copies.ts';
+import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
+import type { MultiKeyCopy, OtherCopy } from './copies.ts';
 import type { NodeDigests } from './hash-tree.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
 import type {
@@ -28,90 +28,113 @@ import type { TermReply, TermRequest } from './term-messages.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
-  /** Merge this object into your copy. Reply: `stored`, when it is durable. */
+  /** Merges an object into the receiver's copy. Reply: `stored`, once the copy is durable. */
   | StoreRequest
   /**
-   * The same for a fallback, which also stores a hint for the absent node with the number `target`.
+   * Like `store-copy`, but sent to a fallback, which also stores a hint for the unreachable node
+   * numbered `target`.
    */
   | HintRequest
-  /** Compare these nodes of the hash tree over the slots that both nodes own. Reply: `digests`. */
+  /**
+   * Compares hash tree nodes over the slots that both sender and receiver own. Reply: `digests`.
+   */
   | CompareRequest
-  /** Compare the digests of the buckets of one slot. Reply: `buckets`. */
+  /** Compares the bucket digests of one slot. Reply: `buckets`. */
   | BucketsRequest
-  /** Compare the fingerprints of the keys in some slots, or in parts of them. Reply: `keys`. */
+  /** Compares the key fingerprints of some slots, or of parts of them. Reply: `keys`. */
   | KeysRequest
   /**
-   * Merge all of these objects into your copies. Only nodes that take batches know this request and
-   * the next one. Reply: `stored-many`, when all of them are durable.
+   * Merges several objects into the receiver's copies. This request and `compare-many` require a
+   * receiver that supports batches. Reply: `stored-many`, once all copies are durable.
    */
   | StoreManyRequest
-  /** Tell which of these versions differ from those of your copies. Reply: `compared-many`. */
+  /**
+   * Requests the indexes of the versions that differ from the receiver's copies. Reply:
+   * `compared-many`.
+   */
   | (ItemsRequest & { readonly kind: 'compare-many' })
-  /** Read your version of a key, without its values. Reply: `version`. */
+  /** Reads the receiver's version of a key, without its values. Reply: `version`. */
   | (KeyAt & { readonly kind: 'read-version' })
-  /** Read your whole copy of a key. Reply: `object`. */
+  /** Reads the receiver's full copy of a key. Reply: `object`. */
   | (KeyAt & { readonly kind: 'read-object' })
-  /** Coordinate this read of a key of which the sender is no primary. Reply: `got` or `refused`. */
+  /**
+   * Forwards a read to a coordinator, because the sender is not a primary of the key. Reply: `got`
+   * or `refused`.
+   */
   | (GetRequest & { readonly kind: 'coordinate-get' })
   /**
-   * Coordinate this write of a key of which the sender is no primary. Reply: `wrote` or `refused`.
+   * Forwards a write to a coordinator, because the sender is not a primary of the key. Reply:
+   * `wrote` or `refused`.
    */
   | (WriteRequest & Sent & { readonly kind: 'coordinate-write' })
-  /** List your keys in a range of slots, with their versions. Reply: `listing`. */
+  /** Lists the receiver's keys in a range of slots, with their versions. Reply: `listing`. */
   | SlotsRequest
-  /** Count your live keys in a set of slots. Reply: `count`. */
+  /** Counts the receiver's live keys in a set of slots. Reply: `count`. */
   | CountRequest
   | PurgeRequest
-  /** The steps of a purge round of release 967a4e78. Reply: `refused`. */
+  /** Legacy purge round requests of release 967a4e78. Reply: `refused`. */
   | OpenRequest
   | RaiseRequest
-  /** Begin or continue a flush, which deletes all keys of a keyspace. Reply: `position`. */
+  /** Begins or continues a flush, which deletes all keys of a keyspace. Reply: `position`. */
   | BeginFlushRequest
   /**
-   * Treat all writes of the keyspace that this watermark covers as obsolete. Reply: `flushed`, when
+   * Marks all writes of the keyspace that the watermark covers as obsolete. Reply: `flushed`, once
    * that is durable.
    */
   | FlushRequest
-  /** Decide the next decree. Only nodes that take decrees know these requests. */
-  | DecreeRequest
-  /** Tell your purge watermarks of some slots. Reply: `watermarks`. */
+  /**
+   * Consensus requests for the next topology decision. They require a receiver that supports
+   * topology decisions.
+   */
+  | ConsensusRequest
+  /** Reads the receiver's purge watermarks of some slots. Reply: `watermarks`. */
   | WatermarksRequest
   /**
-   * Send your copies of all keys in a range of slots. Only nodes that take decrees know this
-   * request. Reply: `copies`.
+   * Fetches the receiver's copies of all keys in a range of slots. Requires a receiver that
+   * supports topology decisions. Reply: `copies`.
    */
   | CopyRequest
-  /** Here is what I know of the topology; tell what you know. Reply: `topology`. */
+  /** Exchanges topology state between the sender and the receiver. Reply: `topology`. */
   | TopologyRequest
   /**
-   * A question of one Redis server to another. Only nodes that take edits know it. Reply:
-   * `server-says`.
+   * A request from one node's Redis server to another's. Requires a receiver that supports
+   * read-modify-write operations. Reply: `server-says`.
    */
-  | { readonly kind: 'ask-server'; readonly question: Buffer }
+  | { readonly kind: 'ask-server'; readonly call: Buffer }
   /**
-   * Merge these objects of one slot into your copies, in one piece. Only nodes that take
-   * transactions know this request and the next one. Reply: `stored-many`, when all are durable.
+   * Atomically merges objects of one slot into the receiver's copies. This request and
+   * `coordinate-together` require a receiver that supports transactions. Reply: `stored-many`, once
+   * all copies are durable.
    */
-  | (JointCopies & { readonly kind: 'store-together' })
-  /** Carry out this transaction, as the leader of its slot. Reply: `wrote` or `refused`. */
+  | (MultiKeyCopies & { readonly kind: 'store-together' })
+  /**
+   * Forwards a transaction to the leader of its slot for execution. Reply: `wrote` or `refused`.
+   */
   | (TransactionRequest & Sent & { readonly kind: 'coordinate-together' })
   /**
-   * Of linearizable keyspaces: only nodes that have the keyspace too know this request and the next
-   * ones. Merge all of these objects into your copies, each unless you have promised a later term
-   * of its slot than the one in which it was written. Reply: `kept-many`, when all of them are
-   * durable.
+   * Merges objects into the receiver's copies, skipping each object whose term is older than the
+   * term that the receiver has promised for its slot. This request and the following leader
+   * requests are for linearizable keyspaces, and require a receiver that has the keyspace. Reply:
+   * `kept-many`, once all copies are durable.
    */
   | (ItemsRequest & { readonly kind: 'keep-many' })
   /**
-   * Tell in which slots of these keys the sender does not lead any more, under the term that comes
-   * with each key (term-messages.ts). Reply: `compared-many`.
+   * Confirms the sender's leadership. Each key comes with a term (term-messages.ts), and the
+   * receiver reports the keys whose slots the sender no longer leads in that term. Reply:
+   * `compared-many`.
    */
   | (ItemsRequest & { readonly kind: 'confirm-many' })
-  /** Carry out these plain requests, whose slots you lead (lead-batch.ts). Reply: `led-many`. */
+  /**
+   * Forwards fast-path requests to the leader of their slots (lead-batch.ts). Reply: `led-many`.
+   */
   | (ItemsRequest & Sent & { readonly kind: 'lead-many' })
-  /** Coordinate these plain requests (forwarded-items.ts). Reply: `coordinated-many`. */
+  /**
+   * Forwards fast-path requests to a coordinator (forwarded-items.ts). Reply: `coordinated-many`.
+   */
   | (ItemsRequest & Sent & { readonly kind: 'coordinate-many' })
-  /** Send the copies or versions of these keys (read-items.ts). Reply: `read-copies`. */
+  /**
+   * Reads the receiver's copies or versions of several keys (read-items.ts). Reply: `read-copies`.
+   */
   | (ItemsRequest & { readonly kind: 'read-many' })
   | HintsRequest
   | ReservationRequest
@@ -142,9 +165,11 @@ export interface StoreRequest extends KeyAt {
 }
 
 /** Copies of keys of one slot. */
-export interface JointCopies extends SlotAt {
-  readonly copies: readonly JointCopy[];
-  /** Number of the node that asks for a lease of the slot (leases.ts); 0: of none. */
+export interface MultiKeyCopies extends SlotAt {
+  readonly copies: readonly MultiKeyCopy[];
+  /**
+   * Number of the node that requests a lease on the slot (leases.ts); 0 if no lease is requested.
+   */
   readonly leader: number;
 }
 
@@ -158,7 +183,7 @@ export interface StoreManyRequest extends ItemsRequest {
   readonly kind: 'store-many';
 }
 
-/** A request that a delegate may pass on to the other replicas of its data center. */
+/** A request that a delegate may forward to the other replicas in its data center. */
 export type PassedRequest = StoreRequest | StoreManyRequest;
 
 /** Stores these objects, each with a hint for the node numbered `target`. Reply: `stored-many`. */
@@ -172,7 +197,10 @@ export interface CoordinatedMany {
   readonly kind: 'coordinated-many';
   readonly receipts: readonly Receipt[];
   readonly results: Buffer;
-  /** Indexes of the results that do not hold, and their outcomes; undefined: not executed. */
+  /**
+   * Indexes of the entries in `results` that are invalid, and their actual outcomes. An undefined
+   * outcome means that the request was not executed.
+   */
   readonly corrected: readonly number[];
   readonly corrections: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
 }
@@ -193,7 +221,10 @@ export interface RaiseRequest extends SlotAt {
   readonly kind: 'raise-watermark';
   readonly token: number;
   readonly watermark: VersionVector;
-  /** Milliseconds since 1970. All primaries agree that what expires by then has expired. */
+  /**
+   * The expiry cutoff in milliseconds since 1970. All primaries treat values that expire by this
+   * time as expired.
+   */
   readonly nowMs: number;
 }
 
@@ -202,7 +233,7 @@ export interface CompareRequest {
   readonly keyspace: KeyspaceNumber;
   /** Node number of the sender. Only slots of which both nodes are primaries are compared. */
   readonly from: number;
-  /** Nodes of the tree over those slots (comparison.ts). */
+  /** Nodes of the hash tree over the shared slots (comparison.ts). */
   readonly nodes: readonly NodeDigests[];
 }
 
@@ -214,7 +245,7 @@ export interface BucketsRequest {
   readonly buckets: Buffer;
 }
 
-/** The keys of a slot whose hashes are in this range, both ends included. */
+/** An inclusive range of key hashes within a slot. */
 export interface HashRange {
   readonly fromHash: number;
   readonly toHash: number;
@@ -230,20 +261,18 @@ export interface KeysRequest {
 /** A slot, or a part of it, with the fingerprints of its keys (key-fingerprints.ts). */
 export interface FingerprintedPart extends HashRange {
   readonly slot: Slot;
-  /** Fingerprints of all keys that the sender has there, in the order of listings. */
+  /** Fingerprints of all the sender's keys in this range, in listing order. */
   readonly fingerprints: Buffer;
 }
 
 export interface KeysReply {
   readonly kind: 'keys';
-  /**
-   * In the order of the request. If parts are missing at the end, the sender asks for them again.
-   */
-  readonly parts: readonly AnsweredPart[];
+  /** Results in request order. If trailing parts are missing, the sender requests them again. */
+  readonly parts: readonly ComparedPart[];
 }
 
-export interface AnsweredPart {
-  /** The last hash that the answer covers. The sender asks again for the rest. */
+export interface ComparedPart {
+  /** The last hash that this result covers. The sender requests the rest of the range again. */
   readonly toHash: number;
   /** The digests of all keys that the receiver has up to `toHash`, combined with XOR. */
   readonly digest: Digest;
@@ -282,7 +311,10 @@ export interface CopyRequest {
   readonly toSlot: Slot;
 }
 
-/** A place in the order of the engine: after this key of the slot, or at the start of the slot. */
+/**
+ * A position in the storage engine's key order: after the given key of the slot, or at the start of
+ * the slot.
+ */
 export interface CopyPosition {
   readonly slot: Slot;
   readonly after: Buffer | undefined;
@@ -290,17 +322,17 @@ export interface CopyPosition {
 
 export interface TopologyRequest {
   readonly kind: 'exchange-topology';
-  /** The epoch by which the sender routes. */
+  /** The epoch of the topology that the sender uses for routing. */
   readonly epoch: number;
-  /** That topology, encoded, if the receiver may lack it. */
+  /** The sender's encoded topology, included if the receiver may not have it. */
   readonly topology?: Buffer | undefined;
 }
 
 /**
- * When the client began to wait, from which the receiver computes how late the request is
- * (node/transport/late-writes.ts), by the monotonic clock of the receiver (leader-clocks.ts).
- * Between nodes without the capability `receiver-clock` it is the wall clock of the sender, except
- * in a linearizable keyspace.
+ * `sentMs` is the time at which the client began to wait, on the receiver's monotonic clock
+ * (leader-clocks.ts). The receiver uses it to compute how late the request is
+ * (node/transport/late-writes.ts). Between nodes without the `receiver-clock` capability it is the
+ * sender's wall-clock time, except in a linearizable keyspace.
  */
 export interface Sent {
   readonly sentMs: number;
@@ -324,17 +356,23 @@ export interface SlotsRequest {
 
 export type Reply =
   /**
-   * `context` is that of the copy. It reveals to a coordinator that its own disk went back in time.
+   * `context` is the context of the stored copy. It lets a coordinator detect that its own disk was
+   * rolled back.
    */
   | { readonly kind: 'stored'; readonly context: VersionVector }
-  /** `others`: the items whose copies know writes that the object sent does not cover. */
+  /**
+   * `others` lists the items whose stored copies contain writes that the sent object does not
+   * cover.
+   */
   | { readonly kind: 'stored-many'; readonly others: readonly OtherCopy[] }
-  /** The numbers of the items that differ, ascending. */
+  /** `differing` holds the indexes of the items that differ, in ascending order. */
   | { readonly kind: 'compared-many'; readonly differing: readonly number[] }
   | VersionReply
   | { readonly kind: 'object'; readonly object: Buffer | undefined }
   | { readonly kind: 'got'; readonly outcome: GetOutcome }
-  /** In the order of the items; undefined: the node has not done this one, and will not. */
+  /**
+   * Outcomes in item order. Undefined means that the node has not executed the item and never will.
+   */
   | {
       readonly kind: 'led-many';
       readonly outcomes: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
@@ -344,7 +382,7 @@ export type Reply =
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
   | Listing
   | { readonly kind: 'count'; readonly count: number }
-  /** The nodes of the tree that differ. */
+  /** The hash tree nodes that differ. */
   | { readonly kind: 'digests'; readonly nodes: readonly NodeDigests[] }
   /** One bit for each bucket that differs. */
   | { readonly kind: 'buckets'; readonly differing: number }
@@ -353,11 +391,11 @@ export type Reply =
   | { readonly kind: 'raised' }
   | Position
   | { readonly kind: 'flushed' }
-  | DecreeReply
+  | ConsensusReply
   | Watermarks
   | CopiesReply
   | TopologyReply
-  | { readonly kind: 'server-says'; readonly answer: Buffer }
+  | { readonly kind: 'server-says'; readonly response: Buffer }
   | ReservationReply
   | UsageReply
   | TermReply
@@ -367,44 +405,50 @@ export interface CopiesReply {
   readonly kind: 'copies';
   /** Keys with their objects, in the format of batch-items.ts. */
   readonly items: Buffer;
-  /** Where the next answer begins; undefined if these were the last keys of the range. */
+  /** The position at which the next page begins; undefined if the range is complete. */
   readonly next: CopyPosition | undefined;
 }
 
-/** What a node tells of the slots that it is to hand over. */
+/** A node's watermarks for the slots that it is going to hand over. */
 export interface Watermarks {
   readonly kind: 'watermarks';
-  /** That of all slots of the keyspace, which flushes have set. */
+  /** The keyspace-wide watermark, which is set by flushes. */
   readonly whole: VersionVector;
-  /** Those of single slots. Slots without one are left out. */
+  /** The per-slot watermarks. Slots without a watermark are omitted. */
   readonly watermarks: readonly SlotWatermark[];
-  /** Slots that the node cannot hand over yet, because its own copy is being rebuilt. */
+  /** Slots that the node cannot hand over yet, because its local copy is being rebuilt. */
   readonly rebuilding: readonly Slot[];
 }
 
 export interface TopologyReply {
   readonly kind: 'topology';
-  /** The epoch by which the node routes. */
+  /** The epoch of the topology that the node uses for routing. */
   readonly epoch: number;
-  /** The latest epoch that it has taken: no request that it began under an earlier one is open. */
+  /**
+   * The latest epoch that the node has fully adopted: no request that it started under an earlier
+   * epoch is still in flight.
+   */
   readonly taken: number;
-  /** Its topology, encoded, if it is newer than that of the asker. */
+  /** The node's encoded topology, if it is newer than the requester's. */
   readonly topology: Buffer | undefined;
   /**
-   * One bit per slot, 2,048 bytes: slots that every old holder has handed over to the node. Empty
-   * if there are none.
+   * A bitmap (2,048 bytes) of the slots that every previous replica has handed over to the node.
+   * Empty if there are no such slots.
    */
   readonly handedOver: Buffer;
-  /** Whether it has hints, or copies of slots that have moved away: then it may not leave yet. */
+  /**
+   * Whether the node still stores hints, or copies of slots that have migrated away. If so, it may
+   * not leave yet.
+   */
   readonly keepsForOthers: boolean;
-  /** Under which it writes. */
+  /** The incarnation under which the node writes. */
   readonly incarnation: number;
 }
 
 export interface VersionReply {
   readonly kind: 'version';
   readonly version: ObjectVersion | undefined;
-  /** The slot is being rebuilt, so the answer does not count for a quorum. */
+  /** Set if the slot is being rebuilt, so the reply does not count toward a quorum. */
   readonly isRebuilding?: true;
 }
 
@@ -424,7 +468,10 @@ export interface Refused {
   readonly fix: string;
 }
 
-/** A WriteOutcome between nodes. Its receipt no longer grows. */
+/**
+ * A WriteOutcome as sent between nodes. Its receipt is a snapshot that later acknowledgements do
+ * not update.
+ */
 export type RemoteWriteOutcome =
   | Exclude<WriteOutcome, WriteOk>
   | (Omit<WriteOk, 'receipt'> & { readonly receipt: Receipt });
@@ -435,7 +482,7 @@ export interface Listing {
   readonly entries: readonly ListedKey[];
   /** Where the next page begins; undefined if the range has been listed to its end. */
   readonly next: KeyPosition | undefined;
-  /** One of the slots is being rebuilt, so the listing does not count for a quorum. */
+  /** Set if one of the slots is being rebuilt, so the listing does not count toward a quorum. */
   readonly isRebuilding?: true;
 }
 

@@ -1,5 +1,5 @@
-// The encoding of what one node coordinated for another: the outcomes of reads and writes. Also of
-// consistency levels, and of the progress of requests. message-codec.ts has the rest.
+// Encodes the outcomes of reads and writes that one node coordinated for another, as well as
+// consistency levels and request progress. message-codec.ts encodes everything else.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import type { NodeId } from '../base/ids.ts';
@@ -13,10 +13,10 @@ import type { GetOutcome, LiveValue, MergeReport, Receipt } from './request.ts';
 
 const GET_OUTCOMES = ['found', 'missing', 'no-answer'] as const;
 const WRITE_OUTCOMES = ['ok', 'condition-failed', 'not-applied', 'indeterminate'] as const;
-const WHYS = [undefined, 'isBehind', 'isRebuilding'] as const;
+const NO_RESPONSE_REASONS = [undefined, 'isBehind', 'isRebuilding'] as const;
 const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
 export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
-/** In the place of `fsync`: a token follows, as linearizable keyspaces have it. */
+/** A durability byte that means `fsync` followed by a token. Linearizable keyspaces use it. */
 const WITH_TOKEN = 2;
 export const NODE_ID_BYTES = 20;
 
@@ -24,7 +24,7 @@ export function writeGetOutcome(w: ByteWriter, outcome: GetOutcome): void {
   w.u8(GET_OUTCOMES.indexOf(outcome.kind));
   if (outcome.kind === 'no-answer') {
     writeProgress(w, outcome);
-    w.u8(WHYS.findLastIndex((why) => why === undefined || outcome[why] === true));
+    w.u8(NO_RESPONSE_REASONS.findLastIndex((why) => why === undefined || outcome[why] === true));
     return;
   }
   writeVector(w, outcome.context);
@@ -39,7 +39,7 @@ export function readGetOutcome(r: ByteReader): GetOutcome {
   const kind = oneOf(GET_OUTCOMES, r.u8(), 'get outcome');
   if (kind === 'no-answer') {
     const counts = readProgress(r);
-    const why = oneOf(WHYS, r.u8(), 'reason');
+    const why = oneOf(NO_RESPONSE_REASONS, r.u8(), 'reason');
     return why === undefined ? { kind, ...counts } : { kind, ...counts, [why]: true };
   }
   const context = readVector(r);
@@ -80,12 +80,12 @@ const NOT_DONE = 0;
 const GOT = 1;
 const WROTE = 2;
 
-/** The outcomes of several requests of both kinds. */
+/** Writes a mixed list of read and write outcomes. */
 export function writeOutcomes(w: ByteWriter, outcomes: Outcomes): void {
   w.varint(outcomes.length);
   for (const outcome of outcomes) {
     if (outcome === undefined) w.u8(NOT_DONE);
-    else if (isOfRead(outcome)) {
+    else if (isReadOutcome(outcome)) {
       w.u8(GOT);
       writeGetOutcome(w, outcome);
     } else {
@@ -103,7 +103,7 @@ export function readOutcomes(r: ByteReader): Outcomes {
   });
 }
 
-function isOfRead(outcome: GetOutcome | RemoteWriteOutcome): outcome is GetOutcome {
+function isReadOutcome(outcome: GetOutcome | RemoteWriteOutcome): outcome is GetOutcome {
   return GET_OUTCOMES.some((kind) => kind === outcome.kind);
 }
 
@@ -143,11 +143,11 @@ function readReceipt(r: ByteReader): Receipt {
   const nodes = readNodes(r);
   const fallbacks = readNodes(r);
   const kind = r.u8();
-  const who = { nodes, fallbacks };
+  const replicas = { nodes, fallbacks };
   if (kind === WITH_TOKEN) {
-    return { ...who, durability: 'fsync', epoch: r.varint(), token: r.varint() };
+    return { ...replicas, durability: 'fsync', epoch: r.varint(), token: r.varint() };
   }
-  return { ...who, durability: oneOf(DURABILITIES, kind, 'durability'), epoch: r.varint() };
+  return { ...replicas, durability: oneOf(DURABILITIES, kind, 'durability'), epoch: r.varint() };
 }
 
 function writeNodes(w: ByteWriter, nodes: readonly NodeId[]): void {
@@ -165,7 +165,7 @@ const NONE = 0;
 const NUMBER = 1;
 const NAMED = 2;
 
-/** `undefined` means the level of the keyspace. */
+/** Writes a consistency level. `undefined` means the keyspace's default level. */
 export function writeLevel(w: ByteWriter, level: ConsistencyLevel | undefined): void {
   if (level === undefined) w.u8(NONE);
   else if (typeof level === 'string') w.u8(NAMED + LEVEL_NAMES.indexOf(level));
@@ -175,13 +175,13 @@ export function writeLevel(w: ByteWriter, level: ConsistencyLevel | undefined): 
   }
 }
 
-/** Throws BAD_BYTES. */
+/** Reads a consistency level. Throws BAD_BYTES if the level is unknown. */
 export function readLevel(r: ByteReader): ConsistencyLevel | undefined {
   const kind = r.u8();
   if (kind === NONE) return undefined;
   if (kind === NUMBER) return r.varint();
   const name = LEVEL_NAMES[kind - NAMED];
-  if (name === undefined) throw badBytes(`there is no level ${kind}`);
+  if (name === undefined) throw badBytes(`unknown consistency level ${kind}`);
   return name;
 }
 

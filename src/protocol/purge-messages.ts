@@ -1,6 +1,6 @@
 // The messages of purge rounds (tombstone-gc/purge-round.ts) and of digest snapshots
-// (repair/digest-snapshots.ts). Only nodes with the capability `group-purge` know them.
-// comparison-codec.ts defines their encoding.
+// (repair/digest-snapshots.ts). They require the `group-purge` capability. comparison-codec.ts
+// defines their encoding.
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { Dot } from '../causality/dot.ts';
@@ -15,7 +15,7 @@ export interface OpenPurgeRequest {
   readonly kind: 'open-purge';
   readonly keyspace: KeyspaceNumber;
   readonly slots: readonly Slot[];
-  /** The node number of the sender, and the epoch by which it routes. */
+  /** The sender's node number, and the epoch of the topology that it uses for routing. */
   readonly leader: number;
   readonly epoch: number;
   /** The union of the watermarks of these slots, as far as the sender knows them. */
@@ -29,11 +29,11 @@ export interface PurgeOpened {
   readonly last: Dot;
   /** Values that expired before this time may be erased, in milliseconds since 1970. */
   readonly erasableMs: number;
-  /** The slots with which the node takes part, each with its watermark. */
+  /** The slots for which the node participates in the round, each with its watermark. */
   readonly slots: readonly SlotWatermark[];
   /** The slots that the node must scan to find all dead keys. */
   readonly unindexed: readonly Slot[];
-  /** The dots of nodes other than the primaries that keep dead keys from being erased. */
+  /** The dots of non-primary nodes that prevent dead keys from being purged. */
   readonly outsiders: readonly SlotWatermark[];
 }
 
@@ -46,7 +46,10 @@ export interface RaiseWatermarksRequest {
   readonly keyspace: KeyspaceNumber;
   /** The token from the reply `purge-opened`. */
   readonly token: number;
-  /** Milliseconds since 1970. All primaries agree that what expires by then has expired. */
+  /**
+   * The expiry cutoff in milliseconds since 1970. All primaries treat values that expire by this
+   * time as expired.
+   */
   readonly nowMs: number;
   readonly slots: readonly SlotWatermark[];
   /** The slots that all primaries scan for dead keys. */
@@ -61,12 +64,15 @@ export interface RaiseWatermarksRequest {
 export interface SnapshotSlotsRequest {
   readonly kind: 'snapshot-digests' | 'list-changes';
   readonly keyspace: KeyspaceNumber;
-  /** Chosen by the sender. */
+  /** Identifies the snapshot. The sender chooses the token. */
   readonly token: number;
   readonly slots: readonly Slot[];
 }
 
-/** Reply: `digest-list`, with two digests for each key: in the snapshot, and at present. */
+/**
+ * Reads the digests of some keys. Reply: `digest-list`, with two digests per key: the snapshot
+ * digest and the current digest.
+ */
 export interface SnapshotKeysRequest {
   readonly kind: 'digest-keys';
   readonly keyspace: KeyspaceNumber;
@@ -86,7 +92,7 @@ export interface SlotKey {
 
 export interface SnapshotDigests {
   readonly kind: 'digest-list';
-  /** Eight bytes each, in the order of the request. */
+  /** The digests, eight bytes each, in request order. */
   readonly digests: Buffer;
 }
 

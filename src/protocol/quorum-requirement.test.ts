@@ -6,11 +6,11 @@ import { ReadQuorum } from '../replication/quorum/read-quorum.ts';
 import { WriteQuorum } from '../replication/quorum/write-quorum.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from './consistency-level.ts';
 import {
-  counts,
+  countsTowardShare,
   intersects,
-  levelIn,
   limitedTo,
-  type MemberPlaces,
+  type MemberLocations,
+  parseConsistencyLevel,
   type QuorumRequirement,
   requirementOf,
 } from './quorum-requirement.ts';
@@ -18,14 +18,16 @@ import {
 const EAST_3_WEST_2 = { name: 'orders', n: 5, copies: { east: 3, west: 2 } };
 const ANYWHERE_3 = { name: 'plain', n: 3 };
 
-/** Primaries 0 … as letters of their data centers. */
-function placesOf(drawing: string): MemberPlaces & { readonly members: readonly number[] } {
+/** Builds primaries 0, 1, … from a string with one data center initial per primary. */
+function parseLocations(
+  drawing: string,
+): MemberLocations & { readonly members: readonly number[] } {
   const names: Record<string, string> = { e: 'east', w: 'west', n: 'north' };
   const members = Array.from(drawing, (_, member) => member);
   return { members, dataCenterOf: (member) => names[drawing[member] as string] as string };
 }
 
-/** `2 3·east`: two of all, three of east. */
+/** Formats a requirement. `2 3·east` means two of all replicas and three in east. */
 function drawn(need: QuorumRequirement): string {
   return need
     .map(({ dataCenter, needed }) => (dataCenter ? `${needed}·${dataCenter}` : `${needed}`))
@@ -50,7 +52,7 @@ const NEEDS: readonly (readonly [
 ];
 
 for (const [level, keyspace, home, need] of NEEDS) {
-  test(`${level} asked in ${home} of ${keyspace.name}: ${need}`, () => {
+  test(`${level} from ${home} in keyspace ${keyspace.name} requires ${need}`, () => {
     equal(drawn(requirementOf(keyspace, { letter: 'R', level, home })), need);
   });
 }
@@ -69,31 +71,31 @@ const IMPOSSIBLE: readonly (readonly [
     'LEVEL_IMPOSSIBLE',
     /"north" has no replicas of keyspace "orders"/,
   ],
-  ['local-quorum', ANYWHERE_3, 'LEVEL_IMPOSSIBLE', /N=3 wherever they fall/],
-  [
-    'each-quorum',
-    ANYWHERE_3,
-    'LEVEL_IMPOSSIBLE',
-    /each-quorum is impossible: .* wherever they fall/,
-  ],
+  ['local-quorum', ANYWHERE_3, 'LEVEL_IMPOSSIBLE', /N=3 in total/],
+  ['each-quorum', ANYWHERE_3, 'LEVEL_IMPOSSIBLE', /each-quorum is impossible: .* in total/],
 ];
 
-for (const [level, keyspace, code, says] of IMPOSSIBLE) {
-  test(`${level} asked in north of ${keyspace.name} is ${code}`, () => {
+for (const [level, keyspace, code, pattern] of IMPOSSIBLE) {
+  test(`${level} from north in keyspace ${keyspace.name} fails with ${code}`, () => {
     throws(
       () => requirementOf(keyspace, { letter: 'W', level, home: 'north' }),
-      (error) => hasCode(error, code) && says.test(error.message),
+      (error) => hasCode(error, code) && pattern.test(error.message),
     );
   });
 }
 
 test('levels are parsed from numbers and from names in any case, and from nothing else', () => {
-  deepEqual(['1', '255', 'ONE', 'Each-Quorum'].map(levelIn), [1, 255, 'one', 'each-quorum']);
+  deepEqual(['1', '255', 'ONE', 'Each-Quorum'].map(parseConsistencyLevel), [
+    1,
+    255,
+    'one',
+    'each-quorum',
+  ]);
   const wrong = ['0', '256', '-1', '1.5', '', 'each_quorum', ' 1', '1e1', 'constructor'];
-  deepEqual(wrong.map(levelIn), wrong.map(() => undefined)); // biome-ignore format: one line each
+  deepEqual(wrong.map(parseConsistencyLevel), wrong.map(() => undefined)); // biome-ignore format: one line each
 });
 
-test('a limited requirement has smaller shares, and needs one answer if none is left', () => {
+test('a limited requirement has smaller shares, and needs at least one response', () => {
   const each = requirementOf(EAST_3_WEST_2, { letter: 'R', level: 'each-quorum', home: 'east' });
   const alive = (counts: Record<string, number>) =>
     drawn(limitedTo(each, ({ dataCenter = '' }) => counts[dataCenter] ?? 0));
@@ -102,8 +104,9 @@ test('a limited requirement has smaller shares, and needs one answer if none is 
   equal(alive({}), '1');
 });
 
-// The letters are the data centers of the primaries. The characters are their answers in the same
-// order: `+` it has a copy, `s` a fallback has one, `-` neither has, `.` no answer yet.
+// Each letter is the data center of a primary. Each symbol is the response of the corresponding
+// primary: `+` it stored a copy, `s` a fallback stored a copy, `-` neither did, `.` no response
+// yet.
 const WRITES: readonly (readonly [ConsistencyLevel, string, string, string])[] = [
   ['each-quorum', 'eewew', '+++.+', 'reached'],
   ['each-quorum', 'eewew', '+++++', 'reached'],
@@ -121,9 +124,9 @@ const WRITES: readonly (readonly [ConsistencyLevel, string, string, string])[] =
   ['quorum', 'eewew', '--.-.', 'impossible'],
 ];
 
-for (const [level, drawing, answers, state] of WRITES) {
-  test(`a write at ${level}, asked in east, of ${drawing} is ${state} after ${answers}`, () => {
-    equal(writeAfter(level, drawing, answers).state(), state);
+for (const [level, drawing, replies, state] of WRITES) {
+  test(`a ${level} write from east to ${drawing} is ${state} after ${replies}`, () => {
+    equal(writeAfter(level, drawing, replies).state(), state);
   });
 }
 
@@ -133,14 +136,14 @@ test('the progress of an unmet quorum is that of its first unmet share', () => {
   deepEqual(writeAfter('quorum', 'eewew', '+....').progress(), { needed: 3, got: 1 });
 });
 
-function writeAfter(level: ConsistencyLevel, drawing: string, answers: string): WriteQuorum {
-  const places = placesOf(drawing);
+function writeAfter(level: ConsistencyLevel, drawing: string, replies: string): WriteQuorum {
+  const places = parseLocations(drawing);
   const need = requirementOf(EAST_3_WEST_2, { letter: 'W', level, home: 'east' });
   const quorum = new WriteQuorum(need, places.members, places, true);
-  for (const [member, answer] of [...answers].entries()) {
-    if (answer === '+') quorum.addAck(member);
-    if (answer === 's') quorum.addFallback(member, member + 50);
-    if (answer === '-') quorum.addFailure(member);
+  for (const [member, response] of [...replies].entries()) {
+    if (response === '+') quorum.addAck(member);
+    if (response === 's') quorum.addFallback(member, member + 50);
+    if (response === '-') quorum.addFailure(member);
   }
   return quorum;
 }
@@ -157,7 +160,7 @@ const LEVELS = fc.constantFrom<ConsistencyLevel>(...LEVEL_NAMES, 1, 2, 3);
 interface Case {
   readonly drawing: string;
   readonly copies: Readonly<Record<string, number>>;
-  /** In which they answer a write, and a read. */
+  /** The order in which the replicas respond to a write, and to a read. */
   readonly order: readonly number[];
   readonly otherOrder: readonly number[];
 }
@@ -171,27 +174,27 @@ const CASES: fc.Arbitrary<Case> = COPIES.chain((copies) => {
   });
 });
 
-/** After answers in that order, as few of them as decide it. */
-function answered(need: QuorumRequirement, { drawing, order }: Case): readonly number[] {
-  const places = placesOf(drawing);
+/** Returns the shortest prefix of `order` whose acknowledgements meet the requirement. */
+function firstQuorum(need: QuorumRequirement, { drawing, order }: Case): readonly number[] {
+  const places = parseLocations(drawing);
   const quorum = new WriteQuorum(need, places.members, places, true);
   for (const [count, member] of order.entries()) {
     quorum.addAck(member);
     if (quorum.state() === 'reached') return order.slice(0, count + 1);
   }
-  throw new Error('not even all of them are enough');
+  throw new Error('the requirement is not met even by all replicas');
 }
 
 test('reads and writes are decided as soon as every share is met, and never before', () => {
   fc.assert(
-    fc.property(CASES, LEVELS, fc.nat(), (drawn, level, dice) => {
+    fc.property(CASES, LEVELS, fc.nat(), (drawn, level, seed) => {
       const names = Object.keys(drawn.copies);
       const keyspace = { name: 'k', n: drawn.drawing.length, copies: drawn.copies };
       fc.pre(typeof level === 'string' || level <= keyspace.n);
-      const home = names[dice % names.length] as string;
+      const home = names[seed % names.length] as string;
       const need = requirementOf(keyspace, { letter: 'R', level, home });
-      const enough = answered(need, drawn);
-      const places = placesOf(drawn.drawing);
+      const enough = firstQuorum(need, drawn);
+      const places = parseLocations(drawn.drawing);
       const read = new ReadQuorum(need, places);
       for (const member of enough) {
         ok(!read.isDecided());
@@ -203,8 +206,15 @@ test('reads and writes are decided as soon as every share is met, and never befo
   );
 });
 
-/** Whether a read at the one level, wherever it is asked, sees every write at the other. */
-const MEETINGS: readonly (readonly [w: ConsistencyLevel, r: ConsistencyLevel, where: string])[] = [
+/**
+ * Pairs of write and read levels at which a read sees every write. `where` is `anywhere`, or
+ * `there` for the data center of the write.
+ */
+const INTERSECTING_LEVELS: readonly (readonly [
+  w: ConsistencyLevel,
+  r: ConsistencyLevel,
+  where: string,
+])[] = [
   ['each-quorum', 'local-quorum', 'anywhere'],
   ['local-quorum', 'each-quorum', 'anywhere'],
   ['local-quorum', 'local-quorum', 'there'],
@@ -216,19 +226,19 @@ const MEETINGS: readonly (readonly [w: ConsistencyLevel, r: ConsistencyLevel, wh
   ['one', 'all', 'anywhere'],
 ];
 
-for (const [w, r, where] of MEETINGS) {
-  test(`a read at ${r} intersects every write at ${w} (asked ${where})`, () => {
+for (const [w, r, where] of INTERSECTING_LEVELS) {
+  test(`a read at ${r} intersects every write at ${w} (read ${where})`, () => {
     fc.assert(
-      fc.property(CASES, fc.nat(), fc.nat(), (drawn, diceW, diceR) => {
+      fc.property(CASES, fc.nat(), fc.nat(), (drawn, writeSeed, readSeed) => {
         const { copies, drawing, otherOrder } = drawn;
         const names = Object.keys(copies);
-        const homeW = names[diceW % names.length] as string;
-        const homeR = where === 'there' ? homeW : (names[diceR % names.length] as string);
+        const homeW = names[writeSeed % names.length] as string;
+        const homeR = where === 'there' ? homeW : (names[readSeed % names.length] as string);
         const keyspace = { name: 'k', n: drawing.length, copies };
         const needW = requirementOf(keyspace, { letter: 'W', level: w, home: homeW });
         const needR = requirementOf(keyspace, { letter: 'R', level: r, home: homeR });
-        const written = answered(needW, drawn);
-        const read = answered(needR, { ...drawn, order: otherOrder });
+        const written = firstQuorum(needW, drawn);
+        const read = firstQuorum(needR, { ...drawn, order: otherOrder });
         ok(read.some((member) => written.includes(member)));
       }),
       { numRuns: 2_000 },
@@ -236,13 +246,18 @@ for (const [w, r, where] of MEETINGS) {
   });
 }
 
-/** All sets of replicas, as bits, that fill the need. */
-function fillings(need: QuorumRequirement, places: ReturnType<typeof placesOf>): readonly number[] {
+/** Returns all replica sets, as bitmasks, that meet the requirement. */
+function satisfyingSets(
+  need: QuorumRequirement,
+  places: ReturnType<typeof parseLocations>,
+): readonly number[] {
   const { members } = places;
   const sets = Array.from({ length: 1 << members.length }, (_, set) => set);
   return sets.filter((set) => {
     return need.every((share) => {
-      const held = members.filter((member) => set & (1 << member) && counts(share, places, member));
+      const held = members.filter(
+        (member) => set & (1 << member) && countsTowardShare(share, places, member),
+      );
       return held.length >= share.needed;
     });
   });
@@ -250,16 +265,16 @@ function fillings(need: QuorumRequirement, places: ReturnType<typeof placesOf>):
 
 test('two requirements intersect if no two sets of replicas that meet them are disjoint', () => {
   fc.assert(
-    fc.property(CASES, LEVELS, LEVELS, fc.nat(), ({ copies, drawing }, one, other, dice) => {
+    fc.property(CASES, LEVELS, LEVELS, fc.nat(), ({ copies, drawing }, one, other, seed) => {
       const names = Object.keys(copies);
       const keyspace = { name: 'k', n: drawing.length, copies };
       fc.pre([one, other].every((level) => typeof level === 'string' || level <= keyspace.n));
       const needs = [one, other].map((level, place) => {
-        const home = names[(dice >> place) % names.length] as string;
+        const home = names[(seed >> place) % names.length] as string;
         return requirementOf(keyspace, { letter: 'W', level, home });
       }) as [QuorumRequirement, QuorumRequirement];
-      const places = placesOf(drawing);
-      const [a, b] = needs.map((need) => fillings(need, places)) as [number[], number[]];
+      const places = parseLocations(drawing);
+      const [a, b] = needs.map((need) => satisfyingSets(need, places)) as [number[], number[]];
       equal(intersects(...needs, keyspace), !a.some((set) => b.some((each) => (set & each) === 0)));
     }),
     { numRuns: 200 },
@@ -271,6 +286,6 @@ test('local quorums of two data centers do not intersect', () => {
   const [east, west] = ['east', 'west'].map((home) => {
     return requirementOf(EAST_3_WEST_2, { letter: 'W', level: 'local-quorum', home });
   }) as [QuorumRequirement, QuorumRequirement];
-  deepEqual(answered(east, { ...one, order: [0, 1, 2, 3, 4] }), [0, 1]);
-  deepEqual(answered(west, { ...one, order: [2, 4, 0, 1, 3] }), [2, 4]);
+  deepEqual(firstQuorum(east, { ...one, order: [0, 1, 2, 3, 4] }), [0, 1]);
+  deepEqual(firstQuorum(west, { ...one, order: [2, 4, 0, 1, 3] }), [2, 4]);
 });

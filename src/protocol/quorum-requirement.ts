@@ -1,6 +1,7 @@
-// Consistency levels, and the quorum requirement that follows from one: which answers a request
-// waits for. A requirement consists of shares, each a number of answers from all replicas of the
-// key or from those in one data center. It is met when every share is.
+// Turns a consistency level into a quorum requirement, which defines the responses that a request
+// waits for. A requirement consists of shares. Each share is a number of responses, either from all
+// replicas of the key or from the replicas in one data center. The requirement is met when every
+// share is met.
 //
 //   copies: east 3, west 2    R or W          shares
 //                             2               2 of all
@@ -18,22 +19,23 @@ import { type ConsistencyLevel, LEVEL_NAMES, majority } from './consistency-leve
 import type { Keyspace } from './keyspace.ts';
 
 export interface Share {
-  /** If absent, the answers may come from any data center. */
+  /** The data center whose responses count. If absent, responses from any data center count. */
   readonly dataCenter?: string;
-  /** If absent, the answers may come from any holder of the key. */
+  /** The members whose responses count. If absent, responses from any replica of the key count. */
   readonly among?: readonly MemberIndex[];
-  /** Number of answers to wait for, at least 1. */
+  /** Number of responses to wait for, at least 1. */
   readonly needed: number;
 }
 
 /**
- * Has at least one share, and at most one for each data center. For writes of a slot that moves, it
- * has the shares of both sides, each limited to the primaries of its side.
+ * A requirement has at least one share, and at most one per data center. A write to a migrating
+ * slot needs the shares of both the old and the new replica set, each limited to the primaries of
+ * that set.
  */
 export type QuorumRequirement = readonly Share[];
 
-/** Tells in which data center a member is. */
-export interface MemberPlaces {
+/** Looks up the data center of a member. */
+export interface MemberLocations {
   dataCenterOf(member: MemberIndex): string;
 }
 
@@ -48,19 +50,25 @@ export interface Progress {
 }
 
 /** A consistency level, and what is needed to turn it into numbers. */
-export interface Wanted {
+export interface RequestedLevel {
   readonly letter: 'R' | 'W';
   readonly level: ConsistencyLevel;
-  /** Data center of the node that the client asked. It is what `local` means. */
+  /**
+   * Data center of the node that received the client's request. It defines `local` in
+   * `local-quorum`.
+   */
   readonly home: string;
 }
 
 type ReplicaCounts = Pick<Keyspace, 'name' | 'n' | 'copies'>;
 
-/** Throws BAD_OPTION for an impossible number, and LEVEL_IMPOSSIBLE for an impossible level. */
+/**
+ * Returns the quorum requirement for a level. Throws BAD_OPTION for an impossible number, and
+ * LEVEL_IMPOSSIBLE for an impossible named level.
+ */
 export function requirementOf(
   keyspace: ReplicaCounts,
-  { letter, level, home }: Wanted,
+  { letter, level, home }: RequestedLevel,
 ): QuorumRequirement {
   const { n } = keyspace;
   switch (level) {
@@ -81,37 +89,37 @@ export function requirementOf(
   throw new KvorumError(
     'BAD_OPTION',
     `${letter}=${level} is impossible in keyspace "${keyspace.name}" with N=${n}`,
-    `Ask for 1 to ${n}.`,
+    `Use a number from 1 to ${n}.`,
   );
 }
 
 /**
- * The requirement of reads (R) or writes (W) that name no level. Undefined if it is `local-quorum`
- * and the data center `home` has no copies.
+ * Returns the requirement for reads (R) or writes (W) that specify no level. Returns undefined if
+ * the default level is `local-quorum` and the data center `home` has no replicas.
  */
-export function usualRequirement(
+export function defaultRequirement(
   keyspace: ReplicaCounts & Pick<Keyspace, 'r' | 'w'>,
-  letter: Wanted['letter'],
+  letter: RequestedLevel['letter'],
   home: string,
 ): QuorumRequirement | undefined {
   const { r, w, copies } = keyspace;
   const level = letter === 'R' ? r : w;
-  const isAway = copies !== undefined && copies[home] === undefined;
-  if (isAway && level === 'local-quorum') return undefined;
+  const hasNoLocalReplicas = copies !== undefined && copies[home] === undefined;
+  if (hasNoLocalReplicas && level === 'local-quorum') return undefined;
   return requirementOf(keyspace, { letter, level, home });
 }
 
-/** Whether an answer of `member` counts for the share. */
-export function counts(
+/** Whether a response from `member` counts toward the share. */
+export function countsTowardShare(
   { dataCenter, among }: Share,
-  places: MemberPlaces,
+  locations: MemberLocations,
   member: MemberIndex,
 ): boolean {
   if (among !== undefined && !among.includes(member)) return false;
-  return dataCenter === undefined || places.dataCenterOf(member) === dataCenter;
+  return dataCenter === undefined || locations.dataCenterOf(member) === dataCenter;
 }
 
-/** The same requirement, met only by answers of these members. */
+/** Returns a copy of the requirement that counts only responses from the given members. */
 export function amongOnly(
   need: QuorumRequirement,
   among: readonly MemberIndex[],
@@ -120,8 +128,8 @@ export function amongOnly(
 }
 
 /**
- * `need` with each share reduced to the number that `count` returns for it. Shares of 0 are
- * dropped; if none is left, one answer from any replica is required.
+ * Returns `need` with each share capped at the number that `count` returns for it. Shares of 0 are
+ * dropped; if no share remains, one response from any replica is required.
  */
 export function limitedTo(
   need: QuorumRequirement,
@@ -152,17 +160,17 @@ function totalOf(need: QuorumRequirement): number {
   return need.reduce((sum, { needed }) => sum + needed, 0);
 }
 
-/** The progress of a request that no replica has answered. */
+/** Returns the progress of a request to which no replica has responded. */
 export function noProgress(need: QuorumRequirement): Progress {
   return { ...(need[0] as Share), got: 0 };
 }
 
 /**
- * Whether the answers of replicas that are being rebuilt count although no other replica answers.
- * Normally they do not, because such a replica may lack writes that it once confirmed. They count
- * once at least W copies, and a majority of the N replicas, are being rebuilt. Then every copy of a
- * write may have been lost, which is more than W promises to survive, so there is nothing to wait
- * for. As a rule this is a new cluster in which a node has not started yet.
+ * Whether responses from rebuilding replicas may count when no other replica responds. Normally
+ * they do not count, because a rebuilding replica may be missing writes that it once acknowledged.
+ * They count once at least W replicas, and a majority of the N replicas, are rebuilding. In that
+ * case every copy of a write may have been lost, which is more than W promises to survive, so
+ * waiting is pointless. Usually this is a new cluster in which one node has not started yet.
  */
 export function mayCountRebuilding(
   rebuilding: number,
@@ -172,10 +180,10 @@ export function mayCountRebuilding(
   return rebuilding >= Math.max(copies, majority(n));
 }
 
-/** Cached, because nearly every request uses one of these. */
+/** Cache for fromAny(), because nearly every request uses such a requirement. */
 const FROM_ANY: QuorumRequirement[] = [];
 
-/** `needed` answers from any replicas. */
+/** Returns the requirement of `needed` responses from any replicas. */
 export function fromAny(needed: number): QuorumRequirement {
   FROM_ANY[needed] ??= [{ needed }];
   return FROM_ANY[needed];
@@ -190,29 +198,37 @@ function localCopies(keyspace: ReplicaCounts, home: string): number {
   const here = copies[home];
   if (here !== undefined) return here;
   const why = `data center "${home}" has no replicas of keyspace "${keyspace.name}"`;
-  const fix = `Ask a node in ${Object.keys(copies).join(' or ')}, or for another level.`;
+  const fix =
+    `Send the request to a node in ${Object.keys(copies).join(' or ')}, or use another ` +
+    'consistency level.';
   throw new KvorumError('LEVEL_IMPOSSIBLE', `local-quorum is impossible: ${why}`, fix);
 }
 
 function countedCopies({ name, n, copies }: ReplicaCounts, level: string) {
   if (copies !== undefined) return copies;
-  const why = `keyspace "${name}" has N=${n} wherever they fall, not so many per data center`;
-  const fix = `Give it counts, as in n = { east = 3, west = 3 }, or ask for quorum.`;
+  const why = `keyspace "${name}" has N=${n} in total, not a replica count per data center`;
+  const fix = 'Set a count per data center, as in n = { east = 3, west = 3 }, or use quorum.';
   throw new KvorumError('LEVEL_IMPOSSIBLE', `${level} is impossible: ${why}`, fix);
 }
 
-/** Larger than any N. Only the coordinator knows the N of the keyspace and checks against it. */
+/**
+ * Upper bound for a numeric level, larger than any N. Only the coordinator knows the keyspace's N
+ * and checks against it.
+ */
 const NUMBER_MAX = 255;
 const DIGITS = /^[0-9]{1,3}$/;
 
-/** Parses a number from 1 on, or a name in any case; undefined if `text` is neither. */
-export function levelIn(text: string): ConsistencyLevel | undefined {
+/**
+ * Parses a positive number or a case-insensitive level name. Returns undefined if `text` is
+ * neither.
+ */
+export function parseConsistencyLevel(text: string): ConsistencyLevel | undefined {
   if (!DIGITS.test(text)) return LEVEL_NAMES.find((name) => name === text.toLowerCase());
   const number = Number(text);
   return number >= 1 && number <= NUMBER_MAX ? number : undefined;
 }
 
-/** The accepted values of the option `letter`, for an error message. */
+/** Describes the accepted values of the option `letter`, for an error message. */
 export function levelRule(letter: string): string {
   return `${letter} is a whole number from 1 to ${NUMBER_MAX}, or ${LEVEL_NAMES.join(', ')}`;
 }

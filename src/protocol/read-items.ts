@@ -1,5 +1,5 @@
-// The encoding of a batch of reads by a node that holds no copy of the keys (`read-many`), and of
-// the entries of its reply (`read-copies`).
+// Encodes a batch of reads from a node that has no copy of the keys (`read-many`), and the entries
+// of the reply (`read-copies`).
 //
 //   item    as in batch-items.ts; its bytes are u8 1 if the value is wanted, or u8 0
 //   entry   varint index of the item | varint length of the version | bytes content
@@ -37,7 +37,7 @@ export function writeEntry(
 /** Reads entries one after the other. The fields are valid until the next call of next(). */
 export class EntryReader {
   index = 0;
-  /** 0 if the key is absent. */
+  /** Length of the version in bytes; 0 if the key is absent. */
   versionLength = 0;
   readonly content = new ByteSpan();
   readonly #entries: Buffer;
@@ -48,7 +48,10 @@ export class EntryReader {
     this.#reader = new ByteReader(entries);
   }
 
-  /** Goes to the next entry; false after the last one. Throws BAD_BYTES. */
+  /**
+   * Advances to the next entry. Returns false after the last entry. Throws BAD_BYTES if the entry
+   * is malformed.
+   */
   next(): boolean {
     const r = this.#reader;
     if (r.left === 0) return false;

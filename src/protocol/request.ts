@@ -1,5 +1,5 @@
-// Requests of clients as the servers pass them to a coordinator, and their outcomes, with the
-// counts that explain them. "Too few answers", "condition failed" and "indeterminate" are outcomes,
+// Client requests in the form in which the servers pass them to a coordinator, and their outcomes
+// with replica counts. "Too few responses", "condition failed" and "indeterminate" are outcomes,
 // not errors.
 
 import { ByteSpan } from '../base/bytes.ts';
@@ -17,16 +17,16 @@ import type { Progress } from './quorum-requirement.ts';
 export interface GetRequest {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** Number of answers to wait for, instead of the keyspace's R. */
+  /** Number of responses to wait for; overrides the keyspace's R. */
   readonly r?: ConsistencyLevel;
   /**
-   * Data center of the node that the client asked, which is what `local` means; by default this
-   * node's.
+   * Data center of the node that received the client's request, which defines `local`. Defaults to
+   * this node's data center.
    */
   readonly home?: string;
   /**
-   * The context that the client's session has of this key. The answer must cover it, so that the
-   * client sees its own writes and nothing older than it has already seen.
+   * The context of this key in the client's session. The result must cover this context, which
+   * gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
 }
@@ -42,27 +42,33 @@ export type GetOutcome =
       readonly receipt: Receipt;
     }
   | { readonly kind: 'missing'; readonly context: VersionVector; readonly receipt: Receipt }
-  | NoAnswer;
+  | NoResponse;
 
 /** `merged`: the siblings became one value. `unmerged`: merging failed; `values` has them. */
 export type MergeReport =
   | { readonly kind: 'merged'; readonly siblingsCount: number }
   | { readonly kind: 'unmerged'; readonly why: string };
 
-export interface NoAnswer extends Progress {
+export interface NoResponse extends Progress {
   readonly kind: 'no-answer';
-  /** Enough replicas answered, but together all that could be asked know less than `after`. */
+  /**
+   * Set if enough replicas responded, but the merged context of all reachable replicas does not
+   * cover `after`.
+   */
   readonly isBehind?: true;
-  /** Enough replicas answered, but some are being rebuilt after a disk loss and do not count. */
+  /**
+   * Set if enough replicas responded, but some do not count because they are being rebuilt after a
+   * disk loss.
+   */
   readonly isRebuilding?: true;
 }
 
 /** A sibling that is neither deleted nor expired. */
 export interface LiveValue {
   readonly value: Buffer;
-  /** Milliseconds since 1970; 0: never. */
+  /** Expiry time in milliseconds since 1970; 0 means no expiry. */
   readonly expiresAt: number;
-  /** The dot of the write that created it. */
+  /** The dot of the write that created the value. */
   readonly dot: Dot;
   readonly time: HybridTime;
 }
@@ -80,32 +86,33 @@ export interface WriteRequest {
   readonly context?: VersionVector;
   /** Whether to return the old value (SET … GET). */
   readonly returnPrevious?: boolean;
-  /** Number of copies to wait for, instead of the keyspace's W. */
+  /** Number of acknowledgements to wait for; overrides the keyspace's W. */
   readonly w?: ConsistencyLevel;
   /**
-   * Data center of the node that the client asked, which is what `local` means; by default this
-   * node's.
+   * Data center of the node that received the client's request, which defines `local`. Defaults to
+   * this node's data center.
    */
   readonly home?: string;
   /**
-   * Write only if the key has no sibling, value or tombstone, with a later hybrid time than this. A
-   * repeated write whose first attempt has an unknown outcome must not undo what was written in
-   * between.
+   * If set, the write applies only if the key has no sibling (value or tombstone) with a later
+   * hybrid time. This keeps the retry of an indeterminate write from overwriting newer writes.
    */
   readonly before?: HybridTime;
 }
 
 /**
- * Changes of several keys of one slot that take effect together, on the condition that nobody has
- * written any of the keys since they were read.
+ * Changes to several keys of one slot that are applied atomically, provided that none of the keys
+ * has been written since it was read.
  */
 export interface TransactionRequest {
   readonly keyspace: KeyspaceNumber;
-  /** At least one; no key occurs twice. */
+  /** The keys of the transaction: at least one, without duplicates. */
   readonly items: readonly TransactionItem[];
-  /** Number of the node that will try again at once if another writer came first; 0: none will. */
+  /**
+   * Number of the node that will retry immediately after a write conflict; 0 if no node will retry.
+   */
   readonly retrier?: number | undefined;
-  /** As in WriteRequest. */
+  /** Data center of the node that received the client's request, as in WriteRequest. */
   readonly home?: string | undefined;
 }
 
@@ -133,11 +140,14 @@ export type Change =
   /** Changes the expiry of the live value (0: never, PERSIST); otherwise condition-failed. */
   | { readonly kind: 'expire'; readonly expiresAt: number }
   /**
-   * Writes the value and those of other keys of the same slot, if all these keys are absent
-   * (MSETNX); otherwise condition-failed, and none is written.
+   * Writes this key and other keys of the same slot if all of them are absent (MSETNX). Otherwise
+   * nothing is written and the outcome is condition-failed.
    */
   | PutAll
-  /** Computes the value from the one before; condition-failed if nothing is to be written. */
+  /**
+   * A read-modify-write that computes the new value from the previous value. The outcome is
+   * condition-failed if there is nothing to write.
+   */
   | Edit;
 
 export interface PutAll {
@@ -157,21 +167,22 @@ export type WriteOutcome =
   /** The condition did not hold, and nothing was written. */
   | { readonly kind: 'condition-failed'; readonly previous: LiveValue | undefined }
   | NotApplied
-  /** Fewer than W replicas confirmed the write in time: it may or may not become visible. */
+  /** Fewer than W replicas acknowledged the write in time, so it may or may not become visible. */
   | (Progress & { readonly kind: 'indeterminate' });
 
-/** Too few nodes could take the write. Nothing was written anywhere, so a retry is safe. */
+/** Too few nodes could accept the write. Nothing was written anywhere, so a retry is safe. */
 export interface NotApplied extends Progress {
   readonly kind: 'not-applied';
   /**
-   * The error of a node that would have taken the write but for its disk, for example a full one.
+   * The disk error (for example, a full disk) of a node that would otherwise have accepted the
+   * write.
    */
   readonly why?: { readonly code: ErrorCode; readonly message: string };
 }
 
 export interface WriteOk {
   readonly kind: 'ok';
-  /** Identifies this write for ever. */
+  /** The permanent, unique identifier of this write. */
   readonly dot: Dot;
   readonly context: VersionVector;
   readonly previous: LiveValue | undefined;
@@ -179,86 +190,95 @@ export interface WriteOk {
 }
 
 /**
- * Takes plain reads and writes: those whose only option is a time to live, at the levels of the
- * keyspace. Those of all clients in one turn of the event loop travel together
- * (replication/batch/turn-batches.ts).
+ * The fast path. It accepts reads and writes that use the keyspace's default consistency levels and
+ * have no option other than a time to live. The requests of all clients in one event-loop tick are
+ * batched (replication/batch/fast-path.ts).
  */
-export interface PlainRequests {
-  /** Absent where nothing is counted. */
+export interface FastPathRequests {
+  /** Absent if this implementation keeps no counters. */
   readonly counters?: FastPathCounters;
   /**
-   * Reads a key. If this answers true, it has called one of the expect methods of `answers`, and
-   * will call confirm() or correct() for that answer once, unless it is final. If it answers false,
-   * the request does not fit, nothing has happened, and the caller sends it as a GetRequest. Throws
-   * NO_SUCH_KEYSPACE.
+   * Reads a key. If this returns true, it has called one of the expect methods of `answers`, and
+   * will call confirm() or correct() once for that result, unless the result is final. If it
+   * returns false, the request is not eligible for the fast path, nothing has happened, and the
+   * caller must send a GetRequest. Throws NO_SUCH_KEYSPACE for an unknown keyspace.
    */
-  get(keyspace: KeyspaceNumber, key: ByteSpan, answers: ExpectedAnswers): boolean;
-  /** Writes a value, likewise. The bytes are copied before this returns. */
+  get(keyspace: KeyspaceNumber, key: ByteSpan, replies: PreparedReplies): boolean;
+  /** Writes a value, with the same contract as get(). The bytes are copied before this returns. */
   put(
     keyspace: KeyspaceNumber,
     key: ByteSpan,
-    value: PlainValue,
-    answers: ExpectedAnswers,
+    value: FastPathValue,
+    replies: PreparedReplies,
   ): boolean;
   /**
-   * Deletes a key, likewise. The answer is always corrected: to `ok`, without the previous value,
-   * or to `condition-failed` if the key had no value. The delete has no order with other requests
-   * for the key that are open at the same time.
+   * Deletes a key, with the same contract as get(). The result is always corrected: to `ok`,
+   * without the previous value, or to `condition-failed` if the key had no value. The delete is not
+   * ordered with respect to other in-flight requests for the key.
    */
-  delete(keyspace: KeyspaceNumber, key: ByteSpan, answers: ExpectedAnswers): boolean;
+  delete(keyspace: KeyspaceNumber, key: ByteSpan, replies: PreparedReplies): boolean;
   /**
-   * For a request that was declined: brings the local copy from the disk into memory, so that a
-   * second attempt may be taken. Undefined if the disk was not the reason. Never rejects.
+   * Loads the local copy from disk into memory after the fast path declined a request, so that a
+   * second attempt may be accepted. Returns undefined if the request was declined for another
+   * reason. Never rejects.
    */
   load(keyspace: KeyspaceNumber, key: ByteSpan): Promise<void> | undefined;
 }
 
-export class PlainValue extends ByteSpan {
-  /** Milliseconds since 1970; 0: never. */
+export class FastPathValue extends ByteSpan {
+  /** Expiry time in milliseconds since 1970; 0 means no expiry. */
   expiresAt = 0;
 }
 
 /**
- * The answers to the plain requests of one client, in order. An answer is known at once from the
- * local copy, and holds when the other replicas have confirmed it. The expected answer to a request
- * that is forwarded is a placeholder, which is always corrected.
+ * The speculative results of one client's fast-path requests, in order. A result is computed
+ * immediately from the local copy, and becomes valid once the other replicas confirm it. The result
+ * of a forwarded request is a placeholder, which is always corrected.
  */
-export interface ExpectedAnswers {
-  /** False if the client must be redirected to a primary of the key instead. */
+export interface PreparedReplies {
+  /**
+   * Whether requests may be forwarded. If false, the client must be redirected to a primary of the
+   * key.
+   */
   readonly mayForward: boolean;
   /** Whether the requests come from another node, which counts them in its metrics. */
   readonly isForwarded: boolean;
-  /** A longer value must be read with a GetRequest. */
+  /** Maximum value size for the fast path. A larger value must be read with a GetRequest. */
   readonly valueBytesMax: number;
   /**
-   * The next three methods return the number of the answer. They copy what they keep: only the
-   * receipt is valid after the call, and it is complete when the answer is confirmed. A final
-   * answer needs no other replica, and is not confirmed.
+   * The three expect methods record a speculative result and return its number. They copy their
+   * arguments: only the receipt remains valid after the call, and it is complete once the result is
+   * confirmed. A final result needs no other replica and is never confirmed.
    */
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number;
   expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number;
   /** `dot` and `context` are those of the write. */
   expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan): number;
-  /** The expected answer holds. Never called within get() or put(). */
-  confirm(answer: number): void;
-  /** The answer is another one. Never called within get() or put(). */
-  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void;
+  /** Confirms that the speculative result is correct. Never called from within get() or put(). */
+  confirm(response: number): void;
+  /**
+   * Replaces the speculative result with the actual outcome. Never called from within get() or
+   * put().
+   */
+  correct(response: number, outcome: GetOutcome | WriteOutcome | Failure): void;
 }
 
-/** What a plain read has found on this node. */
+/** The local copy that a fast-path read found. */
 export interface FoundCopy {
   readonly value: ByteSpan;
-  /** Milliseconds since 1970; 0: never. */
+  /** Expiry time in milliseconds since 1970; 0 means no expiry. */
   readonly expiresAt: number;
-  /** Of the write that created the value. */
+  /** The dot of the write that created the value. */
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** Encoded by writeVector(). */
+  /** The key's context, encoded by writeVector(). */
   readonly context: ByteSpan;
 }
 
-/** Takes nothing: every request is sent as a GetRequest or WriteRequest. */
-export const NO_PLAIN_REQUESTS: PlainRequests = {
+/**
+ * A fast path that declines everything, so every request is sent as a GetRequest or WriteRequest.
+ */
+export const NO_FAST_PATH: FastPathRequests = {
   get: () => false,
   put: () => false,
   delete: () => false,
@@ -271,25 +291,25 @@ export interface Failure {
   readonly error: unknown;
 }
 
-/** What a successful request obtained. */
+/** The nodes, durability and epoch with which a request succeeded. */
 export interface Receipt {
-  /** The nodes whose copies the answer was made of, or that hold the write. */
+  /** The nodes whose copies were read, or that stored the write. */
   readonly nodes: readonly NodeId[];
-  /** Those of `nodes` that are not primaries of the key but replaced absent ones. */
+  /** The subset of `nodes` that are fallbacks for unreachable primaries. */
   readonly fallbacks: readonly NodeId[];
   /** How durable the data is on each of these nodes. */
   readonly durability: Durability;
   readonly epoch: number;
   /**
-   * In a linearizable keyspace a number that grows with each write of the key: that of the value
-   * read, or of the write. Undefined elsewhere, and where there is no value.
+   * The fencing token of the value that was read or written, which increases with each write of the
+   * key. Undefined outside linearizable keyspaces and if there is no value.
    */
   readonly token?: number | undefined;
 }
 
-/** The receipt of a write. Its lists of nodes grow while late answers arrive. */
+/** The receipt of a write. Its node lists grow as late acknowledgements arrive. */
 export interface WriteReceipt extends Receipt {
-  /** Resolves when every primary has answered, or the deadline has passed. */
+  /** Resolves when every primary has responded, or the deadline has passed. */
   readonly settled: Promise<void>;
 }
 
@@ -316,4 +336,4 @@ export type KeyPage =
       readonly keys: readonly Buffer[];
       readonly next: KeyPosition | undefined;
     }
-  | NoAnswer;
+  | NoResponse;

@@ -1,7 +1,10 @@
 // A size limit with its eviction policy, and the keyspaces that it applies to. The names are those
 // of Redis: `maxmemory`, `maxmemory-policy` and `maxmemory-samples`.
 
-/** In the order in which Redis lists them. The index of a policy is stored and sent. */
+/**
+ * The eviction policies in the order in which Redis lists them. The index of a policy is stored on
+ * disk and sent between nodes.
+ */
 export const EVICTION_POLICIES = [
   'volatile-lru',
   'volatile-lfu',
@@ -25,10 +28,12 @@ export interface SizeLimit {
 
 export const NO_SIZE_LIMIT: SizeLimit = { bytes: 0, policy: 'noeviction', samples: 5 };
 
-/** The bound of Redis. */
+/** Maximum value of `maxmemory-samples`, as in Redis. */
 export const SAMPLES_MAX = 64;
 
-/** What a key counts beyond its name and value: about the size of its stored version. */
+/**
+ * Bytes counted per key in addition to its name and value: about the size of its stored version.
+ */
 export const KEY_OVERHEAD_BYTES = 32;
 
 const UNIT_BYTES: ReadonlyMap<string, number> = new Map(

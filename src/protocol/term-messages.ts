@@ -1,11 +1,11 @@
-// The messages about the leaders of slots in linearizable keyspaces (leader/reigns.ts), with
+// The messages about the leaders of slots in linearizable keyspaces (leader/leaderships.ts), with
 // the encoding of their fields. message-codec.ts encodes their kinds.
 
 import type { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt, SlotAt } from './addressing.ts';
-import type { JointCopy, OtherCopy } from './copies.ts';
+import type { MultiKeyCopy, OtherCopy } from './copies.ts';
 import {
   readKeyspace,
   readMany,
@@ -22,8 +22,9 @@ export interface SlotTerm {
 
 export type TermRequest =
   /**
-   * Promise these terms: keep nothing more of earlier ones. With `isNew` nobody has led the slot
-   * under its term; otherwise the sender does. Reply: `terms`, when the promises are durable.
+   * Requests a promise to reject writes from earlier terms. With `isNew`, no node has led the slot
+   * in the given term yet; otherwise the sender is its leader. Reply: `terms`, once the promises
+   * are durable.
    */
   | {
       readonly kind: 'ask-terms';
@@ -31,51 +32,56 @@ export type TermRequest =
       readonly isNew: boolean;
       readonly terms: readonly SlotTerm[];
     }
-  /** Promise this term, which the sender leads, and send your copy. Reply: `object`. */
+  /**
+   * Requests a promise for the sender's term, and the receiver's copy of a key. Reply: `object`.
+   */
   | (KeyAt & { readonly kind: 'learn-key'; readonly term: number })
   /**
-   * Merge these objects of one slot into your copies, in one piece, unless you have promised a
-   * later term. Reply: `stored-many`, when all are durable.
+   * Atomically merges objects of one slot into the receiver's copies, unless the receiver has
+   * promised a later term. Reply: `stored-many`, once all copies are durable.
    */
   | (TermCopies & { readonly kind: 'keep-together' })
-  /** Tell which terms you have promised in these slots. Reply: `promises`. */
+  /** Reads the terms that the receiver has promised for some slots. Reply: `promises`. */
   | {
       readonly kind: 'read-terms';
       readonly keyspace: KeyspaceNumber;
       /** One bit per slot, 2,048 bytes. */
       readonly slots: Buffer;
     }
-  /** Tell what your monotonic clock says (quorum/leader-clocks.ts). Reply: `clock`. */
+  /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
   | { readonly kind: 'read-clock' };
 
 /** Copies of keys of one slot, written by its leader under this term. */
 export interface TermCopies extends SlotAt {
-  readonly copies: readonly JointCopy[];
+  readonly copies: readonly MultiKeyCopy[];
   readonly term: number;
 }
 
 export type TermReply =
   | KeptMany
-  /** In the order of the request. */
-  | { readonly kind: 'terms'; readonly answers: readonly TermAnswer[] }
-  /** Slots without a promise are left out. */
+  /** One result per slot, in request order. */
+  | { readonly kind: 'terms'; readonly replies: readonly TermResponse[] }
+  /** The promised terms. Slots without a promise are omitted. */
   | { readonly kind: 'promises'; readonly terms: readonly SlotTerm[] }
   | { readonly kind: 'clock'; readonly ms: number };
 
 export interface KeptMany {
   readonly kind: 'kept-many';
-  /** The numbers of the items that the node has not kept, or has no vote about. */
+  /** Indexes of the items that the node did not store, or on which it has no vote. */
   readonly refused: readonly number[];
-  /** As in `stored-many`. */
+  /**
+   * The items whose stored copies contain writes that the sent object does not cover, as in
+   * `stored-many`.
+   */
   readonly others: readonly OtherCopy[];
 }
 
-export interface TermAnswer {
-  /** Whether the node has promised the term that it was asked for. */
+export interface TermResponse {
+  /** Whether the node promised the requested term. */
   readonly isPromised: boolean;
-  /** The latest term that it has promised. */
+  /** The latest term that the node has promised. */
   readonly term: number;
-  /** Of its copy of the slot. */
+  /** The digest of the node's copy of the slot. */
   readonly digest: Digest;
 }
 
@@ -135,8 +141,8 @@ export function writeTermReply(w: ByteWriter, reply: TermReply): void {
     writeOthers(w, reply.others);
     return;
   }
-  w.varint(reply.answers.length);
-  for (const { digest, isPromised, term } of reply.answers) {
+  w.varint(reply.replies.length);
+  for (const { digest, isPromised, term } of reply.replies) {
     w.u8(isPromised ? 1 : 0);
     w.varint(term);
     w.u32(digest.high >>> 0);
@@ -150,11 +156,11 @@ export function readTermReply(r: ByteReader, kind: TermReply['kind']): TermReply
   if (kind === 'kept-many') {
     return { kind, refused: readMany(r, (each) => each.varint()), others: readOthers(r) };
   }
-  const answers = readMany(r, (each): TermAnswer => {
+  const replies = readMany(r, (each): TermResponse => {
     const [isPromised, term] = [each.u8() === 1, each.varint()];
     return { isPromised, term, digest: { high: each.u32() | 0, low: each.u32() | 0 } };
   });
-  return { kind, answers };
+  return { kind, replies };
 }
 
 function writeTerms(w: ByteWriter, terms: readonly SlotTerm[]): void {

@@ -13,7 +13,9 @@ export interface LimitRegister {
   readonly field: (typeof LIMIT_FIELDS)[number];
   /** A policy is given by its index in EVICTION_POLICIES. */
   readonly value: number;
-  /** Common time of the change in milliseconds; later than that of the value it replaced. */
+  /**
+   * Cluster time of the change in milliseconds; always later than the time of the replaced value.
+   */
   readonly timeMs: number;
 }
 
@@ -21,17 +23,17 @@ export interface LimitRegister {
 export interface Usage {
   /** Number of the keyspace that has the limit, or SHARED_SCOPE. */
   readonly scope: number;
-  /** Number of those slots, as a measure of the node's fair share of the limit. */
+  /** Number of slots that the node leads, which determines its fair share of the limit. */
   readonly slots: number;
   readonly bytes: number;
   /** The part of `bytes` in keys with an expiry. */
   readonly volatileBytes: number;
 }
 
-/** Names the limit that the Redis databases share. No keyspace has this number. */
+/** The scope of the limit that the Redis databases share. No keyspace has this number. */
 export const SHARED_SCOPE = 255;
 
-/** What a node knows of the use of a key. */
+/** A node's access statistics for a key. */
 export interface KeyAccesses {
   readonly idleMs: number;
   /** The logarithmic counter of Redis' LFU, from 0 to 255. */
@@ -44,7 +46,10 @@ interface Shared {
   readonly accesses: Buffer;
 }
 
-/** Merge these settings and accesses, and report your usage. Reply: `usage`. */
+/**
+ * Sends limit settings and key accesses for the receiver to merge, and requests its usage. Reply:
+ * `usage`.
+ */
 export interface UsageRequest extends Shared {
   readonly kind: 'exchange-usage';
   /** Hash of a key whose accesses the sender wants to know; 0 for none. */
@@ -98,7 +103,7 @@ export function writeRegisters(w: ByteWriter, registers: readonly LimitRegister[
   }
 }
 
-/** Throws BAD_BYTES. */
+/** Reads the registers of a size limit. Throws BAD_BYTES if a value is invalid. */
 export function readRegisters(r: ByteReader): LimitRegister[] {
   return readMany(r, () => {
     const [field, value, timeMs] = [LIMIT_FIELDS[r.u8()], r.varint(), r.varint()];
@@ -119,12 +124,12 @@ function readMany<T>(r: ByteReader, readOne: (r: ByteReader) => T): T[] {
 
 function readAccesses(r: ByteReader): Buffer {
   const accesses = r.bytes();
-  if (accesses.length % 4 !== 0) throw badBytes('the hash of an accessed key is cut off');
+  if (accesses.length % 4 !== 0) throw badBytes('the hash of an accessed key is truncated');
   return accesses;
 }
 
 function readUsage(r: ByteReader): Usage {
   const usage = { scope: r.u8(), slots: r.varint(), bytes: r.varint(), volatileBytes: r.varint() };
   if (usage.slots <= SLOT_COUNT && usage.volatileBytes <= usage.bytes) return usage;
-  throw badBytes('the figures of a usage report contradict each other');
+  throw badBytes('the values in a usage report are inconsistent');
 }

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { answerOf, mutants, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../host/host.ts';
@@ -41,19 +41,19 @@ const COPY = { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') } as 
 const MESSAGES: readonly Message[] = [
   {
     kind: 'request',
-    questionId: 0xffffffff,
+    requestId: 0xffffffff,
     request: { kind: 'store-copy', ...AT, object: Buffer.from('any bytes') },
   },
   {
     kind: 'reply',
-    questionId: 9,
+    requestId: 9,
     reply: { kind: 'refused', code: 'DISK_FULL', why: 'full', fix: 'Free it.' },
   },
-  { kind: 'gossip', questionId: 4, gossip: { kind: 'closing', heartbeats: [] } },
-  { kind: 'request', questionId: 0, request: { kind: 'read-version', ...AT } },
-  { kind: 'relay', questionId: 5, targets: [1, 2 ** 21 - 1], request: COPY },
-  { kind: 'relay', questionId: 6, targets: [], request: COPY },
-  { kind: 'relayed', questionId: 7, asker: 2 ** 21 - 1, request: COPY },
+  { kind: 'gossip', requestId: 4, gossip: { kind: 'closing', heartbeats: [] } },
+  { kind: 'request', requestId: 0, request: { kind: 'read-version', ...AT } },
+  { kind: 'relay', requestId: 5, targets: [1, 2 ** 21 - 1], request: COPY },
+  { kind: 'relay', requestId: 6, targets: [], request: COPY },
+  { kind: 'relayed', requestId: 7, requester: 2 ** 21 - 1, request: COPY },
 ];
 
 /** The capabilities of a node of release 967a4e78. */
@@ -134,10 +134,10 @@ test('a format 13 frame has the padding and a first message that old releases dr
   const frame = written(MESSAGES, CapabilitySet.of(PREVIOUS));
   deepEqual(frame.subarray(0, 23), frameEndingIn(13, '838080808000'));
   const first = readMessage(new ByteReader(frame, 23));
-  ok(first.kind === 'relayed' && first.asker >= 2 ** 21, 'its requester is no node number');
+  ok(first.kind === 'relayed' && first.requester >= 2 ** 21, 'its requester is not a node number');
   const r = new ByteReader(frame, 23);
   const [, second, ...others] = [first, first, ...MESSAGES].map(() => readMessage(r));
-  ok(second?.kind === 'relayed' && second.asker === first.asker, 'the UUID is dropped too');
+  ok(second?.kind === 'relayed' && second.requester === first.requester, 'the UUID is dropped too');
   deepEqual(others, MESSAGES);
   deepEqual(read(frame), { header: HEADER, messages: MESSAGES });
 });
@@ -167,7 +167,7 @@ test('a frame contains its header and its messages in order', () => {
 });
 
 test('the example frame matches docs/internals/wire-protocol.md', () => {
-  const counted: Message = { kind: 'reply', questionId: 258, reply: { kind: 'count', count: 5 } };
+  const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
   writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined }, OWN_CAPABILITIES);
@@ -179,8 +179,8 @@ test('the example frame matches docs/internals/wire-protocol.md', () => {
 
 test('the relay and the relayed request match docs/internals/wire-protocol.md', () => {
   const request = { ...COPY, object: Buffer.from('any') };
-  const relay: Message = { kind: 'relay', questionId: 258, targets: [9], request };
-  const relayed: Message = { kind: 'relayed', questionId: 258, asker: 7, request };
+  const relay: Message = { kind: 'relay', requestId: 258, targets: [9], request };
+  const relayed: Message = { kind: 'relayed', requestId: 258, requester: 7, request };
   const copy = '00 00 2f96 03 666f6f 03 616e79';
   const texts = [`04 00000102 01 00000009 ${copy}`, `05 00000102 00000007 ${copy}`];
   for (const [index, message] of [relay, relayed].entries()) {
@@ -190,15 +190,15 @@ test('the relay and the relayed request match docs/internals/wire-protocol.md', 
 
 test('the digest comparison matches docs/internals/wire-protocol.md', () => {
   const nodes = (digest: string) => [{ node: 2_344, digests: Buffer.from(digest, 'hex') }];
-  const asked = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
-  const told = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
-  const request = { ...asked, nodes: nodes('00000102ffffffff') };
+  const compareRequest = { kind: 'compare-digests', keyspace: AT.keyspace, from: 7 } as const;
+  const digestsReply = { kind: 'digests', nodes: nodes('00000102fffffffe') } as const;
+  const request = { ...compareRequest, nodes: nodes('00000102ffffffff') };
   equal(
-    bytesOf({ kind: 'request', questionId: 258, request }),
+    bytesOf({ kind: 'request', requestId: 258, request }),
     '01 00000102 08 00 00000007 01 0928 00000102ffffffff'.replaceAll(' ', ''),
   );
   equal(
-    bytesOf({ kind: 'reply', questionId: 258, reply: told }),
+    bytesOf({ kind: 'reply', requestId: 258, reply: digestsReply }),
     '02 00000102 08 01 0928 00000102fffffffe'.replaceAll(' ', ''),
   );
 });
@@ -206,16 +206,16 @@ test('the digest comparison matches docs/internals/wire-protocol.md', () => {
 test('the fingerprint request and reply match docs/internals/wire-protocol.md', () => {
   const toHash = 2 ** 32 - 1;
   const fingerprints = Buffer.from('a1b2c3', 'hex');
-  const printed = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
+  const requestPart = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
   const { keyspace } = AT;
-  const request = { kind: 'compare-keys', keyspace, salt: 3, parts: [printed] } as const;
-  const answered = { toHash, digest: { high: 0, low: 0 }, places: [0], keys: [] };
+  const request = { kind: 'compare-keys', keyspace, salt: 3, parts: [requestPart] } as const;
+  const replyPart = { toHash, digest: { high: 0, low: 0 }, places: [0], keys: [] };
   equal(
-    bytesOf({ kind: 'request', questionId: 258, request }),
+    bytesOf({ kind: 'request', requestId: 258, request }),
     '01 00000102 0e 00 00000003 01 0007 00000000 ffffffff 01 a1b2c3'.replaceAll(' ', ''),
   );
   equal(
-    bytesOf({ kind: 'reply', questionId: 258, reply: { kind: 'keys', parts: [answered] } }),
+    bytesOf({ kind: 'reply', requestId: 258, reply: { kind: 'keys', parts: [replyPart] } }),
     '02 00000102 0e 01 ffffffff 0000000000000000 01 00 00'.replaceAll(' ', ''),
   );
 });
@@ -225,20 +225,20 @@ test('the vote matches docs/internals/wire-protocol.md', () => {
   const request = { kind: 'prepare', epoch: 4, ballot, birth: 4_660 } as const;
   const accepted = { ballot: { round: 1, node: 5 }, value: Buffer.from('any') };
   equal(
-    bytesOf({ kind: 'request', questionId: 258, request }),
+    bytesOf({ kind: 'request', requestId: 258, request }),
     '01 00000102 11 04 01 07 b424'.replaceAll(' ', ''),
   );
   equal(
-    bytesOf({ kind: 'reply', questionId: 258, reply: { kind: 'promised', accepted } }),
+    bytesOf({ kind: 'reply', requestId: 258, reply: { kind: 'promised', accepted } }),
     '02 00000102 11 01 01 05 03 616e79'.replaceAll(' ', ''),
   );
 });
 
 test('only copies to be stored can be relayed', () => {
-  const question = { kind: 'relay', questionId: 1, targets: [3] } as const;
+  const call = { kind: 'relay', requestId: 1, targets: [3] } as const;
   const request = { kind: 'read-version', ...AT } as unknown as typeof COPY;
   throws(
-    () => read(written([{ ...question, request }])),
+    () => read(written([{ ...call, request }])),
     (error) => hasCode(error, 'BAD_BYTES'),
   );
 });
@@ -247,7 +247,7 @@ test('a mutated frame is decoded or rejected with BAD_BYTES', () => {
   const frames = MESSAGES.map((message) => written([message])).concat(written(MESSAGES));
   frames.push(written(MESSAGES, CapabilitySet.of(PREVIOUS)));
   const property = fc.property(mutants(frames), (bytes) => {
-    answerOf(() => read(bytes), ['BAD_BYTES']);
+    readOrExpectedError(() => read(bytes), ['BAD_BYTES']);
   });
   fc.assert(property, casesOf(5_000));
 });

@@ -61,7 +61,7 @@ export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + FORMA
 export const SHORT_FRAME_BYTES_MAX = 16 * 1024 * 1024;
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
-export interface Speaker {
+export interface SenderIdentity {
   /** First 32 bits of the cluster id. */
   readonly clusterTag: number;
   readonly sender: number;
@@ -74,22 +74,22 @@ export interface Speaker {
   readonly capabilities?: CapabilitySet;
 }
 
-export interface FrameHeader extends Speaker {
+export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
   readonly capabilities: CapabilitySet;
 }
 
 export type Message =
-  | { readonly kind: 'request'; readonly questionId: number; readonly request: Request }
-  | { readonly kind: 'reply'; readonly questionId: number; readonly reply: Reply }
-  | { readonly kind: 'gossip'; readonly questionId: number; readonly gossip: GossipMessage }
+  | { readonly kind: 'request'; readonly requestId: number; readonly request: Request }
+  | { readonly kind: 'reply'; readonly requestId: number; readonly reply: Reply }
+  | { readonly kind: 'gossip'; readonly requestId: number; readonly gossip: GossipMessage }
   | Relay
   | Relayed;
 
 /** A request to execute and to forward to the members with these node numbers. */
 export interface Relay {
   readonly kind: 'relay';
-  readonly questionId: number;
+  readonly requestId: number;
   readonly targets: readonly number[];
   readonly request: PassedRequest;
 }
@@ -97,8 +97,8 @@ export interface Relay {
 /** A forwarded request whose reply goes to the node with the number `asker`. */
 export interface Relayed {
   readonly kind: 'relayed';
-  readonly questionId: number;
-  readonly asker: number;
+  readonly requestId: number;
+  readonly requester: number;
   readonly request: PassedRequest;
 }
 
@@ -110,14 +110,18 @@ export function clusterTagOf(id: ClusterId): number {
  * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`, the
  * frame has the format that every release reads.
  */
-export function writeHeader(w: ByteWriter, speaker: Speaker, receiver?: CapabilitySet): void {
+export function writeHeader(
+  w: ByteWriter,
+  senderIdentity: SenderIdentity,
+  receiver?: CapabilitySet,
+): void {
   const isCurrent = receiver?.has('frame-format-14') === true;
   w.u8(isCurrent ? WIRE_FORMAT : FORMAT_13);
   w.u32(0);
   w.u32(0);
-  w.u32(speaker.clusterTag);
-  w.u32(speaker.sender);
-  const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = speaker;
+  w.u32(senderIdentity.clusterTag);
+  w.u32(senderIdentity.sender);
+  const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = senderIdentity;
   if (isCurrent) {
     w.varint(epoch);
     w.bytes(capabilities.bits);
@@ -135,7 +139,7 @@ export function setTime(w: ByteWriter, time: HybridTime): void {
 
 export function writeMessage(w: ByteWriter, message: Message): void {
   w.u8(DIRECTIONS[message.kind]);
-  w.u32(message.questionId);
+  w.u32(message.requestId);
   switch (message.kind) {
     case 'reply':
       writeReply(w, message.reply);
@@ -148,7 +152,7 @@ export function writeMessage(w: ByteWriter, message: Message): void {
       for (const target of message.targets) w.u32(target);
       break;
     case 'relayed':
-      w.u32(message.asker);
+      w.u32(message.requester);
       break;
     case 'request':
   }
@@ -159,7 +163,9 @@ export function writeMessage(w: ByteWriter, message: Message): void {
 export function readHeader(r: ByteReader): FrameHeader {
   const format = r.u8();
   if (format !== WIRE_FORMAT && format !== FORMAT_13) {
-    throw badBytes(`wire format ${format}, this node speaks ${FORMAT_13} and ${WIRE_FORMAT}`);
+    throw badBytes(
+      `unsupported wire format ${format}; this node supports ${FORMAT_13} and ${WIRE_FORMAT}`,
+    );
   }
   const time = r.u32() * 2 ** 32 + r.u32();
   if (time > Number.MAX_SAFE_INTEGER) throw badBytes('a hybrid time has more than 53 bits');
@@ -185,22 +191,22 @@ export function isBatchAt(frame: Buffer, at: number): boolean {
 /** Reads the next message. Its buffers are views of the frame. Throws BAD_BYTES. */
 export function readMessage(r: ByteReader): Message {
   const direction = r.u8();
-  const questionId = r.u32();
-  if (direction === REPLY) return { kind: 'reply', questionId, reply: readReply(r) };
-  if (direction === REQUEST) return { kind: 'request', questionId, request: readRequest(r) };
-  if (direction === GOSSIP) return { kind: 'gossip', questionId, gossip: readGossip(r) };
+  const requestId = r.u32();
+  if (direction === REPLY) return { kind: 'reply', requestId, reply: readReply(r) };
+  if (direction === REQUEST) return { kind: 'request', requestId, request: readRequest(r) };
+  if (direction === GOSSIP) return { kind: 'gossip', requestId, gossip: readGossip(r) };
   if (direction === RELAY) {
     const targets = readMany(r, (each) => each.u32());
-    return { kind: 'relay', questionId, targets, request: readCopy(r) };
+    return { kind: 'relay', requestId, targets, request: readCopy(r) };
   }
   if (direction === RELAYED) {
-    return { kind: 'relayed', questionId, asker: r.u32(), request: readCopy(r) };
+    return { kind: 'relayed', requestId, requester: r.u32(), request: readCopy(r) };
   }
-  throw badBytes(`there is no direction ${direction}`);
+  throw badBytes(`unknown message direction ${direction}`);
 }
 
 function readCopy(r: ByteReader): PassedRequest {
   const request = readRequest(r);
   if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
-  throw badBytes(`a ${request.kind} is not passed on`);
+  throw badBytes(`a ${request.kind} request cannot be relayed`);
 }

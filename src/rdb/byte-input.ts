@@ -28,7 +28,7 @@ export class ByteInput {
   }
 
   add(piece: Buffer): void {
-    this.#sum();
+    this.#updateChecksum();
     this.#readBefore += this.#at;
     this.#bytes = this.left === 0 ? piece : Buffer.concat([this.#bytes.subarray(this.#at), piece]);
     this.#at = 0;
@@ -38,9 +38,9 @@ export class ByteInput {
   /**
    * Whether the next eight bytes, which must have arrived, are the checksum of all earlier bytes.
    */
-  isSealed(): boolean {
-    this.#sum();
-    return this.#checksum.isIn(this.#bytes.subarray(this.#at, this.#at + 8));
+  isChecksumValid(): boolean {
+    this.#updateChecksum();
+    return this.#checksum.matches(this.#bytes.subarray(this.#at, this.#at + 8));
   }
 
   *u8(): Reading<number> {
@@ -91,7 +91,7 @@ export class ByteInput {
     return this.#bytes.subarray(from, this.#at);
   }
 
-  #sum(): void {
+  #updateChecksum(): void {
     this.#checksum.add(this.#bytes.subarray(this.#summedTo, this.#at));
     this.#summedTo = this.#at;
   }

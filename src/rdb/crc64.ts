@@ -30,9 +30,9 @@ export class Crc64 {
     let high = this.#high;
     let low = this.#low;
     for (let i = 0; i < bytes.length; i++) {
-      const place = (low ^ (bytes[i] as number)) & 0xff;
-      low = (LOW[place] as number) ^ ((low >>> 8) | (high << 24));
-      high = (HIGH[place] as number) ^ (high >>> 8);
+      const index = (low ^ (bytes[i] as number)) & 0xff;
+      low = (LOW[index] as number) ^ ((low >>> 8) | (high << 24));
+      high = (HIGH[index] as number) ^ (high >>> 8);
     }
     this.#high = high;
     this.#low = low;
@@ -47,7 +47,7 @@ export class Crc64 {
   }
 
   /** Whether the eight little-endian `bytes` equal this checksum. */
-  isIn(bytes: Buffer): boolean {
+  matches(bytes: Buffer): boolean {
     return bytes.readInt32LE(0) === this.#low && bytes.readInt32LE(4) === this.#high;
   }
 }

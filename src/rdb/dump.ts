@@ -21,7 +21,7 @@ const VERSION = 10;
 const VERSION_MAX = 99;
 /** Maximum number of libraries in a dump; more than fit into a cluster's space for functions. */
 const LIBRARIES_MAX = 10_000;
-const SEAL_BYTES = 10;
+const FOOTER_BYTES = 10;
 const INTEGER_FORMS = [
   { bytes: 1, mark: 0xc0 },
   { bytes: 2, mark: 0xc1 },
@@ -29,17 +29,17 @@ const INTEGER_FORMS = [
 ] as const;
 
 export function dumpOf(value: Buffer): Buffer {
-  return sealed(Buffer.concat([Buffer.of(STRING), ...stringParts(value)]));
+  return withFooter(Buffer.concat([Buffer.of(STRING), ...stringParts(value)]));
 }
 
 /** Serializes libraries for FUNCTION DUMP and RESTORE: (u8 245 │ string)*, version and checksum. */
 export function dumpOfLibraries(libraries: readonly Buffer[]): Buffer {
   const parts = libraries.flatMap((each) => [Buffer.of(LIBRARY), ...stringParts(each)]);
-  return sealed(Buffer.concat(parts));
+  return withFooter(Buffer.concat(parts));
 }
 
 /** Adds the version and the checksum. */
-export function sealed(content: Buffer): Buffer {
+export function withFooter(content: Buffer): Buffer {
   const body = Buffer.concat([content, Buffer.of(VERSION, 0)]);
   return Buffer.concat([body, checksumOf(body).bytes()]);
 }
@@ -61,10 +61,10 @@ function stringParts(value: Buffer): Buffer[] {
     bytes.writeIntLE(Number(integer), 1, form.bytes);
     return [bytes];
   }
-  return [lengthOf(value.length), value];
+  return [encodeLength(value.length), value];
 }
 
-function lengthOf(length: number): Buffer {
+function encodeLength(length: number): Buffer {
   if (length < 64) return Buffer.of(length);
   if (length < 16_384) return Buffer.of(64 | (length >> 8), length & 0xff);
   const bytes = Buffer.alloc(5, 0x80);
@@ -81,7 +81,7 @@ export type DumpFault = 'seal' | 'content' | 'size';
 /**
  * Returns the string value in a dump. Metadata that modules have attached to the key is dropped.
  */
-export function valueIn(dump: Buffer, bytesMax: number): Buffer | DumpFault {
+export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpFault {
   return parseDump(dump, function* (input) {
     if ((yield* readType(input)) !== STRING) return 'content';
     const value = yield* readString(input, bytesMax);
@@ -89,7 +89,10 @@ export function valueIn(dump: Buffer, bytesMax: number): Buffer | DumpFault {
   });
 }
 
-export function librariesIn(dump: Buffer, bytesMax: number): readonly Buffer[] | DumpFault {
+export function parseDumpedLibraries(
+  dump: Buffer,
+  bytesMax: number,
+): readonly Buffer[] | DumpFault {
   return parseDump(dump, function* (input) {
     const libraries: Buffer[] = [];
     for (let room = bytesMax; input.left > 0; ) {
@@ -108,7 +111,7 @@ export function librariesIn(dump: Buffer, bytesMax: number): readonly Buffer[] |
  * checksum is not verified, because Redis omits it in some of the payloads that it logs.
  */
 export function typeOfDump(dump: Buffer): { type: number; version: number } | undefined {
-  const end = dump.length - SEAL_BYTES;
+  const end = dump.length - FOOTER_BYTES;
   const type = end < 0 ? 'content' : parseBytes(dump.subarray(0, end), readType);
   return type === 'content' ? undefined : { type, version: dump.readUInt16LE(end) };
 }
@@ -124,9 +127,9 @@ function parseDump<Content>(
   dump: Buffer,
   parse: (input: ByteInput) => Reading<Content | DumpFault>,
 ): Content | DumpFault {
-  const end = dump.length - SEAL_BYTES;
+  const end = dump.length - FOOTER_BYTES;
   if (end < 0 || dump.readUInt16LE(end) > VERSION_MAX) return 'seal';
-  if (!checksumOf(dump.subarray(0, end + 2)).isIn(dump.subarray(end + 2))) return 'seal';
+  if (!checksumOf(dump.subarray(0, end + 2)).matches(dump.subarray(end + 2))) return 'seal';
   return parseBytes(dump.subarray(0, end), parse);
 }
 

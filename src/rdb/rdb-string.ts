@@ -27,12 +27,12 @@ function* readForm(input: ByteInput): Reading<StringForm> {
       return { kind: 'lzf', compressed, length: yield* readLength(input) };
     }
     default:
-      throw badBytes(`there is no encoding ${first & 63} of strings`);
+      throw badBytes(`unknown string encoding ${first & 63}`);
   }
 }
 
 /** Reads the next string. If it has more than `bytesMax` bytes, skips it and returns undefined. */
-export function* readString(input: ByteInput, most: number): Reading<Buffer | undefined> {
+export function* readString(input: ByteInput, bytesMax: number): Reading<Buffer | undefined> {
   const form = yield* readForm(input);
   if (form.kind === 'integer') {
     return Buffer.from(String((yield* input.take(form.bytes)).readIntLE(0, form.bytes)));
@@ -40,7 +40,7 @@ export function* readString(input: ByteInput, most: number): Reading<Buffer | un
   const stored = form.kind === 'lzf' ? form.compressed : form.length;
   // The stored size is limited too, because Redis never stores a compressed form longer than the
   // text.
-  if (form.length > most || stored > most) {
+  if (form.length > bytesMax || stored > bytesMax) {
     yield* input.skip(stored);
     return undefined;
   }
@@ -65,5 +65,5 @@ function* lengthAfter(input: ByteInput, first: number): Reading<number> {
   if (first === 0x80) return (yield* input.take(4)).readUInt32BE();
   // This form also encodes module ids, which use all 64 bits but are only skipped.
   if (first === 0x81) return Number((yield* input.take(8)).readBigUInt64BE());
-  throw badBytes(`${first} begins no length`);
+  throw badBytes(`${first} is not a valid first byte of a length`);
 }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { SimWorld } from '../../sim/world/sim-host.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
-import type { Answer, Asking, ClusterView } from '../protocol/cluster-view.ts';
+import type { ClusterView, PeerResponse, RequestSender } from '../protocol/cluster-view.ts';
 import { fromAny } from '../protocol/quorum-requirement.ts';
 import type { GetRequest } from '../protocol/request.ts';
 import { ForwardedGet } from './quorum/forwarder.ts';
@@ -11,13 +11,18 @@ import { Hedger, noHedges } from './quorum/hedger.ts';
 import { testContext } from './replica/test-context.ts';
 
 const REQUEST: GetRequest = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k') };
-const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as Answer;
-const ALONE = { kind: 'got', outcome: { kind: 'no-answer' } } as unknown as Answer;
-const WRONG: Answer = { kind: 'refused', code: 'BAD_OPTION', why: 'no', fix: 'Ask for less.' };
-const BUSY: Answer = { ...WRONG, code: 'OVERLOADED' };
-const LOST: Answer = { kind: 'lost', wasSent: true };
+const MISSING = { kind: 'got', outcome: { kind: 'missing' } } as unknown as PeerResponse;
+const NO_QUORUM = { kind: 'got', outcome: { kind: 'no-answer' } } as unknown as PeerResponse;
+const INVALID: PeerResponse = {
+  kind: 'refused',
+  code: 'BAD_OPTION',
+  why: 'no',
+  fix: 'Ask for less.',
+};
+const BUSY: PeerResponse = { ...INVALID, code: 'OVERLOADED' };
+const LOST: PeerResponse = { kind: 'lost', wasSent: true };
 
-type Behaviour = readonly [answer: Answer, afterMs: number];
+type Behaviour = readonly [response: PeerResponse, afterMs: number];
 
 /**
  * Each case lists the response and delay of each primary, the primaries contacted, the outcome and
@@ -31,7 +36,7 @@ const READS: readonly (readonly [
   withinMs: number,
 ])[] = [
   [
-    'the first answers',
+    'the first primary responds',
     [
       [MISSING, 1],
       [MISSING, 1],
@@ -41,7 +46,7 @@ const READS: readonly (readonly [
     2,
   ],
   [
-    'the first is lost',
+    'the first primary is unreachable',
     [
       [LOST, 1],
       [MISSING, 1],
@@ -51,7 +56,7 @@ const READS: readonly (readonly [
     3,
   ],
   [
-    'the first is overloaded',
+    'the first primary is overloaded',
     [
       [BUSY, 1],
       [MISSING, 1],
@@ -61,9 +66,9 @@ const READS: readonly (readonly [
     3,
   ],
   [
-    'the first hears nobody',
+    'the first primary has no quorum',
     [
-      [ALONE, 1],
+      [NO_QUORUM, 1],
       [MISSING, 1],
     ],
     [0, 1],
@@ -71,17 +76,17 @@ const READS: readonly (readonly [
     3,
   ],
   [
-    'nobody hears anybody',
+    'no primary has a quorum',
     [
-      [ALONE, 1],
-      [ALONE, 1],
+      [NO_QUORUM, 1],
+      [NO_QUORUM, 1],
     ],
     [0, 1],
     'no-answer',
     3,
   ],
   [
-    'the first hangs',
+    'the first primary hangs',
     [
       [LOST, 900],
       [MISSING, 1],
@@ -91,9 +96,9 @@ const READS: readonly (readonly [
     20,
   ],
   [
-    'the request is wrong',
+    'the request is invalid',
     [
-      [WRONG, 1],
+      [INVALID, 1],
       [MISSING, 1],
     ],
     [0],
@@ -106,12 +111,12 @@ for (const [what, behaviours, asked, kind, withinMs] of READS) {
   test(`a read is forwarded: ${what}`, async () => {
     const world = new SimWorld(1);
     const { clock } = world.node('n1').boot();
-    const heard: MemberIndex[] = [];
-    const peers: Asking = {
-      ask: ([member = -1], question) => {
-        heard.push(member);
-        const [answer, afterMs] = behaviours[member] as Behaviour;
-        clock.after(afterMs, () => question.onAnswer(member, answer));
+    const contacted: MemberIndex[] = [];
+    const peers: RequestSender = {
+      sendRequest: ([member = -1], call) => {
+        contacted.push(member);
+        const [response, afterMs] = behaviours[member] as Behaviour;
+        clock.after(afterMs, () => call.onResponse(member, response));
       },
     };
     const view = {
@@ -131,6 +136,6 @@ for (const [what, behaviours, asked, kind, withinMs] of READS) {
     );
     assert.equal(await world.settle(ended, 5_000), kind);
     assert.ok(world.nowMs - fromMs <= withinMs, `${world.nowMs - fromMs} ms`);
-    assert.deepEqual(heard, asked);
+    assert.deepEqual(contacted, asked);
   });
 }

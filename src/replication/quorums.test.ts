@@ -2,11 +2,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { actorOf } from '../causality/dot.ts';
 import { EMPTY_OBJECT, type ObjectVersion, writeSibling } from '../causality/siblings.ts';
-import { fromAny, type MemberPlaces, mayCountRebuilding } from '../protocol/quorum-requirement.ts';
+import {
+  fromAny,
+  type MemberLocations,
+  mayCountRebuilding,
+} from '../protocol/quorum-requirement.ts';
 import { ReadQuorum } from './quorum/read-quorum.ts';
 import { WriteQuorum } from './quorum/write-quorum.ts';
 
-const HERE: MemberPlaces = { dataCenterOf: () => 'here' };
+const HERE: MemberLocations = { dataCenterOf: () => 'here' };
 
 // Each character is the response for one primary: `+` the primary has a durable copy, `s` a
 // fallback has a durable copy, `-` neither does. The list gives the state of the quorum after each
@@ -28,9 +32,9 @@ for (const [w, asked, answers, states] of WRITES) {
   test(`W=${w} of ${asked}, responses ${answers}: ${states.join(', ')}`, () => {
     const primaries = Array.from({ length: asked }, (_, member) => member + 5);
     const quorum = new WriteQuorum(fromAny(w), primaries, HERE, true);
-    for (const [index, answer] of [...answers].entries()) {
-      if (answer === '+') quorum.addAck(index + 5);
-      else if (answer === 's') quorum.addFallback(index + 5, index + 50);
+    for (const [index, response] of [...answers].entries()) {
+      if (response === '+') quorum.addAck(index + 5);
+      else if (response === 's') quorum.addFallback(index + 5, index + 50);
       else quorum.addFailure(index + 5);
       assert.equal(quorum.state(), states[index]);
     }
@@ -109,7 +113,7 @@ test('a rebuilding member supplies values but counts only as a last resort', () 
   quorum.addVersion(1, written(1));
   assert.deepEqual([quorum.isDecided(), quorum.isFull(), quorum.rebuilding], [false, false, 1]);
   const none = { kind: 'no-answer', needed: 2, got: 1, isRebuilding: true };
-  assert.deepEqual(quorum.noAnswer(), none);
+  assert.deepEqual(quorum.noResponse(), none);
   assert.deepEqual(quorum.sources(written(1)), [0]);
   quorum.countRebuilding();
   assert.equal(quorum.isDecided(), true);
@@ -135,7 +139,7 @@ test('the failure of a rebuilding member does not affect the other members', () 
 });
 
 // N, W, the number of responses (all from rebuilding replicas), and whether these responses count.
-const WITHOUT_PAST: [n: number, w: number, rebuilding: number, areBelieved: boolean][] = [
+const REBUILDING_CASES: [n: number, w: number, rebuilding: number, areBelieved: boolean][] = [
   [3, 2, 1, false],
   [3, 2, 2, true],
   [3, 1, 1, false],
@@ -145,7 +149,7 @@ const WITHOUT_PAST: [n: number, w: number, rebuilding: number, areBelieved: bool
   [2, 1, 1, false],
 ];
 
-for (const [n, w, rebuilding, areBelieved] of WITHOUT_PAST) {
+for (const [n, w, rebuilding, areBelieved] of REBUILDING_CASES) {
   test(`${rebuilding} rebuilding, N=${n}, W=${w}: ${areBelieved ? '' : 'not '}trusted`, () => {
     assert.equal(mayCountRebuilding(rebuilding, { n, w }), areBelieved);
   });

@@ -9,11 +9,11 @@ import { encodeObject, readVersion } from '../causality/object-format.ts';
 import { EMPTY_OBJECT, type ObjectVersion } from '../causality/siblings.ts';
 import type { StoredObject } from '../causality/stored-object.ts';
 import type { KeyAt } from '../protocol/addressing.ts';
-import type { DecreeReply, DecreeRequest } from '../protocol/consensus-messages.ts';
+import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-messages.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
   HintRequest,
-  JointCopies,
+  MultiKeyCopies,
   RemoteWriteOutcome,
   Reply,
   Request,
@@ -23,18 +23,18 @@ import type {
   Watermarks,
   WatermarksRequest,
 } from '../protocol/messages.ts';
-import type { GetOutcome, PlainRequests, WriteOutcome } from '../protocol/request.ts';
+import type { FastPathRequests, GetOutcome, WriteOutcome } from '../protocol/request.ts';
 import type { UsageRequest } from '../protocol/usage-messages.ts';
 import { BatchResponder } from './batch/batch-responder.ts';
 import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
 import { leadMany } from './batch/lead-batch.ts';
-import { answerReads } from './batch/read-responder.ts';
+import { handleDirectReads } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
 import { TermVoter } from './leader/term-voter.ts';
 import { carriedBytesOf, transactionBytes } from './load/admission.ts';
 import type { Comparison } from './repair/comparison.ts';
-import { copiesFor } from './repair/slot-copier.ts';
+import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
 import { countOwnKeys, listOwnKeys } from './replica/local-keys.ts';
 import type { Merged } from './replica/replica.ts';
@@ -45,22 +45,22 @@ import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-me
 export interface Services {
   readonly coordinator: Coordinator;
   /** Handles fast-path requests for slots that this node leads. */
-  readonly led: PlainRequests;
+  readonly led: FastPathRequests;
   /** Handles fast-path requests forwarded by other nodes. */
   readonly forwarded: LocalRequests;
   readonly comparison: Comparison;
   readonly rounds: RoundMember;
   readonly flushes: FlushMember;
-  readonly voter: DecreeVoter;
+  readonly voter: ConsensusVoter;
   readonly topologies: Topologies;
-  readonly reservations: { answer(request: ReservationRequest): Reply };
-  readonly limits: { answer(request: UsageRequest, asker: number): MaybePromise<Reply> };
-  readonly servers: { answer(question: Buffer): Buffer };
+  readonly reservations: { respond(request: ReservationRequest): Reply };
+  readonly limits: { respond(request: UsageRequest, senderNode: number): MaybePromise<Reply> };
+  readonly servers: { respond(call: Buffer): Buffer };
 }
 
 /** Votes on topology decisions (consensus/acceptor.ts). */
-export interface DecreeVoter {
-  answer(request: DecreeRequest): Promise<DecreeReply>;
+export interface ConsensusVoter {
+  handleRequest(request: ConsensusRequest): Promise<ConsensusReply>;
 }
 
 /** What this node knows of the topology (node/control/topology-follower.ts). */
@@ -82,25 +82,25 @@ export class Responder {
   }
 
   /**
-   * Calls `reply` exactly once, and before it returns if neither disk nor peers are needed. Never
-   * throws. The buffers of `request` must not change until then. `lateMs` has passed since its
-   * client began to wait. `asker` is the number of the node that asks.
+   * Calls `reply` exactly once, synchronously if the request needs neither disk nor peers. Never
+   * throws. The buffers of `request` must not change until `reply` is called. `lateMs` is how long
+   * the client has already waited. `senderNode` is the number of the requesting node.
    */
-  answer(request: Request, reply: (reply: Reply) => void, lateMs = 0, asker = 0): void {
-    const found = this.#try(request, lateMs, asker);
+  respond(request: Request, reply: (reply: Reply) => void, lateMs = 0, senderNode = 0): void {
+    const found = this.#tryRespond(request, lateMs, senderNode);
     if (found instanceof Promise) found.then(reply, (error) => reply(refusal(error)));
     else reply(found);
   }
 
-  #try(request: Request, lateMs: number, asker: number): MaybePromise<Reply> {
+  #tryRespond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
     try {
-      return this.#answer(request, lateMs, asker);
+      return this.#respond(request, lateMs, senderNode);
     } catch (error) {
       return refusal(error);
     }
   }
 
-  #answer(request: Request, lateMs: number, asker: number): MaybePromise<Reply> {
+  #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
     const { admission, replica, view } = this.#context;
     const { comparison, coordinator, flushes, rounds, servers, topologies, voter } = this.#services;
     switch (request.kind) {
@@ -111,9 +111,9 @@ export class Responder {
       case 'compare-many':
         return this.#batches.compareMany(request);
       case 'store-hint':
-        return this.#storeFor(request);
+        return this.#storeHint(request);
       case 'read-many':
-        return answerReads(this.#context, request);
+        return handleDirectReads(this.#context, request);
       case 'store-hints':
         return storeHints(this.#context, request);
       case 'coordinate-many':
@@ -126,7 +126,7 @@ export class Responder {
         return admission.run('comparison', 0, () => comparison.keysFor(request));
       case 'read-version':
         return thenOrNow(replica.read(view.keyspace(request.keyspace), request), (found) => {
-          return this.#version(request, found);
+          return this.#versionReply(request, found);
         });
       case 'read-object':
         return thenOrNow(replica.read(view.keyspace(request.keyspace), request), (found) => {
@@ -149,7 +149,7 @@ export class Responder {
       case 'snapshot-digests':
       case 'list-changes':
       case 'digest-keys':
-        return comparison.snapshots.answer(request);
+        return comparison.snapshots.respond(request);
       case 'open-round':
       case 'raise-watermark':
         return refuseSingleSlotRound();
@@ -160,21 +160,21 @@ export class Responder {
       case 'prepare':
       case 'accept':
       case 'read-birth':
-        return voter.answer(request);
+        return voter.handleRequest(request);
       case 'read-watermarks':
         return watermarksIn(this.#context, request);
       case 'copy-slots':
-        return admission.run('comparison', 0, () => copiesFor(this.#context, request));
+        return admission.run('comparison', 0, () => handleCopySlots(this.#context, request));
       case 'exchange-topology':
         return topologies.exchange(request);
       case 'exchange-usage':
-        return this.#services.limits.answer(request, asker);
+        return this.#services.limits.respond(request, senderNode);
       case 'reserve-stop':
-        return this.#services.reservations.answer(request);
+        return this.#services.reservations.respond(request);
       case 'ask-server':
-        return { kind: 'server-says', answer: servers.answer(request.question) };
+        return { kind: 'server-says', response: servers.respond(request.call) };
       case 'store-together':
-        return this.#storeTogether(request, asker);
+        return this.#storeTogether(request, senderNode);
       case 'coordinate-together':
         return admission.run('write', transactionBytes(request), () => {
           return coordinator.transactForwarded(request, lateMs).then(wroteReply);
@@ -190,7 +190,7 @@ export class Responder {
       case 'keep-together':
       case 'read-terms':
       case 'read-clock':
-        return this.#terms.answer(request);
+        return this.#terms.respond(request);
       case 'count-keys':
         return admission.run('scan', 0, () => {
           return {
@@ -201,7 +201,7 @@ export class Responder {
     }
   }
 
-  #version(at: KeyAt, found: Buffer | undefined): Reply {
+  #versionReply(at: KeyAt, found: Buffer | undefined): Reply {
     const { rebuild, replica } = this.#context;
     const version = versionOf(found, replica.objectOf(at, undefined));
     if (rebuild.isRebuilding(at)) return { kind: 'version', version, isRebuilding: true };
@@ -214,23 +214,26 @@ export class Responder {
     // While a slot is filling, its current primaries are responsible for earlier writes.
     const isKnown = !rebuild.isRebuilding(request) || view.isFilling(request.slot);
     if (isKnown) return this.#merge(keyspace, request);
-    // The reply reports which writes the coordinator was missing (see Coordinator.#putOnTop).
+    // The reply reports which writes the coordinator was missing (see Coordinator.#repeatPut).
     const learned = this.#services.coordinator.learn(keyspace, request);
     return learned.then(() => this.#merge(keyspace, request));
   }
 
   #merge(keyspace: Keyspace, request: StoreRequest): MaybePromise<Reply> {
-    return this.#stored(keyspace, this.#context.replica.merge(keyspace, request, request.object));
+    return this.#replyWhenStored(
+      keyspace,
+      this.#context.replica.merge(keyspace, request, request.object),
+    );
   }
 
   /** Stores the copies atomically, so that either all or none of them survive a power failure. */
-  async #storeTogether(request: JointCopies, asker: number): Promise<Reply> {
+  async #storeTogether(request: MultiKeyCopies, senderNode: number): Promise<Reply> {
     const { keyspace: number, slot, copies, leader } = request;
     const { rebuild, replica, view } = this.#context;
     const keyspace = view.keyspace(number);
     const at = { keyspace: number, slot };
     const { transactor } = this.#services.coordinator;
-    if (leader !== 0 && !transactor.promise(at, leader, asker)) return leased();
+    if (leader !== 0 && !transactor.promise(at, leader, senderNode)) return leaseHeldReply();
     if (rebuild.isRebuilding(at) && !view.isFilling(slot)) {
       for (const { key } of copies) {
         await this.#services.coordinator.learn(keyspace, { ...at, key });
@@ -242,14 +245,14 @@ export class Responder {
     return { kind: 'stored-many', others: merged.others };
   }
 
-  #storeFor(request: HintRequest): MaybePromise<Reply> {
+  #storeHint(request: HintRequest): MaybePromise<Reply> {
     const { replica, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     const { object, target } = request;
-    return this.#stored(keyspace, replica.mergeFor(target, keyspace, request, object));
+    return this.#replyWhenStored(keyspace, replica.mergeFor(target, keyspace, request, object));
   }
 
-  #stored(keyspace: Keyspace, merging: MaybePromise<Merged>): MaybePromise<Reply> {
+  #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<Merged>): MaybePromise<Reply> {
     return thenOrNow(merging, (merged) => {
       const kept = this.#context.replica.whenKept(keyspace, merged);
       return thenOrNow(kept, (): Reply => ({ kind: 'stored', context: merged.context }));
@@ -261,10 +264,10 @@ export function watermarksIn(
   { rebuild, watermarks }: ReplicationContext,
   { keyspace, slots }: WatermarksRequest,
 ): Watermarks {
-  const asked = SlotSet.ofBits(slots);
-  const found = watermarks.ownIn(keyspace, asked);
-  const rebuilding = [...rebuild.slotsIn(keyspace).intersection(asked)];
-  const whole = watermarks.wholeOf(keyspace);
+  const requestedSlots = SlotSet.ofBits(slots);
+  const found = watermarks.slotWatermarksIn(keyspace, requestedSlots);
+  const rebuilding = [...rebuild.slotsIn(keyspace).intersection(requestedSlots)];
+  const whole = watermarks.keyspaceWatermarkOf(keyspace);
   return { kind: 'watermarks', whole, watermarks: found, rebuilding };
 }
 
@@ -280,12 +283,12 @@ function versionOf(found: Buffer | undefined, absent: StoredObject): ObjectVersi
 }
 
 function gotReply(outcome: GetOutcome | undefined): Reply {
-  return outcome === undefined ? notPrimary() : { kind: 'got', outcome };
+  return outcome === undefined ? notPrimaryReply() : { kind: 'got', outcome };
 }
 
 function wroteReply(outcome: WriteOutcome | undefined): Reply {
   return outcome === undefined
-    ? notPrimary()
+    ? notPrimaryReply()
     : { kind: 'wrote', outcome: withFixedReceipt(outcome) };
 }
 
@@ -293,7 +296,7 @@ export function refusal(error: unknown): Reply {
   if (error instanceof KvorumError) {
     return { kind: 'refused', code: error.code, why: error.message, fix: error.fix };
   }
-  const fix = 'See the log of the node that said so.';
+  const fix = 'Check the log of the node that reported this error.';
   return { kind: 'refused', code: 'IO_ERROR', why: messageOf(error), fix };
 }
 
@@ -303,12 +306,12 @@ function withFixedReceipt(outcome: WriteOutcome): RemoteWriteOutcome {
   return { ...outcome, receipt: { nodes, fallbacks, durability, epoch, token } };
 }
 
-function leased(): Reply {
-  const why = 'another node may still carry out transactions of the slot';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Ask again.' };
+function leaseHeldReply(): Reply {
+  const why = 'another node may still be running transactions on this slot';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
 }
 
-function notPrimary(): Reply {
-  const why = 'this node has just started, or is no primary of the key by its topology';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Send it again.' };
+function notPrimaryReply(): Reply {
+  const why = 'this node has just started, or is not a primary of the key in its topology';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
 }

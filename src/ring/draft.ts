@@ -23,11 +23,11 @@ const LOAD_TOLERANCE = 0.02;
 /** The deviation of a member's owned slots that costs 1. */
 const SHARE_TOLERANCE = 0.04;
 /** Cost of unequal runs. With a lower cost, the runs of the first members would stay too long. */
-const UNEVENNESS_PRICE = 4;
+const UNEVENNESS_COST = 4;
 /** Cost of CLUSTER SLOTS rows beyond RUNS_PER_MEMBER. It grows with each additional row. */
-const ROW_PRICE = 4;
+const ROW_COST = 4;
 /** Cost of two neighbouring runs on one host. */
-const CLASH_PRICE = 0.5;
+const CLASH_COST = 0.5;
 /**
  * Maximum number of runs that a walk visits. Longer walks occur only if a rack is tiny, and then
  * the planner cannot influence the load of that rack anyway.
@@ -66,7 +66,7 @@ export class Draft {
   /** The replicas found by the last walk, followed by -1. */
   readonly #replicas: Int32Array;
   readonly #rowsTarget: number;
-  #memberPrice = 0;
+  #memberCost = 0;
   #rows = 0;
   #clashes = 0;
 
@@ -91,16 +91,16 @@ export class Draft {
       this.#addLoad(length);
       this.#countBorder(first, 1);
     }
-    for (let member = 0; member < members.length; member++) this.#reprice(member);
+    for (let member = 0; member < members.length; member++) this.#updateCost(member);
   }
 
   /** The value that the planner minimizes. */
-  get price(): number {
+  get cost(): number {
     const target = this.#rowsTarget;
     const excess = Math.max(0, this.#rows / target - 0.9);
-    const rows = ROW_PRICE * target * excess * excess;
-    const unevenness = (UNEVENNESS_PRICE * this.runs.squares) / (SLOT_COUNT / target) ** 2;
-    return this.#memberPrice + rows + unevenness + this.#clashes * CLASH_PRICE;
+    const rows = ROW_COST * target * excess * excess;
+    const unevenness = (UNEVENNESS_COST * this.runs.squares) / (SLOT_COUNT / target) ** 2;
+    return this.#memberCost + rows + unevenness + this.#clashes * CLASH_COST;
   }
 
   /** Whether the ring has clearly more rows than RUNS_PER_MEMBER for each member. */
@@ -119,11 +119,11 @@ export class Draft {
     return worst;
   }
 
-  priceWith(transfer: Transfer): number {
+  costWith(transfer: Transfer): number {
     this.apply(transfer);
-    const price = this.price;
+    const cost = this.cost;
     this.undo(transfer);
-    return price;
+    return cost;
   }
 
   undo({ first, length, from, to }: Transfer): void {
@@ -191,13 +191,13 @@ export class Draft {
     for (const member of this.#replicas) {
       if (member < 0) return;
       this.#loads[member] = (this.#loads[member] as number) + slots;
-      this.#reprice(member);
+      this.#updateCost(member);
     }
   }
 
   #own(member: number, slots: number): void {
     this.owned[member] = (this.owned[member] as number) + slots;
-    this.#reprice(member);
+    this.#updateCost(member);
   }
 
   /**
@@ -205,7 +205,7 @@ export class Draft {
    * the fraction of its share that it owns. Otherwise a new member's first slots would look
    * worthless.
    */
-  #reprice(member: number): void {
+  #updateCost(member: number): void {
     const { share, low, high } = this.quotas[member] as Quota;
     const owned = this.owned[member] as number;
     let cost = 0;
@@ -219,7 +219,7 @@ export class Draft {
       cost = error ** 2 + error ** 4 / 4;
       if (owned >= low) cost += ((owned - share) / (share * SHARE_TOLERANCE)) ** 2;
     }
-    this.#memberPrice += cost - (this.#costs[member] as number);
+    this.#memberCost += cost - (this.#costs[member] as number);
     this.#costs[member] = cost;
   }
 
@@ -267,7 +267,7 @@ function idealsWithin(members: readonly Member[], n: number): Float64Array {
   const { fullRounds } = roundsOf(members, n);
   const weigh = (group: readonly number[]) =>
     group.reduce((sum, i) => sum + (members[i]?.capacity ?? 0), 0);
-  const ofRacks = fill(
+  const rackLoads = waterFill(
     n * SLOT_COUNT,
     racks.map((rack, r) => {
       const size = hosts[r]?.length ?? 0;
@@ -280,9 +280,9 @@ function idealsWithin(members: readonly Member[], n: number): Float64Array {
     const bounds = inRack.map((host) => {
       return { weight: weigh(host), minimum: 0, maximum: SLOT_COUNT };
     });
-    const ofHosts = fill(ofRacks[r] ?? 0, bounds);
+    const hostLoads = waterFill(rackLoads[r] ?? 0, bounds);
     for (const [h, host] of inRack.entries()) {
-      const perCapacity = (ofHosts[h] ?? 0) / weigh(host);
+      const perCapacity = (hostLoads[h] ?? 0) / weigh(host);
       for (const i of host) loads[i] = perCapacity * (members[i]?.capacity ?? 0);
     }
   }
@@ -296,7 +296,7 @@ interface Bounds {
 }
 
 /** Divides `total` in proportion to weight, within the bounds, which must have room for it. */
-function fill(total: number, bounds: readonly Bounds[]): number[] {
+function waterFill(total: number, bounds: readonly Bounds[]): number[] {
   const at = (level: number) =>
     bounds.map(({ weight, minimum, maximum }) => {
       return Math.min(maximum, Math.max(minimum, level * weight));

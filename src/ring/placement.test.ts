@@ -53,11 +53,11 @@ test('unequal members get proportional loads, as far as hosts and racks allow', 
 });
 
 test('per-data-center counts balance each data center and load no other', () => {
-  const placeOf = (i: number) => {
+  const locationOf = (i: number) => {
     const dataCenter = i < 10 ? 'east' : i < 20 ? 'west' : i < 25 ? 'north' : 'south';
     return { dataCenter, rack: `r${i % 2}` };
   };
-  const members = membersOf(28, placeOf);
+  const members = membersOf(28, locationOf);
   const counts = { east: 3, west: 2, north: 1 };
   const load = worstLoad(placeTokens(members, { n: counts }), counts);
   assert.ok(load <= 1.05, `replica load ${load}`);
@@ -83,13 +83,13 @@ test('the ideal load respects the limits of hosts and racks', () => {
 
 test('neighbouring runs are on distinct hosts, and the load of a failed node is shared', () => {
   const ring = placeTokens(membersOf(5), { n: 3 });
-  const heirs = new Map<number, Set<number>>();
+  const successors = new Map<number, Set<number>>();
   const table = preferenceLists(ring, 3);
   for (const { owner, first } of runsOf(ring)) {
-    const heir = table.primaries(first)[1] as number;
-    heirs.set(owner, (heirs.get(owner) ?? new Set()).add(heir));
+    const successor = table.primaries(first)[1] as number;
+    successors.set(owner, (successors.get(owner) ?? new Set()).add(successor));
   }
-  for (const others of heirs.values()) assert.equal(others.size, 4);
+  for (const others of successors.values()) assert.equal(others.size, 4);
 });
 
 test('any topology gets exact quotas, and the same ring for the same seed', () => {

@@ -11,7 +11,7 @@
 import { SLOT_COUNT } from '../base/ids.ts';
 import { Draft } from './draft.ts';
 import { polish } from './polish.ts';
-import { type Dice, diceOf, exactQuotas, RUNS_PER_MEMBER } from './quota.ts';
+import { createSeededRng, exactQuotas, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
 import { type Replication, totalOf } from './replica-rule.ts';
 import { checkMembers, type Member, type Ring } from './ring.ts';
 
@@ -27,12 +27,12 @@ export interface PlacementOptions {
 /** Creates a ring of epoch 1. Throws PLACEMENT_IMPOSSIBLE, see checkMembers. */
 export function placeTokens(members: readonly Member[], { n, seed = 1 }: PlacementOptions): Ring {
   checkMembers(members);
-  const dice = diceOf(seed);
+  const rng = createSeededRng(seed);
   const quotas = exactQuotas(members);
-  const order = interleaved(dueRuns(quotas, dice), members, totalOf(n), dice);
-  const owners = dealt(order, quotas);
+  const order = interleave(dueRuns(quotas, rng), members, totalOf(n), rng);
+  const owners = assignSlots(order, quotas);
   const draft = new Draft({ members, stayingCount: members.length, owners, n });
-  polish(draft, { dice, attempts: POLISH_ATTEMPTS_PER_RUN * order.length });
+  polish(draft, { rng, attempts: POLISH_ATTEMPTS_PER_RUN * order.length });
   return { epoch: 1, members, owners: draft.runs.toOwners() };
 }
 
@@ -40,18 +40,18 @@ export function placeTokens(members: readonly Member[], { n, seed = 1 }: Placeme
  * Returns the owner of each run, in a preliminary order. The runs of a member are spread evenly
  * over the ring, with small random deviations.
  */
-function dueRuns(quotas: Int32Array, dice: Dice): number[] {
+function dueRuns(quotas: Int32Array, rng: SeededRng): number[] {
   const length = Math.max(1, SLOT_COUNT / (RUNS_PER_MEMBER * quotas.length));
   const due: { readonly at: number; readonly member: number }[] = [];
   for (const [member, quota] of quotas.entries()) {
     const runs = Math.max(1, Math.round(quota / length));
-    for (let run = 0; run < runs; run++) due.push({ at: (run + dice(1000) / 1000) / runs, member });
+    for (let run = 0; run < runs; run++) due.push({ at: (run + rng(1000) / 1000) / runs, member });
   }
   return due.sort((a, b) => a.at - b.at || a.member - b.member).map(({ member }) => member);
 }
 
 /** Assigns slots to runs in the given order, dividing the quota of each member equally. */
-function dealt(order: readonly number[], quotas: Int32Array): Uint16Array {
+function assignSlots(order: readonly number[], quotas: Int32Array): Uint16Array {
   const owners = new Uint16Array(SLOT_COUNT);
   const runsLeft = new Int32Array(quotas.length);
   const slotsLeft = Int32Array.from(quotas);
@@ -75,27 +75,27 @@ function dealt(order: readonly number[], quotas: Int32Array): Uint16Array {
 
 /** Number of due runs from which the next one is chosen. */
 const LOOKAHEAD = 24;
-const HOST_CLASH_PRICE = 100;
-const RACK_CLASH_PRICE = 20;
+const HOST_CLASH_COST = 100;
+const RACK_CLASH_COST = 20;
 /** Cost for each earlier occurrence of the same pair of neighbours. */
-const PAIR_PRICE = 2;
+const PAIR_COST = 2;
 
 /** Reorders `due`, whose entries are indices in `members`. */
-export function interleaved(
+export function interleave(
   due: readonly number[],
   members: readonly Member[],
   n: number,
-  dice: Dice,
+  rng: SeededRng,
 ): number[] {
   const neighbourhood = new Neighbourhood(due.length, members, n);
   const waiting = [...due];
   while (waiting.length > 0) {
     let best = 0;
-    let bestPrice = Number.POSITIVE_INFINITY;
+    let bestCost = Number.POSITIVE_INFINITY;
     for (let i = 0; i < Math.min(LOOKAHEAD, waiting.length); i++) {
-      const late = i / LOOKAHEAD + dice(100) / 1000;
-      const price = late + neighbourhood.priceOf(waiting[i] as number);
-      if (price < bestPrice) [best, bestPrice] = [i, price];
+      const late = i / LOOKAHEAD + rng(100) / 1000;
+      const cost = late + neighbourhood.costOf(waiting[i] as number);
+      if (cost < bestCost) [best, bestCost] = [i, cost];
     }
     neighbourhood.add(waiting.splice(best, 1)[0] as number);
   }
@@ -132,28 +132,28 @@ class Neighbourhood {
     this.order.push(member);
   }
 
-  priceOf(member: number): number {
+  costOf(member: number): number {
     const pair = this.#pairWith(member);
-    let price = pair === undefined ? 0 : PAIR_PRICE * (this.#pairs.get(pair) ?? 0);
+    let cost = pair === undefined ? 0 : PAIR_COST * (this.#pairs.get(pair) ?? 0);
     const position = this.order.length;
     for (let gap = 1; gap <= Math.max(this.#hostGap, this.#rackGap); gap++) {
-      price += this.#clash(member, this.order[position - gap], gap);
+      cost += this.#clash(member, this.order[position - gap], gap);
       const ahead = position + gap - this.#size;
-      if (ahead >= 0) price += this.#clash(member, this.order[ahead], gap);
+      if (ahead >= 0) cost += this.#clash(member, this.order[ahead], gap);
     }
-    return price;
+    return cost;
   }
 
   #clash(member: number, other: number | undefined, gap: number): number {
     if (other === undefined) return 0;
-    let price = 0;
+    let cost = 0;
     if (gap <= this.#hostGap && this.#hosts[member] === this.#hosts[other]) {
-      price += HOST_CLASH_PRICE * (this.#hostGap + 1 - gap);
+      cost += HOST_CLASH_COST * (this.#hostGap + 1 - gap);
     }
     if (gap <= this.#rackGap && this.#racks[member] === this.#racks[other]) {
-      price += RACK_CLASH_PRICE;
+      cost += RACK_CLASH_COST;
     }
-    return price;
+    return cost;
   }
 
   #pairWith(member: number): number | undefined {

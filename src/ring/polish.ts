@@ -9,21 +9,21 @@
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Draft, Transfer } from './draft.ts';
-import type { Dice, Quota } from './quota.ts';
+import type { Quota, SeededRng } from './quota.ts';
 
 /** If no replica load deviates more than this from its ideal, polishing ends. */
 const ERROR_GOOD_ENOUGH = 0.02;
 /** With deviations up to this, polishing ends after a quarter of the attempts. */
-const ERROR_BEARABLE = 0.035;
+const ERROR_ACCEPTABLE = 0.035;
 /** Polishing also ends after this many attempts without a significant gain. */
-const PATIENCE = 1_000;
+const STALLED_ATTEMPTS_MAX = 1_000;
 /** Smallest significant gain, relative to the cost. */
 const GAIN_MIN = 0.0005;
 /** Number of attempts between two checks for the member with the worst load. */
 const ROUND = 64;
 
 export interface PolishOptions {
-  readonly dice: Dice;
+  readonly rng: SeededRng;
   readonly attempts: number;
   /**
    * The ring that the plan starts from. For a new ring it is undefined, and every member must keep
@@ -38,48 +38,50 @@ export interface ExistingRing {
   readonly movesMax: number;
 }
 
-export function polish(draft: Draft, { dice, attempts, existing }: PolishOptions): void {
+export function polish(draft: Draft, { rng, attempts, existing }: PolishOptions): void {
   const { runs } = draft;
   const changed = existing === undefined ? [] : changedSlots(draft, existing.owners);
   let moves = changed.length;
-  let ofWorst: number[] = [];
+  let worstRuns: number[] = [];
   let lastGain = 0;
   for (let attempt = 0; attempt < attempts; attempt++) {
     if (attempt % ROUND === 0) {
       const { member, error } = draft.worst;
       if (error <= ERROR_GOOD_ENOUGH && !(existing && draft.hasManyRows)) return;
-      if (error <= ERROR_BEARABLE && attempt >= attempts / 4) return;
-      if (attempt - lastGain > PATIENCE) return;
-      ofWorst = runs.firsts().filter((first) => runs.owner[first] === member);
+      if (error <= ERROR_ACCEPTABLE && attempt >= attempts / 4) return;
+      if (attempt - lastGain > STALLED_ATTEMPTS_MAX) return;
+      worstRuns = runs.firsts().filter((first) => runs.owner[first] === member);
     }
-    const a = runs.firstOf(anySlot(dice, dice(3) === 0 ? before(draft, ofWorst, dice) : changed));
-    const b = runs.firstOf(anySlot(dice, dice(2) === 0 ? changed : []));
-    const isShift = existing !== undefined && dice(2) === 0;
-    const transfers = isShift ? shiftAt(draft, a, dice) : exchangeOf(draft, a, b, dice);
+    const a = runs.firstOf(
+      pickSlot(rng, rng(3) === 0 ? pickRunNearWorst(draft, worstRuns, rng) : changed),
+    );
+    const b = runs.firstOf(pickSlot(rng, rng(2) === 0 ? changed : []));
+    const isShift = existing !== undefined && rng(2) === 0;
+    const transfers = isShift ? shiftAt(draft, a, rng) : exchangeOf(draft, a, b, rng);
     const extra = existing === undefined ? 0 : extraMoves(transfers, existing.owners);
     if (existing !== undefined && moves + extra > existing.movesMax) continue;
-    const price = draft.price;
-    if (!lowersPrice(draft, transfers)) continue;
+    const cost = draft.cost;
+    if (!applyIfCheaper(draft, transfers)) continue;
     moves += extra;
-    if (draft.price < price * (1 - GAIN_MIN)) lastGain = attempt;
+    if (draft.cost < cost * (1 - GAIN_MIN)) lastGain = attempt;
   }
 }
 
 /**
  * Picks a random element of `slots`, or any slot of the ring occasionally and if the list is empty.
  */
-function anySlot(dice: Dice, slots: readonly number[]): number {
-  if (slots.length === 0 || dice(4) === 0) return dice(SLOT_COUNT);
-  return slots[dice(slots.length)] as number;
+function pickSlot(rng: SeededRng, slots: readonly number[]): number {
+  if (slots.length === 0 || rng(4) === 0) return rng(SLOT_COUNT);
+  return slots[rng(slots.length)] as number;
 }
 
 /**
  * Picks a run of the worst member, or one of the two preceding runs, which that member replicates.
  */
-function before(draft: Draft, ofWorst: readonly number[], dice: Dice): number[] {
-  if (ofWorst.length === 0) return [];
-  let first = draft.runs.firstOf(ofWorst[dice(ofWorst.length)] as number);
-  for (let steps = dice(3); steps > 0; steps--) first = draft.runs.previous[first] as number;
+function pickRunNearWorst(draft: Draft, worstRuns: readonly number[], rng: SeededRng): number[] {
+  if (worstRuns.length === 0) return [];
+  let first = draft.runs.firstOf(worstRuns[rng(worstRuns.length)] as number);
+  for (let steps = rng(3); steps > 0; steps--) first = draft.runs.previous[first] as number;
   return [first];
 }
 
@@ -87,11 +89,11 @@ function before(draft: Draft, ofWorst: readonly number[], dice: Dice): number[] 
  * Applies the transfers, and reverts them unless they lower the cost. Returns whether they were
  * kept.
  */
-function lowersPrice(draft: Draft, transfers: readonly Transfer[]): boolean {
-  const price = draft.price;
+function applyIfCheaper(draft: Draft, transfers: readonly Transfer[]): boolean {
+  const cost = draft.cost;
   for (const transfer of transfers) draft.apply(transfer);
   // The margin covers rounding errors, which could make two equally good rings alternate forever.
-  if (draft.price < price - 1e-9 && transfers.every((transfer) => keepsQuotas(draft, transfer)))
+  if (draft.cost < cost - 1e-9 && transfers.every((transfer) => keepsQuotas(draft, transfer)))
     return true;
   for (const transfer of transfers.toReversed()) draft.undo(transfer);
   return false;
@@ -104,13 +106,13 @@ function keepsQuotas(draft: Draft, { from, to }: Transfer): boolean {
 }
 
 /** Swaps the shorter run, or a part of it, with an equally long part of the other run. */
-function exchangeOf({ runs }: Draft, a: number, b: number, dice: Dice): Transfer[] {
+function exchangeOf({ runs }: Draft, a: number, b: number, rng: SeededRng): Transfer[] {
   const ownerA = runs.owner[a] as number;
   const ownerB = runs.owner[b] as number;
   if (ownerA === ownerB) return [];
   const most = Math.min(runs.length(a), runs.length(b));
-  const length = dice(4) === 0 ? 1 + dice(most) : most;
-  const atEnd = dice(2);
+  const length = rng(4) === 0 ? 1 + rng(most) : most;
+  const atEnd = rng(2);
   const startIn = (first: number) => first + atEnd * (runs.length(first) - length);
   return [
     { first: startIn(a), length, from: ownerA, to: ownerB },
@@ -119,32 +121,32 @@ function exchangeOf({ runs }: Draft, a: number, b: number, dice: Dice): Transfer
 }
 
 /** Moves the border before the run at `right` to either side. */
-function shiftAt({ runs }: Draft, right: number, dice: Dice): Transfer[] {
+function shiftAt({ runs }: Draft, right: number, rng: SeededRng): Transfer[] {
   const left = runs.previous[right] as number;
   const ownerLeft = runs.owner[left] as number;
   const ownerRight = runs.owner[right] as number;
   if (ownerLeft === ownerRight) return [];
-  const giver = dice(2) === 0 ? right : left;
-  const all = runs.length(giver);
-  const length = dice(2) === 0 ? all : 1 + dice(all);
-  if (giver === right) return [{ first: right, length, from: ownerRight, to: ownerLeft }];
+  const source = rng(2) === 0 ? right : left;
+  const all = runs.length(source);
+  const length = rng(2) === 0 ? all : 1 + rng(all);
+  if (source === right) return [{ first: right, length, from: ownerRight, to: ownerLeft }];
   return [{ first: left + all - length, length, from: ownerLeft, to: ownerRight }];
 }
 
-function extraMoves(transfers: readonly Transfer[], today: Uint16Array): number {
+function extraMoves(transfers: readonly Transfer[], currentOwners: Uint16Array): number {
   let extra = 0;
   for (const { first, length, from, to } of transfers) {
     for (let slot = first; slot < first + length; slot++) {
-      extra += Number(today[slot] !== to) - Number(today[slot] !== from);
+      extra += Number(currentOwners[slot] !== to) - Number(currentOwners[slot] !== from);
     }
   }
   return extra;
 }
 
-function changedSlots(draft: Draft, today: Uint16Array): number[] {
+function changedSlots(draft: Draft, currentOwners: Uint16Array): number[] {
   const changed: number[] = [];
   for (const [slot, owner] of draft.runs.toOwners().entries()) {
-    if (owner !== today[slot]) changed.push(slot);
+    if (owner !== currentOwners[slot]) changed.push(slot);
   }
   return changed;
 }

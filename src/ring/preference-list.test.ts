@@ -7,10 +7,16 @@ import { casesOf } from '../base/test-repeats.ts';
 import { FALLBACKS_MAX, type PreferenceTable, preferenceLists } from './preference-list.ts';
 import type { Replication } from './replica-rule.ts';
 import type { Ring } from './ring.ts';
-import { anyMembers, drawnRing, membersOf, type Place, shuffledRing } from './test-members.ts';
+import {
+  anyMembers,
+  type MemberOverrides,
+  membersOf,
+  ringFromDrawing,
+  shuffledRing,
+} from './test-members.ts';
 
 /** Formats the preference list of slot 0 as letters: `AB | C`. */
-function drawn(ring: Ring, replication: Replication): string {
+function formatList(ring: Ring, replication: Replication): string {
   const table = preferenceLists(ring, replication);
   const letters = (list: readonly number[]) =>
     list.map((member) => String.fromCharCode(65 + member)).join('');
@@ -18,49 +24,57 @@ function drawn(ring: Ring, replication: Replication): string {
   return `${letters(table.primaries(slot))} | ${letters(table.fallbacks(slot))}`;
 }
 
-function places(key: 'host' | 'rack' | 'dataCenter', letters: string): (i: number) => Place {
+function locations(
+  key: 'host' | 'rack' | 'dataCenter',
+  letters: string,
+): (i: number) => MemberOverrides {
   return (i) => ({ [key]: letters[i] });
 }
 
 test('the walk takes the first N distinct hosts, then names fallbacks', () => {
-  const cases: [drawing: string, n: number, list: string, placeOf?: (i: number) => Place][] = [
+  const cases: [
+    drawing: string,
+    n: number,
+    list: string,
+    placeOf?: (i: number) => MemberOverrides,
+  ][] = [
     ['A B C D', 3, 'ABC | D'],
     ['A A B A C', 2, 'AB | C'],
     ['A B C', 1, 'A | BC'],
     ['A B', 3, 'AB | '],
     ['A', 3, 'A | '],
     // B is on the host of A, so it is neither a second replica nor a fallback.
-    ['A B C D', 2, 'AC | D', places('host', 'xxyz')],
-    ['A B C D', 3, 'AC | ', places('host', 'xxyy')],
+    ['A B C D', 2, 'AC | D', locations('host', 'xxyz')],
+    ['A B C D', 3, 'AC | ', locations('host', 'xxyy')],
     // A and B share a rack, so C comes before B.
-    ['A B C D', 2, 'AC | BD', places('rack', 'xxyy')],
-    ['A B C D', 3, 'ABC | D', places('rack', 'xxyy')],
-    ['A B C D E', 3, 'ADE | BC', places('rack', 'xxxyz')],
+    ['A B C D', 2, 'AC | BD', locations('rack', 'xxyy')],
+    ['A B C D', 3, 'ABC | D', locations('rack', 'xxyy')],
+    ['A B C D E', 3, 'ADE | BC', locations('rack', 'xxxyz')],
     // Every rack gets its second replica before any gets its third.
-    ['A B C D E', 4, 'ABDE | C', places('rack', 'xxxyy')],
-    ['A B C D', 4, 'ABCD | ', places('rack', 'xxxy')],
+    ['A B C D E', 4, 'ABDE | C', locations('rack', 'xxxyy')],
+    ['A B C D', 4, 'ABCD | ', locations('rack', 'xxxy')],
   ];
-  for (const [drawing, n, list, placeOf] of cases) {
-    const members = membersOf(new Set(drawing.replaceAll(' ', '')).size, placeOf);
-    assert.equal(drawn(drawnRing(drawing, members), n), list, `${drawing}, N=${n}`);
+  for (const [drawing, n, list, locationOf] of cases) {
+    const members = membersOf(new Set(drawing.replaceAll(' ', '')).size, locationOf);
+    assert.equal(formatList(ringFromDrawing(drawing, members), n), list, `${drawing}, N=${n}`);
   }
 });
 
 test('each data center gets its configured number of replicas', () => {
-  const members = membersOf(6, places('dataCenter', 'eewwwa'));
-  const ring = drawnRing('A B C D E F', members);
-  assert.equal(drawn(ring, { e: 1, w: 2 }), 'ACD | BE');
-  assert.equal(drawn(ring, { w: 2 }), 'CD | E');
-  assert.equal(drawn(ring, { e: 2, w: 3, a: 1 }), 'ABCDEF | ');
+  const members = membersOf(6, locations('dataCenter', 'eewwwa'));
+  const ring = ringFromDrawing('A B C D E F', members);
+  assert.equal(formatList(ring, { e: 1, w: 2 }), 'ACD | BE');
+  assert.equal(formatList(ring, { w: 2 }), 'CD | E');
+  assert.equal(formatList(ring, { e: 2, w: 3, a: 1 }), 'ABCDEF | ');
 });
 
 test('impossible placements are refused with the numbers', () => {
-  const ring = drawnRing('A B C', membersOf(3, places('dataCenter', 'eew')));
+  const ring = ringFromDrawing('A B C', membersOf(3, locations('dataCenter', 'eew')));
   const cases: [replication: Replication, why: RegExp][] = [
     [{ e: 3 }, /"e" has 2 hosts for 3 replicas/],
     [{ moon: 1 }, /"moon" has 0 hosts for 1 replicas/],
-    [{ e: 0 }, /0 replicas are asked of data center "e"/],
-    [{}, /no data center is named/],
+    [{ e: 0 }, /replica count 0 for data center "e"/],
+    [{}, /no data center is specified/],
     [0, /0 replicas/],
     [1.5, /1.5 replicas/],
   ];
@@ -74,12 +88,12 @@ test('impossible placements are refused with the numbers', () => {
 });
 
 test('hosts and racks of members without slots do not count', () => {
-  const members = membersOf(4, places('rack', 'xxxy'));
-  assert.equal(drawn(drawnRing('A B C', members), 2), 'AB | C');
+  const members = membersOf(4, locations('rack', 'xxxy'));
+  assert.equal(formatList(ringFromDrawing('A B C', members), 2), 'AB | C');
 });
 
 test('slots with equal lists share them', () => {
-  const table = preferenceLists(drawnRing('A B C A B C', membersOf(3)), 3);
+  const table = preferenceLists(ringFromDrawing('A B C A B C', membersOf(3)), 3);
   assert.equal(table.primaries(1 as Slot), table.primaries(0 as Slot));
   assert.equal(table.lists.length, 3);
 });

@@ -49,14 +49,14 @@ function sharesOf(members: readonly Member[]): number[] {
 }
 
 /** A random number generator that returns an integer from 0 to `below` - 1. */
-export type Dice = (below: number) => number;
+export type SeededRng = (below: number) => number;
 
 /**
  * Creates the planner's pseudo-random number generator. Its output depends on the seed alone, so
  * every node can verify a plan by recomputing it. The mixing function is that of mulberry32, after
  * Steele and Vigna.
  */
-export function diceOf(seed: number): Dice {
+export function createSeededRng(seed: number): SeededRng {
   let state = seed >>> 0;
   return (below) => {
     state = (state + 0x6d2b79f5) >>> 0;

@@ -11,7 +11,7 @@ import { SLOT_COUNT } from '../base/ids.ts';
 import { Draft, type Transfer } from './draft.ts';
 import type { PlacementOptions } from './placement.ts';
 import { polish } from './polish.ts';
-import { type Dice, diceOf, type Quota, RUNS_PER_MEMBER } from './quota.ts';
+import { createSeededRng, type Quota, RUNS_PER_MEMBER, type SeededRng } from './quota.ts';
 import { checkMembers, checkRing, type Member, type Ring } from './ring.ts';
 
 /** Additional moves that may be spent on balanced replica loads, relative to the minimum. */
@@ -45,7 +45,7 @@ export function rebalance(
   let error = Number.POSITIVE_INFINITY;
   for (let plan = 0; plan < PLANS_MAX && error > ERROR_MAX; plan++) {
     const draft = new Draft({ members: everyone, stayingCount: members.length, owners, n });
-    replan(draft, owners, diceOf(seed + PLANS_MAX * ring.epoch + plan));
+    replan(draft, owners, createSeededRng(seed + PLANS_MAX * ring.epoch + plan));
     if (draft.worst.error < error) [best, error] = [draft, draft.worst.error];
     if (plan > 0 && error > ERROR_HOPELESS) break;
   }
@@ -53,13 +53,13 @@ export function rebalance(
   return { epoch: ring.epoch + 1, members, owners: best.runs.toOwners() };
 }
 
-function replan(draft: Draft, owners: Uint16Array, dice: Dice): void {
-  handOver(draft, dice);
+function replan(draft: Draft, owners: Uint16Array, rng: SeededRng): void {
+  handOver(draft, rng);
   const planned = draft.runs.toOwners();
   const moves = planned.reduce((sum, owner, slot) => sum + Number(owner !== owners[slot]), 0);
   const movesMax = Math.floor(moves * (1 + EXTRA_MOVES));
   const existing = { owners, movesMax };
-  if (moves > 0) polish(draft, { dice, attempts: POLISH_ATTEMPTS, existing });
+  if (moves > 0) polish(draft, { rng, attempts: POLISH_ATTEMPTS, existing });
 }
 
 function leaving(ring: Ring, members: readonly Member[]): Member[] {
@@ -89,7 +89,7 @@ function ownersAmong(ring: Ring, members: readonly Member[]): Uint16Array {
 const TRIALS_MAX = 40;
 const TRIALS_MIN = 8;
 /** Total number of candidates compared in one hand-over. Each takes about 50 µs. */
-const TRIALS_IN_ALL = 4_000;
+const TRIALS_TOTAL = 4_000;
 /** The remainder of a run is transferred too if it is shorter than this fraction of a piece. */
 const SHORT_REST = 1 / 3;
 
@@ -105,50 +105,50 @@ interface Offer {
   receiver(): number;
 }
 
-export function handOver(draft: Draft, dice: Dice): void {
+export function handOver(draft: Draft, rng: SeededRng): void {
   const trials = trialsFor(draft);
-  draw(draft, trials, dice);
-  giveAway(draft, trials, dice);
+  fillDeficits(draft, trials, rng);
+  giveAway(draft, trials, rng);
 }
 
 function trialsFor({ runs, owned, quotas }: Draft): number {
   const toGive = quotas.reduce((sum, { share }, i) => sum + Math.max(0, at(owned, i) - share), 0);
   const runLength = SLOT_COUNT / runs.firsts().length;
   const transfers = 1 + toGive / runLength;
-  return Math.round(Math.max(TRIALS_MIN, Math.min(TRIALS_MAX, TRIALS_IN_ALL / transfers)));
+  return Math.round(Math.max(TRIALS_MIN, Math.min(TRIALS_MAX, TRIALS_TOTAL / transfers)));
 }
 
 /** Gives slots to every member below its range, until it has its share, rounded down. */
-function draw(draft: Draft, trials: number, dice: Dice): void {
+function fillDeficits(draft: Draft, trials: number, rng: SeededRng): void {
   const { owned, quotas } = draft;
   const quota = (member: number) => quotas[member] as Quota;
   const has = (member: number) => owned[member] as number;
-  const drawing = indices(quotas).filter((member) => has(member) < quota(member).low);
-  const isDrawing = new Set(drawing);
-  const lack = (member: number) => Math.floor(quota(member).share) - has(member);
+  const receivers = indices(quotas).filter((member) => has(member) < quota(member).low);
+  const receiverSet = new Set(receivers);
+  const deficit = (member: number) => Math.floor(quota(member).share) - has(member);
   for (;;) {
-    const wanting = drawing.filter((member) => lack(member) > 0);
+    const wanting = receivers.filter((member) => deficit(member) > 0);
     if (wanting.length === 0) return;
     const emptiest = wanting.reduce((a, b) =>
-      lack(b) / quota(b).share > lack(a) / quota(a).share ? b : a,
+      deficit(b) / quota(b).share > deficit(a) / quota(a).share ? b : a,
     );
-    const lacking = wanting.reduce((sum, member) => sum + lack(member), 0);
+    const totalDeficit = wanting.reduce((sum, member) => sum + deficit(member), 0);
     const excess = (member: number) => Math.max(0, has(member) - quota(member).high);
-    const free = Math.max(0, lacking - indices(quotas).reduce((sum, m) => sum + excess(m), 0));
-    makeBestTransfer(draft, dice, {
+    const free = Math.max(0, totalDeficit - indices(quotas).reduce((sum, m) => sum + excess(m), 0));
+    makeBestTransfer(draft, rng, {
       trials,
       spare: (member) =>
-        isDrawing.has(member)
+        receiverSet.has(member)
           ? 0
           : Math.min(has(member) - quota(member).low, excess(member) + free),
-      room: lack,
+      room: deficit,
       receiver: () => emptiest,
     });
   }
 }
 
 /** Takes slots from every member above its range. The range of a member that leaves ends at 0. */
-function giveAway(draft: Draft, trials: number, dice: Dice): void {
+function giveAway(draft: Draft, trials: number, rng: SeededRng): void {
   const { owned, quotas } = draft;
   const quota = (member: number) => quotas[member] as Quota;
   const has = (member: number) => owned[member] as number;
@@ -158,36 +158,36 @@ function giveAway(draft: Draft, trials: number, dice: Dice): void {
     const withRoom = indices(quotas)
       .filter((member) => has(member) < quota(member).high)
       .sort((a, b) => fullness(a) - fullness(b));
-    makeBestTransfer(draft, dice, {
+    makeBestTransfer(draft, rng, {
       trials,
       spare: (member) => has(member) - quota(member).high,
       room: (member) => quota(member).high - has(member),
       receiver: () => {
-        const among = dice(2) === 0 ? withRoom.length : Math.min(4, withRoom.length);
-        return withRoom[dice(among)] as number;
+        const among = rng(2) === 0 ? withRoom.length : Math.min(4, withRoom.length);
+        return withRoom[rng(among)] as number;
       },
     });
   }
 }
 
-function makeBestTransfer(draft: Draft, dice: Dice, offer: Offer): void {
+function makeBestTransfer(draft: Draft, rng: SeededRng, offer: Offer): void {
   const { runs, quotas } = draft;
-  const givers = runs.firsts().filter((first) => offer.spare(runs.owner[first] as number) > 0);
-  const ends = endsOf(givers.map((first) => runs.length(first)));
-  const priceNow = draft.price;
+  const sources = runs.firsts().filter((first) => offer.spare(runs.owner[first] as number) > 0);
+  const ends = cumulativeSums(sources.map((first) => runs.length(first)));
+  const currentCost = draft.cost;
   let best: Transfer | undefined;
-  let bestPrice = Number.POSITIVE_INFINITY;
+  let bestCost = Number.POSITIVE_INFINITY;
   for (let trial = 0; trial < offer.trials; trial++) {
-    const pick = trial % 2 === 0 ? dice(givers.length) : pickByLength(ends, dice);
+    const pick = trial % 2 === 0 ? rng(sources.length) : pickByLength(ends, rng);
     const to = offer.receiver();
     const piece = Math.max(1, Math.round((quotas[to] as Quota).share / RUNS_PER_MEMBER));
-    for (const transfer of transfersFrom(draft, givers[pick] as number, to, piece, offer, dice)) {
+    for (const transfer of transfersFrom(draft, sources[pick] as number, to, piece, offer, rng)) {
       // Longer pieces leave less to do, so a whole piece is worth a cost increase of 1.
-      const price = draft.priceWith(transfer) - priceNow - transfer.length / piece;
-      if (price < bestPrice) [best, bestPrice] = [transfer, price];
+      const cost = draft.costWith(transfer) - currentCost - transfer.length / piece;
+      if (cost < bestCost) [best, bestCost] = [transfer, cost];
     }
   }
-  assert(best !== undefined, 'if a member lacks slots, another one has some to spare');
+  assert(best !== undefined, 'if a member has too few slots, another member has a surplus');
   draft.apply(best);
 }
 
@@ -198,7 +198,7 @@ function transfersFrom(
   to: number,
   piece: number,
   offer: Offer,
-  dice: Dice,
+  rng: SeededRng,
 ): Transfer[] {
   const from = runs.owner[first] as number;
   const all = runs.length(first);
@@ -206,19 +206,19 @@ function transfersFrom(
   const length = all <= most && all < piece * (1 + SHORT_REST) ? all : Math.min(piece, most);
   const starts = [first];
   if (length < all) starts.push(first + all - length);
-  if (2 * length < all) starts.push(first + dice(all - length));
+  if (2 * length < all) starts.push(first + rng(all - length));
   return starts.map((start) => ({ first: start, length, from, to }));
 }
 
 /** Returns the cumulative sums of the lengths. */
-function endsOf(lengths: readonly number[]): number[] {
+function cumulativeSums(lengths: readonly number[]): number[] {
   let sum = 0;
   return lengths.map((length) => (sum += length));
 }
 
 /** Picks a random index, with a probability proportional to its length. */
-function pickByLength(ends: readonly number[], dice: Dice): number {
-  const point = dice(ends.at(-1) as number);
+function pickByLength(ends: readonly number[], rng: SeededRng): number {
+  const point = rng(ends.at(-1) as number);
   let low = 0;
   let high = ends.length - 1;
   while (low < high) {

@@ -65,7 +65,7 @@ export class ReplicaRule {
     this.#zones = zones.map((zone) => roundsOf(zone.members, zone.count));
     this.#extrasLeft = new Int32Array(zones.length);
     this.n = zones.reduce((sum, zone) => sum + zone.count, 0);
-    this.hostCount = zones.reduce((sum, zone) => sum + hostsIn(zone.members), 0);
+    this.hostCount = zones.reduce((sum, zone) => sum + countHosts(zone.members), 0);
   }
 
   /** Starts a new walk. */
@@ -121,27 +121,31 @@ interface ZoneMembers {
 function zonesOf(members: readonly Member[], replication: Replication): ZoneMembers[] {
   if (typeof replication === 'number') {
     checkCount(replication, 'the ring');
-    const count = Math.min(replication, hostsIn(members));
+    const count = Math.min(replication, countHosts(members));
     return [{ count, members, holds: () => true }];
   }
   const zones = Object.entries(replication).map(([dataCenter, count]) => {
     const holds = (member: Member) => member.dataCenter === dataCenter;
     const inside = members.filter(holds);
     checkCount(count, `data center "${dataCenter}"`);
-    const hosts = hostsIn(inside);
+    const hosts = countHosts(inside);
     if (hosts < count) {
       const why = `data center "${dataCenter}" has ${hosts} hosts for ${count} replicas`;
-      throw impossible(why, `Ask it for ${hosts} at most, or add hosts there.`);
+      throw impossible(why, `Configure at most ${hosts} replicas, or add hosts there.`);
     }
     return { count, members: inside, holds };
   });
-  if (zones.length === 0) throw impossible('no data center is named', 'Name at least one.');
+  if (zones.length === 0)
+    throw impossible('no data center is specified', 'Specify at least one data center.');
   return zones;
 }
 
 function checkCount(count: number, where: string): void {
   if (Number.isInteger(count) && count >= 1) return;
-  throw impossible(`${count} replicas are asked of ${where}`, 'Ask for a whole number from 1 on.');
+  throw impossible(
+    `the replica count ${count} for ${where} is invalid`,
+    'Use an integer of 1 or more.',
+  );
 }
 
 /** Computes how `count` replicas are distributed if each round takes one host from each rack. */
@@ -162,7 +166,7 @@ export function roundsOf(members: readonly Member[], count: number): Zone {
   }
 }
 
-function hostsIn(members: readonly Member[]): number {
+function countHosts(members: readonly Member[]): number {
   return new Set(members.map((member) => member.host)).size;
 }
 

@@ -3,12 +3,12 @@ import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
 import { checkMembers, checkRing, type Member, movesBetween, runsOf, slotsOwned } from './ring.ts';
-import { drawnRing, memberOf, membersOf } from './test-members.ts';
+import { memberOf, membersOf, ringFromDrawing } from './test-members.ts';
 
 const THREE = membersOf(3);
 
 test('runs match the rows of CLUSTER SLOTS', () => {
-  const ring = drawnRing('A B B C', THREE);
+  const ring = ringFromDrawing('A B B C', THREE);
   assert.deepEqual(runsOf(ring), [
     { first: 0, last: 4095, owner: 0 },
     { first: 4096, last: 12_287, owner: 1 },
@@ -18,17 +18,17 @@ test('runs match the rows of CLUSTER SLOTS', () => {
 });
 
 test('a run across the last slot is split into two rows', () => {
-  const runs = runsOf(drawnRing('A B C A', THREE));
+  const runs = runsOf(ringFromDrawing('A B C A', THREE));
   assert.deepEqual(
     runs.map(({ owner }) => owner),
     [0, 1, 2, 0],
   );
 });
 
-test('moves name members by id, whatever their order in the two rings', () => {
+test('moves identify members by id, regardless of their order in the rings', () => {
   const [a, b, c] = THREE as [Member, Member, Member];
-  const before = drawnRing('A B B C', [a, b, c]);
-  const after = drawnRing('C B A C', [c, b, a]);
+  const before = ringFromDrawing('A B B C', [a, b, c]);
+  const after = ringFromDrawing('C B A C', [c, b, a]);
   assert.deepEqual(movesBetween(before, after), [
     { first: 8192, last: 12_287, from: b.id, to: c.id },
     { first: 12_288, last: 16_383, from: c.id, to: a.id },
@@ -36,16 +36,16 @@ test('moves name members by id, whatever their order in the two rings', () => {
   assert.deepEqual(movesBetween(before, before), []);
 });
 
-test('members that cannot form a ring are refused with the numbers', () => {
+test('members that cannot form a ring are rejected with a specific reason', () => {
   const cases: [members: Member[], why: RegExp][] = [
     [[], /no members/],
     [[memberOf(1), memberOf(1)], /two members have the id 0+1/],
     [[memberOf(1, { capacity: 0 })], /capacity 0/],
     [[memberOf(1, { capacity: -2 })], /capacity -2/],
     [[memberOf(1, { capacity: Number.NaN })], /capacity NaN/],
-    [[memberOf(1), memberOf(2, { capacity: 1e-6 })], /earns 0.02 slots/],
-    [[memberOf(1, { host: 'x' }), memberOf(2, { host: 'x', rack: 's' })], /host "x" stands in/],
-    [membersOf(SLOT_COUNT + 1), /16385 members share 16384 slots/],
+    [[memberOf(1), memberOf(2, { capacity: 1e-6 })], /only 0.02 slots/],
+    [[memberOf(1, { host: 'x' }), memberOf(2, { host: 'x', rack: 's' })], /host "x" is in both/],
+    [membersOf(SLOT_COUNT + 1), /16385 members but only 16384 slots/],
   ];
   for (const [members, why] of cases) {
     assert.throws(
@@ -56,8 +56,8 @@ test('members that cannot form a ring are refused with the numbers', () => {
   }
 });
 
-test('a malformed ring is refused', () => {
-  const ring = drawnRing('A B C', THREE);
+test('a malformed ring is rejected', () => {
+  const ring = ringFromDrawing('A B C', THREE);
   checkRing(ring);
   const refused = (error: Error) => hasCode(error, 'PLACEMENT_IMPOSSIBLE');
   assert.throws(() => checkRing({ ...ring, owners: ring.owners.slice(1) }), refused);

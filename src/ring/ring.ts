@@ -9,7 +9,7 @@
 
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { evenSpans } from '../base/slot-set.ts';
+import { uniformSpans } from '../base/slot-set.ts';
 
 export interface Member {
   readonly id: NodeId;
@@ -50,7 +50,7 @@ export interface Move {
 
 /** Returns all runs in slot order. No run wraps around slot 16383, as clients expect. */
 export function runsOf({ owners }: Pick<Ring, 'owners'>): Run[] {
-  return evenSpans(owners).map(({ fromSlot, toSlot }) => {
+  return uniformSpans(owners).map(({ fromSlot, toSlot }) => {
     return { first: fromSlot, last: toSlot, owner: owners[fromSlot] as number };
   });
 }
@@ -96,7 +96,10 @@ export function checkRing(ring: Ring): void {
   const stray = runsOf(ring).find(({ owner }) => owner >= ring.members.length);
   if (stray !== undefined) {
     const { first, owner } = stray;
-    throw impossible(`slot ${first} belongs to member ${owner} of ${ring.members.length}`);
+    throw impossible(
+      `slot ${first} belongs to member ${owner}, but there are only ` +
+        `${ring.members.length} members`,
+    );
   }
 }
 
@@ -105,35 +108,38 @@ export function checkRing(ring: Ring): void {
  * same id, a host is in two racks, or a capacity is too small to earn a slot.
  */
 export function checkMembers(members: readonly Member[]): void {
-  if (members.length === 0) throw impossible('there are no members', 'Name at least one node.');
+  if (members.length === 0) throw impossible('there are no members', 'Specify at least one node.');
   if (members.length > SLOT_COUNT) {
-    const why = `${members.length} members share ${SLOT_COUNT} slots`;
-    throw impossible(why, `Keep to ${SLOT_COUNT} nodes, one slot each, at most.`);
+    const why = `there are ${members.length} members but only ${SLOT_COUNT} slots`;
+    throw impossible(why, `Use at most ${SLOT_COUNT} nodes, because each node needs a slot.`);
   }
   const ids = new Set<NodeId>();
   const rackOfHost = new Map<string, string>();
   let total = 0;
   for (const { id, host, rack, dataCenter, capacity } of members) {
-    if (ids.has(id)) throw impossible(`two members have the id ${id}`, 'Give each its own id.');
+    if (ids.has(id))
+      throw impossible(`two members have the id ${id}`, 'Give each member a unique id.');
     ids.add(id);
     if (!(capacity > 0 && Number.isFinite(capacity))) {
       const why = `node ${id} has capacity ${capacity}`;
-      throw impossible(why, 'Give it a capacity above 0, or let it leave.');
+      throw impossible(why, 'Set its capacity above 0, or remove the node from the cluster.');
     }
     total += capacity;
-    const place = `rack "${rack}" of data center "${dataCenter}"`;
-    const other = rackOfHost.get(host) ?? place;
-    if (other !== place) {
-      const why = `host "${host}" stands in ${other} and in ${place}`;
+    const location = `rack "${rack}" of data center "${dataCenter}"`;
+    const other = rackOfHost.get(host) ?? location;
+    if (other !== location) {
+      const why = `host "${host}" is in both ${other} and ${location}`;
       throw impossible(why, 'Give all nodes of one host the same rack and data center.');
     }
-    rackOfHost.set(host, place);
+    rackOfHost.set(host, location);
   }
   for (const { id, capacity } of members) {
     const share = (SLOT_COUNT * capacity) / total;
     if (share >= 1) continue;
-    const why = `node ${id} with capacity ${capacity} of ${total} earns ${share.toFixed(2)} slots`;
-    throw impossible(why, 'Raise its capacity until it earns at least one of the 16,384 slots.');
+    const why =
+      `node ${id} with capacity ${capacity} of ${total} would get only ` +
+      `${share.toFixed(2)} slots`;
+    throw impossible(why, 'Raise its capacity so that it gets at least one of the 16,384 slots.');
   }
 }
 

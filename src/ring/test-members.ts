@@ -2,25 +2,28 @@
 
 import fc from 'fast-check';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
-import { diceOf } from './quota.ts';
+import { createSeededRng } from './quota.ts';
 import type { Member, Ring } from './ring.ts';
 
-export type Place = Partial<Omit<Member, 'id'>>;
+export type MemberOverrides = Partial<Omit<Member, 'id'>>;
 
-export function memberOf(number: number, place: Place = {}): Member {
+export function memberOf(number: number, overrides: MemberOverrides = {}): Member {
   const id = number.toString(16).padStart(40, '0') as NodeId;
-  return { id, host: `h${number}`, rack: 'r', dataCenter: 'dc', capacity: 1, ...place };
+  return { id, host: `h${number}`, rack: 'r', dataCenter: 'dc', capacity: 1, ...overrides };
 }
 
-export function membersOf(count: number, placeOf: (number: number) => Place = () => ({})) {
-  return Array.from({ length: count }, (_, number) => memberOf(number, placeOf(number)));
+export function membersOf(
+  count: number,
+  overridesOf: (number: number) => MemberOverrides = () => ({}),
+) {
+  return Array.from({ length: count }, (_, number) => memberOf(number, overridesOf(number)));
 }
 
 /**
  * Creates a ring from a drawing with one letter for each run; `A` is member 0. All runs have the
  * same length, except for the last, which takes the rest. Spaces are ignored.
  */
-export function drawnRing(drawing: string, members: readonly Member[]): Ring {
+export function ringFromDrawing(drawing: string, members: readonly Member[]): Ring {
   const letters = [...drawing.replaceAll(' ', '')];
   const length = Math.floor(SLOT_COUNT / letters.length);
   const owners = new Uint16Array(SLOT_COUNT).map((_, slot) => {
@@ -35,11 +38,11 @@ export function drawnRing(drawing: string, members: readonly Member[]): Ring {
  * ring.
  */
 export function shuffledRing(members: readonly Member[], seed: number): Ring {
-  const dice = diceOf(seed);
+  const rng = createSeededRng(seed);
   const length = Math.floor(SLOT_COUNT / (4 * members.length));
   const owners = new Uint16Array(SLOT_COUNT);
   for (let slot = 0, run = 0; slot < SLOT_COUNT; slot += length, run++) {
-    const owner = run < members.length ? run : dice(members.length);
+    const owner = run < members.length ? run : rng(members.length);
     owners.fill(owner, slot, slot + length);
   }
   return { epoch: 1, members, owners };

@@ -6,46 +6,48 @@ import type { Explanation, Receipt, Store } from '../node/store.ts';
 type Write = Explanation['writes'][number];
 
 const FATES: Readonly<Record<Write['fate'], string>> = {
-  answered: 'a read answers with it',
-  deleted: 'a delete: nothing is answered',
-  expired: 'its time to live is over: nothing is answered',
-  replaced: 'a later write that knew it took its place',
-  older: 'written at the same time as the answer, which has the later clock',
+  answered: 'returned by reads',
+  deleted: 'a delete: reads return nothing',
+  expired: 'expired: reads return nothing',
+  replaced: 'superseded by a later write that had seen it',
+  older: 'concurrent with the returned write, which has the later timestamp',
 };
 
-const MERGED = 'a read merges it with the others';
+const MERGED = 'reads merge it with the other siblings';
 
-export function explanationText(explanation: Explanation): string {
+export function formatExplanation(explanation: Explanation): string {
   const { keyspace, conflictRule, slot, replicas, standIns, hintsFor, writes } = explanation;
   const lines = [`slot ${slot}, keyspace ${keyspace} (rule ${conflictRule})`];
-  const isSpread = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
+  const isMultiDataCenter = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
   for (const replica of replicas) {
-    const where = isSpread ? ` in ${replica.dataCenter}` : '';
+    const where = isMultiDataCenter ? ` in ${replica.dataCenter}` : '';
     const name = `${replica.node}${where}${replica.isAlive ? '' : ' (down)'}`;
-    lines.push(`${name}: ${stateText(replica)}`);
+    lines.push(`${name}: ${formatState(replica)}`);
   }
   for (const fallback of standIns) {
-    lines.push(`${fallback.node} (stands in for others): ${stateText(fallback)}`);
+    lines.push(`${fallback.node} (fallback): ${formatState(fallback)}`);
   }
   if (hintsFor.length > 0) {
-    lines.push(`hints: the node that was asked brings it to ${hintsFor.join(', ')}, when back`);
+    lines.push(
+      `hints: the queried node will deliver the key to ${hintsFor.join(', ')} once reachable`,
+    );
   }
   const isMerged = conflictRule === 'merge' && writes.filter(isAnswered).length > 1;
-  for (const write of writes) lines.push(writeText(write, isMerged));
-  if (writes.length === 0) lines.push('no replica that answered knows of a write');
+  for (const write of writes) lines.push(formatWrite(write, isMerged));
+  if (writes.length === 0) lines.push('no responding replica knows of any write');
   const { isAgreed } = explanation;
-  lines.push(isAgreed ? 'all replicas agree' : 'the replicas differ: they are being brought level');
+  lines.push(isAgreed ? 'all replicas agree' : 'the replicas differ: they are being repaired');
   return lines.join('\n');
 }
 
-function stateText({ state, why, dots, context }: Explanation['replicas'][number]): string {
+function formatState({ state, why, dots, context }: Explanation['replicas'][number]): string {
   switch (state) {
     case 'has':
       return `has ${dots.join(', ') || 'no value'}; knows writes up to ${context.join(', ')}`;
     case 'has-nothing':
       return 'knows of no write';
     case 'silent':
-      return 'does not answer';
+      return 'does not respond';
     case 'refuses':
       return `refuses: ${why}`;
   }
@@ -55,11 +57,11 @@ function isAnswered({ fate }: Write): boolean {
   return fate === 'answered';
 }
 
-function writeText({ dot, fate, writtenMs, expiresAt, nodes }: Write, isMerged: boolean): string {
+function formatWrite({ dot, fate, writtenMs, expiresAt, nodes }: Write, isMerged: boolean): string {
   const written = new Date(writtenMs).toISOString();
   const expiry = expiresAt === 0 ? '' : `, expires ${new Date(expiresAt).toISOString()}`;
-  const becomes = isMerged && fate === 'answered' ? MERGED : FATES[fate];
-  return `${dot}: ${becomes} (written ${written}${expiry}; on ${nodes.join(', ')})`;
+  const outcome = isMerged && fate === 'answered' ? MERGED : FATES[fate];
+  return `${dot}: ${outcome} (written ${written}${expiry}; on ${nodes.join(', ')})`;
 }
 
 /** Counts the nodes of a receipt by data center: `{ east: 2, west: 1 }`. */
@@ -78,6 +80,10 @@ export function dataCenterCounts(
 /**
  * Returns ` in data center east` if a failure concerns one data center, or else an empty string.
  */
-export function placeText({ dataCenter }: { readonly dataCenter?: string | undefined }): string {
+export function formatDataCenter({
+  dataCenter,
+}: {
+  readonly dataCenter?: string | undefined;
+}): string {
   return dataCenter === undefined ? '' : ` in data center ${dataCenter}`;
 }

@@ -18,7 +18,7 @@ test('all tasks share one time slice per tick, and every task makes progress', a
     }
   });
   for (let before = 0; steps.length < 800; ) {
-    ok(steps.length - before <= SLICE_MS, `${steps.length - before} steps in one turn`);
+    ok(steps.length - before <= SLICE_MS, `${steps.length - before} steps in one tick`);
     before = steps.length;
     await new Promise(setImmediate);
   }

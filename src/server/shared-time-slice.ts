@@ -9,12 +9,12 @@ import type { Clock } from '../host/host.ts';
 import { SLICE_MS } from './resp/session/time-slices.ts';
 
 export class SharedTimeSlice {
-  readonly #clock: Pick<Clock, 'monotonicMs' | 'atTurnEnd'>;
+  readonly #clock: Pick<Clock, 'monotonicMs' | 'atTickEnd'>;
   /** The time at which this tick's slice began; undefined if no task has run in this tick. */
   #startMs: number | undefined;
   readonly #waiting: (() => void)[] = [];
 
-  constructor(clock: Pick<Clock, 'monotonicMs' | 'atTurnEnd'>) {
+  constructor(clock: Pick<Clock, 'monotonicMs' | 'atTickEnd'>) {
     this.#clock = clock;
   }
 
@@ -28,12 +28,12 @@ export class SharedTimeSlice {
     const nowMs = this.#clock.monotonicMs();
     if (this.#startMs !== undefined) return nowMs - this.#startMs < SLICE_MS;
     this.#startMs = nowMs;
-    this.#clock.atTurnEnd(() => void this.#resume());
+    this.#clock.atTickEnd(() => void this.#resume());
     return true;
   }
 
   async #resume(): Promise<void> {
-    // If called from within its own callback, atTurnEnd() would fire before sockets are polled
+    // If called from within its own callback, atTickEnd() would fire before sockets are polled
     // again.
     await undefined;
     this.#startMs = undefined;

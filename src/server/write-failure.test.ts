@@ -1,7 +1,7 @@
 import { equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { unwritten as httpProblem } from './http/problem.ts';
-import { unwritten as redisReply } from './resp/protocol/error-replies.ts';
+import { writeFailed as httpProblem } from './http/problem.ts';
+import { writeFailedReply as redisReply } from './resp/protocol/error-replies.ts';
 import { isError } from './resp/protocol/reply.ts';
 import type { FailedWrite } from './write-failure.ts';
 

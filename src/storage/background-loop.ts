@@ -18,7 +18,7 @@ export class BackgroundLoop {
   #isStopped = false;
   #isDiskFull = false;
   #failures = 0;
-  #failuresInRow = 0;
+  #consecutiveFailures = 0;
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
 
   /**
@@ -46,7 +46,7 @@ export class BackgroundLoop {
   }
 
   /** Throws CLOSED if the loop was stopped. Long steps call this periodically. */
-  readonly checkGoesOn = (): void => {
+  readonly throwIfStopped = (): void => {
     if (this.#isStopped) throw engineClosed();
   };
 
@@ -84,32 +84,36 @@ export class BackgroundLoop {
   async #attempt(): Promise<boolean> {
     try {
       const hasMore = await this.#step();
-      this.#succeeded();
+      this.#recordSuccess();
       return hasMore;
     } catch (error) {
       // A retry cannot succeed before the engine is opened again.
       if (hasCode(error, 'CLOSED') || hasCode(error, 'LOG_POISONED')) return false;
-      await this.#failed(error);
+      await this.#handleFailure(error);
       return true;
     }
   }
 
-  #succeeded(): void {
+  #recordSuccess(): void {
     if (this.#isDiskFull) this.#host.log.info('disk-full-healed', { work: this.#name });
     this.#isDiskFull = false;
-    this.#failuresInRow = 0;
+    this.#consecutiveFailures = 0;
   }
 
-  async #failed(error: unknown): Promise<void> {
+  async #handleFailure(error: unknown): Promise<void> {
     this.#failures += 1;
-    this.#failuresInRow += 1;
+    this.#consecutiveFailures += 1;
     const isFull = hasCode(error, 'DISK_FULL');
     if (!isFull || !this.#isDiskFull) {
-      const fields = { work: this.#name, failures: this.#failuresInRow, why: messageOf(error) };
+      const fields = {
+        work: this.#name,
+        failures: this.#consecutiveFailures,
+        why: messageOf(error),
+      };
       this.#host.log.error(isFull ? 'disk-full' : 'background-work-failed', fields);
     }
     this.#isDiskFull = isFull;
-    const doubled = RETRY_DISK_FULL_MS * 2 ** (this.#failuresInRow - 1);
+    const doubled = RETRY_DISK_FULL_MS * 2 ** (this.#consecutiveFailures - 1);
     await this.sleep(isFull ? RETRY_DISK_FULL_MS : Math.min(RETRY_MS_MAX, doubled));
   }
 }

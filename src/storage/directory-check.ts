@@ -37,8 +37,9 @@ export interface DirectoryReport {
 
 type CheckHost = Pick<Host, 'disk' | 'log'>;
 
-const REFUSES = 'refuses to open; nothing is changed';
-const SERVES_REST = 'opens; what cannot be read is CORRUPTION until other nodes have rebuilt it';
+const ON_START_REFUSES = 'refuses to open; nothing is changed';
+const ON_START_SERVES_INTACT_DATA =
+  'opens; unreadable data returns CORRUPTION until it is rebuilt from other nodes';
 
 /**
  * Checks the data directory. Rejects with DIRECTORY_LOCKED if a node is using it, or with IO_ERROR.
@@ -61,8 +62,8 @@ class DirectoryCheck {
   }
 
   async run(): Promise<DirectoryReport> {
-    const identity = await this.#identity();
-    const manifest = await this.#manifest();
+    const identity = await this.#checkIdentity();
+    const manifest = await this.#checkManifest();
     const names = await this.#host.disk.list();
     for (const file of leftoversOf(names, manifest ?? EMPTY_MANIFEST)) {
       // Without a manifest it is unknown which tables are needed.
@@ -70,20 +71,20 @@ class DirectoryCheck {
       const what = 'half-written or obsolete';
       this.#findings.push({ file, verdict: 'leftover', what, onStart: 'removes it' });
     }
-    const drops = await this.#log(identity, manifest);
+    const drops = await this.#checkLog(identity, manifest);
     for (const { info } of manifest?.tables ?? []) {
-      if (drops.hidesTable(info)) this.#droppedTable(info);
-      else await this.#table(info);
+      if (drops.hidesTable(info)) this.#reportDroppedTable(info);
+      else await this.#checkTable(info);
     }
     const shown = (manifest?.tables ?? []).filter(({ info }) => !drops.hidesTable(info));
     const uses = shown.flatMap(({ info }) => info.values);
-    for (const [number, bytes] of liveBytesByFile(uses)) await this.#values(number, bytes);
+    for (const [number, bytes] of liveBytesByFile(uses)) await this.#checkValueFile(number, bytes);
     const isSound = this.#findings.every(({ verdict }) => verdict !== 'damaged');
     return { identity, findings: this.#findings, isSound };
   }
 
-  async #identity(): Promise<StoredIdentity | undefined> {
-    const identity = await this.#attempt(IDENTITY_NAME, REFUSES, () =>
+  async #checkIdentity(): Promise<StoredIdentity | undefined> {
+    const identity = await this.#attempt(IDENTITY_NAME, ON_START_REFUSES, () =>
       readIdentity(this.#host.disk),
     );
     if (identity !== undefined) {
@@ -95,56 +96,64 @@ class DirectoryCheck {
     return identity;
   }
 
-  async #manifest(): Promise<Manifest | undefined> {
+  async #checkManifest(): Promise<Manifest | undefined> {
     const { disk } = this.#host;
-    const manifest = await this.#attempt(MANIFEST_NAME, REFUSES, () => readManifest(disk));
+    const manifest = await this.#attempt(MANIFEST_NAME, ON_START_REFUSES, () => readManifest(disk));
     const file = (await disk.list()).find((name) => fileNumberOf(name) !== undefined);
     const isReported = this.#findings.some(({ file }) => file === MANIFEST_NAME);
     if (manifest !== undefined) {
       const { drops, firstSegment, flushedSequence, summary, tables } = manifest;
       const keys = `${summary.liveKeys} live keys`;
-      const log = `the log is needed from segment ${firstSegment}`;
+      const log = `log replay starts at segment ${firstSegment}`;
       const held = `${tables.length} tables, ${keys}, with writes up to ${flushedSequence}`;
-      const dropped = drops.length === 0 ? '' : `, without what ${drops.length} drops hide`;
+      const dropped = drops.length === 0 ? '' : `, excluding data hidden by ${drops.length} drops`;
       const what = `${held}${dropped}; ${log}`;
       this.#findings.push({ file: MANIFEST_NAME, verdict: 'sound', what });
     } else if (file !== undefined && !isReported) {
       const what = `missing, though ${file} exists`;
-      const finding = { file: MANIFEST_NAME, verdict: 'damaged', what, onStart: REFUSES } as const;
+      const finding = {
+        file: MANIFEST_NAME,
+        verdict: 'damaged',
+        what,
+        onStart: ON_START_REFUSES,
+      } as const;
       this.#findings.push(finding);
     }
     return manifest;
   }
 
-  #droppedTable({ number }: TableInfo): void {
-    const what = 'all that is in it was dropped; not read';
+  #reportDroppedTable({ number }: TableInfo): void {
+    const what = 'all of its entries were dropped; not verified';
     const finding = { file: tableName(number), what, onStart: 'removes it' };
     this.#findings.push({ ...finding, verdict: 'leftover' });
   }
 
-  async #table(info: TableInfo): Promise<void> {
+  async #checkTable(info: TableInfo): Promise<void> {
     const file = tableName(info.number);
-    const isSound = await this.#attempt(file, SERVES_REST, () =>
-      isTableSound(this.#host.disk, info),
+    const isSound = await this.#attempt(file, ON_START_SERVES_INTACT_DATA, () =>
+      verifyTable(this.#host.disk, info),
     );
     if (isSound === undefined) return;
     const what = isSound
-      ? `level ${info.level}, ${info.entries} entries, ${info.bytes} bytes, every block read`
-      : 'it is not the table that the manifest names';
+      ? `level ${info.level}, ${info.entries} entries, ${info.bytes} bytes, all blocks verified`
+      : 'does not match the table listed in the manifest';
     if (isSound) this.#findings.push({ file, verdict: 'sound', what });
-    else this.#findings.push({ file, verdict: 'damaged', what, onStart: SERVES_REST });
+    else
+      this.#findings.push({ file, verdict: 'damaged', what, onStart: ON_START_SERVES_INTACT_DATA });
   }
 
-  async #values(number: number, liveBytes: number): Promise<void> {
+  async #checkValueFile(number: number, liveBytes: number): Promise<void> {
     const file = valuesName(number);
-    const bytes = await this.#attempt(file, SERVES_REST, () => soundBytes(this.#host.disk, number));
+    const bytes = await this.#attempt(file, ON_START_SERVES_INTACT_DATA, () =>
+      verifyValueFile(this.#host.disk, number),
+    );
     if (bytes === undefined) return;
-    const what = `${bytes} bytes of large values, ${liveBytes} of them live, every one read`;
+    const what = `${bytes} bytes of large values (${liveBytes} live), all verified`;
     this.#findings.push({ file, verdict: 'sound', what });
   }
 
   /** Checks the log and returns the drops recorded in the manifest and the log. */
-  async #log(
+  async #checkLog(
     identity: StoredIdentity | undefined,
     manifest: Manifest | undefined,
   ): Promise<DropMap> {
@@ -162,18 +171,18 @@ class DirectoryCheck {
       },
       noteTime: () => undefined,
     };
-    const found = await this.#attempt('log', REFUSES, () => {
+    const found = await this.#attempt('log', ON_START_REFUSES, () => {
       return inspectLog(this.#host, expectation, target);
     });
     const map = NO_DROPS.with(drops);
     if (found === undefined) return map;
     const { batches, bytesCut, lastSequence } = found;
-    const beyond = `${changes} changes beyond the tables`;
+    const beyond = `${changes} changes not yet in tables`;
     const what = `${batches} batches, ${beyond}, up to write ${lastSequence}`;
     this.#findings.push({ file: 'log', verdict: 'sound', what });
     if (bytesCut === 0) return map;
-    const torn = `a torn end of ${bytesCut} bytes: never acknowledged`;
-    this.#findings.push({ file: 'log', verdict: 'leftover', what: torn, onStart: 'cuts it off' });
+    const torn = `a torn tail of ${bytesCut} bytes that was never acknowledged`;
+    this.#findings.push({ file: 'log', verdict: 'leftover', what: torn, onStart: 'truncates it' });
     return map;
   }
 
@@ -185,7 +194,7 @@ class DirectoryCheck {
       if (!(error instanceof KvorumError)) throw error;
       const what = `${error.code}: ${messageOf(error)}`;
       const isFormat = error.code === 'NEWER_FORMAT' || error.code === 'OLDER_FORMAT';
-      const finding = { file, what, onStart: isFormat ? REFUSES : onStart };
+      const finding = { file, what, onStart: isFormat ? ON_START_REFUSES : onStart };
       this.#findings.push({ ...finding, verdict: 'damaged' });
       return undefined;
     }
@@ -195,7 +204,7 @@ class DirectoryCheck {
 /**
  * Verifies a value file and returns the size of its records. Rejects with CORRUPTION or IO_ERROR.
  */
-async function soundBytes(disk: Disk, number: number): Promise<number> {
+async function verifyValueFile(disk: Disk, number: number): Promise<number> {
   const file = await openValueFile(disk, number);
   try {
     await file.verify();
@@ -209,7 +218,7 @@ async function soundBytes(disk: Disk, number: number): Promise<number> {
  * Verifies every block of a table. Returns false if the table does not match its manifest entry.
  * Rejects with CORRUPTION or IO_ERROR.
  */
-async function isTableSound(disk: Disk, info: TableInfo): Promise<boolean> {
+async function verifyTable(disk: Disk, info: TableInfo): Promise<boolean> {
   const table = await openTable(disk, info.number, new BlockCache(0));
   try {
     await table.verify();

@@ -41,7 +41,7 @@ const TINY: EngineOptions = {
 };
 const WRITES = 133;
 const KEYS = 25;
-const REFUSALS: readonly ErrorCode[] = ['CORRUPTION', 'NEWER_FORMAT', 'OLDER_FORMAT'];
+const OPEN_ERRORS: readonly ErrorCode[] = ['CORRUPTION', 'NEWER_FORMAT', 'OLDER_FORMAT'];
 
 const keyOf = (n: number) => `key ${n % KEYS}`;
 /** Every second key is in a slot that is dropped twice: early, and by the very last write. */
@@ -91,7 +91,7 @@ function stateAfter(writes: number): Map<string, string | undefined> {
  * Reads all keys and returns the readable keys with their values. Every other read must fail with
  * CORRUPTION.
  */
-async function answers(server: TestServer, engine: Engine) {
+async function readAllKeys(server: TestServer, engine: Engine) {
   const found = new Map<string, string | undefined>();
   for (let n = 0; n < KEYS; n++) {
     try {
@@ -111,7 +111,10 @@ function isPartOf(found: ReadonlyMap<string, unknown>, state: ReadonlyMap<string
  * Returns the largest number of writes whose resulting state matches all read results, or undefined
  * if there is none.
  */
-function explanationOf(found: ReadonlyMap<string, unknown>, fewest: number): number | undefined {
+function findMatchingWriteCount(
+  found: ReadonlyMap<string, unknown>,
+  fewest: number,
+): number | undefined {
   for (let writes = WRITES; writes >= fewest; writes--) {
     if (isPartOf(found, stateAfter(writes))) return writes;
   }
@@ -124,7 +127,7 @@ async function serverWith(files: ReadonlyMap<string, Buffer>): Promise<TestServe
   return server;
 }
 
-async function isSound(server: TestServer): Promise<boolean> {
+async function passesDoctor(server: TestServer): Promise<boolean> {
   server.machine.crash();
   const report = await server.settle(checkDirectory(server.machine.boot()));
   return report.isSound;
@@ -134,22 +137,22 @@ async function isSound(server: TestServer): Promise<boolean> {
 async function check(base: Base, file: string, bytes: Buffer): Promise<'refused' | 'opened'> {
   const server = await serverWith(new Map([...base.files, [file, bytes]]));
   const mayBeTorn = segmentNumberOf(file) !== undefined && !base.wasClosed;
-  const isCalledSound = await isSound(server);
+  const passedDoctor = await passesDoctor(server);
   let engine: Engine;
   try {
     engine = await server.restart(TINY);
   } catch (error) {
-    expectCode(error, REFUSALS);
-    ok(!isCalledSound, `doctor called it sound: ${error}`);
+    expectCode(error, OPEN_ERRORS);
+    ok(!passedDoctor, `doctor reported no corruption, but opening failed: ${error}`);
     return 'refused';
   }
-  const found = await answers(server, engine);
-  const writes = explanationOf(found, mayBeTorn ? 0 : WRITES);
+  const found = await readAllKeys(server, engine);
+  const writes = findMatchingWriteCount(found, mayBeTorn ? 0 : WRITES);
   ok(writes !== undefined, `wrong or missing: ${JSON.stringify([...found])}`);
-  if (isCalledSound) equal(found.size, KEYS);
+  if (passedDoctor) equal(found.size, KEYS);
   await server.world.runFor(500);
-  const later = await answers(server, engine);
-  ok(isPartOf(later, stateAfter(writes)), 'compaction made it wrong');
+  const later = await readAllKeys(server, engine);
+  ok(isPartOf(later, stateAfter(writes)), 'results were wrong after compaction');
   if (found.size === KEYS) {
     const listed = (await server.settle(scanAll(engine))).map(({ key }) => key.toString());
     const living = [...stateAfter(writes)].filter(([, text]) => text !== undefined);
@@ -215,17 +218,17 @@ function sealedTable(number: number, table: Buffer): fc.Arbitrary<Buffer> {
 /**
  * Checks that the engine opens, serves reads and runs for a while, or fails with an expected error.
  */
-async function endures(base: Base, file: string, bytes: Buffer): Promise<void> {
+async function checkSurvives(base: Base, file: string, bytes: Buffer): Promise<void> {
   const server = await serverWith(new Map([...base.files, [file, bytes]]));
-  await isSound(server);
+  await passesDoctor(server);
   try {
     const engine = await server.restart(TINY);
-    await answers(server, engine);
+    await readAllKeys(server, engine);
     await server.world.runFor(200);
-    await answers(server, engine);
+    await readAllKeys(server, engine);
     engine.stats();
   } catch (error) {
-    expectCode(error, [...REFUSALS, 'FOREIGN_DIRECTORY']);
+    expectCode(error, [...OPEN_ERRORS, 'FOREIGN_DIRECTORY']);
   }
 }
 
@@ -257,7 +260,7 @@ for (const wasClosed of [true, false]) {
       const sealed = sealedMutant(name, base.files.get(name) as Buffer);
       return sealed.map((bytes) => ({ name, bytes }));
     });
-    const property = fc.asyncProperty(one, ({ name, bytes }) => endures(base, name, bytes));
+    const property = fc.asyncProperty(one, ({ name, bytes }) => checkSurvives(base, name, bytes));
     await fc.assert(property, casesOf(100));
   });
 }

@@ -69,7 +69,10 @@ test("the map returns each slot's last drop, however the map was built", () => {
     for (const [index, each] of map.drops().entries()) {
       const before = map.drops()[index - 1];
       const follows = before?.keyspace === each.keyspace && before.toSlot + 1 === each.fromSlot;
-      ok(!follows || before.sequence !== each.sequence, 'as few as say the same');
+      ok(
+        !follows || before.sequence !== each.sequence,
+        'adjacent ranges with the same sequence are merged',
+      );
     }
   });
   fc.assert(property, { numRuns: 200 });
@@ -156,7 +159,7 @@ test('a drop is visible immediately, and settled once a manifest covers it', () 
   ok(!drops.areSettled);
   drops.settle(9, TABLES);
   deepEqual(drops.settled.drops(), [at(8)]);
-  deepEqual(settled.drops(), [at(5)], 'whoever heeds a map keeps it');
+  deepEqual(settled.drops(), [at(5)], 'a map held by a reader does not change');
   ok(drops.areSettled);
 });
 

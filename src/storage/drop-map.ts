@@ -68,7 +68,7 @@ export class DropMap {
    */
   hidesTable(table: TableExtent, isWritten = (_: KeyspaceNumber) => true): boolean {
     if (this.isEmpty) return false;
-    return partsOf(spanOf(table)).every((part) => {
+    return splitByKeyspace(spanOf(table)).every((part) => {
       return (
         !isWritten(keyspaceOf(part.from)) || this.firstKept(part, table.sequenceMax) === part.to
       );
@@ -76,7 +76,7 @@ export class DropMap {
   }
 
   /** Returns the slots of the keyspace in which the table may have visible entries. */
-  shownSlots(table: TableExtent, keyspace: KeyspaceNumber): Slot[] {
+  visibleSlots(table: TableExtent, keyspace: KeyspaceNumber): Slot[] {
     const { from, to } = partIn(spanOf(table), keyspace);
     const slots: Slot[] = [];
     for (let place = from; place < to; place++) {
@@ -92,12 +92,12 @@ export class DropMap {
    */
   hiddenShare(table: TableInfo): number {
     const span = spanOf(table);
-    const counted = partsOf(span).filter(({ from, to }) => {
+    const counted = splitByKeyspace(span).filter(({ from, to }) => {
       const next = this.#runs[firstEndingAfter(this.#runs, from - slotAt(from))];
       const hasDrops = next !== undefined && keyspaceOf(next.from) === keyspaceOf(from);
       return hasDrops || from === span.from || to === span.to;
     });
-    return placesIn(this.#within(span, table.droppedUpTo)) / placesIn(counted);
+    return countSlots(this.#within(span, table.droppedUpTo)) / countSlots(counted);
   }
 
   /**
@@ -170,7 +170,7 @@ export class DropMap {
       const parts = [{ ...head, to: run.from }, run, { ...tail, from: run.to }];
       runs.splice(first, end - first, ...parts.filter(({ from, to }) => from < to));
     }
-    return new DropMap(joined(runs));
+    return new DropMap(mergeAdjacent(runs));
   }
 }
 
@@ -186,12 +186,13 @@ function firstEndingAfter(runs: readonly Run[], place: number): number {
 }
 
 /** Merges adjacent runs that have the same keyspace and sequence. */
-function joined(runs: readonly Run[]): Run[] {
+function mergeAdjacent(runs: readonly Run[]): Run[] {
   const all: Run[] = [];
   for (const run of runs) {
     const last = all.at(-1);
-    const goesOn = last?.to === run.from && last.sequence === run.sequence && slotAt(run.from) > 0;
-    if (goesOn) all[all.length - 1] = { ...last, to: run.to };
+    const isAdjacent =
+      last?.to === run.from && last.sequence === run.sequence && slotAt(run.from) > 0;
+    if (isAdjacent) all[all.length - 1] = { ...last, to: run.to };
     else all.push(run);
   }
   return all;
@@ -205,7 +206,7 @@ function slotAt(place: number): Slot {
   return (place % SLOT_COUNT) as Slot;
 }
 
-function placesIn(spans: readonly Span[]): number {
+function countSlots(spans: readonly Span[]): number {
   return spans.reduce((sum, { from, to }) => sum + to - from, 0);
 }
 
@@ -215,7 +216,7 @@ function partIn({ from, to }: Span, keyspace: number): Span {
 }
 
 /** Splits the span at keyspace boundaries. */
-function partsOf(span: Span): Span[] {
+function splitByKeyspace(span: Span): Span[] {
   const [first, last] = [keyspaceOf(span.from), keyspaceOf(span.to - 1)];
   return Array.from({ length: last + 1 - first }, (_, at) => partIn(span, first + at));
 }
@@ -321,6 +322,7 @@ export function readSlotRange(reader: ByteReader): SlotRange {
   const keyspace = reader.u8() as KeyspaceNumber;
   const fromSlot = reader.u16() as Slot;
   const toSlot = reader.u16() as Slot;
-  if (fromSlot > toSlot || toSlot >= SLOT_COUNT) throw badBytes(`slots ${fromSlot} to ${toSlot}`);
+  if (fromSlot > toSlot || toSlot >= SLOT_COUNT)
+    throw badBytes(`invalid slot range ${fromSlot} to ${toSlot}`);
   return { keyspace, fromSlot, toSlot };
 }

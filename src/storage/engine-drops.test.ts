@@ -27,10 +27,10 @@ async function fill(server: TestServer, engine: Engine, count: number): Promise<
   for (let n = 0; n < count; n++) {
     await server.settle(engine.write([put(`k${n}`, `${n} ${VALUE}`, 100 * n)]).durable);
   }
-  await rest(server, engine);
+  await waitUntilIdle(server, engine);
 }
 
-async function rest(server: TestServer, engine: Engine): Promise<void> {
+async function waitUntilIdle(server: TestServer, engine: Engine): Promise<void> {
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
   await server.world.runFor(5_000);
 }
@@ -54,13 +54,13 @@ test("a drop removes its slots' keys, but not other slots or later writes", asyn
   await server.settle(engine.write([put('k5', 'again', 500), removal('k6', 600)]).durable);
   const after = 'k0 k1 k2 k5 k13 k14 k15 k16 k17 k18 k19';
   equal(await keysOf(server, engine), after);
-  equal(await keysOf(server, snapshot), before, 'a snapshot stays as it was');
+  equal(await keysOf(server, snapshot), before, 'a snapshot is unaffected by the drop');
   snapshot.release();
   for (const open of [() => server.restart(TINY), () => server.restart(TINY)]) {
     const again = await open();
     equal(await keysOf(server, again), after);
     equal(await server.settle(textAt(again, 'k5', 500)), 'again');
-    await rest(server, again);
+    await waitUntilIdle(server, again);
   }
 });
 
@@ -110,16 +110,16 @@ test('slots released in waves share one flush, at a different time on each node'
 });
 
 test('released slots are flushed early after a drop or when disk space is low', async () => {
-  const hurries: ((server: TestServer, engine: Engine) => unknown)[] = [
+  const triggers: ((server: TestServer, engine: Engine) => unknown)[] = [
     (_, engine) => engine.drop(slots(0, 0, 1)),
     (server) => server.machine.directory.setCapacity(RESERVED),
   ];
-  for (const hurry of hurries) {
+  for (const trigger of triggers) {
     const server = new TestServer();
     const engine = await server.restart({ ...TINY, reserve: { kind: 'bytes', bytes: RESERVED } });
     await fill(server, engine, 20);
     await server.settle(engine.giveUp(EVERYTHING).durable);
-    hurry(server, engine);
+    trigger(server, engine);
     await server.world.runFor(15_000);
     deepEqual(tables(server), []);
   }
@@ -136,11 +136,11 @@ test('a keyspace dropped between two other keyspaces is compacted away', async (
     const changes = [inKeyspace(0, n), inKeyspace(1, n), inKeyspace(2, n)];
     await server.settle(engine.write(changes).durable);
   }
-  await rest(server, engine);
+  await waitUntilIdle(server, engine);
   await server.settle(engine.drop(slots(0, 16_383, 1)).durable);
-  await rest(server, engine);
+  await waitUntilIdle(server, engine);
   const { entries } = engine.stats();
-  ok(entries < 80 + 20, `${entries} of 120 entries: most of a third is gone`);
+  ok(entries < 80 + 20, `${entries} of 120 entries remain; most of a third should be gone`);
   const countOf = async (keyspace: number) => {
     const range = { ...EVERYTHING, keyspace: keyspace as KeyspaceNumber };
     const limits = { entriesMax: 100, bytesMax: 1e6 };
@@ -154,34 +154,34 @@ test('a drop clears corruption in its own slots only', async () => {
   const engine = await server.restart(TINY);
   await fill(server, engine, 60);
   await server.settle(engine.close());
-  const [missing = '', rotten = ''] = tables(server);
+  const [missing = '', corruptTable = ''] = tables(server);
   await server.remove(missing);
-  server.machine.directory.rot(rotten, 10);
-  const spoiled = await server.restart(TINY);
-  const [range] = spoiled.stats().damaged;
+  server.machine.directory.flipBit(corruptTable, 10);
+  const corrupted = await server.restart(TINY);
+  const [range] = corrupted.stats().damaged;
   ok(range !== undefined && range.fromSlot < range.toSlot);
-  const answer = async (key: number) => {
-    const text: Promise<string | undefined | Error> = textAt(spoiled, `k${key}`, 100 * key);
+  const readKey = async (key: number) => {
+    const text: Promise<string | undefined | Error> = textAt(corrupted, `k${key}`, 100 * key);
     const found = await server.settle(text.catch((error) => error));
     if (found instanceof Error) ok(hasCode(found, 'CORRUPTION'), String(found));
     return found instanceof Error ? 'damaged' : found;
   };
   const [first, last] = [range.fromSlot / 100, range.toSlot / 100];
-  equal(await answer(first), 'damaged');
-  await server.settle(spoiled.drop(slots(0, 100 * first)).durable);
-  equal(await answer(first), undefined, 'dropped slots have nothing to lose');
-  equal(await answer(last), 'damaged');
+  equal(await readKey(first), 'damaged');
+  await server.settle(corrupted.drop(slots(0, 100 * first)).durable);
+  equal(await readKey(first), undefined, 'dropped slots are no longer reported as corrupt');
+  equal(await readKey(last), 'damaged');
   const limits = { entriesMax: 100, bytesMax: 1e6 };
   const upTo = (slot: number): ScanRange => ({ ...EVERYTHING, toSlot: slot as Slot });
-  const page = await server.settle(Promise.resolve(spoiled.scan(upTo(100 * first), limits)));
+  const page = await server.settle(Promise.resolve(corrupted.scan(upTo(100 * first), limits)));
   deepEqual(page, { entries: [], next: undefined });
-  await server.settle(spoiled.drop(EVERYTHING).durable);
+  await server.settle(corrupted.drop(EVERYTHING).durable);
   await server.world.runFor(3_000);
-  equal(await answer(last), undefined);
-  equal(await keysOf(server, spoiled), '');
-  deepEqual(spoiled.stats().damaged, []);
+  equal(await readKey(last), undefined);
+  equal(await keysOf(server, corrupted), '');
+  deepEqual(corrupted.stats().damaged, []);
   deepEqual(tables(server), []);
-  await fill(server, spoiled, 60);
+  await fill(server, corrupted, 60);
   const again = await server.restart(TINY);
   equal((await server.settle(scanAll(again))).length, 60);
 });
@@ -200,7 +200,7 @@ test('a drop that never became durable has no effect after a restart', async () 
   await server.world.runFor(900);
   const again = await server.restart(TINY);
   const left = await keysOf(server, again);
-  equal(left.replace(' later', ''), before, 'only what came before the drop may be durable');
+  equal(left.replace(' later', ''), before, 'only writes before the drop may be durable');
 });
 
 test('a compaction before the drop is flushed resurrects nothing', async () => {
@@ -245,7 +245,7 @@ test('dropping part of a table reclaims its space', async () => {
   const engine = await server.restart(TINY);
   await fill(server, engine, 80);
   await server.settle(engine.drop(slots(0, 3_999)).durable);
-  await rest(server, engine);
+  await waitUntilIdle(server, engine);
   const { entries } = engine.stats();
   ok(entries < 40 + 10, `${entries} of 80 entries`);
   equal((await server.settle(scanAll(engine))).length, 40);
@@ -291,27 +291,27 @@ test('doctor reports drops and does not read the tables that they hide', async (
   await server.settle(engine.drop(EVERYTHING).durable);
   // The tables have not been deleted yet.
   ok(tables(server).length > 0);
-  const look = async () => {
+  const runDoctor = async () => {
     server.machine.crash();
     const host = server.machine.boot();
     return server.settle(checkDirectory({ disk: host.disk, log: host.log }));
   };
-  const { findings, isSound } = await look();
+  const { findings, isSound } = await runDoctor();
   ok(isSound);
   for (const name of tables(server)) {
     const finding = findings.find(({ file }) => file === name);
     deepEqual([finding?.verdict, finding?.onStart], ['leftover', 'removes it']);
   }
   const again = await server.restart(TINY);
-  await rest(server, again);
+  await waitUntilIdle(server, again);
   deepEqual(tables(server), []);
   await fill(server, again, 40);
   await server.settle(again.drop(slots(100, 100)).durable);
   const { flushes } = again.stats();
   for (let n = 0; n < 6; n++) await server.settle(again.write([put('x', VALUE, 9)]).durable);
   await server.world.runUntil(() => again.stats().flushes > flushes);
-  const manifest = (await look()).findings.find(({ file }) => file === 'manifest');
-  match(manifest?.what ?? '', /without what 1 drops hide/);
+  const manifest = (await runDoctor()).findings.find(({ file }) => file === 'manifest');
+  match(manifest?.what ?? '', /excluding data hidden by 1 drops/);
 });
 
 test('recently flushed keys are served from memory unless they were dropped', async () => {
@@ -319,19 +319,19 @@ test('recently flushed keys are served from memory unless they were dropped', as
   const engine = await server.restart({ ...TINY, sealedMax: 3 });
   await fill(server, engine, 40);
   engine.snapshot().release();
-  await rest(server, engine);
-  equal(engine.stats().memtableEntries, 0, 'all is in tables');
-  const asksTables = async (n: number) => {
+  await waitUntilIdle(server, engine);
+  equal(engine.stats().memtableEntries, 0, 'all entries are in tables');
+  const readsTables = async (n: number) => {
     const before = engine.stats().filterChecks;
     equal(await server.settle(textAt(engine, `k${n}`, 100 * n)), `${n} ${VALUE}`);
     return engine.stats().filterChecks > before;
   };
-  equal(await asksTables(39), false);
-  equal(await asksTables(0), true, 'the memory of the first ones was needed');
+  equal(await readsTables(39), false);
+  equal(await readsTables(0), true, 'the oldest memtables were evicted');
   await server.settle(engine.drop(slots(3_800, 3_800), slots(0, 1_000)).durable);
   await server.world.runFor(5_000);
   equal(await server.settle(textAt(engine, 'k38', 3_800)), undefined);
-  equal(await asksTables(39), false);
+  equal(await readsTables(39), false);
 });
 
 test('replace is atomic: a crash leaves either the old or the new contents', async () => {

@@ -41,7 +41,7 @@ const TINY: EngineOptions = {
  * One write. Most writes put or remove one of a few keys in three slots; a few drop two of the
  * slots.
  */
-type Made = Change | SlotRange;
+type Operation = Change | SlotRange;
 
 /** The writes of one run. */
 interface Script {
@@ -75,7 +75,11 @@ const LARGE_VALUES: Script = {
   },
 };
 
-function madeBy({ keyOf, textOf }: Script, n: number, before: readonly Made[]): Made {
+function operationFor(
+  { keyOf, textOf }: Script,
+  n: number,
+  before: readonly Operation[],
+): Operation {
   if (n % 20 === 17) return { ...EVERYTHING, fromSlot: 1 as Slot };
   const at = keyOf(n);
   const text = textOf(n);
@@ -88,15 +92,15 @@ function madeBy({ keyOf, textOf }: Script, n: number, before: readonly Made[]): 
 /** The expected state of the engine: maps each key to its slot and value. */
 type State = Map<string, { readonly slot: number; readonly value: string }>;
 
-function stateAfter(writes: readonly Made[]): State {
+function stateAfter(writes: readonly Operation[]): State {
   let state: State = new Map();
-  for (const made of writes) {
-    if ('fromSlot' in made) {
-      state = new Map([...state].filter(([, { slot }]) => slot < made.fromSlot));
-    } else if (made.kind === 'removal') {
-      state.delete(String(made.key));
+  for (const operation of writes) {
+    if ('fromSlot' in operation) {
+      state = new Map([...state].filter(([, { slot }]) => slot < operation.fromSlot));
+    } else if (operation.kind === 'removal') {
+      state.delete(String(operation.key));
     } else {
-      state.set(String(made.key), { slot: made.slot, value: String(made.value) });
+      state.set(String(operation.key), { slot: operation.slot, value: String(operation.value) });
     }
   }
   return state;
@@ -107,7 +111,7 @@ function stateAfter(writes: readonly Made[]): State {
  * durable.
  */
 class Trace {
-  readonly taken: Made[] = [];
+  readonly accepted: Operation[] = [];
   confirmed = 0;
   readonly errors = new Set<ErrorCode>();
   readonly #script: Script;
@@ -117,7 +121,7 @@ class Trace {
     this.#script = script;
   }
 
-  async live(host: Host): Promise<void> {
+  async run(host: Host): Promise<void> {
     const { keys, options, writes } = this.#script;
     const engine = await openEngine(host, OWNER, options);
     this.engine = engine;
@@ -135,15 +139,15 @@ class Trace {
   /**
    * Runs the script and records any error, because errors are permitted while faults are injected.
    */
-  async endure(host: Host): Promise<void> {
-    await this.live(host).catch((error) => this.#noteError(error));
+  async runWithFaults(host: Host): Promise<void> {
+    await this.run(host).catch((error) => this.#noteError(error));
   }
 
   async #write(engine: Engine, n: number): Promise<void> {
-    const made = madeBy(this.#script, n, this.taken);
+    const operation = operationFor(this.#script, n, this.accepted);
     try {
-      const written = 'fromSlot' in made ? engine.drop(made) : engine.write([made]);
-      equal(this.taken.push(made), written.sequence);
+      const written = 'fromSlot' in operation ? engine.drop(operation) : engine.write([operation]);
+      equal(this.accepted.push(operation), written.sequence);
       await written.durable;
       this.confirmed = Math.max(this.confirmed, written.sequence);
     } catch (error) {
@@ -155,7 +159,7 @@ class Trace {
   async #read(engine: Engine, n: number): Promise<void> {
     const at = this.#script.keyOf(n);
     try {
-      const expected = stateAfter(this.taken).get(String(at.key))?.value;
+      const expected = stateAfter(this.accepted).get(String(at.key))?.value;
       const found = await engine.get(at);
       equal(found?.value.toString(), expected, String(at.key));
     } catch (error) {
@@ -177,7 +181,7 @@ class Trace {
     const engine = await server.restart(options);
     const durable = engine.durableSequence();
     ok(durable >= this.confirmed, `${durable} of ${this.confirmed} confirmed writes, ${where}`);
-    const expected = stateAfter(this.taken.slice(0, durable));
+    const expected = stateAfter(this.accepted.slice(0, durable));
     const entries = await server.settle(scanAll(engine));
     const found = entries.map(({ key, slot, value }) => [String(key), { slot, value: `${value}` }]);
     deepEqual(found.sort(), [...expected].sort(), where);
@@ -198,7 +202,7 @@ class Trace {
 test('a run without faults flushes and compacts', async () => {
   const server = new Server();
   const trace = new Trace(SMALL_VALUES);
-  await server.settle(trace.live(server.machine.boot()));
+  await server.settle(trace.run(server.machine.boot()));
   const { flushes, compactions } = (trace.engine as Engine).stats();
   ok(flushes >= 6 && compactions >= 1, `${flushes} flushes, ${compactions} compactions`);
   await trace.checkAfter(server, 'after a clean close');
@@ -207,7 +211,7 @@ test('a run without faults flushes and compacts', async () => {
 test('a run with large values relocates them', async () => {
   const server = new Server();
   const trace = new Trace(LARGE_VALUES);
-  await server.settle(trace.live(server.machine.boot()));
+  await server.settle(trace.run(server.machine.boot()));
   ok((trace.engine as Engine).stats().valueBytesMoved > 0);
   await trace.checkAfter(server, 'after a clean close');
 });
@@ -226,11 +230,11 @@ for (const [values, script, seed, step] of [
     for (let events = 1, isDone = false; !isDone; events += step) {
       const server = new Server(seed);
       const trace = new Trace(script);
-      const living = trace.live(server.machine.boot()).then(() => {
+      const running = trace.run(server.machine.boot()).then(() => {
         isDone = true;
       });
       await server.world.runUntil(() => isDone || server.world.eventCount() >= events);
-      if (isDone) await living;
+      if (isDone) await running;
       await trace.checkAfter(server, `cut after event ${events}`);
       cuts += 1;
     }
@@ -254,7 +258,7 @@ for (const { values, script, code, errno } of FAULTS) {
       const faulty = new FaultyDisk(host.disk, server.machine.directory, k, errno);
       const jobs = new SimJobs(faulty, host.clock, { flush, scrub, compaction });
       const trace = new Trace(script);
-      await server.settle(trace.endure({ ...host, disk: faulty, jobs }));
+      await server.settle(trace.runWithFaults({ ...host, disk: faulty, jobs }));
       for (const each of trace.errors) errors.add(each);
       isPast = faulty.operations < k;
       operations = faulty.operations;
@@ -324,7 +328,7 @@ class FaultyDisk implements Disk {
       name: file.name,
       size: () => file.size(),
       append: async (bytes) => {
-        if (!this.#strikes()) return file.append(bytes);
+        if (!this.#shouldFail()) return file.append(bytes);
         // After a short write, some of the bytes may be in the file even though the write failed.
         await file.append(bytes.subarray(0, bytes.length >> 1));
         throw this.#fault(file.name);
@@ -338,11 +342,11 @@ class FaultyDisk implements Disk {
         return file.readNow(into, offset);
       },
       sync: async () => {
-        if (this.#strikes()) this.#directory.failNextSync(file.name);
+        if (this.#shouldFail()) this.#directory.failNextSync(file.name);
         return file.sync();
       },
       writeThrough: async (bytes, offset) => {
-        if (!this.#strikes()) return file.writeThrough(bytes, offset);
+        if (!this.#shouldFail()) return file.writeThrough(bytes, offset);
         await file.writeThrough(bytes.subarray(0, bytes.length >> 1), offset);
         throw this.#fault(file.name);
       },
@@ -355,10 +359,10 @@ class FaultyDisk implements Disk {
   }
 
   #count(name: string): void {
-    if (this.#strikes()) throw this.#fault(name);
+    if (this.#shouldFail()) throw this.#fault(name);
   }
 
-  #strikes(): boolean {
+  #shouldFail(): boolean {
     this.operations += 1;
     return this.operations === this.#failing;
   }

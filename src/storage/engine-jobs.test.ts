@@ -20,7 +20,7 @@ const TINY: EngineOptions = {
  * Wraps `jobs` so that the first two jobs of each kind write their files and then fail as if their
  * thread had died.
  */
-function dying(jobs: Jobs): Jobs & { readonly deaths: Map<string, number> } {
+function withDyingThread(jobs: Jobs): Jobs & { readonly deaths: Map<string, number> } {
   const deaths = new Map<string, number>();
   return {
     deaths,
@@ -41,7 +41,7 @@ function dying(jobs: Jobs): Jobs & { readonly deaths: Map<string, number> } {
 test('a thread that dies leaves no files behind', async () => {
   const server = new TestServer();
   const host = server.machine.boot();
-  const jobs = dying(host.jobs);
+  const jobs = withDyingThread(host.jobs);
   const options = { ...TINY, scrubPeriodMs: Number.POSITIVE_INFINITY };
   const engine = await server.settle(openEngine({ ...host, jobs }, OWNER, options));
   for (let n = 0; n < 40; n++) {

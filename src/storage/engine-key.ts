@@ -1,4 +1,4 @@
-// The keys, changes and stored values that the engine and its parts exchange.
+// The key, change and stored-value types that the storage engine and its components exchange.
 
 import { ByteSpan } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
@@ -47,7 +47,7 @@ export interface Digest {
 export interface Stored {
   /** The stored bytes. The engine owns this buffer, so callers must not modify it. */
   readonly value: Buffer;
-  /** Sequence of the write that stored the value. */
+  /** Sequence number of the write that stored the value. */
   readonly sequence: number;
 }
 

@@ -33,20 +33,22 @@ test('a full disk rejects writes, still serves reads and recovers automatically'
   await server.world.runFor(5_000);
   const free = directory.usedBytes() + 450;
   directory.setCapacity(free);
-  let taken = 20;
-  let refusal: unknown;
-  while (refusal === undefined) {
+  let accepted = 20;
+  let rejection: unknown;
+  while (rejection === undefined) {
     try {
-      await server.settle(engine.write([put(`k${taken + 1}`, `${taken + 1} ${VALUE}`)]).durable);
-      taken += 1;
+      await server.settle(
+        engine.write([put(`k${accepted + 1}`, `${accepted + 1} ${VALUE}`)]).durable,
+      );
+      accepted += 1;
       await server.world.runFor(50);
     } catch (error) {
-      refusal = error;
+      rejection = error;
     }
   }
-  ok(hasCode(refusal, 'DISK_FULL'), String(refusal));
+  ok(hasCode(rejection, 'DISK_FULL'), String(rejection));
   equal(engine.stats().state, 'disk-full');
-  await checkAll(server, engine, taken);
+  await checkAll(server, engine, accepted);
   await server.world.runFor(10_000);
   equal(engine.stats().state, 'disk-full');
   throws(
@@ -55,20 +57,20 @@ test('a full disk rejects writes, still serves reads and recovers automatically'
   );
   directory.setCapacity(undefined);
   await server.world.runUntil(() => engine.stats().state === 'open', 5_000);
-  await write(server, engine, taken + 1, taken + 30);
-  await checkAll(server, engine, taken + 30);
-  await checkAll(server, await server.restart(TINY), taken + 30);
+  await write(server, engine, accepted + 1, accepted + 30);
+  await checkAll(server, engine, accepted + 30);
+  await checkAll(server, await server.restart(TINY), accepted + 30);
 });
 
 test('writes that outpace flushing are delayed, then rejected', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...TINY, sealedMax: 2 });
   server.machine.directory.setPace({ syncMs: 100 });
-  let taken = 0;
+  let accepted = 0;
   for (;;) {
     try {
-      engine.write([put(`k${taken + 1}`, `${taken + 1} ${VALUE}`)]);
-      taken += 1;
+      engine.write([put(`k${accepted + 1}`, `${accepted + 1} ${VALUE}`)]);
+      accepted += 1;
     } catch (error) {
       ok(hasCode(error, 'OVERLOADED'), String(error));
       // All rejected writes share one error object, so that a rejection costs less than a write.
@@ -81,10 +83,13 @@ test('writes that outpace flushing are delayed, then rejected', async () => {
   }
   const { writesDelayed, writesRefused } = engine.stats();
   ok(writesDelayed > 3 && writesRefused === 2, `${writesDelayed} delayed`);
-  ok(taken >= 15 && taken <= 20, `${taken} taken: three memtables`);
+  ok(
+    accepted >= 15 && accepted <= 20,
+    `${accepted} writes accepted; expected three memtables' worth`,
+  );
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
-  await write(server, engine, taken + 1, taken + 3);
-  await checkAll(server, engine, taken + 3);
+  await write(server, engine, accepted + 1, accepted + 3);
+  await checkAll(server, engine, accepted + 3);
 });
 
 test('backpressure grows from no delay to the maximum delay, then rejects writes', () => {
@@ -114,7 +119,7 @@ test('a snapshot pins its tables across compactions until it is released', async
   ok(entries.every(({ sequence }) => sequence <= 30));
   const tableFiles = () => server.machine.directory.names().filter((n) => n.startsWith('table-'));
   const live = () => engine.stats().tablesPerLevel.reduce((sum, count) => sum + count, 0);
-  ok(tableFiles().length > live(), 'what it pins stays');
+  ok(tableFiles().length > live(), 'pinned tables stay on disk');
   snapshot.release();
   await server.world.runFor(100);
   equal(tableFiles().length, live());
@@ -135,7 +140,7 @@ test('memtables and the block cache stay within their shares of one memory budge
   const stats = engine.stats();
   ok(stats.flushes >= 300 / 12, `${stats.flushes} flushes of memtables of a sixth of the budget`);
   ok(stats.blockCacheMisses > 0 && stats.blockCacheBytes <= memoryBytes / 3 + 1);
-  ok(stats.tableMemoryBytes > 300, 'a filter takes more than a byte a key');
+  ok(stats.tableMemoryBytes > 300, 'a filter takes more than one byte per key');
   equal(stats.compactionsRunning, 0);
 });
 
@@ -171,17 +176,17 @@ test('the memory for a write larger than a memtable is freed by its flush', asyn
     engine.snapshot().release();
     await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
   };
-  const asksTables = async (key: string, text: string) => {
+  const readsTables = async (key: string, text: string) => {
     const before = engine.stats().filterChecks;
     equal(await server.settle(textAt(engine, key)), text);
     return engine.stats().filterChecks > before;
   };
   engine.write([put('a', 'first')]);
   await flush();
-  equal(await asksTables('a', 'first'), false);
+  equal(await readsTables('a', 'first'), false);
   engine.write([put('a', 'second'), put('b', VALUE.repeat(20))]);
   await flush();
-  equal(await asksTables('a', 'second'), true);
+  equal(await readsTables('a', 'second'), true);
 });
 
 test('put declines whatever write would reject', async () => {

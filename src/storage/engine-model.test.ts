@@ -36,34 +36,34 @@ const KEYSPACES = [0 as KeyspaceNumber, 3 as KeyspaceNumber];
 const SLOTS = [0, 7, 500, 16_383];
 
 /** The changes of one write, or a drop. */
-type Made = readonly Change[] | SlotRange;
+type Operation = readonly Change[] | SlotRange;
 
-interface Held {
+interface ModelEntry {
   readonly value: string;
   readonly sequence: number;
 }
 
 interface Write {
   readonly sequence: number;
-  readonly made: Made;
+  readonly operation: Operation;
   readonly time: number;
 }
 
 /** All writes in order, from which the state at any sequence can be computed. */
 class Model {
   readonly #writes: Write[] = [];
-  readonly #now = new Map<string, Held>();
+  readonly #now = new Map<string, ModelEntry>();
 
   write(write: Write): void {
     this.#writes.push(write);
-    apply(this.#now, write.sequence, write.made);
+    apply(this.#now, write.sequence, write.operation);
   }
 
   /** Forgets the writes after `sequence`, which a power cut has lost. */
   cutAfter(sequence: number): void {
     while ((this.#writes.at(-1)?.sequence ?? 0) > sequence) this.#writes.pop();
     this.#now.clear();
-    for (const { sequence, made } of this.#writes) apply(this.#now, sequence, made);
+    for (const { sequence, operation } of this.#writes) apply(this.#now, sequence, operation);
   }
 
   newestTime(): number {
@@ -78,7 +78,7 @@ class Model {
   }
 
   /** Sets the `growth` that each change would have if it were written next. */
-  grown(changes: readonly Change[]): Change[] {
+  withGrowth(changes: readonly Change[]): Change[] {
     const state = this.state();
     const isThere = (change: Change) => isLive(state.get(nameOf(change))?.value);
     return changes.map((change) => {
@@ -88,18 +88,18 @@ class Model {
     });
   }
 
-  state(): Map<string, Held> {
+  state(): Map<string, ModelEntry> {
     return new Map(this.#now);
   }
 }
 
-function apply(state: Map<string, Held>, sequence: number, made: Made): void {
-  if ('fromSlot' in made) {
-    const dropped = [...state.keys()].filter((name) => isIn(made, name));
+function apply(state: Map<string, ModelEntry>, sequence: number, operation: Operation): void {
+  if ('fromSlot' in operation) {
+    const dropped = [...state.keys()].filter((name) => isIn(operation, name));
     for (const name of dropped) state.delete(name);
     return;
   }
-  for (const change of made) {
+  for (const change of operation) {
     const name = nameOf(change);
     if (change.kind === 'removal') state.delete(name);
     else state.set(name, { value: change.value.toString('latin1'), sequence });
@@ -121,7 +121,7 @@ function isIn({ keyspace, fromSlot, toSlot }: SlotRange, name: string): boolean 
 }
 
 /** Moves the key and value into one larger buffer, as they would be in a client request. */
-function within(change: ChangeView): ChangeView {
+function embedInRequest(change: ChangeView): ChangeView {
   const { key, value } = change;
   const bytes = Buffer.concat([Buffer.from('SET '), key.view(), Buffer.from(' '), value.view()]);
   key.pointAt(bytes, 4, key.length);
@@ -130,7 +130,7 @@ function within(change: ChangeView): ChangeView {
 }
 
 /** Returns the expected result of a scan of `range`, as text. */
-function expected(state: ReadonlyMap<string, Held>, range: ScanRange): string[] {
+function expected(state: ReadonlyMap<string, ModelEntry>, range: ScanRange): string[] {
   const { after: key, fromSlot: slot } = range;
   const from = key === undefined ? '' : nameOf({ ...range, slot, key });
   return [...state]
@@ -143,7 +143,7 @@ class Run {
   readonly #server: TestServer;
   readonly #random: SimRandom;
   readonly #model = new Model();
-  readonly #snapshots: { snapshot: Snapshot; state: ReadonlyMap<string, Held> }[] = [];
+  readonly #snapshots: { snapshot: Snapshot; state: ReadonlyMap<string, ModelEntry> }[] = [];
   #engine: Engine | undefined;
   #acknowledged = 0;
   readonly seen = {
@@ -174,25 +174,25 @@ class Run {
   }
 
   async #step(): Promise<void> {
-    const dice = this.#random.between(0, 999);
-    if (dice < 590) return this.#write();
-    if (dice < 600) return this.#drop();
-    if (dice < 725) return this.#peek();
-    if (dice < 850) return this.#get(this.#open, this.#model.state());
-    if (dice < 860) return this.#checkSummary();
-    if (dice < 890) return this.#scan(this.#open, this.#model.state(), this.#range());
-    if (dice < 900) return this.#takeSnapshot();
-    if (dice < 940) return this.#readSnapshot();
-    if (dice < 995) return this.#server.world.runFor(this.#random.between(0, 5));
-    if (dice < 998) return this.#crash();
+    const roll = this.#random.between(0, 999);
+    if (roll < 590) return this.#write();
+    if (roll < 600) return this.#drop();
+    if (roll < 725) return this.#peek();
+    if (roll < 850) return this.#get(this.#open, this.#model.state());
+    if (roll < 860) return this.#checkSummary();
+    if (roll < 890) return this.#scan(this.#open, this.#model.state(), this.#range());
+    if (roll < 900) return this.#takeSnapshot();
+    if (roll < 940) return this.#readSnapshot();
+    if (roll < 995) return this.#server.world.runFor(this.#random.between(0, 5));
+    if (roll < 998) return this.#crash();
     return this.#reopen();
   }
 
   async #write(): Promise<void> {
     const length = this.#random.pick([1, 1, 1, 2, 5]);
-    const changes = this.#model.grown(Array.from({ length }, () => this.#change()));
+    const changes = this.#model.withGrowth(Array.from({ length }, () => this.#change()));
     const time = this.#random.between(0, 2 ** 50);
-    await this.#make(
+    await this.#submit(
       changes,
       time,
       () => this.#put(changes, time) ?? this.#open.write(changes, time),
@@ -206,21 +206,21 @@ class Run {
   #put([change, ...others]: readonly Change[], time: number): Written | undefined {
     if (change === undefined || others.length > 0 || this.#random.chance(0.5)) return undefined;
     const engine = this.#open;
-    const sequence = engine.put(within(this.#view.of(change)), time);
+    const sequence = engine.put(embedInRequest(this.#view.of(change)), time);
     this.seen[sequence === 0 ? 'putsRefused' : 'puts'] += 1;
     return sequence === 0 ? undefined : { sequence, durable: engine.whenDurable(sequence) };
   }
 
   async #drop(): Promise<void> {
     const { after: _, ...range } = this.#range();
-    await this.#make(range, 0, () => this.#open.drop(range));
+    await this.#submit(range, 0, () => this.#open.drop(range));
     this.seen.drops += 1;
   }
 
-  async #make(made: Made, time: number, make: () => Written): Promise<void> {
+  async #submit(operation: Operation, time: number, make: () => Written): Promise<void> {
     try {
       const { sequence, durable } = make();
-      this.#model.write({ sequence, made, time });
+      this.#model.write({ sequence, operation, time });
       const noted = durable.then(() => {
         this.#acknowledged = Math.max(this.#acknowledged, sequence);
       });
@@ -252,7 +252,11 @@ class Run {
     return this.#random.pick(SLOTS);
   }
 
-  async #get(reader: Reader, state: ReadonlyMap<string, Held>, at = this.#at()): Promise<void> {
+  async #get(
+    reader: Reader,
+    state: ReadonlyMap<string, ModelEntry>,
+    at = this.#at(),
+  ): Promise<void> {
     const found = await this.#settled(reader.get(at));
     const shown = found && { value: found.value.toString('latin1'), sequence: found.sequence };
     deepEqual(shown, state.get(nameOf(at)), nameOf(at));
@@ -280,7 +284,11 @@ class Run {
     };
   }
 
-  async #scan(reader: Reader, state: ReadonlyMap<string, Held>, whole: ScanRange): Promise<void> {
+  async #scan(
+    reader: Reader,
+    state: ReadonlyMap<string, ModelEntry>,
+    whole: ScanRange,
+  ): Promise<void> {
     const limits = { entriesMax: this.#random.between(1, 300), bytesMax: 20_000 };
     const entries: Entry[] = [];
     for (let range: ScanRange | undefined = whole; range !== undefined; ) {
@@ -309,14 +317,14 @@ class Run {
   }
 
   async #reopen(): Promise<void> {
-    this.#note();
+    this.#collectStats();
     for (const { snapshot } of this.#snapshots.splice(0)) snapshot.release();
     await this.#server.settle(this.#open.close());
     await this.#openAgain();
   }
 
   async #crash(): Promise<void> {
-    this.#note();
+    this.#collectStats();
     this.seen.crashes += 1;
     this.#snapshots.splice(0);
     await this.#openAgain();
@@ -340,7 +348,7 @@ class Run {
     equal(this.#open.newestTime(), this.#model.newestTime());
   }
 
-  #note(): void {
+  #collectStats(): void {
     const stats = this.#open.stats();
     const { flushes, compactions, tablesPerLevel, backgroundFailures } = stats;
     this.seen.bytesMoved += stats.valueBytesMoved;

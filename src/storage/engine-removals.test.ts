@@ -10,7 +10,7 @@ const TINY: EngineOptions = { memtableBytesMax: 600, tableBytesTarget: 2_000, ve
 const VALUE = 'v'.repeat(80);
 
 /** Writes other keys until all earlier writes are flushed and compacted. */
-async function settleDown(server: TestServer, engine: Engine, name: string): Promise<void> {
+async function flushAndCompact(server: TestServer, engine: Engine, name: string): Promise<void> {
   for (let n = 0; n < 12; n++) await server.settle(engine.write([put(name + n, VALUE)]).durable);
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
   await server.world.runFor(1_000);
@@ -25,16 +25,20 @@ test('a removal hides a value in a memtable or table, and the key can be rewritt
     const server = new TestServer();
     const engine = await server.restart(TINY);
     await server.fill(engine, ['a', 'b']);
-    if (depth === 'tables') await settleDown(server, engine, 'x');
+    if (depth === 'tables') await flushAndCompact(server, engine, 'x');
     const snapshot = engine.snapshot();
     engine.write([removal('a'), removal('never there')]);
     equal(await server.settle(textAt(engine, 'a')), undefined);
     equal(await server.settle(textAt(engine, 'never there')), undefined);
     ok(!(await keysOf(server, engine)).startsWith('a'));
-    equal(await server.settle(textAt(snapshot, 'a')), 'value of a', 'a snapshot stays as it was');
+    equal(
+      await server.settle(textAt(snapshot, 'a')),
+      'value of a',
+      'a snapshot is unaffected by the removal',
+    );
     ok((await server.settle(scanAll(snapshot))).some(({ key }) => String(key) === 'a'));
     snapshot.release();
-    await settleDown(server, engine, 'y');
+    await flushAndCompact(server, engine, 'y');
     equal(await server.settle(textAt(engine, 'a')), undefined);
     equal(await server.settle(textAt(engine, 'b')), 'value of b');
     await server.fill(engine, ['a']);
@@ -60,7 +64,7 @@ test('a restart at any moment never resurrects a durably removed key', async () 
     const server = new TestServer();
     const engine = await server.restart(TINY);
     await server.fill(engine, ['a']);
-    await settleDown(server, engine, 'x');
+    await flushAndCompact(server, engine, 'x');
     await server.settle(engine.write([removal('a')]).durable);
     const before = server.world.eventCount();
     for (let n = 0; n < 12; n++) engine.write([put(`y${n}`, VALUE)]);
@@ -91,23 +95,23 @@ test('a removal is kept while a corrupt table may contain its key', async () => 
   const engine = await server.restart({ ...TINY, memtableBytesMax: 9_000 });
   // The table has two blocks. The second block gets corrupted, and the first stays readable.
   await server.settle(engine.write([put('a', VALUE, 7), put('b', 'b'.repeat(8_500), 9)]).durable);
-  await settleDown(server, engine, 'x');
+  await flushAndCompact(server, engine, 'x');
   await server.settle(engine.close());
   const file = server.machine.directory.names().find((name) => name.endsWith('.kvtable'));
-  server.machine.directory.rot(file as string, 4_000);
-  const spoiled = await server.restart(TINY);
-  await server.settle(spoiled.write([removal('a', 7)]).durable);
-  for (const name of ['y', 'z', 'w']) await settleDown(server, spoiled, name);
-  ok(spoiled.stats().compactions > 0);
-  for (const open of [async () => spoiled, () => server.restart(TINY)]) {
+  server.machine.directory.flipBit(file as string, 4_000);
+  const corrupted = await server.restart(TINY);
+  await server.settle(corrupted.write([removal('a', 7)]).durable);
+  for (const name of ['y', 'z', 'w']) await flushAndCompact(server, corrupted, name);
+  ok(corrupted.stats().compactions > 0);
+  for (const open of [async () => corrupted, () => server.restart(TINY)]) {
     const engine = await open();
     equal(await server.settle(textAt(engine, 'a', 7)), undefined);
     const error = await server.settle(textAt(engine, 'b', 9)).catch((error) => error);
     ok(hasCode(error, 'CORRUPTION'), String(error));
-    const limits = { entriesMax: 100, bytesMax: 1e9, isSoundOnly: true };
+    const limits = { entriesMax: 100, bytesMax: 1e9, skipsCorrupt: true };
     const { entries } = await server.settle(Promise.resolve(engine.scan(EVERYTHING, limits)));
     const names = entries.map(({ key }) => key.toString());
-    ok(names.includes('w0') && !names.includes('b'), 'what is sound shows, and nothing else');
+    ok(names.includes('w0') && !names.includes('b'), 'the scan returns intact entries only');
   }
 });
 

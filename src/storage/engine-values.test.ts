@@ -46,7 +46,7 @@ class Values extends TestServer {
   }
 
   /** Waits until all data is in tables and no background work is left. */
-  async rest(): Promise<void> {
+  async waitUntilIdle(): Promise<void> {
     this.engine.snapshot().release();
     await this.world.runUntil(() => this.engine.stats().sealedMemtables === 0);
     await this.world.runFor(3_000);
@@ -72,14 +72,14 @@ async function filled(): Promise<Values> {
   const values = new Values();
   await values.open();
   await values.write(KEYS);
-  await values.rest();
+  await values.waitUntilIdle();
   return values;
 }
 
 test('large values are flushed once to a value file, and readable by get and scan', async () => {
   const values = await filled();
   await values.settle(values.engine.write([put('small', 'x')]).durable);
-  await values.rest();
+  await values.waitUntilIdle();
   const { flushBytesWritten, tableBytes, valueFiles, valueFileBytes, valueLiveBytes } =
     values.engine.stats();
   equal(valueFiles, 1);
@@ -99,7 +99,7 @@ test('a value at the threshold is large, and a value one byte shorter is not', a
     const values = new Values();
     await values.open();
     await values.settle(values.engine.write([put('key', 'v'.repeat(length))]).durable);
-    await values.rest();
+    await values.waitUntilIdle();
     equal(values.engine.stats().valueFiles, files);
     equal(await values.text('key'), 'v'.repeat(length));
   }
@@ -120,7 +120,7 @@ test('overwriting or removing all values in a file deletes the file', async () =
   const values = await filled();
   const before = values.valueFiles;
   await values.write(KEYS, 1);
-  await values.rest();
+  await values.waitUntilIdle();
   ok(
     before.every((name) => !values.valueFiles.includes(name)),
     values.valueFiles.join(' '),
@@ -128,7 +128,7 @@ test('overwriting or removing all values in a file deletes the file', async () =
   await values.expect(1);
   const removals = KEYS.map((key) => removal(key));
   await values.settle(values.engine.write(removals).durable);
-  await values.rest();
+  await values.waitUntilIdle();
   deepEqual(values.valueFiles, []);
   equal(values.engine.stats().valueFileBytes, 0);
 });
@@ -138,19 +138,22 @@ test('live values leave mostly-garbage files, and a snapshot still reads old val
   const snapshot = values.engine.snapshot();
   const before = values.valueFiles;
   await values.write(KEYS.slice(0, 9), 1);
-  await values.rest();
+  await values.waitUntilIdle();
   ok(values.engine.stats().valueBytesMoved >= LARGE, 'the tenth value moved');
   await values.expect(1, KEYS.slice(0, 9));
   await values.expect(0, KEYS.slice(9));
   ok(
     before.every((name) => values.valueFiles.includes(name)),
-    'files that it needs stay',
+    'files that the snapshot needs are kept',
   );
   for (const key of KEYS) equal(await values.settle(textAt(snapshot, key)), textOf(key));
   equal((await values.settle(scanAll(snapshot))).length, 10);
   snapshot.release();
   await values.world.runFor(1_000);
-  ok(!before.some((name) => values.valueFiles.includes(name)), 'then they go');
+  ok(
+    !before.some((name) => values.valueFiles.includes(name)),
+    'the files are deleted after the release',
+  );
   const { valueFiles, valueFileBytes, valueLiveBytes } = values.engine.stats();
   equal(values.valueFiles.length, valueFiles);
   ok(valueFileBytes < 1.1 * valueLiveBytes, `${valueFileBytes} bytes for ${valueLiveBytes}`);
@@ -164,7 +167,7 @@ test('space amplification and write amplification stay bounded', async () => {
   const keys = Array.from({ length: 100 }, (_, n) => `key ${n}`);
   await values.write(keys);
   for (let n = 1; n <= 1_000; n++) await values.write([`key ${(n * 37) % 100}`], n);
-  await values.rest();
+  await values.waitUntilIdle();
   const { valueBytesMoved, valueFileBytes, valueLiveBytes } = values.engine.stats();
   ok(valueLiveBytes < 1.4 * 100 * LARGE && valueFileBytes < 1.7 * valueLiveBytes);
   ok(valueBytesMoved < 0.7 * 1_000 * LARGE, `${valueBytesMoved} bytes moved`);
@@ -177,16 +180,16 @@ test('any flipped bit in a value file yields the right value or CORRUPTION', asy
   for (const [key, text] of Object.entries(texts)) {
     await values.settle(values.engine.write([put(key, text)]).durable);
   }
-  await values.rest();
+  await values.waitUntilIdle();
   await values.settle(values.engine.close());
   const [file = ''] = values.valueFiles;
   const bytes = values.bytesOf(file).length;
   ok(bytes > 0 && bytes < 100, `${bytes} bytes`);
   for (let bit = 0; bit < 8 * bytes; bit++) {
-    values.machine.directory.rot(file, bit >> 3, bit & 7);
+    values.machine.directory.flipBit(file, bit >> 3, bit & 7);
     const outcome = await values.open().catch((error) => error);
     if (hasCode(outcome, 'NEWER_FORMAT') || hasCode(outcome, 'OLDER_FORMAT')) {
-      ok(false, 'rot in the format number is not mistaken for news');
+      ok(false, 'a corrupt format number must not be mistaken for another format version');
     }
     for (const [key, text] of Object.entries(texts)) {
       const found = await values.text(key).catch((error) => error);
@@ -194,7 +197,7 @@ test('any flipped bit in a value file yields the right value or CORRUPTION', asy
       if (key === 'c') equal(found, text);
     }
     values.machine.crash();
-    values.machine.directory.rot(file, bit >> 3, bit & 7);
+    values.machine.directory.flipBit(file, bit >> 3, bit & 7);
   }
 });
 
@@ -202,9 +205,9 @@ test('a corrupt value does not block relocation of the other values in its file'
   const values = await filled();
   const [file = ''] = values.valueFiles;
   // This offset is in the middle of the last value, that of key 9.
-  values.machine.directory.rot(file, Math.round(9.5 * LARGE));
+  values.machine.directory.flipBit(file, Math.round(9.5 * LARGE));
   await values.write(KEYS.slice(0, 8), 1);
-  await values.rest();
+  await values.waitUntilIdle();
   const { valueBytesMoved, backgroundFailures } = values.engine.stats();
   ok(valueBytesMoved > LARGE && valueBytesMoved < 1.1 * LARGE, 'key 8');
   equal(backgroundFailures, 0);
@@ -212,15 +215,15 @@ test('a corrupt value does not block relocation of the other values in its file'
   for (const key of KEYS.slice(0, 8)) equal(await values.text(key), textOf(key, 1));
   equal(await values.text('key 8'), textOf('key 8'));
   await rejects(values.text('key 9'), damaged);
-  ok(values.valueFiles.includes(file), 'it stays for whoever can still read it');
+  ok(values.valueFiles.includes(file), 'the file is kept for possible recovery');
   await values.world.runFor(10_000);
-  ok(values.engine.stats().compactions <= 1, 'it is not tried again and again');
+  ok(values.engine.stats().compactions <= 1, 'the compaction is not retried endlessly');
 });
 
 test('a scan page ends before a corrupt value, and the next page reports it', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
-  values.machine.directory.rot(file, Math.round(4.5 * LARGE));
+  values.machine.directory.flipBit(file, Math.round(4.5 * LARGE));
   const limits = { entriesMax: 100, bytesMax: 1e9 };
   const page = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
   equal(page.entries.at(-1)?.key.toString(), 'key 3');
@@ -233,8 +236,8 @@ test('a scan page ends before a corrupt value, and the next page reports it', as
 test('a scan with isSoundOnly skips a corrupt value', async () => {
   const values = await filled();
   const [file = ''] = values.valueFiles;
-  values.machine.directory.rot(file, Math.round(4.5 * LARGE));
-  const limits = { entriesMax: 100, bytesMax: 1e9, isSoundOnly: true };
+  values.machine.directory.flipBit(file, Math.round(4.5 * LARGE));
+  const limits = { entriesMax: 100, bytesMax: 1e9, skipsCorrupt: true };
   const page = await values.settle(Promise.resolve(values.engine.scan(EVERYTHING, limits)));
   const others = KEYS.filter((key) => key !== 'key 4');
   deepEqual(
@@ -254,7 +257,7 @@ test('a lost value file is reported, and new writes replace its lost values', as
   await rejects(values.text('key 0'), damaged);
   ok(values.engine.stats().corruptReads > 0);
   await values.write(KEYS, 1);
-  await values.rest();
+  await values.waitUntilIdle();
   await values.expect(1);
   equal(values.engine.stats().damaged.length, 0);
 });
@@ -270,9 +273,9 @@ test('doctor verifies every large value', async () => {
   };
   deepEqual(await findings(), [
     true,
-    `${file} sound: 10090 bytes of large values, 10090 of them live, every one read`,
+    `${file} sound: 10090 bytes of large values (10090 live), all verified`,
   ]);
-  values.machine.directory.rot(file, 5 * LARGE);
+  values.machine.directory.flipBit(file, 5 * LARGE);
   const [isSound, finding] = await findings();
   equal(isSound, false);
   ok(String(finding).startsWith(`${file} damaged: CORRUPTION`), String(finding));

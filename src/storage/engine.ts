@@ -15,7 +15,7 @@ import type { StoredSpan } from './table-entry.ts';
 export { KeySpan } from './engine-key.ts';
 export type { MemoryBudget } from './memory-budget.ts';
 export { ChangeView } from './memtable/change-view.ts';
-export { isDamage } from './storage-errors.ts';
+export { isCorruption } from './storage-errors.ts';
 export { REMOVAL, StoredSpan, VALUE } from './table-entry.ts';
 
 /**
@@ -39,7 +39,7 @@ export const CHANGES_SLOTS = 64;
  * The result of peek(). `absent`: the key was removed, dropped or never written. `on-disk`: the
  * caller must use get(), which may have to wait for the disk.
  */
-export type Peeked = 'found' | 'absent' | 'on-disk';
+export type PeekResult = 'found' | 'absent' | 'on-disk';
 
 export interface Written {
   /** Sequence of the write. All of its changes become durable together. */
@@ -70,7 +70,7 @@ export interface ScanLimits {
    * Whether to skip files that are known to be corrupt instead of rejecting with CORRUPTION. Older
    * entries that such a file had replaced or removed become visible again.
    */
-  readonly isSoundOnly?: boolean;
+  readonly skipsCorrupt?: boolean;
 }
 
 export interface Entry extends EngineKey, Stored {}
@@ -107,7 +107,7 @@ export interface Engine extends Reader {
    * until the next call to the engine. The engine owns those bytes, so callers must not modify
    * them.
    */
-  peek(key: KeySpan, found: StoredSpan): Peeked;
+  peek(key: KeySpan, found: StoredSpan): PeekResult;
   /**
    * Loads the table blocks that peek() needs for the key into the cache, but not a large value.
    * Returns undefined if there is nothing to wait for. Never rejects.
@@ -295,7 +295,7 @@ export interface EngineStats {
   /** Number of reads that failed with CORRUPTION or because the disk could not read a sector. */
   readonly corruptReads: number;
   readonly scrub: ScrubStats;
-  readonly damaged: readonly DamagedRange[];
+  readonly damaged: readonly CorruptRange[];
   /** Number of dropped slot ranges whose old entries have not all been compacted away. */
   readonly liveDrops: number;
   /**
@@ -327,7 +327,7 @@ export interface ScrubStats {
 }
 
 /** A range of slots that may have lost keys to a corrupt file. Both ends are inclusive. */
-export interface DamagedRange {
+export interface CorruptRange {
   /** `whole`: the file cannot be opened. `part`: its readable blocks are still served. */
   readonly extent: 'whole' | 'part';
   readonly file: string;

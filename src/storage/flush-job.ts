@@ -18,7 +18,7 @@ import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
 import { sortKeys } from './memtable/slot-orders.ts';
 import { TableWriter } from './sstable/table-writer.ts';
 import { type TableInfo, tableName, VALUE } from './table-entry.ts';
-import { pointing } from './values/value-pointer.ts';
+import { toPointerEntry } from './values/value-pointer.ts';
 import { ValueFileWriter } from './values/value-writer.ts';
 
 export interface FlushJob {
@@ -73,9 +73,9 @@ export async function runFlush(
       ? { kind: 'cancelled' }
       : { kind: 'done', tables: [], bytesStripped: 0 };
   } catch (error) {
-    const unremoved = (): undefined => undefined;
-    await file.close().catch(unremoved);
-    await disk.remove(name).catch(unremoved);
+    const ignoreError = (): undefined => undefined;
+    await file.close().catch(ignoreError);
+    await disk.remove(name).catch(ignoreError);
     await large.remove();
     throw error;
   }
@@ -109,7 +109,7 @@ async function writeTable(
       entries += 1;
       const isLarge = entry.kind === VALUE && entry.value.length >= largeValueBytes;
       const kept = isLarge
-        ? pointing(entry, await large.put(entry.value), stripper.expiryOf(entry))
+        ? toPointerEntry(entry, await large.put(entry.value), stripper.expiryOf(entry))
         : entry;
       const writing = writer.add(kept);
       if (writing !== undefined) await writing;
@@ -128,11 +128,11 @@ async function writeTable(
 /** Entry point of the background job. */
 export function runJob(
   disk: Disk,
-  order: unknown,
+  request: unknown,
   pace: JobPace,
   filter?: ExpiryFilter,
 ): Promise<FlushResult> {
-  return runFlush(disk, order as FlushJob, pace, filter);
+  return runFlush(disk, request as FlushJob, pace, filter);
 }
 
 const KEYSPACES = 256;
@@ -152,7 +152,7 @@ export class SortedKeys {
 
   constructor(arena: RecordArena) {
     this.#arena = arena;
-    const { buckets, places } = countedKeys(arena);
+    const { buckets, places } = countKeys(arena);
     let start = 0;
     // Replace each slot's key count with its start index (prefix sum).
     this.#ends = places.map((place) => {
@@ -181,7 +181,7 @@ export class SortedKeys {
     let from = 0;
     for (const end of this.#ends) {
       const keys = this.#keys.subarray(from, end);
-      this.#arena.touch(keys);
+      this.#arena.prefetch(keys);
       sortKeys(this.#arena, keys);
       from = end;
       yield keys;
@@ -193,7 +193,7 @@ export class SortedKeys {
  * Counts the keys by keyspace and slot. `places` lists keyspace × SLOT_COUNT + slot for each
  * non-empty slot, in ascending order.
  */
-function countedKeys(arena: RecordArena) {
+function countKeys(arena: RecordArena) {
   const none = new Int32Array(0);
   const buckets = new Array<Int32Array>(KEYSPACES).fill(none);
   const places: number[] = [];

@@ -20,7 +20,7 @@ import type { FlushJob, FlushResult } from './flush-job.ts';
 import type { Memtable } from './memtable/memtable.ts';
 import type { MemtableStack, SealedMemtable } from './memtable/memtable-stack.ts';
 import { engineClosed } from './storage-errors.ts';
-import { restored, type TableInfo } from './table-entry.ts';
+import { restoreTableInfo, type TableInfo } from './table-entry.ts';
 import type { FlushedState, TableStore } from './tables/table-store.ts';
 import { bytesOfUses } from './values/value-pointer.ts';
 
@@ -37,7 +37,7 @@ export interface FlushedLog {
   dropBefore(number: number): Promise<void>;
 }
 
-export interface FlusherParts {
+export interface FlusherDependencies {
   readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
   readonly memtables: MemtableStack;
   readonly log: FlushedLog;
@@ -55,7 +55,7 @@ export interface FlusherParts {
 const LOG_FULL_RETRY_MS = 1_000;
 
 export class Flusher {
-  readonly #parts: FlusherParts;
+  readonly #dependencies: FlusherDependencies;
   readonly loop: BackgroundLoop;
   /**
    * The table written for the oldest sealed memtable, which is durable but not yet installed. Empty
@@ -67,8 +67,8 @@ export class Flusher {
   #bytesWritten = 0;
   #bytesStripped = 0;
 
-  constructor(parts: FlusherParts) {
-    this.#parts = parts;
+  constructor(parts: FlusherDependencies) {
+    this.#dependencies = parts;
     this.loop = new BackgroundLoop(parts.host, 'flush', () => this.flushOldest());
   }
 
@@ -97,12 +97,12 @@ export class Flusher {
    * or a retryable error.
    */
   async flushOldest(): Promise<boolean> {
-    const { log, memtables } = this.#parts;
+    const { log, memtables } = this.#dependencies;
     const sealed = memtables.oldestSealed;
     if (sealed === undefined) return false;
     const { memtable, summary } = sealed;
     const flushedSequence = memtable.lastSequence;
-    await this.#untilDurable(flushedSequence);
+    await this.#waitUntilDurable(flushedSequence);
     this.#written ??= await this.#write(memtable);
     // The log starts a new segment with the next batch. Once that batch is durable, the previous
     // segments can be deleted.
@@ -118,11 +118,11 @@ export class Flusher {
    * Waits until the log is durable up to `sequence`, retrying while the disk is full. Rejects with
    * LOG_POISONED or CLOSED.
    */
-  async #untilDurable(sequence: number): Promise<void> {
+  async #waitUntilDurable(sequence: number): Promise<void> {
     for (;;) {
-      this.loop.checkGoesOn();
+      this.loop.throwIfStopped();
       try {
-        await this.#parts.log.whenDurable(sequence);
+        await this.#dependencies.log.whenDurable(sequence);
         return;
       } catch (error) {
         if (!hasCode(error, 'DISK_FULL')) throw error;
@@ -132,7 +132,7 @@ export class Flusher {
   }
 
   async #write(memtable: Memtable): Promise<readonly TableInfo[]> {
-    const { host, largeValueBytes, tables } = this.#parts;
+    const { host, largeValueBytes, tables } = this.#dependencies;
     const startMs = host.clock.monotonicMs();
     const [info] = await this.#run({
       image: memtable.image,
@@ -141,7 +141,7 @@ export class Flusher {
       largeValueBytes,
       drops: tables.drops.upTo(memtable.lastSequence).drops(),
       droppedUpTo: memtable.lastSequence,
-      horizonMs: this.#parts.horizonMs(),
+      horizonMs: this.#dependencies.horizonMs(),
     });
     if (info === undefined) return [];
     const bytes = info.bytes + bytesOfUses(info.values);
@@ -156,17 +156,17 @@ export class Flusher {
    * CLOSED.
    */
   async #run(order: FlushJob): Promise<readonly TableInfo[]> {
-    const { host, leastPace } = this.#parts;
+    const { host, leastPace } = this.#dependencies;
     this.#current = startPacedJob(host, { name: 'flush', order, leastPace });
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();
       this.#bytesStripped += result.bytesStripped;
-      return result.tables.map(restored);
+      return result.tables.map(restoreTableInfo);
     } catch (error) {
       const { number, valuesNumber } = order;
       if (hasCode(error, 'JOB_FAILED')) {
-        await this.#parts.tables.removeUnfinished(number, valuesNumber + 1);
+        await this.#dependencies.tables.removeUnfinished(number, valuesNumber + 1);
       }
       throw error;
     } finally {
@@ -179,7 +179,7 @@ export class Flusher {
     added: readonly TableInfo[],
     flushedState: FlushedState,
   ): Promise<void> {
-    const { memtables, onFlushed, tables } = this.#parts;
+    const { memtables, onFlushed, tables } = this.#dependencies;
     try {
       await tables.install({ added, removed: [], flushedState }, () => {
         memtables.noteFlushed(sealed);
@@ -197,10 +197,10 @@ export class Flusher {
 
   async #dropLog(firstSegment: number): Promise<void> {
     try {
-      await this.#parts.log.dropBefore(firstSegment);
+      await this.#dependencies.log.dropBefore(firstSegment);
     } catch (error) {
       // The next flush or the next startup retries the removal.
-      this.#parts.host.log.warn('segment-not-removed', { why: messageOf(error) });
+      this.#dependencies.host.log.warn('segment-not-removed', { why: messageOf(error) });
     }
   }
 }

@@ -10,7 +10,12 @@ import { crc32 } from '../base/checksum.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import { SLOT_COUNT, uuidFromBytes } from '../base/ids.ts';
 import { compress, compressedBytesMax, decompress } from '../base/lz4.ts';
-import { answerOf, mutants, refuseLargeAllocations, resealed } from '../base/test-fuzz.ts';
+import {
+  mutants,
+  readOrExpectedError,
+  refuseLargeAllocations,
+  resealed,
+} from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { decodeClusterRecord, encodeClusterRecord } from './cluster-file.ts';
 import type { SlotRange } from './engine.ts';
@@ -156,7 +161,7 @@ const PARSERS: readonly Parser[] = [
     },
   },
   {
-    name: 'batch of the log',
+    name: 'log batch',
     samples: [batchOf(0), batchOf(1), batchOf(5)],
     codes: ['BAD_BYTES'],
     read(bytes) {
@@ -239,7 +244,7 @@ const PARSERS: readonly Parser[] = [
     read: (bytes) => {
       const length = bytes.length < 4 ? TEXT.length : bytes.readUInt32BE(0);
       for (const each of [TEXT.length, length])
-        answerOf(() => decompress(bytes, each), ['BAD_BYTES']);
+        readOrExpectedError(() => decompress(bytes, each), ['BAD_BYTES']);
     },
   },
 ];
@@ -252,7 +257,7 @@ for (const { name, samples, codes, read } of PARSERS) {
   test(`${name}: mutated input is parsed or rejected`, () => {
     fc.assert(
       fc.property(mutants(samples), (bytes) => {
-        answerOf(() => read(bytes), codes);
+        readOrExpectedError(() => read(bytes), codes);
       }),
       casesOf(3_000),
     );

@@ -73,12 +73,12 @@ export function writeIdentity(disk: Disk, identity: StoredIdentity): Promise<voi
 }
 
 /** Throws FOREIGN_DIRECTORY if the directory belongs to another cluster or node. */
-export function checkOwner(stored: StoredIdentity, asked: Owner): void {
-  if (stored.topology === undefined && stored.clusterId !== asked.clusterId) {
-    throw foreignDirectory('cluster', stored.clusterId, asked.clusterId);
+export function checkOwner(stored: StoredIdentity, expected: Owner): void {
+  if (stored.topology === undefined && stored.clusterId !== expected.clusterId) {
+    throw foreignDirectory('cluster', stored.clusterId, expected.clusterId);
   }
-  if (stored.nodeId !== asked.nodeId) {
-    throw foreignDirectory('node', stored.nodeId, asked.nodeId);
+  if (stored.nodeId !== expected.nodeId) {
+    throw foreignDirectory('node', stored.nodeId, expected.nodeId);
   }
 }
 
@@ -145,7 +145,8 @@ export function decodeIdentity(bytes: Buffer): StoredIdentity {
     throw corruption(IDENTITY_NAME, `its checksum is wrong (bytes 0 to ${bytes.length - 1})`);
   }
   const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC) throw corruption(IDENTITY_NAME, 'it is no identity file (offset 0)');
+  if (reader.u32() !== MAGIC)
+    throw corruption(IDENTITY_NAME, 'it is not an identity file (offset 0)');
   const format = reader.u32();
   if (format !== FORMAT) checkFormat(IDENTITY_NAME, format, WITH_TOPOLOGY);
   try {
@@ -207,7 +208,7 @@ export class OwnIdentity {
   /** Durably starts an incarnation that has created no dots yet and is later than `known`. */
   renew(known: number): Promise<Identity> {
     if (this.#isStopped) return Promise.reject(engineClosed());
-    this.#renewal ??= this.#afterOthers(() => this.#renew(known)).finally(() => {
+    this.#renewal ??= this.#enqueueWrite(() => this.#renew(known)).finally(() => {
       this.#renewal = undefined;
     });
     return this.#renewal;
@@ -216,7 +217,7 @@ export class OwnIdentity {
   /** Durably records the topology that the directory follows from now on. */
   async followTopology(topology: Buffer): Promise<void> {
     if (this.#isStopped) throw engineClosed();
-    await this.#afterOthers(async () => {
+    await this.#enqueueWrite(async () => {
       if (this.isProvisional) await this.#renew(0);
       const next = { ...this.#current, topology };
       await writeIdentity(this.#host.disk, next);
@@ -224,7 +225,7 @@ export class OwnIdentity {
     });
   }
 
-  #afterOthers<T>(write: () => Promise<T>): Promise<T> {
+  #enqueueWrite<T>(write: () => Promise<T>): Promise<T> {
     const written = this.#lastWrite.then(write, write);
     this.#lastWrite = written.catch(() => undefined);
     return written;

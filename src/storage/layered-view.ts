@@ -3,9 +3,9 @@
 // replaced. A read keeps the view that it started with, however long it waits. A snapshot is a view
 // without the active memtable.
 
-import { common, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
+import { intersection, keyAt, spanOf, spanOfSlots } from './compaction/key-region.ts';
 import type { DropMap } from './drop-map.ts';
-import type { Peeked, Reader, ScanLimits, ScanPage, ScanRange, StoredSpan } from './engine.ts';
+import type { PeekResult, Reader, ScanLimits, ScanPage, ScanRange, StoredSpan } from './engine.ts';
 import type { EngineKey, Stored } from './engine-key.ts';
 import { KeySpan } from './engine-key.ts';
 import type { Memtable } from './memtable/memtable.ts';
@@ -22,13 +22,13 @@ import {
 import { hashOfTableKey } from './sstable/filter.ts';
 import type { Table } from './sstable/table-reader.ts';
 import {
-  isShown,
+  isVisible,
   type KeyState,
   POINTER,
-  passingTableKeyOf,
   storedOf,
   type TableKey,
   tableKeyOf,
+  temporaryTableKeyOf,
 } from './table-entry.ts';
 import type { LiveTable, TableSet } from './tables/table-set.ts';
 
@@ -87,16 +87,16 @@ export class LayeredView implements Reader {
       if (found !== undefined) return storedOf(found, after);
     }
     if (this.tables.all.length === 0) return undefined;
-    return this.#reading(() => this.#getFromTables(at, after));
+    return this.#runRead(() => this.#getFromTables(at, after));
   }
 
   /** See Engine.peek. */
-  peek(key: KeySpan, found: StoredSpan): Peeked {
+  peek(key: KeySpan, found: StoredSpan): PeekResult {
     const after = this.#drops.sequenceAt(key);
     const hash = this.#inMemory[0]?.hashOf(key);
     for (const memtable of this.#inMemory) {
       const kind = memtable.peek(key, found, hash);
-      if (kind !== undefined) return isShown(kind, found.sequence, after) ? 'found' : 'absent';
+      if (kind !== undefined) return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     }
     return this.tables.all.length === 0 ? 'absent' : this.#peekTables(key, after, found);
   }
@@ -108,7 +108,7 @@ export class LayeredView implements Reader {
     const key = tableKeyOf(at);
     const lookup = { key, hash: hashOfTableKey(key), after: this.#drops.sequenceAt(at) };
     try {
-      const found = this.#reading(() => this.tables.get(lookup));
+      const found = this.#runRead(() => this.tables.get(lookup));
       return found instanceof Promise ? found.catch(() => undefined) : undefined;
     } catch {
       // Ignore the error, because get() will hit it again and report it.
@@ -117,11 +117,11 @@ export class LayeredView implements Reader {
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
-    return this.#reading(() => {
+    return this.#runRead(() => {
       const largeValues = new LargeValueReads(
         this.tables.values,
         range,
-        limits.isSoundOnly ?? false,
+        limits.skipsCorrupt ?? false,
       );
       const page = this.#merge(range, limits, largeValues).run();
       return page instanceof Promise
@@ -130,13 +130,13 @@ export class LayeredView implements Reader {
     });
   }
 
-  #peekTables(span: KeySpan, after: number, found: StoredSpan): Peeked {
-    const key = passingTableKeyOf(span);
+  #peekTables(span: KeySpan, after: number, found: StoredSpan): PeekResult {
+    const key = temporaryTableKeyOf(span);
     try {
       const kind = this.tables.peek({ key, hash: hashOfTableKey(key), after }, found);
       if (kind === undefined) return 'absent';
       if (kind === 'on-disk' || kind === POINTER) return 'on-disk';
-      return isShown(kind, found.sequence, after) ? 'found' : 'absent';
+      return isVisible(kind, found.sequence, after) ? 'found' : 'absent';
     } catch {
       // Ignore the error, because get() will hit it again and report it.
       return 'on-disk';
@@ -166,7 +166,7 @@ export class LayeredView implements Reader {
       return new MemtableSource(memtable, range, limits);
     });
     const { level0, levels } = this.tables;
-    const suspects = limits.isSoundOnly ? [] : this.tables.suspects;
+    const suspects = limits.skipsCorrupt ? [] : this.tables.suspects;
     const reaches = (table: LiveTable) => {
       return overlaps(table, bounds) && this.#firstVisible(table, range) !== undefined;
     };
@@ -186,7 +186,7 @@ export class LayeredView implements Reader {
    * undefined if there is none.
    */
   #firstVisible({ info }: LiveTable, range: ScanRange): number | undefined {
-    const span = common(spanOf(info), spanOfSlots(range));
+    const span = intersection(spanOf(info), spanOfSlots(range));
     const place = this.#drops.firstKept(span, info.sequenceMax);
     return place < span.to ? place : undefined;
   }
@@ -199,21 +199,21 @@ export class LayeredView implements Reader {
   }
 
   /** Runs `read`, and pins the view if it has to wait. */
-  #reading<T>(read: () => T | Promise<T>): T | Promise<T> {
+  #runRead<T>(read: () => T | Promise<T>): T | Promise<T> {
     try {
-      const answer = read();
-      if (!(answer instanceof Promise)) return answer;
+      const result = read();
+      if (!(result instanceof Promise)) return result;
       this.pin();
-      return this.#settling(answer);
+      return this.#awaitAndUnpin(result);
     } catch (error) {
       this.#onError(error);
       throw error;
     }
   }
 
-  async #settling<T>(answer: Promise<T>): Promise<T> {
+  async #awaitAndUnpin<T>(result: Promise<T>): Promise<T> {
     try {
-      return await answer;
+      return await result;
     } catch (error) {
       this.#onError(error);
       throw error;

@@ -25,10 +25,10 @@ export async function readLimitFile(disk: Disk): Promise<Buffer | undefined> {
   const bytes = await readWhole(disk, LIMIT_NAME);
   if (bytes === undefined) return undefined;
   const body = bytes.subarray(0, -4);
-  const isSound = body.length >= HEAD_BYTES && crc32(body) === bytes.readUInt32BE(body.length);
-  if (!isSound || body.readUInt32BE(0) !== MAGIC) {
-    const fix = 'Delete that file. The node gets the settings from the others, or by CONFIG SET.';
-    throw new KvorumError('CORRUPTION', `${LIMIT_NAME} in the data directory is damaged`, fix);
+  const isIntact = body.length >= HEAD_BYTES && crc32(body) === bytes.readUInt32BE(body.length);
+  if (!isIntact || body.readUInt32BE(0) !== MAGIC) {
+    const fix = 'Delete that file. The node gets the settings from its peers or from CONFIG SET.';
+    throw new KvorumError('CORRUPTION', `${LIMIT_NAME} in the data directory is corrupt`, fix);
   }
   checkFormat(LIMIT_NAME, body.readUInt32BE(4), FORMAT);
   return body.subarray(HEAD_BYTES);

@@ -21,7 +21,7 @@ import type {
   EngineCondition,
   EngineStats,
   Identity,
-  Peeked,
+  PeekResult,
   ScanLimits,
   ScanPage,
   ScanRange,
@@ -43,7 +43,7 @@ import type { ScrubProgress } from './scrub/scrub-job.ts';
 import { Scrubber } from './scrub/scrubber.ts';
 import type { SpaceStats, SpaceWatch } from './space-watch.ts';
 import type { BlockCache } from './sstable/block-cache.ts';
-import { diskFull, fileOf, isDamage, overloaded } from './storage-errors.ts';
+import { diskFull, fileOf, isCorruption, overloaded } from './storage-errors.ts';
 import type { TableSet } from './tables/table-set.ts';
 import type { TableStore } from './tables/table-store.ts';
 import { bytesOfUses } from './values/value-pointer.ts';
@@ -51,7 +51,7 @@ import { bytesOfUses } from './values/value-pointer.ts';
 export type EngineHost = Pick<Host, 'disk' | 'clock' | 'log' | 'random' | 'jobs'>;
 
 /** The components that openEngine() recovered from the directory. */
-export interface RecoveredParts {
+export interface RecoveredState {
   readonly lock: DiskLock;
   readonly identity: OpenIdentity;
   readonly memtables: MemtableStack;
@@ -68,14 +68,14 @@ export interface EngineLimits extends CommitLogOptions {
   readonly largeValueBytes: number;
   readonly compaction: CompactorOptions;
   readonly scrubPeriodMs: number;
-  readonly givenUpWaitMs: number;
+  readonly releasedWaitMs: number;
 }
 
 /**
  * Number of level-0 tables at which compaction is behind and runs unthrottled: twice the number
  * that triggers a compaction. Each additional table is one more that every read must check.
  */
-const LEVEL0_TABLES_LATE = 8;
+const LEVEL0_TABLES_BEHIND = 8;
 /**
  * Delay before a flush that frees space. Drops within this period share one flush, as do deletes
  * while space is low.
@@ -85,7 +85,7 @@ const FREEING_FLUSH_MS = 2_000;
 export class LogStructuredEngine implements Engine {
   onChange: Engine['onChange'];
   readonly #host: EngineHost;
-  readonly #recovered: RecoveredParts;
+  readonly #recovered: RecoveredState;
   readonly #limits: EngineLimits;
   readonly #memtables: MemtableStack;
   readonly #tables: TableStore;
@@ -100,21 +100,21 @@ export class LogStructuredEngine implements Engine {
    * Errors for rejected writes. They are created once because, when thousands of writes are
    * rejected, creating an error for each costs more than a write.
    */
-  readonly #refusals: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
+  readonly #rejections: Readonly<Record<'diskFull' | 'overloaded', KvorumError>>;
   #view: LayeredView;
   #horizonMs = () => 0;
   #closing: Promise<void> | undefined;
   /** The timer that starts the flush of drops, and of deletes while space is low. */
-  #freeing: { readonly timer: Timer; readonly isLate: boolean } | undefined;
+  #pendingFlush: { readonly timer: Timer; readonly isLate: boolean } | undefined;
   /** The delayed acknowledgement of the latest batch, shared by all of its writes. */
   #delay: { readonly durable: Promise<void>; readonly later: Promise<void> } | undefined;
   #counts = { writesDelayed: 0, writesRefused: 0, corruptReads: 0 };
 
-  constructor(host: EngineHost, recovered: RecoveredParts, limits: EngineLimits) {
+  constructor(host: EngineHost, recovered: RecoveredState, limits: EngineLimits) {
     this.#host = host;
     this.#recovered = recovered;
     this.#limits = limits;
-    this.#refusals = { diskFull: diskFull(), overloaded: overloaded(limits.sealedMax) };
+    this.#rejections = { diskFull: diskFull(), overloaded: overloaded(limits.sealedMax) };
     this.#identity = new OwnIdentity(host, recovered.identity);
     this.#memtables = recovered.memtables;
     this.#tables = recovered.tables;
@@ -155,7 +155,7 @@ export class LogStructuredEngine implements Engine {
       onDue: () => this.#compactor.poke(),
     });
     const compactionPace = leastPaceUnless(
-      () => this.#tables.set.level0.length >= LEVEL0_TABLES_LATE,
+      () => this.#tables.set.level0.length >= LEVEL0_TABLES_BEHIND,
     );
     this.#compactor = new Compactor({
       host,
@@ -174,14 +174,14 @@ export class LogStructuredEngine implements Engine {
       tables: this.#tables,
       segments: () => this.#log.segments,
       onSuspects: () => this.#renewView(),
-      onLogDamaged: () => this.#flushAll(),
+      onLogCorrupt: () => this.#flushAll(),
       periodMs: limits.scrubPeriodMs,
       progress: recovered.scrubProgress,
     });
     if (this.#memtables.sealedCount > 0) this.#flusher.loop.poke();
     recovered.space.onLow = () => {
       this.#compactor.poke();
-      if (this.#freeing?.isLate) this.#flushSoon();
+      if (this.#pendingFlush?.isLate) this.#flushSoon();
     };
     this.#flushDrops();
     this.#compactor.poke();
@@ -204,11 +204,11 @@ export class LogStructuredEngine implements Engine {
       this.onChange?.(this.#change);
     }
     if (use !== 'data' && this.#recovered.space.isLow) this.#flushSoon();
-    return delayMs === 0 ? written : this.#delayed(written, delayMs);
+    return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
   }
 
   put(change: ChangeView, time: number): number {
-    if (!this.#takesAtOnce(change.key.length + change.value.length)) return 0;
+    if (!this.#canAcceptImmediately(change.key.length + change.value.length)) return 0;
     const sequence = this.#log.appendOne(change, time);
     this.#memtables.noteTime(time);
     this.#memtables.apply(change, sequence);
@@ -224,16 +224,19 @@ export class LogStructuredEngine implements Engine {
     // Stagger the flush by node id. Nodes release slots at the same time, and if they also flushed
     // together, every quorum would wait.
     const spread = crc32(Buffer.from(this.identity.nodeId)) / 2 ** 32;
-    const waitMs = this.#recovered.space.isLow ? 0 : this.#limits.givenUpWaitMs * (1 + spread);
+    const waitMs = this.#recovered.space.isLow ? 0 : this.#limits.releasedWaitMs * (1 + spread);
     return this.#drop(ranges, waitMs);
   }
 
   #drop(ranges: readonly SlotRange[], waitMs: number): Written {
-    assert(ranges.length > 0, 'something is dropped');
-    if (this.#identity.isProvisional) throw this.#refusals.diskFull;
+    assert(ranges.length > 0, 'a drop has at least one range');
+    if (this.#identity.isProvisional) throw this.#rejections.diskFull;
     const dropped = ranges.map((range) => {
       const { fromSlot, toSlot } = range;
-      assert(fromSlot <= toSlot && toSlot < SLOT_COUNT, 'slots are 0 … 16383, and ascend');
+      assert(
+        fromSlot <= toSlot && toSlot < SLOT_COUNT,
+        'a slot range is ascending and within 0 … 16383',
+      );
       const written = this.#log.appendDrop(range);
       this.#memtables.drop(range, written.sequence);
       return written;
@@ -252,14 +255,14 @@ export class LogStructuredEngine implements Engine {
     }
     this.#renewView();
     this.#flushDrops();
-    return delayMs === 0 ? written : this.#delayed(written, delayMs);
+    return delayMs === 0 ? written : this.#delayAcknowledgement(written, delayMs);
   }
 
   get(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
     return this.#view.get(at);
   }
 
-  peek(key: KeySpan, found: StoredSpan): Peeked {
+  peek(key: KeySpan, found: StoredSpan): PeekResult {
     return this.#view.peek(key, found);
   }
 
@@ -364,17 +367,17 @@ export class LogStructuredEngine implements Engine {
   }
 
   /** Returns a DISK_FULL error if there is too little space for this use, otherwise undefined. */
-  #refusalOf(use: SpaceUse): KvorumError | undefined {
+  #diskFullErrorFor(use: SpaceUse): KvorumError | undefined {
     const { space } = this.#recovered;
-    if (this.#identity.isProvisional) return this.#refusals.diskFull;
+    if (this.#identity.isProvisional) return this.#rejections.diskFull;
     if (space.refuses(use)) return space.refusal(use);
     // Upkeep and drops free space, so they are accepted as long as the log has room for them.
-    return use === 'data' && this.#isDiskFull ? this.#refusals.diskFull : undefined;
+    return use === 'data' && this.#isDiskFull ? this.#rejections.diskFull : undefined;
   }
 
   /** Whether one data change can be accepted without a delay and without sealing a memtable. */
-  #takesAtOnce(bytes: number): boolean {
-    if (this.#log.state !== 'open' || this.#refusalOf('data') !== undefined) return false;
+  #canAcceptImmediately(bytes: number): boolean {
+    if (this.#log.state !== 'open' || this.#diskFullErrorFor('data') !== undefined) return false;
     if (!this.#memtables.hasRoomFor(bytes, 1)) return false;
     const { fill, sealedCount } = this.#memtables;
     return sealedCount === 0 || this.#pressureAt(fill).kind === 'none';
@@ -392,17 +395,17 @@ export class LogStructuredEngine implements Engine {
    */
   #flushSoon(waitMs = 0): void {
     const isLate = waitMs > 0;
-    if (this.#freeing !== undefined && (isLate || !this.#freeing.isLate)) return;
-    this.#freeing?.timer.cancel();
+    if (this.#pendingFlush !== undefined && (isLate || !this.#pendingFlush.isLate)) return;
+    this.#pendingFlush?.timer.cancel();
     const timer = this.#host.clock.after(FREEING_FLUSH_MS + waitMs, () => {
-      this.#freeing = undefined;
+      this.#pendingFlush = undefined;
       if (this.#closing !== undefined) return;
       // Writes made after the memtable that is being flushed was sealed need a separate flush.
       if (this.#memtables.sealedCount > 0) this.#flushSoon();
       else if (this.#tables.drops.areSettled) this.#flushAll();
       else this.#seal();
     });
-    this.#freeing = { timer, isLate };
+    this.#pendingFlush = { timer, isLate };
   }
 
   /**
@@ -410,13 +413,13 @@ export class LogStructuredEngine implements Engine {
    * reject the write.
    */
   #admit(changes: readonly Change[], use: SpaceUse): number {
-    const refusal = this.#log.state === 'open' ? this.#refusalOf(use) : undefined;
+    const refusal = this.#log.state === 'open' ? this.#diskFullErrorFor(use) : undefined;
     if (refusal !== undefined) throw refusal;
     const hasRoom = this.#memtables.hasRoomFor(bytesOfAll(changes), changes.length);
     const pressure = this.#pressureAt(hasRoom ? this.#memtables.fill : 1);
     if (pressure.kind === 'refuse') {
       this.#counts.writesRefused += 1;
-      throw this.#refusals.overloaded;
+      throw this.#rejections.overloaded;
     }
     if (!hasRoom) this.#seal();
     return pressure.kind === 'slow' ? pressure.delayMs : 0;
@@ -441,7 +444,7 @@ export class LogStructuredEngine implements Engine {
   #freeLog(): void {
     if (this.#log.state !== 'open' || this.#identity.isProvisional) return;
     // Do not bring forward a flush that is waiting for further drops.
-    if (this.#log.lastSequence === 0 || this.#freeing !== undefined) return;
+    if (this.#log.lastSequence === 0 || this.#pendingFlush !== undefined) return;
     // Even an empty memtable is flushed, because only a flush removes segments.
     this.#memtables.active.noteDrop(this.#log.lastSequence);
     this.#seal();
@@ -461,7 +464,7 @@ export class LogStructuredEngine implements Engine {
    * Delays a write's acknowledgement. Writes that become durable together share one timer and are
    * acknowledged together.
    */
-  #delayed({ sequence, durable }: Written, delayMs: number): Written {
+  #delayAcknowledgement({ sequence, durable }: Written, delayMs: number): Written {
     this.#counts.writesDelayed += 1;
     if (this.#delay?.durable !== durable) {
       const later = durable.then(
@@ -495,7 +498,7 @@ export class LogStructuredEngine implements Engine {
   }
 
   readonly #reportError = (error: unknown): void => {
-    if (!isDamage(error)) return;
+    if (!isCorruption(error)) return;
     this.#counts.corruptReads += 1;
     this.#host.log.error('corrupt-read', { why: error.message });
     this.#scrubber.suspect(fileOf(error));
@@ -503,7 +506,7 @@ export class LogStructuredEngine implements Engine {
 
   async #close(): Promise<void> {
     try {
-      this.#freeing?.timer.cancel();
+      this.#pendingFlush?.timer.cancel();
       this.#reclaimer.stop();
       const logClosed = this.#log.close();
       this.#recovered.space.stop();
@@ -528,12 +531,12 @@ class PinnedSnapshot implements Snapshot {
   }
 
   get(at: EngineKey): Stored | undefined | Promise<Stored | undefined> {
-    assert(!this.#isReleased, 'a released snapshot is not read');
+    assert(!this.#isReleased, 'a snapshot is not read after its release');
     return this.#view.get(at);
   }
 
   scan(range: ScanRange, limits: ScanLimits): ScanPage | Promise<ScanPage> {
-    assert(!this.#isReleased, 'a released snapshot is not read');
+    assert(!this.#isReleased, 'a snapshot is not read after its release');
     return this.#view.scan(range, limits);
   }
 

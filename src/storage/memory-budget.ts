@@ -48,8 +48,8 @@ export class MemoryBudget {
     if (this.#hasWarned || this.#usedBytes <= this.totalBytes) return;
     this.#hasWarned = true;
     log.warn('memory-too-small', {
-      why: `memtables, filters and indexes need ${this.#usedBytes} bytes, and no block is cached`,
-      fix: `Raise --memory, which is ${this.totalBytes} bytes, or add nodes.`,
+      why: `memtables, filters and indexes need ${this.#usedBytes} bytes, leaving no block cache`,
+      fix: `Raise --memory (currently ${this.totalBytes} bytes) or add nodes.`,
     });
   }
 

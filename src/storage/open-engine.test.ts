@@ -13,7 +13,7 @@ const HOUR_MS = 3_600_000;
 
 const isFull = (error: unknown) => hasCode(error, 'DISK_FULL');
 
-function whoOf({ identity }: Engine) {
+function identityOf({ identity }: Engine) {
   const { clusterId, nodeId, incarnation } = identity;
   return { clusterId, nodeId, incarnation };
 }
@@ -22,7 +22,7 @@ test('a new directory uses the seconds since 2026 as its incarnation', async () 
   const server = new TestServer();
   await server.world.runFor(HOUR_MS);
   const engine = await server.restart();
-  deepEqual(whoOf(engine), { ...OWNER, incarnation: 3600 });
+  deepEqual(identityOf(engine), { ...OWNER, incarnation: 3600 });
 });
 
 test('every start creates a new actor, even after a clean shutdown', async () => {
@@ -31,10 +31,14 @@ test('every start creates a new actor, even after a clean shutdown', async () =>
   const first = await server.restart();
   server.machine.quartz.jump(-2 * HOUR_MS);
   const second = await server.restart();
-  equal(second.identity.incarnation, first.identity.incarnation + 1, 'although time went back');
+  equal(
+    second.identity.incarnation,
+    first.identity.incarnation + 1,
+    'even though the clock went back',
+  );
   await server.settle(second.close());
   const third = await server.restart();
-  deepEqual(whoOf(third), { ...OWNER, incarnation: second.identity.incarnation + 1 });
+  deepEqual(identityOf(third), { ...OWNER, incarnation: second.identity.incarnation + 1 });
 });
 
 test('a wiped directory does not repeat an incarnation', async () => {
@@ -73,7 +77,7 @@ test('a directory of another cluster or node is rejected with both ids in the er
     ok(hasCode(error, 'FOREIGN_DIRECTORY'));
     match(error.message, owner === otherCluster ? /c1c1.*dddd/ : /a0a0.*eeee/);
   }
-  deepEqual(whoOf(await server.restart()), { ...OWNER, incarnation: incarnation + 1 });
+  deepEqual(identityOf(await server.restart()), { ...OWNER, incarnation: incarnation + 1 });
 });
 
 test('a directory in use is rejected, and unlocked after a close or a failed open', async () => {
@@ -83,8 +87,8 @@ test('a directory in use is rejected, and unlocked after a close or a failed ope
   const locked = (error: unknown) => hasCode(error, 'DIRECTORY_LOCKED');
   await rejects(server.settle(openEngine(host, OWNER)), locked);
   await server.settle(engine.close());
-  const stranger = { ...OWNER, nodeId: 'ee'.repeat(20) as NodeId };
-  await rejects(server.settle(openEngine(host, stranger)), /belongs to/);
+  const otherOwner = { ...OWNER, nodeId: 'ee'.repeat(20) as NodeId };
+  await rejects(server.settle(openEngine(host, otherOwner)), /belongs to/);
   await server.settle(openEngine(host, OWNER));
 });
 
@@ -100,7 +104,7 @@ class Trace {
   /**
    * A short run with single and concurrent writes, a new log segment, and a renewed incarnation.
    */
-  async live(server: TestServer): Promise<void> {
+  async run(server: TestServer): Promise<void> {
     const host = server.machine.boot();
     const engine = await openEngine(host, OWNER, { segmentBytesMax: 300, batchBytesTarget: 200 });
     this.incarnations.push(engine.identity.incarnation);
@@ -125,7 +129,7 @@ async function checkAfterCrash(server: TestServer, trace: Trace, where: string):
   for (const n of trace.written) {
     const x = await textAt(engine, `${n}/x`, n);
     const y = await textAt(engine, `${n}/y`, n + 100);
-    equal(x === undefined, y === undefined, `write ${n} is there whole or not at all, ${where}`);
+    equal(x === undefined, y === undefined, `write ${n} is atomic, ${where}`);
     if (x === undefined) continue;
     equal(x, `x${n}`);
     whole.push(n);
@@ -153,7 +157,7 @@ test('a power cut at any event of a run loses no acknowledged write', async () =
     for (let events = 1; !isDone; events++) {
       const server = new TestServer(seed);
       const trace = new Trace();
-      trace.live(server).then(() => {
+      trace.run(server).then(() => {
         isDone = true;
       });
       await server.world.runUntil(() => isDone || server.world.eventCount() >= events);
@@ -234,26 +238,26 @@ async function checkAll(server: TestServer, engine: Engine, where = ''): Promise
   const found = new Map(
     entries.map(({ key, value }) => [String(key), Number.parseInt(String(value), 10)]),
   );
-  let live = 0;
+  let run = 0;
   for (let n = WRITES - KEYS; n < WRITES; n++) {
     equal(found.get(`k${n % KEYS}`), isRemoved(n) ? undefined : n, `k${n % KEYS} ${where}`);
-    if (!isRemoved(n)) live += 1;
+    if (!isRemoved(n)) run += 1;
   }
-  equal(entries.length, live, where);
-  equal(engine.countOf(EVERYTHING.keyspace, SLOT), live, where);
+  equal(entries.length, run, where);
+  equal(engine.countOf(EVERYTHING.keyspace, SLOT), run, where);
 }
 
 test('a log longer than memory is replayed into tables', async () => {
   const server = await longLog();
   const engine = await server.restart(SMALL);
   const { sealedMemtables, tablesPerLevel, logSegments } = engine.stats();
-  ok(sealedMemtables <= 3, `${sealedMemtables} memtables wait`);
+  ok(sealedMemtables <= 3, `${sealedMemtables} memtables await a flush`);
   ok((tablesPerLevel[0] ?? 0) > 5, `${tablesPerLevel} tables`);
-  ok(logSegments > 10, `${logSegments} segments: nothing goes before all was read`);
+  ok(logSegments > 10, `${logSegments} segments; none is deleted before replay ends`);
   await checkAll(server, engine);
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
   await server.world.runFor(500);
-  ok(engine.stats().logSegments < 6, 'now they go');
+  ok(engine.stats().logSegments < 6, 'the flushed segments are deleted');
   await checkAll(server, await server.restart(SMALL));
 });
 
@@ -281,17 +285,17 @@ test('a power cut at any event while a long log is replayed loses nothing', asyn
 test('corruption late in a long log fails every start, and no other data is lost', async () => {
   const server = await longLog();
   const name = segmentName(12);
-  const sound = server.bytesOf(name);
-  const spoiled = Buffer.from(sound);
-  spoiled[200] = (spoiled[200] as number) ^ 1;
-  await server.replace(name, spoiled);
+  const intact = server.bytesOf(name);
+  const corrupted = Buffer.from(intact);
+  corrupted[200] = (corrupted[200] as number) ^ 1;
+  await server.replace(name, corrupted);
   for (let start = 1; start <= 3; start++) {
     const refused: KvorumError = await server.restart(SMALL).catch((error) => error);
     ok(hasCode(refused, 'CORRUPTION'), String(refused));
     match(refused.message, /log-0000000012.kvlog/);
   }
   ok(server.machine.directory.names().some((each) => each.endsWith('.kvtable')));
-  await server.replace(name, sound);
+  await server.replace(name, intact);
   await checkAll(server, await server.restart(SMALL));
 });
 

@@ -8,7 +8,7 @@ import { CLUSTER_NAME } from './cluster-file.ts';
 import { PLAN_DEFAULTS } from './compaction/compaction-plan.ts';
 import type { CompactorOptions } from './compaction/compactor.ts';
 import type { Engine } from './engine.ts';
-import { type FlushedLog, Flusher, type FlusherParts } from './flusher.ts';
+import { type FlushedLog, Flusher, type FlusherDependencies } from './flusher.ts';
 import {
   checkOwner,
   IDENTITY_NAME,
@@ -32,7 +32,12 @@ import { type DiskReserve, SpaceWatch, sizeLimitsOn } from './space-watch.ts';
 import { BlockCache } from './sstable/block-cache.ts';
 import { corruption } from './storage-errors.ts';
 import { MANIFEST_NAME } from './tables/manifest.ts';
-import { expectationOf, fileNumberOf, recoverTables, tidyTables } from './tables/table-recovery.ts';
+import {
+  cleanUpTables,
+  expectationOf,
+  fileNumberOf,
+  recoverTables,
+} from './tables/table-recovery.ts';
 import { newNameOf } from './whole-file.ts';
 
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
@@ -48,7 +53,7 @@ const DEFAULTS = {
   memoryBytes: 384 * MIB,
   sealedMax: 3,
   scrubPeriodMs: 7 * 86_400_000,
-  givenUpWaitMs: 30_000,
+  releasedWaitMs: 30_000,
   tableBytesTarget: PLAN_DEFAULTS.tableBytesTarget,
   largeValueBytes: 16 * 1024,
 };
@@ -102,7 +107,7 @@ export interface EngineOptions {
    * Minimum time for which the flush that frees released slots waits for further slots to be
    * released. The actual wait is up to twice as long. Defaults to 30 s.
    */
-  readonly givenUpWaitMs?: number;
+  readonly releasedWaitMs?: number;
 }
 
 /**
@@ -138,7 +143,7 @@ export async function openEngine(
       const expected = expectationOf(before, recovered.hasManifest, recovered.manifest);
       const { largeValueBytes } = limits;
       const log = await replayLog(host, expected, { memtables, tables, largeValueBytes });
-      await tidyTables(host, recovered);
+      await cleanUpTables(host, recovered);
       const identity = claimed ?? (await nextIncarnation(host, before as StoredIdentity));
       const scrubProgress = await readScrubProgress(host.disk);
       const memory = new MemoryBudget(limits.memoryBytes, cache);
@@ -159,7 +164,7 @@ export async function openEngine(
 async function replayLog(
   host: EngineHost,
   expected: LogExpectation,
-  parts: Omit<ReplayOverflowParts, 'host' | 'firstSegment'>,
+  parts: Omit<ReplayOverflowDependencies, 'host' | 'firstSegment'>,
 ): Promise<RecoveredLog> {
   const { firstSegment } = expected;
   const overflow = new ReplayOverflow({ ...parts, host, firstSegment });
@@ -236,8 +241,8 @@ function nextIncarnation(
   return maybeRenewIdentity(host, before, before.incarnation);
 }
 
-export interface ReplayOverflowParts
-  extends Omit<FlusherParts, 'log' | 'onFlushed' | 'leastPace' | 'horizonMs'> {
+export interface ReplayOverflowDependencies
+  extends Omit<FlusherDependencies, 'log' | 'onFlushed' | 'leastPace' | 'horizonMs'> {
   /** The first log segment that the manifest still needs. */
   readonly firstSegment: number;
 }
@@ -253,14 +258,14 @@ export interface ReplayOverflowParts
  * time, and a start that was killed resumes where it stopped.
  */
 export class ReplayOverflow {
-  readonly #parts: ReplayOverflowParts;
+  readonly #dependencies: ReplayOverflowDependencies;
   readonly #flusher: Flusher;
   readonly #log: ReplayedLog;
   /** The latest flush, running or finished but not awaited yet; undefined if there is none. */
   #flush: Promise<unknown> | undefined;
 
-  constructor(parts: ReplayOverflowParts) {
-    this.#parts = parts;
+  constructor(parts: ReplayOverflowDependencies) {
+    this.#dependencies = parts;
     this.#log = new ReplayedLog(parts.firstSegment);
     const leastPace = () => Number.POSITIVE_INFINITY;
     this.#flusher = new Flusher({
@@ -279,7 +284,7 @@ export class ReplayOverflow {
    */
   makeRoom(durableSequence: number): Promise<void> | undefined {
     this.#log.durableSequence = durableSequence;
-    return this.#parts.memtables.isFull ? this.#flushOldest() : undefined;
+    return this.#dependencies.memtables.isFull ? this.#flushOldest() : undefined;
   }
 
   /** Waits for the running flush; rejects as makeRoom() does. */
@@ -294,7 +299,7 @@ export class ReplayOverflow {
   }
 
   async #flushOldest(): Promise<void> {
-    while (this.#parts.memtables.isFull) {
+    while (this.#dependencies.memtables.isFull) {
       if (this.#flush === undefined) this.#start();
       await this.settle();
     }

@@ -17,7 +17,7 @@ import type { Entry, ScanLimits, ScanPage, ScanRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
 import type { Memtable, MemtablePage } from './memtable/memtable.ts';
 import type { Table, TableCursor } from './sstable/table-reader.ts';
-import { isDamage } from './storage-errors.ts';
+import { isCorruption } from './storage-errors.ts';
 import {
   engineKeyOf,
   POINTER,
@@ -30,7 +30,7 @@ import {
 import type { ValueFiles } from './values/value-files.ts';
 import { decodePointer, type ValuePointer } from './values/value-pointer.ts';
 
-export interface PageOrder {
+export interface PageRequest {
   readonly range: ScanRange;
   readonly limits: ScanLimits;
   readonly drops: DropMap;
@@ -82,7 +82,7 @@ export class PageMerge {
 
   /** `gaps` must contain only gaps that overlap the range. */
   constructor(
-    { range, limits, drops }: PageOrder,
+    { range, limits, drops }: PageRequest,
     sources: readonly EntrySource[],
     gaps: readonly Gap[],
     largeValues: LargeValueReads,
@@ -109,36 +109,36 @@ export class PageMerge {
     while (this.#primed < this.#sources.length) {
       const waiting = this.#advance(this.#primed);
       this.#primed += 1;
-      if (waiting !== undefined) return this.#after(waiting);
+      if (waiting !== undefined) return this.#resumeAfter(waiting);
     }
     for (;;) {
       const index = this.#smallest();
       const entry = this.#heads[index];
-      const isOver = entry === undefined || Buffer.compare(entry.key, this.#to) >= 0;
+      const isFinished = entry === undefined || Buffer.compare(entry.key, this.#to) >= 0;
       const gap = this.#gap;
-      if (gap !== undefined && (isOver || Buffer.compare(entry.key, gap.firstKey) >= 0)) {
+      if (gap !== undefined && (isFinished || Buffer.compare(entry.key, gap.firstKey) >= 0)) {
         return this.#cutShort(gap.error);
       }
-      if (isOver) return { entries: this.#entries, next: undefined };
-      if (!this.#isShown(entry)) {
+      if (isFinished) return { entries: this.#entries, next: undefined };
+      if (!this.#isVisible(entry)) {
         this.#hidden += 1;
         if (this.#hidden === HIDDEN_MAX) return this.#pageUpTo(engineKeyOf(entry.key));
       } else if (!this.#add(entry)) {
         return this.#pageUpTo(this.#entries.at(-1) as Entry);
       }
-      const waiting = this.#pass(entry.key);
-      if (waiting !== undefined) return this.#after(waiting);
+      const waiting = this.#advancePast(entry.key);
+      if (waiting !== undefined) return this.#resumeAfter(waiting);
     }
   }
 
-  #after(waiting: Promise<unknown>): Promise<ScanPage> {
+  #resumeAfter(waiting: Promise<unknown>): Promise<ScanPage> {
     return waiting.then(
       () => this.run(),
       (error) => this.#cutShort(error),
     );
   }
 
-  #isShown({ key, kind, sequence }: TableEntry): boolean {
+  #isVisible({ key, kind, sequence }: TableEntry): boolean {
     return kind !== REMOVAL && !this.#drops.hides(key, sequence);
   }
 
@@ -164,7 +164,7 @@ export class PageMerge {
    * Advances every source whose next entry has the key `key`. Returns a promise if a source has to
    * read the disk.
    */
-  #pass(key: TableKey): Promise<unknown> | undefined {
+  #advancePast(key: TableKey): Promise<unknown> | undefined {
     let waiting: Promise<unknown>[] | undefined;
     for (let index = 0; index < this.#heads.length; index++) {
       const head = this.#heads[index];
@@ -299,17 +299,17 @@ export class TableSource implements EntrySource {
 export class LargeValueReads {
   readonly #files: ValueFiles;
   readonly #range: ScanRange;
-  readonly #isSoundOnly: boolean;
+  readonly #skipsCorrupt: boolean;
   readonly #waiting: { readonly place: number; readonly pointer: ValuePointer }[] = [];
 
   /**
-   * `range` is the range of the page. With `isSoundOnly`, entries with unreadable values are
+   * `range` is the range of the page. With `skipsCorrupt`, entries with unreadable values are
    * omitted.
    */
-  constructor(files: ValueFiles, range: ScanRange, isSoundOnly: boolean) {
+  constructor(files: ValueFiles, range: ScanRange, skipsCorrupt: boolean) {
     this.#files = files;
     this.#range = range;
-    this.#isSoundOnly = isSoundOnly;
+    this.#skipsCorrupt = skipsCorrupt;
   }
 
   /**
@@ -337,7 +337,7 @@ export class LargeValueReads {
       const outcome = outcomes[n] as PromiseSettledResult<Buffer>;
       if (outcome.status === 'fulfilled') {
         whole[place] = { ...(whole[place] as Entry), value: outcome.value };
-      } else if (this.#isSoundOnly && isDamage(outcome.reason)) {
+      } else if (this.#skipsCorrupt && isCorruption(outcome.reason)) {
         skipped.add(place);
       } else {
         const last = whole[place - 1];

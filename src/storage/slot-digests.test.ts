@@ -27,7 +27,7 @@ const changes = fc.array(
 );
 
 test('digests are independent of the order of changes, and survive a round trip', () => {
-  const check = fc.property(changes, fc.infiniteStream(fc.nat()), (changes, dice) => {
+  const check = fc.property(changes, fc.infiniteStream(fc.nat()), (changes, rng) => {
     const folded = (order: typeof changes) => {
       const digests = new SlotDigests();
       for (const [keyspace, slot, high, low] of order) {
@@ -36,7 +36,7 @@ test('digests are independent of the order of changes, and survive a round trip'
       return digests;
     };
     const shuffled = changes
-      .map((change) => ({ change, at: dice.next().value }))
+      .map((change) => ({ change, at: rng.next().value }))
       .sort((a, b) => a.at - b.at)
       .map(({ change }) => change);
     const digests = folded(changes);

@@ -139,7 +139,7 @@ function writeCount(writer: ByteWriter, counts: Int32Array, at: number): void {
 
 function readCount(reader: ByteReader, counts: Int32Array, at: number): void {
   const count = reader.varint();
-  if (count === 0 || count > COUNT_MAX) throw badBytes(`${count} keys in slot ${at}`);
+  if (count === 0 || count > COUNT_MAX) throw badBytes(`invalid key count ${count} in slot ${at}`);
   counts[at] = count;
 }
 
@@ -288,7 +288,7 @@ export class SlotTable {
     let next = 0;
     for (let left = reader.varint(); left > 0; left--) {
       const slot = next + reader.varint();
-      if (slot >= SLOT_COUNT) throw badBytes(`a summary speaks of a slot ${slot}`);
+      if (slot >= SLOT_COUNT) throw badBytes(`a summary has the invalid slot ${slot}`);
       readWords(reader, words, slot * this.#wordsPerSlot);
       next = slot + 1;
     }

@@ -42,13 +42,15 @@ function slotOf(n: number): number {
  * Writes until a write is rejected. Returns the number of accepted writes, which are all durable.
  */
 async function fill(server: TestServer, engine: Engine, from: number): Promise<number> {
-  for (let taken = from; ; taken++) {
+  for (let accepted = from; ; accepted++) {
     try {
-      await server.settle(engine.write([put(`k${taken}`, textOf(taken), slotOf(taken))]).durable);
+      await server.settle(
+        engine.write([put(`k${accepted}`, textOf(accepted), slotOf(accepted))]).durable,
+      );
       await server.world.runFor(20);
     } catch (error) {
       ok(isLow(error), String(error));
-      return taken;
+      return accepted;
     }
   }
 }
@@ -58,14 +60,14 @@ test('below the reserve only writes are rejected, and they resume when space is 
   const engine = await server.restart(OPTIONS);
   const { directory } = server.machine;
   directory.setCapacity(3 * RESERVED);
-  const taken = await fill(server, engine, 0);
+  const accepted = await fill(server, engine, 0);
   equal(engine.stats().state, 'disk-full');
   // The node rejected the write before the disk did.
   equal(engine.stats().backgroundFailures, 0);
   ok(directory.freeBytes() > RESERVED / 2, `${directory.freeBytes()} bytes are left`);
 
   await server.world.runUntil(() => engine.stats().sealedMemtables === 0);
-  for (let n = 0; n < taken; n++) {
+  for (let n = 0; n < accepted; n++) {
     equal(await server.settle(textAt(engine, `k${n}`, slotOf(n))), textOf(n));
   }
   // Compaction frees space too. From here on the test sets the free space.
@@ -76,11 +78,15 @@ test('below the reserve only writes are rejected, and they resume when space is 
   throws(() => engine.write([put('no', 'x')]), isLow);
   leave(1.2 * RESERVED);
   await server.world.runFor(2_000);
-  throws(() => engine.write([put('no', 'x')]), isLow, 'more, but not enough to go on for long');
+  throws(
+    () => engine.write([put('no', 'x')]),
+    isLow,
+    'above the reserve, but below the resume threshold',
+  );
   leave(2 * RESERVED);
   await server.world.runUntil(() => engine.stats().state === 'open', 2_000);
-  const more = await fill(server, engine, taken);
-  ok(more > taken + 10);
+  const more = await fill(server, engine, accepted);
+  ok(more > accepted + 10);
   const again = await server.restart(OPTIONS);
   equal((await server.settle(scanAll(again))).length, more);
 });
@@ -92,9 +98,9 @@ test('a drop is accepted below the reserve and frees the space of its slots', as
   await fill(server, engine, 0);
   await server.settle(engine.drop(EVERYTHING).durable);
   await server.world.runUntil(() => engine.stats().state === 'open', 5_000);
-  const taken = await fill(server, engine, 0);
-  ok(taken > 50, `${taken} writes`);
-  equal((await server.settle(scanAll(engine))).length, taken);
+  const accepted = await fill(server, engine, 0);
+  ok(accepted > 50, `${accepted} writes`);
+  equal((await server.settle(scanAll(engine))).length, accepted);
 });
 
 test('deletes are accepted down to half of the reserve, and let writes resume', async () => {
@@ -102,15 +108,15 @@ test('deletes are accepted down to half of the reserve, and let writes resume', 
   const engine = await server.restart(OPTIONS);
   const { directory } = server.machine;
   directory.setCapacity(3 * RESERVED);
-  const taken = await fill(server, engine, 0);
+  const accepted = await fill(server, engine, 0);
   const remove = async (n: number) => {
     const change = { ...put(`k${n}`, '', slotOf(n)), kind: 'removal', growth: -1 } as const;
     return server.settle(engine.write([change], 0, 'upkeep').durable);
   };
   // These deletes are too few to trigger a normal compaction.
-  for (let n = 0; n < taken; n += 7) await remove(n);
+  for (let n = 0; n < accepted; n += 7) await remove(n);
   await server.world.runUntil(() => engine.stats().state === 'open', 30_000);
-  equal((await server.settle(scanAll(engine))).length, taken - Math.ceil(taken / 7));
+  equal((await server.settle(scanAll(engine))).length, accepted - Math.ceil(accepted / 7));
 
   // In the first round compaction still finds something to free.
   for (let times = 0; times < 2; times++) {
@@ -119,8 +125,8 @@ test('deletes are accepted down to half of the reserve, and let writes resume', 
   }
   const refused: unknown = await remove(1).catch((error) => error);
   ok(isLow(refused), String(refused));
-  match(refused.message, /the last 39 KB are kept .* it answers reads and takes no writes$/);
-  match(refused.fix, /takes deletes again when 49 KB are free/);
+  match(refused.message, /the last 39 KB are kept .* it serves reads but rejects all writes$/);
+  match(refused.fix, /Deletes resume when 49 KB are free/);
 });
 
 test('the error reports the free space, the reserve and what to do', async () => {
@@ -131,7 +137,7 @@ test('the error reports the free space, the reserve and what to do', async () =>
   ok(isLow(refusal), String(refusal));
   match(
     refusal.message,
-    /9\.\d KB of 9\.8 KB are free .*, and the last 78 KB are kept for deletes, flushes/,
+    /9\.\d KB of 9\.8 KB are free .*, and the last 78 KB are reserved for deletes, flushes/,
   );
   match(refusal.fix, /when 98 KB are free/);
   const [line] = server.world.logLines().filter(({ event }) => event === 'disk-space-low');
@@ -158,8 +164,8 @@ test('writes are accepted if the free space cannot be determined', async () => {
   equal(engine.stats().state, 'open');
   equal(engine.stats().disk, undefined);
   ok(failures > 3);
-  const said = server.world.logLines().filter(({ event }) => event === 'disk-space-unknown');
-  equal(said.length, 1, 'once is enough');
+  const warnings = server.world.logLines().filter(({ event }) => event === 'disk-space-unknown');
+  equal(warnings.length, 1, 'the warning is logged only once');
 });
 
 const GIB = 1024 ** 3;
@@ -195,7 +201,10 @@ test("a small disk's reserve fits the flushes of three nodes and one compaction 
     ok(6 * limits.tableBytesTarget <= reserved / 4 + 1, `${gib} GiB: tables`);
   }
   const { tableBytesTarget, segmentBytesMax } = sizeLimitsOn(40 * GIB);
-  ok(Math.min(tableBytesTarget, segmentBytesMax) >= GIB / 16, 'larger ones change nothing');
+  ok(
+    Math.min(tableBytesTarget, segmentBytesMax) >= GIB / 16,
+    'the limits have no effect on larger disks',
+  );
 });
 
 test('without a reserve space is never low', () => {

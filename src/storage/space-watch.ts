@@ -6,7 +6,7 @@
 // will show that.
 
 import { KvorumError, messageOf } from '../base/errors.ts';
-import { sizeText } from '../base/size-text.ts';
+import { formatByteSize } from '../base/size-text.ts';
 import type { DiskSpace, Host, Timer } from '../host/host.ts';
 import type { SpaceUse } from './engine-key.ts';
 
@@ -150,10 +150,10 @@ export interface SizeLimits {
  * Lower bound of each size limit, because smaller files cost more than they save even on the
  * smallest disk.
  */
-const PIECE_BYTES_MIN = 64 * 1024;
+const FILE_BYTES_MIN = 64 * 1024;
 const SHARE = 0.05;
 const BYTES_MAX = 2 * 1024 ** 3;
-const RETURN_FACTOR = 1.25;
+const RESUME_FACTOR = 1.25;
 
 /**
  * Returns the size of the reserve, the disk space that a node leaves free. The default is 5 % of
@@ -182,7 +182,7 @@ export function reservedBytes(totalBytes: number, reserve: DiskReserve | undefin
 
 /** Returns the free space at which a node that rejects writes accepts them again. */
 export function resumesAtBytes(reserved: number): number {
-  return reserved * RETURN_FACTOR;
+  return reserved * RESUME_FACTOR;
 }
 
 /** Returns the part of the reserve that even deletes may not use. */
@@ -199,9 +199,9 @@ export function upkeepReservedBytes(reserved: number): number {
 export function sizeLimitsOn(totalBytes: number): SizeLimits {
   const reserved = totalBytes * SHARE;
   return {
-    segmentBytesMax: Math.max(PIECE_BYTES_MIN, Math.round(reserved / 8)),
-    memtableBytesMax: Math.max(PIECE_BYTES_MIN, Math.round(reserved / 16)),
-    tableBytesTarget: Math.max(PIECE_BYTES_MIN, Math.round(reserved / 32)),
+    segmentBytesMax: Math.max(FILE_BYTES_MIN, Math.round(reserved / 8)),
+    memtableBytesMax: Math.max(FILE_BYTES_MIN, Math.round(reserved / 16)),
+    tableBytesTarget: Math.max(FILE_BYTES_MIN, Math.round(reserved / 32)),
   };
 }
 
@@ -215,12 +215,10 @@ export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean)
  * writes.
  */
 export function diskLow(space: DiskSpace, reserved: number): KvorumError {
-  const kept = `the last ${sizeText(reserved)} are kept for deletes, flushes and compaction`;
-  const message = `${freeText(space)}, and ${kept}: it takes deletes, but no other writes`;
-  const resumesAt = sizeText(resumesAtBytes(reserved));
-  const fix =
-    `Delete keys, free space or enlarge the disk: it takes writes again when ${resumesAt} are ` +
-    'free.';
+  const kept = `the last ${formatByteSize(reserved)} are reserved for deletes, flushes and compaction`;
+  const message = `${formatFreeSpace(space)}, and ${kept}: it accepts deletes, but no other writes`;
+  const resumesAt = formatByteSize(resumesAtBytes(reserved));
+  const fix = `Delete keys, free space or enlarge the disk. Writes resume when ${resumesAt} are free.`;
   return new KvorumError('DISK_FULL', message, fix);
 }
 
@@ -228,16 +226,16 @@ export function diskLow(space: DiskSpace, reserved: number): KvorumError {
  * Returns the error for when less than half of the reserve is left: the node rejects deletes too.
  */
 export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
-  const left = sizeText(upkeepReservedBytes(reserved));
-  const kept = `the last ${left} are kept for flushes and compaction`;
-  const message = `${freeText(space)}, and ${kept}: it answers reads and takes no writes`;
-  const resumesAt = sizeText(resumesAtBytes(upkeepReservedBytes(reserved)));
+  const left = formatByteSize(upkeepReservedBytes(reserved));
+  const kept = `the last ${left} are reserved for flushes and compaction`;
+  const message = `${formatFreeSpace(space)}, and ${kept}: it serves reads but rejects all writes`;
+  const resumesAt = formatByteSize(resumesAtBytes(upkeepReservedBytes(reserved)));
   const fix =
-    `Wait for what was deleted to be freed, or free other space: it takes deletes again when ` +
+    'Wait for compaction to reclaim deleted data, or free other space. Deletes resume when ' +
     `${resumesAt} are free.`;
   return new KvorumError('DISK_FULL', message, fix);
 }
 
-function freeText({ freeBytes, totalBytes }: DiskSpace): string {
-  return `${sizeText(freeBytes)} of ${sizeText(totalBytes)} are free on this node's disk`;
+function formatFreeSpace({ freeBytes, totalBytes }: DiskSpace): string {
+  return `${formatByteSize(freeBytes)} of ${formatByteSize(totalBytes)} are free on this node's disk`;
 }

@@ -17,7 +17,7 @@ export function corruption(file: string, what: string, cause?: unknown): KvorumE
 /**
  * Whether a read failed because of corruption: a wrong checksum, or EIO for an unreadable sector.
  */
-export function isDamage(error: unknown): error is KvorumError {
+export function isCorruption(error: unknown): error is KvorumError {
   if (!(error instanceof KvorumError)) return false;
   const { cause, code } = error;
   return (
@@ -29,7 +29,7 @@ export function isDamage(error: unknown): error is KvorumError {
  * Resolves with the opened file, or with the CORRUPTION error that prevents opening it. A failed
  * disk read is retried once. Rejects with any other error.
  */
-export async function openedOrDamage<File>(
+export async function openOrCorruption<File>(
   file: string,
   open: () => Promise<File>,
 ): Promise<File | KvorumError> {
@@ -37,7 +37,7 @@ export async function openedOrDamage<File>(
     try {
       return await open();
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       if (error.code === 'CORRUPTION') return error;
       if (!isFirst) return corruption(file, 'the disk cannot read it', error);
     }
@@ -71,36 +71,40 @@ export function checkFormat(file: string, found: number, known: number): void {
     throw new KvorumError('NEWER_FORMAT', message, 'Start the version of Kvorum that wrote it.');
   }
   const fix =
-    'Nothing was changed. Keep the directory, and start the version of Kvorum that wrote it; ' +
-    'docs/reference/errors.md says how to move on from there.';
+    'Nothing was changed. Keep the directory and start the version of Kvorum that wrote it. ' +
+    'See docs/reference/errors.md for the next steps.';
   throw new KvorumError('OLDER_FORMAT', message, fix);
 }
 
-export function foreignDirectory(what: string, found: string, asked: string): KvorumError {
-  const message = `the data directory belongs to ${what} ${found}, not to ${asked}`;
+export function foreignDirectory(what: string, found: string, expected: string): KvorumError {
+  const message = `the data directory belongs to ${what} ${found}, not to ${expected}`;
   const fix =
-    'Keep this directory, and name the right one with --data, or a new one for a new node.';
+    'Keep this directory. Use --data to specify the right directory, or a new directory for a ' +
+    'new node.';
   return new KvorumError('FOREIGN_DIRECTORY', message, fix);
 }
 
 export function logPoisoned(cause: unknown): KvorumError {
   const message =
-    'the commit log could not be written or synced: the disk may have lost what it accepted, ' +
-    'so this node takes no more writes';
-  const fix = 'Check the disk, then restart the node; it reads what really is on the disk.';
+    'the commit log could not be written or synced: the disk may have lost data, so this node ' +
+    'accepts no more writes';
+  const fix =
+    'Check the disk, then restart the node to recover the data that is actually on the disk.';
   return new KvorumError('LOG_POISONED', message, fix, cause);
 }
 
 export function diskFull(cause?: unknown): KvorumError {
-  const message = 'the disk of this node is full: it answers reads and takes no writes';
-  const fix = 'Free space; the node notices within a second and takes writes again.';
+  const message = "this node's disk is full: it serves reads but rejects all writes";
+  const fix = 'Free disk space; the node accepts writes again within a second.';
   return new KvorumError('DISK_FULL', message, fix, cause);
 }
 
 /** `sealedMax` is the number of full memtables that may wait for the disk. */
 export function overloaded(sealedMax: number): KvorumError {
-  const message = `this node takes no write now: ${sealedMax} full memtables wait for its disk`;
-  const fix = 'Nothing was written. Try again in a moment, and write slower if it lasts.';
+  const message =
+    `this node is temporarily rejecting writes: ${sealedMax} full memtables are waiting to ` +
+    'be flushed';
+  const fix = 'Nothing was written. Retry shortly, and reduce the write rate if this persists.';
   return new KvorumError('OVERLOADED', message, fix);
 }
 

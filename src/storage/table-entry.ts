@@ -53,11 +53,11 @@ export interface TableEntry extends KeyState {
  * the sequence of the last drop of the key's slot. The value may still be a pointer.
  */
 export function storedOf(state: KeyState | undefined, after: number): Stored | undefined {
-  return state !== undefined && isShown(state.kind, state.sequence, after) ? state : undefined;
+  return state !== undefined && isVisible(state.kind, state.sequence, after) ? state : undefined;
 }
 
 /** Whether the newest entry of a key is a value that no drop hides. */
-export function isShown(kind: EntryKind, sequence: number, after: number): boolean {
+export function isVisible(kind: EntryKind, sequence: number, after: number): boolean {
   return kind !== REMOVAL && sequence > after;
 }
 
@@ -80,7 +80,7 @@ const reusedKeys = Array.from({ length: REUSED_KEY_BYTES_MAX + 1 }, (_, length) 
  * Like tableKeyOf(), but the result is valid only until the next call, so that short keys need no
  * allocation.
  */
-export function passingTableKeyOf(key: KeySpan): TableKey {
+export function temporaryTableKeyOf(key: KeySpan): TableKey {
   const length = TABLE_KEY_PREFIX_BYTES + key.length;
   const bytes = reusedKeys[length] ?? Buffer.allocUnsafe(length);
   bytes[0] = key.keyspace;
@@ -148,7 +148,7 @@ export function tableNumberOf(name: string): number | undefined {
 }
 
 /** Restores a TableInfo that was copied between threads, which turns Buffers into Uint8Arrays. */
-export function restored(info: TableInfo): TableInfo {
+export function restoreTableInfo(info: TableInfo): TableInfo {
   return { ...info, firstKey: asBuffer(info.firstKey), lastKey: asBuffer(info.lastKey) };
 }
 

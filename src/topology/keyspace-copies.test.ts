@@ -2,7 +2,7 @@ import { deepEqual, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { type Address, asClusterId, type KeyspaceNumber, SLOT_COUNT } from '../base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
-import { copiesOf, refuseOtherCopies } from './keyspace-copies.ts';
+import { checkReplicationFactors, copiesOf } from './keyspace-copies.ts';
 import type { ClusterMember } from './topology.ts';
 import { decodeTopology, encodeTopology } from './topology-codec.ts';
 
@@ -19,12 +19,15 @@ const CLUSTER = copiesOf([
 ]);
 
 test('a different replication factor is rejected, however it is configured', () => {
-  const differing = (own: readonly Keyspace[], says: RegExp) => {
-    throws(() => refuseOtherCopies(CLUSTER, copiesOf(own)), says);
+  const differing = (own: readonly Keyspace[], expected: RegExp) => {
+    throws(() => checkReplicationFactors(CLUSTER, copiesOf(own)), expected);
   };
   const [carts, ledger] = [keyspace(2, 'carts', { n: 5 }), keyspace(3, 'l', { copies: PLACES })];
   const usual = keyspace(0, 'default');
-  refuseOtherCopies(CLUSTER, copiesOf([usual, carts, ledger, keyspace(7, 'with the usual ones')]));
+  checkReplicationFactors(
+    CLUSTER,
+    copiesOf([usual, carts, ledger, keyspace(7, 'with the usual ones')]),
+  );
   differing(
     [usual, keyspace(2, 'carts'), ledger],
     /2 \("carts"\) has 5 copies in the cluster, not 3/,

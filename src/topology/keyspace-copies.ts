@@ -22,23 +22,27 @@ export function copiesOf(keyspaces: readonly Keyspace[]): KeyspaceCopies[] {
 }
 
 /** Throws BAD_OPTION if a node's replication factors differ from those of its cluster. */
-export function refuseOtherCopies(
+export function checkReplicationFactors(
   cluster: readonly KeyspaceCopies[],
   node: readonly KeyspaceCopies[],
 ): void {
   for (const { number, name } of [...cluster, ...node]) {
-    const [agreed, own] = [cluster, node].map((each) => placementIn(each, number));
+    const [agreed, own] = [cluster, node].map((each) => formatReplication(each, number));
     if (agreed === own) continue;
     const why = `keyspace ${number} ("${name}") has ${agreed} copies in the cluster, not ${own}`;
-    throw new KvorumError('BAD_OPTION', why, `Give this node the "n" of the others: ${agreed}.`);
+    throw new KvorumError(
+      'BAD_OPTION',
+      why,
+      `Set "n" on this node to the value that the other nodes use: ${agreed}.`,
+    );
   }
 }
 
 /** Formats the replication factor of a keyspace, which defaults to that of keyspace 0. */
-function placementIn(keyspaces: readonly KeyspaceCopies[], number: number): string {
+function formatReplication(keyspaces: readonly KeyspaceCopies[], number: number): string {
   const found = keyspaces.find((each) => each.number === number);
   const { copies = 0 } = found ?? keyspaces.find((each) => each.number === 0) ?? {};
   if (typeof copies === 'number') return String(copies);
-  const places = Object.entries(copies).sort(([a], [b]) => (a < b ? -1 : 1));
-  return places.map(([place, count]) => `${place} = ${count}`).join(', ');
+  const dataCenters = Object.entries(copies).sort(([a], [b]) => (a < b ? -1 : 1));
+  return dataCenters.map(([dataCenter, count]) => `${dataCenter} = ${count}`).join(', ');
 }

@@ -5,21 +5,21 @@ import { DEFAULT_KEYSPACE, type Keyspace } from '../protocol/keyspace.ts';
 import type { Member } from '../ring/ring.ts';
 import { memberOf } from '../ring/test-members.ts';
 import {
+  DEFAULT_SCALE_DELAYS,
   decideScale,
   nodesNeeded,
   type ScaleDecision,
   type ScaledCluster,
   type ScaledMember,
-  type ScaleMemory,
   type ScaleRules,
-  USUAL_SCALE_TIMES,
+  type ScaleState,
 } from './scaling.ts';
 
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;
 const HOUR = 60 * MINUTE;
 const TICK_MS = 10 * SECOND;
-const RULES: ScaleRules = { min: 3, max: 12, ...USUAL_SCALE_TIMES };
+const RULES: ScaleRules = { min: 3, max: 12, ...DEFAULT_SCALE_DELAYS };
 
 interface Run {
   /** The sequence of wanted node counts, without consecutive duplicates. */
@@ -44,7 +44,7 @@ function run({ load, hours, moveMs, seed = 1 }: Scenario): Run {
   const random = randomFrom(seed);
   const counts = [RULES.min];
   let nodes = RULES.min;
-  let memory: ScaleMemory | undefined;
+  let memory: ScaleState | undefined;
   let movesUntilMs = 0;
   let strainedMs = 0;
   for (let nowMs = 0; nowMs < hours * HOUR; nowMs += TICK_MS) {
@@ -131,7 +131,7 @@ interface Situation extends Partial<Omit<ScaledCluster, 'nowMs' | 'members'>> {
  */
 function decisionIn({ nodes, load, forMs, rules, ...rest }: Situation): ScaleDecision {
   const cluster = { wanted: nodes, needed: 3, isMoving: false, ...rest };
-  const decided = { min: 1, max: 12, ...USUAL_SCALE_TIMES, ...rules };
+  const decided = { min: 1, max: 12, ...DEFAULT_SCALE_DELAYS, ...rules };
   const calm = membersWith(nodes, { busyPercent: 60 });
   let decision = decideScale(undefined, { ...cluster, nowMs: 0, members: calm }, decided);
   for (let ms = -SECOND; ms <= forMs && decision.wanted === cluster.wanted; ms += SECOND) {
@@ -147,7 +147,7 @@ test('a busy cluster grows after two minutes, an idle one shrinks after thirty',
   equal(decisionIn({ ...busy, forMs: 119 * SECOND }).wanted, 4);
   const more = decisionIn({ ...busy, forMs: 4 * MINUTE });
   equal(more.wanted, 6);
-  match(more.why, /^event loops work for (79|80) % of the time$/);
+  match(more.why, /^event loops are busy (79|80) % of the time$/);
   const idle = { nodes: 6, load: { busyPercent: 20 } };
   equal(decisionIn({ ...idle, forMs: 29 * MINUTE }).wanted, 6);
   equal(decisionIn({ ...idle, forMs: 31 * MINUTE }).wanted, 5);
@@ -170,7 +170,7 @@ test('rejections on all nodes speed up growth only if the nodes are busy', () =>
   equal(decisionIn({ nodes: 3, load: refusing, forMs: 25 * SECOND }).wanted, 3);
   const soon = decisionIn({ nodes: 3, load: refusing, forMs: 35 * SECOND });
   equal(soon.wanted, 4);
-  match(soon.why, /^event loops work for 6\d % of the time, and requests are refused$/);
+  match(soon.why, /^event loops are busy 6\d % of the time, and requests are being rejected$/);
   const idle = { busyPercent: 30, refusedPerSecond: 500 };
   equal(decisionIn({ nodes: 3, load: idle, forMs: HOUR }).wanted, 3);
 });
@@ -179,7 +179,7 @@ test('disks full of data trigger growth, disks full of other files do not', () =
   const ours = { busyPercent: 5, dataPercent: 80, freePercent: 15 };
   const { wanted, why } = decisionIn({ nodes: 4, load: ours, forMs: 10 * MINUTE });
   equal(wanted, 6);
-  match(why, /^data takes \d\d % of the room on the disks$/);
+  match(why, /^data uses \d\d % of the disk space$/);
   const theirs = { busyPercent: 52, dataPercent: 5, freePercent: 15 };
   equal(decisionIn({ nodes: 4, load: theirs, forMs: HOUR }).wanted, 4);
   const withoutOne = { busyPercent: 5, dataPercent: 50, freePercent: 50 };
@@ -195,7 +195,7 @@ test('machines that never joined are no longer wanted once the load is gone', ()
 test('a lower maximum applies after the cooldown, once all members are up', () => {
   const allowed = { ...RULES, max: 5 };
   const leftMs = (awayUntilMs: number) => {
-    let memory: ScaleMemory | undefined;
+    let memory: ScaleState | undefined;
     for (let nowMs = 0; nowMs < HOUR; nowMs += TICK_MS) {
       const [first, ...others] = membersWith(7, { busyPercent: 60 });
       const members = [{ ...(first as ScaledMember), isAlive: nowMs >= awayUntilMs }, ...others];
@@ -217,7 +217,7 @@ test('no node leaves while one of the others could not take its share', () => {
   const after = (load: Partial<Load>) => {
     const members = ['n1', 'n2', 'n3', 'n4'].map((name) => memberWith(name, {}));
     members.push(memberWith('n5', load));
-    let memory: ScaleMemory | undefined;
+    let memory: ScaleState | undefined;
     let wanted = 5;
     for (let nowMs = 0; nowMs < HOUR && wanted === 5; nowMs += TICK_MS) {
       const cluster = { nowMs, members, wanted, needed: 3, isMoving: false };
@@ -270,9 +270,9 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
   equal(decide({}).wanted, 6);
   for (const [changed, why] of [
     [{ isMoving: true }, 'slots are moving'],
-    [withSecond({}, false), 'n2 is away'],
+    [withSecond({}, false), 'n2 is down'],
     [withSecond({ isRebuilding: true }), 'n2 is being rebuilt'],
-    [withSecond({ busyPercent: undefined }), 'n2 does not say how busy it is: upgrade it'],
+    [withSecond({ busyPercent: undefined }), 'n2 does not report its load: upgrade it'],
   ] as const) {
     deepEqual(decide(changed), { wanted: 3, why, isCalm: false, memory: { changedMs: 0 } });
   }
@@ -280,7 +280,7 @@ test('nothing is decided during a migration, outage, rebuild or missing load dat
 
 test('a controller has a five-minute cooldown after takeover and after each change', () => {
   const wantedMs: number[] = [];
-  let memory: ScaleMemory | undefined;
+  let memory: ScaleState | undefined;
   let wanted = 3;
   for (let nowMs = 0; nowMs < 20 * MINUTE; nowMs += SECOND) {
     const cluster = { nowMs, members: membersWith(wanted, { busyPercent: 100 }), wanted };
@@ -297,7 +297,7 @@ test('nodes that share a processor are judged by their requests', () => {
   const load = { busyPercent: 10, requestsPerSecond: 450 };
   const { wanted, why } = decisionIn({ nodes: 3, load, rules, forMs: 5 * MINUTE });
   equal(wanted, 5);
-  match(why, /^nodes take \d\d % of 500 requests per second$/);
+  match(why, /^nodes handle \d\d % of their limit of 500 requests per second$/);
   equal(decisionIn({ nodes: 3, load, forMs: 5 * MINUTE }).wanted, 3);
 });
 

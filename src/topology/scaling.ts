@@ -35,7 +35,7 @@ export interface ScaleRules {
 /**
  * Default delays. Half an hour outlasts most dips in the load, and one surplus node costs little.
  */
-export const USUAL_SCALE_TIMES = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 60_000 } as const;
+export const DEFAULT_SCALE_DELAYS = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 60_000 } as const;
 
 export interface ScaledMember {
   readonly name: string;
@@ -59,7 +59,7 @@ export interface ScaledCluster {
 export interface ScaleDecision {
   readonly wanted: number;
   /**
-   * An explanation for operators, even when nothing changes: `event loops work for 61 % of the
+   * An explanation for operators, even when nothing changes: `event loops are busy 61 % of the
    * time`.
    */
   readonly why: string;
@@ -68,10 +68,10 @@ export interface ScaleDecision {
    */
   readonly isCalm: boolean;
   /** The state to pass to the next decision. */
-  readonly memory: ScaleMemory;
+  readonly memory: ScaleState;
 }
 
-export interface ScaleMemory {
+export interface ScaleState {
   /** The time of the last change of the wanted count, or else of the first decision. */
   readonly changedMs: number;
   /**
@@ -109,10 +109,10 @@ const REFUSING = 0.4;
 /**
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
-const REST = 2.5;
+const COOLDOWN = 2.5;
 const GROWTH_MAX = 2;
 /** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
-const LOOK_MAX = 1 / 12;
+const SAMPLE_WEIGHT_MAX = 1 / 12;
 /**
  * The controller samples once a second. After a gap this long, such as a process pause, the trend
  * starts over.
@@ -128,18 +128,18 @@ export function nodesNeeded(
   keyspaces: readonly Keyspace[],
   leaver: Member | undefined,
 ): number {
-  const most = Math.max(...keyspaces.map(({ n }) => n));
+  const maxNodes = Math.max(...keyspaces.map(({ n }) => n));
   const others = members.filter((member) => member !== leaver);
-  if (leaver === undefined || others.some(({ host }) => host === leaver.host)) return most;
+  if (leaver === undefined || others.some(({ host }) => host === leaver.host)) return maxNodes;
   const nearby = others.filter(({ dataCenter }) => dataCenter === leaver.dataCenter);
   const isSpared = keyspaces.every(({ n, copies }) => {
-    if (copies === undefined) return hostsOf(others) >= n;
-    return hostsOf(nearby) >= (copies[leaver.dataCenter] ?? 0);
+    if (copies === undefined) return countHosts(others) >= n;
+    return countHosts(nearby) >= (copies[leaver.dataCenter] ?? 0);
   });
-  return isSpared ? most : Math.max(most, members.length);
+  return isSpared ? maxNodes : Math.max(maxNodes, members.length);
 }
 
-function hostsOf(members: readonly Member[]): number {
+function countHosts(members: readonly Member[]): number {
   return new Set(members.map(({ host }) => host)).size;
 }
 
@@ -148,45 +148,45 @@ function hostsOf(members: readonly Member[]): number {
  * controller has none and starts with a cooldown.
  */
 export function decideScale(
-  memory: ScaleMemory | undefined,
+  memory: ScaleState | undefined,
   cluster: ScaledCluster,
   rules: ScaleRules,
 ): ScaleDecision {
   const { nowMs, wanted } = cluster;
-  const least = Math.max(rules.min, cluster.needed);
-  const most = Math.max(rules.max, least);
+  const minNodes = Math.max(rules.min, cluster.needed);
+  const maxNodes = Math.max(rules.max, minNodes);
   const changedMs = memory?.changedMs ?? nowMs;
-  const allowed = Math.min(most, Math.max(least, wanted));
-  const isRested = nowMs - changedMs >= REST * rules.upAfterMs;
-  const obstacle = obstacleIn(cluster);
+  const allowed = Math.min(maxNodes, Math.max(minNodes, wanted));
+  const isCooledDown = nowMs - changedMs >= COOLDOWN * rules.upAfterMs;
+  const obstacle = findObstacle(cluster);
   const isCalm = obstacle === undefined;
   // A lower maximum waits for a calm cluster and the cooldown, because the operator who lowered it
   // is doing a rolling restart, which a migration would block.
-  if (allowed > wanted || (allowed < wanted && isCalm && isRested)) {
-    const why = `there may be ${least} to ${most} nodes`;
+  if (allowed > wanted || (allowed < wanted && isCalm && isCooledDown)) {
+    const why = `the cluster size is limited to between ${minNodes} and ${maxNodes} nodes`;
     return { wanted: allowed, why, isCalm, memory: { changedMs: nowMs } };
   }
   if (!isCalm) return { wanted, why: obstacle, isCalm, memory: { changedMs } };
   const known = memory?.trend;
   const isFresh = known !== undefined && nowMs - known.atMs < PAUSE_MS;
-  const trend = trendAfter(isFresh ? known : undefined, cluster, rules);
-  const why = whyOf(trend, rules);
-  if (isRested) {
+  const trend = updateTrend(isFresh ? known : undefined, cluster, rules);
+  const why = describeLoad(trend, rules);
+  if (isCooledDown) {
     const next = nextCount(trend, cluster, rules);
-    const within = Math.min(most, Math.max(least, next ?? wanted));
+    const within = Math.min(maxNodes, Math.max(minNodes, next ?? wanted));
     if (within !== wanted) return { wanted: within, why, isCalm, memory: { changedMs: nowMs } };
   }
   return { wanted, why, isCalm, memory: { changedMs, trend } };
 }
 
-function obstacleIn({ members, isMoving }: ScaledCluster): string | undefined {
+function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {
   if (isMoving) return 'slots are moving';
   const away = members.find(({ isAlive }) => !isAlive);
-  if (away !== undefined) return `${away.name} is away`;
+  if (away !== undefined) return `${away.name} is down`;
   const rebuilding = members.find(({ load }) => load.isRebuilding);
   if (rebuilding !== undefined) return `${rebuilding.name} is being rebuilt`;
   const silent = members.find(({ load }) => load.busyPercent === undefined);
-  return silent && `${silent.name} does not say how busy it is: upgrade it`;
+  return silent && `${silent.name} does not report its load: upgrade it`;
 }
 
 /** Returns a higher node count, or one node less, or undefined if the load calls for neither. */
@@ -209,12 +209,12 @@ function nextCount(
   return isLow ? Math.min(wanted, count - 1) : undefined;
 }
 
-function trendAfter(
+function updateTrend(
   before: Trend | undefined,
   { nowMs, members }: ScaledCluster,
   { upAfterMs, requestsMax }: ScaleRules,
 ): Trend {
-  assert(members.length > 0, 'a cluster has members');
+  assert(members.length > 0, 'a cluster must have at least one member');
   const loads = members.map(({ load }) => load);
   const busyShare = ({ busyPercent = 0, requestsPerSecond }: Load) => {
     return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
@@ -222,22 +222,22 @@ function trendAfter(
   const peaks = loads.map((load) => {
     return Math.max(busyShare(load) / BUSY.high, fullShare([load]) / FULL.high);
   });
-  const seen = {
+  const sample = {
     busy: meanOf(loads, busyShare),
     full: fullShare(loads),
     peak: Math.max(...peaks),
     refusing: meanOf(loads, ({ refusedPerSecond }) => (refusedPerSecond > 0 ? 1 : 0)),
   };
-  const passedMs = Math.min(LOOK_MAX * upAfterMs, nowMs - (before?.atMs ?? nowMs));
+  const passedMs = Math.min(SAMPLE_WEIGHT_MAX * upAfterMs, nowMs - (before?.atMs ?? nowMs));
   const weight = 1 - Math.exp(-passedMs / (upAfterMs / 2));
   const smoothed = (was: number | undefined, is: number) => {
     return was === undefined ? is : was + (is - was) * weight;
   };
-  const busy = smoothed(before?.busy, seen.busy);
-  const full = smoothed(before?.full, seen.full);
-  const peak = smoothed(before?.peak, seen.peak);
+  const busy = smoothed(before?.busy, sample.busy);
+  const full = smoothed(before?.full, sample.full);
+  const peak = smoothed(before?.peak, sample.peak);
   // The rejection figure starts at 0, because a single rejection proves nothing.
-  const refusing = smoothed(before?.refusing ?? 0, seen.refusing);
+  const refusing = smoothed(before?.refusing ?? 0, sample.refusing);
   const withoutOne = members.length / (members.length - 1);
   const isHigh = busy > BUSY.high || full > FULL.high;
   const isLow =
@@ -268,12 +268,12 @@ function meanOf(loads: readonly Load[], value: (load: Load) => number): number {
   return loads.reduce((sum, load) => sum + value(load), 0) / Math.max(1, loads.length);
 }
 
-function whyOf({ busy, full, refusing }: Trend, { requestsMax }: ScaleRules): string {
+function describeLoad({ busy, full, refusing }: Trend, { requestsMax }: ScaleRules): string {
   const percent = (share: number) => `${Math.round(100 * share)} %`;
-  if (full > FULL.high) return `data takes ${percent(full)} of the room on the disks`;
+  if (full > FULL.high) return `data uses ${percent(full)} of the disk space`;
   const work =
     requestsMax === undefined
-      ? `event loops work for ${percent(busy)} of the time`
-      : `nodes take ${percent(busy)} of ${requestsMax} requests per second`;
-  return refusing > REFUSING ? `${work}, and requests are refused` : work;
+      ? `event loops are busy ${percent(busy)} of the time`
+      : `nodes handle ${percent(busy)} of their limit of ${requestsMax} requests per second`;
+  return refusing > REFUSING ? `${work}, and requests are being rejected` : work;
 }

@@ -11,16 +11,16 @@ import {
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import {
-  cancelled,
   changed,
-  joined,
+  computeWaveSize,
+  nextMigrationStep,
   type Progress,
-  planned,
-  replaced,
-  resized,
-  stepAfter,
-  waveOf,
-  withOneLess,
+  withCancelledMigration,
+  withCapacity,
+  withJoinedMember,
+  withPlannedMigration,
+  withReplacedMember,
+  withSurplusMemberLeaving,
   withVoters,
   withWanted,
 } from './steps.ts';
@@ -50,8 +50,8 @@ function member(index: number): ClusterMember {
 /** Returns a topology of three nodes with a migration planned to a fourth. */
 function joining(): AgreedTopology {
   const members = [1, 2, 3].map(member);
-  const stated = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
-  return planned(joined(new PlacedTopology(stated), member(4)), 3);
+  const configured = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
+  return withPlannedMigration(withJoinedMember(new PlacedTopology(configured), member(4)), 3);
 }
 
 function slotsIn(stage: number, { placement }: AgreedTopology): number {
@@ -62,23 +62,23 @@ function slotsIn(stage: number, { placement }: AgreedTopology): number {
  * Returns all topologies of a migration in which each slot is handed over as soon as it starts
  * filling.
  */
-function way(progress: Partial<Progress>): AgreedTopology[] {
+function migrationSteps(progress: Partial<Progress>): AgreedTopology[] {
   const all = {
     ...{ handedOver: SlotSet.ALL, heldUp: SlotSet.NONE, lastOf: () => 1, wave: SLOT_COUNT },
     ...progress,
   };
   const found = [joining()];
   for (;;) {
-    const next = stepAfter(found.at(-1) as AgreedTopology, all);
+    const next = nextMigrationStep(found.at(-1) as AgreedTopology, all);
     if (next === undefined) return found;
     found.push(next);
   }
 }
 
 test('with little data all slots move at the same time, in four steps', () => {
-  equal(waveOf(0), SLOT_COUNT);
-  equal(waveOf((60 * MIB) / SLOT_COUNT), SLOT_COUNT);
-  const steps = way({});
+  equal(computeWaveSize(0), SLOT_COUNT);
+  equal(computeWaveSize((60 * MIB) / SLOT_COUNT), SLOT_COUNT);
+  const steps = migrationSteps({});
   deepEqual(
     steps.map((each) => [FILLING, SWITCHING, ARRIVED].map((stage) => slotsIn(stage, each))),
     [
@@ -99,9 +99,9 @@ test("a replacement node gets the old member's replicas, and nothing else moves"
   const old = first.members.findIndex(({ name }) => name === 'n2');
   const { id } = first.members[old] as ClusterMember;
   for (const to of ['leaving', 'lost'] as const) {
-    const change = replaced({ ...first, wanted: 5 }, member(6), { id, to });
+    const change = withReplacedMember({ ...first, wanted: 5 }, member(6), { id, to });
     deepEqual([change.epoch, change.wanted], [2, 5]);
-    const placed = new PlacedTopology({ ...planned(change, 3), keyspaces });
+    const placed = new PlacedTopology({ ...withPlannedMigration(change, 3), keyspaces });
     const [before, after] = placed.layouts.map((layout) => layout.tableOf(DEFAULT_KEYSPACE));
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       const expected = before?.primaries(slot).map((each) => (each === old ? 5 : each));
@@ -115,7 +115,7 @@ test('a member with slots that starts in another rack changes no primaries', () 
   const members = [1, 2, 3, 4, 5].map(member);
   const first = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
   const moved = { ...member(1), host: 'h2', rack: 'r2', peerAddress: 'h2:9' as Address };
-  const placed = new PlacedTopology({ ...joined(first, moved), keyspaces });
+  const placed = new PlacedTopology({ ...withJoinedMember(first, moved), keyspaces });
   equal(placed.members[0]?.peerAddress, 'h2:9');
   for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
     const primaries = first.primaries(DEFAULT_KEYSPACE, slot);
@@ -125,7 +125,7 @@ test('a member with slots that starts in another rack changes no primaries', () 
     return index === 0 ? ({ ...each, membership: 'gone' } as const) : each;
   });
   const owners = first.placement.owners.map((owner) => owner || 1);
-  const back = joined({ ...first, members: gone, placement: { owners } }, moved);
+  const back = withJoinedMember({ ...first, members: gone, placement: { owners } }, moved);
   equal(back.members[0]?.rack, 'r2');
 });
 
@@ -137,12 +137,14 @@ test('a capacity set by an operator stays until the configuration changes', () =
     ...{ clusterId: CLUSTER, epoch: 1, members, keyspaces },
   });
   const afterStartWith = (capacity: number) => {
-    topology = decodeTopology(encodeTopology(joined(topology, { ...member(1), capacity })));
+    topology = decodeTopology(
+      encodeTopology(withJoinedMember(topology, { ...member(1), capacity })),
+    );
     return topology.members[0]?.capacity;
   };
-  topology = resized(resized(topology, id, 2), id, 3);
+  topology = withCapacity(withCapacity(topology, id, 2), id, 3);
   deepEqual([1, 1, 4, 1].map(afterStartWith), [3, 3, 4, 1]);
-  topology = resized(topology, id, 2);
+  topology = withCapacity(topology, id, 2);
   deepEqual([2, 1].map(afterStartWith), [2, 1], 'the configuration followed, then changed again');
 });
 
@@ -156,10 +158,10 @@ test('a decision on the node count applies only to the state it was based on', (
   equal(withWanted(known, { from: 4, to: 5 }).wanted, 5);
   equal(withWanted(grown, { from: 4, to: 5 }), grown, 'another node has decided');
   const { id } = member(4);
-  equal(withOneLess(known, id), known, 'all four are wanted');
-  const fewer = withOneLess(wanting(known, 3), id);
+  equal(withSurplusMemberLeaving(known, id), known, 'all four are wanted');
+  const fewer = withSurplusMemberLeaving(wanting(known, 3), id);
   equal(fewer.members.find((each) => each.id === id)?.membership, 'leaving');
-  equal(withOneLess(fewer, member(3).id), fewer, 'one has left already');
+  equal(withSurplusMemberLeaving(fewer, member(3).id), fewer, 'one has left already');
 });
 
 test('a returning member loses its hot-node capacity reduction', () => {
@@ -169,28 +171,41 @@ test('a returning member loses its hot-node capacity reduction', () => {
     const known = members.map((each) =>
       each.name === 'n4' ? { ...each, membership, relief } : each,
     );
-    return joined({ ...rest, members: known }, member(4)).members.at(-1)?.relief?.share;
+    return withJoinedMember({ ...rest, members: known }, member(4)).members.at(-1)?.relief?.share;
   };
   deepEqual([as('in'), as('gone')], [1 / 4, undefined]);
 });
 
 test('cancelling a change also cancels the wanted node count that caused it', () => {
   const grown = joining();
-  equal(cancelled(wanting(grown, 5)).wanted, 3, 'no more machines start');
+  equal(withCancelledMigration(wanting(grown, 5)).wanted, 3, 'no more machines start');
   const { moving } = grown.placement;
   const four = { ...grown, placement: { owners: moving?.owners ?? grown.placement.owners } };
   const fewer = changed(wanting(four, 3), member(4).id, { membership: 'leaving' });
-  equal(cancelled(planned(fewer, 3)).wanted, 4, 'it does not have to leave again');
-  const other = replaced(wanting(four, 6), member(5), { id: member(4).id, to: 'leaving' });
-  equal(cancelled(planned(other, 3)).wanted, 6, 'that was about who, not how many');
+  equal(
+    withCancelledMigration(withPlannedMigration(fewer, 3)).wanted,
+    4,
+    'it does not have to leave again',
+  );
+  const other = withReplacedMember(wanting(four, 6), member(5), {
+    id: member(4).id,
+    to: 'leaving',
+  });
+  equal(
+    withCancelledMigration(withPlannedMigration(other, 3)).wanted,
+    6,
+    'a replacement does not change the count',
+  );
 });
 
 test('repeating a replacement after it was cancelled removes no other member', () => {
   const grown = joining();
   const four = { ...grown, placement: { owners: grown.placement.moving?.owners as Uint16Array } };
   const old = { id: member(4).id, to: 'leaving' } as const;
-  const back = cancelled(planned(replaced(four, member(5), old), 3));
-  const { members } = replaced(back, member(5), old);
+  const back = withCancelledMigration(
+    withPlannedMigration(withReplacedMember(four, member(5), old), 3),
+  );
+  const { members } = withReplacedMember(back, member(5), old);
   const leaving = members.filter(({ membership }) => membership === 'leaving');
   deepEqual(
     leaving.map(({ name }) => name),
@@ -204,26 +219,29 @@ test('a capacity change can be cancelled once the old capacity is set again', ()
     placement: { owners: joining().placement.moving?.owners as Uint16Array },
   };
   const { id } = member(4);
-  const moving = planned(resized(four, id, 2), 3);
-  throws(() => cancelled(moving), { code: 'BAD_OPTION', fix: /first set the old one/ });
-  const back = cancelled(resized(moving, id, 1)).placement.moving?.owners;
+  const moving = withPlannedMigration(withCapacity(four, id, 2), 3);
+  throws(() => withCancelledMigration(moving), {
+    code: 'BAD_OPTION',
+    fix: /first restore the old capacity/,
+  });
+  const back = withCancelledMigration(withCapacity(moving, id, 1)).placement.moving?.owners;
   deepEqual(back, four.placement.owners);
 });
 
 test("reusing the previous topology's tables gives the same placement", () => {
   const keyspaces = [DEFAULT_KEYSPACE];
   let before: PlacedTopology | undefined;
-  for (const each of way({ wave: SLOT_COUNT / 4 })) {
+  for (const each of migrationSteps({ wave: SLOT_COUNT / 4 })) {
     const placed = new PlacedTopology({ ...each, keyspaces }, before);
-    const anew = new PlacedTopology({ ...each, keyspaces });
+    const fresh = new PlacedTopology({ ...each, keyspaces });
     for (let at = 0; at < SLOT_COUNT; at += 64) {
       const slot = at as Slot;
       for (const list of ['primaries', 'fallbacks', 'holders'] as const) {
-        deepEqual(placed[list](DEFAULT_KEYSPACE, slot), anew[list](DEFAULT_KEYSPACE, slot));
+        deepEqual(placed[list](DEFAULT_KEYSPACE, slot), fresh[list](DEFAULT_KEYSPACE, slot));
       }
     }
-    deepEqual(placed.slotCounts, anew.slotCounts);
-    deepEqual([...placed.slotHolders].sort(), [...anew.slotHolders].sort());
+    deepEqual(placed.slotCounts, fresh.slotCounts);
+    deepEqual([...placed.slotHolders].sort(), [...fresh.slotHolders].sort());
     before = placed;
   }
 });
@@ -231,29 +249,29 @@ test("reusing the previous topology's tables gives the same placement", () => {
 test('all slots of a span have the same stage and replicas as its first slot', () => {
   const pair = { ...DEFAULT_KEYSPACE, number: 1 as KeyspaceNumber, name: 'pair', n: 2, r: 1, w: 2 };
   const keyspaces = [DEFAULT_KEYSPACE, pair];
-  for (const each of way({ wave: SLOT_COUNT / 4 })) {
+  for (const each of migrationSteps({ wave: SLOT_COUNT / 4 })) {
     const placed = new PlacedTopology({ ...each, keyspaces });
-    let asked = 0;
+    let calls = 0;
     const describe = (slot: Slot) => {
-      asked += 1;
+      calls += 1;
       const sides = keyspaces.map((keyspace) => {
         return [placed.holders(keyspace, slot), placed.otherSide(keyspace, slot)?.primaries];
       });
       return JSON.stringify([placed.stageOf(slot), sides]);
     };
     const slots = [...SlotSet.ALL];
-    const said = placed.spans.flatMap(({ fromSlot, toSlot }) => {
+    const bySpan = placed.spans.flatMap(({ fromSlot, toSlot }) => {
       return new Array<string>(toSlot + 1 - fromSlot).fill(describe(fromSlot));
     });
-    ok(asked < 500, `${asked} spans`);
-    deepEqual(said, slots.map(describe));
+    ok(calls < 500, `${calls} spans`);
+    deepEqual(bySpan, slots.map(describe));
   }
 });
 
 test('with much data slots migrate in waves, and the first ones arrive early', () => {
-  const wave = waveOf((100 * 1024 * MIB) / SLOT_COUNT);
+  const wave = computeWaveSize((100 * 1024 * MIB) / SLOT_COUNT);
   equal(wave, SLOT_COUNT / 16);
-  const steps = way({ wave });
+  const steps = migrationSteps({ wave });
   ok(steps.every((each) => slotsIn(FILLING, each) <= wave));
   ok(steps.length <= 16 + 4, `${steps.length} topologies`);
   ok(slotsIn(ARRIVED, steps[4] as AgreedTopology) >= wave);
@@ -264,7 +282,7 @@ test('slots advance, and others start, when half of the filling slots are handed
   const wave = 1_000;
   let handedOver = 0;
   const step = (topology: AgreedTopology) =>
-    stepAfter(topology, {
+    nextMigrationStep(topology, {
       handedOver: SlotSet.ALL.first(handedOver),
       heldUp: SlotSet.NONE,
       lastOf: () => 1,
@@ -285,13 +303,13 @@ test('slots advance, and others start, when half of the filling slots are handed
 
 test('a leaving member keeps voting until enough others have reported disk ids', () => {
   const members = [1, 2, 3, 4].map(member);
-  const stated = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
-  const first = new PlacedTopology(stated);
+  const configured = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
+  const first = new PlacedTopology(configured);
   const { id } = first.members[0] as ClusterMember;
   const leaving = changed(first, id, { membership: 'leaving' });
   const votersWith = (answering: readonly number[]) => {
-    const births = new Map(answering.map((index) => [index, 100 + index]));
-    return withVoters({ ...leaving, voters: [] }, births).voters.map((voter) => voter.member);
+    const diskIds = new Map(answering.map((index) => [index, 100 + index]));
+    return withVoters({ ...leaving, voters: [] }, diskIds).voters.map((voter) => voter.member);
   };
   deepEqual(votersWith([0, 1, 2]), [0, 1, 2]);
   deepEqual(votersWith([0, 1, 2, 3]), [1, 2, 3]);

@@ -12,7 +12,7 @@
 import type { UserRecord } from '../access/user.ts';
 import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
-import { evenSpans, SlotSet } from '../base/slot-set.ts';
+import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
@@ -22,15 +22,15 @@ import {
   type Addresses,
   type AgreedTopology,
   ARRIVED,
+  type CapacityReduction,
   type ClusterMember,
+  chooseVoters,
   FILLING,
   isPresent,
   type Membership,
   numberOf,
   RESTING,
-  type Relief,
   SWITCHING,
-  votersAmong,
 } from './topology.ts';
 
 /** The progress of a slot migration, as reported by the nodes. */
@@ -44,7 +44,7 @@ export interface Progress {
    * stores any data.
    */
   lastOf(member: MemberIndex): number | undefined;
-  /** So many slots may fill at the same time; see waveOf(). */
+  /** Maximum number of slots that may be filling at the same time; see computeWaveSize(). */
   readonly wave: number;
 }
 
@@ -60,7 +60,7 @@ const WAVE_BYTES_MIN = 64 * 1024 * 1024;
  * The number of slots that should fill at the same time: all of them, if there is little data.
  * `slotBytes` is the average size of a slot on one node.
  */
-export function waveOf(slotBytes: number): number {
+export function computeWaveSize(slotBytes: number): number {
   const least = Math.floor(WAVE_BYTES_MIN / Math.max(1, slotBytes));
   return Math.min(SLOT_COUNT, Math.max(SLOT_COUNT / WAVES, least));
 }
@@ -71,12 +71,12 @@ export function waveOf(slotBytes: number): number {
  * takes seconds, so slots advance in groups: at least half of a stage's slots, and at least half a
  * wave of new slots.
  */
-export function stepAfter(
+export function nextMigrationStep(
   topology: AgreedTopology,
   progress: Progress,
 ): AgreedTopology | undefined {
   const { moving } = topology.placement;
-  if (moving === undefined) return withoutEmptied(topology, progress);
+  if (moving === undefined) return withoutDrainedMembers(topology, progress);
   if (slotsAt(moving.stages, ARRIVED).size === SLOT_COUNT) {
     return next(topology, { placement: { owners: moving.owners } });
   }
@@ -99,7 +99,7 @@ function beginToFill(stages: Uint8Array, { heldUp, wave }: Progress): void {
 }
 
 function slotsAt(stages: Uint8Array, stage: number): SlotSet {
-  return SlotSet.ofSpans(evenSpans(stages).filter(({ fromSlot }) => stages[fromSlot] === stage));
+  return SlotSet.ofSpans(uniformSpans(stages).filter(({ fromSlot }) => stages[fromSlot] === stage));
 }
 
 function setStage(stages: Uint8Array, slots: SlotSet, stage: number): void {
@@ -110,7 +110,10 @@ function setStage(stages: Uint8Array, slots: SlotSet, stage: number): void {
  * Returns the next topology, in which exactly these members are marked as down. Slots of other
  * members continue to migrate without them.
  */
-export function withAway(topology: AgreedTopology, away: ReadonlySet<MemberIndex>): AgreedTopology {
+export function withDownMembers(
+  topology: AgreedTopology,
+  away: ReadonlySet<MemberIndex>,
+): AgreedTopology {
   const members = topology.members.map((member, index): ClusterMember => {
     const { awayIn, ...there } = member;
     return away.has(index) ? { ...there, awayIn: topology.epoch + 1 } : there;
@@ -118,7 +121,10 @@ export function withAway(topology: AgreedTopology, away: ReadonlySet<MemberIndex
   return next(topology, { members });
 }
 
-function withoutEmptied(topology: AgreedTopology, progress: Progress): AgreedTopology | undefined {
+function withoutDrainedMembers(
+  topology: AgreedTopology,
+  progress: Progress,
+): AgreedTopology | undefined {
   const owning = ownersIn(topology.placement.owners);
   const members = topology.members.map((member, index) => {
     if (member.membership !== 'leaving' || owning.has(index)) return member;
@@ -137,7 +143,7 @@ function withoutEmptied(topology: AgreedTopology, progress: Progress): AgreedTop
 export function isBalanced({ members, placement }: AgreedTopology): boolean {
   const owned = slotsOwned({ members, owners: placement.owners });
   const staying = members.filter(isStaying);
-  const quotas = quotaRanges(staying.map(weighed));
+  const quotas = quotaRanges(staying.map(withEffectiveCapacity));
   return members.every((member, index) => {
     const quota = quotas[staying.indexOf(member)];
     const has = owned[index] as number;
@@ -152,11 +158,14 @@ const PLANS_MAX = 4;
  * Plans the smallest slot migration that gives each member its share. Takes up to a second of CPU
  * time. Throws PLACEMENT_IMPOSSIBLE.
  */
-export function planned(topology: AgreedTopology, copies: Replication): AgreedTopology {
+export function withPlannedMigration(
+  topology: AgreedTopology,
+  copies: Replication,
+): AgreedTopology {
   const { members, placement, epoch } = topology;
   const owning = [...ownersIn(placement.owners)].sort((a, b) => a - b);
   const stages = new Uint8Array(SLOT_COUNT);
-  const inherited = withHeir(topology, owning);
+  const inherited = ownersWithSuccessor(topology, owning);
   if (inherited !== undefined && isBalanced({ ...topology, placement: { owners: inherited } })) {
     const moving = { owners: inherited, stages };
     return next(topology, { placement: { ...placement, moving } });
@@ -176,7 +185,10 @@ export function planned(topology: AgreedTopology, copies: Replication): AgreedTo
   let leastMoved = Number.POSITIVE_INFINITY;
   // A different seed gives an equally good plan, which may leave the hot slots in place.
   for (let seed = 1; seed <= PLANS_MAX && leastMoved > 0; seed++) {
-    const rebalanced = rebalance(ring, staying.map(weighed), { n: copies, seed: seed ** 3 });
+    const rebalanced = rebalance(ring, staying.map(withEffectiveCapacity), {
+      n: copies,
+      seed: seed ** 3,
+    });
     const drafted = rebalanced.owners.map((owner) => indices[owner] as number);
     const moved = hot.filter((slot) => drafted[slot] !== placement.owners[slot]).length;
     if (moved < leastMoved) [owners, leastMoved] = [drafted, moved];
@@ -184,10 +196,13 @@ export function planned(topology: AgreedTopology, copies: Replication): AgreedTo
   return next(topology, { placement: { ...placement, moving: { owners, stages } } });
 }
 
-/** One run of slots for each member that stays. Throws PLACEMENT_IMPOSSIBLE as planned(). */
-export function anyOwnersAmong(members: readonly ClusterMember[]): Uint16Array {
+/**
+ * Assigns one contiguous slot range to each staying member. Throws PLACEMENT_IMPOSSIBLE like
+ * withPlannedMigration().
+ */
+export function assignContiguousOwners(members: readonly ClusterMember[]): Uint16Array {
   const staying = members.filter(isStaying);
-  checkMembers(staying.map(weighed));
+  checkMembers(staying.map(withEffectiveCapacity));
   const owners = new Uint16Array(SLOT_COUNT);
   for (const [at, member] of staying.entries()) {
     owners.fill(members.indexOf(member), Math.floor((at * SLOT_COUNT) / staying.length));
@@ -196,12 +211,16 @@ export function anyOwnersAmong(members: readonly ClusterMember[]): Uint16Array {
 }
 
 /** Returns the member with its effective capacity, which is reduced if it has hot slots. */
-function weighed(member: ClusterMember): ClusterMember {
+function withEffectiveCapacity(member: ClusterMember): ClusterMember {
   return { ...member, capacity: member.capacity * (1 - (member.relief?.share ?? 0)) };
 }
 
 /** Returns the next topology with a new hot-node capacity reduction for a member. */
-export function withRelief(topology: AgreedTopology, id: NodeId, relief: Relief): AgreedTopology {
+export function withCapacityReduction(
+  topology: AgreedTopology,
+  id: NodeId,
+  relief: CapacityReduction,
+): AgreedTopology {
   const members = topology.members.map((member) => {
     return member.id === id ? { ...member, relief } : member;
   });
@@ -212,7 +231,7 @@ export function withRelief(topology: AgreedTopology, id: NodeId, relief: Relief)
  * Returns the new owners if exactly one member leaves and an equivalent member joins, so that only
  * its slots have to move. Otherwise returns undefined.
  */
-function withHeir(
+function ownersWithSuccessor(
   { members, placement }: AgreedTopology,
   owning: readonly MemberIndex[],
 ): Uint16Array | undefined {
@@ -223,12 +242,12 @@ function withHeir(
   });
   const [from, to] = [going[0], coming[0]];
   if (from === undefined || to === undefined || going.length + coming.length > 2) return undefined;
-  const placeOf = (index: MemberIndex) => {
+  const placementKeyOf = (index: MemberIndex) => {
     const { capacity, dataCenter, host, rack } = members[index] as ClusterMember;
     const isAlone = [...owning, to].filter((each) => members[each]?.host === host).length === 1;
     return JSON.stringify([capacity, dataCenter, rack, isAlone]);
   };
-  if (placeOf(from) !== placeOf(to)) return undefined;
+  if (placementKeyOf(from) !== placementKeyOf(to)) return undefined;
   return placement.owners.map((owner) => (owner === from ? to : owner));
 }
 
@@ -236,10 +255,10 @@ function withHeir(
  * Reverses the current migration. Members that were leaving stay, and members that were getting
  * their first slots leave. Throws BAD_OPTION.
  */
-export function cancelled(topology: AgreedTopology): AgreedTopology {
+export function withCancelledMigration(topology: AgreedTopology): AgreedTopology {
   const { owners, moving } = topology.placement;
   if (moving === undefined) {
-    const fix = 'Nothing: `kvorum status` shows who has which slots.';
+    const fix = 'Run `kvorum status` to see which node owns which slots.';
     throw new KvorumError('BAD_OPTION', 'no slots are moving, so there is nothing to cancel', fix);
   }
   const stages = moving.stages.map((stage) => ARRIVED - stage);
@@ -248,10 +267,12 @@ export function cancelled(topology: AgreedTopology): AgreedTopology {
     return withMembership(member, owners.includes(index) ? 'in' : 'leaving');
   });
   if (!isBalanced({ ...topology, members, placement: { owners } })) {
-    const why = 'the slots would move again: a member was lost, or has another capacity';
+    const why =
+      'cancelling would start another migration, because a member was lost or its capacity ' +
+      'has changed';
     const fix =
-      'Wait until they rest, then change the members. To undo a capacity, first set the old one: ' +
-      'kvorum plan --capacity n1=1 --yes';
+      'Wait for the migration to finish, then change the members. To undo a capacity change, ' +
+      'first restore the old capacity: kvorum plan --capacity n1=1 --yes';
     throw new KvorumError('BAD_OPTION', why, fix);
   }
   return next(topology, {
@@ -262,17 +283,18 @@ export function cancelled(topology: AgreedTopology): AgreedTopology {
 }
 
 /**
- * Adds a member, which gets slots with the next plan. A member with its id that has left comes back
- * in its place; one that is there gets the new addresses (see atItsPlace). Throws BAD_OPTION.
+ * Adds a member, which gets slots with the next plan. If a member with its id has left, that entry
+ * is reused; if it is still present, it gets the new addresses (see withKnownPlacement). Throws
+ * BAD_OPTION.
  */
-export function joined(topology: AgreedTopology, member: ClusterMember): AgreedTopology {
+export function withJoinedMember(topology: AgreedTopology, member: ClusterMember): AgreedTopology {
   const { members } = topology;
-  const twin = members.find(({ id, name }) => id !== member.id && name === member.name);
-  if (twin !== undefined) throw twinError(member, twin);
-  const place = members.findIndex(({ id }) => id === member.id);
-  const known = members[place];
+  const namesake = members.find(({ id, name }) => id !== member.id && name === member.name);
+  if (namesake !== undefined) throw duplicateNameError(member, namesake);
+  const position = members.findIndex(({ id }) => id === member.id);
+  const known = members[position];
   if (known?.membership === 'lost') {
-    const why = `"${member.name}" was declared lost, and nobody listens to it any more`;
+    const why = `"${member.name}" was declared lost, and the cluster ignores it`;
     throw new KvorumError('BAD_OPTION', why, 'Start it as a new node, with another name.');
   }
   if (known !== undefined) {
@@ -281,8 +303,8 @@ export function joined(topology: AgreedTopology, member: ClusterMember): AgreedT
     // A returning member loses its capacity reduction, because it will not get its former hot
     // slots.
     const relief = isBack ? undefined : known.relief;
-    const back = { ...atItsPlace(topology, member), awayIn, membership, number, relief };
-    const changed = members.with(place, isBack ? withMembership(back, 'in') : back);
+    const back = { ...withKnownPlacement(topology, member), awayIn, membership, number, relief };
+    const changed = members.with(position, isBack ? withMembership(back, 'in') : back);
     return next(topology, { members: changed, wanted: wantedWith(topology, changed, 'joined') });
   }
   const numbers = new Set(members.map(numberOf));
@@ -297,20 +319,20 @@ export function joined(topology: AgreedTopology, member: ClusterMember): AgreedT
  * and data center, because changing them would immediately assign primaries that have no data. A
  * member also keeps a capacity set by an operator until its configured capacity changes.
  */
-export function atItsPlace<Told extends Pick<ClusterMember, 'id' | 'capacity'>>(
+export function withKnownPlacement<Reported extends Pick<ClusterMember, 'id' | 'capacity'>>(
   { members, placement }: AgreedTopology,
-  told: Told,
-): Told & Pick<ClusterMember, 'configuredCapacity'> {
-  const index = members.findIndex(({ id }) => id === told.id);
+  reported: Reported,
+): Reported & Pick<ClusterMember, 'configuredCapacity'> {
+  const index = members.findIndex(({ id }) => id === reported.id);
   const known = members[index];
-  if (known === undefined) return told;
+  if (known === undefined) return reported;
   const { capacity, configuredCapacity, dataCenter, host, rack } = known;
   const share =
-    told.capacity === configuredCapacity
+    reported.capacity === configuredCapacity
       ? { capacity, configuredCapacity }
       : { configuredCapacity: undefined };
   const hasSlots = [placement, placement.moving].some((side) => side?.owners.includes(index));
-  return { ...told, ...share, ...(hasSlots ? { dataCenter, host, rack } : {}) };
+  return { ...reported, ...share, ...(hasSlots ? { dataCenter, host, rack } : {}) };
 }
 
 /**
@@ -318,13 +340,13 @@ export function atItsPlace<Told extends Pick<ClusterMember, 'id' | 'capacity'>>(
  * slots directly from the old member to the new. An existing member replaces nobody, because the
  * request may be repeated after the plan was cancelled. Throws BAD_OPTION.
  */
-export function replaced(
+export function withReplacedMember(
   topology: AgreedTopology,
   member: ClusterMember,
   { id, to }: { readonly id: NodeId; readonly to: 'leaving' | 'lost' },
 ): AgreedTopology {
   const isMember = topology.members.some((each) => each.id === member.id && isPresent(each));
-  const grown = joined(topology, member);
+  const grown = withJoinedMember(topology, member);
   const { members } = isMember ? grown : changed(grown, id, { membership: to });
   return next(topology, { members });
 }
@@ -336,12 +358,16 @@ const NUMBER_MAX = 2 ** 21 - 1;
  * Returns the unchanged topology with the next epoch, so that its voters are chosen again
  * (withVoters).
  */
-export function renewed(topology: AgreedTopology): AgreedTopology {
+export function withNextEpoch(topology: AgreedTopology): AgreedTopology {
   return next(topology, {});
 }
 
 /** Sets a member's capacity, overriding its configuration. */
-export function resized(topology: AgreedTopology, id: NodeId, capacity: number): AgreedTopology {
+export function withCapacity(
+  topology: AgreedTopology,
+  id: NodeId,
+  capacity: number,
+): AgreedTopology {
   const known = topology.members.find((member) => member.id === id);
   const configuredCapacity = known?.configuredCapacity ?? known?.capacity;
   return changed(topology, id, { capacity, configuredCapacity });
@@ -363,7 +389,7 @@ export function changed(
     member.id === id ? { ...member, ...to } : member,
   );
   if (!members.some(isStaying)) {
-    const fix = 'To end the cluster, stop its nodes.';
+    const fix = 'To shut down the cluster, stop its nodes.';
     throw new KvorumError('BAD_OPTION', 'the last member cannot leave', fix);
   }
   const { membership } = { membership: undefined, ...to };
@@ -371,19 +397,19 @@ export function changed(
 }
 
 /**
- * The topology with the voters that suit its members best. `births` has those of the members that
- * answered; a new voter needs one.
+ * Returns the topology with the best voters for its members. `diskIds` has the acceptor disk ids of
+ * the members that responded; only those can become new voters.
  */
 export function withVoters(
   topology: AgreedTopology,
-  births: ReadonlyMap<MemberIndex, number>,
+  diskIds: ReadonlyMap<MemberIndex, number>,
 ): AgreedTopology {
   const { members } = topology;
   const known = new Map(topology.voters.map(({ member, birth }) => [member, birth]));
-  const isAble = (index: MemberIndex) => births.has(index) || (known.get(index) ?? 0) > 0;
+  const isAble = (index: MemberIndex) => diskIds.has(index) || (known.get(index) ?? 0) > 0;
   if (!members.some((member, index) => isPresent(member) && isAble(index))) return topology;
-  const voters = votersAmong(members, isAble).map((member) => {
-    return { member, birth: births.get(member) ?? (known.get(member) as number) };
+  const voters = chooseVoters(members, isAble).map((member) => {
+    return { member, birth: diskIds.get(member) ?? (known.get(member) as number) };
   });
   return { ...topology, voters };
 }
@@ -395,7 +421,7 @@ const RECOVERY_EPOCHS = 1_000_000;
  * Returns the recovery topology, in which these members are lost, for a cluster that has lost a
  * majority of its voters.
  */
-export function recovered(topology: AgreedTopology, lost: ReadonlySet<NodeId>): AgreedTopology {
+export function withRecovery(topology: AgreedTopology, lost: ReadonlySet<NodeId>): AgreedTopology {
   const members = topology.members.map((member) => {
     return lost.has(member.id) ? withMembership(member, 'lost') : member;
   });
@@ -409,7 +435,7 @@ export function recovered(topology: AgreedTopology, lost: ReadonlySet<NodeId>): 
  * node's clock, a flush could cover less than an earlier one, and replicas would forget what they
  * knew.
  */
-export function withLastOfLost(topology: AgreedTopology, beyond: number): AgreedTopology {
+export function withLastIncarnations(topology: AgreedTopology, beyond: number): AgreedTopology {
   const members = topology.members.map((member) => {
     const isOpen = member.membership === 'lost' && member.lastIncarnation === undefined;
     return isOpen ? { ...member, lastIncarnation: beyond } : member;
@@ -448,7 +474,7 @@ export function withWanted(
  * Returns the next topology in which a member leaves, or `topology` itself if there are no more
  * staying members than wanted.
  */
-export function withOneLess(topology: AgreedTopology, id: NodeId): AgreedTopology {
+export function withSurplusMemberLeaving(topology: AgreedTopology, id: NodeId): AgreedTopology {
   const staying = topology.members.filter(isStaying);
   const isWanted = staying.length <= (topology.wanted ?? staying.length);
   if (isWanted || !staying.some((member) => member.id === id)) return topology;
@@ -498,7 +524,7 @@ function wantedWith(
   return change === 'leaving' ? Math.min(wanted, staying) : wanted;
 }
 
-function twinError({ name }: ClusterMember, { id }: ClusterMember): KvorumError {
-  const why = `there is another node "${name}" in the cluster (${id})`;
-  return new KvorumError('BAD_OPTION', why, 'Give this one another name.');
+function duplicateNameError({ name }: ClusterMember, { id }: ClusterMember): KvorumError {
+  const why = `the cluster already has a different node named "${name}" (${id})`;
+  return new KvorumError('BAD_OPTION', why, 'Give this node a different name.');
 }

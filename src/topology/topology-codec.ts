@@ -11,15 +11,15 @@
 import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, SLOT_COUNT } from '../base/ids.ts';
-import { evenSpans } from '../base/slot-set.ts';
+import { uniformSpans } from '../base/slot-set.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
   type AgreedTopology,
   ARRIVED,
+  type CapacityReduction,
   type ClusterMember,
   MEMBERSHIPS,
   type Placement,
-  type Relief,
   type Voter,
 } from './topology.ts';
 
@@ -32,159 +32,165 @@ export function encodeTopology(topology: AgreedTopology): Buffer {
   const text = JSON.stringify({
     ...{ format: FORMAT, clusterId, epoch, wanted, voters, members, copies },
     ...{ users, libraries },
-    owners: runsIn(owners),
-    next: moving && runsIn(moving.owners),
-    stages: moving && runsIn(moving.stages),
+    owners: encodeRuns(owners),
+    next: moving && encodeRuns(moving.owners),
+    stages: moving && encodeRuns(moving.stages),
   });
   return Buffer.from(text);
 }
 
 /** Decodes and validates a topology. Throws BAD_BYTES. */
 export function decodeTopology(bytes: Buffer): AgreedTopology {
-  const json = parsed(bytes);
-  if (json.format !== FORMAT) throw badBytes(`topology format ${json.format}`);
-  const members = listIn(json, 'members').map(memberIn);
+  const json = parseJson(bytes);
+  if (json.format !== FORMAT) throw badBytes(`unsupported topology format ${json.format}`);
+  const members = requireList(json, 'members').map(parseMember);
   const isMember = (index: number) => index < members.length;
-  const voters = listIn(json, 'voters').map(voterIn);
+  const voters = requireList(json, 'voters').map(parseVoter);
   if (voters.length === 0 || !voters.every(({ member }) => isMember(member))) {
     throw badBytes('the topology has no valid voters');
   }
-  const owners = slotsIn(json, 'owners', isMember);
+  const owners = decodeRuns(json, 'owners', isMember);
   const placement: Placement =
-    json.next === undefined ? { owners } : { owners, moving: movingIn() };
-  const epoch = wholeNumber(json.epoch, 'the epoch');
-  const clusterId = asClusterId(textIn(json, 'clusterId'));
-  const wanted = json.wanted === undefined ? undefined : wholeNumber(json.wanted, 'a count');
-  const copies = json.copies === undefined ? undefined : listIn(json, 'copies').map(copiesIn);
-  const users = json.users === undefined ? undefined : listIn(json, 'users').map(userIn);
-  const libraries = json.libraries === undefined ? undefined : listIn(json, 'libraries').map(text);
-  const ofClients = { users, libraries };
-  return { clusterId, epoch, members, placement, voters, wanted, copies, ...ofClients };
+    json.next === undefined ? { owners } : { owners, moving: parseMigration() };
+  const epoch = requireInteger(json.epoch, 'the epoch');
+  const clusterId = asClusterId(requireString(json, 'clusterId'));
+  const wanted = json.wanted === undefined ? undefined : requireInteger(json.wanted, 'a count');
+  const copies =
+    json.copies === undefined ? undefined : requireList(json, 'copies').map(parseCopies);
+  const users = json.users === undefined ? undefined : requireList(json, 'users').map(parseUser);
+  const libraries =
+    json.libraries === undefined ? undefined : requireList(json, 'libraries').map(text);
+  const definitions = { users, libraries };
+  return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 
-  function movingIn() {
-    const stages = slotsIn(json, 'stages', (stage) => stage <= ARRIVED);
-    return { owners: slotsIn(json, 'next', isMember), stages: new Uint8Array(stages) };
+  function parseMigration() {
+    const stages = decodeRuns(json, 'stages', (stage) => stage <= ARRIVED);
+    return { owners: decodeRuns(json, 'next', isMember), stages: new Uint8Array(stages) };
   }
 }
 
-function voterIn(each: unknown): Voter {
-  const { member, birth } = objectIn(each, 'a voter');
-  return { member: wholeNumber(member, 'a voter'), birth: wholeNumber(birth, 'a birth') };
+function parseVoter(each: unknown): Voter {
+  const { member, birth } = requireObject(each, 'a voter');
+  return { member: requireInteger(member, 'a voter'), birth: requireInteger(birth, 'a birth') };
 }
 
-function copiesIn(each: unknown): KeyspaceCopies {
-  const json = objectIn(each, 'a keyspace');
-  const number = wholeNumber(json.number, 'the number of a keyspace');
-  const name = textIn(json, 'name');
+function parseCopies(each: unknown): KeyspaceCopies {
+  const json = requireObject(each, 'a keyspace');
+  const number = requireInteger(json.number, 'the number of a keyspace');
+  const name = requireString(json, 'name');
   if (typeof json.copies === 'number') return { number, name, copies: json.copies };
-  const places = Object.entries(objectIn(json.copies, 'a list of copies'));
-  const copies = places.map(([place, count]) => [place, wholeNumber(count, 'a count')] as const);
+  const dataCenters = Object.entries(requireObject(json.copies, 'a list of copies'));
+  const copies = dataCenters.map(
+    ([dataCenter, count]) => [dataCenter, requireInteger(count, 'a count')] as const,
+  );
   return { number, name, copies: Object.fromEntries(copies) };
 }
 
-function userIn(each: unknown): UserRecord {
-  const json = objectIn(each, 'a user');
-  const name = textIn(json, 'name');
-  return json.rules === undefined ? { name } : { name, rules: textIn(json, 'rules') };
+function parseUser(each: unknown): UserRecord {
+  const json = requireObject(each, 'a user');
+  const name = requireString(json, 'name');
+  return json.rules === undefined ? { name } : { name, rules: requireString(json, 'rules') };
 }
 
 function text(each: unknown): string {
   if (typeof each === 'string') return each;
-  throw badBytes('a library of a topology is no text');
+  throw badBytes('a library of a topology is not a string');
 }
 
 type Json = Readonly<Record<string, unknown>>;
 
-function parsed(bytes: Buffer): Json {
+function parseJson(bytes: Buffer): Json {
   try {
     const json: unknown = JSON.parse(bytes.toString());
     if (typeof json === 'object' && json !== null) return json as Json;
   } catch {
-    throw badBytes('a topology is no JSON');
+    throw badBytes('a topology is not valid JSON');
   }
-  throw badBytes('a topology is no JSON object');
+  throw badBytes('a topology is not a JSON object');
 }
 
-function memberIn(each: unknown): ClusterMember {
-  const json = objectIn(each, 'a member');
+function parseMember(each: unknown): ClusterMember {
+  const json = requireObject(each, 'a member');
   const { awayIn, number, membership, configuredCapacity, lastIncarnation: last } = json;
   const known = MEMBERSHIPS.find((name) => name === membership);
-  if (membership !== undefined && known === undefined) throw badBytes(`no member is ${membership}`);
+  if (membership !== undefined && known === undefined)
+    throw badBytes(`unknown membership ${membership}`);
   return {
-    id: asNodeId(textIn(json, 'id')),
-    name: textIn(json, 'name'),
-    host: textIn(json, 'host'),
-    rack: textIn(json, 'rack'),
-    dataCenter: textIn(json, 'dataCenter'),
-    capacity: capacityIn(json.capacity),
-    clientAddress: textIn(json, 'clientAddress') as ClusterMember['clientAddress'],
-    httpAddress: textIn(json, 'httpAddress') as ClusterMember['httpAddress'],
-    peerAddress: textIn(json, 'peerAddress') as ClusterMember['peerAddress'],
-    ...(number === undefined ? {} : { number: wholeNumber(number, 'the number of a member') }),
+    id: asNodeId(requireString(json, 'id')),
+    name: requireString(json, 'name'),
+    host: requireString(json, 'host'),
+    rack: requireString(json, 'rack'),
+    dataCenter: requireString(json, 'dataCenter'),
+    capacity: parseCapacity(json.capacity),
+    clientAddress: requireString(json, 'clientAddress') as ClusterMember['clientAddress'],
+    httpAddress: requireString(json, 'httpAddress') as ClusterMember['httpAddress'],
+    peerAddress: requireString(json, 'peerAddress') as ClusterMember['peerAddress'],
+    ...(number === undefined ? {} : { number: requireInteger(number, 'the number of a member') }),
     ...(known === undefined ? {} : { membership: known }),
-    ...(last === undefined ? {} : { lastIncarnation: wholeNumber(last, 'an incarnation') }),
-    ...(json.relief === undefined ? {} : { relief: reliefIn(json.relief) }),
-    ...(awayIn === undefined ? {} : { awayIn: wholeNumber(awayIn, 'an epoch') }),
+    ...(last === undefined ? {} : { lastIncarnation: requireInteger(last, 'an incarnation') }),
+    ...(json.relief === undefined ? {} : { relief: parseCapacityReduction(json.relief) }),
+    ...(awayIn === undefined ? {} : { awayIn: requireInteger(awayIn, 'an epoch') }),
     ...(configuredCapacity === undefined
       ? {}
-      : { configuredCapacity: capacityIn(configuredCapacity) }),
+      : { configuredCapacity: parseCapacity(configuredCapacity) }),
   };
 }
 
-function capacityIn(value: unknown): number {
+function parseCapacity(value: unknown): number {
   if (typeof value === 'number' && value > 0) return value;
-  throw badBytes('a member has no capacity');
+  throw badBytes('a member has no valid capacity');
 }
 
-function reliefIn(value: unknown): Relief {
-  const json = objectIn(value, 'the relief of a member');
+function parseCapacityReduction(value: unknown): CapacityReduction {
+  const json = requireObject(value, 'the capacity reduction of a member');
   const { share } = json;
-  if (typeof share !== 'number' || !(share >= 0 && share < 1)) throw badBytes('a wrong relief');
-  return { share, slots: listIn(json, 'slots').map((slot) => wholeNumber(slot, 'a slot')) };
+  if (typeof share !== 'number' || !(share >= 0 && share < 1))
+    throw badBytes("a member's capacity reduction is out of range");
+  return { share, slots: requireList(json, 'slots').map((slot) => requireInteger(slot, 'a slot')) };
 }
 
-function objectIn(value: unknown, what: string): Json {
+function requireObject(value: unknown, what: string): Json {
   if (typeof value === 'object' && value !== null) return value as Json;
-  throw badBytes(`${what} of a topology is no object`);
+  throw badBytes(`${what} of a topology is not an object`);
 }
 
-function textIn(json: Json, field: string): string {
+function requireString(json: Json, field: string): string {
   const value = json[field];
   if (typeof value === 'string' && value !== '') return value;
-  throw badBytes(`the field "${field}" of a topology is no text`);
+  throw badBytes(`the field "${field}" of a topology is not a string`);
 }
 
-function listIn(json: Json, field: string): readonly unknown[] {
+function requireList(json: Json, field: string): readonly unknown[] {
   const value = json[field];
   if (Array.isArray(value)) return value;
-  throw badBytes(`the field "${field}" of a topology is no list`);
+  throw badBytes(`the field "${field}" of a topology is not a list`);
 }
 
-function wholeNumber(value: unknown, what: string): number {
+function requireInteger(value: unknown, what: string): number {
   if (Number.isSafeInteger(value) && (value as number) >= 0) return value as number;
-  throw badBytes(`${what} is no whole number`);
+  throw badBytes(`${what} is not a non-negative integer`);
 }
 
-function runsIn(values: Uint8Array | Uint16Array): number[] {
-  return evenSpans(values).flatMap(({ fromSlot, toSlot }) => {
+function encodeRuns(values: Uint8Array | Uint16Array): number[] {
+  return uniformSpans(values).flatMap(({ fromSlot, toSlot }) => {
     return [values[fromSlot] as number, toSlot + 1 - fromSlot];
   });
 }
 
-function slotsIn(json: Json, field: string, isValid: (value: number) => boolean): Uint16Array {
-  const runs = listIn(json, field);
+function decodeRuns(json: Json, field: string, isValid: (value: number) => boolean): Uint16Array {
+  const runs = requireList(json, field);
   const values = new Uint16Array(SLOT_COUNT);
   const what = `a part of "${field}"`;
   let slots = 0;
   for (let i = 0; i < runs.length; i += 2) {
-    const value = wholeNumber(runs[i], what);
-    const count = wholeNumber(runs[i + 1], what);
+    const value = requireInteger(runs[i], what);
+    const count = requireInteger(runs[i + 1], what);
     if (!isValid(value) || count === 0 || slots + count > SLOT_COUNT) {
-      throw badBytes(`a run of "${field}" is not valid`);
+      throw badBytes(`the run-length encoding of "${field}" is invalid`);
     }
     values.fill(value, slots, slots + count);
     slots += count;
   }
-  if (slots !== SLOT_COUNT) throw badBytes(`"${field}" has ${slots} slots`);
+  if (slots !== SLOT_COUNT) throw badBytes(`"${field}" covers the wrong number of slots: ${slots}`);
   return values;
 }

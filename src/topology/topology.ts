@@ -29,12 +29,12 @@ import {
   SLOT_COUNT,
   type Slot,
 } from '../base/ids.ts';
-import { evenSpans, SlotSet, type SlotSpan } from '../base/slot-set.ts';
+import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { OtherSide } from '../protocol/cluster-view.ts';
-import { cappedTo, type Keyspace, keyspaceNumbered } from '../protocol/keyspace.ts';
-import { usualRequirement } from '../protocol/quorum-requirement.ts';
+import { cappedTo, findKeyspaceByNumber, type Keyspace } from '../protocol/keyspace.ts';
+import { defaultRequirement } from '../protocol/quorum-requirement.ts';
 import { placeTokens } from '../ring/placement.ts';
 import {
   type PreferenceList,
@@ -74,14 +74,14 @@ export interface ClusterMember extends Member {
   readonly awayIn?: number | undefined;
   /** The configured capacity at the time an operator overrode it. */
   readonly configuredCapacity?: number | undefined;
-  /** Of a member with hot slots; see relief.ts. */
-  readonly relief?: Relief | undefined;
+  /** The capacity reduction of a member with hot slots; see load-shedding.ts. */
+  readonly relief?: CapacityReduction | undefined;
 }
 
 /** The network addresses of a node. */
 export type Addresses = Pick<ClusterMember, 'clientAddress' | 'httpAddress' | 'peerAddress'>;
 
-export interface Relief {
+export interface CapacityReduction {
   /** The fraction by which the member's capacity is reduced, from 0 to 1. */
   readonly share: number;
   /** The hot slots, which should stay on the member. */
@@ -144,7 +144,7 @@ const LETTERS = ['R', 'W'] as const;
 
 type Members = readonly MemberIndex[];
 const VOTERS_MAX = 5;
-const NOBODY: Members = [];
+const NO_MEMBERS: Members = [];
 
 export class PlacedTopology implements AgreedTopology {
   readonly clusterId: ClusterId;
@@ -170,7 +170,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly #stages: Uint8Array | undefined;
   /** The value of ledSince() for each slot. */
   readonly #ledSince: Uint32Array | undefined;
-  readonly #away: Members;
+  readonly #downMembers: Members;
   /**
    * Cache for heldBy(), by keyspace and member. Keyspaces with identical placement share an entry.
    */
@@ -198,22 +198,22 @@ export class PlacedTopology implements AgreedTopology {
       placement === undefined
         ? [...topology.members].sort((a, b) => (a.id < b.id ? -1 : 1))
         : topology.members;
-    refuseTwins(this.members);
-    this.placement = placement ?? { owners: dealtAmong(this.members, keyspaces) };
+    rejectDuplicateNumbers(this.members);
+    this.placement = placement ?? { owners: assignInitialOwners(this.members, keyspaces) };
     const { owners, moving } = this.placement;
     const layoutOf = (each: Uint16Array) => {
-      const known = before?.layouts.find((layout) => layout.isOf(this.members, each, keyspaces));
+      const known = before?.layouts.find((layout) => layout.matches(this.members, each, keyspaces));
       return known ?? new Layout(this.members, each, keyspaces);
     };
     this.#layout = layoutOf(owners);
     this.#next = moving && layoutOf(moving.owners);
     this.#stages = moving?.stages;
-    this.spans = moving ? evenSpans(owners, moving.owners, moving.stages) : evenSpans(owners);
-    this.#ledSince = moving && this.#sinceWhen(before);
-    this.#away = [...this.members.keys()].filter((member) => this.isAway(member));
+    this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
+    this.#ledSince = moving && this.#computeLedSince(before);
+    this.#downMembers = [...this.members.keys()].filter((member) => this.isUnreachable(member));
     this.keyspaces = this.#layout.keyspaces;
     this.voters =
-      topology.voters ?? votersAmong(this.members).map((member) => ({ member, birth: 0 }));
+      topology.voters ?? chooseVoters(this.members).map((member) => ({ member, birth: 0 }));
     const slotHolders = ownersIn(owners);
     const slotCounts = this.members.map(() => 0);
     for (const { fromSlot, toSlot } of this.spans) {
@@ -259,7 +259,7 @@ export class PlacedTopology implements AgreedTopology {
     return this.#ledSince?.[slot] ?? 0;
   }
 
-  #sinceWhen(before: PlacedTopology | undefined): Uint32Array {
+  #computeLedSince(before: PlacedTopology | undefined): Uint32Array {
     const since = new Uint32Array(SLOT_COUNT).fill(this.epoch);
     if (before === undefined) return since;
     for (const layout of this.layouts) {
@@ -277,19 +277,19 @@ export class PlacedTopology implements AgreedTopology {
    * Returns whether the member is marked as down, so that slots which it does not hold can migrate
    * without it.
    */
-  isAway(member: MemberIndex): boolean {
+  isUnreachable(member: MemberIndex): boolean {
     const known = this.members[member];
     return known?.awayIn !== undefined && isPresent(known);
   }
 
   /** Returns the members marked as down that block the slot's migration. */
-  holdingUp(slot: Slot): readonly MemberIndex[] {
-    if (this.#away.length === 0 || this.#next === undefined) return NOBODY;
+  blockingMembers(slot: Slot): readonly MemberIndex[] {
+    if (this.#downMembers.length === 0 || this.#next === undefined) return NO_MEMBERS;
     const involved = this.configured.flatMap((keyspace) => {
       const sides = this.layouts.map((layout) => layout.tableOf(keyspace).primaries(slot));
       return new Set(sides.map(String)).size === 1 ? [] : sides.flat();
     });
-    return this.#away.filter((member) => involved.includes(member));
+    return this.#downMembers.filter((member) => involved.includes(member));
   }
 
   /**
@@ -333,8 +333,8 @@ export class PlacedTopology implements AgreedTopology {
   }
 
   /** Returns the slots that match a predicate; see ClusterView.slotsWhere(). */
-  slotsWhere(isMeant: (slot: Slot) => boolean): SlotSet {
-    return SlotSet.ofSpans(this.spans.filter(({ fromSlot }) => isMeant(fromSlot)));
+  slotsWhere(predicate: (slot: Slot) => boolean): SlotSet {
+    return SlotSet.ofSpans(this.spans.filter(({ fromSlot }) => predicate(fromSlot)));
   }
 
   /** Returns the slots of which the member is a natural or pending replica. */
@@ -405,18 +405,18 @@ export class Layout {
   }
 
   /** Returns whether these members, owners and keyspaces would produce this layout. */
-  isOf(
+  matches(
     members: readonly ClusterMember[],
     owners: Uint16Array,
     keyspaces: readonly Keyspace[],
   ): boolean {
     if (keyspaces !== this.#configured || !areSameOwners(owners, this.owners)) return false;
-    return [...this.#owning].every(([index, member]) => isSamePlace(members[index], member));
+    return [...this.#owning].every(([index, member]) => hasSamePlacement(members[index], member));
   }
 
   /** Returns the capped keyspace. Throws NO_SUCH_KEYSPACE. */
   keyspace(number: KeyspaceNumber): Keyspace {
-    return this.#byNumber[number] ?? keyspaceNumbered(this.keyspaces, number);
+    return this.#byNumber[number] ?? findKeyspaceByNumber(this.keyspaces, number);
   }
 
   /** Returns the capped keyspace and the slot's primaries in this layout. */
@@ -450,7 +450,7 @@ function bytesOf({ buffer, byteOffset, byteLength }: Uint16Array): Uint8Array {
 }
 
 /** Returns whether two members have the same id, capacity and location. */
-function isSamePlace(member: ClusterMember | undefined, other: ClusterMember): boolean {
+function hasSamePlacement(member: ClusterMember | undefined, other: ClusterMember): boolean {
   if (member?.id !== other.id || member.capacity !== other.capacity) return false;
   const { dataCenter, host, rack } = member;
   return dataCenter === other.dataCenter && host === other.host && rack === other.rack;
@@ -466,7 +466,7 @@ function keyspacesFor(
   const keyspaces = configured.map((each) => cappedTo(each, hosts, dataCenters));
   for (const each of keyspaces) {
     for (const home of dataCenters)
-      for (const letter of LETTERS) usualRequirement(each, letter, home);
+      for (const letter of LETTERS) defaultRequirement(each, letter, home);
   }
   return keyspaces;
 }
@@ -480,7 +480,7 @@ export function balancedCopies(keyspaces: readonly Keyspace[]): Replication {
   return most.copies ?? most.n;
 }
 
-function dealtAmong(
+function assignInitialOwners(
   members: readonly ClusterMember[],
   keyspaces: readonly Keyspace[],
 ): Uint16Array {
@@ -502,19 +502,24 @@ export function isPresent({ membership = 'in' }: ClusterMember): boolean {
   return membership === 'in' || membership === 'leaving';
 }
 
-/** Whether slots wait until the member has taken each topology, of which `taken` is its latest. */
-export function isAwaited(member: ClusterMember, taken: number): boolean {
-  return isPresent(member) && taken >= (member.awayIn ?? 0);
+/**
+ * Returns whether a migration waits for the member to apply each topology. `appliedEpoch` is the
+ * latest epoch that it has applied.
+ */
+export function isAwaited(member: ClusterMember, appliedEpoch: number): boolean {
+  return isPresent(member) && appliedEpoch >= (member.awayIn ?? 0);
 }
 
-function refuseTwins(members: readonly ClusterMember[]): void {
+function rejectDuplicateNumbers(members: readonly ClusterMember[]): void {
   const byNumber = new Map<number, ClusterMember>();
   for (const member of members) {
     const twin = byNumber.get(numberOf(member));
     byNumber.set(numberOf(member), member);
     if (twin === undefined) continue;
-    const why = `the nodes "${member.name}" and "${twin.name}" share the number of their dots`;
-    throw new KvorumError('PLACEMENT_IMPOSSIBLE', why, 'Give one of them another name.');
+    const why =
+      `the nodes "${member.name}" and "${twin.name}" have the same node number, which ` +
+      'identifies their writes';
+    throw new KvorumError('PLACEMENT_IMPOSSIBLE', why, 'Rename one of the two nodes.');
   }
 }
 
@@ -523,28 +528,28 @@ function refuseTwins(members: readonly ClusterMember[]): void {
  * centers, racks and hosts as far as possible, so that no single failure takes out a majority.
  * Leaving members are chosen only if too few others are eligible.
  */
-export function votersAmong(
+export function chooseVoters(
   members: readonly ClusterMember[],
-  isAble: (member: MemberIndex) => boolean = () => true,
+  isEligible: (member: MemberIndex) => boolean = () => true,
 ): readonly MemberIndex[] {
-  const able = members.flatMap((member, index) => {
-    return isPresent(member) && isAble(index) ? [{ member, index }] : [];
+  const eligible = members.flatMap((member, index) => {
+    return isPresent(member) && isEligible(index) ? [{ member, index }] : [];
   });
-  assert(able.length > 0, 'a cluster has a member that can vote');
+  assert(eligible.length > 0, 'a cluster must have at least one member that can vote');
   const staying = members.filter((member) => !isLeaving(member) && isPresent(member)).length;
-  const most = Math.max(1, Math.min(VOTERS_MAX, staying, able.length));
+  const most = Math.max(1, Math.min(VOTERS_MAX, staying, eligible.length));
   const count = most - (most % 2 === 0 ? 1 : 0);
   const voters: MemberIndex[] = [];
   const seen = new Map<string, number>();
-  const drawbacks = (member: ClusterMember) => {
+  const penalties = (member: ClusterMember) => {
     const { dataCenter, rack, host } = member;
-    const places = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
-    return [isLeaving(member) ? 1 : 0, ...places.map((place) => seen.get(place) ?? 0)];
+    const locations = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
+    return [isLeaving(member) ? 1 : 0, ...locations.map((place) => seen.get(place) ?? 0)];
   };
   while (voters.length < count) {
-    const open = able.filter(({ index }) => !voters.includes(index));
+    const open = eligible.filter(({ index }) => !voters.includes(index));
     const next = open.reduce((a, b) => {
-      return isLess(drawbacks(b.member), drawbacks(a.member)) ? b : a;
+      return isLess(penalties(b.member), penalties(a.member)) ? b : a;
     });
     voters.push(next.index);
     const { dataCenter, rack, host } = next.member;

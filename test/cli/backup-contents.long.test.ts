@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 
 const CARTS = '[[keyspaces]]\nnumber = 20\nname = "carts"\nn = 1\n';
 /** The library contains invalid UTF-8, as does the user's key pattern. */
@@ -45,7 +45,7 @@ test('a backup is restored into another cluster', async (t) => {
   t.after(() => rm(directory, { recursive: true }));
   const start = async (configuration: string) => {
     const cluster = await startCluster({ nodes: 1, owner: t, configuration });
-    const redis = await cluster.connect(0, PATIENT);
+    const redis = await cluster.connect(0, LONG_TIMEOUT);
     t.after(() => redis.close());
     return [cluster.nodes[0] as RunningNode, redis] as const;
   };
@@ -87,7 +87,7 @@ test('a backup is restored into another cluster', async (t) => {
     match(stdout, /carts: 1 keys written.* dropped 2 siblings/);
     match(
       stderr,
-      /2 definitions are left out:\n {2}user shop .*\n {2}keyspace carts \(conflict-rule/,
+      /2 definitions were skipped:\n {2}user shop .*\n {2}keyspace carts \(conflict-rule/,
     );
     deepEqual(await to.send('FCALL', 'price', '0'), Buffer.of(0xe4));
     const again = await run(target, 'restore', directory, '--drop-siblings', '--replace');

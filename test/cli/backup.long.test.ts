@@ -14,7 +14,7 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 
 const KEYS = 2_000;
 const DAY_MS = 86_400_000;
@@ -29,7 +29,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
   await t.test('backup', async (t) => {
     const cluster = await startCluster({ nodes: 3, owner: t });
     const [first] = cluster.nodes as [RunningNode];
-    const redis = await cluster.connect(0, PATIENT);
+    const redis = await cluster.connect(0, LONG_TIMEOUT);
     t.after(() => redis.close());
     const written = values.map((value, i) => {
       const expiry = i % 10 === 1 ? ['PXAT', String(expiresAt)] : [];
@@ -73,7 +73,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
 
     const { backup, keyspaces } = jsonOf(await runKvorum(['restore', directory, '--json', ...url]));
     deepEqual([backup, keyspaces[1]], [3, { name: 'siblings', written: 1, deleted: 0, left: 0 }]);
-    const redis = await cluster.connect(3, PATIENT);
+    const redis = await cluster.connect(3, LONG_TIMEOUT);
     t.after(() => redis.close());
     for (const [i, value] of values.entries()) {
       const found = await redis.send('GET', `key-${i}`);
@@ -109,7 +109,7 @@ test('a cluster is backed up while a node dies, and restored into a larger one',
 
 /** Writes keys sequentially until `end()` is called. */
 class Load {
-  #isOver = false;
+  #isStopped = false;
   readonly #done: Promise<void>;
 
   constructor(redis: RespConnection) {
@@ -117,11 +117,11 @@ class Load {
   }
 
   async #write(redis: RespConnection): Promise<void> {
-    for (let i = 0; !this.#isOver; i++) await redis.send('SET', `load-${i % 500}`, String(i));
+    for (let i = 0; !this.#isStopped; i++) await redis.send('SET', `load-${i % 500}`, String(i));
   }
 
   async end(): Promise<void> {
-    this.#isOver = true;
+    this.#isStopped = true;
     await this.#done;
   }
 }

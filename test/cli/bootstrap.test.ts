@@ -13,7 +13,7 @@ import { requires } from '../support/tools.ts';
 const BIN = fileURLToPath(new URL('../../bin', import.meta.url));
 const SCRIPTS = join(BIN, '../scripts');
 
-interface Ended {
+interface ProcessResult {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
   readonly stdout: string;
@@ -27,7 +27,7 @@ function node(
   args: readonly string[],
   onOutput?: (kill: (signal: NodeJS.Signals) => void) => void,
 ) {
-  return new Promise<Ended>((resolve) => {
+  return new Promise<ProcessResult>((resolve) => {
     // Keeps npm offline in case a script unexpectedly installs packages.
     const env = { ...process.env, npm_config_offline: 'true' };
     const child = spawn(process.execPath, args, { env, stdio: ['ignore', 'pipe', 'pipe'] });
@@ -123,13 +123,13 @@ test('a process shuts down cleanly when its parent exits', () =>
       `['${SCRIPTS}/stand-in.js', process.pid, '${file}']`,
       `['--input-type=module', '-e', ${JSON.stringify(underNpm)}]`,
     ];
-    const ended = workers.map((args) => {
+    const results = workers.map((args) => {
       const starter = script(`import { spawn } from 'node:child_process';
         const env = { ...process.env, npm_lifecycle_script: 'node scripts/start.js' };
         spawn(process.execPath, ${args}, { stdio: 'inherit', env });`);
       return node(starter, (kill) => kill('SIGKILL'));
     });
-    for (const { stdout } of await Promise.all(ended)) equal(stdout, 'up\nstopped\n');
+    for (const { stdout } of await Promise.all(results)) equal(stdout, 'up\nstopped\n');
   }));
 
 test('setups are mutually exclusive, and a stale lock is ignored', () =>
@@ -146,10 +146,10 @@ test('setups are mutually exclusive, and a stale lock is ignored', () =>
         await new Promise((resolve) => setTimeout(resolve, 100));
         rmSync(inside);
       }, () => {});`);
-    const ended = await Promise.all([node(both), node(both), node(both)]);
+    const results = await Promise.all([node(both), node(both), node(both)]);
     deepEqual(
-      ended.map(({ code, stderr }) => ({ code, stderr })),
-      ended.map(() => ({ code: 0, stderr: '' })),
+      results.map(({ code, stderr }) => ({ code, stderr })),
+      results.map(() => ({ code: 0, stderr: '' })),
     );
     deepEqual(await readdir(directory), []);
   }));

@@ -13,7 +13,7 @@ import { until } from '../support/until.ts';
 
 const SAMPLE = /^([a-z_][a-z0-9_]*)(?:\{([a-z_]+="[^"\\]*",?)*\})? (-?[\d.e+-]+|NaN|[+-]Inf)$/;
 
-async function ask(node: RunningNode, path: string, init: RequestInit = {}) {
+async function sendHttp(node: RunningNode, path: string, init: RequestInit = {}) {
   const response = await fetch(`${node.httpUrl}${path}`, init);
   return { status: response.status, headers: response.headers, body: await response.text() };
 }
@@ -22,7 +22,7 @@ async function ask(node: RunningNode, path: string, init: RequestInit = {}) {
  * Parses a metrics page into a map from sample name (with labels) to value. Asserts that every line
  * is valid for Prometheus.
  */
-function samplesIn(page: string): Map<string, number> {
+function parseSamples(page: string): Map<string, number> {
   const samples = new Map<string, number>();
   const types = new Map<string, string>();
   for (const line of page.split('\n')) {
@@ -45,35 +45,35 @@ test('the HTTP port', async (t) => {
   const [node] = cluster.nodes as [RunningNode];
 
   await t.test('healthz and readyz', async () => {
-    equal((await ask(node, '/healthz')).status, 200);
-    const { status, body } = await ask(node, '/readyz');
+    equal((await sendHttp(node, '/healthz')).status, 200);
+    const { status, body } = await sendHttp(node, '/readyz');
     equal(status, 200);
     const all = { reads: 'all', writes: 'all' };
     deepEqual(JSON.parse(body), { isReady: true, stage: 'serving', hasQuorum: true, ...all });
-    equal((await ask(node, '/readyz?for=reads')).status, 200);
-    equal((await ask(node, '/readyz?for=deletes')).status, 400);
+    equal((await sendHttp(node, '/readyz?for=reads')).status, 200);
+    equal((await sendHttp(node, '/readyz?for=deletes')).status, 400);
   });
 
   await t.test('metrics count client requests', async () => {
-    const before = samplesIn((await ask(node, '/metrics')).body);
+    const before = parseSamples((await sendHttp(node, '/metrics')).body);
     const redis = await cluster.connect(0);
     for (const key of ['a', 'b', 'c']) await redis.send('SET', key, 'x');
     await redis.send('GET', 'a');
     await redis.send('GET', 'missing');
     await redis.send('NOSUCHCOMMAND');
     await redis.close();
-    const { headers, body } = await ask(node, '/metrics');
+    const { headers, body } = await sendHttp(node, '/metrics');
     match(headers.get('content-type') ?? '', /^text\/plain; version=0\.0\.4/);
-    const after = samplesIn(body);
-    const grew = (name: string) => (after.get(name) ?? 0) - (before.get(name) ?? 0);
-    equal(grew('kvorum_writes_total{outcome="ok"}'), 3);
-    equal(grew('kvorum_reads_total{outcome="found"}'), 1);
-    equal(grew('kvorum_reads_total{outcome="missing"}'), 1);
-    equal(grew('kvorum_write_duration_seconds_count'), 3);
-    equal(grew('kvorum_write_duration_seconds_bucket{le="+Inf"}'), 3);
-    equal(grew('kvorum_resp_commands_total'), 6);
-    equal(grew('kvorum_resp_error_replies_total'), 1);
-    equal(grew('kvorum_engine_entries'), 3);
+    const after = parseSamples(body);
+    const increaseOf = (name: string) => (after.get(name) ?? 0) - (before.get(name) ?? 0);
+    equal(increaseOf('kvorum_writes_total{outcome="ok"}'), 3);
+    equal(increaseOf('kvorum_reads_total{outcome="found"}'), 1);
+    equal(increaseOf('kvorum_reads_total{outcome="missing"}'), 1);
+    equal(increaseOf('kvorum_write_duration_seconds_count'), 3);
+    equal(increaseOf('kvorum_write_duration_seconds_bucket{le="+Inf"}'), 3);
+    equal(increaseOf('kvorum_resp_commands_total'), 6);
+    equal(increaseOf('kvorum_resp_error_replies_total'), 1);
+    equal(increaseOf('kvorum_engine_entries'), 3);
     equal(after.get('kvorum_members_alive'), 1);
     ok((after.get('process_resident_memory_bytes') ?? 0) > 1e6);
     ok(after.has('nodejs_eventloop_lag_p99_seconds'));
@@ -89,14 +89,14 @@ test('the HTTP port', async (t) => {
     ] as const;
     for (const [method, path, body, status, code] of cases) {
       const headers = body === undefined ? {} : { 'content-type': 'text/plain' };
-      const answer = await ask(node, path, { method, body: body ?? null, headers });
-      equal(answer.status, status, `${method} ${path}: ${answer.body}`);
-      const problem = JSON.parse(answer.body);
+      const result = await sendHttp(node, path, { method, body: body ?? null, headers });
+      equal(result.status, status, `${method} ${path}: ${result.body}`);
+      const problem = JSON.parse(result.body);
       equal(problem.code, code);
       ok(problem.message && problem.fix && problem.docs.startsWith('docs/reference/errors.md#'));
-      equal(answer.headers.get('access-control-allow-origin'), null);
+      equal(result.headers.get('access-control-allow-origin'), null);
     }
-    equal((await ask(node, '/metrics', { method: 'POST' })).headers.get('allow'), 'GET, HEAD');
+    equal((await sendHttp(node, '/metrics', { method: 'POST' })).headers.get('allow'), 'GET, HEAD');
   });
 
   await t.test('garbage and incomplete requests close only their own connection', async () => {
@@ -114,7 +114,7 @@ test('the HTTP port', async (t) => {
     match(await text(half), /^HTTP\/1\.1 408 [\s\S]*"code":"REQUEST_TIMEOUT"/);
     older.write('v');
     match(await text(older), /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 20\d /);
-    equal((await ask(node, '/healthz')).status, 200);
+    equal((await sendHttp(node, '/healthz')).status, 200);
   });
 
   await t.test('in-flight uploads use a bounded amount of memory', async () => {
@@ -131,8 +131,8 @@ test('the HTTP port', async (t) => {
     const refused = slow.map((socket) => once(socket, 'data'));
     match(String(await Promise.race(refused)), /^HTTP\/1\.1 503 [\s\S]*"code":"OVERLOADED"/);
     for (const socket of slow) socket.destroy();
-    await until('a value is taken again', async () => {
-      return (await ask(node, url, { method: 'PUT', body: unfinished })).status !== 503;
+    await until('an upload is accepted again', async () => {
+      return (await sendHttp(node, url, { method: 'PUT', body: unfinished })).status !== 503;
     });
   });
 });
@@ -142,21 +142,21 @@ test('one node of three serves nothing and reports that from startup', async (t)
   await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
   const restarting = cluster.restart(0); // the node is alone, so it first waits for a quorum
   const [node] = cluster.nodes as [RunningNode];
-  let answer = await untilAnswered(node);
-  equal(answer.status, 503);
-  deepEqual(JSON.parse(answer.body).reason, 'this node is starting');
+  let result = await waitForResponse(node);
+  equal(result.status, 503);
+  deepEqual(JSON.parse(result.body).reason, 'this node is starting');
   const redis = await cluster.connect(0);
   const reply = await redis.send('DBSIZE');
   match(String((reply as { text?: string }).text), /^LOADING /);
   await redis.close();
-  equal((await ask(node, '/healthz')).status, 200);
+  equal((await sendHttp(node, '/healthz')).status, 200);
   await restarting;
-  answer = await ask(node, '/readyz');
-  equal(answer.status, 503);
+  result = await sendHttp(node, '/readyz');
+  equal(result.status, 503);
   const reason = 'reads and writes are refused: too few nodes are alive';
   const nothing = { reads: 'none', writes: 'none', hasQuorum: false, reason };
-  deepEqual(JSON.parse(answer.body), { isReady: false, stage: 'serving', ...nothing });
-  match((await ask(node, '/metrics')).body, /^kvorum_serving 0$/m);
+  deepEqual(JSON.parse(result.body), { isReady: false, stage: 'serving', ...nothing });
+  match((await sendHttp(node, '/metrics')).body, /^kvorum_serving 0$/m);
   const status = await runKvorum(['status', '--url', node.httpUrl]);
   equal(status.code, 3, status.stderr);
   match(status.stdout, /^Unhealthy: 1 of 3 nodes up, reads and writes are refused$/m);
@@ -172,17 +172,17 @@ test('one node of three serves nothing and reports that from startup', async (t)
   await appendFile(join(cluster.directory, 'kvorum.toml'), ledger);
   await cluster.restart(1);
   await until('two of three serve everything', async () => {
-    return (await ask(node, '/readyz')).status === 200;
+    return (await sendHttp(node, '/readyz')).status === 200;
   });
-  await until('the node with another configuration is named', async () => {
+  await until('status reports the configuration mismatch', async () => {
     const { code, stdout } = await runKvorum(['status', '--url', node.httpUrl]);
     equal(code, 0);
     return /^ {2}keyspace 2 is not the same on n1 as on n2: /m.test(stdout);
   });
 });
 
-function untilAnswered(node: RunningNode) {
-  return until('it answers', () => ask(node, '/readyz').catch(() => undefined), {
+function waitForResponse(node: RunningNode) {
+  return until('the node responds', () => sendHttp(node, '/readyz').catch(() => undefined), {
     everyMs: 10,
   });
 }

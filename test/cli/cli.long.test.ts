@@ -43,7 +43,7 @@ async function startDev(
       child.kill('SIGKILL'); // the nodes notice and shut down on their own
       await once(child, 'close');
     }
-    await portsAreFree(port);
+    await waitForFreePorts(port);
     await rm(directory, { recursive: true, force: true, maxRetries: 5, retryDelay: 200 });
   });
   let stderr = '';
@@ -61,12 +61,12 @@ async function startDev(
 }
 
 /** Waits until the ports are free, which shows that no node is left. */
-async function portsAreFree(port: number): Promise<void> {
+async function waitForFreePorts(port: number): Promise<void> {
   const ports = [0, 1, 2].flatMap((i) => [port + i, port + i + 1_000, port + i + 2_000]);
-  await until(`nobody listens near ${port}`, async () => !(await firstTakenPort(ports)));
+  await until(`the ports near ${port} are free`, async () => !(await firstTakenPort(ports)));
 }
 
-async function endWith(dev: RunningDev, signal: NodeJS.Signals): Promise<number | null> {
+async function stopWithSignal(dev: RunningDev, signal: NodeJS.Signals): Promise<number | null> {
   const closed = once(dev.process, 'close');
   dev.process.kill(signal);
   const [code] = await closed;
@@ -102,9 +102,9 @@ test('kvorum dev: three nodes, one store', async (t) => {
   });
 
   await t.test('put through one node, get through the others', async () => {
-    deepEqual(await runKvorum(['put', 'greeting', 'hello', ...node(0)]), ok0('OK\n'));
+    deepEqual(await runKvorum(['put', 'greeting', 'hello', ...node(0)]), successWith('OK\n'));
     for (const i of [0, 1, 2]) {
-      deepEqual(await runKvorum(['get', 'greeting', ...node(i)]), ok0('hello\n'));
+      deepEqual(await runKvorum(['get', 'greeting', ...node(i)]), successWith('hello\n'));
     }
     const [, , third] = [0, 1, 2].map(node) as [string[], string[], string[]];
     const json = await runKvorum(['get', 'greeting', '--json'], {
@@ -115,7 +115,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
 
   await t.test('a lock can only be acquired once', async () => {
     const lock = ['put', 'lock', 'worker', '--if', 'absent', '--ttl', '1m'];
-    deepEqual(await runKvorum([...lock, ...node(0)]), ok0('OK\n'));
+    deepEqual(await runKvorum([...lock, ...node(0)]), successWith('OK\n'));
     const { code, stdout } = await runKvorum([...lock, ...node(1)]);
     deepEqual({ code, stdout }, { code: 5, stdout: '' });
   });
@@ -143,7 +143,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
   });
 
   await t.test('del counts keys; a missing key gives exit code 4', async () => {
-    deepEqual(await runKvorum(['del', 'greeting', 'nothing', ...node(1)]), ok0('1\n'));
+    deepEqual(await runKvorum(['del', 'greeting', 'nothing', ...node(1)]), successWith('1\n'));
     const gone = await runKvorum(['get', 'greeting', ...node(2)]);
     deepEqual(gone, { code: 4, stdout: '', stderr: 'There is no key "greeting".\n' });
     const again = await runKvorum(['del', 'greeting', '--json', ...node(0)]);
@@ -165,11 +165,14 @@ test('kvorum dev: three nodes, one store', async (t) => {
 
     await runKvorum(['put', 'both', 'here', ...node(0)]);
     await runKvorum(['put', 'both', 'there', '--keyspace', 'siblings', ...node(1)]);
-    deepEqual(await runKvorum(['get', 'both', ...node(2)]), ok0('here\n'));
-    deepEqual(await runKvorum(['get', 'both', '--keyspace', '1', ...node(2)]), ok0('there\n'));
+    deepEqual(await runKvorum(['get', 'both', ...node(2)]), successWith('here\n'));
+    deepEqual(
+      await runKvorum(['get', 'both', '--keyspace', '1', ...node(2)]),
+      successWith('there\n'),
+    );
     equal((await runKvorum(['get', 'both', '--keyspace', 'carts', ...node(2)])).code, 2);
     const [, url] = node(0);
-    deepEqual(await runKvorum(['get', 'both', '--url', `${url}/siblings`]), ok0('there\n'));
+    deepEqual(await runKvorum(['get', 'both', '--url', `${url}/siblings`]), successWith('there\n'));
   });
 
   await t.test('status prints a nodetool-style table or JSON', async () => {
@@ -206,8 +209,8 @@ test('kvorum dev: three nodes, one store', async (t) => {
   });
 
   await t.test('leaves no orphan processes after SIGKILL', async () => {
-    await endWith(dev, 'SIGKILL');
-    await portsAreFree(dev.port);
+    await stopWithSignal(dev, 'SIGKILL');
+    await waitForFreePorts(dev.port);
   });
 });
 
@@ -220,9 +223,9 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
     ['nodes', 'ready'],
   );
   process.kill(events[0].nodes[0].pid, 'SIGKILL');
-  await until('the way back is printed', () => dev.stderr().includes('kvorum start '));
+  await until('the restart command is printed', () => dev.stderr().includes('kvorum start '));
   match(dev.stderr(), /error node n1 ended with signal SIGKILL; 2 go on\n {2}fix: /);
-  await until('n2 takes n1 for down', async () => {
+  await until('n2 considers n1 down', async () => {
     const page = (await (await fetch(`${http}/v1/status`)).json()) as ClusterStatus;
     return page.members.some(({ isAlive }) => !isAlive);
   });
@@ -248,9 +251,9 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   // Under npm, one Ctrl-C delivers two signals. The "stopping" log line proves that a node shut
   // down cleanly and was not killed.
   dev.process.kill('SIGINT');
-  equal(await endWith(dev, 'SIGTERM'), 0);
+  equal(await stopWithSignal(dev, 'SIGTERM'), 0);
   for (const name of ['n2', 'n3']) match(dev.stderr(), new RegExp(`"${name}",.*"stopping"`));
-  await portsAreFree(dev.port);
+  await waitForFreePorts(dev.port);
 });
 
 test('kvorum dev keeps the data when the number of nodes changes', async (t) => {
@@ -263,10 +266,10 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   const alone = await startDev(t, ['--nodes', '1']);
   match((await statusOf(alone)).stdout, /\nHealthy: 1 of 1 nodes up\nDisk of n1/);
   equal((await runKvorum(['put', ...keyOn(alone, 0), '--', 'hello'])).stdout, 'OK\n');
-  equal(await endWith(alone, 'SIGINT'), 0);
+  equal(await stopWithSignal(alone, 'SIGINT'), 0);
   const pair = await startDev(t, ['--nodes', '2'], alone);
   equal((await runKvorum(['get', ...keyOn(pair, 1)])).stdout, 'hello\n');
-  const { code, stdout } = await until('the new node has its copies', async () => {
+  const { code, stdout } = await until('the new node has its replicas', async () => {
     const status = await statusOf(pair);
     return !status.stdout.includes('\nDegraded') && status;
   });
@@ -275,12 +278,12 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
     stdout,
     /\nHealthy: 2 of 2 nodes up\n(Moving.*\n)? {2}keys have [12] of 3 copies: let more/,
   );
-  equal(await endWith(pair, 'SIGINT'), 0);
+  equal(await stopWithSignal(pair, 'SIGINT'), 0);
   const again = await startDev(t, ['--nodes', '1'], alone);
   await until('n2 has left', () => again.stderr().includes('n2 has left'));
   equal((await runKvorum(['get', ...keyOn(again, 0)])).stdout, 'hello\n');
   deepEqual(await readdir(again.directory), ['n1']);
-  equal(await endWith(again, 'SIGINT'), 0);
+  equal(await stopWithSignal(again, 'SIGINT'), 0);
 });
 
 test('help has examples, and misspelled words get a suggestion', async () => {
@@ -333,10 +336,10 @@ test('the exit code is 1 without a server and 124 on a timeout', async (t) => {
     silent.close();
   });
   await once(silent, 'listening');
-  const patience = ['--timeout', '200ms'];
+  const timeoutFlags = ['--timeout', '200ms'];
   for (const args of [
-    ['get', 'a', '--url', `redis://127.0.0.1:${port}`, ...patience],
-    ['status', '--url', `http://127.0.0.1:${port}`, ...patience],
+    ['get', 'a', '--url', `redis://127.0.0.1:${port}`, ...timeoutFlags],
+    ['status', '--url', `http://127.0.0.1:${port}`, ...timeoutFlags],
   ]) {
     const late = await runKvorum(args);
     equal(late.code, 124, late.stderr);
@@ -344,6 +347,6 @@ test('the exit code is 1 without a server and 124 on a timeout', async (t) => {
   }
 });
 
-function ok0(stdout: string) {
+function successWith(stdout: string) {
   return { code: 0, stdout, stderr: '' };
 }

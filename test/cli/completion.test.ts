@@ -11,7 +11,7 @@ import { runKvorum } from '../support/cluster-fixture.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';
 
 /** Maps each shell to a command that prints its completions for `line`, one per line. */
-const ASK = {
+const COMPLETION_COMMANDS = {
   bash: (script: string, line: string) => `
     source '${script}'
     COMP_WORDS=(${line.replaceAll('=', ' = ')}${line.endsWith(' ') ? ' ""' : ''})
@@ -40,7 +40,7 @@ END
   fish: (script: string, line: string) => `source '${script}'; complete -C'${line}' | cut -f1`,
 };
 
-for (const [shell, ask] of Object.entries(ASK)) {
+for (const [shell, buildCommand] of Object.entries(COMPLETION_COMMANDS)) {
   test(`${shell} completes commands, flags and values`, requires(shell as Tool), async (t) => {
     const directory = await mkdtemp(join(tmpdir(), 'kvorum-completion-'));
     t.after(() => rm(directory, { recursive: true }));
@@ -51,11 +51,15 @@ for (const [shell, ask] of Object.entries(ASK)) {
     await writeFile(join(directory, 'kvorum.toml'), '');
     const offered = (line: string) => {
       const args = shell === 'zsh' ? ['-f', '-c'] : ['-c'];
-      const { stdout, stderr } = spawnSync(toolPath(shell as Tool), [...args, ask(script, line)], {
-        cwd: directory,
-        encoding: 'utf8',
-        env: { ...process.env, HOME: directory, TERM: 'dumb' },
-      });
+      const { stdout, stderr } = spawnSync(
+        toolPath(shell as Tool),
+        [...args, buildCommand(script, line)],
+        {
+          cwd: directory,
+          encoding: 'utf8',
+          env: { ...process.env, HOME: directory, TERM: 'dumb' },
+        },
+      );
       equal(stderr, '', line);
       return stdout.split('\n').filter((word) => word !== '');
     };

@@ -11,7 +11,7 @@ import { freePorts } from '../support/free-ports.ts';
 
 /** The members use free ports in case a node starts unexpectedly. */
 const port = await freePorts(2);
-const SOUND = `memory = "64 MB"
+const VALID_CONFIG = `memory = "64 MB"
 [[members]]
 name = "n1"
 listen = "127.0.0.1:${port}"
@@ -29,11 +29,11 @@ merge = "set-union"
 test('config check, keyspace check and start agree on a file', async (t) => {
   const cwd = await mkdtemp(join(tmpdir(), 'kvorum-check-'));
   t.after(() => rm(cwd, { recursive: true }));
-  await writeFile(join(cwd, 'sound.toml'), SOUND);
+  await writeFile(join(cwd, 'sound.toml'), VALID_CONFIG);
   await writeFile(join(cwd, 'bad.toml'), 'memory = "1gb"\nlisten = "nonsense"\n');
-  await writeFile(join(cwd, 'unlawful.toml'), SOUND.replace('set-union', './first.js'));
+  await writeFile(join(cwd, 'unlawful.toml'), VALID_CONFIG.replace('set-union', './first.js'));
   await writeFile(join(cwd, 'first.js'), 'export const merge = (a) => a;');
-  await writeFile(join(cwd, 'locked.toml'), `password-file = "no-such-file"\n${SOUND}`);
+  await writeFile(join(cwd, 'locked.toml'), `password-file = "no-such-file"\n${VALID_CONFIG}`);
   const files = await readdir(cwd);
 
   const { code, stdout, stderr } = await runKvorum(['config', 'check', 'sound.toml'], { cwd });
@@ -42,7 +42,7 @@ test('config check, keyspace check and start agree on a file', async (t) => {
   match(stdout, new RegExp(`^n2 +${redis} +${http} +${peer} +west +rack1 +n2 `, 'm'));
   match(stdout, /^ +20 +carts +2 +2 +2 +sloppy +set-union +fsync$/m);
   match(stdout, /^memory +64 MB +sound\.toml:1$/m);
-  match(stdout, /\nset-union: lawful.*\nsound\.toml: a node can start with it\n$/);
+  match(stdout, /\nset-union: lawful.*\nsound\.toml: the configuration is valid\n$/);
 
   const json = ['config', 'check', 'sound.toml', '--node-id', 'n2', '--json'];
   const { nodes, settings } = JSON.parse((await runKvorum(json, { cwd })).stdout);

@@ -1,5 +1,5 @@
-// The package that `npm pack` makes, installed into an empty project without network access, and
-// used there like a user would.
+// Installs the package that `npm pack` builds into an empty project without network access, and
+// uses it there as a user would.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
@@ -20,8 +20,11 @@ const NODE_TYPES = join(ROOT, 'node_modules/@types');
 /** Time limit of a command: installing and packing take seconds, more on a busy machine. */
 const COMMAND_MS_MAX = 5 * 60_000;
 
-/** A program that gets the address of a node and prints what it reads there. */
-const VISIT = `
+/**
+ * A program that takes the address of a node as its argument and prints what it reads from the
+ * node.
+ */
+const CLIENT_PROGRAM = `
 const kv = await connect({ nodes: [process.argv[2]] });
 await kv.update('visits', ([visits]) => String(Number(visits ?? 0) + 1));
 console.log(String((await kv.get('visits')).value));
@@ -29,7 +32,7 @@ await kv.put('bad', {}).catch((error) => console.log(error instanceof KvorumErro
 await kv.close();
 `;
 
-const TYPED_VISIT = `
+const TYPED_CLIENT_PROGRAM = `
 import { connect, type KvorumClient, KvorumError, type Read } from 'kvorum/client';
 
 export async function visits(kv: KvorumClient): Promise<string> {
@@ -45,7 +48,7 @@ export function codeOf(error: unknown): string | undefined {
 export const kv: Promise<KvorumClient> = connect({ nodes: ['127.0.0.1:7001'] });
 `;
 
-const LONGER = `
+const KEEP_LONGER_MODULE = `
 export function merge(a: Uint8Array, b: Uint8Array): Uint8Array {
   return a.length === b.length ? (Buffer.compare(a, b) < 0 ? b : a) : a.length < b.length ? b : a;
 }
@@ -62,16 +65,16 @@ test('the package, installed into an empty project', async (t) => {
   const project = await install(t);
   const cli = join(project, 'node_modules/.bin/kvorum');
 
-  await t.test('brings nothing but itself', async () => {
+  await t.test('installs no other packages', async () => {
     const packages = await readdir(join(project, 'node_modules'));
     deepEqual(
       packages.filter((name) => !name.startsWith('.')),
       ['kvorum'],
-      'src/package.json is the place for what the program imports: it is built into the package',
+      "declare the program's dependencies in src/package.json, so that they are bundled",
     );
   });
 
-  await t.test('says which Node.js the program needs', async () => {
+  await t.test('reports the required Node.js version', async () => {
     const old = `Object.defineProperty(process.versions, 'node', { value: '20.20.2' });`;
     const preload = `data:text/javascript,${encodeURIComponent(old)}`;
     const { code, stderr } = await run(['--import', preload, cli, '--version']);
@@ -79,27 +82,27 @@ test('the package, installed into an empty project', async (t) => {
     equal(code, 1);
   });
 
-  await t.test('carries the licences of what is built into it', async () => {
+  await t.test('includes the licences of its bundled dependencies', async () => {
     const text = await readFile(join(project, 'node_modules/kvorum/dist/licenses.txt'), 'utf8');
     const { dependencies } = JSON.parse(await readFile(join(ROOT, 'src/package.json'), 'utf8'));
     for (const name of Object.keys(dependencies)) match(text, new RegExp(`^${name} \\d`, 'm'));
   });
 
-  await writeFile(join(project, 'longer.ts'), LONGER);
+  await writeFile(join(project, 'longer.ts'), KEEP_LONGER_MODULE);
   await writeFile(join(project, 'kvorum.toml'), KEYSPACES);
   const port = await startDev(t, project, ['--config', 'kvorum.toml']);
   const url = (i: number) => ['--url', `redis://127.0.0.1:${port + i}`];
 
-  await t.test('runs three nodes, which store and serve', async () => {
+  await t.test('runs three nodes that store and serve data', async () => {
     equal((await run([cli, 'put', 'greeting', 'hello', ...url(0)])).stdout, 'OK\n');
     equal((await run([cli, 'get', 'greeting', ...url(2)])).stdout, 'hello\n');
     const page = await fetch(`http://127.0.0.1:${port + 1_000}/v1/docs`);
     equal(page.status, 200);
   });
 
-  await t.test('merges with a module of the project', async () => {
+  await t.test('uses a merge module from the project', async () => {
     const key = `http://127.0.0.1:${port + 1_000}/v1/keyspaces/words/keys/word`;
-    // The writes do not know of each other, so their values are siblings.
+    // The writes are concurrent, so their values become siblings.
     const context = (await fetch(key)).headers.get('x-kvorum-context') ?? '';
     for (const body of ['tree', 'forest', 'wood']) {
       const headers = { 'X-Kvorum-Context': context };
@@ -108,7 +111,7 @@ test('the package, installed into an empty project', async (t) => {
     equal(await (await fetch(key)).text(), 'forest');
   });
 
-  await t.test('loads the merge module of the docs in every kind of file', async () => {
+  await t.test('loads the documented merge module with every file extension', async () => {
     const page = await readFile(join(ROOT, 'docs/guides/merge-functions.md'), 'utf8');
     const [, typed = ''] = /```ts\n([^`]+)```/.exec(page) ?? [];
     const plain = typed.replaceAll(': Record<string, number>', '');
@@ -125,14 +128,15 @@ test('the package, installed into an empty project', async (t) => {
     }
   });
 
-  await t.test('the client is imported, required and bundled', async () => {
+  await t.test('the client can be imported, required and bundled', async () => {
     const names = '{ connect, KvorumError }';
-    const imported = `import ${names} from 'kvorum/client';${VISIT}`;
-    const required = `const ${names} = require('kvorum/client');(async () => {${VISIT}})();`;
+    const imported = `import ${names} from 'kvorum/client';${CLIENT_PROGRAM}`;
+    const required = `const ${names} = require('kvorum/client');(async () => {${CLIENT_PROGRAM}})();`;
     await writeFile(join(project, 'visit.mjs'), imported);
     await writeFile(join(project, 'visit.cjs'), required);
     const bundler = await rolldown({ input: join(project, 'visit.mjs'), platform: 'node' });
-    // Outside of the project, where only the contents of the bundle can be found.
+    // The bundle is written outside the project, so that it cannot resolve imports from
+    // node_modules.
     const bundled = join(project, '..', 'bundled.mjs');
     await bundler.write({ file: bundled });
     await bundler.close();
@@ -143,11 +147,11 @@ test('the package, installed into an empty project', async (t) => {
     }
   });
 
-  await t.test('the types of the client are clean in a strict project', async () => {
-    await writeFile(join(project, 'visits.mts'), TYPED_VISIT);
-    await writeFile(join(project, 'visits.cts'), TYPED_VISIT);
+  await t.test("the client's types compile in a strict project", async () => {
+    await writeFile(join(project, 'visits.mts'), TYPED_CLIENT_PROGRAM);
+    await writeFile(join(project, 'visits.cts'), TYPED_CLIENT_PROGRAM);
     for (const resolution of isThorough ? ['node16', 'nodenext', 'bundler'] : ['nodenext']) {
-      // A project need not have the types of Node.js.
+      // A project might not have the Node.js type definitions installed.
       const types = resolution === 'nodenext' ? [] : ['node'];
       await writeFile(join(project, 'tsconfig.json'), strictProject(resolution, types));
       const { code, stdout } = await run([TSC, '-p', project]);
@@ -174,7 +178,7 @@ async function startDev(t: TestContext, cwd: string, flags: readonly string[]): 
   const port = await freePorts(3);
   const args = ['node_modules/.bin/kvorum', 'dev', '--port', String(port), ...flags];
   const child = spawn(process.execPath, args, { cwd, stdio: ['ignore', 'pipe', 'pipe'] });
-  t.after(() => end(child));
+  t.after(() => stopProcess(child));
   let stderr = '';
   child.stderr.on('data', (chunk) => {
     stderr += chunk;
@@ -182,10 +186,10 @@ async function startDev(t: TestContext, cwd: string, flags: readonly string[]): 
   for await (const line of createInterface({ input: child.stdout })) {
     if (line === 'ready') return port;
   }
-  throw new Error(`no cluster: ${stderr}`);
+  throw new Error(`the cluster did not start: ${stderr}`);
 }
 
-async function end(child: ChildProcess): Promise<void> {
+async function stopProcess(child: ChildProcess): Promise<void> {
   if (child.exitCode !== null) return;
   const closed = once(child, 'close');
   child.kill('SIGTERM');

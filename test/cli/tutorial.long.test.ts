@@ -38,7 +38,10 @@ function parseSteps(page: string): Step[] {
   });
 }
 
-/** Runs of white space are equivalent, because column widths depend on the values. */
+/**
+ * Builds a pattern for the expected output. All runs of white space are equivalent, because column
+ * widths depend on the values.
+ */
 function patternOf(expected: string): RegExp {
   const parts = expected.split('…').map((part) => {
     const words = part.trim().split(/\s+/);
@@ -97,7 +100,7 @@ class Terminals {
     return this.#clusterOutput;
   }
 
-  /** Runs one command. The shell variable of the tutorial is kept in a file in between. */
+  /** Runs one command. The tutorial's shell variable is saved in a file between commands. */
   #run(command: string): Promise<string> {
     const script = `
       npx() { shift; "$NODE" "$PROGRAM" "$@"; }
@@ -142,7 +145,7 @@ test(
   },
 );
 
-test('a difference in the output is noticed', () => {
+test('a difference in the output is detected', () => {
   match('a  b\nmore\nready\n', patternOf('a b\n…\nready\n'));
   throws(() => match('(nil)\n', patternOf('OK\n')));
   throws(() => match('OK\n', patternOf('')));

@@ -29,16 +29,16 @@ test('users of a cluster', async (t) => {
   const admin = await cluster.connect(0, { login: ADMIN });
 
   await t.test('unauthenticated clients are rejected', async () => {
-    const stranger = await cluster.connect(0);
+    const anonymous = await cluster.connect(0);
     const replies = await Promise.all([
-      stranger.send('GET', 'app:1'),
-      stranger.send('INFO'),
-      stranger.send('AUTH', 'second'),
-      stranger.send('PING'),
+      anonymous.send('GET', 'app:1'),
+      anonymous.send('INFO'),
+      anonymous.send('AUTH', 'second'),
+      anonymous.send('PING'),
     ]);
     const words = replies.map((reply) => (reply instanceof ReplyError ? reply.word : reply));
     deepEqual(words, ['NOAUTH', 'NOAUTH', 'WRONGPASS', 'NOAUTH']);
-    await stranger.close();
+    await anonymous.close();
     equal((await fetch(`${n1.httpUrl}/v1/status`)).status, 401);
     equal((await fetch(`${n1.httpUrl}/healthz`)).status, 200);
     match(n1.log, /"user":"default",.*"way":"AUTH".*"event":"login failed"/);
@@ -50,7 +50,7 @@ test('users of a cluster', async (t) => {
       /current_epoch:\d+/.exec(String(await admin.send('CLUSTER', 'INFO')))?.[0];
     const before = await epoch();
     equal(String(await admin.send('ACL', 'SETUSER', 'alice', ...RULES)), 'OK');
-    equal(await epoch(), before, 'the same rules again are no change');
+    equal(await epoch(), before, 'setting the same rules again keeps the epoch');
     const io = new IoRedis(urlFor(n2));
     equal(await io.set('app:1', 'x'), 'OK');
     await rejects(io.get('other'), { message: DENIED_KEY });
@@ -113,9 +113,9 @@ test('users of a cluster', async (t) => {
     const io = new IoRedis(urlFor(n2, 'reader:x'), { enableReadyCheck: false });
     const redis = createClient({ url: urlFor(n3, 'reader:x') });
     await redis.connect();
-    const heard: string[] = [];
-    io.on('message', (channel, message) => heard.push(`${channel} ${message}`));
-    io.on('pmessage', (pattern, channel) => heard.push(`${pattern} ${channel}`));
+    const received: string[] = [];
+    io.on('message', (channel, message) => received.push(`${channel} ${message}`));
+    io.on('pmessage', (pattern, channel) => received.push(`${pattern} ${channel}`));
     for (const channel of ['other', 'news', '__keyspace@0__:app:1']) {
       await rejects(io.subscribe(channel), { message: DENIED }, channel);
       await rejects(io.subscribe('news:a', channel), { message: DENIED }, channel);
@@ -132,8 +132,8 @@ test('users of a cluster', async (t) => {
     await io.subscribe('news:a');
     await io.psubscribe('news:*');
     equal(await redis.publish('news:a', 'x'), 2);
-    await until('both are heard', () => heard.length === 2);
-    deepEqual(heard.toSorted(), ['news:* news:a', 'news:a x']);
+    await until('both messages have arrived', () => received.length === 2);
+    deepEqual(received.toSorted(), ['news:* news:a', 'news:a x']);
     io.disconnect();
     redis.destroy();
   });
@@ -145,7 +145,7 @@ test('users of a cluster', async (t) => {
     const status = ['status', '--json', '--url', n1.httpUrl.replace('//', '//default:first@')];
     equal((await runKvorum(status)).code, 0);
     const refused = await runKvorum(['leave', 'n3', '--url', n1.httpUrl], { env });
-    match(refused.stderr, /error NOT_PERMITTED: the user "alice" has no right to @admin/);
+    match(refused.stderr, /error NOT_PERMITTED: the user "alice" has no permission for @admin/);
   });
 
   await t.test(

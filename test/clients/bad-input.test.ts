@@ -12,7 +12,7 @@ import { encodeCommand, type RespConnection } from '../../src/client/resp-connec
 import { frameOf, preambleOf } from '../../src/host/frame-stream.ts';
 import { writeHeader, writeMessage } from '../../src/protocol/wire.ts';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { RawSocket } from '../support/raw-socket.ts';
 import { isAvailable } from '../support/tools.ts';
@@ -21,7 +21,7 @@ import { until } from '../support/until.ts';
 const MIB = 1024 * 1024;
 /** The default of `maxclients`. */
 const CONNECTIONS_MAX = 10_000;
-const BEYOND = 20;
+const EXCESS_CONNECTIONS = 20;
 const REFUSED = '-ERR max number of clients reached';
 
 type Case = readonly [what: string, bytes: string | Buffer, says: RegExp];
@@ -58,28 +58,28 @@ const MISTAKES: readonly Case[] = [
     /^-ERR value is larger than 16777216 bytes .*\[VALUE_TOO_LARGE\]$/,
   ],
   [
-    'bytes that are no text',
+    'binary data as a command name',
     command(Buffer.from([0, 255, 13, 10]), '\0'),
     /^-ERR unknown command '/,
   ],
 ];
 
 /** Protocol errors after which the node closes the connection. */
-const BREACHES: readonly Case[] = [
+const PROTOCOL_VIOLATIONS: readonly Case[] = [
   [
-    'a bulk of many TB',
+    'a bulk string of many TB',
     '*2\r\n$3\r\nGET\r\n$99999999999999\r\n',
     /^-ERR Protocol error: invalid bulk length/,
   ],
+  ['too many arguments', '*9999999999\r\n', /^-ERR Protocol error: invalid multibulk length/],
+  ['a negative bulk length', '*1\r\n$-5\r\n', /^-ERR Protocol error: invalid bulk length$/],
   [
-    'too many words for any command',
-    '*9999999999\r\n',
-    /^-ERR Protocol error: invalid multibulk length/,
+    'an argument without a length',
+    '*1\r\nGET\r\n',
+    /^-ERR Protocol error: expected '\$', got 'G'$/,
   ],
-  ['a negative bulk', '*1\r\n$-5\r\n', /^-ERR Protocol error: invalid bulk length$/],
-  ['a word without its length', '*1\r\nGET\r\n', /^-ERR Protocol error: expected '\$', got 'G'$/],
-  ['a line without an end', 'x'.repeat(70_000), /^-ERR Protocol error: too big inline request$/],
-  ['open quotes', 'SET "a\r\n', /^-ERR Protocol error: unbalanced quotes in request$/],
+  ['an unterminated line', 'x'.repeat(70_000), /^-ERR Protocol error: too big inline request$/],
+  ['unbalanced quotes', 'SET "a\r\n', /^-ERR Protocol error: unbalanced quotes in request$/],
   [
     'a POST',
     'POST / HTTP/1.1\r\nHost: a\r\n\r\nSET stolen 1\r\n',
@@ -90,10 +90,12 @@ const BREACHES: readonly Case[] = [
 test('bad input', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const pids = cluster.nodes.map(({ pid }) => pid);
-  const neighbours = await Promise.all([0, 1, 2].map((node) => cluster.connect(node, PATIENT)));
+  const neighbours = await Promise.all(
+    [0, 1, 2].map((node) => cluster.connect(node, LONG_TIMEOUT)),
+  );
   await neighbours[0]?.send('SET', 'neighbour', 'lives');
-  const unharmed = async () => {
-    for (const neighbour of neighbours) await goesOn(neighbour);
+  const assertHealthy = async () => {
+    for (const neighbour of neighbours) await assertStillServed(neighbour);
     deepEqual(
       cluster.nodes.map(({ pid, log }) => (log.includes('"crash"') ? log : pid)),
       pids,
@@ -101,27 +103,27 @@ test('bad input', async (t) => {
   };
   const cases: (readonly [string, (t: TestContext) => Promise<void>])[] = [
     ['mistakes', () => mistakes(cluster)],
-    ['breaches of the protocol', () => breaches(cluster)],
+    ['protocol violations', () => sendProtocolViolations(cluster)],
     ['garbage', () => garbage(cluster)],
-    ['half a command, then silence', () => halfCommands(cluster, unharmed)],
-    ['the door for peers', () => peerDoor(cluster)],
+    ['an incomplete command, then silence', () => halfCommands(cluster, assertHealthy)],
+    ['the peer port', () => sendGarbageToPeerPort(cluster)],
   ];
   if (isThorough && isAvailable('20,000 open files')) {
     cases.push([
-      'more connections than there may be',
-      (t) => manyConnections(t, cluster, unharmed),
+      'more connections than maxclients',
+      (t) => manyConnections(t, cluster, assertHealthy),
     ]);
   }
   for (const [what, run] of cases) {
     await t.test(what, async (t) => {
       await run(t);
-      await unharmed();
+      await assertHealthy();
     });
   }
   await Promise.all(neighbours.map((neighbour) => neighbour.close()));
 });
 
-async function goesOn(neighbour: RespConnection): Promise<void> {
+async function assertStillServed(neighbour: RespConnection): Promise<void> {
   equal(String(await neighbour.send('GET', 'neighbour')), 'lives');
   equal(await neighbour.send('SET', 'neighbour', 'lives'), 'OK');
 }
@@ -132,8 +134,8 @@ function firstOf(cluster: RunningCluster): RunningNode {
 
 async function mistakes(cluster: RunningCluster): Promise<void> {
   const raw = await RawSocket.open(firstOf(cluster).port);
-  for (const [what, bytes, says] of MISTAKES) {
-    match(await raw.send(bytes).line(), says, what);
+  for (const [what, bytes, expectedError] of MISTAKES) {
+    match(await raw.send(bytes).line(), expectedError, what);
     equal(await raw.send('PING\r\n').line(), '+PONG', what);
   }
   // Sends bad commands between good commands in one write. The replies must stay in order.
@@ -142,15 +144,15 @@ async function mistakes(cluster: RunningCluster): Promise<void> {
   raw.close();
 }
 
-async function breaches(cluster: RunningCluster): Promise<void> {
-  for (const [what, bytes, says] of BREACHES) {
+async function sendProtocolViolations(cluster: RunningCluster): Promise<void> {
+  for (const [what, bytes, expectedError] of PROTOCOL_VIOLATIONS) {
     const raw = await RawSocket.open(firstOf(cluster).port);
     raw.send('PING\r\n').send(bytes);
     equal(await raw.line(), '+PONG', what);
-    match(await raw.line(), says, what);
+    match(await raw.line(), expectedError, what);
     equal(await raw.untilClosed(), '', what);
   }
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   equal(await redis.send('EXISTS', 'stolen', 'a'), 0);
   await redis.close();
 }
@@ -161,9 +163,11 @@ async function garbage(cluster: RunningCluster): Promise<void> {
     Buffer.from([0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]),
     randomBytes(512),
   ]);
-  const dice = Array.from({ length: 60 }, () => randomBytes(randomInt(1, 20_000)));
-  const half = dice.map((bytes) => Buffer.concat([Buffer.from('*3\r\n$3\r\nGET\r\n'), bytes]));
-  const pieces = [tls, ...dice, ...half];
+  const randomChunks = Array.from({ length: 60 }, () => randomBytes(randomInt(1, 20_000)));
+  const half = randomChunks.map((bytes) =>
+    Buffer.concat([Buffer.from('*3\r\n$3\r\nGET\r\n'), bytes]),
+  );
+  const pieces = [tls, ...randomChunks, ...half];
   for (const [index, piece] of pieces.entries()) {
     const raw = await RawSocket.open((cluster.nodes[index % 3] as RunningNode).port);
     raw.send(piece).send('\r\n');
@@ -172,11 +176,11 @@ async function garbage(cluster: RunningCluster): Promise<void> {
   }
 }
 
-async function halfCommands(cluster: RunningCluster, unharmed: () => Promise<void>) {
+async function halfCommands(cluster: RunningCluster, assertHealthy: () => Promise<void>) {
   const { port } = firstOf(cluster);
   const sockets = await Promise.all(Array.from({ length: 100 }, () => RawSocket.open(port)));
   for (const raw of sockets) raw.send('*3\r\n$3\r\nSET\r\n$4\r\nhalf\r\n$1000000\r\nbegun');
-  await unharmed();
+  await assertHealthy();
   // The node closes these connections after 30 seconds (halfCommandMs). resp-server.test.ts tests
   // that timeout.
   ok(sockets.every((raw) => !raw.isClosed));
@@ -186,7 +190,7 @@ async function halfCommands(cluster: RunningCluster, unharmed: () => Promise<voi
   first.close();
 }
 
-async function peerDoor(cluster: RunningCluster): Promise<void> {
+async function sendGarbageToPeerPort(cluster: RunningCluster): Promise<void> {
   const node = firstOf(cluster);
   const nonsense: readonly (string | Buffer)[] = [
     'GET / HTTP/1.1\r\nHost: a\r\n\r\n',
@@ -203,19 +207,19 @@ async function peerDoor(cluster: RunningCluster): Promise<void> {
   const before = await refused();
   const raw = await RawSocket.open(node.peerPort);
   raw.send(preambleOf('127.0.0.1:0' as Address));
-  const frames = [Buffer.from('no message'), randomBytes(100), strangersWrite()];
+  const frames = [Buffer.from('no message'), randomBytes(100), buildForeignWrite()];
   for (const frame of frames) raw.send(frameOf(frame));
-  await until('each is refused', async () => (await refused()) === before + frames.length);
+  await until('every frame is rejected', async () => (await refused()) === before + frames.length);
   raw.close();
   match(node.log, /connection-refused/);
   match(node.log, /frame of a stranger refused/);
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   equal(await redis.send('EXISTS', 'stolen'), 0);
   await redis.close();
 }
 
 /** Returns a well-formed write request that could come from a node of another cluster. */
-function strangersWrite(): Buffer {
+function buildForeignWrite(): Buffer {
   const writer = new ByteWriter();
   writeHeader(writer, { clusterTag: 1, sender: 2, epoch: 1 });
   const request = {
@@ -225,14 +229,14 @@ function strangersWrite(): Buffer {
     key: Buffer.from('stolen'),
     change: { kind: 'put', value: Buffer.from('1'), expiresAt: 0 },
   } as const;
-  writeMessage(writer, { kind: 'request', questionId: 3, request });
+  writeMessage(writer, { kind: 'request', requestId: 3, request });
   return writer.view();
 }
 
 async function manyConnections(
   t: TestContext,
   cluster: RunningCluster,
-  unharmed: () => Promise<void>,
+  assertHealthy: () => Promise<void>,
 ): Promise<void> {
   const node = firstOf(cluster);
   const count = async () => (await metricsOf(node))('kvorum_resp_connections');
@@ -242,16 +246,18 @@ async function manyConnections(
     const some = Math.min(200, room - sockets.length);
     sockets.push(...(await Promise.all(Array.from({ length: some }, () => openTo(node)))));
   }
-  await until('as many as may', async () => (await count()) === CONNECTIONS_MAX);
-  const beyond = await Promise.all(Array.from({ length: BEYOND }, () => openTo(node)));
+  await until('maxclients is reached', async () => (await count()) === CONNECTIONS_MAX);
+  const beyond = await Promise.all(Array.from({ length: EXCESS_CONNECTIONS }, () => openTo(node)));
   for (const raw of beyond) equal(await raw.untilClosed(), `${REFUSED}\r\n`);
-  await unharmed();
+  await assertHealthy();
   for (const raw of [sockets[0], sockets.at(-1)])
     equal(await raw?.send('PING\r\n').line(), '+PONG');
-  t.diagnostic(`${room} connections more; then ${BEYOND} were told: ${REFUSED}`);
+  t.diagnostic(
+    `${room} more connections accepted; then ${EXCESS_CONNECTIONS} received: ${REFUSED}`,
+  );
 
   for (const raw of sockets) raw.close();
-  await until('one has left', async () => (await count()) < CONNECTIONS_MAX);
+  await until('a connection has closed', async () => (await count()) < CONNECTIONS_MAX);
   const late = await openTo(node);
   equal(await late.send('PING\r\n').line(), '+PONG');
   late.close();

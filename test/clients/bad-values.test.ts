@@ -12,7 +12,7 @@ import type { Key } from '../../src/client/request-options.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 
-interface Doors {
+interface Clients {
   readonly kv: KvorumClient;
   readonly redis: RespConnection;
   readonly node: RunningNode;
@@ -20,7 +20,7 @@ interface Doors {
   readonly foreign: string;
 }
 
-async function openDoors(t: TestContext): Promise<Doors> {
+async function openClients(t: TestContext): Promise<Clients> {
   const cluster = await startCluster({ nodes: 1, owner: t });
   const [node] = cluster.nodes as [RunningNode];
   const nodes = [node.address];
@@ -33,19 +33,19 @@ async function openDoors(t: TestContext): Promise<Doors> {
 }
 
 test('mistaken input is rejected or stored exactly as sent', async (t) => {
-  const doors = await openDoors(t);
+  const clients = await openClients(t);
   for (const [what, run] of Object.entries(CASES)) {
     await t.test(what, async () => {
-      await run(doors);
-      equal(String((await doors.kv.get('k')).value), 'untouched');
+      await run(clients);
+      equal(String((await clients.kv.get('k')).value), 'untouched');
     });
   }
 });
 
 const isCode = (code: ErrorCode) => (error: unknown) => hasCode(error, code);
 
-const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
-  'HTTP: a value is the bytes of the body, whatever its type says': async ({ node, kv }) => {
+const CASES: Readonly<Record<string, (clients: Clients) => Promise<void>>> = {
+  'HTTP: the body is stored as is, whatever its content type': async ({ node, kv }) => {
     const bodies = [
       ['application/json', '{"broken": '],
       ['application/json', '{"a": 1}'],
@@ -54,21 +54,24 @@ const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
     ] as const;
     for (const [type, body] of bodies) {
       const headers = { 'content-type': type };
-      equal((await ask(node, 'default/keys/body', { method: 'PUT', headers, body })).status, 204);
+      equal(
+        (await sendHttp(node, 'default/keys/body', { method: 'PUT', headers, body })).status,
+        204,
+      );
       deepEqual((await kv.get('body')).value, Buffer.from(body));
-      const read = await ask(node, 'default/keys/body', {
+      const read = await sendHttp(node, 'default/keys/body', {
         headers: { accept: 'application/json' },
       });
       deepEqual([read.type, read.bytes], ['application/octet-stream', Buffer.from(body)]);
     }
   },
 
-  'HTTP: siblings that are no text are base64 in JSON, and say so': async ({ node, foreign }) => {
+  'HTTP: binary siblings are marked as base64 in JSON': async ({ node, foreign }) => {
     for (const body of ['text', Buffer.from([0xff, 0])]) {
       const headers = { 'x-kvorum-context': foreign };
-      await ask(node, 'siblings/keys/mixed', { method: 'PUT', headers, body });
+      await sendHttp(node, 'siblings/keys/mixed', { method: 'PUT', headers, body });
     }
-    const { status, bytes } = await ask(node, 'siblings/keys/mixed');
+    const { status, bytes } = await sendHttp(node, 'siblings/keys/mixed');
     equal(status, 300);
     deepEqual(
       JSON.parse(String(bytes)).siblings.map((each: Record<string, string>) => {
@@ -81,7 +84,7 @@ const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
     );
   },
 
-  'HTTP: headers that would not be heeded, contexts that are none': async ({ node, foreign }) => {
+  'HTTP: unsupported headers and invalid contexts fail': async ({ node, foreign }) => {
     const json = JSON.stringify({ context: foreign });
     const cases: readonly [headers: Record<string, string>, code: string][] = [
       [{ 'x-kvorum-contxt': foreign }, 'BAD_REQUEST'],
@@ -98,12 +101,16 @@ const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
     for (const [headers, code] of cases) {
       for (const method of ['PUT', 'DELETE']) {
         const body = method === 'PUT' ? gzipSync('changed') : null;
-        const answer = await ask(node, 'default/keys/k', { method, headers, body });
-        deepEqual([answer.status, problemIn(answer.bytes)], [400, code], JSON.stringify(headers));
+        const response = await sendHttp(node, 'default/keys/k', { method, headers, body });
+        deepEqual(
+          [response.status, parseErrorCode(response.bytes)],
+          [400, code],
+          JSON.stringify(headers),
+        );
       }
     }
     const read = { headers: { 'x-kvorum-context': foreign } };
-    equal(problemIn((await ask(node, 'default/keys/k', read)).bytes), 'BAD_CONTEXT');
+    equal(parseErrorCode((await sendHttp(node, 'default/keys/k', read)).bytes), 'BAD_CONTEXT');
   },
 
   'Redis: options and contexts': async ({ redis, foreign }) => {
@@ -121,14 +128,14 @@ const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
       [['SCAN', '0', 'COLOUR', 'red'], /syntax error/],
       [['SELECT', '{"keyspace":"default"}'], /^ERR /],
     ];
-    for (const [line, says] of cases) {
+    for (const [line, expectedError] of cases) {
       const reply = await redis.send(...line);
       ok(reply instanceof ReplyError, line.join(' '));
-      match(reply.text, says, line.join(' '));
+      match(reply.text, expectedError, line.join(' '));
     }
   },
 
-  'the client: what is neither text nor bytes': async ({ kv }) => {
+  'the client accepts only strings and bytes': async ({ kv }) => {
     const strange: readonly unknown[] = [{ a: 1 }, ['a'], 7, null, undefined, true, new Date(0)];
     for (const value of strange) {
       await rejects(kv.put('k', value as Key), isCode('BAD_OPTION'), String(value));
@@ -188,18 +195,22 @@ const CASES: Readonly<Record<string, (doors: Doors) => Promise<void>>> = {
   },
 };
 
-interface Ask {
+interface HttpOptions {
   readonly method?: string;
   readonly headers?: Record<string, string>;
   readonly body?: string | Buffer | null;
 }
 
-async function ask({ httpUrl }: RunningNode, path: string, { body = null, ...init }: Ask = {}) {
+async function sendHttp(
+  { httpUrl }: RunningNode,
+  path: string,
+  { body = null, ...init }: HttpOptions = {},
+) {
   const response = await fetch(`${httpUrl}/v1/keyspaces/${path}`, { ...init, body });
   const bytes = Buffer.from(await response.arrayBuffer());
   return { status: response.status, type: response.headers.get('content-type'), bytes };
 }
 
-function problemIn(bytes: Buffer): string {
+function parseErrorCode(bytes: Buffer): string {
   return JSON.parse(bytes.toString()).code;
 }

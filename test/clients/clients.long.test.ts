@@ -27,16 +27,16 @@ test('Redis clients work with their default settings', async (t) => {
   const sizes = isThorough ? [3, 5] : [3];
   const clusters = await Promise.all(sizes.map((nodes) => startCluster({ nodes, owner: t })));
   for (const cluster of clusters) {
-    await t.test(sizeOf(cluster), { concurrency: true }, (t) => allWork(t, cluster));
+    await t.test(sizeOf(cluster), { concurrency: true }, (t) => testAllClients(t, cluster));
   }
   await t.test(
     'cluster clients survive a node crash and restart',
     { concurrency: true },
     async (t) => {
-      const lives = clusters.map((cluster) => {
-        return t.test(sizeOf(cluster), (t) => livesThroughDeath(t, cluster));
+      const subtests = clusters.map((cluster) => {
+        return t.test(sizeOf(cluster), (t) => testFailover(t, cluster));
       });
-      await Promise.all(lives);
+      await Promise.all(subtests);
     },
   );
 });
@@ -45,7 +45,7 @@ function sizeOf(cluster: RunningCluster): string {
   return `a cluster of ${cluster.nodes.length}`;
 }
 
-async function allWork(t: TestContext, cluster: RunningCluster): Promise<void> {
+async function testAllClients(t: TestContext, cluster: RunningCluster): Promise<void> {
   const warnings: string[] = [];
   const warn = (warning: unknown) => warnings.push(String(warning));
   process.on('warning', warn);
@@ -57,9 +57,9 @@ async function allWork(t: TestContext, cluster: RunningCluster): Promise<void> {
     });
   });
   tests.push(
-    t.test('redis-py', requires('redis-py'), () => pythonWorks(cluster, 'Redis')),
+    t.test('redis-py', requires('redis-py'), () => testPythonClient(cluster, 'Redis')),
     t.test('redis-py RedisCluster', requires('redis-py'), () =>
-      pythonWorks(cluster, 'RedisCluster'),
+      testPythonClient(cluster, 'RedisCluster'),
     ),
   );
   await Promise.all(tests);
@@ -78,7 +78,7 @@ async function roundTrips(client: ConnectedClient, name: string): Promise<void> 
   if (failed !== undefined) throw failed.reason;
 }
 
-async function livesThroughDeath(t: TestContext, cluster: RunningCluster): Promise<void> {
+async function testFailover(t: TestContext, cluster: RunningCluster): Promise<void> {
   const kinds = CLIENT_KINDS.filter(({ isCluster }) => isCluster);
   const clients = await Promise.all(
     kinds.map(async (kind) => ({
@@ -87,18 +87,18 @@ async function livesThroughDeath(t: TestContext, cluster: RunningCluster): Promi
       client: await kind.connect(cluster.nodes, () => undefined),
     })),
   );
-  const allGoOn = async (after: string) => {
-    const goOn = clients.map(({ name, client }) => goesOn(client, name));
-    const figures = await Promise.all(goOn);
-    t.diagnostic(`after its ${after}: ${figures.join(', ')}`);
+  const waitForAllClients = async (after: string) => {
+    const recoveries = clients.map(({ name, client }) => goesOn(client, name));
+    const figures = await Promise.all(recoveries);
+    t.diagnostic(`after the node's ${after}: ${figures.join(', ')}`);
   };
   const python = isAvailable('redis-py') ? await startPython(cluster) : undefined;
   try {
     for (const { name, client } of clients) await roundTrips(client, name);
     await cluster.kill(VICTIM);
-    await Promise.all([allGoOn('death'), python?.goesOn()]);
+    await Promise.all([waitForAllClients('death'), python?.goesOn()]);
     await cluster.restart(VICTIM);
-    await Promise.all([allGoOn('return'), python?.goesOn()]);
+    await Promise.all([waitForAllClients('return'), python?.goesOn()]);
   } finally {
     for (const { client } of clients) client.close();
     await python?.close();
@@ -110,14 +110,14 @@ async function goesOn(client: ConnectedClient, name: string): Promise<string> {
   const startedAt = performance.now();
   const late = AbortSignal.timeout(FAIL_OVER_MS_MAX);
   const tooLate = once(late, 'abort').then(() => {
-    throw new Error(`${name} has not found its way after ${FAIL_OVER_MS_MAX} ms`);
+    throw new Error(`${name} has not recovered after ${FAIL_OVER_MS_MAX} ms`);
   });
   for (;;) {
     const failure = await Promise.race([roundTrips(client, name).catch(reasonOf), tooLate]);
     if (failure === undefined) break;
     late.throwIfAborted();
   }
-  return `${name} goes on within ${((performance.now() - startedAt) / 1000).toFixed(1)} s`;
+  return `${name} recovered within ${((performance.now() - startedAt) / 1000).toFixed(1)} s`;
 }
 
 function reasonOf(reason: unknown): Error {
@@ -128,7 +128,7 @@ function isRejected(result: PromiseSettledResult<unknown>): result is PromiseRej
   return result.status === 'rejected';
 }
 
-async function pythonWorks(cluster: RunningCluster, kind: 'Redis' | 'RedisCluster') {
+async function testPythonClient(cluster: RunningCluster, kind: 'Redis' | 'RedisCluster') {
   const ports = cluster.nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), ['-W', 'error', PYTHON_CLIENT, kind, ...ports]);
   const [out, complaints] = await Promise.all([text(child.stdout), text(child.stderr)]);

@@ -8,7 +8,7 @@ import { startCluster } from '../support/cluster-fixture.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const codeOf = (key: string) => Buffer.from(key).toString('base64url');
+const encodeKey = (key: string) => Buffer.from(key).toString('base64url');
 
 test('the console handles unusual situations', requires('chromium'), async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
@@ -16,19 +16,19 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
   const redis = await cluster.connect(0);
   const browser = await Browser.start(toolPath('chromium'));
   t.after(() => browser.close());
-  const go = (place: string) => browser.open(`${n1.httpUrl}/#/${place}`);
+  const go = (route: string) => browser.open(`${n1.httpUrl}/#/${route}`);
   const openKey = async (key: string) => {
-    await go(`data/default/${codeOf(key)}`);
-    await browser.see('Who has it');
+    await go(`data/default/${encodeKey(key)}`);
+    await browser.see('Replicas');
     await browser.field('Value');
   };
   const stored = async (key: string) => String(await redis.send('GET', key));
 
   await t.test('a mistyped URL leaves the other pages usable', async () => {
     await go('data/default/%');
-    await browser.see('names no key');
+    await browser.see('does not contain a valid key');
     await browser.click('Copies');
-    await browser.see('Are all copies the same?');
+    await browser.see('Are all replicas in sync?');
   });
 
   await t.test('unedited parts of a value are preserved', async () => {
@@ -65,7 +65,7 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await redis.send('SET', 'order', 'theirs');
     await browser.type('Value', 'mine');
     await browser.click('Save');
-    await browser.see('Somebody has changed this key');
+    await browser.see('Another client has changed this key');
     equal(await stored('order'), 'theirs');
   });
 
@@ -78,7 +78,7 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await browser.type('Part of a key, or a pattern with *', '');
     await browser.click('Find');
     await browser.click('the empty key');
-    await browser.see('Who has it');
+    await browser.see('Replicas');
     equal(await browser.field('Value'), 'of the empty key');
   });
 
@@ -86,7 +86,7 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await go('');
     await browser.see('Healthy');
     await browser.block('*');
-    await browser.see('No node answers');
+    await browser.see('No node is responding');
     ok(!(await browser.text()).includes('can be read and written'));
     await browser.block();
     await browser.see('Healthy', 60_000);
@@ -107,12 +107,12 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await browser.see(`Reload this page to see ${n4.name} too`, 30_000);
     const isSeen = async () => {
       await browser.click('Copies');
-      await browser.see('Are all copies the same?');
+      await browser.see('Are all replicas in sync?');
       await browser.click('Traffic');
       await browser.see('SET', 30_000);
       return !(await browser.text()).includes('Reload');
     };
-    await until('it is asked after another page was opened', isSeen, { msMax: 60_000 });
+    await until('the new node is polled after navigating', isSeen, { msMax: 60_000 });
   });
 
   await t.test('a wrong password is not retried, and another user can log in', async () => {
@@ -132,7 +132,7 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await browser.type('User', 'shop');
     await browser.type('Password', 'secret');
     await browser.click('Log in');
-    await browser.see('no right to info');
+    await browser.see('no permission for info');
     await browser.type('User', 'default');
     await browser.type('Password', 'secret');
     await browser.click('Log in');
@@ -145,12 +145,12 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await browser.see('n3 is down');
     await browser.evaluate(`window.advice = document.querySelector('.advice span'); 1`);
     const before = await browser.text();
-    await until('time goes on', async () => (await browser.text()) !== before);
-    ok(await browser.evaluate('window.advice.isConnected'), 'what is selected stays');
+    await until('the page has updated', async () => (await browser.text()) !== before);
+    ok(await browser.evaluate('window.advice.isConnected'), 'the element is not re-created');
     await go('ring');
     await browser.see('down, ');
-    await browser.click('Give it up …');
-    await browser.see('n3 is given up');
+    await browser.click('Declare lost …');
+    await browser.see('n3 is declared lost');
     await browser.click('No');
     await cluster.kill(0);
     await cluster.restart(0);

@@ -30,7 +30,7 @@ test('the console', requires('chromium'), async (t) => {
   const redis = await cluster.connect(0);
   const browser = await Browser.start(toolPath('chromium'));
   t.after(() => browser.close());
-  const go = (place: string) => browser.open(`${n1.httpUrl}/#/${place}`);
+  const go = (route: string) => browser.open(`${n1.httpUrl}/#/${route}`);
 
   await t.test('the first view is small and contacts no other host', async () => {
     await go('');
@@ -55,7 +55,7 @@ test('the console', requires('chromium'), async (t) => {
     await browser.click('Find');
     await browser.see('1 found among 2 keys');
     await browser.click('user:1');
-    await browser.see('All nodes have the same.');
+    await browser.see('All replicas agree.');
     equal(await browser.field('Value'), '{"name":"Ann"}');
     await browser.click('JSON');
     await browser.see('indented only for reading');
@@ -100,8 +100,8 @@ test('the console', requires('chromium'), async (t) => {
       await fetch(url, { method: 'PUT', body, headers: { 'x-kvorum-context': context } });
     }
     await go('data/siblings/Y2FydA');
-    await browser.see('2 values stand beside each other');
-    await browser.click('Take value 2');
+    await browser.see('2 conflicting values');
+    await browser.click('Use value 2');
     await browser.type('Value', 'milk and eggs');
     await browser.click('Save');
     await until(
@@ -126,10 +126,10 @@ test('the console', requires('chromium'), async (t) => {
 
   await t.test('warns about losing a replica before one of three nodes leaves', async () => {
     await go('ring');
-    await browser.click('Let it leave …');
+    await browser.click('Remove …');
     await browser.see('But keys would keep 2 of 3 copies');
     await browser.see('slots would move without copying any data');
-    await browser.see('Yes, give up the copies');
+    await browser.see('Yes, discard the replicas');
     await browser.click('No');
   });
 
@@ -140,10 +140,10 @@ test('the console', requires('chromium'), async (t) => {
     await browser.click('Change …');
     await browser.see('slots would move');
     await browser.click('Yes, move them');
-    await browser.see('Keys are moving', 30_000);
+    await browser.see('Migration in progress', 30_000);
     await until(
       'the slots have moved',
-      async () => !(await browser.text()).includes('Keys are moving'),
+      async () => !(await browser.text()).includes('Migration in progress'),
       { msMax: 120_000 },
     );
   });
@@ -155,13 +155,15 @@ test('the console', requires('chromium'), async (t) => {
       const diedMs = performance.now();
       await cluster.kill(cluster.nodes.indexOf(victim));
       await browser.see(`${victim.name} is down`);
-      t.diagnostic(`${victim.name} was named after ${Math.round(performance.now() - diedMs)} ms`);
+      t.diagnostic(
+        `${victim.name} was reported after ${Math.round(performance.now() - diedMs)} ms`,
+      );
       if (victim === n3) {
         await cluster.restart(2);
         await browser.see('3 of 3 nodes are up', 60_000);
       }
     }
-    await browser.see(`as ${n2.name} sees it`);
+    await browser.see(`as seen by ${n2.name}`);
   });
 });
 

@@ -17,7 +17,7 @@ const PATIENT = { everyMs: 250, msMax: 240_000 };
  * Number of topology-aware clients: the cluster clients of ioredis, iovalkey and node-redis, the
  * script client, and the TypeScript client.
  */
-const FOLLOWERS = 5;
+const TOPOLOGY_AWARE_CLIENTS = 5;
 /**
  * Number of requests after which the clients have used enough slots to be detected as cluster
  * clients.
@@ -32,7 +32,7 @@ test('clients keep working while nodes join and leave', async (t) => {
   };
   const settled = (...names: string[]) => {
     return until(
-      `the slots rest on ${names}`,
+      `the slots have settled on ${names}`,
       async () => {
         const { members, moves } = await topology();
         const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
@@ -56,7 +56,7 @@ test('clients keep working while nodes join and leave', async (t) => {
 
   const crowd = await ClientCrowd.start(cluster);
   try {
-    await until('clients are known', () => crowd.requests > REQUESTS, PATIENT);
+    await until('cluster clients are detected', () => crowd.requests > REQUESTS, PATIENT);
     const newcomer = await cluster.join();
     await settled('n1', 'n2', 'n3', 'n4');
     const redis = await newcomer.connect({ timeoutMs: 60_000 });
@@ -64,7 +64,7 @@ test('clients keep working while nodes join and leave', async (t) => {
       const list = String(await redis.send('CLIENT', 'LIST'))
         .trim()
         .split('\n');
-      return list.length > FOLLOWERS;
+      return list.length > TOPOLOGY_AWARE_CLIENTS;
     });
     await redis.close();
     const { code, stderr } = await runKvorum(['plan', '--remove', 'n2', '--yes', '--url', httpUrl]);

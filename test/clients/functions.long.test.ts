@@ -1,5 +1,5 @@
-// Functions on three real nodes: a library that one node has taken runs on all, as the clients call
-// it that people use, and outlives the nodes.
+// Tests Redis functions on three real nodes: a library loaded on one node runs on all nodes, can be
+// called from popular clients, and survives restarts.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -24,12 +24,12 @@ const epochOf = async (redis: Redis): Promise<number> => {
   return Number(/^cluster_current_epoch:(\d+)/m.exec(String(await redis.cluster('INFO')))?.[1]);
 };
 
-test('functions of a cluster', async (t) => {
+test('Redis functions in a cluster', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const first = new Redis(url(cluster, 0));
   t.after(() => first.disconnect());
 
-  await t.test('a library that one node has taken runs on the others at once', async () => {
+  await t.test('a library loaded on one node runs on the other nodes immediately', async () => {
     equal(await first.function('LOAD', STOCK), 'stock');
     await first.set('shoes', 5);
     const second = new Redis(url(cluster, 1));
@@ -44,7 +44,7 @@ test('functions of a cluster', async (t) => {
     await third.close();
   });
 
-  await t.test('the same library again is no change of the cluster', async () => {
+  await t.test('reloading an identical library does not change the epoch', async () => {
     const one = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
     equal(await first.function('LOAD', one), 'one');
     const epoch = await epochOf(first);
@@ -54,7 +54,7 @@ test('functions of a cluster', async (t) => {
     equal(await epochOf(first), epoch + 1);
   });
 
-  await t.test('commands behind FUNCTION LOAD in a pipeline find the library', async () => {
+  await t.test('commands after FUNCTION LOAD in a pipeline find the library', async () => {
     const one = "#!lua name=one\nredis.register_function('one', function() return 1 end)";
     const pipeline = first
       .pipeline()
@@ -69,8 +69,8 @@ test('functions of a cluster', async (t) => {
     match(String(replies?.[3]?.[0]), /Function not found/);
   });
 
-  await t.test('a node that was killed, and one that joins, have the library', async () => {
-    // As large as all libraries may be, with what is there.
+  await t.test('a restarted node and a newly joined node have the library', async () => {
+    // Together with the existing library, this library reaches the total size limit.
     const large = `#!lua name=large\n--${'ä'.repeat(130_000)}`;
     const code = `${large}\nredis.register_function('large', function() return 1 end)`;
     equal(await first.function('LOAD', code), 'large');

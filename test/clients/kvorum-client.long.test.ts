@@ -1,5 +1,5 @@
-// The TypeScript client against three real nodes: values, siblings, conditions, update() under
-// contention, listings, failures of nodes, abort signals.
+// Tests the TypeScript client against three real nodes: values, siblings, conditions, update()
+// under contention, listings, node failures and abort signals.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -46,7 +46,7 @@ test('the TypeScript client', async (t) => {
     ok(Math.abs((back.expiresAt ?? 0) - Date.now() - 60_000) < 30_000);
   });
 
-  await t.test('conditions', async () => {
+  await t.test('applies a conditional write only if the condition holds', async () => {
     const first = await kv.put('c', '1', { condition: 'absent' });
     ok(first.isApplied);
     equal((await kv.put('c', '2', { condition: 'absent' })).isApplied, false);
@@ -56,7 +56,7 @@ test('the TypeScript client', async (t) => {
     equal(String((await kv.get('c')).value), '2');
   });
 
-  await t.test('update() makes one of siblings, and loses nothing to others', async () => {
+  await t.test('update() merges siblings and loses no concurrent update', async () => {
     const { context } = await siblings.get('cart');
     await siblings.put('cart', '["milk"]', { context });
     await siblings.put('cart', '["eggs"]', { context });
@@ -74,14 +74,14 @@ test('the TypeScript client', async (t) => {
     equal((await siblings.update('cart', () => undefined)).isApplied, false);
   });
 
-  await t.test('update() by many at the same time: each succeeds', async () => {
+  await t.test('concurrent update() calls all succeed', async () => {
     const increase = () => kv.update('count', ([count]) => `${Number(count ?? 0) + 1}`);
     const written = await Promise.all(Array.from({ length: 40 }, increase));
     ok(written.every(({ isApplied }) => isApplied));
     equal(String((await kv.get('count')).value), '40');
   });
 
-  await t.test('SET … IFEQ by many at the same time: each value is replaced once', async () => {
+  await t.test('concurrent SET … IFEQ commands replace each value once', async () => {
     for (const keyspace of ['default', 'siblings', 'exact']) {
       const clients = await Promise.all([0, 1, 2, 0, 1].map((node) => cluster.connect(node)));
       for (const redis of clients) await redis.send('SELECT', keyspace);
@@ -106,7 +106,7 @@ test('the TypeScript client', async (t) => {
     }
   });
 
-  await t.test('many keys at once, and a listing of all keys', async () => {
+  await t.test('writes and reads many keys at once, and lists all keys', async () => {
     const entries = Array.from({ length: 700 }, (_, n) => [`many:${n}`, `${n}`] as const);
     await kv.putMany(entries);
     const reads = await kv.getMany(entries.map(([key]) => key));
@@ -119,7 +119,7 @@ test('the TypeScript client', async (t) => {
     equal(keys.size, 700);
   });
 
-  await t.test('learns which keys the node that it prefers does not have', async () => {
+  await t.test('learns which keys its preferred node does not store', async () => {
     const single = await connect({ nodes, keyspace: 'single' });
     t.after(() => single.close());
     const entries = Array.from({ length: 300 }, (_, n) => [`one:${n}`, `${n}`] as const);
@@ -130,7 +130,7 @@ test('the TypeScript client', async (t) => {
     const before = await moved();
     await single.putMany(entries);
     const learned = (await moved()) - before;
-    ok(learned > 100 && learned < 290, `${learned} of 300 keys were elsewhere`);
+    ok(learned > 100 && learned < 290, `${learned} of 300 keys were redirected`);
     const reads = await single.getMany(entries.map(([key]) => key));
     deepEqual(
       reads.map(({ value }) => String(value)),
@@ -141,21 +141,21 @@ test('the TypeScript client', async (t) => {
 
   const code = (wanted: ErrorCode) => (error: unknown) => hasCode(error, wanted);
 
-  await t.test('bad input is refused with a code', async () => {
+  await t.test('rejects bad input with an error code', async () => {
     await rejects(connect({ nodes: [] }), code('BAD_OPTION'));
     await rejects(connect({ nodes, keyspace: '77' }), code('NO_SUCH_KEYSPACE'));
     await rejects(kv.get('a', { r: 9 }), code('BAD_OPTION'));
     const unread = { condition: 'unchanged' } as const;
     equal((await kv.put('never read', 'x', unread)).isApplied, true);
     equal((await kv.put('never read', 'y', unread)).isApplied, false);
-    // JavaScript programs have no types that would say so.
+    // JavaScript callers have no type checker to catch these mistakes.
     const address = nodes[0] as string;
-    await rejects(connect(address as never), /options are an object, not 127/);
-    await rejects(connect({ nodes: address as never }), /nodes are an array, not 127/);
-    await rejects(connect({} as never), /nodes are an array, not undefined/);
-    await rejects(kv.getMany('ab' as never), /keys are an array, not ab/);
-    await rejects(kv.putMany({ a: 'x' } as never), /Object\.entries|are pairs/);
-    await rejects(kv.putMany(['ab'] as never), /are pairs/);
+    await rejects(connect(address as never), /options must be an object, not 127/);
+    await rejects(connect({ nodes: address as never }), /nodes must be an array, not 127/);
+    await rejects(connect({} as never), /nodes must be an array, not undefined/);
+    await rejects(kv.getMany('ab' as never), /keys must be an array, not ab/);
+    await rejects(kv.putMany({ a: 'x' } as never), /Object\.entries|value\] pairs/);
+    await rejects(kv.putMany(['ab'] as never), /value\] pairs/);
     const { context } = await siblings.get('cart');
     await rejects(kv.put('a', 'x', { context }), code('BAD_CONTEXT'));
     const stopped = AbortSignal.abort(new Error('enough'));
@@ -178,10 +178,10 @@ test('the TypeScript client', async (t) => {
     ok(Number((await moved.get('s', { r: 1 })).value) >= 1);
   });
 
-  await t.test('a node dies: reads and writes go on', async () => {
+  await t.test('reads and writes continue after a node dies', async () => {
     await cluster.kill(0);
     await rejects(connect({ nodes: nodes.slice(0, 1) }), code('UNREACHABLE'));
-    // The client may repeat a read, and so it notices the failure. It cannot repeat a write whose
+    // The client detects the failure with a read, which it can retry. It cannot retry a write whose
     // outcome is unknown.
     await kv.get('a');
     await kv.getMany(Array.from({ length: 20 }, (_, n) => `many:${n}`));
@@ -193,7 +193,7 @@ test('the TypeScript client', async (t) => {
     );
   });
 
-  await t.test('without a quorum: nothing was written, says the error', async () => {
+  await t.test('without a quorum, the error states that nothing was written', async () => {
     await cluster.kill(1);
     await cluster.nodes[2]?.sees(1);
     const impatient = await connect({ nodes: [nodes[2] as string], timeoutMs: 1_500 });

@@ -1,6 +1,6 @@
-// Popular libraries for Redis, each doing on three nodes what it is for: the programs in
-// test/libraries/, with the versions of its lock file. docs/guides/libraries.md has what came of
-// it; the test fails if that page says anything else.
+// Runs the main use case of popular Redis libraries against three nodes. The programs are in
+// test/libraries/ and use the versions in its lock file. docs/guides/libraries.md lists the
+// results, and the test fails if that page differs from them.
 //
 //   KVORUM_WRITE_DOCS=yes npm test -- test/libraries     writes the table of that page
 
@@ -20,7 +20,7 @@ import { requires } from '../support/tools.ts';
 const PAGE = fileURLToPath(new URL('../../docs/guides/libraries.md', import.meta.url));
 const EXPORTER = 'prometheus-redis-exporter';
 const PROGRAM_MS_MAX = 2 * 60_000;
-/** A program opens with the name of its library and what that does. */
+/** Matches a program's header comment, which gives the name of its library and its purpose. */
 const HEADER = /^\/\/ (\S+): ((?:.*\n\/\/ )*.*)\n\n/;
 const LAST = 2;
 
@@ -33,35 +33,38 @@ interface Program {
   readonly purpose: string;
 }
 
-test('libraries do what they are for', async (t) => {
+test('popular libraries work for their main use cases', async (t) => {
   const folder = installLibraries(t);
   const cluster = await startCluster({ nodes: 3, owner: t });
   const rows: Row[] = [];
   const names = readdirSync(PROGRAMS).filter((name) => name.endsWith('.js'));
-  for (const { file, library, purpose } of names.flatMap(programIn)) {
+  for (const { file, library, purpose } of names.flatMap(parseProgram)) {
     const options = library === EXPORTER ? requires(EXPORTER) : {};
     await t.test(library, options, async () => {
-      rows.push([library, purpose, await outcomeOf(cluster, join(folder, file))]);
+      rows.push([library, purpose, await runProgram(cluster, join(folder, file))]);
     });
   }
   const page = readFileSync(PAGE, 'utf8');
   if (process.env.KVORUM_WRITE_DOCS !== undefined) {
-    writeFileSync(PAGE, withSection(page, 'libraries', tableOf(rows)));
+    writeFileSync(PAGE, withSection(page, 'libraries', formatTable(rows)));
     return;
   }
-  const stated = rowsIn(page).filter(([library]) => rows.some((row) => row[0] === library));
+  const stated = parseRows(page).filter(([library]) => rows.some((row) => row[0] === library));
   deepEqual(stated, rows);
-  equal(rowsIn(page).length, names.flatMap(programIn).length);
+  equal(parseRows(page).length, names.flatMap(parseProgram).length);
 });
 
-function programIn(file: string): Program[] {
+function parseProgram(file: string): Program[] {
   const [, library, lines = ''] = HEADER.exec(readFileSync(join(PROGRAMS, file), 'utf8')) ?? [];
   const purpose = lines.replaceAll('\n// ', ' ').replace(/\.$/, '');
   return library === undefined ? [] : [{ file, library, purpose }];
 }
 
-/** `yes`, the uses that fail, or what Kvorum lacks for it. Any other failure fails the test. */
-async function outcomeOf(cluster: RunningCluster, file: string): Promise<string> {
+/**
+ * Runs a program and returns `yes`, the use cases that fail, or the feature that Kvorum is missing.
+ * Any other failure fails the test.
+ */
+async function runProgram(cluster: RunningCluster, file: string): Promise<string> {
   const ports = (port: 'port' | 'httpPort') => cluster.nodes.map((node) => node[port]).join();
   const env = { KVORUM_PORTS: ports('port'), KVORUM_HTTP_PORTS: ports('httpPort') };
   const child = fork(file, {
@@ -72,27 +75,23 @@ async function outcomeOf(cluster: RunningCluster, file: string): Promise<string>
     killSignal: 'SIGKILL',
   });
   const unsupported: string[] = [];
-  child.on('message', async (wish: 'kill' | 'restart' | { unsupported: string }) => {
-    if (wish === 'kill') await cluster.kill(LAST);
-    else if (wish === 'restart') await cluster.restart(LAST);
-    else unsupported.push(wish.unsupported);
+  child.on('message', async (request: 'kill' | 'restart' | { unsupported: string }) => {
+    if (request === 'kill') await cluster.kill(LAST);
+    else if (request === 'restart') await cluster.restart(LAST);
+    else unsupported.push(request.unsupported);
     child.send('done');
   });
   child.stdout?.resume();
   const closed = once(child, 'close');
-  const complaints = await text(child.stderr as NodeJS.ReadableStream);
+  const stderr = await text(child.stderr as NodeJS.ReadableStream);
   const [code, signal] = await closed;
   if (code === 0) return unsupported.length === 0 ? 'yes' : `except ${unsupported.join(', ')}`;
-  const [, kind] = /Kvorum has no ([^:]+):/.exec(complaints) ?? [];
-  match(
-    String(kind),
-    /^(?!undefined)/,
-    `${basename(file)} ended (${code ?? signal}): ${complaints}`,
-  );
+  const [, kind] = /Kvorum has no ([^:]+):/.exec(stderr) ?? [];
+  match(String(kind), /^(?!undefined)/, `${basename(file)} ended (${code ?? signal}): ${stderr}`);
   return `no: there are no ${kind}`;
 }
 
-function tableOf(rows: readonly Row[]): string {
+function formatTable(rows: readonly Row[]): string {
   const all: Row[] = [['library', 'what it did on three nodes', 'works'], ...rows];
   const widths = [0, 1, 2].map((column) => Math.max(...all.map((row) => row[column]!.length)));
   const lines = all.map((row) => row.map((cell, column) => cell.padEnd(widths[column]!)));
@@ -104,7 +103,7 @@ function tableOf(rows: readonly Row[]): string {
   return `\n${lines.map((cells) => `| ${cells.join(' | ')} |`).join('\n')}\n`;
 }
 
-function rowsIn(page: string): Row[] {
+function parseRows(page: string): Row[] {
   const [, section = ''] = page.split(/<!-- (?:begin libraries|end) -->/);
   const lines = section.split('\n').filter((line) => line.startsWith('|'));
   return lines.slice(2).map((line) =>

@@ -1,5 +1,5 @@
-// Merge functions on real nodes: two concurrent writers, the answers on every port, and modules
-// that a node refuses at its start.
+// Tests merge functions on real nodes: two concurrent writers, the responses of every API, and
+// modules that a node rejects at startup.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { cp, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
@@ -22,7 +22,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 const EXAMPLE = fileURLToPath(new URL('../../examples/cart-merge.ts', import.meta.url));
 
 /** A module that passes the check and fails on the values of the test. */
-const MOODY = `export const values = 'json';
+const FAULTY_MODULE = `export const values = 'json';
 export function merge(a, b) {
   for (const cart of [a, b]) {
     if (cart.mood === 'loop') for (;;);
@@ -45,8 +45,8 @@ function keyspace(number: number, name: string, merge: string, more = ''): strin
   return `[[keyspaces]]\nnumber = ${number}\nname = "${name}"\nmerge = "${merge}"\n${more}\n`;
 }
 
-test('three nodes merge what two writers wrote at once', async (t) => {
-  const directory = await directoryWith(t, { 'moody.js': MOODY, 'moody.corpus': CORPUS });
+test('three nodes merge the values of two concurrent writers', async (t) => {
+  const directory = await directoryWith(t, { 'moody.js': FAULTY_MODULE, 'moody.corpus': CORPUS });
   await cp(EXAMPLE, join(directory, 'cart-merge.ts'));
   const configuration = [
     keyspace(2, 'carts', join(directory, 'cart-merge.ts')),
@@ -66,7 +66,7 @@ test('three nodes merge what two writers wrote at once', async (t) => {
   t.after(() => redis.close());
   const url = (cluster.nodes[1] as RunningNode).httpUrl;
 
-  await t.test('every port returns one value, and the number of its siblings', async () => {
+  await t.test('every API returns the merged value and the sibling count', async () => {
     const { context } = await phone.get('ann');
     await Promise.all([
       phone.put('ann', '{"milk":2,"tea":1}', { context, w: 3 }),
@@ -91,9 +91,9 @@ test('three nodes merge what two writers wrote at once', async (t) => {
     equal(shown.stdout, `${cart}\n`);
   });
 
-  await t.test('the siblings stay until a write with their context', async () => {
-    const explanation = await explained(url, 'carts', 'ann');
-    equal(explanation.split('a read merges it with the others').length, 3, explanation);
+  await t.test('siblings remain until a write supplies their context', async () => {
+    const explanation = await explainKey(url, 'carts', 'ann');
+    equal(explanation.split('reads merge it with the other siblings').length, 3, explanation);
     await phone.update('ann', ([cart]) => String(cart).replace('"tea":1', '"tea":2'), { w: 3 });
     const { value, mergedFrom } = await laptop.get('ann', { r: 3 });
     deepEqual([String(value), mergedFrom], ['{"eggs":6,"milk":2,"tea":2}', undefined]);
@@ -107,7 +107,7 @@ test('three nodes merge what two writers wrote at once', async (t) => {
     deepEqual(page.merge, { name: 'set-union', limitMs: 100 });
   });
 
-  await t.test('a built-in function, and a blind SET over siblings', async () => {
+  await t.test('a built-in function merges siblings, and a blind SET replaces them', async () => {
     const tags = await clientOf('tags', 0);
     const { context } = await tags.get('t');
     for (const value of ['["b"]', '["a"]', '["b","c"]']) {
@@ -120,7 +120,7 @@ test('three nodes merge what two writers wrote at once', async (t) => {
     equal(String(await redis.send('GET', 't')), '["d"]');
   });
 
-  await t.test('a module is tried on values of the cluster', async () => {
+  await t.test('a module can be checked against values from the cluster', async () => {
     const check = ['keyspace', 'check', EXAMPLE, '--url', `redis://${addresses[0]}`, '--keyspace'];
     const carts = await runKvorum([...check, 'carts']);
     match(
@@ -138,10 +138,10 @@ test('three nodes merge what two writers wrote at once', async (t) => {
     async () => {
       const moody = await clientOf('moody', 0);
       await redis.send('SELECT', 'moody');
-      for (const [mood, says] of [
+      for (const [mood, pattern] of [
         ['throw', /no carts to-day: ümläut/],
-        ['loop', /not done after 500 ms/],
-        ['promise', /a Promise is no JSON/],
+        ['loop', /not finish within 500 ms/],
+        ['promise', /a Promise is not a JSON value/],
         ['exit', /died: exit code 1/],
       ] as const) {
         const { context } = await moody.get(mood);
@@ -149,7 +149,7 @@ test('three nodes merge what two writers wrote at once', async (t) => {
         await moody.put(mood, `{"mood":"${mood}"}`, { context, w: 3 });
         const read = await moody.get(mood);
         deepEqual(read.values.map(String), [`{"mood":"${mood}"}`, '{"mood":"good"}']);
-        match(read.mergeFailed ?? '', says);
+        match(read.mergeFailed ?? '', pattern);
         const reply = await redis.send('GET', mood);
         ok(reply instanceof ReplyError && /\[MERGE_FAILED\]$/.test(reply.text), String(reply));
         const response = await fetch(`${url}/v1/keyspaces/moody/keys/${mood}`);
@@ -157,7 +157,7 @@ test('three nodes merge what two writers wrote at once', async (t) => {
         const { siblings } = (await response.json()) as { siblings: unknown[] };
         equal(siblings.length, 2);
         const receipt = JSON.parse(response.headers.get('x-kvorum-receipt') ?? '');
-        match(receipt.mergeFailed, says);
+        match(receipt.mergeFailed, pattern);
       }
       const { context } = await phone.get('bob');
       await phone.put('bob', '{"milk":1}', { context, w: 3 });
@@ -177,16 +177,20 @@ test('three nodes merge what two writers wrote at once', async (t) => {
   );
 });
 
-async function explained(url: string, keyspaceName: string, key: string): Promise<string> {
+async function explainKey(url: string, keyspaceName: string, key: string): Promise<string> {
   return (await runKvorum(['explain', key, '--keyspace', keyspaceName, '--url', url])).stdout;
 }
 
-const REFUSED: readonly (readonly [source: string | undefined, code: string, says: RegExp])[] = [
+const INVALID_MODULES: readonly (readonly [
+  source: string | undefined,
+  code: string,
+  says: RegExp,
+])[] = [
   [undefined, 'BAD_MERGE', /there is no merge function at .*m\.js/],
   ['export const merge = 3;', 'BAD_MERGE', /no function "merge" is exported: merge is 3/],
   ['export const merge = (a, b', 'BAD_MERGE', /cannot be used: /],
   ['export const merge = () => { throw 1; };', 'BAD_MERGE', /throws on all generated values: 1/],
-  ['export const merge = () => "";', 'BAD_MERGE', /of all generated values: nothing is left/],
+  ['export const merge = () => "";', 'BAD_MERGE', /for all generated values, which discards/],
   ['export const merge = (a) => a;', 'UNLAWFUL_MERGE', /not commutative: for a = .*, b = /],
   [
     'export const values = "json"; export const merge = (a, b) => [...a, ...b].sort();',
@@ -195,20 +199,17 @@ const REFUSED: readonly (readonly [source: string | undefined, code: string, say
   ],
 ];
 
-/** A check waits for five seconds before it gives up. */
+/** The check times out after five seconds. */
 const ENDLESS = [
   'export const merge = () => { for (;;); };',
   'BAD_MERGE',
-  /not done after 5000 ms/,
+  /not finish within 5000 ms/,
 ] as const;
 
-/**
- * Checks that `kvorum keyspace check` and a start refuse a module. `commands` says which of them to
- * try.
- */
-async function refuses(
+/** Asserts that each of `commands` (`kvorum keyspace check` or `kvorum start`) rejects a module. */
+async function assertRejected(
   t: TestContext,
-  [source, code, says]: (typeof REFUSED)[number],
+  [source, code, pattern]: (typeof INVALID_MODULES)[number],
   commands: readonly (readonly string[])[],
 ): Promise<void> {
   const files: Record<string, string> = { 'kvorum.toml': keyspace(2, 'carts', './m.js') };
@@ -219,31 +220,32 @@ async function refuses(
     const { code: exitCode, stdout, stderr } = await runKvorum(command, { cwd });
     deepEqual([exitCode, stdout], [1, ''], stderr);
     match(stderr, new RegExp(`error ${code}: `));
-    match(stderr, says);
+    match(stderr, pattern);
     match(stderr, /\n {2}fix: {2}\S/);
   }
   deepEqual(await readdir(cwd), before, 'nothing was left behind');
 }
 
-test('a function that cannot be used or breaks a law is refused', async (t) => {
-  // The endless function takes five seconds, so it is checked beside the others.
-  const check = (row: (typeof REFUSED)[number]) =>
-    refuses(t, row, [['keyspace', 'check', 'kvorum.toml']]);
+test('a function that is unusable or violates a merge law is rejected', async (t) => {
+  // Checking the endless function takes five seconds, so it runs concurrently with the other
+  // checks.
+  const check = (row: (typeof INVALID_MODULES)[number]) =>
+    assertRejected(t, row, [['keyspace', 'check', 'kvorum.toml']]);
   const checkOthers = async () => {
-    for (const row of REFUSED) await check(row);
+    for (const row of INVALID_MODULES) await check(row);
   };
   await Promise.all([check(ENDLESS), checkOthers()]);
 });
 
-test('no node starts with such a function', async (t) => {
+test('a node does not start with an invalid merge function', async (t) => {
   const listen = addressOf(await freePorts(1));
   const start = ['start', '--config', 'kvorum.toml', '--listen', listen];
-  for (const row of [REFUSED[0], REFUSED.at(-1)]) {
-    if (row !== undefined) await refuses(t, row, [start]);
+  for (const row of [INVALID_MODULES[0], INVALID_MODULES.at(-1)]) {
+    if (row !== undefined) await assertRejected(t, row, [start]);
   }
 });
 
-test('kvorum keyspace check says what it tried', async () => {
+test('kvorum keyspace check reports what it tested', async () => {
   const { code, stdout } = await runKvorum(['keyspace', 'check', EXAMPLE]);
   equal(code, 0);
   match(

@@ -1,5 +1,5 @@
-// What redis_exporter and RedisInsight send, as their sources have it, and the hand of an operator
-// on the clients of a node, over real connections.
+// Tests, over real connections, the commands that redis_exporter and RedisInsight send (taken from
+// their source code) and the commands with which an operator manages a node's clients.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,8 +8,8 @@ import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { RawSocket } from '../support/raw-socket.ts';
 
-/** For busy machines. */
-const PATIENT = { timeoutMs: 30_000 };
+/** A long timeout, because the machine may be busy. */
+const LONG_TIMEOUT = { timeoutMs: 30_000 };
 const EXPORTER = [
   'CLIENT SETNAME redis_exporter',
   'CONFIG GET *',
@@ -45,19 +45,19 @@ const INSIGHT = [
   'CONFIG GET io-threads',
 ];
 
-test('monitoring tools and operators', async (t) => {
+test('monitoring tools and operator commands work', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   t.after(() => redis.close());
-  const ask = (line: string, by: RespConnection = redis) => by.send(...line.split(' '));
-  await ask('SET greeting hello');
+  const send = (line: string, by: RespConnection = redis) => by.send(...line.split(' '));
+  await send('SET greeting hello');
 
   for (const [tool, lines] of Object.entries({ redis_exporter: EXPORTER, RedisInsight: INSIGHT })) {
     for (const protocol of [2, 3] as const) {
       await t.test(`${tool} gets no error in RESP${protocol}`, async () => {
-        const connection = await cluster.connect(0, { ...PATIENT, protocol });
+        const connection = await cluster.connect(0, { ...LONG_TIMEOUT, protocol });
         for (const line of lines) {
-          const reply = await ask(line, connection);
+          const reply = await send(line, connection);
           ok(!(reply instanceof ReplyError), `${line}: ${reply}`);
         }
         await connection.close();
@@ -65,10 +65,10 @@ test('monitoring tools and operators', async (t) => {
     }
   }
 
-  await t.test('SLOWLOG has what took long', async () => {
-    await ask('SLOWLOG RESET');
-    equal(await ask('DEBUG SLEEP 0.05'), 'OK');
-    const [entry] = (await ask('SLOWLOG GET')) as RespValue[][];
+  await t.test('SLOWLOG lists slow commands', async () => {
+    await send('SLOWLOG RESET');
+    equal(await send('DEBUG SLEEP 0.05'), 'OK');
+    const [entry] = (await send('SLOWLOG GET')) as RespValue[][];
     const [id, , tookUs, words] = entry as RespValue[];
     equal(typeof id, 'number');
     ok((tookUs as number) >= 50_000);
@@ -78,9 +78,9 @@ test('monitoring tools and operators', async (t) => {
   await t.test('MONITOR shows the commands of other clients, and no passwords', async () => {
     const watcher = await RawSocket.open(cluster.nodes[0]!.port);
     equal(await watcher.send('MONITOR\r\n').line(), '+OK');
-    await ask('SET greeting a"b');
-    await ask('AUTH nobody secret');
-    await ask('GET greeting');
+    await send('SET greeting a"b');
+    await send('AUTH nobody secret');
+    await send('GET greeting');
     const at = /^\+\d+\.\d{6} \[0 127\.0\.0\.1:\d+\] /;
     const seen: string[] = [];
     while (!seen.at(-1)?.startsWith('"GET"')) {
@@ -96,28 +96,28 @@ test('monitoring tools and operators', async (t) => {
     watcher.close();
   });
 
-  await t.test('CLIENT PAUSE lets commands wait, and UNPAUSE ends it', async () => {
-    const operator = await cluster.connect(0, PATIENT);
-    equal(await ask('CLIENT PAUSE 60000 WRITE', operator), 'OK');
-    equal(String(await ask('GET greeting')), 'a"b');
+  await t.test('CLIENT PAUSE blocks commands until CLIENT UNPAUSE', async () => {
+    const operator = await cluster.connect(0, LONG_TIMEOUT);
+    equal(await send('CLIENT PAUSE 60000 WRITE', operator), 'OK');
+    equal(String(await send('GET greeting')), 'a"b');
     let isWritten = false;
-    const writing = ask('SET greeting later').then((reply) => {
+    const writing = send('SET greeting later').then((reply) => {
       isWritten = true;
       return reply;
     });
-    equal(String(await ask('GET greeting', operator)), 'a"b');
+    equal(String(await send('GET greeting', operator)), 'a"b');
     equal(isWritten, false);
-    equal(await ask('CLIENT UNPAUSE', operator), 'OK');
+    equal(await send('CLIENT UNPAUSE', operator), 'OK');
     equal(await writing, 'OK');
     await operator.close();
   });
 
   await t.test('CLIENT KILL closes a connection', async () => {
     const victim = await cluster.connect(0);
-    const id = String(await ask('CLIENT ID', victim));
-    equal(await ask(`CLIENT KILL ID ${id}`), 1);
+    const id = String(await send('CLIENT ID', victim));
+    equal(await send(`CLIENT KILL ID ${id}`), 1);
     await rejects(async () => {
-      for (;;) await ask('PING', victim);
+      for (;;) await send('PING', victim);
     });
   });
 });

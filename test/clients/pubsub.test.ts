@@ -1,5 +1,5 @@
-// Messages, keyspace events and invalidations reach the clients that people use, through any of
-// three nodes. What depends on time or on faults is tested in sim/redis/.
+// Tests that messages, keyspace events and invalidations reach popular clients through any of three
+// nodes. Behaviour that depends on timing or faults is tested in sim/redis/.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { after, before, it } from 'node:test';
@@ -20,11 +20,11 @@ function urlOf(node: number): string {
   return cluster.nodes[node]?.url ?? '';
 }
 
-it('ioredis and node-redis hear each other through different nodes', async (t) => {
+it('ioredis and node-redis receive messages published on other nodes', async (t) => {
   const listener = new Redis(urlOf(0));
-  const speaker = new Redis(urlOf(1));
+  const publisher = new Redis(urlOf(1));
   const other = await createClient({ url: urlOf(2) }).connect();
-  t.after(() => Promise.all([listener.quit(), speaker.quit(), other.close()]));
+  t.after(() => Promise.all([listener.quit(), publisher.quit(), other.close()]));
   const heard: string[] = [];
   listener.on('message', (channel, message) => heard.push(`ioredis ${channel} ${message}`));
   listener.on('pmessage', (pattern, channel, message) => {
@@ -35,26 +35,27 @@ it('ioredis and node-redis hear each other through different nodes', async (t) =
   await other.subscribe('news', (message, channel) => {
     heard.push(`node-redis ${channel} ${message}`);
   });
-  equal(await speaker.publish('news', 'first'), 3);
-  equal(await speaker.publish('other', 'unheard'), 0);
-  deepEqual(await speaker.pubsub('NUMSUB', 'news'), ['news', 2]);
-  deepEqual(await speaker.pubsub('CHANNELS'), ['news']);
+  equal(await publisher.publish('news', 'first'), 3);
+  equal(await publisher.publish('other', 'unheard'), 0);
+  deepEqual(await publisher.pubsub('NUMSUB', 'news'), ['news', 2]);
+  deepEqual(await publisher.pubsub('CHANNELS'), ['news']);
   const expected = ['ioredis n?ws news first', 'ioredis news first', 'node-redis news first'];
-  await until('all have heard it', () => heard.length >= 3);
+  await until('all subscribers have received the message', () => heard.length >= 3);
   deepEqual(heard.toSorted(), expected);
 });
 
-it('messages keep their order, and sharded channels are channels of their own', async (t) => {
+it('messages keep their order, and shard channels have a separate namespace', async (t) => {
   const heard: string[] = [];
   const onPush = (push: unknown) => heard.push((push as Buffer[]).slice(0, 3).join(' '));
   const listener = await cluster.connect(0, { protocol: 3, onPush });
-  const speaker = await cluster.connect(2);
-  t.after(() => Promise.all([listener.close(), speaker.close()]));
-  listener.send('SSUBSCRIBE', 'orders').catch(() => undefined); // a push answers it
-  await until('it listens', () => heard.length === 1);
+  const publisher = await cluster.connect(2);
+  t.after(() => Promise.all([listener.close(), publisher.close()]));
+  // the reply arrives as a push message
+  listener.send('SSUBSCRIBE', 'orders').catch(() => undefined);
+  await until('the subscription is confirmed', () => heard.length === 1);
   const numbers = Array.from({ length: 2_000 }, (_, n) => n);
-  const counts = await Promise.all(numbers.map((n) => speaker.send('SPUBLISH', 'orders', n)));
-  equal(await speaker.send('PUBLISH', 'orders', 'x'), 0);
+  const counts = await Promise.all(numbers.map((n) => publisher.send('SPUBLISH', 'orders', n)));
+  equal(await publisher.send('PUBLISH', 'orders', 'x'), 0);
   deepEqual([...new Set(counts)], [1]);
   deepEqual(
     heard.slice(1),
@@ -62,22 +63,22 @@ it('messages keep their order, and sharded channels are channels of their own', 
   );
 });
 
-it('who does not read is cut off, and nobody else notices', async (t) => {
-  const sleeper = new Redis(urlOf(0), { retryStrategy: () => null });
-  const speaker = await cluster.connect(1);
-  t.after(() => speaker.close());
-  await sleeper.subscribe('flood');
-  sleeper.stream.pause();
-  const closed = new Promise((resolve) => sleeper.on('close', resolve));
+it('a subscriber that does not read is disconnected without affecting others', async (t) => {
+  const slowSubscriber = new Redis(urlOf(0), { retryStrategy: () => null });
+  const publisher = await cluster.connect(1);
+  t.after(() => publisher.close());
+  await slowSubscriber.subscribe('flood');
+  slowSubscriber.stream.pause();
+  const closed = new Promise((resolve) => slowSubscriber.on('close', resolve));
   const message = Buffer.alloc(1024 * 1024);
-  const isOver = async () => (await speaker.send('PUBLISH', 'flood', message)) === 0;
-  await until('it is cut off', isOver, { everyMs: 1 });
+  const isDisconnected = async () => (await publisher.send('PUBLISH', 'flood', message)) === 0;
+  await until('the subscriber is disconnected', isDisconnected, { everyMs: 1 });
   match(cluster.nodes[0]?.log ?? '', /slow-reader-closed/);
-  sleeper.stream.resume();
+  slowSubscriber.stream.resume();
   await closed;
 });
 
-/** A client of one node that hears all events as `set k`. */
+/** Subscribes to all keyspace events on one node, and records each event in the form `set k`. */
 async function listenerOn(node: number): Promise<{ readonly heard: string[]; close(): void }> {
   const listener = new Redis(cluster.nodes[node]?.url ?? '');
   const heard: string[] = [];
@@ -86,7 +87,7 @@ async function listenerOn(node: number): Promise<{ readonly heard: string[]; clo
   return { heard, close: () => listener.disconnect() };
 }
 
-it('events of writes through all nodes are heard on each, once', async (t) => {
+it('every node delivers each keyspace event once, whichever node wrote', async (t) => {
   const writers = await Promise.all(
     cluster.nodes.map(({ url }) => createClient({ url }).connect()),
   );
@@ -97,11 +98,11 @@ it('events of writes through all nodes are heard on each, once', async (t) => {
   await second.configSet('notify-keyspace-events', 'KEA');
   const listeners = await Promise.all([0, 1, 2].map(listenerOn));
   const expected: string[] = [];
-  for (const [place, writer] of writers.entries()) {
-    await writer.set(`a${place}`, '1');
-    await writer.incr(`a${place}`);
-    await writer.multi().append(`a${place}`, 'x').del(`a${place}`).exec();
-    expected.push(...['set', 'incrby', 'append', 'del'].map((event) => `${event} a${place}`));
+  for (const [index, writer] of writers.entries()) {
+    await writer.set(`a${index}`, '1');
+    await writer.incr(`a${index}`);
+    await writer.multi().append(`a${index}`, 'x').del(`a${index}`).exec();
+    expected.push(...['set', 'incrby', 'append', 'del'].map((event) => `${event} a${index}`));
   }
   const at = `${cluster.nodes[1]?.httpUrl}/v1/keyspaces/default/keys/web`;
   equal((await fetch(at, { method: 'PUT', body: 'x' })).status, 204);
@@ -110,7 +111,7 @@ it('events of writes through all nodes are heard on each, once', async (t) => {
   await first.set('last', 'x');
   expected.push('set last');
   for (const { heard, close } of listeners) {
-    await until('all events are heard', () => heard.length >= expected.length);
+    await until('all events are received', () => heard.length >= expected.length);
     deepEqual(heard.toSorted(), expected.toSorted());
     close();
   }
@@ -118,12 +119,12 @@ it('events of writes through all nodes are heard on each, once', async (t) => {
   const silent = await listenerOn(0);
   await first.set('silent', 'x');
   await second.publish('__keyevent@0__:end', 'x');
-  await until('the end is heard', () => silent.heard.length > 0);
+  await until('the end marker is received', () => silent.heard.length > 0);
   deepEqual(silent.heard, ['end x']);
   silent.close();
 });
 
-it('node-redis keeps values by itself, and hears when they change', async (t) => {
+it('the client-side cache of node-redis is invalidated on writes', async (t) => {
   const url = cluster.nodes[0]?.url ?? '';
   const reader = createClient({ url, RESP: 3, clientSideCache: { ttl: 0, maxEntries: 100 } });
   await reader.connect();

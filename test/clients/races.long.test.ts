@@ -1,5 +1,6 @@
-// SET races with commands that depend on the old value, on three real nodes: through one node and
-// through two. sim/redis/races.ts checks all pairs of commands, but no real clocks and sockets.
+// Races SET against commands that depend on the old value on three real nodes, through the same
+// node and through two different nodes. sim/redis/races.ts checks all pairs of commands, but
+// without real clocks and sockets.
 
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -16,11 +17,14 @@ const DELETE_OLD = `if redis.call('GET', KEYS[1]) == '100' then
 
 interface Rival {
   readonly words: (key: string) => [string, ...string[]];
-  /** Reply, final value and whether it expires: with the rival first, and with SET first. */
+  /**
+   * The two valid outcomes (reply, final value and whether the key expires): if the rival command
+   * runs first, and if SET runs first.
+   */
   readonly orders: readonly [string, string];
 }
 
-/** The key is 100 at first, and SET makes it 5. */
+/** The key's initial value is 100, and SET changes it to 5. */
 const RIVALS: readonly Rival[] = [
   { words: (key) => ['EXPIRE', key, '600'], orders: ['1 5 false', '1 5 true'] },
   { words: (key) => ['GETEX', key, 'EX', '600'], orders: ['100 5 false', '5 5 true'] },

@@ -1,8 +1,8 @@
-// Sends the same drawn commands, valid and invalid, to redis-server and to real nodes: one alone
-// and three together. The replies must be the same byte for byte, in RESP2 and RESP3.
+// Sends the same generated commands, valid and invalid, to redis-server and to real clusters of one
+// and three nodes. The replies must be identical byte for byte, in RESP2 and RESP3.
 //
-// Each stream of commands has keys of its own. In every other one they share a slot, and some of
-// the commands are transactions.
+// Each command stream uses its own keys. In every second stream the keys share a slot, and some of
+// the commands run in transactions.
 //
 //   KVORUM_FUZZ=110 npm test -- redis-comparison     211,200 commands to either cluster
 
@@ -11,7 +11,7 @@ import { type TestContext, test } from 'node:test';
 import { timesOf } from '../../src/base/test-repeats.ts';
 import { ReplyParser } from '../../src/client/reply-parser.ts';
 import { encodeCommand } from '../../src/client/resp-connection.ts';
-import { drawCommand } from '../../src/server/resp/commands/test-drawn-commands.ts';
+import { generateCommand } from '../../src/server/resp/commands/test-generated-commands.ts';
 import { TestRedisServer } from '../../src/server/resp/commands/test-redis-server.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { RawSocket } from '../support/raw-socket.ts';
@@ -21,11 +21,11 @@ const STREAMS = 16;
 const BATCH = 20;
 const BATCHES = timesOf(3);
 const END = 'the end of a batch';
-/** What Kvorum adds to an error of Redis. */
+/** Matches the explanation that Kvorum appends to a Redis error. */
 const HINT = /\(Kvorum has no [^)]*\)/;
 
 for (const nodes of [1, 3]) {
-  test(`replies of ${nodes} nodes and of redis-server`, requires('redis7'), async (t) => {
+  test(`${nodes} nodes reply exactly like redis-server`, requires('redis7'), async (t) => {
     const redis = await TestRedisServer.start();
     t.after(() => redis.stop());
     const cluster = await startCluster({ nodes, owner: t });
@@ -49,51 +49,63 @@ interface Comparison {
 
 interface Outcome {
   readonly compared: number;
-  /** The first one. */
+  /** The first difference found, if any. */
   readonly difference: string | undefined;
 }
 
 async function compare({ ports, stream, protocol }: Comparison): Promise<Outcome> {
-  let sockets = await connected(ports, protocol);
+  let sockets = await openSockets(ports, protocol);
   let compared = 0;
   let difference: string | undefined;
-  for (let batch = 0, life = 0; batch < BATCHES && difference === undefined; batch++) {
-    const name = `${protocol}-${stream}-${life}`;
+  for (let batch = 0, generation = 0; batch < BATCHES && difference === undefined; batch++) {
+    const name = `${protocol}-${stream}-${generation}`;
     const prefix = stream % 2 === 0 ? `{${name}}` : `${name}:`;
-    const commands = drawBatch(((protocol * STREAMS + stream) * BATCHES + batch) * BATCH, prefix);
-    const [ours, theirs] = await Promise.all(sockets.map((each) => repliesTo(commands, each)));
+    const commands = generateBatch(
+      ((protocol * STREAMS + stream) * BATCHES + batch) * BATCH,
+      prefix,
+    );
+    const [ours, theirs] = await Promise.all(sockets.map((each) => sendBatch(commands, each)));
     if (ours !== undefined && theirs !== undefined) {
       compared += BATCH;
-      difference = differenceIn(commands, [ours, theirs]);
+      difference = describeDifference(commands, [ours, theirs]);
       continue;
     }
-    // Commands that waited for too long were not carried out: the next ones need other keys.
-    life += 1;
+    // Commands that timed out were not executed, so the next batches must use new keys.
+    generation += 1;
     for (const socket of sockets) socket.close();
-    sockets = await connected(ports, protocol);
+    sockets = await openSockets(ports, protocol);
   }
   for (const socket of sockets) socket.close();
   return { compared, difference };
 }
 
-async function connected(ports: readonly number[], protocol: number): Promise<RawSocket[]> {
+async function openSockets(ports: readonly number[], protocol: number): Promise<RawSocket[]> {
   const sockets = await Promise.all(ports.map((port) => RawSocket.open(port)));
-  await Promise.all(sockets.map((socket) => repliesTo([['HELLO', String(protocol)]], socket)));
+  await Promise.all(sockets.map((socket) => sendBatch([['HELLO', String(protocol)]], socket)));
   return sockets;
 }
 
-/** Commands on keys with this prefix. If it is a common tag, some are in a transaction. */
-function drawBatch(first: number, prefix: string): readonly (readonly string[])[] {
-  // Odd seeds: each even one draws the same as the next.
-  const drawn = Array.from({ length: BATCH }, (_, n) => drawCommand(2 * (first + n) + 1, prefix));
-  const commands = drawn.filter((words) => !isOverflowOfRedis(words));
+/**
+ * Generates a batch of commands on keys with this prefix. If the prefix is a hash tag, some
+ * commands are wrapped in a transaction.
+ */
+function generateBatch(first: number, prefix: string): readonly (readonly string[])[] {
+  // Only odd seeds are used, because each even seed generates the same command as the next odd
+  // seed.
+  const generated = Array.from({ length: BATCH }, (_, n) =>
+    generateCommand(2 * (first + n) + 1, prefix),
+  );
+  const commands = generated.filter((words) => !isOverflowOfRedis(words));
   if (!prefix.startsWith('{')) return commands;
   const [before, within, after] = [commands.slice(0, 8), commands.slice(8, 12), commands.slice(12)];
   return [...before, ['MULTI'], ...within, ['EXEC'], ...after];
 }
 
-/** All replies, one character for each byte; undefined if the machine is too busy for them. */
-async function repliesTo(
+/**
+ * Sends the commands and returns all replies, one character per byte. Returns undefined if a
+ * command timed out on a busy machine.
+ */
+async function sendBatch(
   commands: readonly (readonly string[])[],
   socket: RawSocket,
 ): Promise<string | undefined> {
@@ -110,14 +122,14 @@ async function repliesTo(
 }
 
 /**
- * Redis takes a number far below the range of a field for one above it, because an integer of 64
- * bits overflows in its check: `OVERFLOW SAT SET i8 0 -9223372036854775807` stores 127.
+ * Redis treats a number far below the range of a bit field as above the range, because a 64-bit
+ * integer overflows in its check: `OVERFLOW SAT SET i8 0 -9223372036854775807` stores 127.
  */
 function isOverflowOfRedis(words: readonly string[]): boolean {
   return words[0] === 'BITFIELD' && words.includes('-9223372036854775807');
 }
 
-function differenceIn(
+function describeDifference(
   commands: readonly (readonly string[])[],
   [ours, theirs]: readonly [string, string],
 ): string | undefined {
@@ -132,8 +144,8 @@ function differenceIn(
   const from = ours.lastIndexOf('\n', same - 1) + 1;
   const [our, their] = [ours, theirs].map((all) => JSON.stringify(all.slice(from, from + 200)));
   const before = commands.slice(Math.max(0, answered - 5), answered);
-  const asked = JSON.stringify(commands[answered]);
-  return `${asked}: ${our}, Redis ${their}, after ${JSON.stringify(before)}`;
+  const command = JSON.stringify(commands[answered]);
+  return `${command}: ${our}, Redis ${their}, after ${JSON.stringify(before)}`;
 }
 
 function report(t: TestContext, outcomes: readonly Outcome[]): void {

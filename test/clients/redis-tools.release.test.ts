@@ -1,4 +1,4 @@
-// redis-cli and redis-benchmark as Debian ships them, against real clusters.
+// Runs Debian's redis-cli and redis-benchmark against real clusters.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -17,25 +17,25 @@ type Tool = (typeof TOOLS)[number];
 const PIPED_KEYS = 1_000;
 
 for (const nodes of isThorough ? [3, 5] : [3]) {
-  test(`Redis' tools on a cluster of ${nodes}`, requires(...TOOLS), async (t) => {
+  test(`the Redis tools work on a cluster of ${nodes} nodes`, requires(...TOOLS), async (t) => {
     const cluster = await startCluster({ nodes, owner: t });
-    await t.test('redis-cli asks any node, in each of its ways', () => asksAnyNode(cluster));
-    await t.test('redis-cli --pipe', () => pipes(cluster));
-    await t.test('redis-cli --scan and --bigkeys', () => scans(cluster));
-    await t.test('redis-benchmark', (t) => measures(t, cluster));
-    await t.test('redis-cli --cluster check, then without a node', () => checks(cluster));
+    await t.test('redis-cli works on any node in every mode', () => testCliModes(cluster));
+    await t.test('redis-cli --pipe', () => testPipe(cluster));
+    await t.test('redis-cli --scan and --bigkeys', () => testScan(cluster));
+    await t.test('redis-benchmark', (t) => testBenchmark(t, cluster));
+    await t.test('redis-cli --cluster check, then without a node', () => testCheck(cluster));
   });
 }
 
 /** Runs a tool that must succeed without warnings, and returns its standard output. */
 async function run(tool: Tool, args: readonly string[], input: string | Buffer = '') {
   const child = spawn(toolPath(tool), args);
-  child.stdin.on('error', () => undefined); // it may end before it has read everything
+  child.stdin.on('error', () => undefined); // the process may exit before it has read all input
   child.stdin.end(input);
   const ended = once(child, 'close');
-  const [out, complaints] = await Promise.all([text(child.stdout), text(child.stderr)]);
+  const [out, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
   const [code] = await ended;
-  equal(complaints, '', `${tool} ${args.join(' ')}`);
+  equal(stderr, '', `${tool} ${args.join(' ')}`);
   equal(code, 0, `${tool} ${args.join(' ')}: ${out.slice(-500)}`);
   return out;
 }
@@ -48,11 +48,11 @@ function portOf(cluster: RunningCluster, index: number): readonly string[] {
   return ['-p', String(nodeAt(cluster, index).port)];
 }
 
-async function asksAnyNode(cluster: RunningCluster): Promise<void> {
-  const ways = [[], ['-c'], ['-3'], ['-c', '-3']];
-  for (const [index, way] of ways.entries()) {
-    const key = `cli:${way.join('')}`;
-    const words = (at: number) => [...way, ...portOf(cluster, at)];
+async function testCliModes(cluster: RunningCluster): Promise<void> {
+  const modes = [[], ['-c'], ['-3'], ['-c', '-3']];
+  for (const [index, mode] of modes.entries()) {
+    const key = `cli:${mode.join('')}`;
+    const words = (at: number) => [...mode, ...portOf(cluster, at)];
     equal(await run('redis-cli', [...words(index), 'set', key, 'hello']), 'OK\n');
     equal(await run('redis-cli', [...words(index + 1), 'get', key]), 'hello\n');
     equal(await run('redis-cli', [...words(index + 2), 'del', key]), '1\n');
@@ -68,15 +68,15 @@ async function asksAnyNode(cluster: RunningCluster): Promise<void> {
   );
 }
 
-async function pipes(cluster: RunningCluster): Promise<void> {
+async function testPipe(cluster: RunningCluster): Promise<void> {
   const commands = Array.from({ length: PIPED_KEYS }, (_, i) => {
     return encodeCommand(['SET', `piped:${i}`, 'x'.repeat(i)]);
   });
-  const said = await run('redis-cli', ['--pipe', ...portOf(cluster, 0)], Buffer.concat(commands));
-  match(said, new RegExp(`errors: 0, replies: ${PIPED_KEYS}\\n$`));
+  const output = await run('redis-cli', ['--pipe', ...portOf(cluster, 0)], Buffer.concat(commands));
+  match(output, new RegExp(`errors: 0, replies: ${PIPED_KEYS}\\n$`));
 }
 
-async function scans(cluster: RunningCluster): Promise<void> {
+async function testScan(cluster: RunningCluster): Promise<void> {
   const pattern = ['--scan', '--pattern', 'piped:*'];
   const keys = await run('redis-cli', [...pattern, ...portOf(cluster, 1)]);
   const expected = Array.from({ length: PIPED_KEYS }, (_, i) => `piped:${i}`);
@@ -86,17 +86,17 @@ async function scans(cluster: RunningCluster): Promise<void> {
   match(summary, /\n\d{4} strings with \d+ bytes \(100\.00% of keys/);
 }
 
-async function checks(cluster: RunningCluster): Promise<void> {
+async function testCheck(cluster: RunningCluster): Promise<void> {
   const check = ['--cluster', 'check', `127.0.0.1:${nodeAt(cluster, 0).port}`];
-  isContent(await run('redis-cli', check), cluster.nodes.length);
+  assertHealthyReport(await run('redis-cli', check), cluster.nodes.length);
   await cluster.kill(cluster.nodes.length - 1);
   const { stdout, stderr } = spawnSync(toolPath('redis-cli'), check, { encoding: 'utf8' });
   match(stderr, /^Could not connect to Redis at \S+: Connection refused\n$/);
-  isContent(stdout, cluster.nodes.length - 1);
+  assertHealthyReport(stdout, cluster.nodes.length - 1);
 }
 
-/** Checks that `owners` nodes serve all slots, and agree about it. */
-function isContent(report: string, owners: number): void {
+/** Asserts that `owners` nodes serve all slots and agree on the slot assignment. */
+function assertHealthyReport(report: string, owners: number): void {
   const lines = stripVTControlCharacters(report).split('\n');
   ok(lines.includes('[OK] All nodes agree about slots configuration.'), report);
   ok(lines.includes('[OK] All 16384 slots covered.'), report);
@@ -108,7 +108,7 @@ function isContent(report: string, owners: number): void {
   );
 }
 
-async function measures(t: TestContext, cluster: RunningCluster): Promise<void> {
+async function testBenchmark(t: TestContext, cluster: RunningCluster): Promise<void> {
   const plain = ['-t', 'set,get', '-P', '16', '-n', '2000', '-r', '1000', '-q'];
   const clustered = ['--cluster', '-t', 'set,get', '-P', '16', '-n', '2000', '-r', '1000', '-q'];
   for (const args of [plain, clustered]) {

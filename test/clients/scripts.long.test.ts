@@ -1,5 +1,5 @@
-// Scripts on a cluster of three nodes, as the clients send them that people use: by their SHA-1
-// first, and through any node.
+// Tests scripts on a three-node cluster as popular clients send them: by SHA-1 first, and through
+// any node.
 
 import { deepEqual, equal, rejects } from 'node:assert/strict';
 import { after, before, it } from 'node:test';
@@ -25,13 +25,13 @@ after(() => cluster.stop());
 
 const url = (node: number): string => cluster.nodes[node % 3]?.url ?? '';
 
-/** Answers how many calls a caller still has in this window. */
+/** A rate limiter script that returns the number of calls remaining in the current window. */
 const LIMITER = `
   local used = redis.call('INCR', KEYS[1])
   if used == 1 then redis.call('PEXPIRE', KEYS[1], ARGV[1]) end
   return math.max(0, ARGV[2] - used)`;
 
-it('a script of ioredis and node-redis runs on all nodes', async (t) => {
+it('a script sent by ioredis or node-redis runs on any node', async (t) => {
   const first = new Redis(url(0), { scripts: { take: { lua: LIMITER, numberOfKeys: 1 } } });
   const take = defineScript({
     SCRIPT: LIMITER,
@@ -50,7 +50,7 @@ it('a script of ioredis and node-redis runs on all nodes', async (t) => {
   equal(await call.take('calls', 60_000, 3), 0);
 });
 
-it('a node finds a script that another one has loaded, until all forget it', async (t) => {
+it('a script loaded on one node is found on all nodes until SCRIPT FLUSH', async (t) => {
   const clients = [0, 1, 2].map((node) => new Redis(url(node)));
   t.after(() => Promise.all(clients.map((client) => client.quit())));
   const [a, b, c] = clients as [Redis, Redis, Redis];
@@ -68,7 +68,7 @@ const TRANSFER = `
   redis.call('SET', KEYS[2], to + amount)
   return from + to`;
 
-it('money that twenty clients move between two keys stays the same', async (t) => {
+it('concurrent transfers by twenty clients preserve the total balance', async (t) => {
   const clients = Array.from({ length: 20 }, (_, n) => new Redis(url(n)));
   t.after(() => Promise.all(clients.map((client) => client.quit())));
   const accounts = ['{bank}a', '{bank}b'];
@@ -88,7 +88,7 @@ it('money that twenty clients move between two keys stays the same', async (t) =
   equal(Number(left[0]) + Number(left[1]), 1_000);
 });
 
-it('in a linearizable keyspace scripts and transactions do the same', async (t) => {
+it('scripts and transactions also work in a linearizable keyspace', async (t) => {
   const client = new Redis(url(1), { db: LINEARIZABLE });
   t.after(() => client.quit());
   const set = await client.multi().set('{bank}a', 1_000).set('{bank}b', 0).exec();

@@ -1,5 +1,5 @@
-// MULTI and EXEC through the usual clients and three real nodes, while these are killed: money
-// moves between accounts of one slot, and the sum never changes.
+// Tests MULTI and EXEC with popular clients on three real nodes, while the nodes are killed. Money
+// is transferred between accounts in one slot, and the total must never change.
 
 import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { after, test } from 'node:test';
@@ -14,7 +14,7 @@ const SUM = OPENING * ACCOUNTS.length;
 const MOVERS = 12;
 const COUNTERS = 50;
 const ROUNDS = 4;
-/** Transfers between two faults. */
+/** Number of transfers between two faults. */
 const TRANSFERS = 25;
 const clients: (Redis | Cluster)[] = [];
 after(() => {
@@ -23,12 +23,12 @@ after(() => {
 
 test('transactions on three real nodes', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
-  await t.test('ioredis', () => ioredisWorks(connect(urlOf(cluster, 0)), 'io'));
+  await t.test('ioredis', () => testIoredis(connect(urlOf(cluster, 0)), 'io'));
   await t.test('ioredis Cluster', () => {
     const roots = cluster.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
     const client = new Cluster(roots);
     clients.push(client);
-    return ioredisWorks(client, 'ioc');
+    return testIoredis(client, 'ioc');
   });
   await t.test('node-redis', async () => {
     const client = createClient({ url: urlOf(cluster, 1) });
@@ -44,12 +44,12 @@ test('transactions on three real nodes', async (t) => {
     deepEqual(replies, ['OK', 7, '7']);
     client.destroy();
   });
-  await t.test(`${COUNTERS} clients count in the same keys, and each has its turn`, () => {
-    return everybodyCounts(cluster);
+  await t.test(`${COUNTERS} clients increment the same keys without starvation`, () => {
+    return testContention(cluster);
   });
-  await t.test('WATCH', () => watchersCount(cluster));
-  await t.test('the sum stays while nodes are killed', (t) =>
-    sumStays(cluster, t.diagnostic.bind(t)),
+  await t.test('WATCH', () => testWatch(cluster));
+  await t.test('the total is preserved while nodes are killed', (t) =>
+    testTransfers(cluster, t.diagnostic.bind(t)),
   );
 });
 
@@ -63,7 +63,7 @@ function urlOf({ nodes }: RunningCluster, index: number): string {
   return nodes[index]?.url ?? '';
 }
 
-async function ioredisWorks(client: Redis | Cluster, tag: string): Promise<void> {
+async function testIoredis(client: Redis | Cluster, tag: string): Promise<void> {
   const key = (name: string) => `{${tag}}${name}`;
   const replies = await client.multi().set(key('a'), '1').incr(key('a')).get(key('a')).exec();
   deepEqual(replies, [
@@ -78,7 +78,7 @@ async function ioredisWorks(client: Redis | Cluster, tag: string): Promise<void>
   }
 }
 
-async function everybodyCounts(cluster: RunningCluster): Promise<void> {
+async function testContention(cluster: RunningCluster): Promise<void> {
   const counting = Array.from({ length: COUNTERS }, (_, n) => connect(urlOf(cluster, n % 3)));
   await Promise.all(
     counting.map(async (client) => {
@@ -93,8 +93,8 @@ async function everybodyCounts(cluster: RunningCluster): Promise<void> {
   deepEqual(await client.mget('{hot}a', '{hot}b'), [all, all]);
 }
 
-/** As clients do that compute a value themselves. */
-async function watchersCount(cluster: RunningCluster): Promise<void> {
+/** Increments a key with WATCH and MULTI, as clients do that compute the new value themselves. */
+async function testWatch(cluster: RunningCluster): Promise<void> {
   const watching = [0, 1, 2].map((node) => connect(urlOf(cluster, node)));
   let lost = 0;
   await Promise.all(
@@ -115,22 +115,25 @@ async function watchersCount(cluster: RunningCluster): Promise<void> {
   const [client] = watching as [Redis];
   const all = String(watching.length * ROUNDS);
   deepEqual(await client.mget('{seen}sum', '{seen}count'), [all, all]);
-  ok(lost > 0, 'some had to try again');
+  ok(lost > 0, 'some transactions had to be retried');
 }
 
-async function sumStays(cluster: RunningCluster, say: (text: string) => void): Promise<void> {
+async function testTransfers(
+  cluster: RunningCluster,
+  report: (text: string) => void,
+): Promise<void> {
   const first = connect(urlOf(cluster, 0));
   await first
     .multi()
     .mset(ACCOUNTS.flatMap((account) => [account, OPENING]))
     .exec();
-  let isOpen = true;
+  let isRunning = true;
   let done = 0;
-  const complaints: string[] = [];
+  const errors: string[] = [];
   const movers = Array.from({ length: MOVERS }, async (_, n) => {
     const options = { maxRetriesPerRequest: 0, retryStrategy: () => 100, commandTimeout: 5_000 };
     const client = connect(urlOf(cluster, n % 3), options);
-    for (let step = n; isOpen; step++) {
+    for (let step = n; isRunning; step++) {
       const from = ACCOUNTS[step % ACCOUNTS.length] as string;
       const to = ACCOUNTS[(step * 3 + 1) % ACCOUNTS.length] as string;
       if (from === to) continue;
@@ -142,7 +145,7 @@ async function sumStays(cluster: RunningCluster, say: (text: string) => void): P
       } catch (error) {
         const text = String(error);
         if (text.includes('saw')) throw error;
-        complaints.push(text.slice(0, 60));
+        errors.push(text.slice(0, 60));
         await new Promise((resolve) => setTimeout(resolve, 100));
       }
     }
@@ -161,17 +164,18 @@ async function sumStays(cluster: RunningCluster, say: (text: string) => void): P
   await Promise.all([0, 1, 2].map((node) => cluster.kill(node)));
   await Promise.all([0, 1, 2].map((node) => cluster.restart(node)));
   await moreTransfers();
-  isOpen = false;
+  isRunning = false;
   await moving;
-  say(`${done} transfers, ${complaints.length} refused or of unknown outcome`);
-  // The next transaction completes what the dead leaders have begun; then everybody sees it.
+  report(`${done} transfers, ${errors.length} rejected or with unknown outcome`);
+  // The next transaction completes the transactions that the killed leaders started. After that,
+  // all nodes return the result.
   const last = await connect(urlOf(cluster, 0)).multi().mget(ACCOUNTS).exec();
   equal(sumOf(last?.[0]?.[1] as string[]), SUM);
   for (const { url } of cluster.nodes) {
     equal(sumOf(await connect(url).mget(ACCOUNTS)), SUM);
   }
   ok(done >= 7 * TRANSFERS);
-  for (const text of complaints) match(text, /^\w*Error: /);
+  for (const text of errors) match(text, /^\w*Error: /);
 }
 
 function sumOf(values: readonly (string | null)[]): number {

@@ -6,7 +6,7 @@ import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { parseRead } from '../../src/client/kv-reply.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
@@ -18,7 +18,7 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
   const cluster = await startCluster({ nodes: 3, owner: t, flags });
   const [first] = cluster.nodes as [RunningNode];
   const victim = cluster.nodes[VICTIM] as RunningNode;
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   t.after(() => redis.close());
   const written = Array.from({ length: KEYS }, (_, i) => redis.send('SET', `key-${i}`, `${i}`));
   ok((await Promise.all(written)).every((reply) => reply === 'OK'));
@@ -30,7 +30,7 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
     const { isRunning, slotsDone, slotsTotal, missed } = JSON.parse(whole.stdout);
     deepEqual([whole.code, isRunning, slotsDone, missed], [0, false, slotsTotal, []]);
     equal(slotsTotal, 2 * 2 * 16_384);
-    await until('no slot of the new cluster waits for a comparison', async () => {
+    await until('no slot of the new cluster is waiting to be rebuilt', async () => {
       return (await metricsOf(first))('kvorum_refilling_slots') === 0;
     });
     const status = JSON.parse((await runKvorum(['status', '--json', ...url])).stdout);
@@ -46,10 +46,7 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
     const some = ['--slots', '0-99', '--keyspace', 'default'];
     const missing = await runKvorum(['repair', ...some, '--wait', ...url]);
     equal(missing.code, 3);
-    match(
-      missing.stdout,
-      /^repair 2: \d+ of 200 slots compared, .*not compared, or not wholly: n3$/m,
-    );
+    match(missing.stdout, /^repair 2: \d+ of 200 slots compared, .*not fully compared: n3$/m);
     for (const slots of ['9-3', '16384', 'all']) {
       equal((await runKvorum(['repair', '--slots', slots, ...url])).code, 2, slots);
     }
@@ -69,7 +66,7 @@ test('replicas are repaired on request, and a wiped disk automatically', async (
     ok(metrics('kvorum_antientropy_total{what="slots"}') > 0);
 
     await Promise.all([cluster.kill(0), cluster.kill(1)]);
-    const alone = await cluster.connect(VICTIM, PATIENT);
+    const alone = await cluster.connect(VICTIM, LONG_TIMEOUT);
     t.after(() => alone.close());
     await alone.send('HELLO', '3');
     for (let i = 0; i < KEYS; i++) {

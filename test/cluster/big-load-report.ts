@@ -8,21 +8,21 @@ const MB = 1e6;
  * Returns a description of every failure in the results. `peakBytesMax` is the memory limit for
  * each process.
  */
-export function mistakesOf(
+export function listFailures(
   { verdicts, peakBytes, kill }: BigLoadFigures,
   keys: number,
   peakBytesMax: number,
 ): string[] {
   const unread = verdicts.flatMap(({ right, examples }, node) =>
-    right === keys ? [] : [`through n${node + 1} ${right} of ${keys} are right: ${examples}`],
+    right === keys ? [] : [`n${node + 1} returned ${right} of ${keys} keys correctly: ${examples}`],
   );
   const large = peakBytes.flatMap((bytes, node) =>
-    bytes > peakBytesMax ? [`n${node + 1} had ${megabytes(bytes)} resident`] : [],
+    bytes > peakBytesMax ? [`n${node + 1} peaked at ${megabytes(bytes)} of resident memory`] : [],
   );
   return [...unread, ...large, ...kill.damage];
 }
 
-export function linesOf(figures: BigLoadFigures, options: BigLoadOptions): string[] {
+export function formatResults(figures: BigLoadFigures, options: BigLoadOptions): string[] {
   const { kill, verdicts, restartMs, errors } = figures;
   const keys = options.keys.toLocaleString('en');
   const killedAt = `n2 after ${kill.keysBefore.toLocaleString('en')} keys`;
@@ -36,7 +36,7 @@ export function linesOf(figures: BigLoadFigures, options: BigLoadOptions): strin
     `killed      ${killedAt}, in the middle of a compaction (attempt ${kill.kills}): ${found}`,
     `restarted   ready after ${underLoad} under load, after ${atTheEnd} with everything`,
     `verified    ${rate(figures.readsPerSecond)}, through one node after the other`,
-    `            ${verdictOf(verdicts)}`,
+    `            ${formatVerdicts(verdicts)}`,
     `memory      at most ${each(figures.peakBytes)} resident`,
     `disk        ${each(figures.diskBytes)}`,
     `tables      ${flushes.join(', ')} flushes, ${compactions.join(', ')} compactions`,
@@ -44,7 +44,7 @@ export function linesOf(figures: BigLoadFigures, options: BigLoadOptions): strin
   ];
 }
 
-function verdictOf(verdicts: readonly Verdict[]): string {
+function formatVerdicts(verdicts: readonly Verdict[]): string {
   const kinds = ['right', 'wrong', 'missing', 'unanswered'] as const;
   const counts = kinds.map((kind) => {
     const count = verdicts.reduce((sum, verdict) => sum + verdict[kind], 0);

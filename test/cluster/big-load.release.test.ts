@@ -7,7 +7,7 @@ import { BulkKeys } from '../support/bulk-keys.ts';
 import { verifyThrough } from '../support/bulk-load.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { runBigLoad, VICTIM } from './big-load.ts';
-import { mistakesOf } from './big-load-report.ts';
+import { listFailures } from './big-load-report.ts';
 
 const KEYS = 40_000;
 const SEED = 17;
@@ -22,16 +22,16 @@ test('every key survives flushes and a kill during a compaction', async (t) => {
   const figures = await runBigLoad(cluster, load);
   const { kill, verdicts, peakBytes, compactions } = figures;
   t.diagnostic(JSON.stringify({ kill, peakBytes, compactions, errors: figures.errors }));
-  deepEqual(mistakesOf(figures, KEYS, PEAK_BYTES_MAX), []);
+  deepEqual(listFailures(figures, KEYS, PEAK_BYTES_MAX), []);
   for (const { right } of verdicts) equal(right, KEYS);
-  ok(kill.halfWrittenTables > 0, 'it was killed in the middle of a compaction');
+  ok(kill.halfWrittenTables > 0, 'the node was killed during a compaction');
   // Metrics restart at 0 with the process, so only the killed node may report no compactions.
   ok(Math.min(...compactions.toSpliced(VICTIM, 1)) > 0, `${compactions} compactions`);
 
   await t.test('canary: wrong, missing and unanswered reads are detected', async () => {
     const { port } = cluster.nodes[0] as { port: number };
-    const stranger = new BulkKeys({ count: 1_000, valueBytes: 100, seed: SEED + 1 });
-    equal((await verifyThrough(port, stranger)).wrong, 1_000);
+    const otherKeys = new BulkKeys({ count: 1_000, valueBytes: 100, seed: SEED + 1 });
+    equal((await verifyThrough(port, otherKeys)).wrong, 1_000);
     const own = new BulkKeys({ count: 10, valueBytes: 100, seed: SEED });
     const redis = await cluster.connect(0);
     equal(await redis.send('DEL', own.key(3)), 1);

@@ -31,7 +31,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { processMemory } from '../support/process-memory.ts';
 import { until } from '../support/until.ts';
 import type { BigLoadFigures, BigLoadOptions, Kill, Progress } from './big-load-report.ts';
-import { linesOf, mistakesOf } from './big-load-report.ts';
+import { formatResults, listFailures } from './big-load-report.ts';
 
 export const VICTIM = 1;
 /**
@@ -53,13 +53,13 @@ export async function runBigLoad(
   const ports = cluster.nodes.map(({ port }) => port);
   const load = new BulkLoad(keys, ports);
   try {
-    return await runUnder(load, cluster, keys, options);
+    return await runUnderLoad(load, cluster, keys, options);
   } finally {
     load.stop();
   }
 }
 
-async function runUnder(
+async function runUnderLoad(
   load: BulkLoad,
   cluster: RunningCluster,
   keys: BulkKeys,
@@ -68,18 +68,18 @@ async function runUnder(
   const { keys: count, progress = silent } = options;
   const ports = cluster.nodes.map(({ port }) => port);
   const peaks = new PeakMemory(cluster);
-  const tell = progress('load', () => `${load.acknowledged.toLocaleString('en')} keys`);
+  const finishProgress = progress('load', () => `${load.acknowledged.toLocaleString('en')} keys`);
   const fromMs = performance.now();
   load.isHeldOpen = true;
   const written = load.write();
   const isFarEnough = () => load.acknowledged >= count * KILL_AFTER_SHARE;
-  await until('the load is far enough', isFarEnough, { msMax: LOAD_MS_MAX });
+  await until('enough keys are written', isFarEnough, { msMax: LOAD_MS_MAX });
   const kill = await killInCompaction(cluster, peaks, options, () => load.acknowledged);
   const underLoadMs = await restart(cluster);
   load.isHeldOpen = false;
   await written;
   const writesPerSecond = (load.acknowledged * 1000) / (performance.now() - fromMs);
-  tell(`${load.acknowledged.toLocaleString('en')} keys`);
+  finishProgress(`${load.acknowledged.toLocaleString('en')} keys`);
   const counts = await countsOf(cluster);
   peaks.update();
   await cluster.kill(VICTIM);
@@ -144,13 +144,13 @@ async function verifyAll(ports: readonly number[], keys: BulkKeys, progress: Pro
   const verdicts: Verdict[] = [];
   for (const [node, port] of ports.entries()) {
     let done = 0;
-    const tell = progress(`verify through n${node + 1}`, () => done.toLocaleString('en'));
+    const finishProgress = progress(`verify through n${node + 1}`, () => done.toLocaleString('en'));
     verdicts.push(
       await verifyThrough(port, keys, (count) => {
         done = count;
       }),
     );
-    tell(`${done.toLocaleString('en')} keys`);
+    finishProgress(`${done.toLocaleString('en')} keys`);
   }
   const seconds = (performance.now() - fromMs) / 1000;
   return { verdicts, perSecond: (keys.count * ports.length) / seconds };
@@ -232,12 +232,12 @@ async function main(): Promise<void> {
     const seed = randomInt(2 ** 31);
     const options = { keys, valueBytes, seed, checkEveryMs: 20, progress: showProgress };
     const figures = await runBigLoad(cluster, options);
-    const mistakes = mistakesOf(figures, keys, Number(values.cap) * 1e6);
-    const lines = [...linesOf(figures, options), ...mistakes.map((each) => `WRONG: ${each}`)];
+    const failures = listFailures(figures, keys, Number(values.cap) * 1e6);
+    const lines = [...formatResults(figures, options), ...failures.map((each) => `WRONG: ${each}`)];
     process.stdout.write(`${lines.join('\n')}\n`);
     const command = `load -- --keys ${keys} --memory ${values.memory} --heap ${values.heap}`;
     if (values.write) page.write({ name: 'load', title: TITLE, command, lines });
-    process.exitCode = mistakes.length === 0 ? 0 : 1;
+    process.exitCode = failures.length === 0 ? 0 : 1;
   } finally {
     await cluster.stop();
   }

@@ -37,10 +37,10 @@ test('a clock an hour ahead expires no key early, and status reports it', NEEDS,
   for (const [writer, client] of clients.entries()) {
     await client.send('SET', 'k', 'v', 'EX', '1000');
     for (const [reader, other] of clients.entries()) {
-      const who = `written through n${writer + 1}, read through n${reader + 1}`;
-      equal(String(await other.send('GET', 'k')), 'v', who);
+      const label = `written through n${writer + 1}, read through n${reader + 1}`;
+      equal(String(await other.send('GET', 'k')), 'v', label);
       const left = Number(await other.send('TTL', 'k'));
-      ok(left > 500 && left <= 1_000, `${who}: ${left} s to live`);
+      ok(left > 500 && left <= 1_000, `${label}: ${left} s to live`);
     }
   }
   await Promise.all(clients.map((client) => client.close()));
@@ -52,5 +52,5 @@ test('a clock an hour ahead expires no key early, and status reports it', NEEDS,
   match(stdout, /^ {2}the clock of n3 is 60 min ahead of the other nodes/m);
   const metrics = await (await fetch(`${node.httpUrl}/metrics`)).text();
   match(metrics, /^kvorum_member_clock_ahead_seconds\{member="n3"\} 3(600|599)/m);
-  await until('the log names it', () => /"clock differs"/.test(node.log));
+  await until('the clock skew is logged', () => /"clock differs"/.test(node.log));
 });

@@ -25,7 +25,7 @@ test('one of two data centers is killed: the other continues, and both converge'
     ...{ nodes: 4, dataCenters, configuration: CONFIGURATION, owner: t },
     flags: ['--memory', '16mb', '--gossip', 'loopback'],
   });
-  await until('no node of the new cluster rebuilds its copies', async () => {
+  await until('no node of the new cluster is rebuilding', async () => {
     const metrics = await Promise.all(cluster.nodes.map(metricsOf));
     return metrics.every((metric) => metric('kvorum_refilling_slots') === 0);
   });
@@ -45,9 +45,9 @@ test('one of two data centers is killed: the other continues, and both converge'
     ok(written.isApplied && (written.dataCenters.west ?? 0) >= 2, JSON.stringify(written));
     deepEqual((await kv.get('k', { r: 'local-quorum' })).dataCenters, { east: 2 });
     const path = '/v1/keyspaces/default/keys/k?r=each-quorum';
-    const answer = await fetch(`${at(cluster, 2).httpUrl}${path}`);
-    equal(await answer.text(), 'v');
-    const receipt = JSON.parse(answer.headers.get('x-kvorum-receipt') ?? '');
+    const response = await fetch(`${at(cluster, 2).httpUrl}${path}`);
+    equal(await response.text(), 'v');
+    const receipt = JSON.parse(response.headers.get('x-kvorum-receipt') ?? '');
     deepEqual(receipt.dataCenters, { west: 2, east: 2 });
     const url = ['--url', at(cluster, 3).url];
     const put = await runKvorum(['put', 'k', 'w', '--w', 'each-quorum', ...url]);
@@ -84,7 +84,7 @@ test('one of two data centers is killed: the other continues, and both converge'
 
   await t.test('the restarted data center receives the missed writes', async () => {
     await Promise.all(WEST.map((index) => cluster.restart(index)));
-    for (const index of EAST) await delivered(cluster, index);
+    for (const index of EAST) await waitForHintDelivery(cluster, index);
     for (const index of WEST) {
       for (const [key, value] of acknowledged) {
         const path = `/v1/keyspaces/default/keys/${key}?r=one`;
@@ -102,7 +102,7 @@ function at(cluster: RunningCluster, index: number) {
 }
 
 /** Waits until the node has no hints left. */
-async function delivered(cluster: RunningCluster, index: number): Promise<void> {
+async function waitForHintDelivery(cluster: RunningCluster, index: number): Promise<void> {
   await until('hints are delivered', async () => {
     const metrics = await metricsOf(at(cluster, index));
     const waiting = WEST.map((west) => {

@@ -5,7 +5,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../support/cluster-fixture.ts';
 import { untilShrunk, writeDeadData } from '../support/dead-data.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 
 const TOTAL_BYTES = 20_000_000;
 
@@ -13,7 +13,7 @@ test('expired values are removed from disk while a node is down', async (t) => {
   // The memtables hold all values, so that no write waits for a flush on a busy machine.
   const cluster = await startCluster({ nodes: 3, flags: ['--memory', '192mb'], owner: t });
   await cluster.kill(2);
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   t.after(() => redis.close());
   equal(await redis.send('SET', 'lasting', 'value'), 'OK');
   await writeDeadData(cluster, { totalBytes: TOTAL_BYTES, valueBytes: 50_000, ttlSeconds: 1 });

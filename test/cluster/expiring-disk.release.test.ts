@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type NodeSite, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { smallDisk } from '../support/small-disk.ts';
 import { requires } from '../support/tools.ts';
@@ -27,20 +27,20 @@ const EXPIRES_AFTER_MS = 8_000;
  * number of accepted writes.
  */
 async function writeExpiring(redis: RespConnection, keysMax: number): Promise<number> {
-  let taken = 0;
-  while (taken < keysMax) {
+  let accepted = 0;
+  while (accepted < keysMax) {
     const writes = Array.from({ length: BATCH }, () => {
       const value = randomBytes(EXPIRING_BYTES);
       return redis.send('SET', value.toString('hex', 0, 8), value, 'PX', EXPIRES_AFTER_MS);
     });
     const replies = await Promise.all(writes);
-    taken += replies.filter((reply) => reply === 'OK').length;
-    if (replies.some(isForWantOfSpace)) break;
+    accepted += replies.filter((reply) => reply === 'OK').length;
+    if (replies.some(isOutOfSpace)) break;
   }
-  return taken;
+  return accepted;
 }
 
-function isForWantOfSpace(reply: RespValue): boolean {
+function isOutOfSpace(reply: RespValue): boolean {
   return reply instanceof ReplyError && /\[(DISK_FULL|NOT_ENOUGH_REPLICAS)\]$/.test(reply.text);
 }
 
@@ -58,12 +58,12 @@ test('disks full of expiring keys accept writes again automatically', NEEDS, asy
     owner: t,
     flags: ['--disk-reserve', '16mb'],
   });
-  const redis = await cluster.connect(0, PATIENT);
-  const taken = await writeExpiring(redis, Number.POSITIVE_INFINITY);
-  let again = 0;
-  await until(`a quarter of ${taken} keys fits again`, async () => {
-    again += await writeExpiring(redis, taken - again);
-    return again >= taken / 4;
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
+  const accepted = await writeExpiring(redis, Number.POSITIVE_INFINITY);
+  let rewritten = 0;
+  await until(`a quarter of ${accepted} keys fits again`, async () => {
+    rewritten += await writeExpiring(redis, accepted - rewritten);
+    return rewritten >= accepted / 4;
   });
   const metrics = await metricsOf(cluster.nodes[0] as RunningNode);
   ok(metrics('kvorum_engine_stripped_bytes_total') + metrics('kvorum_reaped_total') > 0);
@@ -78,16 +78,16 @@ test('disks of 96 MB with 4 MB of live data never run low, with a node down', NE
   }
   const cluster = await startCluster({ nodes: sites.length, sites, owner: t });
   await cluster.kill(2);
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   // Each round writes 200 KB with a TTL of two seconds and lasts at least 100 ms. The total is 150
   // MB.
-  for (let round = 0, taken = 0; taken < 15_000; round++) {
+  for (let round = 0, accepted = 0; accepted < 15_000; round++) {
     const writes = Array.from({ length: 20 }, (_, index) => {
       return redis.send('SET', `${round}:${index}`, randomBytes(10_000), 'EX', 2);
     });
     const [replies] = await Promise.all([Promise.all(writes), sleep(100)]);
-    deepEqual(replies.filter(isForWantOfSpace), []);
-    taken += replies.filter((reply) => reply === 'OK').length;
+    deepEqual(replies.filter(isOutOfSpace), []);
+    accepted += replies.filter((reply) => reply === 'OK').length;
   }
   for (const node of cluster.nodes.slice(0, 2)) ok(!node.log.includes('disk-space-low'));
   await redis.close();

@@ -14,7 +14,7 @@ import {
 } from '../support/cluster-fixture.ts';
 import { PERFECT_LINKS } from '../support/frame-relay.ts';
 import { Ledger } from '../support/ledger.ts';
-import { Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load } from '../support/load.ts';
 import { type NetworkLab, networkLab } from '../support/network-lab.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { fillDisk, smallDisk } from '../support/small-disk.ts';
@@ -52,20 +52,20 @@ test('no fault loses an acknowledged write', NEEDS, async (t) => {
       await until('the fault has an effect', hasEffect);
       await load.more(WRITES);
       await end();
-      await allAlive(cluster);
+      await waitUntilAllAlive(cluster);
     });
   }
   await load.stop();
   await t.test('after all faults, every node has every acknowledged write', async () => {
-    await allHintsDelivered(cluster);
-    for (const node of ALL) deepEqual(await mistakesThrough(cluster, node, ledger), []);
+    await waitForHintDelivery(cluster);
+    for (const node of ALL) deepEqual(await findWrongReads(cluster, node, ledger), []);
     deepEqual(load.wrongReads, []);
     ok(load.reads > 0);
   });
   t.diagnostic(
     `${JSON.stringify(ledger.counts)}, ${load.reads} reads, ${lab.framesLost} frames lost`,
   );
-  t.diagnostic(`refused or unknown: ${load.complaints.length}`);
+  t.diagnostic(`rejected or indeterminate: ${load.complaints.length}`);
 });
 
 interface Fault {
@@ -83,16 +83,16 @@ function faults(lab: NetworkLab, cluster: RunningCluster, disk: string): Fault[]
   let makeRoom = async () => {};
   return [
     {
-      name: 'one frame of twenty is lost, the others take 5 to 25 ms',
+      name: '5% of frames are lost, and the rest take 5 to 25 ms',
       begin: () => lab.setLinks({ lossRate: 0.05, delayMs: 5, jitterMs: 20 }),
       hasEffect: () => lab.framesLost > FRAMES_LOST,
       end: () => lab.setLinks(PERFECT_LINKS),
     },
     {
-      name: 'nothing gets from n1 to n2, though n1 hears n2',
-      begin: () => lab.blockWay(0, 1),
+      name: 'the link from n1 to n2 is blocked in one direction',
+      begin: () => lab.blockLink(0, 1),
       hasEffect: seesAlive(n2, 2),
-      end: () => lab.openWay(0, 1),
+      end: () => lab.unblockLink(0, 1),
     },
     {
       name: 'n2 freezes',
@@ -101,7 +101,7 @@ function faults(lab: NetworkLab, cluster: RunningCluster, disk: string): Fault[]
       end: () => void process.kill(n2.pid as number, 'SIGCONT'),
     },
     {
-      name: 'n3 is killed and comes back',
+      name: 'n3 is killed and restarts',
       begin: () => cluster.kill(2),
       hasEffect: seesAlive(n1, 2),
       end: () => cluster.restart(2),
@@ -123,14 +123,14 @@ function faults(lab: NetworkLab, cluster: RunningCluster, disk: string): Fault[]
   ];
 }
 
-async function allAlive({ nodes }: RunningCluster): Promise<void> {
-  await until('all are alive to all', async () => {
+async function waitUntilAllAlive({ nodes }: RunningCluster): Promise<void> {
+  await until('every node sees all nodes as alive', async () => {
     const metrics = await Promise.all(nodes.map((node) => metricsOf(node)));
     return metrics.every((of) => of('kvorum_members_alive') === nodes.length);
   });
 }
 
-async function allHintsDelivered({ nodes }: RunningCluster): Promise<void> {
+async function waitForHintDelivery({ nodes }: RunningCluster): Promise<void> {
   await until('no hints are left', async () => {
     const metrics = await Promise.all(nodes.map((node) => metricsOf(node)));
     return metrics.every((of) => {

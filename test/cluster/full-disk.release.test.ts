@@ -15,7 +15,7 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { fillDisk, smallDisk } from '../support/small-disk.ts';
 import { requires } from '../support/tools.ts';
@@ -30,7 +30,7 @@ const BATCH = 64;
 const VALUE_BYTES = 4_000;
 
 /** Writes until the node rejects a write, and records the acknowledged writes. */
-class Filling {
+class DiskFiller {
   readonly written = new Map<string, string>();
   readonly errors: string[] = [];
   #keys = 0;
@@ -54,29 +54,32 @@ class Filling {
     const wrong: string[] = [];
     const keys = [...this.written.keys()];
     for (let from = 0; from < keys.length; from += BATCH) {
-      const asked = keys.slice(from, from + BATCH).map(async (key) => {
+      const reads = keys.slice(from, from + BATCH).map(async (key) => {
         const reply = String(await redis.send('GET', key));
         if (reply !== this.written.get(key)) wrong.push(`${key}: ${reply.slice(0, 100)}`);
       });
-      await Promise.all(asked);
+      await Promise.all(reads);
     }
     return wrong;
   }
 }
 
-async function fillUp(cluster: RunningCluster, filling: Filling): Promise<void> {
-  const connections = Array.from({ length: WRITERS }, () => cluster.connect(0, PATIENT));
+async function fillUp(cluster: RunningCluster, filler: DiskFiller): Promise<void> {
+  const connections = Array.from({ length: WRITERS }, () => cluster.connect(0, LONG_TIMEOUT));
   await Promise.all(
     connections.map(async (opening) => {
       const redis = await opening;
-      await filling.run(redis);
+      await filler.run(redis);
       await redis.close();
     }),
   );
 }
 
-async function writesComeBack(redis: RespConnection): Promise<void> {
-  await until('writes come back', async () => (await redis.send('SET', 'again', 'x')) === 'OK');
+async function waitUntilWritable(redis: RespConnection): Promise<void> {
+  await until(
+    'writes are accepted again',
+    async () => (await redis.send('SET', 'again', 'x')) === 'OK',
+  );
 }
 
 test('a node with a full disk reports it, serves reads and recovers', NEEDS, async (t) => {
@@ -87,28 +90,28 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
   const cluster = await startCluster({ nodes: 1, owner: t, flags });
   const [node] = cluster.nodes as [RunningNode];
   const http = ['--url', node.httpUrl];
-  const filling = new Filling();
-  await fillUp(cluster, filling);
-  let redis = await cluster.connect(0, PATIENT);
+  const filler = new DiskFiller();
+  await fillUp(cluster, filler);
+  let redis = await cluster.connect(0, LONG_TIMEOUT);
 
   await t.test('the error says how full the disk is and what to do', () => {
-    equal(filling.errors.length, WRITERS);
-    for (const text of filling.errors) {
+    equal(filler.errors.length, WRITERS);
+    for (const text of filler.errors) {
       const [, free] = / disk. (\d+) MB of 110 MB are free on this node's /.exec(text) ?? [];
-      // The node stopped taking writes although the disk still had space. How much of the reserve
-      // is used between two checks of the space depends on the speed of the machine, so
-      // space-watch.test.ts asserts in simulated time that half of it remains.
+      // The node rejected writes while the disk still had space. How much of the reserve is used
+      // between two space checks depends on the machine's speed, so space-watch.test.ts asserts in
+      // simulated time that half of the reserve remains.
       ok(Number(free) > 0 && Number(free) <= 38, text);
       match(
         text,
-        /^MISCONF .* disk, and the last 30 MB are kept for deletes, flushes and compaction: /,
+        /^MISCONF .* disk, and the last 30 MB are reserved for deletes, flushes and compaction: /,
       );
       match(
         text,
-        /\(Delete keys, free space or enlarge the disk: .*when 38 MB are free\.\) \[DISK_FULL\]$/,
+        /\(Delete keys, free space or enlarge the disk\. .*when 38 MB are free\.\) \[DISK_FULL\]$/,
       );
     }
-    ok(filling.written.size > 3_000, `${filling.written.size} keys`);
+    ok(filler.written.size > 3_000, `${filler.written.size} keys`);
   });
 
   await t.test('metrics report the disk space', async () => {
@@ -119,19 +122,19 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
   });
 
   await t.test('keys can be deleted', async () => {
-    for (const key of [...filling.written.keys()].slice(0, 20)) {
+    for (const key of [...filler.written.keys()].slice(0, 20)) {
       equal(await redis.send('DEL', key), 1);
-      filling.written.delete(key);
+      filler.written.delete(key);
     }
   });
 
   await t.test('reads still return every acknowledged write', async () => {
-    deepEqual(await filling.missing(redis), []);
+    deepEqual(await filler.missing(redis), []);
   });
 
   await t.test('status reports the disk space', async () => {
     // Compaction may have freed space since, so the disk is filled again.
-    await fillUp(cluster, filling);
+    await fillUp(cluster, filler);
     const { stdout } = await runKvorum(['status', ...http]);
     match(
       stdout,
@@ -146,8 +149,8 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
     await cluster.kill(0, 'SIGTERM');
     const makeRoom = await fillDisk(disk, 0);
     await cluster.restart(0);
-    redis = await cluster.connect(0, PATIENT);
-    deepEqual(await filling.missing(redis), []);
+    redis = await cluster.connect(0, LONG_TIMEOUT);
+    deepEqual(await filler.missing(redis), []);
     match(((await redis.send('SET', 'no', 'x')) as ReplyError).text, /DISK_FULL/);
     equal((await fetch(`${node.httpUrl}/readyz`)).status, 503);
     await makeRoom();
@@ -155,19 +158,19 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
 
   await t.test('writes are accepted again once space is freed', NEEDS, async () => {
     await rm(ballast);
-    await writesComeBack(redis);
-    const wanted = filling.written.size + 1_000;
-    await filling.run(redis, wanted);
-    equal(filling.written.size, wanted);
+    await waitUntilWritable(redis);
+    const wanted = filler.written.size + 1_000;
+    await filler.run(redis, wanted);
+    equal(filler.written.size, wanted);
   });
 
   await t.test('no data is lost, even after kill -9', async () => {
-    deepEqual(await filling.missing(redis), []);
+    deepEqual(await filler.missing(redis), []);
     await redis.close();
     await cluster.kill(0);
     await cluster.restart(0);
-    const again = await cluster.connect(0, PATIENT);
-    deepEqual(await filling.missing(again), []);
+    const again = await cluster.connect(0, LONG_TIMEOUT);
+    deepEqual(await filler.missing(again), []);
     await again.close();
   });
 });

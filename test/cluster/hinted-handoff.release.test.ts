@@ -1,18 +1,19 @@
-// Writes go on while a node is down, and it gets them after its return, without reads. Real
-// processes, killed and restarted; fallbacks.release.test.ts has more nodes.
+// Tests that writes continue while a node is down, and that the node receives them after it
+// returns, without read repair. Uses real processes that are killed and restarted;
+// fallbacks.release.test.ts covers larger clusters.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseRead } from '../../src/client/kv-reply.ts';
 import { startCluster } from '../support/cluster-fixture.ts';
-import { delivered, explained, hintsOn, speaking } from '../support/hints.ts';
+import { connectResp3, explainKey, hintsOn, waitForHintDelivery } from '../support/hints.ts';
 import { until } from '../support/until.ts';
 
 const KEYS = Array.from({ length: 300 }, (_, i) => `key-${i}`);
 
-test('one of three nodes returns and gets what it missed', async (t) => {
+test('one of three nodes restarts and receives the writes that it missed', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
-  const redis = await speaking(t, cluster, 0);
+  const redis = await connectResp3(t, cluster, 0);
   for (const key of KEYS) equal(await redis.send('SET', key, 'before'), 'OK');
   await cluster.kill(2);
   for (const key of KEYS) equal(await redis.send('SET', key, 'after'), 'OK');
@@ -22,8 +23,8 @@ test('one of three nodes returns and gets what it missed', async (t) => {
   const kept = await hintsOn(cluster, [0, 1]);
   ok(kept === KEYS.length || kept === KEYS.length + 1, `${kept} hints`);
 
-  await t.test('explain shows which node lacks what', async () => {
-    const { hintsFor, isAgreed } = await explained(cluster, 'key-7');
+  await t.test('explain shows which node is missing a write', async () => {
+    const { hintsFor, isAgreed } = await explainKey(cluster, 'key-7');
     deepEqual([hintsFor, isAgreed], [['n3'], false]);
   });
 
@@ -34,14 +35,14 @@ test('one of three nodes returns and gets what it missed', async (t) => {
   });
 
   await cluster.restart(2);
-  await delivered(cluster, [0, 1]);
-  for (const key of KEYS.slice(1, 20)) ok((await explained(cluster, key)).isAgreed, key);
-  // What is known of the deleted key is forgotten by one node after the other.
-  const isAgreed = async () => (await explained(cluster, 'key-0')).isAgreed;
+  await waitForHintDelivery(cluster, [0, 1]);
+  for (const key of KEYS.slice(1, 20)) ok((await explainKey(cluster, key)).isAgreed, key);
+  // The nodes purge the tombstone of the deleted key at different times.
+  const isAgreed = async () => (await explainKey(cluster, 'key-0')).isAgreed;
   await until('all nodes agree on the deleted key', isAgreed);
-  await t.test('everything is on its own disk', async () => {
+  await t.test('the restarted node has all data on its own disk', async () => {
     await Promise.all([cluster.kill(0), cluster.kill(1)]);
-    const alone = await speaking(t, cluster, 2);
+    const alone = await connectResp3(t, cluster, 2);
     for (const [i, key] of KEYS.entries()) {
       const { value } = parseRead(await alone.send('KV.GET', key, 'R', '1'));
       equal(value?.toString(), i === 0 ? undefined : 'after', key);

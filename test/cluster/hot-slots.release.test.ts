@@ -1,4 +1,4 @@
-// A node with a hot key gets fewer slots, and keeps that of the key.
+// Tests that a node with a hot key gives up other slots and keeps the slot of that key.
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,8 +8,8 @@ import { startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
 
 const KEY = 'the hot one';
-const TOGETHER = 500;
-const PATIENT = { everyMs: 500, msMax: 240_000 };
+const PIPELINE_DEPTH = 500;
+const LONG_WAIT = { everyMs: 500, msMax: 240_000 };
 
 test('a node with a hot key gives other slots away', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t, flags: ['--relieve-after', '3s'] });
@@ -21,19 +21,21 @@ test('a node with a hot key gives other slots away', async (t) => {
   const load = Array.from({ length: 2 }, async () => {
     const redis = await cluster.connect(index, { timeoutMs: 60_000 });
     while (isBusy) {
-      await Promise.all(Array.from({ length: TOGETHER }, () => redis.send('GETRANGE', KEY, 0, 1)));
+      await Promise.all(
+        Array.from({ length: PIPELINE_DEPTH }, () => redis.send('GETRANGE', KEY, 0, 1)),
+      );
     }
     await redis.close();
   });
   const hasFewer = async () => ((await slots()).get(owner) as number) < 0.95 * before;
-  await until('it has fewer slots', hasFewer, PATIENT);
+  await until('the hot node owns fewer slots', hasFewer, LONG_WAIT);
   isBusy = false;
   await Promise.all(load);
-  ok((await ownerOf(KEY)) === owner, 'the hot slot stays');
+  ok((await ownerOf(KEY)) === owner, 'the hot slot does not move');
 
   async function slots(): Promise<ReadonlyMap<string, number>> {
-    const answer = await fetch(`${cluster.nodes[0]?.httpUrl}/v1/topology`);
-    const { members } = (await answer.json()) as TopologyReport;
+    const response = await fetch(`${cluster.nodes[0]?.httpUrl}/v1/topology`);
+    const { members } = (await response.json()) as TopologyReport;
     return new Map(members.map((member) => [member.name, member.slots]));
   }
 

@@ -1,4 +1,4 @@
-// A round of kill-all.ts.
+// Runs a round of kill-all.ts as a test.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
@@ -9,13 +9,13 @@ import { killAllRounds } from './kill-all.ts';
 
 const ROUNDS = timesOf(1);
 
-test('all nodes are killed at once under load, and lose nothing', async (t) => {
+test('killing all nodes at once under load loses no acknowledged write', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   let rounds = 0;
   for await (const figures of killAllRounds(cluster, { rounds: ROUNDS })) {
     const { round, acknowledged, open, wrong, restartMs } = figures;
     t.diagnostic(
-      `round ${round}: ${acknowledged} acknowledged, ${open} open, ready in ${restartMs | 0} ms`,
+      `round ${round}: ${acknowledged} acknowledged, ${open} unknown, ready in ${restartMs | 0} ms`,
     );
     deepEqual(wrong, []);
     ok(acknowledged > 0);
@@ -23,7 +23,7 @@ test('all nodes are killed at once under load, and lose nothing', async (t) => {
   }
   equal(rounds, ROUNDS);
 
-  await t.test('a canary: nodes that lose their disks meanwhile are noticed', async () => {
+  await t.test('canary: the check detects disks that are wiped during the outage', async () => {
     const sabotage = async () => {
       for (const { directory } of cluster.nodes) await rm(directory, { recursive: true });
     };

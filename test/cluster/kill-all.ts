@@ -1,7 +1,7 @@
-// Kills all three nodes at once under load (`kill -9`), restarts them on the same directories, and
-// checks that every acknowledged write is there; again and again. `npm run kill -- --rounds 20`
-// prints a line per round and ends with exit code 1 as soon as something is lost. `npm test` runs
-// one round.
+// Repeatedly kills all three nodes at once under load (`kill -9`), restarts them on the same
+// directories, and checks that every acknowledged write survived. `npm run kill -- --rounds 20`
+// prints one line per round and exits with code 1 as soon as a write is lost. `npm test` runs one
+// round.
 //
 // The moment of the kill is random. Every other round kills the nodes once more while they start,
 // because recovery must survive that too. Every round checks all writes since the first, so that it
@@ -11,13 +11,13 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { Ledger } from '../support/ledger.ts';
-import { Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 
-export interface RoundFigures {
+export interface RoundResult {
   readonly round: number;
   readonly acknowledged: number;
-  /** Writes with unknown outcome when the nodes died. */
+  /** Number of writes whose outcome was unknown when the nodes died. */
   readonly open: number;
   /** Wrong reads: missing values, and values that should not be there. */
   readonly wrong: readonly string[];
@@ -25,7 +25,7 @@ export interface RoundFigures {
   readonly errors: readonly string[];
   /** Milliseconds from the first start until all nodes are ready. */
   readonly restartMs: number;
-  /** Torn bytes at the ends of logs, which the restart removed. */
+  /** Number of torn bytes that the restart truncated from the ends of the logs. */
   readonly cutBytes: number;
 }
 
@@ -35,21 +35,21 @@ const WRITERS = [[0], [1], [2], NODES, [1, 2, 0], [2, 1, 0]];
 const ACKNOWLEDGED_MAX = 2_500;
 const DELAY_MS_MAX = 30;
 const KILLED_TWICE_EVERY = 2;
-/** A node that starts is ready after some 500 ms. */
+/** Maximum delay before a starting node is killed. A node needs about 500 ms to become ready. */
 const START_MS_MAX = 800;
 const BROKEN = /^cannot talk to /;
 
 export interface RoundOptions {
   readonly rounds: number;
-  /** Called while all nodes are down: for a canary. */
+  /** Called while all nodes are down. The canary test uses it to destroy data. */
   readonly sabotage?: () => Promise<void>;
 }
 
-/** Stops after the first round with wrong reads. */
+/** Runs the rounds and yields their results. Stops after the first round with wrong reads. */
 export async function* killAllRounds(
   cluster: RunningCluster,
   { rounds, sabotage }: RoundOptions,
-): AsyncGenerator<RoundFigures> {
+): AsyncGenerator<RoundResult> {
   const ledger = new Ledger();
   for (let round = 1; round <= rounds; round++) {
     const figures = await killAllOnce(cluster, ledger, round, sabotage);
@@ -63,11 +63,11 @@ async function killAllOnce(
   ledger: Ledger,
   round: number,
   sabotage?: () => Promise<void>,
-): Promise<RoundFigures> {
+): Promise<RoundResult> {
   const before = { ...ledger.counts };
   const load = new Load({ cluster, ledger, writers: WRITERS, readers: NODES });
   await load.more(randomInt(1, ACKNOWLEDGED_MAX));
-  await someTime(DELAY_MS_MAX);
+  await sleepRandomly(DELAY_MS_MAX);
   const killed = killAll(cluster);
   await load.stop();
   await killed;
@@ -77,7 +77,7 @@ async function killAllOnce(
   const startedAt = performance.now();
   await Promise.all(NODES.map((node) => cluster.restart(node)));
   const restartMs = performance.now() - startedAt;
-  const wrong = await Promise.all(NODES.map((node) => mistakesThrough(cluster, node, ledger)));
+  const wrong = await Promise.all(NODES.map((node) => findWrongReads(cluster, node, ledger)));
   const errors = load.complaints.filter(({ text }) => !BROKEN.test(text));
   return {
     round,
@@ -96,12 +96,12 @@ async function killAll(cluster: RunningCluster): Promise<void> {
 
 async function killWhileStarting(cluster: RunningCluster): Promise<void> {
   const starts = Promise.allSettled(NODES.map((node) => cluster.restart(node)));
-  await someTime(START_MS_MAX);
+  await sleepRandomly(START_MS_MAX);
   await killAll(cluster);
   await starts;
 }
 
-function someTime(msMax: number): Promise<void> {
+function sleepRandomly(msMax: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, randomInt(msMax)));
 }
 
@@ -112,7 +112,7 @@ async function cutBytes(cluster: RunningCluster): Promise<number> {
   return (await Promise.all(cut)).reduce((sum, bytes) => sum + bytes, 0);
 }
 
-function lineOf({ round, acknowledged, open, wrong, errors, ...rest }: RoundFigures): string {
+function formatRound({ round, acknowledged, open, wrong, errors, ...rest }: RoundResult): string {
   const figures = [
     `round ${String(round).padStart(3)}`,
     `${String(acknowledged).padStart(5)} acknowledged`,
@@ -120,7 +120,7 @@ function lineOf({ round, acknowledged, open, wrong, errors, ...rest }: RoundFigu
     `${wrong.length} wrong`,
     `${errors.length} errors`,
     `ready again in ${rest.restartMs.toFixed(0).padStart(4)} ms`,
-    `${rest.cutBytes} bytes cut`,
+    `${rest.cutBytes} bytes truncated`,
   ];
   const details = [...wrong, ...new Set(errors)].map((text) => `  ${text}\n`);
   return `${figures.join(' · ')}\n${details.join('')}`;
@@ -134,7 +134,7 @@ async function main(): Promise<void> {
   const restartsMs: number[] = [];
   try {
     for await (const figures of killAllRounds(cluster, { rounds: Number(values.rounds) })) {
-      process.stdout.write(lineOf(figures));
+      process.stdout.write(formatRound(figures));
       acknowledged += figures.acknowledged;
       wrong += figures.wrong.length;
       restartsMs.push(figures.restartMs);

@@ -1,7 +1,7 @@
-// The scripts that BullMQ, Redlock and rate limiters ship behave on our Lua engine as on
-// redis-server. The commands of the libraries are recorded, and replayed on two redis-servers: the
-// first runs the scripts itself, and the second only gets the commands that our engine calls. So
-// scripts are covered even if Kvorum lacks the data types that they use.
+// Tests that the scripts shipped by BullMQ, Redlock and rate limiters behave on our Lua engine as
+// they do on redis-server. The libraries' commands are recorded and replayed on two redis-servers:
+// the first runs the scripts itself, and the second receives only the commands that our engine
+// calls. This covers scripts even if they use data types that Kvorum does not support.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { execFile } from 'node:child_process';
@@ -22,11 +22,14 @@ import { requires } from '../support/tools.ts';
 
 type Words = readonly string[];
 
-/** Commands that concern a connection or block it. */
+/** Commands that are not replayed, because they change connection state or block. */
 const NOT_REPLAYED = /^(hello|client|info|quit|multi|exec|bz.*|xread)$/i;
 /** A time to live in milliseconds depends on the moment of the replay, so it is rounded. */
 const TTL_STEP_MS = 600_000;
-/** Otherwise the order of HGETALL depends on a random seed of each server. */
+/**
+ * Forces the listpack encoding, because the order of HGETALL otherwise depends on each server's
+ * random seed.
+ */
 const ORDERED_HASHES = ['--hash-max-listpack-value', '100000'];
 const DUMP_COMMANDS: Readonly<Record<string, Words>> = {
   string: ['GET'],
@@ -119,7 +122,7 @@ async function runOnEngine(
 }
 
 async function send(server: TestRedisServer, words: Words): Promise<ScriptValue> {
-  return parse((await server.ask(words.map(toBuffer))).toString('latin1'));
+  return parse((await server.send(words.map(toBuffer))).toString('latin1'));
 }
 
 /** Parses one RESP2 value into the form that a script sees. */
@@ -140,7 +143,10 @@ function parse(resp: string): ScriptValue {
   return next();
 }
 
-/** Removes what may differ: the order of keys in JSON objects, and the clock of the server. */
+/**
+ * Removes the details that may legitimately differ: the key order in JSON objects, and values from
+ * the server's clock.
+ */
 function normalize(value: ScriptValue): unknown {
   if (Array.isArray(value)) return value.map(normalize);
   const isTtl = typeof value === 'number' && value > TTL_STEP_MS && value < 100 * TTL_STEP_MS;

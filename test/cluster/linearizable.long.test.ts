@@ -1,6 +1,6 @@
-// Many clients fight for one lock and count in one counter, through three real nodes, while the
-// leader is killed, frozen and cut off. The lock has one holder at a time, its tokens only grow,
-// and each acknowledged increment counts once.
+// Many clients contend for one lock and increment one counter on three real nodes, while the leader
+// is killed, frozen and partitioned. The lock must have one holder at a time, its fencing tokens
+// must increase, and each acknowledged increment must count exactly once.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -19,13 +19,16 @@ const CLIENTS = isThorough ? 50 : 10;
 /** The keys share a slot, so a fault of its leader hits both. */
 const LOCK = '{contended}lock';
 const COUNTER = '{contended}count';
-/** What the clients must achieve before each fault, during it, and after the last one. */
+/**
+ * The progress that the clients must make before each fault, during each fault, and after the last
+ * fault.
+ */
 const PROGRESS = { grants: 4, increments: 500 };
 const INCREMENTS_MIN = isThorough ? 100_000 : 0;
-/** Much longer than anybody holds the lock, and than a node is away. */
+/** The lock's TTL is much longer than any client holds the lock and than any node outage. */
 const TTL_MS = 60_000;
 
-test('a lock that is a lock, a counter that counts', async (t) => {
+test('a lock and a counter stay correct during leader faults', async (t) => {
   const lab = isAvailable('network namespaces with VXLAN') ? await networkLab(t, 3) : undefined;
   const sites = lab && { sites: lab.sites };
   const cluster = await startCluster({ nodes: 3, configuration: KEYSPACE, ...sites, owner: t });
@@ -35,17 +38,17 @@ test('a lock that is a lock, a counter that counts', async (t) => {
   await t.test('every client finds the leader', { timeout: 60_000 }, (t) => findLeader(t, cluster));
 
   const lock = new Lock(client);
-  const count = new Count(cluster);
+  const count = new Counter(cluster);
   const awaitProgress = async () => {
     const grants = lock.granted + PROGRESS.grants;
     const increments = count.done + PROGRESS.increments;
     await until('the lock is granted again', () => lock.granted >= grants);
-    await until('the counter counts again', () => count.done >= increments);
+    await until('increments succeed again', () => count.done >= increments);
   };
-  let isOver = false;
-  const isCounted = () => t.signal.aborted || (isOver && count.done >= INCREMENTS_MIN);
+  let isStopped = false;
+  const isCounted = () => t.signal.aborted || (isStopped && count.done >= INCREMENTS_MIN);
   const clients = Array.from({ length: CLIENTS }, (_, n) => [
-    lock.fight(`worker-${n}`, () => isOver || t.signal.aborted),
+    lock.contend(`worker-${n}`, () => isStopped || t.signal.aborted),
     count.run(n % nodes.length, isCounted),
   ]);
   for (const inject of faultsOf(cluster, lab)) {
@@ -56,7 +59,7 @@ test('a lock that is a lock, a counter that counts', async (t) => {
     for (const node of cluster.nodes) await node.sees(nodes.length);
   }
   await awaitProgress();
-  isOver = true;
+  isStopped = true;
   await Promise.all(clients.flat());
   lock.check(t);
   await count.check(t);
@@ -98,16 +101,19 @@ class Lock {
     this.#client = client;
   }
 
-  async fight(worker: string, isOver: () => boolean): Promise<void> {
-    while (!isOver()) {
-      const token = await this.#take(worker);
+  async contend(worker: string, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
+      const token = await this.#acquire(worker);
       if (token === undefined) await sleep(20);
       else await this.#use(worker, token);
     }
   }
 
-  /** The token, if the lock was granted. After an unknown outcome a read tells. */
-  async #take(worker: string): Promise<number | undefined> {
+  /**
+   * Tries to acquire the lock, and returns the fencing token if it was granted. An unknown outcome
+   * is resolved with a read.
+   */
+  async #acquire(worker: string): Promise<number | undefined> {
     try {
       const options = { condition: 'absent', ttlMs: TTL_MS } as const;
       const written = await this.#client.put(LOCK, worker, options);
@@ -121,7 +127,8 @@ class Lock {
   }
 
   async #use(worker: string, token: number): Promise<void> {
-    if (this.#holder !== undefined) this.#faults.push(`${worker} beside ${this.#holder}`);
+    if (this.#holder !== undefined)
+      this.#faults.push(`${worker} got the lock while ${this.#holder} held it`);
     if (token <= this.#token) this.#faults.push(`token ${token} after ${this.#token}`);
     this.#holder = worker;
     this.#token = token;
@@ -131,7 +138,8 @@ class Lock {
     await retry(async () => {
       const { context, value } = await this.#client.get(LOCK);
       if (value?.toString() !== worker) return;
-      // A new leader may have written the value anew: then this context is out of date.
+      // The delete can fail, because a new leader may have rewritten the value and made this
+      // context stale.
       const options = { context, condition: 'unchanged' } as const;
       ok((await this.#client.delete(LOCK, options)).isApplied);
     });
@@ -144,7 +152,7 @@ class Lock {
   }
 }
 
-class Count {
+class Counter {
   done = 0;
   readonly #cluster: RunningCluster;
   #unknown = 0;
@@ -153,17 +161,17 @@ class Count {
     this.#cluster = cluster;
   }
 
-  async run(place: number, isOver: () => boolean): Promise<void> {
-    while (!isOver()) {
-      const connection = await this.#connection(place);
+  async run(nodeIndex: number, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
+      const connection = await this.#connection(nodeIndex);
       if (connection === undefined) await sleep(100);
-      else await this.#countOn(connection, isOver);
+      else await this.#countOn(connection, isStopped);
     }
   }
 
-  async #connection(place: number): Promise<RespConnection | undefined> {
+  async #connection(nodeIndex: number): Promise<RespConnection | undefined> {
     try {
-      const connection = await this.#cluster.connect(place);
+      const connection = await this.#cluster.connect(nodeIndex);
       await connection.send('SELECT', 'locks');
       return connection;
     } catch {
@@ -171,9 +179,9 @@ class Count {
     }
   }
 
-  /** Until the connection breaks. */
-  async #countOn(connection: RespConnection, isOver: () => boolean): Promise<void> {
-    while (!isOver()) {
+  /** Increments the counter until the test ends or the connection breaks. */
+  async #countOn(connection: RespConnection, isStopped: () => boolean): Promise<void> {
+    while (!isStopped()) {
       try {
         const reply = await connection.send('INCR', COUNTER);
         if (!(reply instanceof ReplyError)) this.done += 1;
@@ -195,7 +203,7 @@ class Count {
     });
     await connection.close();
     const count = Number(found);
-    t.diagnostic(`${count} for ${this.done} increments, and ${this.#unknown} unknown ones`);
+    t.diagnostic(`counter is ${count} after ${this.done} acknowledged, ${this.#unknown} unknown`);
     ok(this.done <= count && count <= this.done + this.#unknown, String(found));
   }
 }

@@ -1,4 +1,4 @@
-// The first node of a cluster loses its disk, and is started by the same command as ever.
+// The first node of a cluster loses its disk and is restarted with its usual command line.
 
 import { deepEqual, doesNotMatch, equal, match, notEqual, ok, rejects } from 'node:assert/strict';
 import { mkdtemp, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
@@ -12,7 +12,10 @@ import { until } from '../support/until.ts';
 
 const LOCKS = '[[keyspaces]]\nnumber = 2\nname = "locks"\nconsistency = "linearizable"\n';
 
-/** The reply as text, also if it is an error or the node does not listen at the moment. */
+/**
+ * Sends a command and returns the reply as text. Error replies and connection errors are also
+ * returned as text.
+ */
 async function send(node: RunningNode, ...command: [string, ...string[]]): Promise<string> {
   try {
     const redis = await node.connect();
@@ -57,7 +60,7 @@ test('the first node of a cluster loses its disk', async (t) => {
   const { clusterUuid } = await statusOf(n2);
   const untilRejoined = async () => {
     await until('n1 has rejoined', async () => (await statusOf(n1)).clusterUuid === clusterUuid);
-    await until('n1 refuses the lock', async () => {
+    await until('n1 refuses to grant the lock', async () => {
       const reply = await send(n1, 'SET', 'lock', 'second', 'NX');
       notEqual(reply, 'OK');
       return reply === 'null';
@@ -70,7 +73,7 @@ test('the first node of a cluster loses its disk', async (t) => {
     equal(await send(n1, 'SET', 'meanwhile', 'kept'), 'OK');
   };
 
-  await t.test('a replacement that would give up a copy is refused without retries', async () => {
+  await t.test('a replacement that would lose a copy is rejected without retries', async () => {
     const n3 = nodeAt('n3', 2, '--join', n1.address, '--replace', 'n2', '--host', 'n1');
     nodes.push(n3);
     await rejects(n3.start(), ({ message }: Error) => {
@@ -80,7 +83,7 @@ test('the first node of a cluster loses its disk', async (t) => {
     });
   });
 
-  await t.test('it rejoins by itself, and keeps what it accepted meanwhile', async () => {
+  await t.test('the node rejoins automatically and sets aside its interim writes', async () => {
     process.kill(n2.pid as number, 'SIGSTOP');
     await restartEmptyAndWrite().finally(() => process.kill(n2.pid as number, 'SIGCONT'));
     await untilRejoined();
@@ -99,19 +102,19 @@ test('the first node of a cluster loses its disk', async (t) => {
     await rescuer.kill('SIGKILL');
   });
 
-  await t.test('without evidence it stops serving, and its advice works', async () => {
+  await t.test('the node suspends itself if it cannot rejoin, and its advice works', async () => {
     await until('n1 is rebuilt', async () => (await statusOf(n1)).slotsRefilling === 0);
     await n2.kill('SIGKILL');
     await restartEmptyAndWrite();
-    // It is not ready before n1 is back, or has been missing for seconds.
+    // n2 becomes ready only after n1 is back or has been unreachable for several seconds.
     const restarting = n2.start();
     restarting.catch(() => undefined);
     await until('n1 is suspended', async () => (await statusOf(n1)).self?.stage === 'suspended');
     match(await send(n1, 'SET', 'lock', 'second', 'NX'), /this node is suspended/);
     const paths = ['/readyz', '/v1/keyspaces/locks/keys/lock'];
-    const answers = await Promise.all(paths.map((path) => fetch(`${n1.httpUrl}${path}`)));
+    const responses = await Promise.all(paths.map((path) => fetch(`${n1.httpUrl}${path}`)));
     deepEqual(
-      answers.map(({ status }) => status),
+      responses.map(({ status }) => status),
       [503, 503],
     );
     await n1.kill('SIGTERM');

@@ -1,56 +1,58 @@
-// Members that come and go, as operators see it: what they ask before a change, over HTTP and on
-// the command line, and a node that joins before another one leaves. members.long.test.ts kills
-// nodes meanwhile, while clients work.
+// Tests membership changes from the operator's view: the checks before a change, over HTTP and on
+// the command line, and a node that joins before another node leaves. members.long.test.ts kills
+// nodes during such changes, under client load.
 
 import { deepEqual, equal, match, rejects } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import type { TopologyReport } from '../../src/node/store.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
-import { type ApiDocument, mustBeDescribed } from '../support/described-answers.ts';
+import { type ApiDocument, assertDocumented } from '../support/documented-responses.ts';
 import { Ledger } from '../support/ledger.ts';
-import { Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
 const MISSED_WRITES = 500;
-/** Slots take seconds, and a minute on a busy machine. */
-const PATIENT = { everyMs: 250, msMax: 240_000 };
+/** Slot migration takes seconds, or up to a minute on a busy machine. */
+const LONG_WAIT = { everyMs: 250, msMax: 240_000 };
 
 test('a node is added, and another one removed', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const { httpUrl } = cluster.nodes[0] as RunningNode;
   const document = (await (await fetch(`${httpUrl}/v1/openapi.json`)).json()) as ApiDocument;
-  const ask = async (method: string, path: string, body: string | null = null) => {
+  const request = async (method: string, path: string, body: string | null = null) => {
     const response = await fetch(`${httpUrl}/v1/${path}`, { method, body });
-    await mustBeDescribed(document, method, response.clone());
+    await assertDocumented(document, method, response.clone());
     const answer = (await response.json()) as { isSafe?: boolean; slots?: number };
-    return { status: response.status, answer };
+    return { status: response.status, response: answer };
   };
   const kvorum = (...args: string[]) => runKvorum([...args, '--url', httpUrl]);
   const isSafe = async (name: string) => {
-    return (await ask('GET', `members/${name}/safe-to-stop?dryRun=true`)).answer.isSafe === true;
+    return (
+      (await request('GET', `members/${name}/safe-to-stop?dryRun=true`)).response.isSafe === true
+    );
   };
 
-  await t.test('a node may stop when the others can do without it', async () => {
-    await until('the copies of all were compared', () => isSafe('n2'));
+  await t.test('a node may stop if the other nodes can serve its keys', async () => {
+    await until('all replicas have been compared', () => isSafe('n2'));
     const { code, stdout } = await kvorum('safe-to-stop', 'n2');
     deepEqual([code, stdout], [0, 'n2 may stop\n']);
     match((await kvorum('safe-to-stop', 'n1')).stdout, /^n1 must stay: n2 may stop at any moment/);
-    equal((await ask('GET', 'members/n9/safe-to-stop')).status, 404);
+    equal((await request('GET', 'members/n9/safe-to-stop')).status, 404);
     equal((await kvorum('safe-to-stop', 'n9', '--wait')).code, 2);
   });
 
-  await t.test('while one is down, the others must stay', async () => {
+  await t.test('while one node is down, the other nodes must not stop', async () => {
     await cluster.kill(2);
-    await until('it is missed', async () => !(await isSafe('n2')));
+    await until('n3 is detected as down', async () => !(await isSafe('n2')));
     const { code, stdout } = await kvorum('safe-to-stop', 'n2');
     equal(code, 1);
     match(stdout, /^n2 must stay: without it some keys have too few replicas .*: n3\n$/);
     equal(await isSafe('n3'), true);
   });
 
-  await t.test('nobody stops before it has what it missed', async () => {
+  await t.test('no node may stop until the restarted node has caught up', async () => {
     const redis = await cluster.connect(1);
     const missed = Array.from({ length: MISSED_WRITES }, (_, i) => [`missed:${i}`, 'x']);
     await redis.send('MSET', ...missed.flat());
@@ -70,85 +72,91 @@ test('a node is added, and another one removed', async (t) => {
     }
   });
 
-  await t.test('a plan says how much would move, and moves nothing', async () => {
+  await t.test('a plan reports how much data would move, and moves nothing', async () => {
     const add = await kvorum('plan', '--add', 'n4');
     match(add.stdout, /^\d+ slots would move, about .+\nIt joins with: kvorum start --node-id n4 /);
-    const { status, answer } = await ask('POST', 'plan', '{"capacity":{"n1":2}}');
+    const { status, response: answer } = await request('POST', 'plan', '{"capacity":{"n1":2}}');
     equal(status, 200);
-    equal((await ask('POST', 'plan', '{"remove":"n9"}')).status, 404);
-    equal((await ask('POST', 'plan', '{}')).status, 400);
+    equal((await request('POST', 'plan', '{"remove":"n9"}')).status, 404);
+    equal((await request('POST', 'plan', '{}')).status, 400);
     const twin = '{"add":{"name":"n3","host":"n3","rack":"r","dataCenter":"dc1"}}';
-    equal((await ask('POST', 'plan', twin)).status, 400);
+    equal((await request('POST', 'plan', twin)).status, 400);
     const same = await kvorum('plan', '--capacity', 'n1=1', '--yes');
     deepEqual([same.code, same.stdout], [0, 'done: no copies have to move\n']);
-    const { epoch, moves } = (await ask('GET', 'topology')).answer as unknown as TopologyReport;
+    const { epoch, moves } = (await request('GET', 'topology'))
+      .response as unknown as TopologyReport;
     deepEqual([epoch, moves], [1, undefined]);
     equal(typeof answer.slots, 'number');
-    equal((await ask('PATCH', 'members/n1', '{"capacity":0}')).status, 400);
-    equal((await ask('DELETE', 'members/n1?lost=true')).status, 400);
-    equal((await ask('DELETE', 'members/n9')).status, 404);
-    equal((await ask('DELETE', 'plan')).status, 400);
+    equal((await request('PATCH', 'members/n1', '{"capacity":0}')).status, 400);
+    equal((await request('DELETE', 'members/n1?lost=true')).status, 400);
+    equal((await request('DELETE', 'members/n9')).status, 404);
+    equal((await request('DELETE', 'plan')).status, 400);
     equal((await kvorum('plan', '--cancel')).code, 2);
-    equal((await ask('POST', 'members', '{}')).status, 400);
+    equal((await request('POST', 'members', '{}')).status, 400);
   });
 
   const ledger = new Ledger();
-  const report = async () => (await ask('GET', 'topology')).answer as unknown as TopologyReport;
+  const report = async () =>
+    (await request('GET', 'topology')).response as unknown as TopologyReport;
   const owners = async () => {
     const { members, moves } = await report();
     const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
     return moves === undefined ? owning.sort().join(' ') : 'not yet';
   };
 
-  await t.test('a node joins, another one leaves, and all keys are there', async () => {
+  await t.test('all keys remain after one node joins and another node leaves', async () => {
     const load = new Load({ cluster, ledger, writers: [[0], [1]] });
     await load.more(500);
     await load.stop();
     await cluster.join();
-    await until('n4 has its slots', async () => (await owners()) === 'n1 n2 n3 n4', PATIENT);
+    await until('n4 has its slots', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);
     equal((await kvorum('plan', '--remove', 'n2', '--yes')).code, 0);
     await until('slots of n2 move', async () => (await report()).moves !== undefined);
     const back = await kvorum('plan', '--cancel');
-    deepEqual([back.code, back.stdout.slice(0, 35)], [0, 'the slots that were moving go back:']);
-    await until('n2 stays', async () => (await owners()) === 'n1 n2 n3 n4', PATIENT);
+    deepEqual([back.code, back.stdout.slice(0, 35)], [0, 'the slot migration is being reverte']);
+    await until('n2 stays', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);
     const { code, stdout, stderr } = await kvorum('plan', '--remove', 'n3', '--yes');
     equal(code, 0, stderr);
     match(stdout, /^\d+ slots move/);
-    await until('n3 has left', async () => (await owners()) === 'n1 n2 n4', PATIENT);
-    for (const index of [0, 1, 3]) deepEqual(await mistakesThrough(cluster, index, ledger), []);
+    await until('n3 has left', async () => (await owners()) === 'n1 n2 n4', LONG_WAIT);
+    for (const index of [0, 1, 3]) deepEqual(await findWrongReads(cluster, index, ledger), []);
     const further = await kvorum('plan', '--remove', 'n4');
-    match(further.stdout, /\nafterwards keys have 2 of 3 copies: let more nodes join/);
+    match(further.stdout, /\nafterwards keys have 2 of 3 copies: add more nodes/);
     const refused = await kvorum('leave', 'n4');
     equal(refused.code, 1);
     match(refused.stderr, /keys would keep 2 of 3 copies.*--force/s);
     equal((await kvorum('plan', '--remove', 'n4', '--yes')).code, 1);
-    equal((await ask('DELETE', 'members/n4')).status, 409);
+    equal((await request('DELETE', 'members/n4')).status, 409);
   });
 
-  await t.test('a node takes the place of a dead one, and only what that had moves', async () => {
+  await t.test('replacing a dead node moves only the slots of that node', async () => {
     await cluster.join();
-    await until('n5 has its slots', async () => (await owners()) === 'n1 n2 n4 n5', PATIENT);
+    await until('n5 has its slots', async () => (await owners()) === 'n1 n2 n4 n5', LONG_WAIT);
     const before = (await report()).members;
     await cluster.kill(3);
-    await until('n4 is missed', async () => !(await isSafe('n1')));
+    await until('n4 is detected as down', async () => !(await isSafe('n1')));
     const plan = await kvorum('plan', '--add', 'n6', '--replace', 'n4');
     match(plan.stdout, /^\d+ slots would move.*\nIt joins with: .* --replace n4\n$/);
     equal((await kvorum('plan', '--replace', 'n4')).code, 2);
     const unknown = cluster.join(0, '--replace', 'n9');
     await rejects(unknown, /the cluster has no node \\*"n9/);
     const newcomer = await cluster.join(0, '--replace', 'n4');
-    await until('it has the slots', async () => /^n1 n2 n5 n\d$/.test(await owners()), PATIENT);
+    await until(
+      'the new node owns the slots',
+      async () => /^n1 n2 n5 n\d$/.test(await owners()),
+      LONG_WAIT,
+    );
     const after = (await report()).members;
     const slotsOf = (name: string, members = after) => {
       return members.find((member) => member.name === name)?.slots;
     };
     for (const name of ['n1', 'n2', 'n5']) equal(slotsOf(name), slotsOf(name, before));
     equal(slotsOf(newcomer.name), slotsOf('n4', before));
-    deepEqual(await mistakesThrough(cluster, cluster.nodes.length - 1, ledger), []);
+    deepEqual(await findWrongReads(cluster, cluster.nodes.length - 1, ledger), []);
   });
 });
 
-test('kvorum recover names new voters, when most have lost their disks or are dead', async (t) => {
+test('kvorum recover appoints new voters after a majority is wiped or dead', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const [n1, n2, n3] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
   const kvorum = (...args: string[]) => runKvorum([...args, '--url', n3.httpUrl]);
@@ -158,7 +166,7 @@ test('kvorum recover names new voters, when most have lost their disks or are de
   await cluster.join();
   equal((await kvorum('leave', 'n4', '--wait')).code, 0);
   await cluster.kill(3);
-  match((await kvorum('recover')).stderr, /enough voters answer/);
+  match((await kvorum('recover')).stderr, /enough voters are responding/);
 
   await Promise.all([cluster.kill(0), cluster.kill(1)]);
   await n3.sees(1);
@@ -175,6 +183,6 @@ test('kvorum recover names new voters, when most have lost their disks or are de
   const alone = await kvorum('recover', '--lost', 'n1,n2', '--force');
   equal(alone.stdout, 'n3 decides about the members from now on\n', alone.stderr);
   const isKept = async () => String(await redis.send('GET', 'kept').catch(String)) === 'yes';
-  await until('n3 serves what it has', isKept, PATIENT);
+  await until('n3 serves its local data', isKept, LONG_WAIT);
   match((await kvorum('status')).stdout, /\nDegraded: 1 of 1 nodes up/);
 });

@@ -1,7 +1,7 @@
-// A cluster grows from three nodes to five and shrinks to three again, while Redis clients write
-// and read, and nodes are killed at the worst moments: one that has just joined, one that decides
-// about the topology, and one that gives up its slots. No acknowledged write is lost, and clients
-// get errors only for what was in flight on a killed node.
+// A cluster grows from three nodes to five and shrinks back to three, while Redis clients write and
+// read. Nodes are killed at the worst moments: a node that has just joined, a voter, and a node
+// that is giving up its slots. No acknowledged write is lost, and clients get errors only for
+// requests that were in flight on a killed node.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -13,22 +13,22 @@ import {
   startCluster,
 } from '../support/cluster-fixture.ts';
 import { Ledger } from '../support/ledger.ts';
-import { type Complaint, Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load, type RequestFailure } from '../support/load.ts';
 import { until } from '../support/until.ts';
 
-/** Nobody kills them. */
+/** The nodes that are never killed. */
 const SPARED = [0, 2];
 const VOTER = 1;
-/** Writers with sixteen commands each. */
+/** Maximum number of commands in flight, at sixteen commands per writer. */
 const IN_FLIGHT_MAX = 64;
 
-test('three nodes become five and three again under load, and some are killed', async (t) => {
+test('a cluster grows to five nodes and shrinks under load while nodes are killed', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t, flags: ['--memory', '32mb'] });
   const ledger = new Ledger();
   const load = new Load({ cluster, ledger, writers: [[0], [2]], readers: SPARED });
   await load.more(500);
 
-  await t.test('a node joins, is killed while it gets its slots, and goes on', async () => {
+  await t.test('a joining node is killed during slot migration, and resumes', async () => {
     await cluster.join(0);
     await until('slots move', async () => (await topologyOf(cluster)).moves !== undefined);
     await cluster.kill(3);
@@ -36,11 +36,11 @@ test('three nodes become five and three again under load, and some are killed', 
     await cluster.join(2);
   });
 
-  await t.test('a voter is killed, and the slots arrive', async () => {
+  await t.test('the migration completes although a voter is killed', async () => {
     ok((await topologyOf(cluster)).voters.includes('n2'));
     await cluster.kill(VOTER);
     await cluster.restart(VOTER);
-    await settled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5');
+    await waitUntilSettled(cluster, 'n1', 'n2', 'n3', 'n4', 'n5');
   });
 
   await t.test('nodes leave, and one is killed while it gives up its slots', async () => {
@@ -56,16 +56,16 @@ test('three nodes become five and three again under load, and some are killed', 
       equal(code, 0, stderr);
       ok(stdout.includes('has left, and may stop'), stdout);
     }
-    await settled(cluster, 'n1', 'n2', 'n3');
+    await waitUntilSettled(cluster, 'n1', 'n2', 'n3');
     for (const index of [3, 4]) await cluster.kill(index, 'SIGTERM');
   });
 
   await load.more(500);
   await load.stop();
-  await t.test('clients got errors only for what was in flight', () => {
+  await t.test('clients got errors only for in-flight requests', () => {
     // A DEL is forwarded to the first primary of its key, which may have been killed. A SET may
-    // have to replace a write that only the killed node told of.
-    const isInFlight = ({ text }: Complaint) => text.startsWith('ERR indeterminate: ');
+    // have to supersede a write that only the killed node reported.
+    const isInFlight = ({ text }: RequestFailure) => text.startsWith('ERR indeterminate: ');
     const inFlight = load.complaints.filter(isInFlight);
     deepEqual(
       load.complaints.filter((each) => !isInFlight(each)),
@@ -76,8 +76,8 @@ test('three nodes become five and three again under load, and some are killed', 
     t.diagnostic(`${JSON.stringify(ledger.counts)}, ${load.reads} reads`);
   });
 
-  await t.test('every acknowledged write is there', async () => {
-    for (const index of [0, 1, 2]) deepEqual(await mistakesThrough(cluster, index, ledger), []);
+  await t.test('every acknowledged write is readable', async () => {
+    for (const index of [0, 1, 2]) deepEqual(await findWrongReads(cluster, index, ledger), []);
   });
 });
 
@@ -86,9 +86,9 @@ async function topologyOf({ nodes }: RunningCluster): Promise<TopologyReport> {
   return (await response.json()) as TopologyReport;
 }
 
-/** Waits until these nodes have all the slots, and nothing moves. */
-async function settled(cluster: RunningCluster, ...names: string[]): Promise<void> {
-  await until(`the slots rest on ${names}`, async () => {
+/** Waits until these nodes own all slots and no migration is in progress. */
+async function waitUntilSettled(cluster: RunningCluster, ...names: string[]): Promise<void> {
+  await until(`all slots are owned by ${names}`, async () => {
     const { members, moves } = await topologyOf(cluster);
     const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
     return moves === undefined && owning.sort().join() === names.join();

@@ -1,4 +1,5 @@
-// A small run of memory.release.test.ts: one node, and the loads that make the most garbage.
+// A small version of memory.release.test.ts, with one node and the workloads that create the most
+// garbage.
 
 import { ok } from 'node:assert/strict';
 import { test } from 'node:test';

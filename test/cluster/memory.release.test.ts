@@ -1,5 +1,5 @@
-// `--memory` predicts the process: the peak of resident memory stays within the setting plus the
-// stated constant, under ordinary loads and faults, with a small and a large setting.
+// Tests that `--memory` bounds the process: peak resident memory stays within the setting plus the
+// documented constant, under ordinary loads and faults, with a small and a large setting.
 
 import { rm } from 'node:fs/promises';
 import { test } from 'node:test';
@@ -39,7 +39,7 @@ for (const memoryMib of [32, 512]) {
     const flags = ['--memory', `${memoryMib}mb`];
     const cluster = await startCluster({ nodes: 3, flags, owner: t });
     const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
-    // The peak never falls, so an allowance stays for all later checks.
+    // Peak memory never decreases, so an allowance also applies to all later checks.
     let allowedBytes = memoryMib * MIB;
     const check = (after: string) =>
       t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, allowedBytes)}`);

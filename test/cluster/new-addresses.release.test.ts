@@ -1,5 +1,6 @@
-// All nodes of a cluster are stopped, and start with other addresses, as after a move to other
-// machines or in containers without names. They find each other by one of them.
+// All nodes of a cluster are stopped and restarted with new addresses, as after a move to other
+// machines or in containers without stable host names. The nodes find each other through one seed
+// node.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -10,11 +11,11 @@ import { until } from '../support/until.ts';
 
 const KEYS = Array.from({ length: 200 }, (_, i) => `key:${i}`);
 
-test('a cluster finds together though all of its nodes have other addresses', async (t) => {
+test('a cluster re-forms after all its nodes change their addresses', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const redis = await cluster.connect(0, { timeoutMs: 60_000 });
   await redis.send('MSET', ...KEYS.flatMap((key) => [key, key]));
-  // From the first decision on, nodes know each other from their directories.
+  // After the first topology decision, each node has the member list in its data directory.
   equal(String(await redis.send('ACL', 'SETUSER', 'somebody', 'on')), 'OK');
   await redis.close();
   await Promise.all(cluster.nodes.map((_, index) => cluster.kill(index, 'SIGTERM')));
@@ -27,7 +28,7 @@ test('a cluster finds together though all of its nodes have other addresses', as
   t.after(() => Promise.all(moved.map((node) => node.kill('SIGKILL'))));
   await Promise.all(moved.map((node) => node.start()));
 
-  await until('all know the new addresses', async () => {
+  await until('all nodes know the new addresses', async () => {
     const known = moved.map(async ({ httpUrl }) => {
       const { epoch, members } = (await (
         await fetch(`${httpUrl}/v1/topology`)

@@ -14,27 +14,27 @@ import {
   runKvorum,
   startCluster,
 } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { networkLab } from '../support/network-lab.ts';
 import { requires } from '../support/tools.ts';
 
 const NEEDS = requires('network namespaces with VXLAN');
-const APART = [[0], [1, 2]];
-const TOGETHER = [[0, 1, 2]];
+const PARTITIONED = [[0], [1, 2]];
+const CONNECTED = [[0, 1, 2]];
 
-test('both sides of a partition take writes, and none is lost', NEEDS, async (t) => {
+test('both sides of a partition accept writes, and no write is lost', NEEDS, async (t) => {
   const lab = await networkLab(t, 3);
   const cluster = await startCluster({ nodes: 3, sites: lab.sites, owner: t });
-  const [alone, together, third] = await customers(t, cluster);
-  equal(await alone.send('SET', 'cart', JSON.stringify(['bread'])), 'OK');
-  const before = parseRead(await alone.send('KV.GET', 'cart', 'R', '3'));
+  const [minority, majority, third] = await connectCustomers(t, cluster);
+  equal(await minority.send('SET', 'cart', JSON.stringify(['bread'])), 'OK');
+  const before = parseRead(await minority.send('KV.GET', 'cart', 'R', '3'));
 
-  lab.cut(APART);
+  lab.cut(PARTITIONED);
   await cluster.nodes[0]?.sees(1);
   await cluster.nodes[1]?.sees(2);
 
-  await t.test('a quorum is refused where there is none, and says so', async () => {
-    const reply = await alone.send('SET', 'cart', 'lost?');
+  await t.test('the minority side rejects a quorum write and explains why', async () => {
+    const reply = await minority.send('SET', 'cart', 'lost?');
     ok(reply instanceof ReplyError);
     match(reply.text, /^NOREPLICAS .*W=2, 1 reachable; nothing was written/);
   });
@@ -45,26 +45,26 @@ test('both sides of a partition take writes, and none is lost', NEEDS, async (t)
       const written = parseWritten(await at.send(...words));
       return written.isApplied && written.nodes.toSorted();
     };
-    deepEqual(await put(alone, ['bread', 'milk'], '1'), ['n1']);
-    deepEqual(await put(together, ['bread', 'eggs'], '2'), ['n2', 'n3']);
-    deepEqual(cartsIn(await alone.send('KV.GET', 'cart', 'R', '1')), [['bread', 'milk']]);
-    deepEqual(cartsIn(await together.send('KV.GET', 'cart')), [['bread', 'eggs']]);
+    deepEqual(await put(minority, ['bread', 'milk'], '1'), ['n1']);
+    deepEqual(await put(majority, ['bread', 'eggs'], '2'), ['n2', 'n3']);
+    deepEqual(parseCarts(await minority.send('KV.GET', 'cart', 'R', '1')), [['bread', 'milk']]);
+    deepEqual(parseCarts(await majority.send('KV.GET', 'cart')), [['bread', 'eggs']]);
     t.diagnostic('n1, alone, keeps ["bread","milk"]; n2 and n3 keep ["bread","eggs"]');
   });
 
-  lab.cut(TOGETHER);
+  lab.cut(CONNECTED);
   for (const node of cluster.nodes) await node.sees(3);
 
   await t.test('after the partition a read shows both carts', async () => {
-    const carts = cartsIn(await third.send('KV.GET', 'cart', 'R', '3'));
+    const carts = parseCarts(await third.send('KV.GET', 'cart', 'R', '3'));
     deepEqual(carts.toSorted(), [
       ['bread', 'eggs'],
       ['bread', 'milk'],
     ]);
-    t.diagnostic(`a read of all: ${JSON.stringify(carts)}`);
+    t.diagnostic(`a read of all replicas: ${JSON.stringify(carts)}`);
   });
 
-  await t.test('the next change merges them on every replica', async () => {
+  await t.test('the next update merges the carts on every replica', async () => {
     const nodes = cluster.nodes.map(({ address }) => address);
     const kv = await connect({ nodes, keyspace: 'siblings' });
     await kv.update(
@@ -76,20 +76,20 @@ test('both sides of a partition take writes, and none is lost', NEEDS, async (t)
       { w: 3 },
     );
     await kv.close();
-    for (const each of [alone, together, third]) {
-      const carts = cartsIn(await each.send('KV.GET', 'cart', 'R', '1'));
+    for (const each of [minority, majority, third]) {
+      const carts = parseCarts(await each.send('KV.GET', 'cart', 'R', '1'));
       deepEqual(carts, [['bread', 'eggs', 'jam', 'milk']]);
     }
-    const explanation = await explained(cluster);
+    const explanation = await explainCart(cluster);
     ok(explanation.isAgreed, JSON.stringify(explanation));
     equal(explanation.writes.filter(({ fate }) => fate === 'answered').length, 1);
   });
 });
 
-/** One client per node, in the keyspace that keeps siblings. */
-async function customers(t: TestContext, cluster: RunningCluster) {
+/** Connects one client to each node and selects the keyspace that keeps siblings. */
+async function connectCustomers(t: TestContext, cluster: RunningCluster) {
   const at = async (node: number) => {
-    const connection = await cluster.connect(node, PATIENT);
+    const connection = await cluster.connect(node, LONG_TIMEOUT);
     t.after(() => connection.close());
     await connection.send('HELLO', '3');
     equal(await connection.send('SELECT', 'siblings'), 'OK');
@@ -98,12 +98,12 @@ async function customers(t: TestContext, cluster: RunningCluster) {
   return [await at(0), await at(1), await at(2)] as const;
 }
 
-function cartsIn(reply: Parameters<typeof parseRead>[0]): unknown[] {
+function parseCarts(reply: Parameters<typeof parseRead>[0]): unknown[] {
   return parseRead(reply).values.map((value) => JSON.parse(String(value)));
 }
 
-/** Waits until the number of nodes that `node` takes for alive, itself included, satisfies `is`. */
-async function explained({ nodes }: RunningCluster): Promise<Explanation> {
+/** Returns the output of `kvorum explain` for the cart. */
+async function explainCart({ nodes }: RunningCluster): Promise<Explanation> {
   const url = (nodes[0] as RunningNode).httpUrl;
   const words = ['explain', 'cart', '--keyspace', 'siblings', '--json', '--url', url];
   return JSON.parse((await runKvorum(words)).stdout);

@@ -1,5 +1,6 @@
-// Planned restarts under load, as docs/operating/upgrade.md has them: each node in turn stops when
-// it may, and starts again. With the clients on their defaults no request may fail.
+// Tests a rolling restart under load, as described in docs/operating/upgrade.md: each node in turn
+// stops when it is safe to do so, and starts again. No request may fail for clients with default
+// settings.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -8,12 +9,15 @@ import { ClientCrowd } from '../support/client-crowd.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { until } from '../support/until.ts';
 
-/** Each node once; KVORUM_FUZZ=7 makes it 21 restarts. */
+/** By default each node restarts once. KVORUM_FUZZ=7 raises the count to 21 restarts. */
 const RESTARTS = timesOf(3);
-/** Requests before each restart and after the last, so that every restart meets working clients. */
+/**
+ * Number of requests before each restart and after the last restart, so that every restart happens
+ * under client load.
+ */
 const REQUESTS = 1_000;
 
-test('planned restarts fail no request', async (t) => {
+test('no request fails during planned restarts', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const crowd = await ClientCrowd.start(cluster);
   const moreRequests = () => {

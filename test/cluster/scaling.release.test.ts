@@ -1,5 +1,5 @@
-// `kvorum dev --scale`: under load a node joins, and without load it leaves again. Nodes count as
-// busy from a few hundred requests a second on, since all of them share this machine.
+// Tests `kvorum dev --scale`: a node joins under load, and leaves when the load ends. Nodes count
+// as busy at a few hundred requests per second, because they all share this machine.
 
 import { equal } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -22,10 +22,10 @@ scale-down-after = "5s"
 `;
 const CHANGE = { everyMs: 500, msMax: 5 * 60_000 };
 const KEYS = 1_000;
-/** Written at the same time, so that a slow machine is busy enough. */
-const TOGETHER = 20;
+/** Number of concurrent writes, chosen so that even a slow machine reaches the load threshold. */
+const BATCH_SIZE = 20;
 
-test('a cluster gets a node when its clients ask for more, and gives it back', async (t) => {
+test('a cluster adds a node under load, and removes it when idle', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-scale-'));
   const config = join(directory, 'scale.toml');
   await writeFile(config, SETTINGS);
@@ -41,14 +41,14 @@ test('a cluster gets a node when its clients ask for more, and gives it back', a
   });
   const scale = async (): Promise<ScaleReport | undefined> => {
     try {
-      const answer = await fetch(`http://127.0.0.1:${port + 1_000}/v1/scale`);
-      return answer.ok ? ((await answer.json()) as ScaleReport) : undefined;
+      const response = await fetch(`http://127.0.0.1:${port + 1_000}/v1/scale`);
+      return response.ok ? ((await response.json()) as ScaleReport) : undefined;
     } catch {
-      return undefined; // it does not listen yet
+      return undefined; // the node is not listening yet
     }
   };
-  const areThere = (count: number) => async () => (await scale())?.nodes === count;
-  await until('three nodes', areThere(3), CHANGE);
+  const hasNodeCount = (count: number) => async () => (await scale())?.nodes === count;
+  await until('three nodes', hasNodeCount(3), CHANGE);
 
   const client = await connect({ nodes: [`127.0.0.1:${port}`] });
   t.after(() => client.close());
@@ -56,22 +56,22 @@ test('a cluster gets a node when its clients ask for more, and gives it back', a
   let written = 0;
   const load = (async () => {
     for (let i = 0; isBusy; ) {
-      const numbers = Array.from({ length: TOGETHER }, (_, at) => i + at);
+      const numbers = Array.from({ length: BATCH_SIZE }, (_, at) => i + at);
       const entries = numbers.map((each) => [`key ${each}`, `value ${each}`] as const);
-      // On a busy machine a write may miss its time limit. Then it is written again.
+      // Retries the write, because it may time out on a busy machine.
       const isWritten = await client.putMany(entries).catch((error) => {
         if (!hasCode(error, 'INDETERMINATE')) throw error;
       });
       if (!isWritten) continue;
-      i += TOGETHER;
+      i += BATCH_SIZE;
       written = Math.max(written, i);
       i %= KEYS;
     }
   })();
-  await until('a fourth node', areThere(4), CHANGE);
+  await until('a fourth node', hasNodeCount(4), CHANGE);
   isBusy = false;
   await load;
-  await until('three nodes again', areThere(3), CHANGE);
+  await until('three nodes again', hasNodeCount(3), CHANGE);
 
   for (let i = 0; i < written; i++) equal(textOf(await client.get(`key ${i}`)), `value ${i}`);
 });

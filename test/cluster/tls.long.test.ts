@@ -1,5 +1,5 @@
-// TLS with real nodes: clients of all kinds connect, a cluster is moved over while it is used, and
-// nodes that lack a certificate or the secret are left outside.
+// Tests TLS with real nodes: all kinds of clients connect, a cluster migrates to TLS under load,
+// and nodes without a certificate or the cluster secret are rejected.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -18,7 +18,7 @@ import {
   startCluster,
 } from '../support/cluster-fixture.ts';
 import { Ledger } from '../support/ledger.ts';
-import { Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { PYTHON_CLIENT } from '../support/redis-py.ts';
 import { requires, toolPath } from '../support/tools.ts';
@@ -32,16 +32,14 @@ const ca = readFileSync(authority.ca);
 const secretFile = join(authority.folder, 'secret');
 writeFileSync(secretFile, `${'s'.repeat(64)}\n`);
 
-function certified({ cert, key }: Issued) {
+function certificateEnv({ cert, key }: Issued) {
   return { KVORUM_TLS_CERT: cert, KVORUM_TLS_KEY: key };
 }
 
-/**
- * The settings of a node, step by step: docs/operating/tls.md#enabling-tls-in-a-running-cluster.
- */
+/** The node settings for each step of docs/operating/tls.md#enabling-tls-in-a-running-cluster. */
 const MOVING = {
   KVORUM_TLS: 'optional',
-  ...certified(authority.issue('node')),
+  ...certificateEnv(authority.issue('node')),
   KVORUM_CLUSTER_SECRET_FILE: secretFile,
   KVORUM_INSECURE_NO_AUTH: 'true',
 };
@@ -52,26 +50,26 @@ function useTls(cluster: RunningCluster): void {
 }
 
 test('clients on a cluster with TLS', async (t) => {
-  const env = { ...certified(authority.issue('node')), KVORUM_TLS_CA: authority.ca };
+  const env = { ...certificateEnv(authority.issue('node')), KVORUM_TLS_CA: authority.ca };
   const cluster = await startCluster({ nodes: 3, owner: t, env });
   useTls(cluster);
   // iovalkey is a fork of ioredis.
   const kinds = CLIENT_KINDS.filter(({ name }) => !name.startsWith('iovalkey'));
   const tests = kinds.map((kind) => {
     return t.test(kind.name, async () => {
-      const complaints: unknown[] = [];
-      const client = await kind.connect(cluster.nodes, (error) => complaints.push(error));
-      await getsAndSets(client, kind.name).finally(() => client.close());
-      deepEqual(complaints, []);
+      const errors: unknown[] = [];
+      const client = await kind.connect(cluster.nodes, (error) => errors.push(error));
+      await testGetAndSet(client, kind.name).finally(() => client.close());
+      deepEqual(errors, []);
     });
   });
   tests.push(
-    t.test('the TypeScript client', () => ownClientWorks(cluster)),
-    t.test('the command line', () => commandLineWorks(cluster)),
-    t.test('redis-py, redis-cli and curl', (t) => toolsWork(t, cluster)),
+    t.test('the TypeScript client', () => testKvorumClient(cluster)),
+    t.test('the command line', () => testCli(cluster)),
+    t.test('redis-py, redis-cli and curl', (t) => testTools(t, cluster)),
   );
   await Promise.all(tests);
-  await t.test('a certificate is renewed under open connections', () => renews(cluster));
+  await t.test('a certificate is renewed while connections are open', () => testRenewal(cluster));
   await t.test('another node joins', async () => {
     const newcomer = await cluster.join();
     const status = await runKvorum(['status', '--url', newcomer.httpUrl, '--ca', authority.ca]);
@@ -79,8 +77,8 @@ test('clients on a cluster with TLS', async (t) => {
   });
 });
 
-/** Keys in all parts of the ring, and a value of many TLS records. */
-async function getsAndSets(client: ConnectedClient, name: string): Promise<void> {
+/** Writes and reads keys in all parts of the ring, and a value that spans many TLS records. */
+async function testGetAndSet(client: ConnectedClient, name: string): Promise<void> {
   const keys = Array.from({ length: 32 }, (_, i) => `${name}:${i}`);
   await Promise.all(keys.map((key) => client.set(key, key)));
   deepEqual(await Promise.all(keys.map((key) => client.get(key))), keys);
@@ -90,7 +88,7 @@ async function getsAndSets(client: ConnectedClient, name: string): Promise<void>
   ok((await client.getBytes(Buffer.from(`${name}:big`)))?.equals(big));
 }
 
-async function ownClientWorks({ nodes }: RunningCluster): Promise<void> {
+async function testKvorumClient({ nodes }: RunningCluster): Promise<void> {
   const urls = nodes.map(({ url }) => url);
   const kv = await connect({ nodes: urls, tls: { ca } });
   await kv.putMany(Array.from({ length: 100 }, (_, i) => [`own:${i}`, `${i}`]));
@@ -98,10 +96,10 @@ async function ownClientWorks({ nodes }: RunningCluster): Promise<void> {
   await kv.close();
   const blind = connect({ nodes: urls, timeoutMs: 200 });
   const error = await blind.then(undefined, (thrown: Error) => thrown);
-  match(String(error), /no authority that is trusted here has signed its certificate/);
+  match(String(error), /its certificate is not signed by a trusted authority/);
 }
 
-async function commandLineWorks({ nodes }: RunningCluster): Promise<void> {
+async function testCli({ nodes }: RunningCluster): Promise<void> {
   const [{ url, httpUrl }] = nodes as [RunningNode];
   const calls = [
     { args: ['put', 'cli', 'hello', '--url', url, '--ca', authority.ca], says: /./ },
@@ -114,12 +112,12 @@ async function commandLineWorks({ nodes }: RunningCluster): Promise<void> {
     match(stdout, says);
   }
   const blind = await runKvorum(['status', '--url', httpUrl]);
-  match(blind.stderr, /no authority that is trusted here .* with --ca/s);
+  match(blind.stderr, /not signed by a trusted authority.* with --ca/s);
   const plain = await runKvorum(['status', '--url', httpUrl.replace('https', 'http')]);
   match(plain.stderr, /This port speaks TLS: use https/);
 }
 
-async function toolsWork(t: TestContext, { nodes }: RunningCluster): Promise<void> {
+async function testTools(t: TestContext, { nodes }: RunningCluster): Promise<void> {
   const [{ port, httpUrl }] = nodes as [RunningNode];
   const ports = nodes.map((node) => String(node.port));
   const cli = ['--tls', '--cacert', authority.ca, '-c', '-p', String(port)];
@@ -144,13 +142,13 @@ async function toolsWork(t: TestContext, { nodes }: RunningCluster): Promise<voi
       const child = spawn(toolPath(command), args, {
         env: { ...process.env, TLS_CA: authority.ca },
       });
-      const said = await Promise.all([text(child.stdout), text(child.stderr)]);
-      match(said.join(''), says);
+      const output = await Promise.all([text(child.stdout), text(child.stderr)]);
+      match(output.join(''), says);
     });
   }
 }
 
-async function renews(cluster: RunningCluster): Promise<void> {
+async function testRenewal(cluster: RunningCluster): Promise<void> {
   const [{ env, httpUrl }] = cluster.nodes as [RunningNode];
   const open = await cluster.connect(0);
   const endsMs = async () => {
@@ -168,7 +166,7 @@ async function renews(cluster: RunningCluster): Promise<void> {
   await open.close();
 }
 
-longTest('a cluster moves to TLS and a secret, node by node, while it is used', async (t) => {
+longTest('a cluster migrates to TLS and a secret node by node under load', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   const ledger = new Ledger();
   const step = async (env: Readonly<Record<string, string>>) => {
@@ -181,19 +179,17 @@ longTest('a cluster moves to TLS and a secret, node by node, while it is used', 
       });
       await load.more(300);
       const node = cluster.nodes[index] as RunningNode;
-      const asked = ['--url', node.httpUrl, '--ca', authority.ca, '--timeout', '50s'];
-      equal((await runKvorum(['safe-to-stop', node.name, '--wait', ...asked])).code, 0);
+      const flags = ['--url', node.httpUrl, '--ca', authority.ca, '--timeout', '50s'];
+      equal((await runKvorum(['safe-to-stop', node.name, '--wait', ...flags])).code, 0);
       await cluster.kill(index, 'SIGTERM');
       node.env = env;
       await cluster.restart(index);
       await load.more(300);
       await load.stop();
       const others = ALL.filter((each) => each !== index);
-      const unexplained = load
-        .complaintsOf(...others)
-        .filter(({ text }) => !/indeterm/i.test(text));
+      const unexplained = load.failuresOn(...others).filter(({ text }) => !/indeterm/i.test(text));
       deepEqual([unexplained, load.wrongReads], [[], []]);
-      for (const node of ALL) deepEqual(await mistakesThrough(cluster, node, ledger), []);
+      for (const node of ALL) deepEqual(await findWrongReads(cluster, node, ledger), []);
     }
   };
   await step(MOVING);
@@ -204,20 +200,22 @@ longTest('a cluster moves to TLS and a secret, node by node, while it is used', 
     ok(connected.length >= 2);
     for (const line of connected) equal(JSON.parse(line).tls, 'TLSv1.3');
   }
-  await t.test('a node without the secret stays outside, and is named', async () => {
+  await t.test('a node without the secret is rejected and logged', async () => {
     await cluster.kill(2, 'SIGTERM');
-    const stranger = cluster.nodes[2] as RunningNode;
+    const outsider = cluster.nodes[2] as RunningNode;
     const { KVORUM_CLUSTER_SECRET_FILE: _, ...others } = MOVED;
-    stranger.env = { ...others, KVORUM_TLS_CA: authority.ca };
+    outsider.env = { ...others, KVORUM_TLS_CA: authority.ca };
     await cluster.restart(2);
     const [first] = cluster.nodes as [RunningNode];
-    await until('the stranger is logged', () => first.log.includes('does not prove that it knows'));
+    await until('the rejected peer is logged', () =>
+      first.log.includes('does not prove that it knows'),
+    );
     const line = first.log.split('\n').find((each) => each.includes('does not prove')) as string;
-    equal(JSON.parse(line).sender, `127.0.0.1:${stranger.peerPort}`);
+    equal(JSON.parse(line).sender, `127.0.0.1:${outsider.peerPort}`);
   });
 });
 
-test('a node does not start with files that it cannot use', async () => {
+test('a node does not start with an unusable certificate or key', async () => {
   const old = authority.issue('old', { days: -1 });
   const cases = [
     [old.cert, old.key, /has expired: CN=old ended on/],

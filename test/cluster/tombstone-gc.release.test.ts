@@ -1,17 +1,17 @@
-// Deleted, expired and flushed keys are purged when all nodes are up, and do not come back with a
-// node that was down. Real processes, killed and restarted.
+// Tests that deleted, expired and flushed keys are purged when all nodes are up, and are not
+// resurrected by a node that was down. Uses real processes that are killed and restarted.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
 /** Hash tags that put the keys into few slots, so that a few purge rounds are enough. */
 const TAGS = ['a', 'b', 'c', 'd'];
 const KEYS_PER_TAG = 30;
-const AWAY = 2;
+const DOWN_NODE = 2;
 
 /** Of every three keys one stays, one is deleted, and one expires. */
 const KEYS = TAGS.flatMap((tag) => Array.from({ length: KEYS_PER_TAG }, (_, i) => `{${tag}}-${i}`));
@@ -19,28 +19,28 @@ const staying = KEYS.filter((_, i) => i % 3 === 0);
 const deleted = KEYS.filter((_, i) => i % 3 === 1);
 const expiring = KEYS.filter((_, i) => i % 3 === 2);
 
-test('deletes, expiries and a flush, with a node away and back', async (t) => {
+test('deleted, expired and flushed keys are purged despite a node outage', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
-  const redis = await speaking(t, cluster, 0);
+  const redis = await connectTo(t, cluster, 0);
   for (const key of [...staying, ...deleted]) equal(await redis.send('SET', key, key), 'OK');
   for (const key of expiring) equal(await redis.send('SET', key, key, 'PX', '1'), 'OK');
-  await cluster.kill(AWAY);
+  await cluster.kill(DOWN_NODE);
   for (const key of deleted) equal(await redis.send('DEL', key), 1);
 
-  await t.test('while the node is away its slots wait for it', async () => {
+  await t.test('purging waits while a replica is down', async () => {
     const metrics = await metricsOf(cluster.nodes[0] as RunningNode);
     equal(metrics('kvorum_reaping_waits{node="n3"}'), TAGS.length);
     equal(metrics('kvorum_reaped_total'), 0);
   });
 
-  await t.test('after its return they are purged, also on nodes that restart', async () => {
-    await cluster.restart(AWAY);
-    await purged(cluster);
+  await t.test('keys are purged after it returns, and stay purged after restarts', async () => {
+    await cluster.restart(DOWN_NODE);
+    await waitUntilPurged(cluster);
     equal(await redis.send('DBSIZE'), staying.length);
     await cluster.kill(1);
     await cluster.restart(1);
     for (let node = 0; node < 3; node++) {
-      const own = await speaking(t, cluster, node);
+      const own = await connectTo(t, cluster, node);
       const found: string[] = [];
       for (const key of KEYS) if ((await own.send('EXISTS', key)) === 1) found.push(key);
       deepEqual(found, staying);
@@ -49,21 +49,21 @@ test('deletes, expiries and a flush, with a node away and back', async (t) => {
 
   await t.test('a flush leaves nothing', async () => {
     equal(await redis.send('FLUSHALL'), 'OK');
-    await purged(cluster);
+    await waitUntilPurged(cluster);
     equal(await redis.send('DBSIZE'), 0);
-    const watermarks = await metricsOf(cluster.nodes[AWAY] as RunningNode);
+    const watermarks = await metricsOf(cluster.nodes[DOWN_NODE] as RunningNode);
     ok(watermarks('kvorum_floors_raised_total') > 0);
   });
 });
 
-async function speaking(t: TestContext, cluster: RunningCluster, node: number) {
-  const connection = await cluster.connect(node, PATIENT);
+async function connectTo(t: TestContext, cluster: RunningCluster, node: number) {
+  const connection = await cluster.connect(node, LONG_TIMEOUT);
   t.after(() => connection.close());
   return connection;
 }
 
 /** Waits until no node has deleted or expired keys. */
-async function purged({ nodes }: RunningCluster): Promise<void> {
+async function waitUntilPurged({ nodes }: RunningCluster): Promise<void> {
   await until('all deleted keys are purged', async () => {
     const metrics = await Promise.all(nodes.map((node) => metricsOf(node)));
     return metrics.every((of) => of('kvorum_reaping_slots') === 0);

@@ -1,5 +1,6 @@
-// What Prometheus has scraped, and which alerts of deploy/alerts.yaml fire then. Values have the
-// notation of promtool: `0+60x30` begins at 0 and grows by 60, thirty times.
+// Test cases for deploy/alerts.yaml: the series that Prometheus has scraped, and the alerts that
+// must fire. Values use promtool's notation: `0+60x30` starts at 0 and increases by 60, thirty
+// times.
 
 type Labels = Readonly<Record<string, string>>;
 
@@ -7,7 +8,7 @@ export interface AlertCase {
   readonly name: string;
   readonly series: Readonly<Record<string, string>>;
   readonly after: string;
-  /** The labels of each alert that fires, by its name. */
+  /** Maps the name of each firing alert to its label sets. */
   readonly fires: Readonly<Record<string, readonly Labels[]>>;
 }
 
@@ -17,7 +18,7 @@ const warning = { severity: 'warning' };
 
 export const ALERT_CASES: readonly AlertCase[] = [
   {
-    name: 'a healthy cluster, of which a node was restarted',
+    name: 'a healthy cluster in which one node was restarted',
     after: '30m',
     fires: {},
     series: {
@@ -62,7 +63,7 @@ export const ALERT_CASES: readonly AlertCase[] = [
     },
   },
   {
-    name: 'a disk is full, one fails, and one returns damaged data',
+    name: 'one disk is full, one has failed, and one returns corrupt data',
     after: '10m',
     series: {
       'kvorum_engine_state{job="kvorum", instance="n1", state="disk-full"}': '1x60',
@@ -79,7 +80,7 @@ export const ALERT_CASES: readonly AlertCase[] = [
     },
   },
   {
-    name: 'more requests than the nodes get through',
+    name: 'more requests than the nodes can handle',
     after: '30m',
     series: {
       'kvorum_requests_refused_total{job="kvorum", instance="n1", class="read"}': '0+60x60',
@@ -114,7 +115,7 @@ export const ALERT_CASES: readonly AlertCase[] = [
   },
 ];
 
-/** Alerts that wait for hours or days. */
+/** Cases for alerts that fire only after hours or days. */
 export const SLOW_ALERT_CASES: readonly AlertCase[] = [
   {
     name: 'three nodes on two hosts',
@@ -128,7 +129,7 @@ export const SLOW_ALERT_CASES: readonly AlertCase[] = [
     fires: { KvorumTooFewHosts: [{ ...JOB, ...warning, keyspace: 'default' }] },
   },
   {
-    name: 'one node alone',
+    name: 'a single node',
     after: '3h',
     series: {
       'kvorum_members{job="kvorum", instance="n1"}': '1x5',
@@ -137,7 +138,7 @@ export const SLOW_ALERT_CASES: readonly AlertCase[] = [
     fires: {},
   },
   {
-    name: 'a node that others need is away for weeks',
+    name: 'a node that other nodes depend on is down for weeks',
     after: '400h',
     series: {
       'kvorum_refilling_slots{job="kvorum", instance="n1"}': '900x500',

@@ -1,5 +1,6 @@
-// The alert rules and the dashboard in deploy/ ask for metrics that exist, and each alert fires
-// when it should. promtool, of Debian's package `prometheus`, checks that if it is installed.
+// Tests that the alert rules and the dashboard in deploy/ query only existing metrics, and that
+// each alert fires when it should. The firing tests need promtool, from Debian's `prometheus`
+// package.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -31,8 +32,8 @@ const queries = [...(await read('deploy/grafana-dashboard.json')).matchAll(/"exp
   ([, text = '']) => JSON.parse(text) as string,
 );
 /**
- * The labels of each metric in docs/reference/metrics.md, which the tidy test compares with the
- * code.
+ * Maps each metric to its labels in docs/reference/metrics.md, which the tidy test compares with
+ * the code.
  */
 const labels = new Map(
   [
@@ -42,12 +43,12 @@ const labels = new Map(
   ].map(([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)]),
 );
 
-test('alerts and dashboard ask for metrics and labels that exist', () => {
+test('alerts and dashboard query only existing metrics and labels', () => {
   ok(queries.length > 30);
   for (const query of [...rules.map(({ expr }) => expr), ...queries]) {
     for (const [, name = '', , matchers = ''] of query.matchAll(/(kvorum_\w+)({(.*?)})?/g)) {
       const known = labels.get(name) ?? labels.get(name.replace(/_(bucket|sum|count)$/, ''));
-      ok(known !== undefined, `${name} is no metric`);
+      ok(known !== undefined, `${name} is not a known metric`);
       for (const [, label = ''] of matchers.matchAll(/(\w+)[!=]/g)) {
         ok(['job', 'instance', ...known].includes(label), `${name} has no label ${label}`);
       }
@@ -55,7 +56,7 @@ test('alerts and dashboard ask for metrics and labels that exist', () => {
   }
 });
 
-test('each alert says what to do, and which page tells more', async () => {
+test('each alert has a remedy and a valid documentation link', async () => {
   const pages = await Promise.all(
     pathsUnder('docs').map(async (path) => ({ path, text: await read(path) })),
   );
@@ -85,7 +86,10 @@ test('the queries of the dashboard are valid', requires('promtool'), async (t) =
   await promtool(t, 'check', { groups: [{ name: 'dashboard', rules: recorded }] });
 });
 
-/** promtool compares annotations word by word, so the rules are tested without them. */
+/**
+ * Builds a promtool test file. promtool compares annotations verbatim, so the rules are tested
+ * without them.
+ */
 function testFile(cases: readonly AlertCase[], interval: string): object {
   return {
     rule_files: ['alerts.yaml'],

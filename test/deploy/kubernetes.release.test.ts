@@ -1,5 +1,5 @@
-// The manifests in deploy/ and the nodes that follow them, with a real API server of Kubernetes.
-// No pods run; the scale of their StatefulSet is what counts.
+// Tests the manifests in deploy/ and node autoscaling against a real Kubernetes API server. No pods
+// run; the tests check only the replica count of the StatefulSet.
 
 import { equal, rejects } from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
@@ -21,7 +21,9 @@ const START = { everyMs: 200, msMax: 120_000 };
 const NEVER = new AbortController().signal;
 const MANIFEST = join(ROOT, 'deploy/kubernetes.yaml');
 
-/** An empty Kubernetes, and `kubectl` for the namespace `shop` in it. */
+/**
+ * Starts an empty Kubernetes API server, and returns a `kubectl` function for its `shop` namespace.
+ */
 async function startKubernetes(t: TestContext) {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-kubernetes-'));
   const started: ChildProcess[] = [];
@@ -63,22 +65,26 @@ async function startKubernetes(t: TestContext) {
   const server = `--server=https://127.0.0.1:${port + 2}`;
   const access = [server, `--certificate-authority=${caFile}`, '--token=operator'];
   const env = { PATH: process.env.PATH, HOME: directory, KUBECONFIG: join(directory, 'none') };
-  const ask = (...args: readonly string[]) => {
+  const tryKubectl = (...args: readonly string[]) => {
     const words = [...access, '--namespace=shop', ...args];
     return spawnSync(toolPath('kubectl'), words, { env, encoding: 'utf8', timeout: 60_000 });
   };
   const kubectl = (...args: readonly string[]) => {
-    const { status, stdout, stderr } = ask(...args);
+    const { status, stdout, stderr } = tryKubectl(...args);
     equal(status, 0, `kubectl ${args.join(' ')}: ${stderr}`);
     return stdout.trim();
   };
-  await until('an API server', async () => ask('get', '--raw=/readyz').stdout === 'ok', START);
+  await until(
+    'an API server',
+    async () => tryKubectl('get', '--raw=/readyz').stdout === 'ok',
+    START,
+  );
   kubectl('create', 'namespace', 'shop');
   return { directory, port: port + 2, caFile, kubectl };
 }
 
 test(
-  'nodes set the scale of their StatefulSet, with the rights of the manifest',
+  'nodes scale their StatefulSet with the permissions granted by the manifest',
   NEEDS,
   async (t) => {
     const { directory, port, caFile, kubectl } = await startKubernetes(t);
@@ -92,20 +98,20 @@ test(
       KUBERNETES_SERVICE_HOST: '127.0.0.1',
       KUBERNETES_SERVICE_PORT: String(port),
     };
-    const want = (nodes: number, statefulSet = 'shop/kvorum') => {
+    const requestNodes = (nodes: number, statefulSet = 'shop/kvorum') => {
       const provider = kubernetesProvider({ statefulSet, environment, tokenFile, caFile });
       const present = Array.from({ length: 3 }, (_, at) => `kvorum-${at}`);
       return provider.provide({ nodes, present, gone: [] }, NEVER);
     };
 
-    await t.test('up and down, also when two change it at once', async () => {
-      await want(6);
+    await t.test('scaling up and down works, even with concurrent changes', async () => {
+      await requestNodes(6);
       equal(scale(), '6');
-      await Promise.all([want(5), want(5), want(5)]);
+      await Promise.all([requestNodes(5), requestNodes(5), requestNodes(5)]);
       equal(scale(), '5');
     });
 
-    await t.test('who applies the manifest without a number changes none', async () => {
+    await t.test('applying the manifest without replicas keeps the current count', async () => {
       const manifest = join(directory, 'kubernetes.yaml');
       const text = await readFile(MANIFEST, 'utf8');
       await writeFile(manifest, text.replace(/^ {2}replicas: 3\n/m, ''));
@@ -114,7 +120,7 @@ test(
       equal(scale(), '5');
     });
 
-    await t.test('a node does it', async () => {
+    await t.test('a running node scales the StatefulSet', async () => {
       const flags = [
         ...['--listen', `127.0.0.1:${await freePorts(1)}`],
         ...['--scale', '4..9', '--scale-statefulset', 'shop/kvorum'],
@@ -127,16 +133,16 @@ test(
       await node.kill('SIGTERM');
     });
 
-    await t.test('a cluster that rests is left alone', async () => {
+    await t.test('a StatefulSet scaled to zero is left unchanged', async () => {
       kubectl('scale', 'statefulset', 'kvorum', '--replicas=0');
-      await want(3);
+      await requestNodes(3);
       equal(scale(), '0');
     });
 
-    await t.test('no other StatefulSet, and nothing without a valid token', async () => {
-      await rejects(want(3, 'shop/other'), /answered 403 .*"other" is forbidden/);
+    await t.test('other StatefulSets and invalid tokens are rejected', async () => {
+      await rejects(requestNodes(3, 'shop/other'), /answered 403 .*"other" is forbidden/);
       await writeFile(tokenFile, 'expired');
-      await rejects(want(3), /answered 401 .*Unauthorized/);
+      await rejects(requestNodes(3), /answered 401 .*Unauthorized/);
     });
   },
 );

@@ -1,5 +1,5 @@
-// The settings in the Dockerfile, the Compose file, the Kubernetes manifests and the systemd unit
-// of deploy/ are settings of this release, and nodes can start with them together.
+// Tests that the Dockerfile, the Compose file, the Kubernetes manifests and the systemd unit in
+// deploy/ use only settings of this release, and that their nodes can form a cluster.
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
@@ -14,13 +14,15 @@ type Environment = Readonly<Record<string, string>>;
 
 const read = (name: string) => readFile(join(ROOT, 'deploy', name), 'utf8');
 const dockerfile = await read('Dockerfile');
-/** `KVORUM_…` of the image, which the containers add to. */
+/**
+ * The `KVORUM_…` environment variables of the image. Containers add their own variables to these.
+ */
 const image: Environment = Object.fromEntries(
   [...dockerfile.matchAll(/(KVORUM_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]),
 );
 const PORTS = [7001, 8001, 9001];
 
-function mustListen({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfig): void {
+function assertListeners({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfig): void {
   deepEqual(
     [clientBind, httpBind, peerBind],
     PORTS.map((port) => `0.0.0.0:${port}`),
@@ -28,7 +30,7 @@ function mustListen({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfi
   equal(dataDirectory, '/data');
 }
 
-test('the image alone is a node, with a password', async () => {
+test('the image runs a single node if a password is set', async () => {
   const environment = { ...image, KVORUM_PASSWORD: 'secret' };
   const { clientBind, httpBind } = await readNodeConfig({}, environment);
   deepEqual([clientBind, httpBind], ['0.0.0.0:7001', '0.0.0.0:8001']);
@@ -36,13 +38,13 @@ test('the image alone is a node, with a password', async () => {
   deepEqual(/^EXPOSE (.*)$/m.exec(dockerfile)?.[1]?.split(' ').map(Number), PORTS);
 });
 
-test('the services of the Compose file are one cluster', async () => {
+test('the services of the Compose file form one cluster', async () => {
   const { services, volumes } = parse(await read('compose.yaml'), { merge: true });
   const configs = await Promise.all(
     Object.entries<{ environment: Environment; volumes: string[] }>(services).map(
       async ([name, service]) => {
         const config = await readNodeConfig({}, { ...image, ...service.environment });
-        mustListen(config);
+        assertListeners(config);
         equal(config.member.clientAddress, `${name}:7001`);
         deepEqual(service.volumes, [`${name}:/data`]);
         ok(name in volumes);
@@ -59,7 +61,7 @@ interface Variable {
   readonly value?: string;
 }
 
-test('the pods of the StatefulSet are one cluster, which later ones join', async () => {
+test('the pods of the StatefulSet form one cluster, which later pods join', async () => {
   const documents = async (name: string) => {
     return parseAllDocuments(await read(name)).map((document) => document.toJS());
   };
@@ -76,7 +78,7 @@ test('the pods of the StatefulSet are one cluster, which later ones join', async
   const ids = new Set<string>();
   for (let pod = 0; pod < spec.replicas; pod++) {
     const config = await configOf(`kvorum-${pod}`);
-    mustListen(config);
+    assertListeners(config);
     equal(config.member.clientAddress, `kvorum-${pod}.${spec.serviceName}:7001`);
     equal(config.isListed, true);
     ids.add(config.topology.clusterId);
@@ -88,7 +90,7 @@ test('the pods of the StatefulSet are one cluster, which later ones join', async
   equal(later.scaling?.rules.min, spec.replicas);
 });
 
-test('the unit of systemd has flags that exist', async () => {
+test('the systemd unit uses only existing flags', async () => {
   const [, command = ''] = /^ExecStart=(.*)$/m.exec(await read('kvorum.service')) ?? [];
   const flags = [...command.matchAll(/ --([\w-]+)/g)].map(([, flag]) => flag);
   const unknown = flags.filter((flag) => !['config', ...NODE_SETTINGS].includes(flag as string));

@@ -1,4 +1,5 @@
-// bentocache: what one server changes the other one forgets in its memory, and finds in the store.
+// bentocache: a change on one server invalidates the memory cache of another, which reloads the
+// value.
 
 import { equal } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';

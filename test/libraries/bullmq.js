@@ -1,4 +1,4 @@
-// bullmq: a job that one process adds is done by another.
+// bullmq: a job added by one process is run by another process.
 
 import { equal } from 'node:assert/strict';
 import { Queue, QueueEvents, Worker } from 'bullmq';

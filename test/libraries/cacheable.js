@@ -1,4 +1,4 @@
-// cacheable: what one server has stored in its second layer the other one finds.
+// cacheable: one server reads a value that another server stored in the secondary cache.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';

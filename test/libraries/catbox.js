@@ -1,4 +1,4 @@
-// @hapi/catbox-redis: what one server of hapi has computed the other one finds until it is dropped.
+// @hapi/catbox-redis: two hapi servers share a cached value until it is dropped.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { Client, Policy } from '@hapi/catbox';

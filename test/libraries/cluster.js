@@ -6,7 +6,7 @@ import { once } from 'node:events';
 
 const { KVORUM_PORTS = '7001,7002,7003', KVORUM_HTTP_PORTS = '8001,8002,8003' } = process.env;
 
-/** Of the Redis protocol, one for each node. */
+/** The Redis protocol port of each node. */
 export const ports = KVORUM_PORTS.split(',').map(Number);
 export const urls = ports.map((port) => `redis://127.0.0.1:${port}`);
 export const httpUrls = KVORUM_HTTP_PORTS.split(',').map((port) => `http://127.0.0.1:${port}`);
@@ -23,7 +23,8 @@ export async function withoutLastNode(work) {
 
 /**
  * Checks that a documented use of the library fails with an error that matches `pattern`, and adds
- * `what` to its row in docs/guides/libraries.md. When that use begins to work, the test says so.
+ * `what` to the library's row in docs/guides/libraries.md. The test fails if that use starts to
+ * work.
  */
 export async function unsupported(what, pattern, use) {
   await rejects(async () => use(), pattern, what);

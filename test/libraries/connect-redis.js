@@ -1,4 +1,4 @@
-// connect-redis: a session of express lives on when the node dies that has stored it.
+// connect-redis: an Express session survives the failure of the node that stored it.
 
 import { equal } from 'node:assert/strict';
 import { RedisStore } from 'connect-redis';

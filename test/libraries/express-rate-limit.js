@@ -1,4 +1,4 @@
-// rate-limit-redis: two servers of express share the limit of express-rate-limit.
+// rate-limit-redis: two Express servers share one express-rate-limit quota.
 
 import { deepEqual } from 'node:assert/strict';
 import express from 'express';

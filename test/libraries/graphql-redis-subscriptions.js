@@ -1,4 +1,4 @@
-// graphql-redis-subscriptions: a subscriber on one server gets what another one publishes.
+// graphql-redis-subscriptions: a subscriber receives events published on another server.
 
 import { deepEqual } from 'node:assert/strict';
 import { RedisPubSub } from 'graphql-redis-subscriptions';

@@ -1,4 +1,4 @@
-// @keyv/redis: what one server stores another one reads; a namespace is emptied alone.
+// @keyv/redis: two servers share values, and clearing a namespace leaves the others intact.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';

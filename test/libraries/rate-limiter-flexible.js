@@ -1,4 +1,4 @@
-// rate-limiter-flexible: two servers count the same visitor, so five requests pass and not ten.
+// rate-limiter-flexible: two servers share a rate limit, so only five of ten requests pass.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { Redis } from 'ioredis';

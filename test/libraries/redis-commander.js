@@ -1,5 +1,5 @@
-// redis-commander: shows keys and values; each key once for every node, unless these have the
-// setting `redirect = "moved"`.
+// redis-commander: shows keys and values; lists each key once per node unless the nodes set
+// `redirect = "moved"`.
 
 import { deepEqual, ok } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -14,8 +14,8 @@ const flags = `${redis} -a 127.0.0.1 -p ${port} --noload --nosave`;
 const child = spawn(process.execPath, [program, ...flags.split(' ')], { stdio: 'ignore' });
 process.on('exit', () => child.kill());
 /**
- * `at` makes the path from the name of the connection, which changes when the program finds that
- * it talks to a cluster.
+ * `at` builds the path from the connection id, which changes when redis-commander detects that the
+ * server is a cluster.
  */
 const ask = async (at, init) => {
   for (;;) {

@@ -1,4 +1,4 @@
-// prometheus-redis-exporter: the figures of a node for Prometheus, without an error.
+// prometheus-redis-exporter: exports the metrics of a node to Prometheus without errors.
 
 import { match } from 'node:assert/strict';
 import { spawn } from 'node:child_process';

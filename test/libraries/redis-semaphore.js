@@ -1,4 +1,5 @@
-// redis-semaphore: a mutex on two nodes lets one in at a time, so no count is lost.
+// redis-semaphore: a mutex used through two nodes has one holder at a time, so no increment is
+// lost.
 
 import { equal } from 'node:assert/strict';
 import { Redis } from 'ioredis';

@@ -1,4 +1,5 @@
-// redlock: of ten who want a lock through two nodes one gets it, and the next when it is free.
+// redlock: one of ten requests through two nodes gets the lock, which is available again after
+// release.
 
 import { equal } from 'node:assert/strict';
 import { Redis } from 'ioredis';

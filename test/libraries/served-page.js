@@ -1,4 +1,5 @@
-// For programs that serve a page: a free port, and patience until they answer.
+// Helpers for programs that serve a web page: finding a free port, and waiting until the program
+// responds.
 
 import { once } from 'node:events';
 import { createServer } from 'node:net';
@@ -12,7 +13,7 @@ export async function freePort() {
   return port;
 }
 
-/** The response, as soon as somebody answers. */
+/** Retries the request until the server responds, and returns the response. */
 export async function untilAnswered(url, init) {
   for (;;) {
     const response = await fetch(url, init).catch(() => undefined);

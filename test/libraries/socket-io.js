@@ -1,4 +1,5 @@
-// @socket.io/redis-adapter: a browser hears what another server says, by both of its adapters.
+// @socket.io/redis-adapter: a browser receives events emitted on another server, with both
+// adapters.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { once } from 'node:events';

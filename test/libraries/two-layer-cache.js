@@ -1,4 +1,4 @@
-// cache-manager: what one server has computed the other one finds.
+// cache-manager: one server reuses a value that another server computed.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';

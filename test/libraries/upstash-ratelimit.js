@@ -36,7 +36,7 @@ const [dynamic] = limitersOf({ ...sliding, prefix: '{dynamic}', dynamicLimits: t
 await dynamic.setDynamicLimit({ limit: 3 });
 equal((await dynamic.limit('eve')).limit, 3);
 
-// Analytics need sorted sets. The library logs that failure, and the limit holds.
+// Analytics need sorted sets. The library logs that failure, and still enforces the limit.
 const [analysed] = limitersOf({ ...sliding, analytics: true });
 const { success, pending } = await analysed.limit('{fay}');
 await pending;

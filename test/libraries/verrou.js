@@ -1,4 +1,5 @@
-// @verrou/core: of twenty who lock through two nodes one works at a time, so no count is lost.
+// @verrou/core: twenty tasks that lock through two nodes run one at a time, so no increment is
+// lost.
 
 import { equal } from 'node:assert/strict';
 import { Verrou } from '@verrou/core';

@@ -13,7 +13,7 @@ export type Command = readonly (string | Buffer)[];
 export class BatchConnection {
   readonly #socket: Socket;
   #replies: RespValue[] = [];
-  #awaited = 0;
+  #expectedReplies = 0;
   #resolve: (replies: RespValue[]) => void = () => undefined;
   #reject: (error: Error) => void = () => undefined;
 
@@ -28,7 +28,7 @@ export class BatchConnection {
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    const parser = new ReplyParser((reply) => this.#answer(reply));
+    const parser = new ReplyParser((reply) => this.#handleReply(reply));
     socket.on('data', (chunk: Buffer) => parser.push(chunk));
     socket.setTimeout(TIMEOUT_MS, () => socket.destroy());
     socket.on('error', () => undefined); // 'close' follows
@@ -39,10 +39,10 @@ export class BatchConnection {
    * Sends a batch of commands. Only one batch may be in flight. Rejects if the connection breaks,
    * in which case the outcome of the commands is unknown.
    */
-  ask(commands: readonly Command[]): Promise<RespValue[]> {
+  sendBatch(commands: readonly Command[]): Promise<RespValue[]> {
     if (this.#socket.destroyed) return Promise.reject(new Error('the connection broke'));
     this.#replies = [];
-    this.#awaited = commands.length;
+    this.#expectedReplies = commands.length;
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
@@ -54,8 +54,8 @@ export class BatchConnection {
     this.#socket.destroy();
   }
 
-  #answer(reply: RespValue): void {
+  #handleReply(reply: RespValue): void {
     this.#replies.push(reply);
-    if (this.#replies.length === this.#awaited) this.#resolve(this.#replies);
+    if (this.#replies.length === this.#expectedReplies) this.#resolve(this.#replies);
   }
 }

@@ -31,15 +31,15 @@ export class Browser {
   readonly #process: ChildProcess;
   readonly #directory: string;
   readonly #socket: WebSocket;
-  readonly #waiting = new Map<number, PromiseWithResolvers<unknown>>();
+  readonly #pendingRequests = new Map<number, PromiseWithResolvers<unknown>>();
   #session: string | undefined;
-  #sent = 0;
+  #lastRequestId = 0;
 
   private constructor(child: ChildProcess, directory: string, socket: WebSocket) {
     this.#process = child;
     this.#directory = directory;
     this.#socket = socket;
-    socket.addEventListener('message', ({ data }) => this.#take(JSON.parse(String(data))));
+    socket.addEventListener('message', ({ data }) => this.#handleReply(JSON.parse(String(data))));
   }
 
   /** Opens one page of the given width. */
@@ -135,7 +135,7 @@ export class Browser {
       found?.click();
       return found !== undefined;
     })()`;
-    await until(`there is "${text}" to click`, () => this.evaluate<boolean>(click));
+    await until(`"${text}" is clickable`, () => this.evaluate<boolean>(click));
   }
 
   /** Waits for the field with the given label and returns its value. */
@@ -162,7 +162,7 @@ export class Browser {
     })()`);
   }
 
-  async picture(): Promise<Buffer> {
+  async takeScreenshot(): Promise<Buffer> {
     const { data } = await this.#send<{ data: string }>('Page.captureScreenshot', {
       captureBeyondViewport: true,
     });
@@ -177,17 +177,19 @@ export class Browser {
   }
 
   #send<T>(method: string, params: object): Promise<T> {
-    this.#sent += 1;
-    const answer = Promise.withResolvers<unknown>();
-    this.#waiting.set(this.#sent, answer);
-    this.#socket.send(JSON.stringify({ id: this.#sent, method, params, sessionId: this.#session }));
-    return answer.promise as Promise<T>;
+    this.#lastRequestId += 1;
+    const response = Promise.withResolvers<unknown>();
+    this.#pendingRequests.set(this.#lastRequestId, response);
+    this.#socket.send(
+      JSON.stringify({ id: this.#lastRequestId, method, params, sessionId: this.#session }),
+    );
+    return response.promise as Promise<T>;
   }
 
-  #take({ id, result, error }: Reply): void {
+  #handleReply({ id, result, error }: Reply): void {
     if (id === undefined) return;
-    const waiting = this.#waiting.get(id);
-    this.#waiting.delete(id);
+    const waiting = this.#pendingRequests.get(id);
+    this.#pendingRequests.delete(id);
     if (error === undefined) waiting?.resolve(result);
     else waiting?.reject(new Error(error.message));
   }

@@ -37,7 +37,7 @@ export class BulkKeys {
     return value;
   }
 
-  isRight(n: number, value: Buffer): boolean {
+  isCorrect(n: number, value: Buffer): boolean {
     return value.equals(this.value(n));
   }
 }

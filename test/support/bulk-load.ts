@@ -29,8 +29,8 @@ export class BulkLoad {
   /** Number of the next key to write. At `count` and above, it wraps around to the first key. */
   #next = 0;
   /** Keys that must be written again. */
-  readonly #again: number[] = [];
-  #underWay = 0;
+  readonly #retryKeys: number[] = [];
+  #batchesInFlight = 0;
   #acknowledged = 0;
   /** Number of errors by error code. Connection failures are counted as BROKEN. */
   readonly errors: Record<string, number> = {};
@@ -61,11 +61,11 @@ export class BulkLoad {
   get #isDone(): boolean {
     if (this.#isStopped) return true;
     const hasMore = this.#next < this.#keys.count || this.isHeldOpen;
-    return !hasMore && this.#again.length === 0 && this.#underWay === 0;
+    return !hasMore && this.#retryKeys.length === 0 && this.#batchesInFlight === 0;
   }
 
-  #take(): number[] {
-    if (this.#again.length > 0) return this.#again.splice(0, BATCH);
+  #nextBatch(): number[] {
+    if (this.#retryKeys.length > 0) return this.#retryKeys.splice(0, BATCH);
     const { count } = this.#keys;
     const end = this.isHeldOpen ? this.#next + BATCH : Math.min(count, this.#next + BATCH);
     const batch: number[] = [];
@@ -77,7 +77,7 @@ export class BulkLoad {
     let connection: BatchConnection | undefined;
     while (!this.#isDone) {
       connection ??= await BatchConnection.open(port).catch(() => undefined);
-      const batch = connection === undefined ? [] : this.#take();
+      const batch = connection === undefined ? [] : this.#nextBatch();
       if (connection === undefined || batch.length === 0) {
         await pause();
         continue;
@@ -93,30 +93,30 @@ export class BulkLoad {
   /** Returns whether the connection is still usable. */
   async #writeBatch(connection: BatchConnection, batch: readonly number[]): Promise<boolean> {
     const commands = batch.map((n): Command => ['SET', this.#keys.key(n), this.#keys.value(n)]);
-    this.#underWay += 1;
+    this.#batchesInFlight += 1;
     try {
-      const replies = await connection.ask(commands);
-      const refused = batch.filter((_, place) => !this.#isDoneBy(replies[place]));
-      this.#again.push(...refused);
+      const replies = await connection.sendBatch(commands);
+      const refused = batch.filter((_, index) => !this.#checkReply(replies[index]));
+      this.#retryKeys.push(...refused);
       this.#acknowledged += batch.length - refused.length;
       if (refused.length > 0) await pause();
       return true;
     } catch {
-      this.#note('BROKEN');
-      this.#again.push(...batch);
+      this.#countError('BROKEN');
+      this.#retryKeys.push(...batch);
       return false;
     } finally {
-      this.#underWay -= 1;
+      this.#batchesInFlight -= 1;
     }
   }
 
-  #isDoneBy(reply: RespValue | undefined): boolean {
+  #checkReply(reply: RespValue | undefined): boolean {
     if (reply === 'OK') return true;
-    this.#note(reply instanceof ReplyError ? reply.word : String(reply));
+    this.#countError(reply instanceof ReplyError ? reply.word : String(reply));
     return false;
   }
 
-  #note(word: string): void {
+  #countError(word: string): void {
     this.errors[word] = (this.errors[word] ?? 0) + 1;
   }
 }
@@ -125,7 +125,7 @@ export class BulkLoad {
 export async function verifyThrough(
   port: number,
   keys: BulkKeys,
-  onTurn: (done: number) => void = () => undefined,
+  onProgress: (done: number) => void = () => undefined,
 ): Promise<Verdict> {
   const verdict: Verdict = { right: 0, wrong: 0, missing: 0, unanswered: 0, examples: [] };
   let next = 0;
@@ -134,9 +134,9 @@ export async function verifyThrough(
     while (next < keys.count) {
       const from = next;
       next = Math.min(keys.count, next + BATCH);
-      const batch = Array.from({ length: next - from }, (_, place) => from + place);
+      const batch = Array.from({ length: next - from }, (_, index) => from + index);
       await verifyBatch(connection, keys, batch, verdict);
-      onTurn(next);
+      onProgress(next);
     }
     connection.close();
   };
@@ -150,24 +150,26 @@ async function verifyBatch(
   batch: readonly number[],
   verdict: Verdict,
 ): Promise<void> {
-  let asked = batch;
-  for (let attempt = 1; asked.length > 0; attempt++) {
-    const replies = await connection.ask(asked.map((n): Command => ['GET', keys.key(n)]));
+  let remaining = batch;
+  for (let attempt = 1; remaining.length > 0; attempt++) {
+    const replies = await connection.sendBatch(remaining.map((n): Command => ['GET', keys.key(n)]));
     const isLast = attempt === READ_ATTEMPTS;
-    asked = asked.filter((n, place) => !judge(n, replies[place], keys, verdict, isLast));
-    if (asked.length > 0) await pause();
+    remaining = remaining.filter(
+      (n, index) => !recordReply(n, replies[index], keys, verdict, isLast),
+    );
+    if (remaining.length > 0) await pause();
   }
 }
 
 /** Records the reply for key `n` in the verdict. Returns false if the key must be read again. */
-function judge(
+function recordReply(
   n: number,
   reply: RespValue | undefined,
   keys: BulkKeys,
   verdict: Verdict,
   isLast: boolean,
 ): boolean {
-  if (Buffer.isBuffer(reply) && keys.isRight(n, reply)) {
+  if (Buffer.isBuffer(reply) && keys.isCorrect(n, reply)) {
     verdict.right += 1;
     return true;
   }

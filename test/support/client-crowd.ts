@@ -17,7 +17,7 @@ import { isAvailable, toolPath } from './tools.ts';
 
 const LOOPS = 2;
 const KEYS = 500;
-const REST_MS = 10;
+const PAUSE_MS = 10;
 /**
  * redis-py 4.3 fails to connect to a node that it did not know at startup, and reports this error
  * once.
@@ -28,7 +28,10 @@ const PYTHON_FAULT = 'cannot pickle';
  * Extends the node-redis maintenance timeout, because a restart on a busy machine takes longer than
  * the default of ten seconds.
  */
-const WAITING = { maintEndpointType: 'none', maintRelaxedCommandTimeout: 60_000 } as const;
+const MAINTENANCE_OPTIONS = {
+  maintEndpointType: 'none',
+  maintRelaxedCommandTimeout: 60_000,
+} as const;
 
 /** The methods that the load needs from a client. */
 interface Client {
@@ -138,7 +141,7 @@ function scriptClient(nodes: readonly RunningNode[]): Client {
 
 /** Returns a non-cluster node-redis client with the options from docs/guides/clients.md. */
 async function waitingNodeRedis({ url }: RunningNode): Promise<Client> {
-  const client = createClient({ url, ...WAITING }).on('error', () => undefined);
+  const client = createClient({ url, ...MAINTENANCE_OPTIONS }).on('error', () => undefined);
   await client.connect();
   return {
     name: 'node-redis that waits',
@@ -162,7 +165,7 @@ async function setAndGet(
       tally.failures.push(messageOf(error));
     }
     tally.requests += 2;
-    await pause(REST_MS);
+    await pause(PAUSE_MS);
   }
 }
 
@@ -170,11 +173,11 @@ function startPython({ nodes }: RunningCluster) {
   const ports = nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'load', ...ports]);
   child.stderr.resume(); // redis-py logs a stack trace for each lost connection
-  const said = text(child.stdout);
+  const output = text(child.stdout);
   return {
     async end(): Promise<Tally> {
       child.stdin.end();
-      const { requests, failures } = JSON.parse(await said) as Tally;
+      const { requests, failures } = JSON.parse(await output) as Tally;
       return { requests, failures: failures.filter((why) => !why.includes(PYTHON_FAULT)) };
     },
   };

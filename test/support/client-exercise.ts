@@ -11,20 +11,23 @@ const BIG_BYTES = 1024 * 1024;
 
 /** Runs all checks on a client. `prefix` must be a key prefix that no other test uses. */
 export async function exercise(client: ConnectedClient, prefix: string): Promise<void> {
-  await keysAndValues(client, prefix);
-  await expiry(client, prefix);
-  await inOrder(client, prefix);
-  await anyBytes(client, prefix);
+  await checkKeysAndValues(client, prefix);
+  await checkExpiry(client, prefix);
+  await checkPipelineOrder(client, prefix);
+  await checkBinaryData(client, prefix);
 }
 
-async function keysAndValues(client: ConnectedClient, prefix: string): Promise<void> {
+async function checkKeysAndValues(client: ConnectedClient, prefix: string): Promise<void> {
   const keys = Array.from({ length: KEYS }, (_, i) => `${prefix}:k${i}`);
   await Promise.all(keys.map(async (key) => equal(await client.set(key, `${key}=1`), 'OK')));
   await Promise.all(keys.map(async (key) => equal(await client.get(key), `${key}=1`)));
   equal(await client.get(`${prefix}:missing`), null);
 
-  const asked = [...keys.slice(0, 20), `${prefix}:missing`];
-  deepEqual(await client.mget(asked), [...keys.slice(0, 20).map((key) => `${key}=1`), null]);
+  const requestedKeys = [...keys.slice(0, 20), `${prefix}:missing`];
+  deepEqual(await client.mget(requestedKeys), [
+    ...keys.slice(0, 20).map((key) => `${key}=1`),
+    null,
+  ]);
 
   const found = new Set(await client.scan(`${prefix}:k*`));
   deepEqual([...found].sort(), keys.toSorted());
@@ -34,7 +37,7 @@ async function keysAndValues(client: ConnectedClient, prefix: string): Promise<v
   equal(await client.get(keys[1] as string), null);
 }
 
-async function expiry(client: ConnectedClient, prefix: string): Promise<void> {
+async function checkExpiry(client: ConnectedClient, prefix: string): Promise<void> {
   const key = `${prefix}:expiry`;
   equal(await client.ttl(key), -2);
   equal(await client.expire(key, 100), 0);
@@ -48,7 +51,7 @@ async function expiry(client: ConnectedClient, prefix: string): Promise<void> {
 }
 
 /** Pipelines a thousand commands that depend on each other and checks the replies. */
-async function inOrder(client: ConnectedClient, prefix: string): Promise<void> {
+async function checkPipelineOrder(client: ConnectedClient, prefix: string): Promise<void> {
   const commands: Words[] = [];
   const expected: unknown[] = [];
   const add = (reply: unknown, ...words: Words) => {
@@ -75,7 +78,7 @@ async function inOrder(client: ConnectedClient, prefix: string): Promise<void> {
   deepEqual(await client.pipeline(commands), expected);
 }
 
-async function anyBytes(client: ConnectedClient, prefix: string): Promise<void> {
+async function checkBinaryData(client: ConnectedClient, prefix: string): Promise<void> {
   const key = Buffer.concat([Buffer.from(`${prefix}:`), ALL_BYTES]);
   equal(await client.getBytes(key), null);
   await client.set(key, ALL_BYTES);

@@ -81,7 +81,7 @@ export interface NodeSite {
   readonly directory?: string;
 }
 
-const HERE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
+const LOOPBACK_SITE: NodeSite = { host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [] };
 
 export interface RunningCluster {
   readonly nodes: readonly RunningNode[];
@@ -92,19 +92,19 @@ export interface RunningCluster {
   /** Restarts a stopped node with its previous ports and data. Resolves when the node is ready. */
   restart(index: number): Promise<void>;
   /**
-   * Starts another node, which joins by asking the node with this index, or the first. It is the
-   * last one from now on. Resolves when it is ready; its slots follow.
+   * Starts a new node that joins through the node at `seedIndex` (default: the first), and appends
+   * it to `nodes`. Resolves when the node is ready. Its slots migrate afterwards.
    */
-  join(asked?: number, ...flags: readonly string[]): Promise<RunningNode>;
+  join(seedIndex?: number, ...flags: readonly string[]): Promise<RunningNode>;
   /** Opens a connection to the Redis port of a node. */
   connect(index: number, options?: ConnectionOptions): Promise<RespConnection>;
   /** Kills every node and removes the data. */
   stop(): Promise<void>;
 }
 
-const living = new Set<ChildProcess>();
+const runningProcesses = new Set<ChildProcess>();
 process.on('exit', () => {
-  for (const child of living) child.kill('SIGKILL');
+  for (const child of runningProcesses) child.kill('SIGKILL');
 });
 
 export class RunningNode {
@@ -125,10 +125,16 @@ export class RunningNode {
   readonly #readyMsMax: number;
   #process: ChildProcess | undefined;
   /** Whether the fixture is stopping the process on purpose. */
-  #isEnding = false;
+  #isStopping = false;
   #log = '';
 
-  constructor(name: string, port: number, directory: string, options: NodeFlags, site = HERE) {
+  constructor(
+    name: string,
+    port: number,
+    directory: string,
+    options: NodeFlags,
+    site = LOOPBACK_SITE,
+  ) {
     this.name = name;
     this.site = site;
     this.program = options.program ?? PROGRAM;
@@ -165,8 +171,12 @@ export class RunningNode {
   }
 
   /** Opens a connection to the node's Redis port. */
-  connect(how: ConnectionOptions = {}): Promise<RespConnection> {
-    return RespConnection.open(this.address, { tls: this.tls, timeoutMs: REPLY_MS_MAX, ...how });
+  connect(connectionOptions: ConnectionOptions = {}): Promise<RespConnection> {
+    return RespConnection.open(this.address, {
+      tls: this.tls,
+      timeoutMs: REPLY_MS_MAX,
+      ...connectionOptions,
+    });
   }
 
   /** Starts the process and resolves when it reports that it is ready. */
@@ -179,10 +189,10 @@ export class RunningNode {
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
     });
     this.#process = child;
-    this.#isEnding = false;
+    this.#isStopping = false;
     this.#log = '';
-    living.add(child);
-    child.once('close', () => living.delete(child));
+    runningProcesses.add(child);
+    child.once('close', () => runningProcesses.delete(child));
     child.stderr?.setEncoding('utf8').on('data', (chunk: string) => {
       this.#log += chunk;
     });
@@ -196,13 +206,16 @@ export class RunningNode {
     try {
       await Promise.race([ready, ended]);
     } catch (cause) {
-      throw new Error(`${this.name} did not get ready; it said last:\n${this.#lastLines}`, {
-        cause,
-      });
+      throw new Error(
+        `${this.name} did not become ready; its last log lines:\n${this.#lastLines}`,
+        {
+          cause,
+        },
+      );
     }
     child.once('close', (code, signal) => {
-      if (this.#isEnding) return;
-      console.error(`${this.name} has ended by itself (${code ?? signal}):\n${this.#lastLines}`);
+      if (this.#isStopping) return;
+      console.error(`${this.name} exited unexpectedly (${code ?? signal}):\n${this.#lastLines}`);
     });
   }
 
@@ -222,9 +235,9 @@ export class RunningNode {
 
   async kill(signal: NodeJS.Signals): Promise<void> {
     const child = this.#process;
-    if (child === undefined || !living.has(child)) return;
+    if (child === undefined || !runningProcesses.has(child)) return;
     const closed = once(child, 'close');
-    this.#isEnding = true;
+    this.#isStopping = true;
     child.kill(signal);
     await closed;
   }
@@ -250,19 +263,19 @@ export async function startCluster(options: ClusterOptions): Promise<RunningClus
     directory,
     kill: (index, signal = 'SIGKILL') => node(index).kill(signal),
     restart: (index) => node(index).start(),
-    async join(asked = 0, ...more) {
+    async join(seedIndex = 0, ...more) {
       const port = await freePorts(1);
-      const where = ['--listen', addressOf(port), '--join', node(asked).address];
+      const where = ['--listen', addressOf(port), '--join', node(seedIndex).address];
       const newcomer = new RunningNode(`n${nodes.length + 1}`, port, directory, {
         ...options,
         flags: [...flags, ...where, ...more],
       });
-      newcomer.tls = node(asked).tls;
+      newcomer.tls = node(seedIndex).tls;
       nodes.push(newcomer);
       await newcomer.start();
       return newcomer;
     },
-    connect: (index, how) => node(index).connect(how),
+    connect: (index, connectionOptions) => node(index).connect(connectionOptions),
     async stop() {
       await Promise.all(nodes.map((each) => each.kill('SIGKILL')));
       await rm(directory, { recursive: true, force: true });
@@ -312,7 +325,7 @@ export async function runKvorum(
     timeout: 60_000,
     killSignal: 'SIGKILL',
   });
-  living.add(child);
+  runningProcesses.add(child);
   child.stdin.on('error', () => undefined); // the process may exit before it has read all input
   child.stdin.end(stdin);
   const closed = once(child, 'close');
@@ -323,7 +336,7 @@ export async function runKvorum(
   });
   const stdout = await text(child.stdout);
   const [code] = await closed;
-  living.delete(child);
+  runningProcesses.delete(child);
   return { code, stdout, stderr };
 }
 

@@ -6,7 +6,7 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
-import { PATIENT } from './load.ts';
+import { LONG_TIMEOUT } from './load.ts';
 import { until } from './until.ts';
 
 export interface DeadData {
@@ -22,7 +22,7 @@ const REQUESTS_IN_FLIGHT_MAX = 200;
 /** Writes incompressible values through the first node, and deletes them unless they expire. */
 export async function writeDeadData(cluster: RunningCluster, data: DeadData): Promise<void> {
   const { totalBytes, valueBytes, ttlSeconds } = data;
-  const redis = await cluster.connect(0, PATIENT);
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
   const count = Math.ceil(totalBytes / valueBytes);
   const window = Math.min(REQUESTS_IN_FLIGHT_MAX, Math.ceil(BYTES_IN_FLIGHT / valueBytes));
   const forEachKey = async (act: (key: string) => Promise<void>) => {

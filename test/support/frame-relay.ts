@@ -8,7 +8,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import { sealTcp } from './tcp-checksum.ts';
+import { writeTcpChecksum } from './tcp-checksum.ts';
 
 export interface LinkQuality {
   /** Probability that a frame is lost. */
@@ -30,7 +30,7 @@ export class FrameRelay {
   readonly #socket: Socket;
   /** Address of each node outside the tunnel. */
   readonly #hosts: readonly string[];
-  readonly #closed = new Set<string>();
+  readonly #blockedLinks = new Set<string>();
   #quality = PERFECT_LINKS;
   /** Number of frames that were dropped at random or because their link was blocked. */
   lost = 0;
@@ -38,7 +38,9 @@ export class FrameRelay {
   private constructor(socket: Socket, hosts: readonly string[]) {
     this.#socket = socket;
     this.#hosts = hosts;
-    socket.on('message', (datagram, { address }) => this.#take(datagram, hosts.indexOf(address)));
+    socket.on('message', (datagram, { address }) =>
+      this.#handleDatagram(datagram, hosts.indexOf(address)),
+    );
     // Ignores errors about unreachable nodes.
     socket.on('error', () => undefined);
   }
@@ -63,23 +65,23 @@ export class FrameRelay {
     this.#quality = quality;
   }
 
-  setWay(from: number, to: number, isOpen: boolean): void {
-    if (isOpen) this.#closed.delete(`${from}>${to}`);
-    else this.#closed.add(`${from}>${to}`);
+  setLinkOpen(from: number, to: number, isOpen: boolean): void {
+    if (isOpen) this.#blockedLinks.delete(`${from}>${to}`);
+    else this.#blockedLinks.add(`${from}>${to}`);
   }
 
-  #take(datagram: Buffer, from: number): void {
-    sealTcp(datagram.subarray(HEADER_BYTES));
+  #handleDatagram(datagram: Buffer, from: number): void {
+    writeTcpChecksum(datagram.subarray(HEADER_BYTES));
     const isForAll = ((datagram[HEADER_BYTES] as number) & GROUP_BIT) !== 0;
     const only = (datagram[NUMBER_AT] as number) - 1;
     for (const to of this.#hosts.keys()) {
-      if (to !== from && (isForAll || to === only)) this.#pass(datagram, from, to);
+      if (to !== from && (isForAll || to === only)) this.#forward(datagram, from, to);
     }
   }
 
-  #pass(datagram: Buffer, from: number, to: number): void {
+  #forward(datagram: Buffer, from: number, to: number): void {
     const { lossRate, delayMs, jitterMs } = this.#quality;
-    if (this.#closed.has(`${from}>${to}`) || Math.random() < lossRate) {
+    if (this.#blockedLinks.has(`${from}>${to}`) || Math.random() < lossRate) {
       this.lost += 1;
       return;
     }

@@ -9,28 +9,28 @@ import { firstTakenPort } from '../../src/cli/dev/dev-layout.ts';
 import { HTTP_OFFSET, PEER_OFFSET } from '../../src/config/member-list.ts';
 
 /** Ports that freePorts() has already allocated, and on which nothing may be listening yet. */
-const given = new Set<number>();
-let ownHundred: Promise<number> | undefined;
+const allocated = new Set<number>();
+let reservedBlock: Promise<number> | undefined;
 
 /**
  * Finds consecutive free ports for `nodes` nodes, with their HTTP and peer ports, and returns the
  * first.
  */
 export async function freePorts(nodes: number): Promise<number> {
-  ownHundred ??= takeHundred();
-  const start = await ownHundred;
+  reservedBlock ??= reserveBlock();
+  const start = await reservedBlock;
   for (let attempt = 0; attempt < 1_000; attempt++) {
     const first = start + randomInt(100 - nodes);
     const ports = Array.from({ length: nodes }, (_, i) => first + i);
-    if (ports.some((port) => given.has(port))) continue;
-    for (const port of ports) given.add(port);
+    if (ports.some((port) => allocated.has(port))) continue;
+    for (const port of ports) allocated.add(port);
     const all = ports.flatMap((port) => [port, port + HTTP_OFFSET, port + PEER_OFFSET]);
     if ((await firstTakenPort(all)) === undefined) return first;
   }
   throw new Error('no free ports');
 }
 
-async function takeHundred(): Promise<number> {
+async function reserveBlock(): Promise<number> {
   for (let attempt = 0; attempt < 1_000; attempt++) {
     // Stays below the kernel's ephemeral port range. HTTP and peer ports are in the following 2,000
     // ports.

@@ -1,26 +1,27 @@
-// What tests of hinted handoff ask nodes: how many hints are left, and who has which key.
+// Helpers for hinted handoff tests: they query nodes for the number of pending hints and for the
+// replicas that have a key.
 
 import type { TestContext } from 'node:test';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import type { Explanation } from '../../src/node/store.ts';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
-import { PATIENT } from './load.ts';
+import { LONG_TIMEOUT } from './load.ts';
 import { metricsOf } from './node-metrics.ts';
 import { until } from './until.ts';
 
-/** A connection that speaks RESP3, closed after the test. */
-export async function speaking(
+/** Opens a RESP3 connection that is closed after the test. */
+export async function connectResp3(
   t: TestContext,
   cluster: RunningCluster,
   node: number,
 ): Promise<RespConnection> {
-  const connection = await cluster.connect(node, PATIENT);
+  const connection = await cluster.connect(node, LONG_TIMEOUT);
   t.after(() => connection.close());
   await connection.send('HELLO', '3');
   return connection;
 }
 
-/** Number of hints on these nodes together. */
+/** Returns the total number of pending hints on these nodes. */
 export async function hintsOn(cluster: RunningCluster, nodes: readonly number[]): Promise<number> {
   const all = cluster.nodes.map(({ name }) => `kvorum_hints_pending{node="${name}"}`);
   const counts = await Promise.all(
@@ -32,16 +33,19 @@ export async function hintsOn(cluster: RunningCluster, nodes: readonly number[])
   return sum(counts);
 }
 
-export async function delivered(cluster: RunningCluster, nodes: readonly number[]): Promise<void> {
+export async function waitForHintDelivery(
+  cluster: RunningCluster,
+  nodes: readonly number[],
+): Promise<void> {
   await until('hints are delivered', async () => (await hintsOn(cluster, nodes)) === 0);
 }
 
-export async function explained(
+export async function explainKey(
   { nodes }: RunningCluster,
   key: string,
-  asked = 0,
+  node = 0,
 ): Promise<Explanation> {
-  const { httpUrl } = nodes[asked] as RunningNode;
+  const { httpUrl } = nodes[node] as RunningNode;
   const page = await fetch(`${httpUrl}/v1/keyspaces/default/keys/${key}/explanation`);
   return (await page.json()) as Explanation;
 }

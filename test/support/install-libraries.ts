@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 export const PROGRAMS = fileURLToPath(new URL('../libraries', import.meta.url));
 const INSTALL_MS_MAX = 10 * 60_000;
 
-/** Returns a temporary folder with the programs and what they import. */
+/** Returns a temporary folder that contains the test programs and their dependencies. */
 export function installLibraries(t: TestContext): string {
   const folder = mkdtempSync(join(tmpdir(), 'kvorum-libraries-'));
   t.after(() => rmSync(folder, { recursive: true, force: true }));

@@ -1,16 +1,16 @@
 import { equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Fate, Ledger } from './ledger.ts';
+import { Ledger, type WriteOutcome } from './ledger.ts';
 
-const LETTERS: Readonly<Record<string, Fate>> = {
+const LETTERS: Readonly<Record<string, WriteOutcome>> = {
   A: 'acknowledged',
   R: 'refused',
   '?': 'open',
 };
 
 /**
- * Outcomes of writes 1, 2 …; the number of the write that is read (0: none); the mistake that the
- * ledger must report.
+ * Each row holds the outcomes of writes 1, 2 …, the number of the write that the read returns (0
+ * for none), and the violation that the ledger must report.
  */
 const READS: readonly (readonly [fates: string, read: number, wrong: RegExp | undefined])[] = [
   ['', 0, undefined],
@@ -21,7 +21,7 @@ const READS: readonly (readonly [fates: string, read: number, wrong: RegExp | un
   ['A?', 2, undefined],
   ['A?A', 2, /holds write 2, write 3 was acknowledged/],
   ['AR', 1, undefined],
-  ['AR', 2, /holds write 2, of which was said that it is nowhere/],
+  ['AR', 2, /holds write 2, which was reported as not written/],
   ['A', 2, /only 1 were begun/],
   ['?', 0, undefined],
   ['AAAAAAAAAA', 0, undefined],
@@ -35,21 +35,21 @@ const READS: readonly (readonly [fates: string, read: number, wrong: RegExp | un
 for (const [fates, read, wrong] of READS) {
   test(`after ${fates || 'nothing'}, write ${read} is read`, () => {
     const ledger = new Ledger();
-    for (const letter of fates) ledger.settle(ledger.begin('k'), LETTERS[letter] as Fate);
+    for (const letter of fates) ledger.settle(ledger.begin('k'), LETTERS[letter] as WriteOutcome);
     const value = read === 0 ? null : writtenBy(read);
-    const verdict = ledger.wrong('k', ledger.lastAcknowledged('k'), value);
+    const verdict = ledger.checkRead('k', ledger.lastAcknowledged('k'), value);
     if (wrong === undefined) equal(verdict, undefined);
     else match(verdict ?? 'nothing', wrong);
   });
 }
 
-test('bytes of another write or key are noticed', () => {
+test('bytes from another write or key are detected', () => {
   const ledger = new Ledger();
   ledger.settle(ledger.begin('k'), 'acknowledged');
   const value = writtenBy(1);
   value[value.length - 1] = 0;
   for (const bytes of [value, value.subarray(1), Buffer.from('j 1 '), Buffer.alloc(0)]) {
-    equal(ledger.wrong('k', 1, bytes), 'k holds bytes that nobody wrote');
+    equal(ledger.checkRead('k', 1, bytes), 'k holds bytes that nobody wrote');
   }
 });
 

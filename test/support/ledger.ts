@@ -1,15 +1,16 @@
-// Knows for each key which results a read may have. Each key has one writer, which numbers its
-// writes. A read may return the last acknowledged write or a later one with unknown outcome; never
-// an earlier write, one that was refused with "nothing was written", or bytes that nobody wrote.
+// Tracks which results a read of each key may return. Each key has one writer, which numbers its
+// writes. A read may return the last acknowledged write or a later write with unknown outcome. It
+// must never return an earlier write, a write that was rejected with "nothing was written", or
+// bytes that no client wrote.
 //
 //   numbers of a key:   1  2  3  4  5  6  7
 //                       A  A  A  ?  R  A  ?      A acknowledged, R refused, ? open
 //   may be read:                       6  7
 //
-// Every tenth write is a delete (see the options), after which a read may find nothing. Each value
-// follows from its key and number, so that torn or mixed-up values are noticed.
+// By default every tenth write is a delete, after which a read may find no value. Each value is
+// derived from its key and write number, so that torn or mixed-up values are detected.
 
-export type Fate = 'acknowledged' | 'refused' | 'open';
+export type WriteOutcome = 'acknowledged' | 'refused' | 'open';
 
 export interface Attempt {
   readonly key: string;
@@ -17,7 +18,7 @@ export interface Attempt {
   readonly words: readonly string[];
 }
 
-interface Account {
+interface KeyHistory {
   begun: number;
   acknowledged: number;
   readonly refused: Set<number>;
@@ -30,62 +31,63 @@ const LARGE = { every: 32, bytes: 96 * 1024 };
 const SMALL_BYTES = 64;
 
 export class Ledger {
-  readonly #accounts = new Map<string, Account>();
+  readonly #histories = new Map<string, KeyHistory>();
   readonly counts = { acknowledged: 0, refused: 0, open: 0 };
   readonly #deleteEvery: number;
-  #awaited: { readonly count: number; readonly resolve: () => void }[] = [];
+  #waiters: { readonly count: number; readonly resolve: () => void }[] = [];
 
   constructor(options: { readonly hasDeletes: boolean } = { hasDeletes: true }) {
     this.#deleteEvery = options.hasDeletes ? DELETE_EVERY : Number.POSITIVE_INFINITY;
   }
 
   get keys(): readonly string[] {
-    return [...this.#accounts.keys()];
+    return [...this.#histories.keys()];
   }
 
   /**
-   * The next write of a key. Its outcome must be settled before another write of the key begins.
+   * Begins the next write of a key. The write must be settled before another write of the same key
+   * begins.
    */
   begin(key: string): Attempt {
-    const account = this.#accountOf(key);
-    account.begun += 1;
-    const number = account.begun;
+    const history = this.#historyOf(key);
+    history.begun += 1;
+    const number = history.begun;
     const words = this.#isDelete(number) ? ['DEL', key] : ['SET', key, valueFor(key, number)];
     return { key, number, words };
   }
 
-  settle({ key, number }: Attempt, fate: Fate): void {
-    const account = this.#accountOf(key);
-    this.counts[fate] += 1;
-    if (fate === 'acknowledged') account.acknowledged = number;
-    if (fate === 'refused') account.refused.add(number);
-    if (fate !== 'acknowledged') return;
-    const due = this.#awaited.filter(({ count }) => count <= this.counts.acknowledged);
+  settle({ key, number }: Attempt, outcome: WriteOutcome): void {
+    const history = this.#historyOf(key);
+    this.counts[outcome] += 1;
+    if (outcome === 'acknowledged') history.acknowledged = number;
+    if (outcome === 'refused') history.refused.add(number);
+    if (outcome !== 'acknowledged') return;
+    const due = this.#waiters.filter(({ count }) => count <= this.counts.acknowledged);
     if (due.length === 0) return;
-    this.#awaited = this.#awaited.filter((each) => !due.includes(each));
+    this.#waiters = this.#waiters.filter((each) => !due.includes(each));
     for (const { resolve } of due) resolve();
   }
 
   /** Resolves when `acknowledged` more writes have succeeded. */
   more(acknowledged: number): Promise<void> {
     const count = this.counts.acknowledged + acknowledged;
-    return new Promise((resolve) => this.#awaited.push({ count, resolve }));
+    return new Promise((resolve) => this.#waiters.push({ count, resolve }));
   }
 
   /**
-   * Number of the last acknowledged write of a key: a read that begins now must not return an
-   * earlier one.
+   * Returns the number of the last acknowledged write of a key. A read that starts after this call
+   * must not return an earlier write.
    */
   lastAcknowledged(key: string): number {
-    return this.#accountOf(key).acknowledged;
+    return this.#historyOf(key).acknowledged;
   }
 
   /**
-   * Says what is wrong with `value` as the result of a read; undefined if it is allowed. `from` is
-   * lastAcknowledged() as it was before the read.
+   * Describes why `value` is not a valid result of a read, or returns undefined if it is valid.
+   * `from` is the result of lastAcknowledged() before the read started.
    */
-  wrong(key: string, from: number, value: Buffer | null): string | undefined {
-    const { begun, refused } = this.#accountOf(key);
+  checkRead(key: string, from: number, value: Buffer | null): string | undefined {
+    const { begun, refused } = this.#historyOf(key);
     if (value === null) {
       if (from === 0) return undefined;
       for (let number = from; number <= begun; number++) {
@@ -99,20 +101,20 @@ export class Ledger {
     if (text !== valueFor(key, number)) return `${key} holds bytes that nobody wrote`;
     if (number < from) return `${found}, write ${from} was acknowledged`;
     if (number > begun) return `${found}, only ${begun} were begun`;
-    return refused.has(number) ? `${found}, of which was said that it is nowhere` : undefined;
+    return refused.has(number) ? `${found}, which was reported as not written` : undefined;
   }
 
   #isDelete(number: number): boolean {
     return number % this.#deleteEvery === 0;
   }
 
-  #accountOf(key: string): Account {
-    let account = this.#accounts.get(key);
-    if (account === undefined) {
-      account = { begun: 0, acknowledged: 0, refused: new Set() };
-      this.#accounts.set(key, account);
+  #historyOf(key: string): KeyHistory {
+    let history = this.#histories.get(key);
+    if (history === undefined) {
+      history = { begun: 0, acknowledged: 0, refused: new Set() };
+      this.#histories.set(key, history);
     }
-    return account;
+    return history;
   }
 }
 

@@ -1,18 +1,18 @@
-// Clients that write and read a cluster until they are stopped, and check every answer with the
-// ledger. Each key has one writer. A writer sends batches of pipelined commands to its nodes in
-// turn, so that successive writes of a key may have different coordinators.
+// Clients that write to and read from a cluster until they are stopped, and check every reply
+// against the ledger. Each key has one writer. A writer sends batches of pipelined commands to its
+// nodes in turn, so that successive writes of a key may have different coordinators.
 //
-// Errors are recorded with the node that the client asked, because tests allow them through some
-// nodes only.
+// Each error is recorded with the node that received the request, because tests tolerate errors
+// only from some nodes.
 
 import { randomInt } from 'node:crypto';
 import { messageOf } from '../../src/base/errors.ts';
 import { ReplyError, type RespValue } from '../../src/client/reply-parser.ts';
 import type { RespConnection } from '../../src/client/resp-connection.ts';
 import type { RunningCluster, RunningNode } from './cluster-fixture.ts';
-import type { Attempt, Fate, Ledger } from './ledger.ts';
+import type { Attempt, Ledger, WriteOutcome } from './ledger.ts';
 
-export interface Complaint {
+export interface RequestFailure {
   /** Index of the node. */
   readonly node: number;
   /** GET, SET or DEL; CONNECT if no connection could be opened. */
@@ -28,20 +28,23 @@ export interface LoadOptions {
   /** For each reader, its node. */
   readonly readers?: readonly number[];
   readonly keysPerWriter?: number;
-  /** Prefix of the keys, for several loads with one ledger. */
+  /** Key prefix, which lets several loads share one ledger. */
   readonly prefix?: string;
 }
 
 const BATCH = 16;
 const KEYS_PER_WRITER = 64;
-/** Longer than any request may take, so that the node decides about timeouts and not the client. */
-export const PATIENT = { timeoutMs: 60_000 } as const;
+/**
+ * A client timeout longer than any request may take, so that requests time out on the node and not
+ * in the client.
+ */
+export const LONG_TIMEOUT = { timeoutMs: 60_000 } as const;
 /** Error codes which promise that nothing was written. */
 const REFUSALS = ['NOREPLICAS', 'LOADING'];
 
 export class Load {
-  /** Requests that got an error or no answer. */
-  readonly complaints: Complaint[] = [];
+  /** Requests that got an error or no reply. */
+  readonly complaints: RequestFailure[] = [];
   /** Reads with a result that the ledger does not allow. */
   readonly wrongReads: string[] = [];
   reads = 0;
@@ -63,19 +66,22 @@ export class Load {
   /** Resolves when `acknowledged` more writes have succeeded; rejects if all clients have ended. */
   async more(acknowledged: number): Promise<void> {
     const allEnded = this.#running.then(() => {
-      throw new Error(`all clients have ended: ${JSON.stringify(this.complaints.slice(-3))}`);
+      throw new Error(`all clients have stopped: ${JSON.stringify(this.complaints.slice(-3))}`);
     });
     await Promise.race([this.#options.ledger.more(acknowledged), allEnded]);
   }
 
-  /** Resolves when every client has the answers to its last requests. */
+  /**
+   * Stops the clients, and resolves when every client has received the replies to its last
+   * requests.
+   */
   async stop(): Promise<void> {
     this.#isStopping = true;
     await this.#running;
   }
 
-  /** Errors of requests to these nodes. */
-  complaintsOf(...nodes: readonly number[]): Complaint[] {
+  /** Returns the errors of requests that were sent to these nodes. */
+  failuresOn(...nodes: readonly number[]): RequestFailure[] {
     return this.complaints.filter(({ node }) => nodes.includes(node));
   }
 
@@ -106,8 +112,8 @@ export class Load {
     const { ledger } = this.#options;
     let isGood = true;
     const write = async (attempt: Attempt) => {
-      const { reply, failure } = await answerTo(connection, attempt.words);
-      const fate = failure === undefined ? fateOf(reply) : 'open';
+      const { reply, failure } = await trySend(connection, attempt.words);
+      const fate = failure === undefined ? outcomeOf(reply) : 'open';
       ledger.settle(attempt, fate);
       const text = failure ?? (reply instanceof ReplyError ? reply.text : undefined);
       const [command = ''] = attempt.words;
@@ -132,12 +138,12 @@ export class Load {
   async #readOne(node: number, connection: RespConnection, key: string): Promise<boolean> {
     const { ledger } = this.#options;
     const from = ledger.lastAcknowledged(key);
-    const { reply, failure } = await answerTo(connection, ['GET', key]);
+    const { reply, failure } = await trySend(connection, ['GET', key]);
     const text = failure ?? (reply instanceof ReplyError ? reply.text : undefined);
     if (text !== undefined) this.complaints.push({ node, command: 'GET', text });
     else {
       this.reads += 1;
-      const mistake = ledger.wrong(key, from, reply as Buffer | null);
+      const mistake = ledger.checkRead(key, from, reply as Buffer | null);
       if (mistake !== undefined) this.wrongReads.push(`through n${node + 1}: ${mistake}`);
     }
     return failure === undefined;
@@ -146,7 +152,7 @@ export class Load {
   async #connect(node: number): Promise<RespConnection | undefined> {
     const { nodes } = this.#options.cluster;
     try {
-      return await (nodes[node] as RunningNode).connect(PATIENT);
+      return await (nodes[node] as RunningNode).connect(LONG_TIMEOUT);
     } catch (error) {
       this.complaints.push({ node, command: 'CONNECT', text: messageOf(error) });
       return undefined;
@@ -154,24 +160,26 @@ export class Load {
   }
 }
 
-/** Reads all keys of the ledger through one node, and returns what is wrong with the answers. */
-export async function mistakesThrough(
+/**
+ * Reads all keys of the ledger through one node, and returns a description of each invalid result.
+ */
+export async function findWrongReads(
   cluster: RunningCluster,
   node: number,
   ledger: Ledger,
 ): Promise<string[]> {
-  const connection = await cluster.connect(node, PATIENT);
+  const connection = await cluster.connect(node, LONG_TIMEOUT);
   const check = async (key: string) => {
     const reply = await connection.send('GET', key);
     if (reply instanceof ReplyError) return `${key}: ${reply.text}`;
-    return ledger.wrong(key, ledger.lastAcknowledged(key), reply as Buffer | null);
+    return ledger.checkRead(key, ledger.lastAcknowledged(key), reply as Buffer | null);
   };
   const wrong = await Promise.all(ledger.keys.map(check));
   await connection.close();
   return wrong.filter((each) => each !== undefined);
 }
 
-async function answerTo(
+async function trySend(
   connection: RespConnection,
   words: readonly string[],
 ): Promise<{ readonly reply?: RespValue; readonly failure?: string }> {
@@ -182,8 +190,11 @@ async function answerTo(
   }
 }
 
-/** DEL answers 0 if there was nothing to delete: then nothing was written. */
-function fateOf(reply: RespValue | undefined): Fate {
+/**
+ * Classifies a write by its reply. DEL returns 0 if the key did not exist, in which case nothing
+ * was written.
+ */
+function outcomeOf(reply: RespValue | undefined): WriteOutcome {
   if (reply === 'OK' || reply === 1) return 'acknowledged';
   if (reply === 0) return 'refused';
   return reply instanceof ReplyError && REFUSALS.includes(reply.word) ? 'refused' : 'open';

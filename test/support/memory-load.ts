@@ -1,5 +1,5 @@
-// Loads for the tests of `--memory`, and the check of the bound that docs/operating/install.md
-// states.
+// Workloads for the `--memory` tests, and a check of the memory bound documented in
+// docs/operating/install.md.
 
 import { ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
@@ -10,9 +10,9 @@ import type { RunningNode } from './cluster-fixture.ts';
 import { processMemory } from './process-memory.ts';
 
 export const MIB = 1024 * 1024;
-/** The constant of docs/operating/install.md. */
+/** The fixed process overhead documented in docs/operating/install.md. */
 const PROCESS_BYTES = 300 * MIB;
-/** A client backs off for this time after a refusal. */
+/** Time for which a client backs off after a rejected command. */
 const BACK_OFF_MS = 200;
 /** Errors of a node that is overloaded or waits for its peers. */
 const TRANSIENT = /^(TRYAGAIN|CLUSTERDOWN|NOREPLICAS|ERR indeterminate)/;
@@ -21,14 +21,14 @@ export interface Load {
   /** Number of commands. */
   readonly count: number;
   readonly connections: number;
-  /** Commands of a connection that are sent together. */
+  /** Pipeline depth: the number of commands that a connection sends together. */
   readonly depth: number;
   readonly commandAt: (index: number) => Command;
   /** The reply that every command must get. */
   readonly expected?: Buffer;
 }
 
-/** Runs a load. Refused commands are repeated, so every command has succeeded at the end. */
+/** Runs a load. Rejected commands are retried until every command has succeeded. */
 export async function runLoad(node: RunningNode, load: Load): Promise<void> {
   let next = 0;
   const runConnection = async () => {
@@ -53,7 +53,7 @@ async function sendUntilServed(
   expected: Buffer | undefined,
 ): Promise<void> {
   for (let pending = commands; pending.length > 0; ) {
-    const replies = await connection.ask(pending);
+    const replies = await connection.sendBatch(pending);
     for (const reply of replies) {
       if (reply instanceof ReplyError) ok(TRANSIENT.test(reply.text), reply.text);
       else if (expected !== undefined) ok(expected.equals(reply as Buffer), 'the value is intact');
@@ -81,7 +81,10 @@ export async function writeAndRead(node: RunningNode, set: DataSet, reads: numbe
   await runLoad(node, { count: reads, connections, depth, commandAt: read, expected: value });
 }
 
-/** What docs/operating/install.md allows beside the constant for the connections of a data set. */
+/**
+ * Returns the memory that docs/operating/install.md allows for the connections of a data set, in
+ * addition to the fixed overhead.
+ */
 export function connectionBytesOf({ connections, valueBytes }: DataSet): number {
   return 4 * connections * valueBytes;
 }

@@ -19,14 +19,17 @@ import { FrameRelay, hardwareAddress, type LinkQuality } from './frame-relay.ts'
 const run = promisify(execFile);
 
 export interface NetworkLab {
-  /** For startCluster(). */
+  /** The node locations to pass to startCluster(). */
   readonly sites: readonly NodeSite[];
-  /** From now on only nodes of the same group reach each other; `[[0, 1, 2]]` heals everything. */
+  /**
+   * Partitions the network so that only nodes in the same group reach each other. `[[0, 1, 2]]`
+   * removes the partition.
+   */
   cut(groups: readonly (readonly number[])[]): void;
-  /** Loses everything that `from` sends to `to`; the other direction stays open. */
-  blockWay(from: number, to: number): void;
-  /** Undoes blockWay(). */
-  openWay(from: number, to: number): void;
+  /** Drops all frames that `from` sends to `to`. The other direction stays open. */
+  blockLink(from: number, to: number): void;
+  /** Undoes blockLink(). */
+  unblockLink(from: number, to: number): void;
   /** Sets loss and delay of all frames between nodes. */
   setLinks(quality: LinkQuality): void;
   readonly framesLost: number;
@@ -36,7 +39,7 @@ export interface NetworkLab {
 const CABLE_MTU = 9_000;
 const TUNNEL_MTU = 8_900;
 
-/** Creates a lab that is removed when the test is over. */
+/** Creates a lab that is removed when the test finishes. */
 export async function networkLab(owner: TestContext, nodes: number): Promise<NetworkLab> {
   const lab = new Lab(nodes);
   owner.after(() => lab.remove());
@@ -82,23 +85,23 @@ class Lab implements NetworkLab {
     const frames = ['address', hardwareAddress(node), 'mtu', String(TUNNEL_MTU)];
     await ip('-n', own, 'link', 'add', 'peer', ...frames, 'type', 'vxlan', 'id', '1', ...ends);
     await ip('-n', own, 'address', 'add', `${site.peerHost}/24`, 'dev', 'peer');
-    // One segment per packet, because no device below would split larger ones.
+    // Limit packets to one segment, because no lower device would split larger packets.
     await ip('-n', own, 'link', 'set', 'peer', 'up', 'gso_max_segs', '1');
   }
 
   cut(groups: readonly (readonly number[])[]): void {
     for (const from of this.sites.keys()) {
       const side = groups.find((group) => group.includes(from)) ?? [];
-      for (const to of this.sites.keys()) this.#relay?.setWay(from, to, side.includes(to));
+      for (const to of this.sites.keys()) this.#relay?.setLinkOpen(from, to, side.includes(to));
     }
   }
 
-  blockWay(from: number, to: number): void {
-    this.#relay?.setWay(from, to, false);
+  blockLink(from: number, to: number): void {
+    this.#relay?.setLinkOpen(from, to, false);
   }
 
-  openWay(from: number, to: number): void {
-    this.#relay?.setWay(from, to, true);
+  unblockLink(from: number, to: number): void {
+    this.#relay?.setLinkOpen(from, to, true);
   }
 
   setLinks(quality: LinkQuality): void {
@@ -113,13 +116,14 @@ class Lab implements NetworkLab {
   async remove(): Promise<void> {
     this.#relay?.close();
     const nodes = [...this.sites.keys()];
-    // A namespace exists as long as a socket in it is closing, and would keep the cable.
+    // Delete the cables explicitly, because a namespace and its cable persist while a socket in it
+    // is still closing.
     const cables = nodes.map((node) => ip('link', 'delete', this.#cable(node)));
     const namespaces = nodes.map((node) => ip('netns', 'delete', this.#namespace(node)));
     await Promise.allSettled([...cables, ...namespaces]);
   }
 
-  /** Name of the end of the cable on the side of the test. */
+  /** Returns the interface name of the test's end of a node's cable. */
   #cable(node: number): string {
     return `${this.#name}${node}`;
   }

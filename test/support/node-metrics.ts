@@ -1,18 +1,21 @@
 // Reads the metrics of a running node: `name{label="x"}` → value.
 
 import { text } from 'node:stream/consumers';
-import { openAnswer } from '../../src/admin/http-request.ts';
+import { openResponse } from '../../src/admin/http-request.ts';
 import type { RunningNode } from './cluster-fixture.ts';
 
-/** `ifAbsent` is the value of samples that exist only while they are not 0. */
+/**
+ * Looks up the value of a sample. `ifAbsent` is the default for samples that are exported only
+ * while they are not 0.
+ */
 type Metrics = (sample: string, ifAbsent?: number) => number;
 
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 export async function metricsOf(node: RunningNode): Promise<Metrics> {
   const url = new URL('/metrics', node.httpUrl);
   const ca = node.tls?.ca === undefined ? undefined : Buffer.from(node.tls.ca);
-  const page = await text(await openAnswer({ url, method: 'GET', timeoutMs: PATIENCE_MS, ca }));
+  const page = await text(await openResponse({ url, method: 'GET', timeoutMs: TIMEOUT_MS, ca }));
   const lines = page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
   const samples = new Map(
     lines.map((line) => {

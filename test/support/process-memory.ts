@@ -1,5 +1,5 @@
-// Memory of a process according to the kernel. VmHWM is the peak of the resident memory, so no peak
-// is missed between two measurements.
+// Reads a process's memory usage from the kernel. VmHWM is the peak resident memory, so no peak is
+// missed between two measurements.
 
 import { readFileSync } from 'node:fs';
 
@@ -8,7 +8,7 @@ export interface ProcessMemory {
   readonly peakBytes: number;
 }
 
-/** Undefined if there is no /proc or no such process. */
+/** Returns undefined if /proc or the process does not exist. */
 export function processMemory(pid: number | undefined): ProcessMemory | undefined {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');

@@ -3,7 +3,7 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 export class RawSocket {
   readonly #socket: Socket;
@@ -24,7 +24,7 @@ export class RawSocket {
     this.#closed.then(() => {
       this.#isClosed = true;
     });
-    socket.on('error', () => undefined); // a reset is a close, too
+    socket.on('error', () => undefined); // a connection reset counts as a close
     socket.on('data', (chunk: Buffer) => {
       this.#received = Buffer.concat([this.#received, chunk]);
     });
@@ -39,7 +39,7 @@ export class RawSocket {
     return this;
   }
 
-  /** The next line, without its line end. */
+  /** Returns the next line, without its line terminator. */
   async line(): Promise<string> {
     for (;;) {
       const end = this.#received.indexOf('\r\n');
@@ -49,16 +49,16 @@ export class RawSocket {
         return line;
       }
       if (this.#isClosed) throw new Error(`closed after ${this.#received.length} bytes`);
-      const late = AbortSignal.timeout(PATIENCE_MS);
+      const late = AbortSignal.timeout(TIMEOUT_MS);
       await Promise.race([once(this.#socket, 'data', { signal: late }), this.#closed]);
     }
   }
 
   /** Waits until the other side closes the connection, and returns all unread bytes. */
   async untilClosed(): Promise<string> {
-    const late = AbortSignal.timeout(PATIENCE_MS);
+    const late = AbortSignal.timeout(TIMEOUT_MS);
     const tooLate = once(late, 'abort').then(() => {
-      throw new Error(`it is still open after ${PATIENCE_MS} ms`);
+      throw new Error(`the connection is still open after ${TIMEOUT_MS} ms`);
     });
     await Promise.race([this.#closed, tooLate]);
     return this.#received.toString('latin1');
@@ -69,7 +69,10 @@ export class RawSocket {
     this.#socket.end();
   }
 
-  /** Closes with a reset, which leaves no port in TIME_WAIT: some tests open thousands. */
+  /**
+   * Closes the connection with a reset, which leaves no port in TIME_WAIT, because some tests open
+   * thousands of connections.
+   */
   close(): void {
     this.#socket.resetAndDestroy();
   }

@@ -8,22 +8,22 @@ import type { TestContext } from 'node:test';
 
 const MIB = 1024 * 1024;
 
-/** Mounts the disk until the test is over, and returns its path. */
+/** Mounts the disk for the duration of the test, and returns its path. */
 export async function smallDisk(owner: TestContext, mib: number): Promise<string> {
-  const place = await mkdtemp(join(tmpdir(), 'kvorum-small-disk-'));
+  const mountPoint = await mkdtemp(join(tmpdir(), 'kvorum-small-disk-'));
   const options = ['-t', 'tmpfs', '-o', `size=${mib}m`];
-  execFileSync('mount', [...options, 'tmpfs', place]);
+  execFileSync('mount', [...options, 'tmpfs', mountPoint]);
   owner.after(async () => {
-    execFileSync('umount', ['--lazy', place]);
-    await rm(place, { recursive: true });
+    execFileSync('umount', ['--lazy', mountPoint]);
+    await rm(mountPoint, { recursive: true });
   });
-  return place;
+  return mountPoint;
 }
 
 /** Fills the disk until `freeMib` is free. The returned function frees the space again. */
-export async function fillDisk(place: string, freeMib: number): Promise<() => Promise<void>> {
-  const filling = join(place, 'filling');
-  const { bavail, bsize } = await statfs(place);
+export async function fillDisk(mountPoint: string, freeMib: number): Promise<() => Promise<void>> {
+  const filling = join(mountPoint, 'filling');
+  const { bavail, bsize } = await statfs(mountPoint);
   await writeFile(filling, Buffer.alloc(Math.max(0, bavail * bsize - freeMib * MIB)));
   return () => rm(filling);
 }

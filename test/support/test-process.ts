@@ -1,7 +1,7 @@
 // Loaded before every test file.
 //
-// Property tests draw the same examples in every run, so that only a change of the code can make
-// `npm test` fail. To draw others:
+// Property tests generate the same examples in every run, so that only a code change can make `npm
+// test` fail. To generate different examples:
 //
 //   KVORUM_PROPERTY_SEED=random npm test -- src/membership     or a number, to repeat a run
 
@@ -12,16 +12,17 @@ const wanted = process.env.KVORUM_PROPERTY_SEED ?? '1';
 if (wanted !== 'random') {
   const seed = Number(wanted);
   if (!Number.isInteger(seed)) {
-    throw new Error(`KVORUM_PROPERTY_SEED is '${wanted}': give a whole number, or random.`);
+    throw new Error(`KVORUM_PROPERTY_SEED must be an integer or 'random', but is '${wanted}'.`);
   }
   fc.configureGlobal({ seed });
 }
 
-// node:test follows every promise, only to say in which test one was rejected that nobody awaits.
-// That makes `await` fifty times as slow. Without it such a rejection fails the file.
+// Disables promise tracking. node:test tracks every promise only to attribute unhandled rejections
+// to a test, which makes `await` fifty times slower. Without tracking, an unhandled rejection fails
+// the whole file.
 const { createHook } = hooks;
 hooks.createHook = (callbacks: HookCallbacks) => createHook({ ...callbacks, trackPromises: false });
 
-// The compile cache is for test files. The programs that they start have their own, and many are
-// written for one test.
+// Child processes must not inherit the test files' compile cache, because they have their own cache
+// and many are written for a single test.
 delete process.env.NODE_COMPILE_CACHE;

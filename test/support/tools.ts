@@ -20,7 +20,10 @@ interface Program {
   readonly file?: string;
   /** A directory that is searched before PATH. */
   readonly directory?: string;
-  /** A command line that must succeed and print `output`, to tell this program from namesakes. */
+  /**
+   * Arguments with which the program must succeed and print `output`. The probe distinguishes it
+   * from other programs with the same name.
+   */
   readonly probe?: { readonly args: readonly string[]; readonly output: RegExp };
 }
 
@@ -40,7 +43,7 @@ const PROGRAMS = {
   },
   'redis-cli': {},
   'redis-benchmark': {},
-  // The system's Python is the one that finds the system's packages.
+  // Use the system's Python, because only that interpreter finds the system's packages.
   'redis-py': {
     file: 'python3',
     directory: '/usr/bin',
@@ -98,8 +101,8 @@ export function requires(...requirements: readonly Requirement[]): { skip: strin
 }
 
 /**
- * For tests that do more when a requirement is met, and for set-up code. Under CI=true it throws
- * instead of returning false.
+ * Returns whether a requirement is met, for set-up code and for tests with optional parts. Under
+ * CI=true it throws instead of returning false.
  */
 export function isAvailable(requirement: Requirement): boolean {
   const isMet = isTool(requirement) ? find(requirement) !== undefined : FEATURES[requirement]();

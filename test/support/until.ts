@@ -1,4 +1,4 @@
-// Waits for events in real processes, with an error that says what did not happen.
+// Polls for a condition in real processes, and names the condition in the timeout error.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -10,19 +10,20 @@ export interface UntilOptions {
 }
 
 /**
- * Calls `ask` until it returns neither false nor undefined, and returns that result. After the time
- * limit it rejects, and says that `what` did not happen.
+ * Calls `poll` until it returns neither false nor undefined, and returns that result. After the
+ * time limit it rejects with an error that names `what`.
  */
 export async function until<T>(
   what: string,
-  ask: () => T | false | undefined | Promise<T | false | undefined>,
+  poll: () => T | false | undefined | Promise<T | false | undefined>,
   { everyMs = 50, msMax = 60_000 }: UntilOptions = {},
 ): Promise<T> {
   const endMs = performance.now() + msMax;
   for (;;) {
-    const answer = await ask();
-    if (answer !== false && answer !== undefined) return answer;
-    if (performance.now() >= endMs) throw new Error(`in ${msMax} ms not: ${what}`);
+    const result = await poll();
+    if (result !== false && result !== undefined) return result;
+    if (performance.now() >= endMs)
+      throw new Error(`timed out after ${msMax} ms waiting for: ${what}`);
     await sleep(everyMs);
   }
 }

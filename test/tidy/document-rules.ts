@@ -1,12 +1,12 @@
-// Rules for documents: the expected pages exist, each has one title, relative links lead to
-// existing files and headings, and no committed text names a place on one machine.
+// Rules for documents: the expected pages exist, each page has one title, relative links resolve to
+// existing files and headings, and no committed text contains a machine-specific location.
 
 import { posix } from 'node:path';
 import type { Finding } from './source-file.ts';
 import { lineAt } from './source-file.ts';
 
 export interface Document {
-  /** From the root of the project. */
+  /** Path relative to the project root. */
   readonly path: string;
   readonly text: string;
 }
@@ -23,12 +23,15 @@ export const EXPECTED_DOCUMENTS = [
 
 const LINK = /\]\(<?([^)\s>]+)>?(?:\s+"[^"]*")?\)/g;
 const TITLE = /^# .+/gm;
-/** Names of package registries, also in lock files, and directories of one machine. */
-const PLACES = /registry\.npm|"resolved":\s*"http|(?<![\w.~/-])\/(?:work|root|home\/\w+)\//g;
+/**
+ * Matches package registry names, including those in lock files, and machine-specific directories.
+ */
+const LOCAL_REFERENCES =
+  /registry\.npm|"resolved":\s*"http|(?<![\w.~/-])\/(?:work|root|home\/\w+)\//g;
 
 export function missingDocuments(paths: readonly string[]): Finding[] {
   return EXPECTED_DOCUMENTS.filter((path) => !paths.includes(path)).map((path) => {
-    return { path, line: 1, rule: 'this page exists' };
+    return { path, line: 1, rule: 'this page must exist' };
   });
 }
 
@@ -37,7 +40,7 @@ export function titleFindings(documents: readonly Document[]): Finding[] {
     const titles = [...prose(text).matchAll(TITLE)];
     if (titles.length === 1) return [];
     const line = titles[1] === undefined ? 1 : lineAt(text, titles[1].index);
-    return [{ path, line, rule: `a page has one title (# …), not ${titles.length}` }];
+    return [{ path, line, rule: `a page must have one title (# …), not ${titles.length}` }];
   });
 }
 
@@ -50,13 +53,13 @@ export function linkFindings(
   return documents.flatMap(({ path, text }) =>
     [...prose(text).matchAll(LINK)].flatMap((match) => {
       const link = match[1] as string;
-      if (/^[a-z]+:/.test(link) || leadsSomewhere(path, link, paths, byPath)) return [];
-      return [{ path, line: lineAt(text, match.index), rule: `a link leads somewhere: ${link}` }];
+      if (/^[a-z]+:/.test(link) || isValidLink(path, link, paths, byPath)) return [];
+      return [{ path, line: lineAt(text, match.index), rule: `broken link: ${link}` }];
     }),
   );
 }
 
-function leadsSomewhere(
+function isValidLink(
   from: string,
   link: string,
   paths: ReadonlySet<string>,
@@ -80,17 +83,20 @@ function anchors(text: string): Set<string> {
   );
 }
 
-export function placeFindings(documents: readonly Document[]): Finding[] {
+export function localReferenceFindings(documents: readonly Document[]): Finding[] {
   return documents.flatMap(({ path, text }) =>
-    [...text.matchAll(PLACES)].map((match) => ({
+    [...text.matchAll(LOCAL_REFERENCES)].map((match) => ({
       path,
       line: lineAt(text, match.index),
-      rule: `no registry and no path of one machine is named: ${match[0]}`,
+      rule: `do not name a registry or a machine-specific path: ${match[0]}`,
     })),
   );
 }
 
-/** The page without code blocks and code spans, which contain no links or titles. */
+/**
+ * Returns the page with code blocks and code spans blanked out, because they contain no links or
+ * titles.
+ */
 function prose(text: string): string {
   return withoutFences(text).replace(/`[^`\n]+`/g, blank);
 }

@@ -1,6 +1,6 @@
-// The error codes in the code and the headings of docs/reference/errors.md must be the same, and
-// each code must be used. So readers find the page of an error, and no page describes an error that
-// cannot occur.
+// Checks that the error codes in the source match the headings of docs/reference/errors.md, and
+// that each code is used. This ensures that every error is documented and that every documented
+// error can occur.
 
 import type { Finding, SourceFile } from './source-file.ts';
 import { isTestMaterial, lineAt } from './source-file.ts';
@@ -13,18 +13,22 @@ export function errorPageFindings(codes: readonly string[], page: string): Findi
   const described = new Set(headings.map((match) => match[1]));
   const missing = codes
     .filter((code) => !described.has(code))
-    .map((code) => ({ path: PAGE, line: 1, rule: `each error code has a heading: ## ${code}` }));
+    .map((code) => ({
+      path: PAGE,
+      line: 1,
+      rule: `an error code is missing its heading: ## ${code}`,
+    }));
   const unknown = headings
     .filter((match) => !codes.includes(match[1] as string))
     .map((match) => ({
       path: PAGE,
       line: lineAt(page, match.index),
-      rule: `each heading is an error code of ${CODES_FILE}: ${match[1]} is none`,
+      rule: `the heading ${match[1]} is not an error code in ${CODES_FILE}`,
     }));
   return [...missing, ...unknown];
 }
 
-/** A code is used if it is thrown, or is in brackets at the end of an answer. */
+/** A code counts as used if it is thrown, or appears in brackets at the end of a reply. */
 export function unusedCodeFindings(
   codes: readonly string[],
   files: readonly SourceFile[],
@@ -37,5 +41,9 @@ export function unusedCodeFindings(
       (code) =>
         !sources.some(({ text }) => text.includes(`'${code}'`) || text.includes(`[${code}]`)),
     )
-    .map((code) => ({ path: CODES_FILE, line: 1, rule: `each code is used in src: ${code}` }));
+    .map((code) => ({
+      path: CODES_FILE,
+      line: 1,
+      rule: `an error code is unused in src: ${code}`,
+    }));
 }

@@ -8,14 +8,14 @@ export interface FunctionSize {
   /** Offset of the name or of the parameters. */
   readonly at: number;
   readonly lines: number;
-  /** From { to }. */
+  /** The function body, including its braces. */
   readonly body: string;
 }
 
 const CONTROL = /(?:^|[^\w$.])(?:if|for|while|switch|catch|with|await)\s*$/;
 const NAME = /([\w$#]+)\s*(?:<[^()]*>)?\s*$/;
 const CLOSING: Readonly<Record<string, string>> = { '(': ')', '[': ']', '{': '}' };
-/** After one of these, `{` begins a type and not the body. */
+/** Matches the tokens after which `{` begins a type and not the function body. */
 const TYPE_EXPECTED = /(?:[:|&<,]|=>|\bis|\bextends|\bkeyof|\breadonly)\s*$/;
 
 export function functionSizes(code: string): FunctionSize[] {
@@ -36,7 +36,7 @@ export function functionSizes(code: string): FunctionSize[] {
   return found;
 }
 
-/** Offset of the bracket that closes the one at `at`. */
+/** Returns the offset of the bracket that closes the bracket at `at`. */
 export function closingBracket(code: string, at: number): number | undefined {
   const open = code[at] as string;
   const close = CLOSING[open];
@@ -48,7 +48,10 @@ export function closingBracket(code: string, at: number): number | undefined {
   return undefined;
 }
 
-/** Offset of the `{` of the body, if these are the parameters of a function. */
+/**
+ * Returns the offset of the body's `{` if the parentheses that end before `from` are a parameter
+ * list.
+ */
 function bodyAfter(code: string, from: number): number | undefined {
   const next = skipSpace(code, from);
   if (code[next] === '{') return next;
@@ -64,7 +67,10 @@ function braceAt(code: string, from: number): number | undefined {
   return code[next] === '{' ? next : undefined;
 }
 
-/** End of the type that begins at `from`: the `{` of the body, or the arrow before it. */
+/**
+ * Returns the end of the return type that begins at `from`: the offset of the body's `{` or of the
+ * arrow before it.
+ */
 function endOfReturnType(code: string, from: number): number | undefined {
   let angles = 0;
   for (let at = from; at < code.length; at++) {

@@ -7,7 +7,10 @@ import { type Finding, type Import, isTestMaterial, type SourceFile } from './so
 
 interface Layer {
   readonly folder: string;
-  /** Folders (with a slash at the end) and files that it may import besides its own. */
+  /**
+   * Folders (with a trailing slash) and files that the layer may import in addition to its own
+   * files.
+   */
   readonly may: readonly string[];
   readonly why: string;
 }
@@ -16,8 +19,8 @@ const HOST_SEAM = ['src/host/host.ts'];
 const USERS = ['src/access/user.ts'];
 const PURE = ['src/causality/', 'src/ring/', 'src/membership/'];
 /** The only files of storage that other folders import. */
-const STORAGE_DOORS = ['src/storage/engine.ts', 'src/storage/open-engine.ts'];
-/** The background jobs that take an expiry filter, and its interface. */
+const STORAGE_API = ['src/storage/engine.ts', 'src/storage/open-engine.ts'];
+/** The background jobs that accept an expiry filter, and the filter's interface. */
 const FILTERED_JOBS = [
   'src/storage/expiry-filter.ts',
   'src/storage/flush-job.ts',
@@ -37,7 +40,7 @@ const BELOW_NODE = [
   ...FILTERED_JOBS,
   ...BELOW_REPLICATION,
   ...USERS,
-  ...STORAGE_DOORS,
+  ...STORAGE_API,
   'src/replication/',
   'src/consensus/',
   'src/topology/',
@@ -65,27 +68,51 @@ const BELOW_PROCESS = [
 const PROCESS_FOLDERS = ['src/autoscale/', 'src/config/', 'src/admin/', 'src/daemon/', 'src/cli/'];
 
 export const LAYERS: readonly Layer[] = [
-  { folder: 'src/base/', may: [], why: 'small tools without an opinion about databases' },
-  { folder: 'src/host/', may: ['src/base/'], why: 'the machine knows nothing of the database' },
-  { folder: 'src/access/', may: ['src/base/'], why: 'pure: what a user may do, not who asks' },
-  { folder: 'src/lua/', may: [], why: 'pure: a language, which knows nothing of the database' },
-  { folder: 'src/causality/', may: ['src/base/'], why: 'pure, and of no concern to its siblings' },
-  { folder: 'src/ring/', may: ['src/base/'], why: 'pure: who is alive is an argument' },
-  { folder: 'src/membership/', may: ['src/base/'], why: 'pure: gossip is messages in and out' },
+  {
+    folder: 'src/base/',
+    may: [],
+    why: 'it contains general utilities that are independent of the database',
+  },
+  { folder: 'src/host/', may: ['src/base/'], why: 'the host layer is independent of the database' },
+  { folder: 'src/access/', may: ['src/base/'], why: 'it is pure, and defines permissions only' },
+  { folder: 'src/lua/', may: [], why: 'it is a pure interpreter, independent of the database' },
+  {
+    folder: 'src/causality/',
+    may: ['src/base/'],
+    why: 'it is pure, and independent of its sibling folders',
+  },
+  {
+    folder: 'src/ring/',
+    may: ['src/base/'],
+    why: 'it is pure, and receives liveness as an argument',
+  },
+  {
+    folder: 'src/membership/',
+    may: ['src/base/'],
+    why: 'it is pure, and only consumes and produces messages',
+  },
   {
     folder: 'src/merge/',
     may: ['src/base/', ...HOST_SEAM, 'src/causality/'],
-    why: 'it makes one value of several, wherever they come from',
+    why: 'it merges values regardless of their source',
   },
-  { folder: 'src/storage/', may: ['src/base/', ...HOST_SEAM], why: 'bytes under keys, no more' },
+  {
+    folder: 'src/storage/',
+    may: ['src/base/', ...HOST_SEAM],
+    why: 'it only stores bytes under keys',
+  },
   {
     folder: 'src/datatypes/',
     may: ['src/base/', 'src/causality/'],
     why: 'pure operations on values',
   },
   { folder: 'src/rdb/', may: ['src/base/'], why: 'a file format of Redis, without I/O' },
-  { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not who sends them' },
-  { folder: 'src/replication/', may: BELOW_REPLICATION, why: 'storage only by its door' },
+  { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
+  {
+    folder: 'src/replication/',
+    may: BELOW_REPLICATION,
+    why: 'it uses storage only through its API',
+  },
   {
     folder: 'src/consensus/',
     may: BELOW_REPLICATION,
@@ -94,9 +121,9 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: 'src/topology/',
     may: [...BELOW_REPLICATION, ...USERS, 'src/consensus/'],
-    why: 'the topology is a register of consensus, moved by replication',
+    why: 'the topology is a consensus register, and replication migrates the data',
   },
-  { folder: 'src/node/', may: BELOW_NODE, why: 'it composes a node, on whatever host' },
+  { folder: 'src/node/', may: BELOW_NODE, why: 'it assembles a node independently of the host' },
   {
     folder: 'src/server/',
     may: [
@@ -109,16 +136,16 @@ export const LAYERS: readonly Layer[] = [
       ...HOST_SEAM, // Clock and Log
       'src/host/cheap-sockets.ts', // for the sockets that it accepts
       'src/ring/slot.ts', // Redis Cluster clients ask for the slot of a key
-      'src/console/console.ts', // a file that it serves
+      'src/console/console.ts', // the browser bundle that the server serves
     ],
-    why: 'a door sees a node only through node/store.ts',
+    why: 'a server accesses a node only through node/store.ts',
   },
   {
     folder: 'src/client/',
     may: ['src/base/', 'src/ring/slot.ts'],
     why: 'it runs in other people’s programs',
   },
-  { folder: 'src/console/', may: [], why: 'it runs in browsers, and knows the HTTP API alone' },
+  { folder: 'src/console/', may: [], why: 'it runs in browsers, and uses only the HTTP API' },
   ...PROCESS_FOLDERS.map((folder, index) => ({
     folder,
     may: [...BELOW_PROCESS, ...PROCESS_FOLDERS.slice(0, index)],
@@ -136,7 +163,8 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
   ...PROCESS_FOLDERS.map((folder) => ({ folder })),
   { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
   { folder: 'src/host/', only: ['pino'] },
-  { folder: 'scripts/', only: ['rolldown'] }, // of build.js, which runs when all is installed
+  // used by build.js, which runs after all dependencies are installed
+  { folder: 'scripts/', only: ['rolldown'] },
   { folder: 'sim/' },
   { folder: 'bench/' },
   { folder: 'test/' },
@@ -152,28 +180,28 @@ const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
 export function layerFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap((file) =>
     file.imports.flatMap((imported) => {
-      const rule = broken(file.path, imported);
+      const rule = findViolation(file.path, imported);
       return rule === undefined ? [] : [{ path: file.path, line: imported.line, rule }];
     }),
   );
 }
 
-function broken(from: string, imported: Import): string | undefined {
+function findViolation(from: string, imported: Import): string | undefined {
   const { specifier, path } = imported;
-  if (specifier.startsWith('node:')) return brokenByNode(from, specifier);
-  if (path === undefined) return brokenByPackage(from, specifier);
+  if (specifier.startsWith('node:')) return findNodeViolation(from, specifier);
+  if (path === undefined) return findPackageViolation(from, specifier);
   if (/^(bin|scripts)\//.test(from)) return undefined;
-  if (!/\.[a-z]+$/.test(path)) return `an import names its file with the ending: ${specifier}`;
+  if (!/\.[a-z]+$/.test(path)) return `an import must include the file extension: ${specifier}`;
   if (!from.startsWith('src/')) return undefined;
   if (isTestMaterial(from)) return undefined;
-  if (!path.startsWith('src/')) return `nothing in src imports ${path}: it stands outside`;
-  if (isTestMaterial(path)) return `only tests import ${path}`;
-  return brokenByLayer(from, path);
+  if (!path.startsWith('src/')) return `src must not import ${path}, which is outside src`;
+  if (isTestMaterial(path)) return `only tests may import ${path}`;
+  return findLayerViolation(from, path);
 }
 
-function brokenByLayer(from: string, path: string): string | undefined {
+function findLayerViolation(from: string, path: string): string | undefined {
   const layer = LAYERS.find(({ folder }) => from.startsWith(folder));
-  if (layer === undefined) return `${from} lies in no layer: add its folder to the table`;
+  if (layer === undefined) return `${from} belongs to no layer: add its folder to LAYERS`;
   if (REAL_HOST.test(path) && !REAL_HOST_IMPORTERS.some((place) => from.startsWith(place))) {
     return `only the composition root imports the real host: ${path}`;
   }
@@ -185,24 +213,24 @@ function brokenByLayer(from: string, path: string): string | undefined {
   return `${layer.folder} may not import ${path}: ${layer.why}`;
 }
 
-function brokenByNode(from: string, specifier: string): string | undefined {
+function findNodeViolation(from: string, specifier: string): string | undefined {
   if (!from.startsWith('src/') || isTestMaterial(from)) return undefined;
   if (NODE_USERS.some((folder) => from.startsWith(folder))) return undefined;
   if (NODE_IN_CORE[from]?.includes(specifier)) return undefined;
-  return `the core reaches the machine through host/host.ts, not through ${specifier}`;
+  return `the core must access the machine through host/host.ts, not through ${specifier}`;
 }
 
-function brokenByPackage(from: string, specifier: string): string | undefined {
+function findPackageViolation(from: string, specifier: string): string | undefined {
   if (from.startsWith('src/') && isTestMaterial(from)) return undefined;
   const user = PACKAGE_USERS.find(({ folder }) => from.startsWith(folder));
   if (user !== undefined && (user.only === undefined || user.only.includes(specifier))) {
     return undefined;
   }
-  return `packages are for servers, command line and tests, not here: ${specifier}`;
+  return `only servers, the command line and tests may import packages: ${specifier}`;
 }
 
-/** Examples import the client like its users. */
-const OURS = 'kvorum';
+/** Examples import the client by this package name, as users do. */
+const OWN_PACKAGE = 'kvorum';
 
 /** Packages that are imported but missing in package.json. */
 export function undeclaredPackages(
@@ -212,11 +240,11 @@ export function undeclaredPackages(
   return files.flatMap((file) =>
     file.imports
       .filter(({ specifier, path }) => path === undefined && !specifier.startsWith('node:'))
-      .filter(({ specifier }) => ![...declared, OURS].includes(packageOf(specifier)))
+      .filter(({ specifier }) => ![...declared, OWN_PACKAGE].includes(packageOf(specifier)))
       .map(({ line, specifier }) => ({
         path: file.path,
         line,
-        rule: `an imported package is a dependency in package.json: ${specifier}`,
+        rule: `an imported package must be a dependency in package.json: ${specifier}`,
       })),
   );
 }

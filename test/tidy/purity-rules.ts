@@ -32,7 +32,7 @@ const PURE: readonly string[] = [
   'src/protocol/messages.ts',
   'src/protocol/quorum-requirement.ts',
   'src/replication/load/latency-quantile.ts',
-  'src/replication/quorum/answer-times.ts',
+  'src/replication/quorum/response-times.ts',
   'src/replication/quorum/read-quorum.ts',
   'src/replication/replica/change.ts',
   'src/replication/quorum/write-quorum.ts',
@@ -68,7 +68,7 @@ const MACHINE = word(
   'Date\\.now|new\\s+Date|performance\\.|Math\\.random|setTimeout|setInterval|setImmediate|' +
     'process\\.|crypto|fetch|globalThis',
 );
-const REAL_TIME_AND_DICE = word('Date\\.now|new\\s+Date|performance\\.|Math\\.random|crypto');
+const NONDETERMINISTIC = word('Date\\.now|new\\s+Date|performance\\.|Math\\.random|crypto');
 
 interface Ban {
   readonly pattern: RegExp;
@@ -80,18 +80,18 @@ interface Ban {
 const BANS_IN_CODE: readonly Ban[] = [
   {
     pattern: /(?<![.\w$])any\b(?!\s*[(?:])/g,
-    rule: 'no `any`: say what it is, or `unknown`',
+    rule: 'no `any`: use a specific type or `unknown`',
   },
   { pattern: /^\s*(export\s+)?(declare\s+)?(const\s+)?enum\s+\w/gm, rule: 'no enum: use a union' },
   {
     pattern: /^\s*(export\s+)?(declare\s+)?namespace\s+\w/gm,
-    rule: 'no namespace: a file is one already',
+    rule: 'no namespace: use a module',
   },
-  { pattern: /\bexport\s+default\b/g, rule: 'no default export: a thing has one name everywhere' },
+  { pattern: /\bexport\s+default\b/g, rule: 'no default export: use a named export' },
   { pattern: /\bexport\s+\*/g, rule: 'no `export *`: the reader must see where a name comes from' },
   {
     pattern: word('EventEmitter'),
-    rule: 'no EventEmitter between our own parts: call or return',
+    rule: 'no EventEmitter between our own modules: use a callback or a return value',
     where: /^src\/(?!host\/|server\/)/,
   },
   {
@@ -100,7 +100,7 @@ const BANS_IN_CODE: readonly Ban[] = [
   },
   {
     pattern: word('Math\\.random'),
-    rule: 'no Math.random: dice come from the host, or from node:crypto at the edges',
+    rule: 'no Math.random: use the host RNG, or node:crypto outside the core',
     where: /^src\/(server|cli|host)\//,
   },
 ];
@@ -110,7 +110,7 @@ const BANS_IN_COMMENTS: readonly Ban[] = [
   { pattern: /eslint-disable/g, rule: 'no eslint-disable: this project uses Biome' },
   {
     pattern: /biome-ignore(?!(-\w+)?\s+\S+:\s*\S.{7})/g,
-    rule: 'a biome-ignore gives its reason after the colon',
+    rule: 'a biome-ignore must give its reason after the colon',
   },
 ];
 
@@ -119,13 +119,18 @@ export function purityFindings(files: readonly SourceFile[]): Finding[] {
 }
 
 function impurities(file: SourceFile): Finding[] {
-  const words = matches(file, file.code, IMPURE, 'a pure file uses no clock, promise or machine');
+  const words = matches(
+    file,
+    file.code,
+    IMPURE,
+    'a pure file must not use clocks, promises or I/O',
+  );
   const imports = file.imports
     .filter((imported) => !isPureImport(imported.path, imported.isTypeOnly))
     .map(({ line, specifier }) => ({
       path: file.path,
       line,
-      rule: `a pure file imports pure files, base/ and types: not ${specifier}`,
+      rule: `a pure file may import only pure files, base/ and types, not ${specifier}`,
     }));
   return [...words, ...imports];
 }
@@ -148,12 +153,17 @@ export function machineFindings(files: readonly SourceFile[]): Finding[] {
         return matches(
           file,
           file.code,
-          REAL_TIME_AND_DICE,
-          'the simulator runs from its seed alone',
+          NONDETERMINISTIC,
+          'the simulator must depend only on its seed',
         );
       }
       if (!file.path.startsWith('src/') || EDGES.test(file.path)) return [];
-      return matches(file, file.code, MACHINE, 'the core reaches the machine through host/host.ts');
+      return matches(
+        file,
+        file.code,
+        MACHINE,
+        'the core must access the machine through host/host.ts',
+      );
     });
 }
 

@@ -13,7 +13,11 @@ export function reachabilityFindings(files: readonly SourceFile[]): Finding[] {
   return files
     .filter(({ path }) => path.startsWith('src/') && !isTest(path))
     .filter(({ path }) => !(isTestMaterial(path) ? tested : shipped).has(path))
-    .map(({ path }) => ({ path, line: 1, rule: 'every file is imported by something that runs' }));
+    .map(({ path }) => ({
+      path,
+      line: 1,
+      rule: 'this file is not reachable from any entry point',
+    }));
 }
 
 function isEntry(path: string): boolean {

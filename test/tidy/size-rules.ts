@@ -12,14 +12,15 @@ export const LIMITS = {
   functionLines: 100,
   columns: 100,
   headerLines: 40,
-  /** Without tests, which are next to their files. */
+  /** Maximum number of source files in a folder, not counting tests. */
   folderFiles: 40,
 } as const;
 
 const LATER = /\b(TODO|FIXME|XXX)\b/g;
 const KEBAB = /^[a-z0-9]+(-[a-z0-9]+)*(\.test|\.long\.test|\.release\.test|\.contract)?\.(ts|js)$/;
 /**
- * Words without meaning in any part of a file name; the second list applies only to whole names.
+ * EMPTY_WORDS are too vague for any part of a file name. EMPTY_NAMES are forbidden only as whole
+ * names.
  */
 const EMPTY_WORDS = new Set(['util', 'utils', 'helper', 'helpers', 'manager', 'service', 'impl']);
 const EMPTY_NAMES = new Set(['common', 'types', 'index', 'misc', 'shared', 'lib']);
@@ -30,10 +31,14 @@ export function sizeFindings(files: readonly SourceFile[]): Finding[] {
 
 function fileSize(file: SourceFile): Finding[] {
   const lines = file.text.trimEnd().split('\n').length;
-  const most = isTest(file.path) ? LIMITS.testFileLines : LIMITS.fileLines;
-  if (lines <= most) return [];
+  const maxLines = isTest(file.path) ? LIMITS.testFileLines : LIMITS.fileLines;
+  if (lines <= maxLines) return [];
   return [
-    { path: file.path, line: most + 1, rule: `a file has at most ${most} lines, not ${lines}` },
+    {
+      path: file.path,
+      line: maxLines + 1,
+      rule: `a file has at most ${maxLines} lines, not ${lines}`,
+    },
   ];
 }
 
@@ -72,10 +77,10 @@ export function functionFindings(files: readonly SourceFile[]): Finding[] {
 
 export function headerFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap((file) => {
-    if (isTest(file.path)) return []; // the file that it tests says what it is about
+    if (isTest(file.path)) return []; // the file under test has the header
     const lines = headerLines(file.text);
     if (lines >= 1 && lines <= LIMITS.headerLines) return [];
-    const rule = `a file opens with what it is, in 1 to ${LIMITS.headerLines} lines, not ${lines}`;
+    const rule = `a file needs a header comment of 1 to ${LIMITS.headerLines} lines, not ${lines}`;
     return [{ path: file.path, line: 1, rule }];
   });
 }
@@ -91,7 +96,7 @@ export function nameFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap(({ path }) => {
     const name = posix.basename(path);
     const noun = name.replace(/(\.test|\.long\.test|\.release\.test|\.contract)?\.(ts|js)$/, '');
-    if (!KEBAB.test(name)) return [{ path, line: 1, rule: 'a file name is kebab-case' }];
+    if (!KEBAB.test(name)) return [{ path, line: 1, rule: 'file names must be kebab-case' }];
     const isEmpty = EMPTY_NAMES.has(noun) || noun.split('-').some((word) => EMPTY_WORDS.has(word));
     return isEmpty ? [{ path, line: 1, rule: `"${noun}" does not say what is in the file` }] : [];
   });
@@ -99,6 +104,6 @@ export function nameFindings(files: readonly SourceFile[]): Finding[] {
 
 export function laterFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap((file) =>
-    matches(file, file.comments, LATER, 'nothing is left for later: do it, or open an issue'),
+    matches(file, file.comments, LATER, 'do not leave work for later: do it, or open an issue'),
   );
 }

@@ -6,7 +6,7 @@ import { type Finding, isTestMaterial, matches, type SourceFile } from './source
 const CALL = /\b(?:t|test|it|describe|suite|context|owner)\.(?:skip|todo)\b/g;
 const OPTION = /[{,]\s*(?:skip|todo)\s*[:,}]/g;
 const RULE =
-  'a test states what it needs with requires() of test/support/tools.ts, and never skips itself';
+  'a test must declare its needs with requires() from test/support/tools.ts, not skip itself';
 
 export function skipFindings(files: readonly SourceFile[]): Finding[] {
   return files

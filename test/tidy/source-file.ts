@@ -44,20 +44,23 @@ export function sourceFile(path: string, text: string): SourceFile {
   return { path, text, code, comments, imports: importsOf(path, text, code) };
 }
 
-/** All files in the folders with one of these endings, sorted by path. */
+/** Reads all .ts and .js files in the folders. */
 export function readSources(folders: readonly string[]): SourceFile[] {
   const paths = folders.flatMap((folder) => pathsUnder(folder)).filter(isSource);
   return paths.map((path) => sourceFile(path, readFileSync(`${ROOT}/${path}`, 'utf8')));
 }
 
-/** Sorted paths of all files in `folder`, from the root; none if the folder does not exist. */
+/**
+ * Returns the sorted paths of all files in `folder`, relative to the project root. Returns no paths
+ * if the folder does not exist.
+ */
 export function pathsUnder(folder: string, { isDeep = true } = {}): string[] {
   if (!existsSync(`${ROOT}/${folder}`)) return [];
   const entries = readdirSync(`${ROOT}/${folder}`, { withFileTypes: true, recursive: isDeep });
   return entries
     .filter((entry) => entry.isFile())
     .map((entry) => posix.join(posix.relative(ROOT, entry.parentPath), entry.name))
-    .filter((path) => !path.includes('node_modules/')) // of bench/rivals
+    .filter((path) => !path.includes('node_modules/')) // bench/rivals has its own node_modules
     .sort();
 }
 

@@ -6,8 +6,8 @@
 //   code       const a = ' ';
 //   comments                  // why
 //
-// Of a template literal only the code within ${…} remains. Whether a slash divides or begins a
-// regular expression follows from the text before it, which is right for formatted code.
+// In a template literal, only the code within ${…} is kept. The preceding text decides whether a
+// slash is a division or begins a regular expression, which is reliable for formatted code.
 
 export interface StrippedText {
   /** Code, with comments, regular expressions and the contents of strings and templates blank. */
@@ -28,7 +28,10 @@ const TEMPLATE = /[`}](?:\\[\s\S]|\$(?!\{)|[^`\\$])*(?:`|\$\{)/y;
 const REGEX = /\/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^/\\[\n])+\/[a-z]*/y;
 const WORD = /[\w$]+/y;
 
-/** A slash after one of these begins a regular expression; after anything else it divides. */
+/**
+ * Matches the tokens after which a slash begins a regular expression. After any other token, a
+ * slash is a division.
+ */
 const BEFORE_REGEX = /(?:^|[(,=:[!&|?{};+\-*%<>~^]|\b(?:return|typeof|case|in|of|await|yield))$/;
 
 export function strippedText(text: string): StrippedText {

@@ -1,5 +1,5 @@
-// Tests the tidy rules: each gets a short text that it must report, and a similar one that it must
-// accept.
+// Tests the tidy rules: each rule gets short texts that it must report, and similar texts that it
+// must accept.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -151,19 +151,27 @@ test('sizes of folders', () => {
   equal(sizes.sizeFindings(named(folderFiles + 1, '.ts')).length, 1);
 });
 
-const most = sizes.LIMITS.functionLines;
+const maxLines = sizes.LIMITS.functionLines;
 
 canary('sizes of functions', sizes.functionFindings, [
-  ['src/node/node.ts', `function f() {\n${lines(most - 2)}}`, false],
-  ['src/node/node.ts', `function f() {\n${lines(most)}}`, true],
-  ['src/node/node.ts', `const f = (a: number): Map<A, { b: C }> => {\n${lines(most)}};`, true],
-  ['src/node/node.ts', `class A {\n  async #f(): Promise<{ a: 1 }> {\n${lines(most)}}\n}`, true],
+  ['src/node/node.ts', `function f() {\n${lines(maxLines - 2)}}`, false],
+  ['src/node/node.ts', `function f() {\n${lines(maxLines)}}`, true],
+  ['src/node/node.ts', `const f = (a: number): Map<A, { b: C }> => {\n${lines(maxLines)}};`, true],
+  [
+    'src/node/node.ts',
+    `class A {\n  async #f(): Promise<{ a: 1 }> {\n${lines(maxLines)}}\n}`,
+    true,
+  ],
   ['src/node/node.ts', `class A {\n${lines(100, '  f() {}')}}`, false],
   ['src/node/node.ts', `const a = {\n${lines(100, "  'b{': f(1), // {")}};`, false],
-  ['src/node/node.test.ts', `describe('a', () => {\n${lines(most, "  test('b', f);")}});`, false],
+  [
+    'src/node/node.test.ts',
+    `describe('a', () => {\n${lines(maxLines, "  test('b', f);")}});`,
+    false,
+  ],
 ]);
 
-test('functions are told from calls and conditions', () => {
+test('functions are distinguished from calls and conditions', () => {
   const names = (code: string) => functionSizes(code).map(({ name }) => name);
   deepEqual(names('if (a) { b(c); } for (;;) { d(); } while (e) {} switch (f) {}'), []);
   deepEqual(names('function a(b: () => void): c is { d: 1 } { e(f); }'), ['a']);
@@ -191,7 +199,7 @@ canary('names', sizes.nameFindings, [
   ['src/storage/sstable-index.ts', '', false],
 ]);
 
-canary('nothing for later', sizes.laterFindings, [
+canary('TODO comments', sizes.laterFindings, [
   ['src/node/node.ts', '// TODO: more', true],
   ['src/node/node.ts', "const a = 'TODO';", false],
 ]);
@@ -231,15 +239,16 @@ test('documents', () => {
   ok(!isBroken('# A page: `x`\n[a](#a-page-x) [r](../README.md) `[c](c.md)`'));
 });
 
-test('places', () => {
-  const isReported = (text: string) => documents.placeFindings([{ path: 'a', text }]).length > 0;
+test('machine-specific paths and registries', () => {
+  const isReported = (text: string) =>
+    documents.localReferenceFindings([{ path: 'a', text }]).length > 0;
   ok(isReported(`see ${'/wo'}rk/main/src`));
   ok(isReported(`"resolved": ${'"ht'}tps://somewhere"`));
   ok(isReported(`npm config set registry https://${'registry'}.npmjs.org`));
   ok(!isReported(`src${'/wo'}rk/a.ts and .${'/ro'}ot/b.ts`));
 });
 
-test('comments and literals are told from code', () => {
+test('comments and literals are separated from code', () => {
   const text = [
     `a(\`x \${b ? \`y \${c}\` : "}"} z\`);`,
     "d = 'it\\'s'; // 'e'",

@@ -36,7 +36,7 @@ const paths = [...pathsUnder('.', { isDeep: false }), ...FOLDERS.flatMap((f) => 
 const texts = paths.filter((path) => TEXT.test(path)).map((path) => ({ path, text: read(path) }));
 const pages = texts.filter(({ path }) => path.endsWith('.md'));
 
-test('imports go down, and through doors', () => expectNone(layerFindings(files)));
+test('imports follow the layer rules', () => expectNone(layerFindings(files)));
 
 test('every imported package is declared', () => {
   const { dependencies } = JSON.parse(read('src/package.json'));
@@ -44,42 +44,42 @@ test('every imported package is declared', () => {
   const shipped = files.filter(({ path }) => path.startsWith('src/') && !isTestMaterial(path));
   expectNone(undeclaredPackages(shipped, new Set(Object.keys(dependencies))));
   const declared = new Set(Object.keys({ ...dependencies, ...devDependencies }));
-  const isGuest = ({ path }: SourceFile) => path.startsWith('test/libraries/');
+  const isLibraryTest = ({ path }: SourceFile) => path.startsWith('test/libraries/');
   expectNone(
     undeclaredPackages(
-      files.filter((file) => !isGuest(file)),
+      files.filter((file) => !isLibraryTest(file)),
       declared,
     ),
   );
-  const guests = JSON.parse(read('test/libraries/package.json')).dependencies;
-  expectNone(undeclaredPackages(files.filter(isGuest), new Set(Object.keys(guests))));
+  const libraries = JSON.parse(read('test/libraries/package.json')).dependencies;
+  expectNone(undeclaredPackages(files.filter(isLibraryTest), new Set(Object.keys(libraries))));
 });
 
-test('Pure files are pure', () => expectNone(purityFindings(files)));
+test('pure files perform no I/O', () => expectNone(purityFindings(files)));
 
-test('the machine is reached through the host seam', () => expectNone(machineFindings(files)));
+test('the core uses only the host interface', () => expectNone(machineFindings(files)));
 
-test('banned words', () => expectNone(banFindings(files)));
+test('no banned construct is used', () => expectNone(banFindings(files)));
 
 test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(files)));
 
-test('files, lines and folders keep their size', () => expectNone(sizes.sizeFindings(files)));
+test('files, lines and folders fit the limits', () => expectNone(sizes.sizeFindings(files)));
 
-test('functions keep their size', () => expectNone(sizes.functionFindings(files)));
+test('functions fit the length limit', () => expectNone(sizes.functionFindings(files)));
 
-test('files open with what they are', () => expectNone(sizes.headerFindings(files)));
+test('files have a header comment', () => expectNone(sizes.headerFindings(files)));
 
-test('files are named by a noun', () => expectNone(sizes.nameFindings(files)));
+test('file names are descriptive', () => expectNone(sizes.nameFindings(files)));
 
-test('nothing is left for later', () => expectNone(sizes.laterFindings(files)));
+test('no TODO comments remain', () => expectNone(sizes.laterFindings(files)));
 
-test('no file is dead', () => expectNone(reachabilityFindings(files)));
+test('every source file is reachable', () => expectNone(reachabilityFindings(files)));
 
-test('every error code has its page, and every page its code', () => {
+test('the error codes match the headings of docs/reference/errors.md', () => {
   expectNone(errorPageFindings(ERROR_CODES, read('docs/reference/errors.md')));
 });
 
-test('docs/reference/metrics.md has a line for every metric, and only for them', () => {
+test('docs/reference/metrics.md lists exactly the existing metrics', () => {
   const histograms = HISTOGRAM_ROWS.map(({ name }) => `${name} histogram`);
   const shown = [...METRIC_ROWS.map(({ name, type }) => `${name} ${type}`), ...histograms];
   const lines = read('docs/reference/metrics.md').matchAll(/^\| `(kvorum_\w+)` +\| (\w+)/gm);
@@ -93,18 +93,18 @@ test('every error code is used', () => {
   expectNone(unusedCodeFindings(ERROR_CODES, files));
 });
 
-test('the pages that a newcomer looks for exist', () => {
+test('the expected documentation pages exist', () => {
   expectNone(documents.missingDocuments(paths));
 });
 
 test('a page has one title', () => expectNone(documents.titleFindings(pages)));
 
-test('links lead somewhere', () => {
+test('no link is broken', () => {
   const folders = paths.flatMap((path) => ancestors(path));
   expectNone(documents.linkFindings(pages, new Set([...paths, ...folders])));
 });
 
-test('nothing names a place of one machine', () => expectNone(documents.placeFindings(texts)));
+test('no text is machine-specific', () => expectNone(documents.localReferenceFindings(texts)));
 
 function read(path: string): string {
   return readFileSync(`${ROOT}/${path}`, 'utf8');

@@ -14,7 +14,7 @@ import { RespConnection } from '../../src/client/resp-connection.ts';
 import { HTTP_OFFSET } from '../../src/config/member-list.ts';
 import { addressOf, PROGRAM, runKvorum } from '../support/cluster-fixture.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { PATIENT } from '../support/load.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
 
 /** Keys and their values, with one character for each byte. */
 type Entries = readonly (readonly [key: string, value: string])[];
@@ -95,7 +95,7 @@ test('the data of 967a4e78, after a node has joined and left', async (t) => {
     equal(await first.send('INCR', 'count:0'), 1_002);
     equal(String(await second.send('FCALL', 'peek', 1, 'k:2')), 'value-2');
     const login = { user: 'shop', password: 'shop-secret' };
-    const shop = await RespConnection.open(second.address, { ...PATIENT, login });
+    const shop = await RespConnection.open(second.address, { ...LONG_TIMEOUT, login });
     const replies = [await shop.send('GET', 'k:1'), await shop.send('GET', 'hot:1')];
     await shop.close();
     equal(String(replies[0]), 'value-1');
@@ -176,9 +176,10 @@ async function openRelease(t: TestContext, commit: string): Promise<OpenRelease>
     isReady = line === 'ready';
     if (isReady) break;
   }
-  ok(isReady, `the data of ${commit} does not open`);
+  ok(isReady, `the nodes did not start on the data of ${commit}`);
   const ports = [port, port + 1, port + 2];
-  for (const each of ports) connections.push(await RespConnection.open(addressOf(each), PATIENT));
+  for (const each of ports)
+    connections.push(await RespConnection.open(addressOf(each), LONG_TIMEOUT));
   const httpUrls = ports.map((each) => `http://${addressOf(each + HTTP_OFFSET)}`);
   return { directory, connections, httpUrls };
 }

@@ -1,6 +1,6 @@
-// A cluster of the release before is upgraded node by node, while clients use all of its nodes. In
-// the release suite, nodes of both releases are also killed and lose their disks in the middle, so
-// that hints and comparisons of replicas have work in both directions.
+// Upgrades a cluster from the previous release node by node, while clients use all nodes. In the
+// release suite, nodes of both releases are also killed and lose their disks during the upgrade, so
+// that hinted handoff and anti-entropy run in both directions between the releases.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
@@ -14,81 +14,84 @@ import {
   startCluster,
 } from '../support/cluster-fixture.ts';
 import { installRelease } from '../support/earlier-release.ts';
-import { ERRAND_KEYSPACES, Errands } from '../support/errands.ts';
+import { FEATURE_KEYSPACES, FeatureClients } from '../support/feature-clients.ts';
 import { Ledger } from '../support/ledger.ts';
-import { Load, mistakesThrough } from '../support/load.ts';
+import { findWrongReads, Load } from '../support/load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const NEEDS = requires('the git history');
-const RELEASE_BEFORE = '967a4e78';
+const PREVIOUS_RELEASE = '967a4e78';
 const ALL = [0, 1, 2];
-/** Writes of each part of a step. */
+/** Number of writes in each phase of a step. */
 const WRITES = 500;
-/** Keys of three slots, which three nodes lead. */
+/** Keys in three slots that have three different leaders. */
 const COUNTERS = ['a', 'b', 'c'];
 const INCREMENTS = 10;
-/** Six writers with sixteen commands each, and six clients with errands. */
+/**
+ * Maximum number of commands in flight: six writers with sixteen commands each, plus six
+ * mixed-workload clients.
+ */
 const IN_FLIGHT_MAX = 102;
 
-test('a cluster of the release before is upgraded node by node', NEEDS, async (t) => {
-  const program = await installRelease(RELEASE_BEFORE, t);
+test('a cluster on the previous release is upgraded node by node', NEEDS, async (t) => {
+  const program = await installRelease(PREVIOUS_RELEASE, t);
   const flags = ['--anti-entropy', '1s'];
-  const configuration = ERRAND_KEYSPACES;
+  const configuration = FEATURE_KEYSPACES;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   const clients = new Clients(t, cluster);
   const upgrade = async (node: number) => {
-    await mayStop(cluster, node);
-    await clients.outlive(node, { signal: 'SIGTERM', change: (it) => useNewProgram(it) });
+    await waitUntilSafeToStop(cluster, node);
+    await clients.interruptNode(node, { signal: 'SIGTERM', change: (it) => useNewProgram(it) });
   };
-  await clients.noticeNothing();
+  await clients.checkHealthy();
 
   await t.test('the first node is upgraded', () => upgrade(0));
   if (isThorough) {
-    await t.test('it is killed, and the old ones keep its writes', () => {
-      return clients.outlive(0, { signal: 'SIGKILL' });
+    await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
+      return clients.interruptNode(0, { signal: 'SIGKILL' });
     });
-    await t.test('an old node loses its disk, and gets everything from both kinds', () => {
-      return clients.outlive(2, { signal: 'SIGKILL', change: loseDisk });
+    await t.test('an old node loses its disk, and is rebuilt from both releases', () => {
+      return clients.interruptNode(2, { signal: 'SIGKILL', change: loseDisk });
     });
   }
   await t.test('the second node is upgraded', () => upgrade(1));
   if (isThorough) {
-    await t.test('it loses its disk, and gets everything from both kinds', () => {
-      return clients.outlive(1, { signal: 'SIGKILL', change: loseDisk });
+    await t.test('a new node loses its disk, and is rebuilt from both releases', () => {
+      return clients.interruptNode(1, { signal: 'SIGKILL', change: loseDisk });
     });
   }
-  await t.test('the last node is upgraded, and plain requests travel in batches', async () => {
+  await t.test('the last node is upgraded, and fast-path requests are batched', async () => {
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
-  await clients.leave();
+  await clients.stop();
 });
 
 interface Interruption {
-  /** SIGTERM stops a node in order. */
+  /** SIGTERM shuts the node down gracefully. */
   readonly signal: 'SIGTERM' | 'SIGKILL';
   /** Called while the node is down. */
   readonly change?: (node: RunningNode) => unknown;
 }
 
-/** Clients of all kinds, on all nodes. */
+/** Runs every kind of client against all nodes. */
 class Clients {
   readonly #t: TestContext;
   readonly #cluster: RunningCluster;
   readonly #ledger = new Ledger();
-  readonly #errands: Errands;
+  readonly #featureClients: FeatureClients;
   #increments = 0;
 
   constructor(t: TestContext, cluster: RunningCluster) {
     this.#t = t;
     this.#cluster = cluster;
-    this.#errands = new Errands(cluster);
+    this.#featureClients = new FeatureClients(cluster);
   }
 
-  /** One node is away for a while. Only requests to it may fail. */
-  async outlive(node: number, { signal, change }: Interruption): Promise<void> {
+  /** Takes one node down temporarily under load. Only requests to that node may fail. */
+  async interruptNode(node: number, { signal, change }: Interruption): Promise<void> {
     const cluster = this.#cluster;
     const others = ALL.filter((each) => each !== node);
     const load = this.#newLoad();
@@ -99,27 +102,27 @@ class Clients {
     await cluster.restart(node);
     await load.more(WRITES);
     await load.stop();
-    const complaints = [...load.complaints, ...this.#errands.takeComplaints()];
+    const complaints = [...load.complaints, ...this.#featureClients.takeComplaints()];
     const ofOthers = complaints.filter((each) => others.includes(each.node));
-    // What the others had just forwarded to this node has an unknown outcome.
+    // Requests that the other nodes had just forwarded to this node have an unknown outcome.
     const unexplained = ofOthers.filter(({ text }) => !/indeterminate/i.test(text));
     deepEqual(unexplained, []);
     ok(ofOthers.length <= IN_FLIGHT_MAX, `${ofOthers.length} requests`);
     deepEqual(load.wrongReads, []);
-    await this.#isWholeAgain(node, others);
-    await this.noticeNothing();
+    await this.#waitForRecovery(node, others);
+    await this.checkHealthy();
   }
 
-  /** While all nodes are there, no request fails and every answer is right. */
-  async noticeNothing(): Promise<void> {
-    await this.#count();
+  /** Checks that no request fails and every reply is correct while all nodes are up. */
+  async checkHealthy(): Promise<void> {
+    await this.#checkCounters();
     const load = this.#newLoad();
     await load.more(WRITES);
     await load.stop();
-    deepEqual([...load.complaints, ...this.#errands.takeComplaints()], []);
-    deepEqual([...load.wrongReads, ...this.#errands.mistakes], []);
+    deepEqual([...load.complaints, ...this.#featureClients.takeComplaints()], []);
+    deepEqual([...load.wrongReads, ...this.#featureClients.mistakes], []);
     for (const node of ALL) {
-      deepEqual(await mistakesThrough(this.#cluster, node, this.#ledger), []);
+      deepEqual(await findWrongReads(this.#cluster, node, this.#ledger), []);
       const metrics = await metricsOf(this.#cluster.nodes[node] as RunningNode);
       equal(metrics('kvorum_peer_frames_total{result="refused"}'), 0);
       for (const { name } of this.#cluster.nodes) {
@@ -128,14 +131,18 @@ class Clients {
     }
   }
 
-  async leave(): Promise<void> {
-    await this.#errands.stop();
-    for (const node of ALL) deepEqual(await this.#errands.mistakesThrough(node), []);
-    this.#t.diagnostic(`${JSON.stringify(this.#ledger.counts)}, ${this.#errands.rounds} errands`);
+  async stop(): Promise<void> {
+    await this.#featureClients.stop();
+    for (const node of ALL) deepEqual(await this.#featureClients.mistakesThrough(node), []);
+    this.#t.diagnostic(
+      `${JSON.stringify(this.#ledger.counts)}, ${this.#featureClients.rounds} errands`,
+    );
   }
 
-  /** Increments through all nodes at once add up, whichever release leads the slot. */
-  async #count(): Promise<void> {
+  /**
+   * Checks that concurrent increments through all nodes add up, whichever release leads the slot.
+   */
+  async #checkCounters(): Promise<void> {
     const connections = await Promise.all(ALL.map((node) => this.#cluster.connect(node)));
     const replies = await Promise.all(
       connections.flatMap((connection) => {
@@ -155,8 +162,11 @@ class Clients {
     }
   }
 
-  /** The node gets the writes that it missed, and compares its copies with those of the others. */
-  async #isWholeAgain(node: number, others: readonly number[]): Promise<void> {
+  /**
+   * Waits until the node has received the writes that it missed, and then runs a repair against the
+   * other replicas.
+   */
+  async #waitForRecovery(node: number, others: readonly number[]): Promise<void> {
     const { nodes } = this.#cluster;
     const { name, httpUrl } = nodes[node] as RunningNode;
     let delivered = 0;
@@ -181,8 +191,8 @@ class Clients {
   }
 }
 
-/** As docs/operating/upgrade.md has it. */
-async function mayStop({ nodes }: RunningCluster, node: number): Promise<void> {
+/** Waits until the node is safe to stop, as docs/operating/upgrade.md prescribes. */
+async function waitUntilSafeToStop({ nodes }: RunningCluster, node: number): Promise<void> {
   const { httpUrl } = nodes[0] as RunningNode;
   const name = (nodes[node] as RunningNode).name;
   const { code, stderr } = await runKvorum(['safe-to-stop', name, '--wait', '--url', httpUrl]);

@@ -18,7 +18,13 @@ import type { Disk } from '../../host/host.ts';
 import type { Definitions } from '../../server/http/definition-routes.ts';
 import { libraryName } from '../../server/resp/scripts/library-name.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
-import { damaged, type NamedFile, readIndex, type StoredPart, temporaryName } from './slot-file.ts';
+import {
+  corruptionError,
+  type ManifestFile,
+  readIndex,
+  type StoredPart,
+  temporaryName,
+} from './slot-file.ts';
 
 export interface Manifest {
   readonly format: 1;
@@ -34,7 +40,7 @@ export interface Manifest {
   readonly endedAt: string;
   readonly keyspaces: readonly SavedKeyspace[];
   /** The data files, in ascending order of their numbers. */
-  readonly files: readonly NamedFile[];
+  readonly files: readonly ManifestFile[];
   /**
    * Users, libraries and keyspace definitions. They and their checksum are absent in backups of
    * release 967a4e78.
@@ -65,7 +71,7 @@ const DATA_FILE = /^slots-(\d{6,})\.kvslots$/;
  * Other allowed entries: lock files, temporary files of an interrupted backup, and `lost+found` in
  * the root of a volume.
  */
-const OTHERS = /^lock\.|\.new$|^lost\+found$/;
+const OTHER_ALLOWED_FILES = /^lock\.|\.new$|^lost\+found$/;
 
 export function manifestName(number: number): string {
   return `backup-${String(number).padStart(4, '0')}.json`;
@@ -101,32 +107,32 @@ export interface BackupDirectory {
  */
 export async function readBackups(directory: string): Promise<BackupDirectory> {
   const names = await readdir(directory).catch((error) => {
-    throw badOption(`cannot read ${directory}: ${messageOf(error)}`, 'Name a directory.');
+    throw badOption(`cannot read ${directory}: ${messageOf(error)}`, 'Specify a directory.');
   });
   names.sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
   const foreign = names.find(
-    (name) => ![MANIFEST, DATA_FILE, OTHERS].some((own) => own.test(name)),
+    (name) => ![MANIFEST, DATA_FILE, OTHER_ALLOWED_FILES].some((own) => own.test(name)),
   );
   if (foreign !== undefined) {
-    const fix = 'Name an empty directory, or one that has backups.';
-    throw badOption(`${directory} is no directory of backups: it has ${foreign}`, fix);
+    const fix = 'Specify an empty directory or an existing backup directory.';
+    throw badOption(`${directory} is not a backup directory: it contains ${foreign}`, fix);
   }
   const manifests: Manifest[] = [];
   for (const name of names.filter((each) => MANIFEST.test(each))) {
-    manifests.push(manifestIn(name, await readFile(join(directory, name), 'utf8')));
+    manifests.push(parseManifest(name, await readFile(join(directory, name), 'utf8')));
   }
   const dataFiles = names.filter((name) => DATA_FILE.test(name));
   return { manifests, dataFiles, leftovers: names.filter((name) => name.endsWith('.new')) };
 }
 
-function manifestIn(name: string, text: string): Manifest {
+function parseManifest(name: string, text: string): Manifest {
   let manifest: Manifest;
   try {
     manifest = JSON.parse(text);
   } catch (error) {
-    throw damaged(name, messageOf(error));
+    throw corruptionError(name, messageOf(error));
   }
-  if (typeof manifest?.format !== 'number') throw damaged(name, 'it is not a manifest');
+  if (typeof manifest?.format !== 'number') throw corruptionError(name, 'it is not a manifest');
   if (manifest.format === FORMAT && Array.isArray(manifest.files)) return manifest;
   const message = `${name} has format ${manifest.format}, and this release reads ${FORMAT}`;
   throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');

@@ -35,7 +35,7 @@ export function refuseOtherCluster(
   const theirs = other.clusterUuid ?? other.clusterId;
   const ours = (other.clusterUuid && cluster.clusterUuid) ?? cluster.clusterId;
   const message = `${directory} has backups of the cluster ${theirs}, not ${ours}`;
-  const fix = 'Nothing was changed. Name another directory: each cluster needs its own.';
+  const fix = 'Nothing was changed. Use a separate directory for each cluster.';
   throw new KvorumError('FOREIGN_DIRECTORY', message, fix);
 }
 
@@ -59,8 +59,8 @@ export async function isOwnBackup(
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
         const bytes = await readParts(directory, [part]);
         const { parts } = await cluster.copies(keyspace.name, String(part.slot));
-        const present = new Set(namesOfCopies(keyspace, parts));
-        if (namesOfCopies(keyspace, bytes).some((name) => present.has(name))) return true;
+        const current = new Set(namesOfCopies(keyspace, parts));
+        if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;
       }
     }
   } catch (error) {

@@ -19,7 +19,7 @@ import {
 } from './backup-directory.ts';
 import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
-import { checkFile, hashOf, type NamedFile, SlotFileWriter } from './slot-file.ts';
+import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
 
 /** Counts of the data fetched for a backup. */
 export interface Fetched {
@@ -38,7 +38,7 @@ export interface BackupReport extends Manifest {
   readonly damage: readonly string[];
 }
 
-export interface BackupOrder {
+export interface BackupRequest {
   readonly directory: string;
   /** The locked disk of `directory`. */
   readonly disk: Disk;
@@ -57,20 +57,20 @@ export interface BackupOrder {
 const FILE_BYTES = 64 * 1024 * 1024;
 const DIGEST_BYTES = 8;
 /** Maximum number of slots per request. Their list takes at most 12 KB in the request path. */
-const SLOTS_ASKED = 2_048;
+const SLOTS_PER_REQUEST = 2_048;
 
 /**
  * Creates a backup. Rejects with FOREIGN_DIRECTORY if the directory belongs to another cluster, and
  * with any cluster, disk or file error.
  */
-export async function backUp(order: BackupOrder): Promise<BackupReport> {
-  const { directory, disk, cluster } = order;
+export async function backUp(request: BackupRequest): Promise<BackupReport> {
+  const { directory, disk, cluster } = request;
   const found = await readBackups(directory);
   refuseOtherCluster(directory, found.manifests, cluster);
   for (const name of found.leftovers) await disk.remove(name);
   const begunAt = new Date().toISOString();
   const last = found.manifests.at(-1);
-  const isBase = last !== undefined && (await isOwn(order, last));
+  const isBase = last !== undefined && (await isOwn(request, last));
   const { files, damage } = await usableFiles(directory, found, isBase ? last.files : []);
   const names = files.map(({ name }) => name);
   const saved = await SavedSlots.read(directory, names);
@@ -79,9 +79,9 @@ export async function backUp(order: BackupOrder): Promise<BackupReport> {
   const lastNumber = [...found.dataFiles, ...listed]
     .map(numberOf)
     .reduce((a, b) => Math.max(a, b), 0);
-  const fetching = new Fetching(order, saved, lastNumber);
+  const fetcher = new SlotFetcher(request, saved, lastNumber);
   const keyspaces = await cluster.keyspaces();
-  const fetched = await fetching.run(keyspaces);
+  const fetched = await fetcher.run(keyspaces);
   // Definitions are read after the keys, because a node that has reached a quorum also knows the
   // latest users and libraries.
   const definitions = { ...(await cluster.definitions()), keyspaces };
@@ -94,16 +94,16 @@ export async function backUp(order: BackupOrder): Promise<BackupReport> {
     begunAt,
     endedAt: new Date().toISOString(),
     keyspaces: keyspaces.flatMap((keyspace) => saved.summaryOf(keyspace)),
-    files: [...files, ...fetching.files].filter(({ name }) => saved.needs(name)),
+    files: [...files, ...fetcher.files].filter(({ name }) => saved.needs(name)),
     definitions,
     definitionsSha256: hashDefinitions(definitions),
   };
   await writeManifest(disk, manifest);
-  const spared = await removeUnneeded(order);
+  const spared = await removeUnneeded(request);
   return { ...manifest, fetched, spared, damage };
 }
 
-async function isOwn({ directory, cluster, adoptsAll }: BackupOrder, manifest: Manifest) {
+async function isOwn({ directory, cluster, adoptsAll }: BackupRequest, manifest: Manifest) {
   return adoptsAll === true || (await isOwnBackup(directory, manifest, cluster));
 }
 
@@ -115,10 +115,10 @@ async function isOwn({ directory, cluster, adoptsAll }: BackupOrder, manifest: M
 async function usableFiles(
   directory: string,
   { dataFiles, manifests }: BackupDirectory,
-  base: readonly NamedFile[],
-): Promise<{ files: NamedFile[]; damage: string[] }> {
+  base: readonly ManifestFile[],
+): Promise<{ files: ManifestFile[]; damage: string[] }> {
   const named = new Set(manifests.flatMap(({ files }) => files.map(({ name }) => name)));
-  const files: NamedFile[] = [];
+  const files: ManifestFile[] = [];
   const damage: string[] = [];
   for (const file of base) {
     try {
@@ -129,7 +129,7 @@ async function usableFiles(
       damage.push(messageOf(error));
     }
   }
-  for (const name of dataFiles) if (!named.has(name)) files.push(await hashOf(directory, name));
+  for (const name of dataFiles) if (!named.has(name)) files.push(await hashFile(directory, name));
   return { files, damage };
 }
 
@@ -137,13 +137,13 @@ async function usableFiles(
  * Removes all but the latest backups, and the data files that are no longer referenced. Returns the
  * numbers of the older backups that stay because they may belong to another cluster.
  */
-async function removeUnneeded(order: BackupOrder): Promise<number[]> {
-  const { directory, disk, keep = Number.POSITIVE_INFINITY } = order;
+async function removeUnneeded(request: BackupRequest): Promise<number[]> {
+  const { directory, disk, keep = Number.POSITIVE_INFINITY } = request;
   const { dataFiles, manifests } = await readBackups(directory);
   const spared: Manifest[] = [];
   // Manifests are removed first, so that every existing manifest has all of its files.
   for (const manifest of manifests.slice(0, -keep)) {
-    const isDisposable = isEmpty(manifest) || (await isOwn(order, manifest));
+    const isDisposable = isEmpty(manifest) || (await isOwn(request, manifest));
     if (isDisposable) await disk.remove(manifestName(manifest.number));
     else spared.push(manifest);
   }
@@ -161,17 +161,17 @@ function isEmpty({ files, definitions }: Manifest): boolean {
 }
 
 /** Fetches the changed slots into new data files. */
-class Fetching {
+class SlotFetcher {
   /** The finished data files. */
-  readonly files: NamedFile[] = [];
+  readonly files: ManifestFile[] = [];
   readonly #fetched: Fetched = { slots: 0, keys: 0, bytes: 0 };
-  readonly #order: BackupOrder;
+  readonly #request: BackupRequest;
   readonly #saved: SavedSlots;
   #lastNumber: number;
   #writer: SlotFileWriter | undefined;
 
-  constructor(order: BackupOrder, saved: SavedSlots, lastNumber: number) {
-    this.#order = order;
+  constructor(request: BackupRequest, saved: SavedSlots, lastNumber: number) {
+    this.#request = request;
     this.#saved = saved;
     this.#lastNumber = lastNumber;
   }
@@ -179,14 +179,14 @@ class Fetching {
   async run(keyspaces: readonly ClusterKeyspace[]): Promise<Fetched> {
     const changed = new Map<ClusterKeyspace, readonly Slot[]>();
     for (const keyspace of keyspaces) {
-      const { digests } = await this.#order.cluster.digests(keyspace.name);
+      const { digests } = await this.#request.cluster.digests(keyspace.name);
       changed.set(keyspace, this.#changedSlots(keyspace.number, digests));
     }
     const total = [...changed.values()].reduce((sum, slots) => sum + slots.length, 0);
     try {
       for (const [keyspace, slots] of changed) {
-        for (let at = 0; at < slots.length; at += SLOTS_ASKED) {
-          await this.#fetch(keyspace, slots.slice(at, at + SLOTS_ASKED), total);
+        for (let at = 0; at < slots.length; at += SLOTS_PER_REQUEST) {
+          await this.#fetch(keyspace, slots.slice(at, at + SLOTS_PER_REQUEST), total);
         }
       }
       await this.#endFile();
@@ -195,7 +195,7 @@ class Fetching {
       await this.#writer?.abandon();
       throw error;
     } finally {
-      this.#order.progress.end();
+      this.#request.progress.end();
     }
     return this.#fetched;
   }
@@ -209,12 +209,12 @@ class Fetching {
   }
 
   async #fetch({ name, number }: ClusterKeyspace, slots: readonly Slot[], total: number) {
-    const { cluster, progress } = this.#order;
+    const { cluster, progress } = this.#request;
     const fetched = this.#fetched;
     let from: string | undefined;
     do {
-      const page = await cluster.copies(name, slotsText(slots), from);
-      const writer = await this.#writerForMore();
+      const page = await cluster.copies(name, formatSlotRanges(slots), from);
+      const writer = await this.#nextWriter();
       for (const { isLast, keys } of await writer.add(number, page.parts)) {
         fetched.keys += keys;
         if (isLast) fetched.slots += 1;
@@ -229,9 +229,9 @@ class Fetching {
    * Returns the writer for the next page. A new file starts only at a slot boundary, so a slot
    * never spans files.
    */
-  async #writerForMore(): Promise<SlotFileWriter> {
-    const { disk } = this.#order;
-    if (this.#writer?.isWhole && this.#writer.bytes >= FILE_BYTES) await this.#endFile();
+  async #nextWriter(): Promise<SlotFileWriter> {
+    const { disk } = this.#request;
+    if (this.#writer?.isSlotComplete && this.#writer.bytes >= FILE_BYTES) await this.#endFile();
     if (this.#writer === undefined) {
       this.#lastNumber += 1;
       this.#writer = await SlotFileWriter.create(disk, dataFileName(this.#lastNumber));
@@ -249,7 +249,7 @@ class Fetching {
 }
 
 /** Formats ascending slots as `0-99,105`. */
-export function slotsText(slots: readonly Slot[]): string {
+export function formatSlotRanges(slots: readonly Slot[]): string {
   const runs: [Slot, Slot][] = [];
   for (const slot of slots) {
     const run = runs.at(-1);

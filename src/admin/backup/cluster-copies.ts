@@ -5,14 +5,14 @@ import { Readable } from 'node:stream';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
-import { timeoutMsIn } from '../../config/node-setting.ts';
+import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { Keyspace, RestoreExtent } from '../../node/store.ts';
 import type {
   DefinitionOutcomes,
   Definitions,
   ExistingPolicy,
 } from '../../server/http/definition-routes.ts';
-import { askNode, fetchJson, type HttpFlags, openAnswer } from '../http-request.ts';
+import { fetchJson, type HttpFlags, openResponse, requestJson } from '../http-request.ts';
 import { readDefinitionsByCommands } from './previous-release.ts';
 
 /** A keyspace as the HTTP API describes it. */
@@ -47,12 +47,12 @@ export interface RestoredKeys {
 }
 
 /** How long a request is retried before it fails. */
-const PATIENCE_MS = 60_000;
+const RETRY_TIMEOUT_MS = 60_000;
 const PAUSE_MS = 500;
 const DEFINITIONS = '/v1/definitions';
 
 /** Transient errors, after which a retry may succeed. */
-const PASSING: readonly ErrorCode[] = [
+const TRANSIENT_ERRORS: readonly ErrorCode[] = [
   'CLOSED',
   'NO_ANSWER',
   'NOT_ENOUGH_REPLICAS',
@@ -66,7 +66,7 @@ export class ClusterCopies {
   readonly #urls: readonly URL[];
   readonly #timeoutMs: number;
   /** Index of the URL that requests currently go to. */
-  #asked = 0;
+  #urlIndex = 0;
   /** Indexes of the URLs that are verified to lead to this cluster. */
   readonly #verified = new Set([0]);
 
@@ -89,21 +89,23 @@ export class ClusterCopies {
       return url;
     });
     const urls = [own, ...others.filter(({ host }) => host !== own.host)];
-    return new ClusterCopies(status, urls, timeoutMsIn(flags.timeout));
+    return new ClusterCopies(status, urls, parseTimeoutMs(flags.timeout));
   }
 
   async keyspaces(): Promise<readonly ClusterKeyspace[]> {
-    const answer = await this.#ask('GET', '/v1/keyspaces', async (stream) => json(stream));
-    return (answer as { readonly keyspaces: readonly ClusterKeyspace[] }).keyspaces;
+    const response = await this.#request('GET', '/v1/keyspaces', async (stream) => json(stream));
+    return (response as { readonly keyspaces: readonly ClusterKeyspace[] }).keyspaces;
   }
 
   async definitions(): Promise<Definitions> {
     try {
-      return (await this.#ask('GET', DEFINITIONS, async (answer) => json(answer))) as Definitions;
+      return (await this.#request('GET', DEFINITIONS, async (response) =>
+        json(response),
+      )) as Definitions;
     } catch (error) {
       // A node of release 967a4e78 does not have the route.
       if (!hasCode(error, 'BAD_OPTION')) throw error;
-      return await readDefinitionsByCommands(this.#urls[this.#asked] as URL, this.#timeoutMs);
+      return await readDefinitionsByCommands(this.#urls[this.#urlIndex] as URL, this.#timeoutMs);
     }
   }
 
@@ -113,18 +115,18 @@ export class ClusterCopies {
   ): Promise<DefinitionOutcomes> {
     const body = Buffer.from(JSON.stringify(definitions));
     const path = `${DEFINITIONS}?${new URLSearchParams({ existing })}`;
-    return (await this.#ask(
+    return (await this.#request(
       'POST',
       path,
-      async (answer) => json(answer),
+      async (response) => json(response),
       body,
     )) as DefinitionOutcomes;
   }
 
   digests(keyspace: string): Promise<Digests> {
-    return this.#ask('GET', `${pathOf(keyspace)}/digests`, async (answer) => {
-      const time = String(answer.headers['x-kvorum-time']);
-      return { digests: await buffer(answer), time };
+    return this.#request('GET', `${pathOf(keyspace)}/digests`, async (response) => {
+      const time = String(response.headers['x-kvorum-time']);
+      return { digests: await buffer(response), time };
     });
   }
 
@@ -134,9 +136,9 @@ export class ClusterCopies {
    */
   copies(keyspace: string, slots: string, from?: string): Promise<Page> {
     const query = new URLSearchParams({ slots, ...(from && { from }) });
-    return this.#ask('GET', `${pathOf(keyspace)}/copies?${query}`, async (answer) => {
-      const next = answer.headers['x-kvorum-next'];
-      return { parts: await buffer(answer), next: next === undefined ? undefined : String(next) };
+    return this.#request('GET', `${pathOf(keyspace)}/copies?${query}`, async (response) => {
+      const next = response.headers['x-kvorum-next'];
+      return { parts: await buffer(response), next: next === undefined ? undefined : String(next) };
     });
   }
 
@@ -145,7 +147,7 @@ export class ClusterCopies {
     while (cursor !== null) {
       const query = new URLSearchParams({ count: '1', ...(cursor && { cursor }) });
       const path = `${pathOf(keyspace)}/keys?${query}`;
-      const page = (await this.#ask('GET', path, async (answer) => json(answer))) as {
+      const page = (await this.#request('GET', path, async (response) => json(response))) as {
         readonly keys: readonly unknown[];
         readonly next: string | null;
       };
@@ -157,12 +159,12 @@ export class ClusterCopies {
 
   async restore(
     keyspace: string,
-    how: { readonly extent: RestoreExtent; readonly time: string },
+    options: { readonly extent: RestoreExtent; readonly time: string },
     parts: Buffer,
   ): Promise<RestoredKeys> {
-    const path = `${pathOf(keyspace)}/copies?${new URLSearchParams(how)}`;
-    const answer = await this.#ask('POST', path, async (stream) => json(stream), parts);
-    return answer as RestoredKeys;
+    const path = `${pathOf(keyspace)}/copies?${new URLSearchParams(options)}`;
+    const response = await this.#request('POST', path, async (stream) => json(stream), parts);
+    return response as RestoredKeys;
   }
 
   /**
@@ -173,37 +175,39 @@ export class ClusterCopies {
     if (this.#verified.has(index)) return;
     const url = new URL('/v1/status', this.#urls[index]);
     const call = { url, method: 'GET', timeoutMs: this.#timeoutMs } as const;
-    const { clusterId, clusterUuid } = (await askNode(call)) as ClusterIdentity;
+    const { clusterId, clusterUuid } = (await requestJson(call)) as ClusterIdentity;
     if (clusterId !== this.clusterId || clusterUuid !== (this.clusterUuid ?? clusterUuid)) {
-      const fix = 'Run the command where the addresses of the members lead to them.';
+      const fix =
+        "Run the command on a machine from which the members' addresses reach this cluster.";
       throw new KvorumError('UNREACHABLE', `${url.origin} belongs to another cluster`, fix);
     }
     this.#verified.add(index);
   }
 
   /** Sends a request to one node after another until it succeeds. */
-  async #ask<T>(
+  async #request<T>(
     method: 'GET' | 'POST',
     path: string,
-    read: (answer: Awaited<ReturnType<typeof openAnswer>>) => Promise<T>,
+    read: (response: Awaited<ReturnType<typeof openResponse>>) => Promise<T>,
     body?: Buffer,
   ): Promise<T> {
-    const endMs = performance.now() + PATIENCE_MS;
+    const endMs = performance.now() + RETRY_TIMEOUT_MS;
     for (;;) {
-      const asked = this.#asked;
-      const url = new URL(path, this.#urls[asked]);
+      const urlIndex = this.#urlIndex;
+      const url = new URL(path, this.#urls[urlIndex]);
       const stream = body === undefined ? undefined : Readable.from([body]);
       try {
-        await this.#verify(asked);
+        await this.#verify(urlIndex);
         return await read(
-          await openAnswer({ url, method, timeoutMs: this.#timeoutMs, body: stream }),
+          await openResponse({ url, method, timeoutMs: this.#timeoutMs, body: stream }),
         );
       } catch (error) {
-        const mayPass = !(error instanceof KvorumError) || PASSING.some((c) => hasCode(error, c));
-        if (!mayPass || performance.now() > endMs) throw error;
+        const isTransient =
+          !(error instanceof KvorumError) || TRANSIENT_ERRORS.some((c) => hasCode(error, c));
+        if (!isTransient || performance.now() > endMs) throw error;
         // Advances only once if several concurrent requests failed, so that they all retry on the
         // same node.
-        if (this.#asked === asked) this.#asked = (asked + 1) % this.#urls.length;
+        if (this.#urlIndex === urlIndex) this.#urlIndex = (urlIndex + 1) % this.#urls.length;
         await sleep(PAUSE_MS);
       }
     }

@@ -4,8 +4,8 @@
 import { DEFAULT_USER, OPEN_USER, rulesOf } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Definitions } from '../../server/http/definition-routes.ts';
-import { askNode } from '../http-request.ts';
-import { loginFrom, loginIn } from '../login.ts';
+import { requestJson } from '../http-request.ts';
+import { loginFrom, parseLogin } from '../login.ts';
 
 const COMMANDS = [
   ['ACL', 'LIST'],
@@ -13,7 +13,7 @@ const COMMANDS = [
 ];
 
 /** The reply to a command, with all strings in base64. */
-interface Answer<Result> {
+interface CommandReply<Result> {
   readonly result?: Result;
   readonly error?: string;
 }
@@ -25,12 +25,13 @@ export async function readDefinitionsByCommands(
   node: URL,
   timeoutMs: number,
 ): Promise<Definitions> {
-  const { user = DEFAULT_USER, password = 'none' } = loginIn(node) ?? loginFrom(process.env) ?? {};
+  const { user = DEFAULT_USER, password = 'none' } =
+    parseLogin(node) ?? loginFrom(process.env) ?? {};
   const token = Buffer.from(`${user}:${password}`).toString('base64');
   const headers = { authorization: `Bearer ${token}`, 'upstash-encoding': 'base64' };
   const url = new URL('/redis/pipeline', node);
-  const answers = await askNode({ url, method: 'POST', timeoutMs, headers, body: COMMANDS });
-  const [acl, functions] = answers as [Answer<string[]>, Answer<string[][]>];
+  const replies = await requestJson({ url, method: 'POST', timeoutMs, headers, body: COMMANDS });
+  const [acl, functions] = replies as [CommandReply<string[]>, CommandReply<string[][]>];
   if (acl.result === undefined || functions.result === undefined) {
     const message = `cannot read the users and functions: ${acl.error ?? functions.error}`;
     const fix = 'Allow ACL LIST and FUNCTION LIST to this user, or update the node.';

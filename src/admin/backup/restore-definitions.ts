@@ -30,9 +30,9 @@ const DEFAULT_USER_RESTORED =
 export async function restoreDefinitions(
   cluster: ClusterCopies,
   saved: SavedDefinitions,
-  how: { readonly existing: ExistingPolicy; readonly onlyKeyspace: string | undefined },
+  options: { readonly existing: ExistingPolicy; readonly onlyKeyspace: string | undefined },
 ): Promise<RestoredDefinitions> {
-  const { existing, onlyKeyspace } = how;
+  const { existing, onlyKeyspace } = options;
   const chosen = saved.keyspaces.filter(({ name }) => name === (onlyKeyspace ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
   const { users, libraries } = saved;

@@ -21,9 +21,9 @@ import {
 } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
 import type { ClusterCopies, ClusterKeyspace, RestoredKeys } from './cluster-copies.ts';
-import { checkFile, damaged, readParts, type StoredPart } from './slot-file.ts';
+import { checkFile, corruptionError, readParts, type StoredPart } from './slot-file.ts';
 
-export interface RestoreOrder {
+export interface RestoreRequest {
   readonly directory: string;
   readonly manifest: Manifest;
   readonly cluster: ClusterCopies;
@@ -63,7 +63,7 @@ type Piece = readonly [StoredPart, ...StoredPart[]] | { readonly emptySlots: rea
 
 const PAGE_BYTES = 1024 * 1024;
 const EMPTY_SLOTS_MAX = 256;
-const PAGES_AT_ONCE = 4;
+const CONCURRENT_PAGES = 4;
 const DIGEST_BYTES = 8;
 const EXAMPLES = 3;
 const EXAMPLE_BYTES_MAX = 80;
@@ -72,8 +72,8 @@ const EXAMPLE_BYTES_MAX = 80;
 export async function checkFiles(directory: string, manifest: Manifest): Promise<void> {
   const { files, definitions, definitionsSha256 } = manifest;
   if ((definitions && hashDefinitions(definitions)) !== definitionsSha256) {
-    const why = 'its users, functions and keyspaces are not what the backup has written';
-    throw damaged(manifestName(manifest.number), why);
+    const why = 'its users, functions and keyspaces fail their checksum';
+    throw corruptionError(manifestName(manifest.number), why);
   }
   const progress = new Progress('check');
   const total = files.reduce((sum, file) => sum + file.bytes, 0);
@@ -94,14 +94,14 @@ export async function checkFiles(directory: string, manifest: Manifest): Promise
  * Restores the keys. Rejects before anything is written with NO_SUCH_KEYSPACE, or with BAD_OPTION
  * if a keyspace has keys or would lose siblings.
  */
-export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> {
-  const { directory, manifest } = order;
+export async function restore(request: RestoreRequest): Promise<RestoredKeyspace[]> {
+  const { directory, manifest } = request;
   const saved = await SavedSlots.read(
     directory,
     manifest.files.map(({ name }) => name),
   );
-  const plans = await plansFor(order, saved);
-  const pieces = plans.map((plan) => ({ plan, pieces: [...piecesFor(plan, saved, order)] }));
+  const plans = await buildPlans(request, saved);
+  const pieces = plans.map((plan) => ({ plan, pieces: [...piecesFor(plan, saved, request)] }));
   const total = pieces.reduce((sum, each) => sum + each.pieces.length, 0);
   const done = { pieces: 0, keys: 0, bytes: 0 };
   const results: RestoredKeyspace[] = [];
@@ -112,7 +112,7 @@ export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> 
       let expired = 0;
       const sender = async () => {
         for (let piece = own.shift(); piece !== undefined; piece = own.shift()) {
-          const { keys, ...sent } = await send(order, plan, piece);
+          const { keys, ...sent } = await send(request, plan, piece);
           sum.written += keys.written;
           sum.deleted += keys.deleted;
           sum.left += keys.left;
@@ -123,7 +123,7 @@ export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> 
           progress.show({ share: done.pieces / total, keys: done.keys, bytes: done.bytes });
         }
       };
-      await Promise.all(Array.from({ length: PAGES_AT_ONCE }, sender));
+      await Promise.all(Array.from({ length: CONCURRENT_PAGES }, sender));
       const { dropped } = plan;
       const losses = { ...(expired > 0 && { expired }), ...(dropped && { dropped }) };
       results.push({ name: plan.saved.name, ...sum, ...losses });
@@ -134,8 +134,8 @@ export async function restore(order: RestoreOrder): Promise<RestoredKeyspace[]> 
   return results;
 }
 
-async function plansFor(order: RestoreOrder, slots: SavedSlots): Promise<Plan[]> {
-  const { manifest, cluster, extent, keyspace } = order;
+async function buildPlans(request: RestoreRequest, slots: SavedSlots): Promise<Plan[]> {
+  const { manifest, cluster, extent, keyspace } = request;
   const targets = await cluster.keyspaces();
   const chosen = manifest.keyspaces.filter(
     ({ name }) => keyspace === undefined || name === keyspace,
@@ -149,14 +149,15 @@ async function plansFor(order: RestoreOrder, slots: SavedSlots): Promise<Plan[]>
   for (const saved of chosen) {
     const target = targets.find(({ name }) => name === saved.name) as ClusterKeyspace;
     const isNarrower = target.conflictRule === 'latest' && saved.conflictRule !== 'latest';
-    const dropped = isNarrower ? await countSiblings(order.directory, slots, saved) : undefined;
-    if (dropped !== undefined && !order.mayDropSiblings) throw wouldDrop(saved, dropped);
+    const dropped = isNarrower ? await countSiblings(request.directory, slots, saved) : undefined;
+    if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const { digests, time } = await cluster.digests(saved.name);
-    const isEmpty = digests.every((byte) => byte === 0) || (await isFree(cluster, saved, extent));
+    const isEmpty =
+      digests.every((byte) => byte === 0) || (await mayRestoreInto(cluster, saved, extent));
     if (!isEmpty) {
       const fix =
-        'Nothing was changed. Choose: --missing writes only keys that are not there, also after ' +
-        'an interrupted restore; --replace gives all keys the state that they had.';
+        'Nothing was changed. Add --missing to write only absent keys or to continue an ' +
+        'interrupted restore, or --replace to revert all keys to the backup.';
       throw badOption(`the keyspace "${saved.name}" has keys`, fix);
     }
     plans.push({ saved, target, digests, time, dropped });
@@ -211,7 +212,10 @@ export function describeDropped({ keys, values, examples }: DroppedSiblings): st
   return `${values} siblings of ${keys} keys (${examples.join(', ')}${more})`;
 }
 
-function wouldDrop({ name, conflictRule }: SavedKeyspace, dropped: DroppedSiblings): KvorumError {
+function siblingLossError(
+  { name, conflictRule }: SavedKeyspace,
+  dropped: DroppedSiblings,
+): KvorumError {
   const rules = `has the conflict rule latest, and had ${conflictRule}`;
   const message = `the keyspace "${name}" ${rules}: it would lose ${describeDropped(dropped)}`;
   const fix =
@@ -220,7 +224,7 @@ function wouldDrop({ name, conflictRule }: SavedKeyspace, dropped: DroppedSiblin
   return badOption(message, fix);
 }
 
-async function isFree(
+async function mayRestoreInto(
   cluster: ClusterCopies,
   { name }: SavedKeyspace,
   extent: RestoreExtent | undefined,
@@ -232,15 +236,16 @@ async function isFree(
 function* piecesFor(
   { saved: { number }, digests }: Plan,
   saved: SavedSlots,
-  { cluster, extent, manifest }: RestoreOrder,
+  { cluster, extent, manifest }: RestoreRequest,
 ): Generator<Piece> {
   // A digest covers keys and versions but not values, and two clusters may have identical versions.
   const trustsDigests = hasSameUuid(manifest, cluster);
   let parts: StoredPart[] = [];
   let emptySlots: Slot[] = [];
   for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-    const there = digests.readBigUInt64BE(slot * DIGEST_BYTES);
-    if (there === saved.digestOf(number, slot) && (trustsDigests || there === 0n)) continue;
+    const clusterDigest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
+    if (clusterDigest === saved.digestOf(number, slot) && (trustsDigests || clusterDigest === 0n))
+      continue;
     const own = saved.of(number).get(slot) ?? [];
     if (own.length === 0 && extent === 'all') emptySlots.push(slot);
     if (emptySlots.length === EMPTY_SLOTS_MAX) {
@@ -262,7 +267,7 @@ function* piecesFor(
   if (emptySlots.length > 0) yield { emptySlots };
 }
 
-async function send({ directory, cluster, extent }: RestoreOrder, plan: Plan, piece: Piece) {
+async function send({ directory, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {
   const { target, time } = plan;
   const bytes =
     'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(directory, piece);

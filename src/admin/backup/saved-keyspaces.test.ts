@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { parse } from 'smol-toml';
 import { Value } from 'typebox/value';
 import { ConfigSchema, type KeyspaceTable } from '../../config/config-schema.ts';
-import { keyspacesOf } from '../../config/keyspace-list.ts';
+import { parseKeyspaces } from '../../config/keyspace-list.ts';
 import { compareKeyspaces, printKeyspaces } from './saved-keyspaces.ts';
 
 const TABLES: readonly KeyspaceTable[] = [
@@ -15,7 +15,7 @@ const TABLES: readonly KeyspaceTable[] = [
 ];
 
 function define(tables: readonly KeyspaceTable[]) {
-  return keyspacesOf(tables, { path: 'kvorum.toml', at: () => 'kvorum.toml' });
+  return parseKeyspaces(tables, { path: 'kvorum.toml', at: () => 'kvorum.toml' });
 }
 
 test('the printed tables define the same keyspaces again', () => {
@@ -25,13 +25,13 @@ test('the printed tables define the same keyspaces again', () => {
 });
 
 test('differences that change results are distinguished from deployment settings', () => {
-  const present = define([
+  const current = define([
     TABLES[0] as KeyspaceTable,
     { number: 2, name: 'locks' },
     { number: 3, name: 'tags', merge: 'max' },
     { ...(TABLES[4] as KeyspaceTable), n: 1 },
   ]);
-  const differences = compareKeyspaces(define(TABLES), present);
+  const differences = compareKeyspaces(define(TABLES), current);
   deepEqual(
     differences.map(({ name, changesMeaning }) => [name, changesMeaning]),
     [

@@ -17,7 +17,11 @@ export interface KeyspaceDifference {
   readonly text: string;
 }
 
-const MEANING: readonly (keyof KeyspaceTable)[] = ['conflict-rule', 'merge', 'consistency'];
+const SEMANTIC_SETTINGS: readonly (keyof KeyspaceTable)[] = [
+  'conflict-rule',
+  'merge',
+  'consistency',
+];
 
 /** Returns the `[[keyspaces]]` TOML tables that define these keyspaces. */
 export function printKeyspaces(keyspaces: readonly ClusterKeyspace[]): string {
@@ -26,20 +30,20 @@ export function printKeyspaces(keyspaces: readonly ClusterKeyspace[]): string {
 
 export function compareKeyspaces(
   saved: readonly ClusterKeyspace[],
-  present: readonly ClusterKeyspace[],
+  current: readonly ClusterKeyspace[],
 ): KeyspaceDifference[] {
   return saved.flatMap((keyspace) => {
     // Built-in databases inherit the settings of the keyspace `default` and have no definition of
     // their own.
     if (isPlainDatabase(keyspace)) return [];
     const { name } = keyspace;
-    const target = present.find((each) => each.name === name);
-    if (target === undefined) return { name, changesMeaning: true, text: 'the cluster lacks it' };
+    const target = current.find((each) => each.name === name);
+    if (target === undefined) return { name, changesMeaning: true, text: 'missing in the cluster' };
     const [was, is] = [toTable(keyspace), toTable(target)];
     const keys = Object.keys({ ...was, ...is }) as (keyof KeyspaceTable)[];
     const differing = keys.filter((key) => show(was[key]) !== show(is[key]));
     if (differing.length === 0) return [];
-    const meaning = differing.filter((key) => MEANING.includes(key));
+    const meaning = differing.filter((key) => SEMANTIC_SETTINGS.includes(key));
     const texts = (meaning.length > 0 ? meaning : differing).map((key) => {
       return `${key} is ${show(is[key])} and was ${show(was[key])}`;
     });

@@ -10,7 +10,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { expectCode, mutants } from '../../base/test-fuzz.ts';
 import { openNodeDisk } from '../../host/node-disk.ts';
 import { writePart } from '../../node/store.ts';
-import { hashOf, readIndex, readParts, SlotFileWriter } from './slot-file.ts';
+import { hashFile, readIndex, readParts, SlotFileWriter } from './slot-file.ts';
 
 const NAME = 'slots-000001.kvslots';
 const KEYSPACE = 1 as KeyspaceNumber;
@@ -39,7 +39,7 @@ function page(): Buffer {
   return w.copy();
 }
 
-async function written(directory: string) {
+async function writeExampleFile(directory: string) {
   const writer = await SlotFileWriter.create(await openNodeDisk(directory), NAME);
   await writer.add(KEYSPACE, page());
   return await writer.finish();
@@ -57,10 +57,10 @@ async function exampleInDocs(): Promise<string> {
 
 test('a data file matches docs/internals/disk-format.md and reads back unchanged', async (t) => {
   const directory = await temporary(t);
-  const file = await written(directory);
+  const file = await writeExampleFile(directory);
   const bytes = await readFile(join(directory, NAME));
   equal(bytes.toString('hex'), await exampleInDocs());
-  deepEqual(await hashOf(directory, NAME), file);
+  deepEqual(await hashFile(directory, NAME), file);
   const parts = await readIndex(directory, NAME);
   equal(parts.length, 1);
   const [part] = parts as [(typeof parts)[0]];
@@ -71,9 +71,9 @@ test('a data file matches docs/internals/disk-format.md and reads back unchanged
 
 test('any corruption of a data file is reported with the file name', async (t) => {
   const directory = await temporary(t);
-  await written(directory);
-  const sound = await readFile(join(directory, NAME));
-  const property = fc.asyncProperty(mutants([sound]), async (bytes) => {
+  await writeExampleFile(directory);
+  const intact = await readFile(join(directory, NAME));
+  const property = fc.asyncProperty(mutants([intact]), async (bytes) => {
     await writeFile(join(directory, NAME), bytes);
     try {
       for (const part of await readIndex(directory, NAME)) await readParts(directory, [part]);
@@ -82,7 +82,7 @@ test('any corruption of a data file is reported with the file name', async (t) =
     }
   });
   await fc.assert(property, { numRuns: 100 });
-  await writeFile(join(directory, NAME), sound.subarray(0, 20));
+  await writeFile(join(directory, NAME), intact.subarray(0, 20));
   await rejects(readIndex(directory, NAME), (error: Error) => {
     return hasCode(error, 'CORRUPTION') && error.message.startsWith(`${NAME}: `);
   });

@@ -33,7 +33,7 @@ export interface StoredPart {
 }
 
 /** A data file's entry in the manifest. */
-export interface NamedFile {
+export interface ManifestFile {
   readonly name: string;
   readonly bytes: number;
   readonly sha256: string;
@@ -52,7 +52,7 @@ export class SlotFileWriter {
   readonly #file: DiskFile;
   readonly #hash = createHash('sha256');
   /** Whether the last slot is complete. The file may only be finished while this is true. */
-  isWhole = true;
+  isSlotComplete = true;
 
   private constructor(disk: Disk, name: string, file: DiskFile) {
     this.#disk = disk;
@@ -86,7 +86,7 @@ export class SlotFileWriter {
       const [offset, length] = [start + from, reader.at - from];
       const digits = (BigInt(digest.high >>> 0) << 32n) | BigInt(digest.low >>> 0);
       this.parts.push({ file: this.#name, keyspace, slot, digest: digits, keys, offset, length });
-      this.isWhole = isLast;
+      this.isSlotComplete = isLast;
     }
     await this.#append(page);
     return added;
@@ -96,7 +96,7 @@ export class SlotFileWriter {
    * Writes the index and renames the file. The file is durable under its final name when this
    * resolves.
    */
-  async finish(): Promise<NamedFile> {
+  async finish(): Promise<ManifestFile> {
     const w = new ByteWriter();
     for (const { keyspace, slot, digest, keys, offset, length } of this.parts) {
       w.u8(keyspace);
@@ -137,15 +137,15 @@ export function temporaryName(name: string): string {
 
 /** Reads the index of a file. Rejects with CORRUPTION, which names the file. */
 export async function readIndex(directory: string, name: string): Promise<StoredPart[]> {
-  return await reading(directory, name, async (file) => {
+  return await withFile(directory, name, async (file) => {
     const { size } = await file.stat();
-    const head = new ByteReader(await bytesAt(file, 0, HEAD_BYTES));
-    if (!head.raw(MAGIC.length).equals(MAGIC)) throw new Error('it is no file of a backup');
+    const head = new ByteReader(await readBytes(file, 0, HEAD_BYTES));
+    if (!head.raw(MAGIC.length).equals(MAGIC)) throw new Error('it is not a backup data file');
     const format = head.u32();
     if (format !== FORMAT) throw new Error(`it has format ${format}, and this release reads 1`);
-    const foot = new ByteReader(await bytesAt(file, size - FOOT_BYTES, FOOT_BYTES));
+    const foot = new ByteReader(await readBytes(file, size - FOOT_BYTES, FOOT_BYTES));
     const [count, length, sum] = [foot.u32(), foot.u32(), foot.u32()];
-    const entries = await bytesAt(file, size - FOOT_BYTES - length, length);
+    const entries = await readBytes(file, size - FOOT_BYTES - length, length);
     if (crc32(entries) !== sum) throw new Error('its index fails its checksum');
     const r = new ByteReader(entries);
     return Array.from({ length: count }, (): StoredPart => {
@@ -164,26 +164,26 @@ export async function readParts(
 ): Promise<Buffer> {
   const [{ file: name, offset }] = parts;
   const length = parts.reduce((sum, part) => sum + part.length, 0);
-  return await reading(directory, name, (file) => bytesAt(file, offset, length));
+  return await withFile(directory, name, (file) => readBytes(file, offset, length));
 }
 
 /** Rejects with CORRUPTION unless the file's hash matches the manifest. */
 export async function checkFile(
   directory: string,
-  { name, sha256 }: NamedFile,
+  { name, sha256 }: ManifestFile,
   onBytes?: (count: number) => void,
 ): Promise<void> {
-  const found = await hashOf(directory, name, onBytes);
-  if (found.sha256 !== sha256) throw damaged(name, 'it is not what the backup has written');
+  const found = await hashFile(directory, name, onBytes);
+  if (found.sha256 !== sha256) throw corruptionError(name, 'it fails its checksum');
 }
 
 /** Computes the size and SHA-256 hash of a file. Rejects with CORRUPTION. */
-export async function hashOf(
+export async function hashFile(
   directory: string,
   name: string,
   onBytes: (count: number) => void = () => undefined,
-): Promise<NamedFile> {
-  return await reading(directory, name, async (file) => {
+): Promise<ManifestFile> {
+  return await withFile(directory, name, async (file) => {
     const hash = createHash('sha256');
     let bytes = 0;
     const stream = file.createReadStream({ highWaterMark: CHUNK_BYTES, autoClose: false });
@@ -196,7 +196,7 @@ export async function hashOf(
   });
 }
 
-async function reading<T>(
+async function withFile<T>(
   directory: string,
   name: string,
   read: (file: FileHandle) => Promise<T>,
@@ -206,21 +206,21 @@ async function reading<T>(
     file = await open(join(directory, name), 'r');
     return await read(file);
   } catch (error) {
-    throw damaged(name, messageOf(error));
+    throw corruptionError(name, messageOf(error));
   } finally {
     await file?.close();
   }
 }
 
-async function bytesAt(file: FileHandle, offset: number, length: number): Promise<Buffer> {
+async function readBytes(file: FileHandle, offset: number, length: number): Promise<Buffer> {
   const bytes = Buffer.allocUnsafe(length);
-  if (offset < 0) throw new Error('it is cut off');
+  if (offset < 0) throw new Error('it is truncated');
   const { bytesRead } = await file.read(bytes, 0, length, offset);
-  if (bytesRead < length) throw new Error('it is cut off');
+  if (bytesRead < length) throw new Error('it is truncated');
   return bytes;
 }
 
-export function damaged(name: string, why: string): KvorumError {
+export function corruptionError(name: string, why: string): KvorumError {
   const fix = 'Take the file from another copy of the backup, or restore an earlier one: --list.';
   return new KvorumError('CORRUPTION', `${name}: ${why}`, fix);
 }

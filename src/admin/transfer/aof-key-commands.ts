@@ -1,6 +1,6 @@
 // Replays the commands of an append-only file that work on keys of any type, or on whole databases.
 
-import { typeOfDump, valueIn } from '../../rdb/dump.ts';
+import { parseDumpedValue, typeOfDump } from '../../rdb/dump.ts';
 import { stringValue } from './aof-string-commands.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
@@ -25,7 +25,7 @@ export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
   pexpireat: expiring('pxat'),
   persist({ key }, keys) {
     const value = keys.get(key);
-    if (value !== undefined) keys.edited(key, { ...value, expiresAt: 0 });
+    if (value !== undefined) keys.putEdited(key, { ...value, expiresAt: 0 });
   },
   rename: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
   renamenx: (command, keys) => move(keys, command.key, { key: command.bytes(2) }),
@@ -65,7 +65,7 @@ function expiring(unit: TimeUnit): Handler {
   return (command, keys) => {
     const expiresAt = command.expiry(2, unit);
     const value = keys.get(command.key);
-    if (value !== undefined) keys.edited(command.key, { ...value, expiresAt });
+    if (value !== undefined) keys.putEdited(command.key, { ...value, expiresAt });
   };
 }
 
@@ -87,7 +87,7 @@ function restore(command: LoggedCommand, keys: ReplayedKeys): void {
     keys.set(command.key, { misfit, expiresAt });
     return;
   }
-  const value = valueIn(dump, VALUE_BYTES_MAX);
+  const value = parseDumpedValue(dump, VALUE_BYTES_MAX);
   if (value === 'size') keys.set(command.key, { misfit: LONG_VALUE, expiresAt });
   else if (typeof value === 'string') throw command.malformed();
   else keys.set(command.key, stringValue(value, expiresAt));

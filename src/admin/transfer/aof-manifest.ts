@@ -33,10 +33,10 @@ export function isNamedLikeAofPart(path: string): boolean {
  * its manifest; otherwise undefined. Rejects with BAD_OPTION or IO_ERROR.
  */
 export async function findAofDirectory(path: string): Promise<AofDirectory | undefined> {
-  const facts = await stat(path).catch((error) => {
+  const stats = await stat(path).catch((error) => {
     throw cannotOpen(path, error);
   });
-  if (facts.isDirectory()) return readManifest(await onlyManifestIn(path));
+  if (stats.isDirectory()) return readManifest(await findOnlyManifest(path));
   if (path.endsWith('.manifest')) return readManifest(path);
   for (const manifest of await listManifests(dirname(path))) {
     if (!basename(path).startsWith(basename(manifest, '.manifest'))) continue;
@@ -60,14 +60,18 @@ export async function listManifests(directory: string): Promise<string[]> {
   return manifests.map((name) => join(directory, name));
 }
 
-async function onlyManifestIn(directory: string): Promise<string> {
+async function findOnlyManifest(directory: string): Promise<string> {
   const manifests = await listManifests(directory);
   if (manifests.length === 1) return manifests[0] as string;
   if (manifests.length > 1) {
-    throw badOption(`${directory} has several manifests`, `Name one: ${manifests.join(', ')}.`);
+    throw badOption(
+      `${directory} has several manifests`,
+      `Specify one of them: ${manifests.join(', ')}.`,
+    );
   }
   const fix =
-    'Name the append-only directory (appendonlydir) if the server has one, or else its dump.rdb.';
+    'Specify the append-only directory (appendonlydir) if the server has one, or else its ' +
+    'dump.rdb.';
   throw badOption(`${directory} is a directory without the manifest of an append-only file`, fix);
 }
 

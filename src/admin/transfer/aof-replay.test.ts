@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { describe, it, type TestContext } from 'node:test';
 import fc from 'fast-check';
 import { requires } from '../../../test/support/tools.ts';
-import { answerOf, mutants } from '../../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { casesOf, longTest, seedsFrom } from '../../base/test-repeats.ts';
 import { encodeCommand } from '../../client/resp-connection.ts';
 import { parseManifest } from './aof-manifest.ts';
-import { isMisfit } from './entry.ts';
+import { isUnsupportedKey } from './entry.ts';
 import { readFileSource } from './file-source.ts';
 import { SourceContent } from './source-content.ts';
 import { piecesOf, readRedisPieces } from './test-found.ts';
@@ -93,7 +93,7 @@ async function replay(path: string, actual: Listing) {
   try {
     await readFileSource(path, content);
     const found = [...content.keys.all({ hasValues: true })].filter((each) => {
-      if (!isMisfit(each)) return each.values[0]?.expiresAt !== 1;
+      if (!isUnsupportedKey(each)) return each.values[0]?.expiresAt !== 1;
       return each.size?.[0] !== 0 || `${each.keyspace}:${each.key}` in actual;
     });
     return { content, listing: listFound(found) };
@@ -184,7 +184,7 @@ describe('a log', () => {
 
   it('names the strings that it cannot compute, and what is derived from them', () => {
     assert.deepEqual(listLog('PFADD h a', 'SETRANGE big 400000000 x', 'BITOP NOT not big'), {
-      '0:h': 'HyperLogLog that the log changes',
+      '0:h': 'HyperLogLog modified by the append-only file',
       '0:big': 'value of more than 20 MiB',
       '0:not': 'value of more than 20 MiB',
     });
@@ -211,13 +211,16 @@ describe('a log', () => {
       () => listLog('EVAL script 0'),
       /the command EVAL, whose effect on keys is unknown/,
     );
-    assert.throws(() => listLog('SET a 1 SOON'), /damaged before byte \d+: .*SET has invalid/);
+    assert.throws(() => listLog('SET a 1 SOON'), /corrupt before byte \d+: .*SET has invalid/);
   });
 
   it('is either read or rejected when it is corrupt', () => {
     const lines = fc.sample(command, { seed: 1, numRuns: 600, unbiased: true });
     const property = fc.property(mutants(lines.map(encodeCommand)), (bytes) => {
-      answerOf(() => readRedisPieces([logOf('SET a 1', 'SADD b x'), bytes]), ['BAD_OPTION']);
+      readOrExpectedError(
+        () => readRedisPieces([logOf('SET a 1', 'SADD b x'), bytes]),
+        ['BAD_OPTION'],
+      );
     });
     fc.assert(property, casesOf(500));
   });
@@ -249,13 +252,16 @@ describe('a manifest', () => {
     assert.match(content.truncatedTail ?? '', /the last 19 bytes of .*x\.2\.incr\.aof/);
     await assert.rejects(readDirectory(t, first), /cannot open .*x\.2\.incr\.aof/);
     const holed = { ...whole, 'x.1.incr.aof': cut('APPEND a 2') };
-    await assert.rejects(readDirectory(t, holed), /x\.1\.incr\.aof has no end/);
+    await assert.rejects(readDirectory(t, holed), /x\.1\.incr\.aof is truncated/);
   });
 
   it('never names a file outside its directory, even when corrupt', () => {
     assert.throws(() => parseManifest('file ../secret seq 1 type b\n', 'm'), /m:1: /);
     const property = fc.property(mutants([Buffer.from(MANIFEST)]), (bytes) => {
-      const names = answerOf(() => parseManifest(bytes.toString('latin1'), 'm'), ['BAD_OPTION']);
+      const names = readOrExpectedError(
+        () => parseManifest(bytes.toString('latin1'), 'm'),
+        ['BAD_OPTION'],
+      );
       assert.ok((names ?? []).every((name) => !name.includes('/')));
     });
     fc.assert(property, casesOf(300));

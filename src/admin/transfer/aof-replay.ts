@@ -2,7 +2,7 @@
 // an unknown effect aborts the import, because any key could be wrong after it.
 
 import { badOption } from '../../config/bad-option.ts';
-import { librariesIn } from '../../rdb/dump.ts';
+import { parseDumpedLibraries } from '../../rdb/dump.ts';
 import {
   COLLECTION_COMMANDS,
   MODULE_COMMAND,
@@ -71,7 +71,8 @@ export class AofReplay {
   /** Drops a transaction without an EXEC. Throws BAD_OPTION if a part of it has been applied. */
   endFile(name: string): void {
     if ((this.#transaction?.bytes ?? 0) > QUEUED_BYTES_MAX) {
-      const fix = 'Copy it again. If it ends there, run redis-check-aof --fix on a copy.';
+      const fix =
+        'Copy the file again. If it still ends there, run redis-check-aof --fix on a copy.';
       throw badOption(`${name} ends inside a very large transaction`, fix);
     }
     this.#transaction = undefined;
@@ -103,7 +104,7 @@ export class AofReplay {
     else if (action === 'delete') content.deleteLibrary(command.bytes(2).toString('latin1'));
     else if (action === 'flush') content.deleteAllLibraries();
     else if (action === 'restore') {
-      const libraries = librariesIn(command.bytes(2), LIBRARY_BYTES_MAX);
+      const libraries = parseDumpedLibraries(command.bytes(2), LIBRARY_BYTES_MAX);
       if (libraries === 'seal' || libraries === 'content') throw command.malformed();
       if (command.keyword(3) === 'flush') content.deleteAllLibraries();
       for (const code of libraries === 'size' ? [undefined] : libraries) content.addLibrary(code);

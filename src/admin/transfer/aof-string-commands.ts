@@ -1,7 +1,7 @@
 // Replays the commands of an append-only file that write strings. A server logs a command only if
 // it changed something, and logs the deletion of each expired key, so no key expires in a replay.
 
-import { edited } from '../../node/store.ts';
+import { evaluateEdit } from '../../node/store.ts';
 import { currentValue } from './aof-collection-commands.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
@@ -11,7 +11,7 @@ import { GrowingBytes, type Replayed, type ReplayedKeys } from './replayed-keys.
  * A HyperLogLog is a string, but its bytes depend on the encoding decisions of the server. Kvorum
  * has no command that could use them, so they are not computed.
  */
-const CHANGED_HYPERLOGLOG = 'HyperLogLog that the log changes';
+const CHANGED_HYPERLOGLOG = 'HyperLogLog modified by the append-only file';
 const EMPTY = Buffer.alloc(0);
 const TIME_UNITS: readonly string[] = ['ex', 'px', 'exat', 'pxat'];
 const COMPARISONS: readonly string[] = ['ifeq', 'ifne', 'ifdeq', 'ifdne'];
@@ -135,7 +135,7 @@ function add(
   const old = getString(keys, key);
   if (old !== undefined && 'misfit' in old) return;
   const before = old && { value: old.bytes.view, expiresAt: old.expiresAt };
-  const { next } = edited({ kind: 'edit', name, words: [Buffer.from(operand)] }, before);
+  const { next } = evaluateEdit({ kind: 'edit', name, words: [Buffer.from(operand)] }, before);
   if (typeof next === 'object') keys.set(key, stringValue(next.make(), old?.expiresAt ?? 0));
 }
 
@@ -156,7 +156,7 @@ function editInPlace(keys: ReplayedKeys, key: Buffer, edit: InPlaceEdit): void {
   }
   value.bytes.grow(end);
   edit.change(value.bytes.view);
-  keys.edited(key, value);
+  keys.putEdited(key, value);
 }
 
 /** Applies each operation to the few bytes that it covers, so that the rest is not copied. */
@@ -175,7 +175,7 @@ function bitfield(command: LoggedCommand, keys: ReplayedKeys): void {
       const words = texts.map((text) => Buffer.from(String(text)));
       const change = (bytes: Buffer) => {
         const before = { value: bytes.subarray(first, end), expiresAt: 0 };
-        const { next } = edited({ kind: 'edit', name: 'bit-field', words }, before);
+        const { next } = evaluateEdit({ kind: 'edit', name: 'bit-field', words }, before);
         if (typeof next !== 'object') throw command.malformed();
         next.make().copy(bytes, first);
       };

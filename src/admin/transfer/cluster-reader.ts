@@ -10,13 +10,13 @@ const WORKERS_MAX = 4;
 /** Number of keys that justifies an additional worker. */
 const KEYS_PER_WORKER = 2_500;
 /** Minimum and maximum number of entries that a worker reads concurrently. */
-const AT_ONCE_MIN = 8;
-const AT_ONCE_MAX = 256;
+const CONCURRENCY_MIN = 8;
+const CONCURRENCY_MAX = 256;
 /**
  * Target total size of concurrently read entries. It is estimated from the previous entries, which
  * works because keys come in random order.
  */
-const AT_ONCE_BYTES = 8 * 1024 * 1024;
+const CONCURRENT_BYTES = 8 * 1024 * 1024;
 
 export interface ListedKeyspace {
   readonly number: number;
@@ -38,24 +38,24 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 }
 
 /**
- * Calls `take` with all entries of the keyspace, some at a time, and waits for it. Keys that exist
- * all the while come exactly once; others may come or not.
+ * Passes all entries of the keyspace to `onEntries` in batches, awaiting each call. Keys that exist
+ * throughout are delivered exactly once; other keys may be missed.
  */
 export async function readKeyspace(
   { name, keys }: ListedKeyspace,
   clusterOptions: Omit<ClusterOptions, 'keyspace'>,
-  take: (entries: readonly Entry[]) => Promise<void>,
+  onEntries: (entries: readonly Entry[]) => Promise<void>,
 ): Promise<void> {
   const options = { ...clusterOptions, keyspace: name };
   const count = Math.min(WORKERS_MAX, 1 + Math.floor(keys / KEYS_PER_WORKER));
   const width = Math.ceil(SLOT_COUNT / count);
-  const workers = Array.from({ length: count }, async (_, place) => {
+  const workers = Array.from({ length: count }, async (_, index) => {
     const cluster = new Cluster(options);
     try {
       await cluster.open();
-      const slots = [place * width, Math.min((place + 1) * width, SLOT_COUNT) - 1] as const;
+      const slots = [index * width, Math.min((index + 1) * width, SLOT_COUNT) - 1] as const;
       await readSlots(cluster, slots, async (entries) => {
-        await take(entries.map((entry) => ({ ...entry, keyspace: name })));
+        await onEntries(entries.map((entry) => ({ ...entry, keyspace: name })));
       });
     } finally {
       await cluster.close();
@@ -69,9 +69,9 @@ type Values = Omit<Entry, 'keyspace'>;
 async function readSlots(
   cluster: Cluster,
   slots: readonly [number, number],
-  take: (entries: readonly Values[]) => Promise<void>,
+  onEntries: (entries: readonly Values[]) => Promise<void>,
 ): Promise<void> {
-  let atOnce = AT_ONCE_MIN;
+  let concurrency = CONCURRENCY_MIN;
   let cursor = '0';
   do {
     const words = ['KV.SCAN', cursor, 'SLOTS', ...slots];
@@ -79,13 +79,13 @@ async function readSlots(
     const [next, keys] = page as readonly [Buffer, readonly Buffer[]];
     cursor = next.toString('latin1');
     for (let at = 0; at < keys.length; ) {
-      const some = keys.slice(at, at + atOnce);
-      at += some.length;
-      const entries = await Promise.all(some.map((key) => readEntry(cluster, key)));
+      const batch = keys.slice(at, at + concurrency);
+      at += batch.length;
+      const entries = await Promise.all(batch.map((key) => readEntry(cluster, key)));
       // A key that was deleted after it was listed has no values.
-      await take(entries.filter(({ values }) => values.length > 0));
-      const fitting = Math.floor(AT_ONCE_BYTES / (1 + bytesOf(entries) / some.length));
-      atOnce = Math.max(1, Math.min(fitting, 2 * atOnce, AT_ONCE_MAX));
+      await onEntries(entries.filter(({ values }) => values.length > 0));
+      const fitting = Math.floor(CONCURRENT_BYTES / (1 + bytesOf(entries) / batch.length));
+      concurrency = Math.max(1, Math.min(fitting, 2 * concurrency, CONCURRENCY_MAX));
     }
   } while (cursor !== '0');
 }
@@ -94,8 +94,8 @@ async function readEntry(cluster: Cluster, key: Buffer): Promise<Values> {
   const request = { key, words: ['KV.GET', key], isRead: true, isPlain: true, signal: undefined };
   const reply = (await cluster.send(request)) as ReadonlyMap<RespValue, RespValue>;
   const expiries = reply.get('expiries') as readonly number[];
-  const values = (reply.get('values') as readonly Buffer[]).map((value, place) => {
-    return { value, expiresAt: expiries[place] ?? 0 };
+  const values = (reply.get('values') as readonly Buffer[]).map((value, index) => {
+    return { value, expiresAt: expiries[index] ?? 0 };
   });
   return { key, values };
 }

@@ -23,7 +23,7 @@ export type Outcome = 'written' | 'same' | 'kept' | 'expired' | { readonly leftO
  */
 const IN_FLIGHT_MAX = 768;
 const IN_FLIGHT_BYTES_MAX = 32 * 1024 * 1024;
-const REPEATS_MAX = 5;
+const RETRIES_MAX = 5;
 /**
  * Tolerance for comparing expiry times, because an expiry read as a time to live varies with the
  * network delay.
@@ -52,7 +52,7 @@ export class EntryWriter {
   #inFlight = 0;
   #bytes = 0;
   #failure: { readonly error: unknown } | undefined;
-  #onRoom: () => void = () => undefined;
+  #onCapacity: () => void = () => undefined;
 
   constructor(target: ImportTarget, { overwrites }: { readonly overwrites: boolean }) {
     this.#target = target;
@@ -65,7 +65,7 @@ export class EntryWriter {
    */
   async write(entry: Entry, onDone: (outcome: Outcome) => void): Promise<void> {
     while (this.#inFlight >= IN_FLIGHT_MAX || this.#bytes >= IN_FLIGHT_BYTES_MAX) {
-      await this.#room();
+      await this.#waitForCapacity();
     }
     this.#throwFailure();
     const bytes = entry.values.reduce((sum, { value }) => sum + value.length, 0);
@@ -79,13 +79,13 @@ export class EntryWriter {
       .finally(() => {
         this.#inFlight -= 1;
         this.#bytes -= bytes;
-        this.#onRoom();
+        this.#onCapacity();
       });
   }
 
   /** Resolves when no write is in flight. Rejects if a write has failed. */
   async settled(): Promise<void> {
-    while (this.#inFlight > 0) await this.#room();
+    while (this.#inFlight > 0) await this.#waitForCapacity();
     this.#throwFailure();
   }
 
@@ -93,9 +93,9 @@ export class EntryWriter {
     if (this.#failure !== undefined) throw this.#failure.error;
   }
 
-  #room(): Promise<void> {
+  #waitForCapacity(): Promise<void> {
     return new Promise((resolve) => {
-      this.#onRoom = resolve;
+      this.#onCapacity = resolve;
     });
   }
 
@@ -105,12 +105,12 @@ export class EntryWriter {
     const [newest] = values;
     if (newest === undefined) return 'expired';
     try {
-      return await repeatIfIndeterminate(async (isRepeat) => {
+      return await retryIfIndeterminate(async (isRetry) => {
         const outcome = await (values.length === 1
           ? this.#storeOne(entry, newest)
           : this.#storeSiblings(entry, values));
         // A retry finds the value that the earlier attempt has written.
-        return isRepeat && outcome === 'same' ? 'written' : outcome;
+        return isRetry && outcome === 'same' ? 'written' : outcome;
       });
     } catch (error) {
       const leftOut = error instanceof KvorumError ? REFUSALS.get(error.code) : undefined;
@@ -217,14 +217,14 @@ function includesAll(all: readonly Buffer[], some: readonly Buffer[]): boolean {
 }
 
 /** Retries a write whose outcome is indeterminate. The write must be idempotent. */
-export async function repeatIfIndeterminate<Result>(
-  write: (isRepeat: boolean) => Promise<Result>,
+export async function retryIfIndeterminate<Result>(
+  write: (isRetry: boolean) => Promise<Result>,
 ): Promise<Result> {
-  for (let repeats = 0; ; repeats++) {
+  for (let retries = 0; ; retries++) {
     try {
-      return await write(repeats > 0);
+      return await write(retries > 0);
     } catch (error) {
-      if (!hasCode(error, 'INDETERMINATE') || repeats === REPEATS_MAX) throw error;
+      if (!hasCode(error, 'INDETERMINATE') || retries === RETRIES_MAX) throw error;
     }
   }
 }

@@ -18,7 +18,7 @@ export interface Entry {
 /** The minimum and maximum number of elements that a collection may have. */
 export type SizeRange = readonly [min: number, max: number];
 
-export interface Misfit {
+export interface UnsupportedKey {
   readonly keyspace: string;
   readonly key: Buffer;
   /** Why Kvorum cannot hold the key: `list`, `hash`, or a string that is too long. */
@@ -31,9 +31,9 @@ export interface Misfit {
   readonly size?: SizeRange | undefined;
 }
 
-export type Found = Entry | Misfit;
+export type SourceItem = Entry | UnsupportedKey;
 
-export function isMisfit(found: Found): found is Misfit {
+export function isUnsupportedKey(found: SourceItem): found is UnsupportedKey {
   return 'misfit' in found;
 }
 

@@ -24,7 +24,7 @@ export class ExportOutput {
   /** The stream that the export text is written to. */
   readonly #stream: Writable;
   /** Resolves when all output has been written to the file. */
-  readonly #whole: Promise<void>;
+  readonly #finished: Promise<void>;
   #isEnded = false;
 
   /** Opens the output. It is compressed if the file name ends in `.gz`. */
@@ -42,15 +42,15 @@ export class ExportOutput {
     this.#renaming = renaming;
     if (path === undefined) {
       this.#stream = process.stdout;
-      this.#whole = Promise.resolve();
+      this.#finished = Promise.resolve();
       return;
     }
     const options = renaming && { flags: 'wx', mode: 0o600, flush: true };
     const file = createWriteStream(renaming?.from ?? path, options);
     this.#stream = path.endsWith('.gz') ? createGzip() : file;
     if (this.#stream !== file) this.#stream.pipe(file);
-    this.#whole = finished(file);
-    this.#whole.catch((error: Error) => this.#stream.destroy(error));
+    this.#finished = finished(file);
+    this.#finished.catch((error: Error) => this.#stream.destroy(error));
     this.#stream.on('error', () => undefined); // write() or complete() reports it
   }
 
@@ -58,7 +58,7 @@ export class ExportOutput {
   write(text: string): Promise<void> {
     return new Promise((resolve, reject) => {
       const stream = this.#stream;
-      const fail = (cause: unknown) => reject(this.#failed(stream.errored ?? cause));
+      const fail = (cause: unknown) => reject(this.#writeError(stream.errored ?? cause));
       if (this.#isEnded) return fail(new Error('the export has ended'));
       // A compressor whose file has failed never calls back.
       stream.once('close', fail);
@@ -75,10 +75,10 @@ export class ExportOutput {
     if (this.#path === undefined) return;
     this.#stream.end();
     try {
-      await this.#whole;
+      await this.#finished;
       if (this.#renaming !== undefined) await rename(this.#renaming.from, this.#renaming.to);
     } catch (error) {
-      throw this.#failed(error);
+      throw this.#writeError(error);
     }
   }
 
@@ -95,8 +95,13 @@ export class ExportOutput {
     await rm(this.#renaming.from, { force: true });
   }
 
-  #failed(error: unknown): KvorumError {
+  #writeError(error: unknown): KvorumError {
     const what = `cannot write ${this.#path ?? 'to standard output'}`;
-    return new KvorumError('IO_ERROR', what, 'Make room, or write to another place.', error);
+    return new KvorumError(
+      'IO_ERROR',
+      what,
+      'Free disk space, or write to another location.',
+      error,
+    );
   }
 }

@@ -8,7 +8,7 @@ import { Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
-import { numberText } from '../progress.ts';
+import { formatInteger } from '../progress.ts';
 import {
   type AofDirectory,
   cannotOpen,
@@ -28,8 +28,8 @@ const FORMATS =
   'Import reads JSON lines as kvorum export writes them, RDB files and append-only files.';
 
 /** Common but unsupported formats, recognized by their first bytes. */
-const FOREIGN: readonly (readonly [RegExp, string, string])[] = [
-  [/^file /, 'the manifest of an append-only directory', 'Name the directory.'],
+const UNSUPPORTED_FORMATS: readonly (readonly [RegExp, string, string])[] = [
+  [/^file /, 'the manifest of an append-only directory', 'Specify the directory instead.'],
   [/^PK/, 'a zip archive', 'Unpack it first.'],
   [/^\x28\xb5\x2f\xfd/, 'compressed by zstd', 'Unpack it first: zstd -d FILE.'],
   [/^\xfd7zXZ/, 'compressed by xz', 'Unpack it first: xz -d FILE.'],
@@ -57,9 +57,9 @@ export async function readFileSource(path: string, content: SourceContent): Prom
   } finally {
     await file.close();
   }
-  const beside = join(dirname(path), 'appendonlydir');
-  if (path.endsWith('.rdb') && (await listManifests(beside)).length > 0) {
-    content.gap ??= `the append-only directory ${beside} may have later writes`;
+  const siblingDirectory = join(dirname(path), 'appendonlydir');
+  if (path.endsWith('.rdb') && (await listManifests(siblingDirectory)).length > 0) {
+    content.gap ??= `the append-only directory ${siblingDirectory} may have later writes`;
   }
 }
 
@@ -74,7 +74,7 @@ async function readSingleFile(
 ): Promise<boolean> {
   content.name = name;
   const input = await openInput(stream, name);
-  const [, what, fix] = FOREIGN.find(([pattern]) => pattern.test(input.head)) ?? [];
+  const [, what, fix] = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(input.head)) ?? [];
   if (what !== undefined && fix !== undefined) throw badOption(`${name} is ${what}`, fix);
   if (input.head === '') throw badOption(`${name} is empty`, FORMATS);
   if (!isRedisFile(input.head)) {
@@ -85,7 +85,8 @@ async function readSingleFile(
   recordTruncation(name, end, content);
   if (end.isBareBase || isNamedLikeAofPart(name)) {
     content.gap = 'it is one file of an append-only directory, and no manifest beside it lists it';
-    const reason = 'the other files of the append-only directory (name it to read its whole log)';
+    const reason =
+      'the other files of the append-only directory (specify the directory to read its whole log)';
     content.omissions.add(reason, name);
   }
   return !end.hasCommands;
@@ -115,7 +116,7 @@ async function readAofDirectory(directory: AofDirectory, content: SourceContent)
       const isCutOff =
         (end.truncatedBytes > 0 && index < files.length - 1) ||
         (input.head === '' && name.endsWith('.rdb'));
-      if (isCutOff) throw badOption(`${name} has no end`, 'It was cut off: copy it again, whole.');
+      if (isCutOff) throw badOption(`${name} is truncated`, 'Copy the complete file again.');
       recordTruncation(name, end, content);
     }
   } finally {
@@ -136,7 +137,7 @@ async function readRedisFile(
 /** Records a truncated tail, which may come from a server crash or from an interrupted copy. */
 function recordTruncation(name: string, { truncatedBytes }: RedisFileEnd, content: SourceContent) {
   if (truncatedBytes === 0) return;
-  content.truncatedTail = `the last ${numberText(truncatedBytes)} bytes of ${name}`;
+  content.truncatedTail = `the last ${formatInteger(truncatedBytes)} bytes of ${name}`;
   content.gap ??= 'its log is truncated';
 }
 
@@ -183,7 +184,7 @@ async function* gunzip({ name, pieces }: OpenInput): AsyncGenerator<Buffer, void
   try {
     yield* packed.pipe(unpacked);
   } catch (error) {
-    const fix = 'Copy the file again, whole.';
+    const fix = 'Copy the complete file again.';
     throw badOption(`${name} cannot be unpacked: ${messageOf(error)}`, fix, error);
   } finally {
     packed.destroy();

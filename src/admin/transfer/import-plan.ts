@@ -2,9 +2,9 @@
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
-import { numberText } from '../progress.ts';
+import { formatInteger } from '../progress.ts';
 import type { ListedKeyspace } from './cluster-reader.ts';
-import { type Found, hasExpired, isMisfit, KEY_BYTES_MAX, LONG_KEY } from './entry.ts';
+import { hasExpired, isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
@@ -24,10 +24,10 @@ export class ImportPlan {
   /** Maps each source keyspace to its number of importable keys. */
   readonly counts = new Map<string, number>();
   /** The keys that cannot be imported. */
-  readonly misfits = new Omissions();
+  readonly unsupportedKeys = new Omissions();
   /** Maps each source keyspace to its target keyspace, if it has one. */
   readonly #destinations = new Map<string, string>();
-  #lacksKeyspace = false;
+  #isKeyspaceMissing = false;
 
   /**
    * Builds the plan and opens the target keyspaces. Rejects with BAD_OPTION, or if the target is
@@ -46,7 +46,7 @@ export class ImportPlan {
       const { keyspace, key } = found;
       const reason = plan.reasonToSkip(found);
       if (reason === undefined) plan.counts.set(keyspace, (plan.counts.get(keyspace) ?? 0) + 1);
-      else if (!isGone(found, nowMs)) plan.misfits.add(reason, key);
+      else if (!isExpiredKey(found, nowMs)) plan.unsupportedKeys.add(reason, key);
     }
     return plan;
   }
@@ -60,8 +60,9 @@ export class ImportPlan {
   }
 
   /** Returns why a key cannot be imported, or undefined if it can. */
-  reasonToSkip(found: Found): string | undefined {
-    if (isMisfit(found)) return `${found.misfit}${found.size?.[0] === 0 ? ', possibly empty' : ''}`;
+  reasonToSkip(found: SourceItem): string | undefined {
+    if (isUnsupportedKey(found))
+      return `${found.misfit}${found.size?.[0] === 0 ? ', possibly empty' : ''}`;
     if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
     if (this.#destinations.has(found.keyspace)) return undefined;
     return `key for keyspace ${found.keyspace}, which does not exist`;
@@ -69,13 +70,19 @@ export class ImportPlan {
 
   /** Throws unless everything in the source can be imported. */
   refuseOmissions({ name, omissions }: SourceContent): void {
-    const lines = [...this.misfits.lines(), ...omissions.lines()];
+    const lines = [...this.unsupportedKeys.lines(), ...omissions.lines()];
     if (lines.length === 0) return;
-    const others = `takes the other ${numberText(this.importable)}`;
-    const define = this.#lacksKeyspace ? ' Or define the keyspace, or choose one: --keyspace.' : '';
-    const fix = `Nothing was written. --skip-unsupported leaves them out and ${others}.${define}`;
-    const code = this.#lacksKeyspace ? 'NO_SUCH_KEYSPACE' : 'BAD_OPTION';
-    throw new KvorumError(code, `${name} has what Kvorum cannot hold: ${lines.join(', ')}`, fix);
+    const others = `imports the other ${formatInteger(this.importable)}`;
+    const define = this.#isKeyspaceMissing
+      ? ' Or define the keyspace, or choose one: --keyspace.'
+      : '';
+    const fix = `Nothing was written. --skip-unsupported skips them and ${others}.${define}`;
+    const code = this.#isKeyspaceMissing ? 'NO_SUCH_KEYSPACE' : 'BAD_OPTION';
+    throw new KvorumError(
+      code,
+      `${name} contains data that Kvorum cannot store: ${lines.join(', ')}`,
+      fix,
+    );
   }
 
   async #route(content: SourceContent, target: ImportTarget, options: PlanOptions): Promise<void> {
@@ -88,16 +95,17 @@ export class ImportPlan {
         this.#destinations.set(keyspace, chosen ?? keyspace);
       } catch (error) {
         if (!hasCode(error, 'NO_SUCH_KEYSPACE')) throw error;
-        this.#lacksKeyspace = true;
+        this.#isKeyspaceMissing = true;
       }
     }
     if (chosen === undefined && this.#destinations.size === 0) await target.open('0');
     // A keyspace has a name and a number, and a JSON file may use both.
     const mayHaveAliases = named.length > 1 && named.some((keyspace) => !/^\d+$/.test(keyspace));
     if (compares || mayHaveAliases) this.targetKeyspaces = await target.listKeyspaces();
-    const nameOf = (given: string) => {
-      const isIt = ({ name, number }: ListedKeyspace) => given === name || given === String(number);
-      return this.targetKeyspaces?.find(isIt)?.name ?? given;
+    const nameOf = (nameOrNumber: string) => {
+      const matches = ({ name, number }: ListedKeyspace) =>
+        nameOrNumber === name || nameOrNumber === String(number);
+      return this.targetKeyspaces?.find(matches)?.name ?? nameOrNumber;
     };
     if (chosen !== undefined) this.sources.set(nameOf(chosen), []);
     for (const [keyspace, destination] of this.#destinations) {
@@ -110,8 +118,8 @@ export class ImportPlan {
     for (const [name, sources] of this.sources) {
       const key = sources.length > 1 ? content.keys.findSharedKey(sources, Date.now()) : undefined;
       if (key === undefined) continue;
-      const holders = sources.filter((keyspace) => content.keys.peek(keyspace, key));
-      const what = `the key ${excerpt(key)} is in the keyspaces ${holders.join(' and ')}`;
+      const containing = sources.filter((keyspace) => content.keys.peek(keyspace, key));
+      const what = `the key ${excerpt(key)} is in the keyspaces ${containing.join(' and ')}`;
       const fix = 'Nothing was written. Give each its own keyspace, or remove one of the keys.';
       throw badOption(`${what} of ${content.name}, which all go to keyspace ${name}`, fix);
     }
@@ -119,6 +127,8 @@ export class ImportPlan {
 }
 
 /** Returns whether all values of the key have expired. */
-export function isGone(found: Found, nowMs: number): boolean {
-  return (isMisfit(found) ? [found] : found.values).every((each) => hasExpired(each, nowMs));
+export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
+  return (isUnsupportedKey(found) ? [found] : found.values).every((each) =>
+    hasExpired(each, nowMs),
+  );
 }

@@ -3,7 +3,7 @@
 import { closeSync, fchmodSync, fstatSync, openSync, writeFileSync } from 'node:fs';
 import { KvorumError } from '../../base/errors.ts';
 import type { Outcome } from './entry-writer.ts';
-import { textOf } from './json-entries.ts';
+import { toJsonBytes } from './json-entries.ts';
 import { Omissions } from './omissions.ts';
 
 const BUFFERED_CHARACTERS_MAX = 64 * 1024;
@@ -23,7 +23,7 @@ export class ImportReport {
       if (fstatSync(descriptor).isFile()) fchmodSync(descriptor, 0o600);
       this.#file = { path, descriptor };
     } catch (error) {
-      throw unwritten(path, error, 'Nothing was imported. Name a file that can be written.');
+      throw writeError(path, error, 'Nothing was imported. Specify a writable file.');
     }
   }
 
@@ -48,7 +48,7 @@ export class ImportReport {
   /** Adds a line to the file without counting it. Throws IO_ERROR. */
   record(keyspace: string, key: Buffer, fields: { outcome: string; reason?: string }): void {
     if (this.#file === undefined) return;
-    this.#buffered += `${JSON.stringify({ keyspace, key: textOf(key), ...fields })}\n`;
+    this.#buffered += `${JSON.stringify({ keyspace, key: toJsonBytes(key), ...fields })}\n`;
     if (this.#buffered.length > BUFFERED_CHARACTERS_MAX) this.flush();
   }
 
@@ -58,8 +58,8 @@ export class ImportReport {
     try {
       writeFileSync(this.#file.descriptor, this.#buffered);
     } catch (error) {
-      const fix = 'Make room, and repeat the command: keys that are there stay as they are.';
-      throw unwritten(this.#file.path, error, fix);
+      const fix = 'Free disk space and repeat the command: existing keys are kept.';
+      throw writeError(this.#file.path, error, fix);
     } finally {
       this.#buffered = '';
     }
@@ -72,6 +72,6 @@ export class ImportReport {
   }
 }
 
-function unwritten(path: string, error: unknown, fix: string): KvorumError {
+function writeError(path: string, error: unknown, fix: string): KvorumError {
   return new KvorumError('IO_ERROR', `cannot write the report ${path}`, fix, error);
 }

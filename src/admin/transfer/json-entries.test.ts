@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { answerOf, mutants } from '../../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { casesOf } from '../../base/test-repeats.ts';
 import type { Entry } from './entry.ts';
-import { lineOf } from './json-entries.ts';
+import { formatEntryLine } from './json-entries.ts';
 import { foundInJson, piecesOf } from './test-found.ts';
 
 /** Generates objects with a normal prototype, as parsers create them. */
@@ -26,7 +26,7 @@ const entry: fc.Arbitrary<Entry> = fc.record(
 it('an export reads back unchanged, in chunks of any length', () => {
   const entries = fc.array(entry, { maxLength: 5 });
   const property = fc.property(entries, fc.integer({ min: 1, max: 50 }), (written, length) => {
-    const lines = Buffer.from(written.map(lineOf).join(''));
+    const lines = Buffer.from(written.map(formatEntryLine).join(''));
     assert.deepEqual(foundInJson(piecesOf(lines, length)), written);
   });
   fc.assert(property, casesOf(300));
@@ -55,21 +55,21 @@ describe('an error names its line', () => {
     ['{"key":"a"}', /jsonl:2: the entry has no "value"/],
     ['{"value":"a"}', /jsonl:2: the entry has no "key"/],
     ['{"key":"a","value":5}', /jsonl:2: "value" is 5, not text/],
-    ['{"key":"a","value":"b","ttl":5}', /jsonl:2: there is no field "ttl"/],
+    ['{"key":"a","value":"b","ttl":5}', /jsonl:2: unknown field "ttl"/],
     ['{"key":"a","value":"b","expiresAt":"tomorrow"}', /jsonl:2: "expiresAt" is "tomorrow"/],
     ['{"key":"a","value":"b","expiresAt":"2030-01-01T00:00"}', /jsonl:2: "expiresAt"/],
     ['{"key":"a","value":{"base64":"?"}}', /jsonl:2: "value" is not base64/],
     ['{"key":"a","value":"\\ud800"}', /jsonl:2: "value" contains an unpaired UTF-16 surrogate/],
-    ['{"key":"a","value":"b}\n{"key":"c","value":"d"}', /jsonl:2: a text in quotes has no end/],
-    ['{"key":"a",value:"b"}', /jsonl:2: this is no JSON/],
-    ['{"key":"a","value":"b"', /jsonl:2: the last entry has no end/],
+    ['{"key":"a","value":"b}\n{"key":"c","value":"d"}', /jsonl:2: a string is not closed/],
+    ['{"key":"a",value:"b"}', /jsonl:2: invalid JSON/],
+    ['{"key":"a","value":"b"', /jsonl:2: the last entry is incomplete/],
     ['[{"key":"a","value":"b"},\n', /jsonl:3: the closing \] is missing/],
     ['{"key":"a","value":"b","value":"c"}', /jsonl:2: the entry has the same field twice/],
     ['{"key":"a","value":{"base64":"","hex":"00"}}', /jsonl:2: "value" is .*, not text/],
     [`{"key":"a","value":${'['.repeat(40)}`, /jsonl:2: .* more than 32 levels deep/],
-    ['{"error":"this export is incomplete"}', /jsonl:2: the export that wrote this has failed/],
-    ['\x1b[2J', /jsonl:2: an entry begins with \{, and not with \\x1b/],
-    ['key;value', /jsonl:2: an entry begins with \{, and not with key/],
+    ['{"error":"this export is incomplete"}', /jsonl:2: the export that wrote this file failed/],
+    ['\x1b[2J', /jsonl:2: an entry must begin with \{, not with \\x1b/],
+    ['key;value', /jsonl:2: an entry must begin with \{, not with key/],
   ];
   for (const [json, message] of cases) {
     it(JSON.stringify(json), () => {
@@ -113,9 +113,9 @@ describe('a time', () => {
 });
 
 it('a corrupt export is either read or rejected', () => {
-  const samples = fc.sample(entry, 20).map((each) => Buffer.from(lineOf(each).repeat(2)));
+  const samples = fc.sample(entry, 20).map((each) => Buffer.from(formatEntryLine(each).repeat(2)));
   const property = fc.property(mutants(samples), (file) => {
-    answerOf(() => foundInJson(piecesOf(file, 7)), ['BAD_OPTION']);
+    readOrExpectedError(() => foundInJson(piecesOf(file, 7)), ['BAD_OPTION']);
   });
   fc.assert(property, casesOf(1_000));
 });

@@ -10,8 +10,14 @@ import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
 import { messageOf } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
-import { type Entry, type Found, LONG_VALUE, type MovedValue, VALUE_BYTES_MAX } from './entry.ts';
-import type { CutObject } from './json-cutter.ts';
+import {
+  type Entry,
+  LONG_VALUE,
+  type MovedValue,
+  type SourceItem,
+  VALUE_BYTES_MAX,
+} from './entry.ts';
+import type { RawJsonObject } from './json-splitter.ts';
 import { formatExpiry, parseExpiry } from './json-times.ts';
 import { excerpt } from './omissions.ts';
 
@@ -24,19 +30,19 @@ export const INCOMPLETE_LINE = '{"error":"this export is incomplete"}\n';
 type Text = string | { readonly base64: string };
 
 /** Formats an entry as a JSON line, including the newline. */
-export function lineOf({ keyspace, key, values }: Entry): string {
+export function formatEntryLine({ keyspace, key, values }: Entry): string {
   const [newest, ...siblings] = values.map(({ value, expiresAt }) => {
     return {
-      value: textOf(value),
+      value: toJsonBytes(value),
       ...(expiresAt === 0 ? {} : { expiresAt: formatExpiry(expiresAt) }),
     };
   });
   const others = siblings.length === 0 ? {} : { siblings };
-  return `${JSON.stringify({ keyspace, key: textOf(key), ...newest, ...others })}\n`;
+  return `${JSON.stringify({ keyspace, key: toJsonBytes(key), ...newest, ...others })}\n`;
 }
 
 /** Encodes bytes for JSON: as a string if they are valid UTF-8, otherwise as base64. */
-export function textOf(bytes: Buffer): Text {
+export function toJsonBytes(bytes: Buffer): Text {
   return isUtf8(bytes) ? bytes.toString('utf8') : { base64: bytes.toString('base64') };
 }
 
@@ -45,22 +51,25 @@ const SIBLING_FIELDS = ['value', 'expiresAt'];
 const KEYSPACE_NAME = /^[^\p{Cc}]{1,255}$/u;
 
 /** Parses an entry. `where` is `file:line`, for error messages. Throws BAD_OPTION. */
-export function entryIn({ json, fields: written }: CutObject, where: string): Found {
+export function parseEntry({ json, fields: written }: RawJsonObject, where: string): SourceItem {
   if (json.equals(INCOMPLETE)) {
-    throw wrong(where, 'the export that wrote this has failed', 'Repeat the export.');
+    throw entryError(where, 'the export that wrote this file failed', 'Repeat the export.');
   }
-  const fields = fieldsIn(parsed(json, where), FIELDS, where);
-  if (countFields(fields) !== written) throw wrong(where, 'the entry has the same field twice');
-  const { keyspace: given = '0', siblings = [] } = fields;
-  const keyspace = typeof given === 'number' ? String(given) : given;
+  const fields = parseFields(parseJson(json, where), FIELDS, where);
+  if (countFields(fields) !== written)
+    throw entryError(where, 'the entry has the same field twice');
+  const { keyspace: rawKeyspace = '0', siblings = [] } = fields;
+  const keyspace = typeof rawKeyspace === 'number' ? String(rawKeyspace) : rawKeyspace;
   if (typeof keyspace !== 'string' || !KEYSPACE_NAME.test(keyspace)) {
-    throw wrong(where, '"keyspace" is neither a name nor a number');
+    throw entryError(where, '"keyspace" is neither a name nor a number');
   }
-  if (fields.key === undefined) throw wrong(where, 'the entry has no "key"');
-  const key = bytesIn(fields.key, `${where}: "key"`);
-  if (!Array.isArray(siblings)) throw wrong(where, '"siblings" is not a list');
-  const others = siblings.map((each) => valueIn(fieldsIn(each, SIBLING_FIELDS, where), where));
-  const newest = valueIn(fields, where);
+  if (fields.key === undefined) throw entryError(where, 'the entry has no "key"');
+  const key = parseBytes(fields.key, `${where}: "key"`);
+  if (!Array.isArray(siblings)) throw entryError(where, '"siblings" is not a list');
+  const others = siblings.map((each) =>
+    parseValue(parseFields(each, SIBLING_FIELDS, where), where),
+  );
+  const newest = parseValue(fields, where);
   const values = [newest, ...others];
   if (values.some(({ value }) => value.length > VALUE_BYTES_MAX)) {
     return { keyspace, key, misfit: LONG_VALUE, expiresAt: newest.expiresAt };
@@ -85,39 +94,39 @@ function show(json: unknown): string {
   return excerpt(Buffer.from(JSON.stringify(json)));
 }
 
-function parsed(json: Buffer, where: string): unknown {
-  if (!isUtf8(json)) throw wrong(where, 'the text is not UTF-8', 'Save the file as UTF-8.');
+function parseJson(json: Buffer, where: string): unknown {
+  if (!isUtf8(json)) throw entryError(where, 'the text is not UTF-8', 'Save the file as UTF-8.');
   const text = json.toString('utf8');
   try {
     return JSON.parse(text);
   } catch (error) {
     const cause = escapeControls(messageOf(error));
-    throw badOption(`${where}: this is no JSON: ${excerpt(json)}`, FIX, cause);
+    throw badOption(`${where}: invalid JSON: ${excerpt(json)}`, FIX, cause);
   }
 }
 
 type Fields = Readonly<Record<string, unknown>>;
 
-function fieldsIn(json: unknown, known: readonly string[], where: string): Fields {
+function parseFields(json: unknown, known: readonly string[], where: string): Fields {
   if (typeof json !== 'object' || json === null || Array.isArray(json)) {
-    throw wrong(where, `${show(json)} is not an entry`);
+    throw entryError(where, `${show(json)} is not an entry`);
   }
   const unknown = Object.keys(json).find((name) => !known.includes(name));
   if (unknown === undefined) return json as Fields;
-  throw wrong(where, `there is no field ${show(unknown)}`, `There are: ${known.join(', ')}.`);
+  throw entryError(where, `unknown field ${show(unknown)}`, `Valid fields: ${known.join(', ')}.`);
 }
 
-function valueIn({ value, expiresAt }: Fields, where: string): MovedValue {
-  if (value === undefined) throw wrong(where, 'the entry has no "value"');
-  return { value: bytesIn(value, `${where}: "value"`), expiresAt: timeIn(expiresAt, where) };
+function parseValue({ value, expiresAt }: Fields, where: string): MovedValue {
+  if (value === undefined) throw entryError(where, 'the entry has no "value"');
+  return { value: parseBytes(value, `${where}: "value"`), expiresAt: parseTime(expiresAt, where) };
 }
 
-function bytesIn(text: unknown, what: string): Buffer {
+function parseBytes(text: unknown, what: string): Buffer {
   if (typeof text === 'string') {
     if (text.isWellFormed()) return Buffer.from(text);
     throw badOption(
       `${what} contains an unpaired UTF-16 surrogate`,
-      'Give bytes that are no text as base64.',
+      'Encode binary data as base64.',
     );
   }
   const base64 = typeof text === 'object' && text !== null && 'base64' in text && text.base64;
@@ -125,21 +134,21 @@ function bytesIn(text: unknown, what: string): Buffer {
     const bytes = Buffer.from(base64, 'base64');
     const unpadded = (digits: string) => digits.replace(/={1,2}$/, '');
     if (unpadded(bytes.toString('base64')) === unpadded(base64)) return bytes;
-    throw badOption(`${what} is not base64`, 'Write the bytes as RFC 4648 says, section 4.');
+    throw badOption(`${what} is not base64`, 'Use standard base64 (RFC 4648, section 4).');
   }
-  const fix = 'Write text in quotes, and other bytes as {"base64":"…"}.';
+  const fix = 'Use a quoted string for text, and {"base64":"…"} for binary data.';
   throw badOption(`${what} is ${show(text)}, not text`, fix);
 }
 
-function timeIn(time: unknown, where: string): number {
+function parseTime(time: unknown, where: string): number {
   const ms = parseExpiry(time);
   if (typeof ms === 'number') return ms;
-  const fix = 'Write milliseconds since 1970, or a time such as "2030-12-31T10:00:00Z".';
-  throw wrong(where, `"expiresAt" is ${show(time)}, ${ms.fault}`, fix);
+  const fix = 'Use milliseconds since 1970, or a time such as "2030-12-31T10:00:00Z".';
+  throw entryError(where, `"expiresAt" is ${show(time)}, ${ms.fault}`, fix);
 }
 
 const FIX = 'Write a line like {"key":"greeting","value":"hello"} for each key.';
 
-function wrong(where: string, what: string, fix = FIX): Error {
+function entryError(where: string, what: string, fix = FIX): Error {
   return badOption(`${where}: ${what}`, fix);
 }

@@ -1,9 +1,9 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16.
 
 import { badOption } from '../../config/bad-option.ts';
-import { type Found, isMisfit } from './entry.ts';
-import { JsonCutter } from './json-cutter.ts';
-import { entryIn, lineOf } from './json-entries.ts';
+import { isUnsupportedKey, type SourceItem } from './entry.ts';
+import { formatEntryLine, parseEntry } from './json-entries.ts';
+import { JsonSplitter } from './json-splitter.ts';
 import { excerpt } from './omissions.ts';
 import type { OpenInput } from './open-input.ts';
 import type { SourceContent } from './source-content.ts';
@@ -14,27 +14,29 @@ import type { SourceContent } from './source-content.ts';
  */
 export async function readJson(input: OpenInput, content: SourceContent): Promise<void> {
   const { name } = input;
-  const cutter = new JsonCutter(name);
+  const splitter = new JsonSplitter(name);
   for await (const piece of toUtf8(input)) {
-    for (const object of cutter.cut(piece)) {
+    for (const object of splitter.split(piece)) {
       const { line } = object;
-      const found = entryIn(object, `${name}:${line}`);
+      const found = parseEntry(object, `${name}:${line}`);
       const earlier = content.keys.peek(found.keyspace, found.key);
       if (earlier === undefined) content.add(found, line);
-      else if (isSame(found, content.keys.get(found.keyspace, found.key) as Found)) {
+      else if (isSame(found, content.keys.get(found.keyspace, found.key) as SourceItem)) {
         content.notes.add(`${name} repeats some entries exactly. Each is imported once.`);
       } else {
         const what = `the key ${excerpt(found.key)} is also in line ${earlier.line}`;
         const fix = 'Nothing was written. Remove one of the two entries.';
-        throw badOption(`${name}:${line}: ${what}, with another value or expiry`, fix);
+        throw badOption(`${name}:${line}: ${what}, with a different value or expiry`, fix);
       }
     }
   }
-  cutter.end();
+  splitter.end();
 }
 
-function isSame(a: Found, b: Found): boolean {
-  return isMisfit(a) || isMisfit(b) ? isMisfit(a) && isMisfit(b) : lineOf(a) === lineOf(b);
+function isSame(a: SourceItem, b: SourceItem): boolean {
+  return isUnsupportedKey(a) || isUnsupportedKey(b)
+    ? isUnsupportedKey(a) && isUnsupportedKey(b)
+    : formatEntryLine(a) === formatEntryLine(b);
 }
 
 /** Yields UTF-8 without a byte-order mark. */
@@ -65,7 +67,7 @@ function decode(decoder: TextDecoder, piece: Buffer | undefined, name: string): 
   try {
     return Buffer.from(decoder.decode(piece, { stream: piece !== undefined }));
   } catch (error) {
-    const what = `${name} begins as UTF-16 and is damaged or cut off`;
+    const what = `${name} starts as UTF-16 but is corrupt or truncated`;
     throw badOption(what, 'Save it again, as UTF-8.', error);
   }
 }

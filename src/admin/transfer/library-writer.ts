@@ -3,7 +3,7 @@
 import { escapeControls } from '../../base/byte-text.ts';
 import { hasCode, messageOf } from '../../base/errors.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { repeatIfIndeterminate } from './entry-writer.ts';
+import { retryIfIndeterminate } from './entry-writer.ts';
 import type { ImportTarget } from './import-target.ts';
 import type { Omissions } from './omissions.ts';
 
@@ -21,7 +21,7 @@ export async function writeLibraries(
   const loaded: string[] = [];
   for (const [name, code] of libraries) {
     try {
-      const isThere = await repeatIfIndeterminate(async () => {
+      const isThere = await retryIfIndeterminate(async () => {
         const existing = await readLibrary(target, name);
         if (existing?.equals(code)) return true;
         if (existing !== undefined && !overwrites) return false;
@@ -30,11 +30,15 @@ export async function writeLibraries(
         return true;
       });
       if (isThere) loaded.push(name);
-      else omissions.add('function library that is there with other code (see --overwrite)', name);
+      else
+        omissions.add(
+          'function library that already exists with different code (see --overwrite)',
+          name,
+        );
     } catch (error) {
       if (!REFUSALS.some((each) => hasCode(error, each))) throw error;
       const why = escapeControls(messageOf(error));
-      omissions.add('function library that the target refuses', `${name}: ${why}`);
+      omissions.add('function library rejected by the target', `${name}: ${why}`);
     }
   }
   return loaded;

@@ -1,7 +1,7 @@
 // Counts what an import leaves out, by reason, and keeps a few names as examples.
 
 import { printable } from '../../base/byte-text.ts';
-import { numberText } from '../progress.ts';
+import { formatInteger } from '../progress.ts';
 
 const EXAMPLES_MAX = 3;
 const NAME_BYTES_SHOWN = 40;
@@ -30,7 +30,7 @@ export class Omissions {
   lines(): string[] {
     return [...this.#byReason].map(([reason, { count, examples }]) => {
       const names = count > examples.length ? [...examples, '…'] : examples;
-      return `${reason}: ${numberText(count)} (${names.join(', ')})`;
+      return `${reason}: ${formatInteger(count)} (${names.join(', ')})`;
     });
   }
 }

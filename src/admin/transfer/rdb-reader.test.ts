@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { before, describe, it } from 'node:test';
 import fc from 'fast-check';
 import { requires } from '../../../test/support/tools.ts';
-import { answerOf, mutants, refuseLargeAllocations } from '../../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../../base/test-fuzz.ts';
 import { casesOf } from '../../base/test-repeats.ts';
 import { piecesOf, readRedisPieces } from './test-found.ts';
 import {
@@ -51,16 +51,19 @@ for (const tool of SOURCE_TOOLS) {
       const damaged = Buffer.from(saved);
       damaged[saved.indexOf('lasting')] = 0x4c;
       assert.throws(() => readRedisPieces([damaged]), /checksum/);
-      assert.throws(() => readRedisPieces([saved.subarray(0, -1)]), /has no end/);
+      assert.throws(() => readRedisPieces([saved.subarray(0, -1)]), /is truncated/);
       const endMark = Buffer.from('0123456789abcdef'.repeat(3).slice(0, 40));
       assert.equal(readRedisPieces([saved, endMark]).truncatedBytes, 0);
       assert.throws(() => readRedisPieces([saved, endMark, endMark]), /unknown bytes/);
-      assert.throws(() => readRedisPieces([saved, saved]), /damaged/);
+      assert.throws(() => readRedisPieces([saved, saved]), /corrupt/);
     });
 
     it('is either read or rejected when it is corrupt, with little memory', () => {
       const property = fc.property(mutants([saved]), (bytes) => {
-        answerOf(() => readRedisPieces(piecesOf(bytes, 5_000)), ['BAD_OPTION', 'NEWER_FORMAT']);
+        readOrExpectedError(
+          () => readRedisPieces(piecesOf(bytes, 5_000)),
+          ['BAD_OPTION', 'NEWER_FORMAT'],
+        );
       });
       fc.assert(property, casesOf(100));
     });
@@ -107,6 +110,6 @@ describe('records that the installed servers cannot be made to write', () => {
   it('a newer version is read up to an unknown type, and is not called corrupt', () => {
     assert.deepEqual(listFound(read('VALKEY099', STRING).found), { '0:k': 'v@0' });
     assert.throws(() => read('REDIS0042', '\x63\x01k'), { code: 'NEWER_FORMAT' });
-    assert.throws(() => read('REDIS0010', '\x63\x01k'), /damaged/);
+    assert.throws(() => read('REDIS0010', '\x63\x01k'), /corrupt/);
   });
 });

@@ -47,13 +47,13 @@ const OPCODE = {
   end: 255,
 } as const;
 
-export interface RdbFacts {
+export interface RdbInfo {
   /** Whether the file is marked as the base of an append-only directory. */
   readonly isAofBase: boolean;
 }
 
 /** Reads up to the last byte of the checksum. Throws BAD_BYTES or NEWER_FORMAT. */
-export function* readRdb(input: ByteInput, content: SourceContent): Reading<RdbFacts> {
+export function* readRdb(input: ByteInput, content: SourceContent): Reading<RdbInfo> {
   return yield* new RdbReader(input, content, yield* readVersion(input)).read();
 }
 
@@ -84,7 +84,7 @@ class RdbReader {
     this.#isValkey = version >= VALKEY_VERSION_MIN;
   }
 
-  *read(): Reading<RdbFacts> {
+  *read(): Reading<RdbInfo> {
     while (true) {
       const type = yield* this.#input.u8();
       if (type === OPCODE.end) break;
@@ -191,7 +191,7 @@ class RdbReader {
 
   #unknown(what: string): KvorumError {
     if (this.#version <= KNOWN_VERSION_MAX[this.#isValkey ? 'valkey' : 'redis']) {
-      return badBytes(`there is no ${what}`);
+      return badBytes(`unknown ${what}`);
     }
     const message = `RDB version ${this.#version} has the ${what}, which this release cannot skip`;
     const fix = 'Import from the running server: kvorum import redis://HOST:PORT.';
@@ -214,13 +214,13 @@ function placeholderKey(position: number): Buffer {
 function* readModuleName(input: ByteInput): Reading<string> {
   const first = yield* input.u8();
   if (first === 0x81) return (yield* input.take(8)).toString('base64url').slice(0, 9);
-  throw badBytes('a module has no valid id');
+  throw badBytes('a module has an invalid id');
 }
 
 function* verifyChecksum(input: ByteInput): Reading<void> {
   while (input.left < CHECKSUM_BYTES) yield;
-  const isRight = input.isSealed();
-  const seal = yield* input.take(CHECKSUM_BYTES);
+  const isRight = input.isChecksumValid();
+  const checksum = yield* input.take(CHECKSUM_BYTES);
   // A server that is configured not to compute checksums writes zeros.
-  if (!isRight && seal.some((byte) => byte !== 0)) throw badBytes('the checksum is wrong');
+  if (!isRight && checksum.some((byte) => byte !== 0)) throw badBytes('the checksum is wrong');
 }

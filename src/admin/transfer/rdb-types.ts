@@ -125,7 +125,8 @@ function* skipModuleValue(input: ByteInput): Reading<void> {
 
 function* skipTemplateValues(input: ByteInput, templates: HashTemplates): Reading<void> {
   const fields = templates.get(yield* readLength(input));
-  if (fields === undefined) throw badBytes('a hash refers to a template that the file lacks');
+  if (fields === undefined)
+    throw badBytes('a hash refers to a template that is missing from the file');
   yield* skipStrings(input, fields);
 }
 

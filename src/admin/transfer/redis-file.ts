@@ -61,7 +61,7 @@ export class RedisFileReader {
       this.#parser.next();
     } catch (error) {
       if (!hasCode(error, 'BAD_BYTES')) throw error;
-      const where = `${this.#name} is damaged before byte ${this.#input.position}`;
+      const where = `${this.#name} is corrupt before byte ${this.#input.position}`;
       const fix = 'Copy it again, or import from the running server: kvorum import redis://…';
       throw badOption(`${where}: ${error.message}`, fix, error);
     }
@@ -70,7 +70,7 @@ export class RedisFileReader {
   /** Throws BAD_OPTION if the RDB part is incomplete. */
   end(): RedisFileEnd {
     if (this.#isInRdb) {
-      throw badOption(`${this.#name} has no end`, 'It was cut off: copy it again, whole.');
+      throw badOption(`${this.#name} is truncated`, 'Copy the complete file again.');
     }
     this.#replay.endFile(this.#name);
     const truncatedBytes = this.#input.position + this.#input.left - this.#appliedTo;

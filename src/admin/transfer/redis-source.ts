@@ -64,7 +64,10 @@ class LiveReader {
     if (infoField(info, 'cluster_enabled') !== '1') return this.#readServers([seed], 'all');
     const before = await readLayout(this.#servers, seed);
     if (before.primaries.length === 0) {
-      throw badOption(`${seed} knows no primary with slots`, 'Name a node of the working cluster.');
+      throw badOption(
+        `${seed} knows no primary with slots`,
+        'Specify a node of the working cluster.',
+      );
     }
     await this.#readServers(before.primaries, 'all');
     const after = await readLayout(this.#servers, seed);
@@ -96,21 +99,27 @@ class LiveReader {
       this.#checkRole(address, later);
       const isReplica = infoField(later, 'role') === 'slave';
       if (isReplica && infoField(later, 'master_replid') !== infoField(info, 'master_replid')) {
-        throw badOption(`${address} got another primary while it was read`, 'Repeat the command.');
+        throw badOption(
+          `${address} changed its primary while it was being read`,
+          'Repeat the command.',
+        );
       }
     }
   }
 
   #checkRole(address: Address, info: string): void {
     if (infoField(info, 'loading') === '1' || infoField(info, 'async_loading') === '1') {
-      throw badOption(`${address} is still loading its data`, 'Repeat the command afterwards.');
+      throw badOption(
+        `${address} is still loading its data`,
+        'Repeat the command when loading has finished.',
+      );
     }
     if (infoField(info, 'role') !== 'slave') return;
     const primary = `${infoField(info, 'master_host')}:${infoField(info, 'master_port')}`;
     if (infoField(info, 'master_link_status') !== 'up') {
       const what = `${address} is a replica that is not synchronized with its primary ${primary}`;
       const fix = 'Import from the primary. If that is lost, SAVE the replica and import the file.';
-      throw badOption(`${what}, so it may lack keys`, fix);
+      throw badOption(`${what}, so keys may be missing`, fix);
     }
     this.#content.notes.add(`${address} is a replica of ${primary}, and may lag behind it.`);
   }
@@ -155,8 +164,9 @@ class LiveReader {
     let bytes = 0;
     for (const [index, key] of keys.entries()) {
       const length = lengths[index];
-      if (length instanceof ReplyError) batch.push(() => this.#readFailed(shard, key, length));
-      else if (Number(length) > VALUE_BYTES_MAX) this.#addMisfit(shard, key, LONG_VALUE);
+      if (length instanceof ReplyError)
+        batch.push(() => this.#diagnoseReadError(shard, key, length));
+      else if (Number(length) > VALUE_BYTES_MAX) this.#addUnsupportedKey(shard, key, LONG_VALUE);
       else {
         batch.push(() => this.#readString(shard, key));
         bytes += Number(length);
@@ -183,44 +193,45 @@ class LiveReader {
     }
     if (reply instanceof ReplyError) throw refusal(shard.address, reply);
     const [time, value] = reply as readonly RespValue[];
-    if (value instanceof ReplyError) return this.#readFailed(shard, key, value);
+    if (value instanceof ReplyError) return this.#diagnoseReadError(shard, key, value);
     // The key was deleted, or has expired, since it was listed.
     if (!Buffer.isBuffer(value)) return;
-    if (value.length > VALUE_BYTES_MAX) return this.#addMisfit(shard, key, LONG_VALUE);
+    if (value.length > VALUE_BYTES_MAX) return this.#addUnsupportedKey(shard, key, LONG_VALUE);
     const ms = Number(time);
     const expiresAt = ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
     this.#content.add({ keyspace: shard.database, key, values: [{ value, expiresAt }] });
   }
 
   /** Finds out why a key cannot be read as a string. */
-  async #readFailed(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
+  async #diagnoseReadError(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
     // This NOPERM is about the key. A NOPERM about the command would fail for every key.
     if (error.word === 'NOPERM' && /access/.test(error.text)) {
       this.#content.gap ??= 'its user may not read all keys';
-      return this.#addMisfit(shard, key, 'key that the user of the source may not read');
+      return this.#addUnsupportedKey(shard, key, 'key that the user of the source may not read');
     }
     const type = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
     if (type instanceof ReplyError) throw refusal(shard.address, type);
     if (type === 'string') return this.#readString(shard, key);
-    if (type !== 'none') this.#addMisfit(shard, key, TYPE_NAMES.get(String(type)) ?? MODULE_VALUE);
+    if (type !== 'none')
+      this.#addUnsupportedKey(shard, key, TYPE_NAMES.get(String(type)) ?? MODULE_VALUE);
   }
 
   #send(shard: Shard, name: string, key: Buffer): Promise<RespValue> {
     return this.#servers.sendForKey(shard, [[name, key]]);
   }
 
-  #addMisfit({ database }: Shard, key: Buffer, misfit: string): void {
+  #addUnsupportedKey({ database }: Shard, key: Buffer, misfit: string): void {
     this.#content.add({ keyspace: database, key, misfit, expiresAt: 0 });
   }
 }
 
 function refuseOtherServers(address: Address, info: string): void {
   if (infoField(info, 'kvorum_version') !== undefined) {
-    const fix = `Write kvorum export --url ${address} | kvorum import`;
-    throw badOption(`${address} is a node of Kvorum`, fix);
+    const fix = `Use kvorum export --url ${address} | kvorum import`;
+    throw badOption(`${address} is a Kvorum node`, fix);
   }
   if (infoField(info, '(?:redis|server)_mode') === 'sentinel') {
-    const fix = 'Name the primary: SENTINEL GET-MASTER-ADDR-BY-NAME returns its address.';
+    const fix = 'Specify the primary: SENTINEL GET-MASTER-ADDR-BY-NAME returns its address.';
     throw badOption(`${address} is a sentinel, which has no keys`, fix);
   }
 }

@@ -3,7 +3,7 @@
 // for one value, and rewriting the value each time would take quadratic time.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
-import { isMisfit, type MovedValue, type SizeRange } from './entry.ts';
+import { isUnsupportedKey, type MovedValue, type SizeRange } from './entry.ts';
 import type { StagingArea } from './staging-area.ts';
 
 /**
@@ -17,27 +17,27 @@ const ALL_SLOTS = [0, SLOT_COUNT - 1] as const;
 
 /** A byte string that grows at its end in amortized constant time. */
 export class GrowingBytes {
-  #room: Buffer;
+  #buffer: Buffer;
   #length: number;
 
   constructor(bytes: Buffer) {
-    this.#room = Buffer.from(bytes);
+    this.#buffer = Buffer.from(bytes);
     this.#length = bytes.length;
   }
 
   get capacity(): number {
-    return this.#room.length;
+    return this.#buffer.length;
   }
 
   /** A view of the bytes, not a copy. */
   get view(): Buffer {
-    return this.#room.subarray(0, this.#length);
+    return this.#buffer.subarray(0, this.#length);
   }
 
   /** Pads the string with zeros if it is shorter than `length`. */
   grow(length: number): void {
-    if (length > this.#room.length) {
-      this.#room = Buffer.concat([this.view], Math.max(length, 2 * this.#length));
+    if (length > this.#buffer.length) {
+      this.#buffer = Buffer.concat([this.view], Math.max(length, 2 * this.#length));
     }
     this.#length = Math.max(length, this.#length);
   }
@@ -49,13 +49,13 @@ export interface ReplayedString {
 }
 
 /** A value whose content is not tracked: a collection, or a string that cannot be imported. */
-export interface ReplayedMisfit {
+export interface UnsupportedValue {
   readonly misfit: string;
   readonly expiresAt: number;
   readonly size?: SizeRange | undefined;
 }
 
-export type Replayed = ReplayedString | ReplayedMisfit;
+export type Replayed = ReplayedString | UnsupportedValue;
 
 interface Cached {
   readonly database: string;
@@ -76,12 +76,14 @@ export class ReplayedKeys {
     this.#staging = staging;
   }
 
-  /** A caller that changes the bytes of the result must call edited() afterwards. */
+  /**
+   * Returns the value of a key. A caller that changes its bytes must call putEdited() afterwards.
+   */
   get(key: Buffer, database = this.database): Replayed | undefined {
     const cached = this.#cache.get(cacheKey(database, key));
     if (cached !== undefined) return cached.value;
     const found = this.#staging.get(database, key);
-    if (found === undefined || isMisfit(found)) return found;
+    if (found === undefined || isUnsupportedKey(found)) return found;
     const { value, expiresAt } = found.values[0] as MovedValue;
     return { bytes: new GrowingBytes(value), expiresAt };
   }
@@ -92,7 +94,7 @@ export class ReplayedKeys {
   }
 
   /** Like set(), for a value that was edited in place and is likely to change again. */
-  edited(key: Buffer, value: Replayed): void {
+  putEdited(key: Buffer, value: Replayed): void {
     if ('misfit' in value || value.bytes.capacity < CACHED_BYTES_MIN) {
       this.set(key, value);
       return;

@@ -48,9 +48,9 @@ export async function readLayout(servers: SourceServers, seed: Address): Promise
  * Returns the targets of a node's slot migrations. A CLUSTER NODES line is `id host:port@bus flags
  * …`, and `[slot->-id]` marks a migrating slot.
  */
-function migrationTargets(nodes: string, asked: Address): Address[] {
+function migrationTargets(nodes: string, queried: Address): Address[] {
   const ids = new Set([...nodes.matchAll(/\[\d+->-(\w+)\]/g)].map(([, id]) => id));
   return [...nodes.matchAll(/^(\w+) (\S*):(\d+)@/gm)]
     .filter(([, id]) => ids.has(id))
-    .map(([, , host = '', port]) => announcedAddress(host, Number(port), asked));
+    .map(([, , host = '', port]) => announcedAddress(host, Number(port), queried));
 }

@@ -1,7 +1,7 @@
 // Everything that was read from the source of an import. A source is read completely before the
 // first write, so that a corrupt or ambiguous source is rejected without changing the target.
 
-import type { Found } from './entry.ts';
+import type { SourceItem } from './entry.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import { StagingArea } from './staging-area.ts';
 
@@ -45,7 +45,7 @@ export class SourceContent {
     return this.#libraries;
   }
 
-  add(found: Found, line?: number): void {
+  add(found: SourceItem, line?: number): void {
     this.keys.put(found, line);
     this.countKey();
   }

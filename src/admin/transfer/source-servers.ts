@@ -114,7 +114,7 @@ export class SourceServers {
       const runId = infoField(String(await require('INFO', 'server')), 'run_id');
       if (this.#runIds.has(address) && this.#runIds.get(address) !== runId) {
         const fix = 'Nothing was written. Repeat the command.';
-        throw new KvorumError('UNREACHABLE', `${address} has restarted while it was read`, fix);
+        throw new KvorumError('UNREACHABLE', `${address} restarted while it was being read`, fix);
       }
       this.#runIds.set(address, runId);
       return connection;
@@ -133,16 +133,17 @@ export function infoField(info: string, name: string): string | undefined {
  * Returns the address that a server announces. A missing host name means the host of the queried
  * server.
  */
-export function announcedAddress(host: string, port: number, asked: Address): Address {
-  return joinAddress(host === '' || host === '?' ? splitAddress(asked).host : host, port);
+export function announcedAddress(host: string, port: number, queried: Address): Address {
+  return joinAddress(host === '' || host === '?' ? splitAddress(queried).host : host, port);
 }
 
 export function refusal(address: Address, reply: ReplyError): KvorumError {
   const needs = 'INFO, SELECT, SCAN, TYPE, STRLEN, GET, PTTL, MULTI, EXEC, FUNCTION LIST';
   let fix = 'Nothing was written. Check the URL and the state of that server, and try again.';
-  if (isLoginError(reply)) fix = 'Write redis://user:password@host, with % in a password as %25.';
+  if (isLoginError(reply))
+    fix = 'Use redis://user:password@host, and encode % in a password as %25.';
   if (reply.word === 'NOPERM') fix = `The user needs ${needs}; in a cluster, CLUSTER and ASKING.`;
-  return badOption(`${address} refuses to be read: ${reply.text}`, fix);
+  return badOption(`${address} rejected the read: ${reply.text}`, fix);
 }
 
 /**
@@ -153,8 +154,8 @@ function withTlsAdvice(error: unknown, tls: TlsTrust | undefined): unknown {
   if (!hasCode(error, 'UNREACHABLE')) return error;
   const fix =
     tls === undefined
-      ? 'Check the address of the source. If it needs TLS, write rediss://.'
-      : 'Check the address of the source, its authority (--source-ca), and the client ' +
-        'certificate if it wants one (--source-cert and --source-key).';
+      ? 'Check the address of the source. If it needs TLS, use rediss://.'
+      : 'Check the address of the source, its CA certificate (--source-ca), and the client ' +
+        'certificate if it requires one (--source-cert and --source-key).';
   return new KvorumError('UNREACHABLE', error.message, fix, error.cause);
 }

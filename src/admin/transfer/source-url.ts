@@ -33,7 +33,7 @@ export function parseSourceUrl(text: string): SourceUrl {
   const [, ipv6, name, port = DEFAULT_PORT, database] = LOCATION.exec(rest.slice(at + 1)) ?? [];
   const host = ipv6 ?? name;
   if (scheme === null || host === undefined || Number(port) > 65_535) {
-    const fix = 'Write redis://user:password@host:port/database, or rediss://… for TLS.';
+    const fix = 'Use redis://user:password@host:port/database, or rediss://… for TLS.';
     throw badOption('the source is not a URL with a host, a port and a database number', fix);
   }
   return {

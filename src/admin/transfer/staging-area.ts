@@ -12,7 +12,13 @@ import { deserialize, serialize } from 'node:v8';
 import { KvorumError } from '../../base/errors.ts';
 import { badOption } from '../../config/bad-option.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { type Found, isMisfit, KEY_BYTES_MAX, type MovedValue, type SizeRange } from './entry.ts';
+import {
+  isUnsupportedKey,
+  KEY_BYTES_MAX,
+  type MovedValue,
+  type SizeRange,
+  type SourceItem,
+} from './entry.ts';
 
 const CACHE_KIB = 64 * 1024;
 /**
@@ -58,10 +64,10 @@ export class StagingArea {
   }
 
   /** Adds or replaces a key. `line` is its line in a text file. */
-  put(found: Found, line = 0): void {
+  put(found: SourceItem, line = 0): void {
     const sql = `REPLACE INTO keys VALUES (?, ?, ${KEY}, ?, ?, ?, ?, ?)`;
     const name = this.#nameOf(found.keyspace, found.key);
-    if (isMisfit(found)) {
+    if (isUnsupportedKey(found)) {
       const size = found.size === undefined ? null : serialize(found.size);
       this.#query(sql, ...name, found.misfit, found.expiresAt, line, size, null);
       return;
@@ -71,16 +77,16 @@ export class StagingArea {
     this.#query(sql, ...name, null, expiresAt, line, extra, value);
   }
 
-  get(keyspace: string, key: Buffer): Found | undefined {
+  get(keyspace: string, key: Buffer): SourceItem | undefined {
     const row = this.#query(`SELECT * FROM keys WHERE ${BY_NAME}`, ...this.#nameOf(keyspace, key));
-    return row && toFound(row, keyspace);
+    return row && toSourceItem(row, keyspace);
   }
 
   /** Like get(), but the newest value of an entry is left empty. */
-  peek(keyspace: string, key: Buffer): (Found & { readonly line: number }) | undefined {
+  peek(keyspace: string, key: Buffer): (SourceItem & { readonly line: number }) | undefined {
     const sql = `SELECT key, misfit, expiresAt, line, extra FROM keys WHERE ${BY_NAME}`;
     const row = this.#query(sql, ...this.#nameOf(keyspace, key));
-    return row && { ...toFound(row, keyspace), line: row.line };
+    return row && { ...toSourceItem(row, keyspace), line: row.line };
   }
 
   delete(keyspace: string, key: Buffer): void {
@@ -106,12 +112,12 @@ export class StagingArea {
   }
 
   /** Yields all keys. Without `hasValues` the newest value of each entry is left empty. */
-  *all({ hasValues }: { readonly hasValues: boolean }): Generator<Found, void> {
+  *all({ hasValues }: { readonly hasValues: boolean }): Generator<SourceItem, void> {
     const names = new Map([...this.#spaces].map(([keyspace, space]) => [space, keyspace]));
     const columns = hasValues ? '*' : 'space, key, misfit, expiresAt, extra';
     for (const each of this.#prepare(`SELECT ${columns} FROM keys`).iterate()) {
       const row = each as unknown as Row;
-      yield toFound(row, names.get(row.space) as string);
+      yield toSourceItem(row, names.get(row.space) as string);
     }
   }
 
@@ -129,7 +135,7 @@ export class StagingArea {
   }
 
   #nameOf(keyspace: string, key: Buffer): [space: number, slot: number, key: Buffer] {
-    return [this.#spaceOf(keyspace), slotOf(key), shortened(key)];
+    return [this.#spaceOf(keyspace), slotOf(key), shortenKey(key)];
   }
 
   #spaceOf(keyspace: string): number {
@@ -168,13 +174,13 @@ const DIGEST_BYTES = 32;
  * Truncates an oversized key, which could bloat the index by hundreds of megabytes. An appended
  * hash keeps it unique and too long to import.
  */
-function shortened(key: Buffer): Buffer {
+function shortenKey(key: Buffer): Buffer {
   if (key.length <= KEY_BYTES_MAX + DIGEST_BYTES) return key;
   const digest = createHash('sha256').update(key).digest();
   return Buffer.concat([key.subarray(0, KEY_BYTES_MAX), digest]);
 }
 
-function toFound(row: Row, keyspace: string): Found {
+function toSourceItem(row: Row, keyspace: string): SourceItem {
   const { misfit, expiresAt } = row;
   const key = toBuffer(row.key);
   const extra: unknown = row.extra === null ? undefined : deserialize(row.extra);

@@ -2,9 +2,9 @@
 // include keys deleted from the source in between, but also keys that clients wrote to the target.
 // The two cannot be distinguished, so they are deleted only on request.
 
-import { isMisfit } from './entry.ts';
-import { repeatIfIndeterminate } from './entry-writer.ts';
-import { type ImportPlan, isGone } from './import-plan.ts';
+import { isUnsupportedKey } from './entry.ts';
+import { retryIfIndeterminate } from './entry-writer.ts';
+import { type ImportPlan, isExpiredKey } from './import-plan.ts';
 import type { ImportTarget } from './import-target.ts';
 import { Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
@@ -41,12 +41,12 @@ export async function findSurplusKeys(options: SurplusOptions): Promise<Surplus>
     const isInSource = (key: Buffer) => {
       return sources.some((source) => {
         const found = content.keys.peek(source, key);
-        return found !== undefined && !isMisfit(found) && !isGone(found, Date.now());
+        return found !== undefined && !isUnsupportedKey(found) && !isExpiredKey(found, Date.now());
       });
     };
     const handle = async (key: Buffer) => {
       const request = { key, words: ['DEL', key], isRead: false };
-      if (action === 'delete') await repeatIfIndeterminate(() => target.send(keyspace, request));
+      if (action === 'delete') await retryIfIndeterminate(() => target.send(keyspace, request));
       keys.add(`keyspace ${keyspace}`, key);
       onKey(keyspace, key);
     };

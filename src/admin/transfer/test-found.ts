@@ -2,9 +2,9 @@
 // network would deliver them.
 
 import { AofReplay } from './aof-replay.ts';
-import type { Found } from './entry.ts';
-import { JsonCutter } from './json-cutter.ts';
-import { entryIn } from './json-entries.ts';
+import type { SourceItem } from './entry.ts';
+import { parseEntry } from './json-entries.ts';
+import { JsonSplitter } from './json-splitter.ts';
 import { RedisFileReader } from './redis-file.ts';
 import { SourceContent } from './source-content.ts';
 
@@ -27,9 +27,9 @@ export function readRedisPieces(pieces: readonly Buffer[]) {
   }
 }
 
-export function foundInJson(pieces: readonly Buffer[]): Found[] {
-  const cutter = new JsonCutter('keys.jsonl');
-  const objects = pieces.flatMap((piece) => cutter.cut(piece));
-  cutter.end();
-  return objects.map((object) => entryIn(object, `keys.jsonl:${object.line}`));
+export function foundInJson(pieces: readonly Buffer[]): SourceItem[] {
+  const splitter = new JsonSplitter('keys.jsonl');
+  const objects = pieces.flatMap((piece) => splitter.split(piece));
+  splitter.end();
+  return objects.map((object) => parseEntry(object, `keys.jsonl:${object.line}`));
 }

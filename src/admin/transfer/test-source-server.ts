@@ -10,7 +10,7 @@ import { joinAddress } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { RespConnection } from '../../client/resp-connection.ts';
 import { TestRedisServer } from '../../server/resp/commands/test-redis-server.ts';
-import { type Found, isMisfit } from './entry.ts';
+import { isUnsupportedKey, type SourceItem } from './entry.ts';
 
 export const SOURCE_TOOLS = ['redis7', 'redis8', 'valkey9'] as const;
 export type SourceTool = (typeof SOURCE_TOOLS)[number];
@@ -105,10 +105,10 @@ export async function listServer(
   return listing;
 }
 
-export function listFound(all: Iterable<Found>): Listing {
+export function listFound(all: Iterable<SourceItem>): Listing {
   const listing: Listing = {};
   for (const found of all) {
-    listing[`${found.keyspace}:${found.key.toString('latin1')}`] = isMisfit(found)
+    listing[`${found.keyspace}:${found.key.toString('latin1')}`] = isUnsupportedKey(found)
       ? found.misfit
       : found.values
           .map(({ value, expiresAt }) => `${value.toString('latin1')}@${expiresAt}`)

@@ -5,10 +5,10 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
-import { askNode, queryOf } from '../../admin/http-request.ts';
+import { queryOf, requestJson } from '../../admin/http-request.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { ClusterId } from '../../base/ids.ts';
-import { DEV_NAME } from '../../config/member-list.ts';
+import { DEV_CLUSTER_NAME } from '../../config/member-list.ts';
 import { readNodeConfig } from '../../config/node-config.ts';
 import { addSettingFlags } from '../../config/node-setting.ts';
 import { onStopSignals } from '../../host/stop-signals.ts';
@@ -23,7 +23,7 @@ import {
   makeDirectories,
   numberOfNode,
 } from './dev-layout.ts';
-import { type ChildEnd, NodeChild } from './node-child.ts';
+import { type ChildExit, NodeChild } from './node-child.ts';
 
 /** A node that has not stopped after this time is killed. */
 const STOP_MS = 10_000;
@@ -45,7 +45,7 @@ export interface DevOptions {
   readonly sizeLimit?: Readonly<Record<string, string | undefined>>;
 }
 
-interface Started {
+interface NodeProcess {
   readonly node: DevNode;
   readonly child: NodeChild;
 }
@@ -54,7 +54,7 @@ export class DevCluster {
   readonly #layout: DevLayout;
   readonly #options: DevOptions;
   /** Maps node names to their processes, including processes that have exited by themselves. */
-  readonly #started = new Map<string, Started>();
+  readonly #started = new Map<string, NodeProcess>();
   readonly #allEnded = Promise.withResolvers<void>();
   /** Until the nodes are ready, their warnings about absent members are not shown. */
   #isReady = false;
@@ -64,7 +64,7 @@ export class DevCluster {
   constructor(layout: DevLayout, found: FoundNodes, options: DevOptions) {
     this.#layout = layout;
     this.#options = options;
-    for (const node of found.nodes) this.#start(node, flagsAmong(found, node));
+    for (const node of found.nodes) this.#start(node, membershipFlags(found, node));
   }
 
   /** Returns the process id of a node; undefined if the node has not been started yet. */
@@ -97,17 +97,17 @@ export class DevCluster {
     onReady();
     const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
     await Promise.all(names.slice(count).map((name) => this.remove(name, { isConfirmed: true })));
-    if (this.#options.scale !== undefined) await this.#followTraffic();
+    if (this.#options.scale !== undefined) await this.#autoscale();
   }
 
   /**
    * Starts and stops nodes one at a time, so that their number follows the autoscaler's decision.
    */
-  async #followTraffic(): Promise<void> {
+  async #autoscale(): Promise<void> {
     while (!this.#isStopping) {
       await sleep(SCALE_MS);
       try {
-        const { wanted } = (await this.#ask('GET', '/v1/scale')) as ScaleReport;
+        const { wanted } = (await this.#request('GET', '/v1/scale')) as ScaleReport;
         const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
         if (wanted > names.length)
           printNote(`${await this.add()} has joined: ${wanted} are wanted`);
@@ -127,14 +127,14 @@ export class DevCluster {
   async add(): Promise<string> {
     let number = 1;
     while (this.#started.has(`n${number}`)) number += 1;
-    const node = this.#layout.placeOf(number);
+    const node = this.#layout.nodeNumbered(number);
     rmSync(node.directory, { recursive: true, force: true });
     makeDirectories(this.#layout.directory, [node]);
     const others = [...this.#started.values()].map((each) => each.node);
     const child = this.#start(node, joinFlags(node, others));
     const end = await Promise.race([child.ready, child.ended]);
     if (end === undefined) return node.name;
-    throw new KvorumError('UNREACHABLE', `${node.name} did not start`, 'See what it said last.');
+    throw new KvorumError('UNREACHABLE', `${node.name} did not start`, 'See its last log lines.');
   }
 
   /**
@@ -143,25 +143,25 @@ export class DevCluster {
    * few replicas. Rejects with the errors of `kvorum leave`.
    */
   async remove(name: string, { isConfirmed = false } = {}): Promise<void> {
-    const { child, node } = this.#started.get(name) as Started;
+    const { child, node } = this.#started.get(name) as NodeProcess;
     const isLost = child.hasEnded;
-    printNote(`${name} ${isLost ? 'is given up' : 'leaves: its keys move to the others'}`);
+    printNote(`${name} ${isLost ? 'is declared lost' : 'leaves: its keys move to the others'}`);
     const leave = (force: boolean) => {
       const query = queryOf({ lost: isLost, force });
-      return this.#askAbout(name, 'DELETE', `/v1/members/${name}${query}`);
+      return this.#requestAbout(name, 'DELETE', `/v1/members/${name}${query}`);
     };
     let topology = await leave(false).catch((error) => {
       if (!isConfirmed || !hasCode(error, 'CONFIRMATION_REQUIRED')) throw error;
       printNote(`without ${name}, ${error.message}`);
       return leave(true);
     });
-    const isOver = () => {
+    const hasLeft = () => {
       const state = topology.members.find((member) => member.name === name)?.state;
       return state === 'gone' || state === 'lost';
     };
-    while (!isOver() && !this.#isStopping) {
+    while (!hasLeft() && !this.#isStopping) {
       await sleep(POLL_MS);
-      topology = await this.#askAbout(name, 'GET', '/v1/topology');
+      topology = await this.#requestAbout(name, 'GET', '/v1/topology');
     }
     if (this.#isStopping) return;
     this.#started.delete(name);
@@ -172,18 +172,22 @@ export class DevCluster {
   }
 
   /** Sends a request about the node `name` to another node. */
-  async #askAbout(name: string, method: 'GET' | 'DELETE', path: string): Promise<TopologyReport> {
-    return (await this.#ask(method, path, name)) as TopologyReport;
+  async #requestAbout(
+    name: string,
+    method: 'GET' | 'DELETE',
+    path: string,
+  ): Promise<TopologyReport> {
+    return (await this.#request(method, path, name)) as TopologyReport;
   }
 
   /** Sends a request to a running node, preferably not to `except`. */
-  async #ask(method: 'GET' | 'DELETE', path: string, except?: string): Promise<unknown> {
+  async #request(method: 'GET' | 'DELETE', path: string, except?: string): Promise<unknown> {
     const others = [...this.#started.values()].filter(({ node, child }) => {
       return node.name !== except && !child.hasEnded;
     });
-    const asked = others[0]?.node ?? this.#layout.placeOf(numberOfNode(except ?? 'n1'));
-    const url = new URL(path, `http://${asked.httpAddress}`);
-    return await askNode({ url, method, timeoutMs: CHANGE_MS });
+    const target = others[0]?.node ?? this.#layout.nodeNumbered(numberOfNode(except ?? 'n1'));
+    const url = new URL(path, `http://${target.httpAddress}`);
+    return await requestJson({ url, method, timeoutMs: CHANGE_MS });
   }
 
   #start(node: DevNode, membership: readonly string[]): NodeChild {
@@ -198,7 +202,7 @@ export class DevCluster {
     this.#started.set(name, { node, child });
     child.ended.then((end) => {
       // A child that is missing from the map was removed on purpose.
-      if (this.#started.get(name)?.child === child) this.#report(child, end);
+      if (this.#started.get(name)?.child === child) this.#reportExit(child, end);
       const children = [...this.#started.values()].map((each) => each.child);
       if (children.every((each) => each.hasEnded)) this.#allEnded.resolve();
     });
@@ -219,17 +223,17 @@ export class DevCluster {
     });
   }
 
-  #report(child: NodeChild, end: ChildEnd): void {
+  #reportExit(child: NodeChild, end: ChildExit): void {
     if (this.#isStopping) return;
     const how = end.signal === null ? `exit code ${end.code}` : `signal ${end.signal}`;
     const others = [...this.#started.values()].filter((each) => !each.child.hasEnded).length;
     const error = styled(['red', 'bold'], 'error', process.stderr);
-    printNote(`${error} node ${child.name} ended with ${how}; ${others} go on`);
+    printNote(`${error} node ${child.name} ended with ${how}; ${others} still running`);
     // The log of a node that got SIGKILL says nothing about its end.
     const lines = end.signal === 'SIGKILL' ? [] : child.lastLines;
-    if (lines.length > 0) printNote('  It said last:');
+    if (lines.length > 0) printNote('  Its last log lines:');
     for (const line of lines) printNote(`  ${line}`);
-    printNote('  fix:  to have it back, with its data, run this in another terminal:');
+    printNote('  fix:  to restart it with its data, run this in another terminal:');
     printNote(`        kvorum start ${child.flags.map(asShellWord).join(' ')}`);
   }
 }
@@ -240,7 +244,7 @@ export class DevCluster {
  */
 export async function checkSettings(found: FoundNodes, options: DevOptions): Promise<ClusterId> {
   const [node] = found.nodes as readonly [DevNode];
-  const words = startFlags(node, flagsAmong(found, node), options);
+  const words = startFlags(node, membershipFlags(found, node), options);
   const command = addSettingFlags(new Command().option('--config <file>'));
   const flags = command.parse(words, { from: 'user' }).opts();
   return (await readNodeConfig(flags, {})).topology.clusterId;
@@ -255,7 +259,7 @@ function startFlags(
   { config, memory, scale, sizeLimit = {} }: DevOptions,
 ): string[] {
   return [
-    ...['--node-id', name, '--data', directory, '--cluster-name', DEV_NAME, ...membership],
+    ...['--node-id', name, '--data', directory, '--cluster-name', DEV_CLUSTER_NAME, ...membership],
     ...(memory === undefined ? [] : ['--memory', memory]),
     ...(config === undefined ? [] : ['--config', config]),
     ...(scale === undefined ? [] : ['--scale', scale]),
@@ -265,7 +269,7 @@ function startFlags(
   ];
 }
 
-function flagsAmong({ nodes, haveTopology }: FoundNodes, node: DevNode): string[] {
+function membershipFlags({ nodes, haveTopology }: FoundNodes, node: DevNode): string[] {
   return haveTopology ? joinFlags(node, nodes) : ['--cluster', clusterFlag(nodes)];
 }
 

@@ -9,7 +9,7 @@ import { openNodeDisk } from '../../host/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
-import { foundNodes, refuseOthers, withDeletedNodes } from './dev-data.ts';
+import { checkClusterId, findNodes, withDeletedNodes } from './dev-data.ts';
 import { type DevNode, devLayout, makeDirectories } from './dev-layout.ts';
 
 async function scratch(t: TestContext) {
@@ -23,10 +23,10 @@ async function scratch(t: TestContext) {
 
 test('without joins the directories are the cluster, whichever of its nodes started', async (t) => {
   const { data, layoutFrom } = await scratch(t);
-  deepEqual(await foundNodes(data, layoutFrom('7001')), { nodes: [], haveTopology: false });
+  deepEqual(await findNodes(data, layoutFrom('7001')), { nodes: [], haveTopology: false });
   const layout = layoutFrom('7001')(3);
   makeDirectories(data, layout.nodes);
-  const { nodes, haveTopology } = await foundNodes(data, layoutFrom('7001'));
+  const { nodes, haveTopology } = await findNodes(data, layoutFrom('7001'));
   deepEqual(nodes, layout.nodes);
   equal(haveTopology, false);
 });
@@ -40,9 +40,9 @@ test('a cluster that began otherwise is refused before its nodes start', async (
   const identity = { clusterId, nodeId: nodeIdOf('dev', first.name), incarnation: 1 };
   const disk = await openNodeDisk(first.directory);
   await writeIdentity(disk, { ...identity, closedAt: undefined, topology: undefined });
-  await refuseOthers(nodes, clusterId);
+  await checkClusterId(nodes, clusterId);
   const other = asClusterId('beef'.padEnd(32, '0'));
-  await rejects(refuseOthers(nodes, other), { code: 'BAD_OPTION', fix: /another --data/ });
+  await rejects(checkClusterId(nodes, other), { code: 'BAD_OPTION', fix: /another --data/ });
 });
 
 test('a last node whose directory was deleted stays in the list', async (t) => {
@@ -57,7 +57,7 @@ test('a last node whose directory was deleted stays in the list', async (t) => {
     const identity = { clusterId, nodeId: nodeIdOf('dev', name), incarnation: 1 };
     await writeIdentity(await openNodeDisk(directory), { ...identity, closedAt: undefined });
   }
-  const found = await withDeletedNodes(await foundNodes(data, layoutFor), layoutFor, clusterIdOf);
+  const found = await withDeletedNodes(await findNodes(data, layoutFor), layoutFor, clusterIdOf);
   deepEqual(found, { nodes, haveTopology: false });
 });
 
@@ -81,7 +81,7 @@ test('the latest topology lists the nodes, and their ports are updated in it', a
       ...{ incarnation: 1, closedAt: undefined, topology },
     });
   }
-  const { nodes, haveTopology } = await foundNodes(data, layoutFrom('7501'));
+  const { nodes, haveTopology } = await findNodes(data, layoutFrom('7501'));
   equal(haveTopology, true);
   deepEqual(
     nodes.map(({ name, clientAddress }) => `${name} ${clientAddress}`),

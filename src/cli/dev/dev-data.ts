@@ -16,10 +16,16 @@ import { openNodeDisk } from '../../host/node-disk.ts';
 import { readIdentity, writeIdentity } from '../../storage/open-engine.ts';
 import { type AgreedTopology, type ClusterMember, isPresent } from '../../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts';
-import { type DevLayout, type DevNode, NODES_MAX, numberOfNode, numbersIn } from './dev-layout.ts';
+import {
+  type DevLayout,
+  type DevNode,
+  listNodeNumbers,
+  NODES_MAX,
+  numberOfNode,
+} from './dev-layout.ts';
 
 /** The data center of a node without --dc. */
-const USUAL_PLACE = 'dc1';
+const DEFAULT_DATA_CENTER = 'dc1';
 
 export interface FoundNodes {
   readonly nodes: readonly DevNode[];
@@ -31,22 +37,29 @@ export interface FoundNodes {
  * Finds the nodes that have data. Rejects with DIRECTORY_LOCKED if a node is running, and with the
  * errors of a corrupt directory. `layoutFor` returns the layout for a given number of nodes.
  */
-export async function foundNodes(
+export async function findNodes(
   directory: string,
   layoutFor: (count: number) => DevLayout,
 ): Promise<FoundNodes> {
-  const numbers = numbersIn(directory);
-  const { nodes, placeOf } = layoutFor(numbers.at(-1) ?? 1);
+  const numbers = listNodeNumbers(directory);
+  const { nodes, nodeNumbered } = layoutFor(numbers.at(-1) ?? 1);
   if (numbers.length === 0) return { nodes: [], haveTopology: false };
-  const found = await Promise.all(numbers.map((number) => topologyIn(placeOf(number).directory)));
+  const found = await Promise.all(
+    numbers.map((number) => readTopology(nodeNumbered(number).directory)),
+  );
   const latest = found.reduce((a, b) => ((b?.epoch ?? 0) > (a?.epoch ?? 0) ? b : a));
   if (latest === undefined) return { nodes, haveTopology: false };
   const members = latest.members.filter(isPresent);
-  const isOnePlace = members.every(({ dataCenter }) => dataCenter === USUAL_PLACE);
+  const isOneDataCenter = members.every(({ dataCenter }) => dataCenter === DEFAULT_DATA_CENTER);
   const present = members.map(({ name, dataCenter }) => {
-    return { ...placeOf(numberOfNode(name)), dataCenter: isOnePlace ? undefined : dataCenter };
+    return {
+      ...nodeNumbered(numberOfNode(name)),
+      dataCenter: isOneDataCenter ? undefined : dataCenter,
+    };
   });
-  await Promise.all(numbers.map((number) => moveTo(placeOf, placeOf(number).directory)));
+  await Promise.all(
+    numbers.map((number) => replaceAddresses(nodeNumbered, nodeNumbered(number).directory)),
+  );
   return { nodes: present, haveTopology: true };
 }
 
@@ -79,26 +92,29 @@ export async function withDeletedNodes(
  * Checks that the directories belong to the cluster with this id, which follows from the member
  * list. Rejects with BAD_OPTION before any node starts.
  */
-export async function refuseOthers(nodes: readonly DevNode[], clusterId: ClusterId): Promise<void> {
+export async function checkClusterId(
+  nodes: readonly DevNode[],
+  clusterId: ClusterId,
+): Promise<void> {
   for (const { directory } of nodes) {
     if (!existsSync(directory)) continue;
     const identity = await readIdentity(await openNodeDisk(directory));
     if (identity === undefined || identity.clusterId === clusterId) continue;
-    const why = `${directory} is of a cluster that began with another --dcs or --config`;
-    throw badOption(
-      why,
-      'Start it with the --dcs and --config that it began with, or name another --data.',
-    );
+    const why = `${directory} belongs to a cluster that was created with another --dcs or --config`;
+    throw badOption(why, 'Start it with its original --dcs and --config, or use another --data.');
   }
 }
 
-async function topologyIn(directory: string): Promise<AgreedTopology | undefined> {
+async function readTopology(directory: string): Promise<AgreedTopology | undefined> {
   const identity = await readIdentity(await openNodeDisk(directory));
   return identity?.topology && decodeTopology(identity.topology);
 }
 
 /** Replaces the addresses of all members in the topology that one directory stores. */
-async function moveTo(placeOf: DevLayout['placeOf'], directory: string): Promise<void> {
+async function replaceAddresses(
+  placeOf: DevLayout['nodeNumbered'],
+  directory: string,
+): Promise<void> {
   const disk = await openNodeDisk(directory);
   const lock = await disk.lock();
   try {

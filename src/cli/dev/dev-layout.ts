@@ -20,7 +20,7 @@ export interface DevLayout {
    * Returns the ports and directory of node n<number>, which may be added later. Throws BAD_OPTION
    * if the port ranges would overlap.
    */
-  placeOf(number: number): DevNode;
+  nodeNumbered(number: number): DevNode;
 }
 
 export interface DevNode {
@@ -52,16 +52,18 @@ export interface DevLayoutOptions {
 /** Computes the layout from the flags of `kvorum dev`. Throws BAD_OPTION. */
 export function devLayout(options: DevLayoutOptions): DevLayout {
   const { data: directory, dcs } = options;
-  const count = integerBetween(options.nodes, '--nodes', 1, NODES_MAX);
+  const count = parseIntegerOption(options.nodes, '--nodes', 1, NODES_MAX);
   const firstPort = (option: string, text: string) => {
-    return integerBetween(text, option, 1, PORT_MAX - count + 1);
+    return parseIntegerOption(text, option, 1, PORT_MAX - count + 1);
   };
   const first = firstPort('--port', options.port);
   const http = firstPort('--http', options.http ?? String(first + HTTP_OFFSET));
   const peer = firstPort('--peer', options.peer ?? String(first + PEER_OFFSET));
   const [low = 0, middle = 0, high = 0] = [first, http, peer].sort((a, b) => a - b);
   if (Math.min(middle - low, high - middle) < count) {
-    const why = `${count} nodes cannot have ports from ${low}, ${middle} and ${high} on each`;
+    const why =
+      `${count} nodes do not fit into the port ranges that start at ${low}, ${middle} ` +
+      `and ${high}`;
     throw badOption(why, `Give --port, --http and --peer that are at least ${count} apart.`);
   }
   const dataCenters = dcs?.split(',') ?? [];
@@ -70,10 +72,12 @@ export function devLayout(options: DevLayoutOptions): DevLayout {
     throw badOption(why, 'Give at least as many --nodes, so that each of them has one.');
   }
   const room = Math.min(middle - low, high - middle, PORT_MAX - high + 1);
-  const placeOf = (number: number): DevNode => {
+  const nodeNumbered = (number: number): DevNode => {
     const i = number - 1;
     if (i >= room) {
-      const why = `there are ports for ${room} nodes from ${low}, ${middle} and ${high} on`;
+      const why =
+        `only ${room} nodes fit into the port ranges that start at ${low}, ${middle} ` +
+        `and ${high}`;
       throw badOption(why, 'Give --port, --http and --peer that are further apart.');
     }
     return {
@@ -85,7 +89,11 @@ export function devLayout(options: DevLayoutOptions): DevLayout {
       peerAddress: joinAddress(HOST, peer + i),
     };
   };
-  return { directory, nodes: Array.from({ length: count }, (_, i) => placeOf(i + 1)), placeOf };
+  return {
+    directory,
+    nodes: Array.from({ length: count }, (_, i) => nodeNumbered(i + 1)),
+    nodeNumbered,
+  };
 }
 
 export function clusterFlag(nodes: readonly DevNode[]): string {
@@ -134,14 +142,14 @@ export function makeDirectories(directory: string, nodes: readonly DevNode[]): v
 
 /** Removes the directories of all nodes except `kept`. Other files are left alone. */
 export function eraseOthers(directory: string, kept: readonly string[] = []): void {
-  for (const number of numbersIn(directory)) {
+  for (const number of listNodeNumbers(directory)) {
     const name = `n${number}`;
     if (!kept.includes(name)) rmSync(join(directory, name), { recursive: true });
   }
 }
 
 /** Returns the numbers of the nodes that have a directory, in ascending order. */
-export function numbersIn(directory: string): number[] {
+export function listNodeNumbers(directory: string): number[] {
   try {
     const names = readdirSync(directory).filter((name) => /^n[1-9]\d*$/.test(name));
     return names.map(numberOfNode).sort((a, b) => a - b);
@@ -156,11 +164,11 @@ export function numberOfNode(name: string): number {
   return Number(name.slice(1));
 }
 
-function integerBetween(text: string, option: string, least: number, most: number): number {
+function parseIntegerOption(text: string, option: string, min: number, max: number): number {
   const value = Number(text);
-  if (/^\d+$/.test(text) && value >= least && value <= most) return value;
-  const message = `${option} is "${text}", not a number from ${least} to ${most}`;
-  throw badOption(message, `Give a number from ${least} to ${most}.`);
+  if (/^\d+$/.test(text) && value >= min && value <= max) return value;
+  const message = `${option} is "${text}", not a number from ${min} to ${max}`;
+  throw badOption(message, `Give a number from ${min} to ${max}.`);
 }
 
 /** Whether a port is free, which is tested by binding it for a moment. */

@@ -15,7 +15,7 @@ interface NodeChildOptions {
   readonly onLine: (line: string) => void;
 }
 
-export interface ChildEnd {
+export interface ChildExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
 }
@@ -29,7 +29,7 @@ export class NodeChild {
   readonly flags: readonly string[];
   /** Resolves when the node reports that it is ready; otherwise it stays pending. */
   readonly ready: Promise<void>;
-  readonly ended: Promise<ChildEnd>;
+  readonly ended: Promise<ChildExit>;
   readonly lastLines: string[] = [];
   hasEnded = false;
   readonly #process: ChildProcess;

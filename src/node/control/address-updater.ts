@@ -1,40 +1,41 @@
-// Tells the cluster where this node is, if the topology says otherwise: it was started with other
-// addresses. Until the voters can decide it, nodes go by what each says of itself
-// (ClusterMap.foundAt). So a cluster finds together although all of its nodes have moved.
+// Announces this node's addresses to the cluster if it was started with different addresses than
+// the topology records. Until the voters can decide the change, nodes use the addresses that each
+// reports for itself (ClusterMap.recordAddresses). So a cluster can reconnect even if all its nodes
+// have new addresses.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
 import { changed } from '../../topology/steps.ts';
 import type { Addresses, AgreedTopology, ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { Steward } from './controller.ts';
+import type { Controller } from './controller.ts';
 
 /** Delay between attempts. Nodes that start together have contacted each other within this time. */
-const REST_MS = 2_000;
+const RETRY_MS = 2_000;
 
-interface RelocationParts {
+interface AddressAnnouncerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly steward: Steward;
+  readonly controller: Controller;
   /** The current addresses of this node. */
   readonly addresses: Addresses;
 }
 
 export class Relocation {
-  readonly #parts: RelocationParts;
+  readonly #dependencies: AddressAnnouncerDependencies;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(parts: RelocationParts) {
-    this.#parts = parts;
-    const { map, addresses } = parts;
-    if (!this.#isKnown) map.foundAt(map.self, addresses);
+  constructor(dependencies: AddressAnnouncerDependencies) {
+    this.#dependencies = dependencies;
+    const { map, addresses } = dependencies;
+    if (!this.#isKnown) map.recordAddresses(map.self, addresses);
   }
 
   start(): void {
     if (this.#isKnown || this.#isClosed) return;
-    this.#timer = this.#parts.clock.about(REST_MS, () => this.#tell());
+    this.#timer = this.#dependencies.clock.about(RETRY_MS, () => this.#announce());
   }
 
   close(): void {
@@ -43,20 +44,20 @@ export class Relocation {
   }
 
   get #isKnown(): boolean {
-    const { addresses, map } = this.#parts;
+    const { addresses, map } = this.#dependencies;
     const known = map.topology.members[map.self] as ClusterMember;
     return ADDRESSES.every((name) => known[name] === addresses[name]);
   }
 
-  async #tell(): Promise<void> {
-    const { addresses, log, map, steward } = this.#parts;
+  async #announce(): Promise<void> {
+    const { addresses, log, map, controller } = this.#dependencies;
     // Only update the addresses, never rejoin: a member that has left stays out until it is added
     // again.
     const withAddresses = (latest: AgreedTopology) => {
       return changed(latest, map.nodeId(map.self), addresses);
     };
     try {
-      const { kind } = await steward.change(withAddresses);
+      const { kind } = await controller.change(withAddresses);
       if (kind === 'decided') log.info('new addresses known to all', { ...addresses });
     } catch (error) {
       log.warn('new addresses not told', { why: messageOf(error) });

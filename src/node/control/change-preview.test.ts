@@ -3,9 +3,9 @@ import { test } from 'node:test';
 import { KvorumError } from '../../base/errors.ts';
 import { type Address, asNodeId, type ClusterId } from '../../base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../protocol/keyspace.ts';
-import { changed, joined } from '../../topology/steps.ts';
+import { changed, withJoinedMember } from '../../topology/steps.ts';
 import { type ClusterMember, PlacedTopology } from '../../topology/topology.ts';
-import { refuseImpossible, withNextPlan } from './change-preview.ts';
+import { checkPlacementPossible, withNextPlan } from './change-preview.ts';
 
 const CLUSTER = 'c0ffee'.padEnd(32, '0') as ClusterId;
 const KEYSPACES: readonly Keyspace[] = [
@@ -23,17 +23,17 @@ const NEWCOMERS: readonly (Partial<ClusterMember> | undefined)[] = [
   { capacity: 1e-6 },
 ];
 
-function member(index: number, place: Partial<ClusterMember>): ClusterMember {
+function member(index: number, overrides: Partial<ClusterMember>): ClusterMember {
   const name = `n${index}`;
   const address = (port: number) => `${name}:${port}` as Address;
   return {
     ...{ id: asNodeId(String(index).repeat(40)), name, host: name, rack: 'r1', dataCenter: 'east' },
     ...{ capacity: 1, clientAddress: address(7), httpAddress: address(8), peerAddress: address(9) },
-    ...place,
+    ...overrides,
   };
 }
 
-function refusalOf(attempt: () => unknown): string {
+function errorCodeOf(attempt: () => unknown): string {
   try {
     attempt();
     return 'none';
@@ -50,13 +50,13 @@ test('the quick check rejects a change exactly when planning it would fail', () 
     const third = member(3, keyspace.copies === undefined ? {} : { dataCenter: 'west' });
     const members = [member(1, {}), member(2, {}), third];
     const first = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
-    for (const place of NEWCOMERS) {
-      const grown = place === undefined ? first : joined(first, member(4, place));
+    for (const overrides of NEWCOMERS) {
+      const grown = overrides === undefined ? first : withJoinedMember(first, member(4, overrides));
       for (const leaver of [undefined, ...members]) {
         const next = leaver ? changed(grown, leaver.id, { membership: 'leaving' }) : grown;
-        const expected = refusalOf(() => withNextPlan(next, keyspaces));
-        const found = refusalOf(() => refuseImpossible(next, keyspaces));
-        equal(found, expected, JSON.stringify([keyspaces, place, leaver?.name]));
+        const expected = errorCodeOf(() => withNextPlan(next, keyspaces));
+        const found = errorCodeOf(() => checkPlacementPossible(next, keyspaces));
+        equal(found, expected, JSON.stringify([keyspaces, overrides, leaver?.name]));
         seen.add(expected);
       }
     }

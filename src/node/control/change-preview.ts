@@ -2,7 +2,13 @@
 
 import { type Address, asNodeId } from '../../base/ids.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { anyOwnersAmong, changed, isBalanced, joined, planned } from '../../topology/steps.ts';
+import {
+  assignContiguousOwners,
+  changed,
+  isBalanced,
+  withJoinedMember,
+  withPlannedMigration,
+} from '../../topology/steps.ts';
 import {
   type AgreedTopology,
   balancedCopies,
@@ -14,7 +20,7 @@ import {
 /**
  * A change that an operator is considering: adding a node, removing one, or new capacities by name.
  */
-export interface ChangeIdea {
+export interface ProposedChange {
   readonly add?: Pick<ClusterMember, 'name' | 'host' | 'rack' | 'dataCenter'>;
   readonly remove?: string;
   readonly capacity?: Readonly<Record<string, number>>;
@@ -22,30 +28,34 @@ export interface ChangeIdea {
 
 /** Placeholders for a node that has not joined yet. Plans depend on neither ids nor addresses. */
 const NEWCOMER_ID = asNodeId('0'.repeat(40));
-const NOWHERE = 'nowhere:1' as Address;
+const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
 
 /**
  * Returns the topology with these changes, before any slot moves. Throws like joined() and
  * changed().
  */
-export function withIdea(
+export function withProposedChange(
   topology: AgreedTopology,
-  { add, remove, capacity = {} }: ChangeIdea,
+  { add, remove, capacity = {} }: ProposedChange,
 ): AgreedTopology {
   let next = topology;
-  const called = (name: string | undefined) => next.members.find((each) => each.name === name);
+  const findMember = (name: string | undefined) => next.members.find((each) => each.name === name);
   if (add !== undefined) {
-    const known = called(add.name);
+    const known = findMember(add.name);
     const id = known === undefined || isPresent(known) ? NEWCOMER_ID : known.id;
-    const addresses = { clientAddress: NOWHERE, httpAddress: NOWHERE, peerAddress: NOWHERE };
-    next = joined(next, { ...add, ...addresses, id, capacity: 1 });
+    const addresses = {
+      clientAddress: PLACEHOLDER_ADDRESS,
+      httpAddress: PLACEHOLDER_ADDRESS,
+      peerAddress: PLACEHOLDER_ADDRESS,
+    };
+    next = withJoinedMember(next, { ...add, ...addresses, id, capacity: 1 });
   }
-  const leaver = called(remove);
+  const leaver = findMember(remove);
   if (leaver !== undefined && isPresent(leaver)) {
     next = changed(next, leaver.id, { membership: 'leaving' });
   }
   for (const [name, share] of Object.entries(capacity)) {
-    const known = called(name);
+    const known = findMember(name);
     if (known !== undefined) next = changed(next, known.id, { capacity: share });
   }
   return next;
@@ -60,8 +70,13 @@ export function withNextPlan(
   keyspaces: readonly Keyspace[],
 ): PlacedTopology {
   const { placement } = topology;
-  const resting = { ...topology, placement: { owners: (placement.moving ?? placement).owners } };
-  const next = isBalanced(resting) ? resting : planned(resting, balancedCopies(keyspaces));
+  const afterMigration = {
+    ...topology,
+    placement: { owners: (placement.moving ?? placement).owners },
+  };
+  const next = isBalanced(afterMigration)
+    ? afterMigration
+    : withPlannedMigration(afterMigration, balancedCopies(keyspaces));
   return new PlacedTopology({ ...next, keyspaces });
 }
 
@@ -69,9 +84,17 @@ export function withNextPlan(
  * Throws the errors of withNextPlan() without the cost of planning. This works because whether the
  * members can serve the keyspaces does not depend on which slots each owns.
  */
-export function refuseImpossible(topology: AgreedTopology, keyspaces: readonly Keyspace[]): void {
+export function checkPlacementPossible(
+  topology: AgreedTopology,
+  keyspaces: readonly Keyspace[],
+): void {
   const { members, placement } = topology;
-  const resting = { ...topology, placement: { owners: (placement.moving ?? placement).owners } };
-  const owners = isBalanced(resting) ? resting.placement.owners : anyOwnersAmong(members);
+  const afterMigration = {
+    ...topology,
+    placement: { owners: (placement.moving ?? placement).owners },
+  };
+  const owners = isBalanced(afterMigration)
+    ? afterMigration.placement.owners
+    : assignContiguousOwners(members);
   new PlacedTopology({ ...topology, placement: { owners }, keyspaces });
 }

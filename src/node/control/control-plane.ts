@@ -4,13 +4,13 @@
 import type { Acceptor } from '../../consensus/acceptor.ts';
 import { Proposer } from '../../consensus/proposer.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
-import type { Ask } from '../../replication/tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../../replication/tombstone-gc/purge-round.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { RemotePeers } from '../transport/remote-peers.ts';
 import { Relocation } from './address-updater.ts';
-import { Steward } from './controller.ts';
+import { Controller } from './controller.ts';
 import { HeatWatch } from './hot-node-detector.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
@@ -27,7 +27,7 @@ export interface ControlPlaneDependencies {
   readonly follower: TopologyFollower;
   readonly reservations: StopReservations;
   /** Returns a function that sends requests to any member, this node included, with a timeout. */
-  askWithin(budgetMs: number): Ask;
+  requestWithin(budgetMs: number): SendRequest;
 }
 
 /**
@@ -38,7 +38,7 @@ const RELIEVE_AFTER_MS = 10 * 60_000;
 
 export class ControlPlane {
   readonly proposer: Proposer;
-  readonly steward: Steward;
+  readonly controller: Controller;
   readonly members: MemberChanges;
   readonly #map: ClusterMap;
   readonly #moves: MoveProgress;
@@ -48,31 +48,31 @@ export class ControlPlane {
   readonly #relocation: Relocation | undefined;
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
-    const { context, map, identity, peers, voter, follower, reservations, askWithin } =
+    const { context, map, identity, peers, voter, follower, reservations, requestWithin } =
       dependencies;
     const { clock, engine, log, random, requestMs, traffic } = context;
     this.#map = map;
     this.proposer = new Proposer({
       ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
-      ask: (member, request, budgetMs) => askWithin(budgetMs)(member, request),
-      takesDecrees: (member) => peers.supports(member, 'decrees'),
+      sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
+      supportsConsensus: (member) => peers.supports(member, 'decrees'),
     });
-    const steward = new Steward({
+    const controller = new Controller({
       ...{ map, clock, log, follower },
-      ...{ decrees: this.proposer, ask: askWithin(requestMs) },
+      ...{ proposer: this.proposer, sendRequest: requestWithin(requestMs) },
       vote: () => voter.vote(),
       slotBytes: () => this.#moves.slotBytes,
     });
-    this.steward = steward;
+    this.controller = controller;
     const { addresses, scaling, relieveAfterMs: afterMs = RELIEVE_AFTER_MS } = options;
     if (Number.isFinite(afterMs)) {
-      this.#heat = new HeatWatch({ map, clock, log, steward, traffic, afterMs });
+      this.#heat = new HeatWatch({ map, clock, log, controller, traffic, afterMs });
     }
-    this.#relocation = addresses && new Relocation({ map, clock, log, steward, addresses });
+    this.#relocation = addresses && new Relocation({ map, clock, log, controller, addresses });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
-    this.members = new MemberChanges({ map, identity, peers, reservations, steward, progress });
-    this.#scaler = scaling && new Scaler({ map, clock, log, steward, options: scaling });
+    this.members = new MemberChanges({ map, identity, peers, reservations, controller, progress });
+    this.#scaler = scaling && new Scaler({ map, clock, log, controller, options: scaling });
   }
 
   /** The current and the target number of nodes. */
@@ -81,7 +81,7 @@ export class ControlPlane {
   }
 
   start(): void {
-    this.steward.follow();
+    this.controller.follow();
     this.#relocation?.start();
     this.#heat?.start();
     this.#scaler?.start();
@@ -90,11 +90,11 @@ export class ControlPlane {
   /** Must be called after the cluster map has switched to a new topology. */
   followTopology(): void {
     this.#moves.follow();
-    this.steward.follow();
+    this.controller.follow();
   }
 
   async close(): Promise<void> {
-    this.steward.close();
+    this.controller.close();
     this.#relocation?.close();
     this.#heat?.close();
     await this.#scaler?.close();

@@ -11,22 +11,22 @@
 
 import { messageOf } from '../../base/errors.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { UNKNOWN_BIRTH, type Vote } from '../../consensus/acceptor.ts';
-import { type Decision, type Proposal, quorumOf } from '../../consensus/proposer.ts';
+import { UNKNOWN_DISK_ID, type Vote } from '../../consensus/acceptor.ts';
+import { type Proposal, type ProposalOutcome, quorumOf } from '../../consensus/proposer.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Answer } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
-import { slotsTakenBy } from '../../replication/repair/hand-over.ts';
+import { slotsToTakeOver } from '../../replication/repair/handover.ts';
 import {
+  computeWaveSize,
   isBalanced,
+  nextMigrationStep,
   type Progress,
-  planned,
-  renewed,
-  stepAfter,
-  waveOf,
-  withAway,
-  withLastOfLost,
+  withDownMembers,
+  withLastIncarnations,
+  withNextEpoch,
+  withPlannedMigration,
   withVoters,
 } from '../../topology/steps.ts';
 import {
@@ -44,39 +44,39 @@ import type { TopologyFollower } from './topology-follower.ts';
 /** Interval between two rounds. */
 const ROUND_MS = 500;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
-const AWAY_MS = 10_000;
+const UNREACHABLE_MS = 10_000;
 /** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
 const SILENT_MS = 6_000;
 /**
  * If a member has not been found silent within this time, some other member must still reach it.
  */
-const HEARD_MS = 10_000;
+const SILENCE_CHECK_MS_MAX = 10_000;
 /** Time limit for deciding one topology. */
 const DECIDE_MS = 10_000;
 
-export interface StewardParts {
+export interface ControllerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
   readonly follower: TopologyFollower;
-  readonly decrees: Decrees;
+  readonly proposer: TopologyProposer;
   /** Returns what this node has promised and accepted as a voter. */
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
   /** Sends a request to any member, including this node. */
-  readonly ask: (member: MemberIndex, request: TopologyRequest) => Promise<Answer>;
+  readonly sendRequest: (member: MemberIndex, request: TopologyRequest) => Promise<PeerResponse>;
 }
 
 /** The consensus interface that decides topologies: see consensus/proposer.ts. */
-export interface Decrees {
-  decide(proposal: Proposal, limitMs: number): Promise<Decision>;
-  birthsOf(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
-  unknownTo(members: readonly MemberIndex[]): readonly MemberIndex[];
+export interface TopologyProposer {
+  decide(proposal: Proposal, limitMs: number): Promise<ProposalOutcome>;
+  fetchDiskIds(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
+  findUnsupportedMembers(members: readonly MemberIndex[]): readonly MemberIndex[];
 }
 
-export class Steward {
-  readonly #parts: StewardParts;
+export class Controller {
+  readonly #dependencies: ControllerDependencies;
   #timer: Timer | undefined;
   #isClosed = false;
   /** Maps each member that is down to the monotonic time at which this node first noticed. */
@@ -84,19 +84,19 @@ export class Steward {
   /**
    * The acceptor disk id by which topologies name this node as a voter; undefined until it is read.
    */
-  #birth: number | undefined;
+  #diskId: number | undefined;
   /** Monotonic time of the next check for an accepted but undecided vote of this node. */
   #voteDueMs: number;
 
-  constructor(parts: StewardParts) {
-    this.#parts = parts;
-    this.#voteDueMs = parts.clock.monotonicMs() + DECIDE_MS;
+  constructor(dependencies: ControllerDependencies) {
+    this.#dependencies = dependencies;
+    this.#voteDueMs = dependencies.clock.monotonicMs() + DECIDE_MS;
   }
 
   /** Finishes abandoned decisions when a check is due. Call it regularly. */
   tick(nowMs: number): void {
     if (nowMs < this.#voteDueMs || this.#isClosed) return;
-    const { clock, log } = this.#parts;
+    const { clock, log } = this.#dependencies;
     this.#voteDueMs = Number.POSITIVE_INFINITY;
     this.#finishAccepted()
       .catch((error) => log.warn('topology not changed', { why: messageOf(error) }))
@@ -106,9 +106,9 @@ export class Steward {
   }
 
   async #finishAccepted(): Promise<void> {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     if (!map.topology.voters.some(({ member }) => member === map.self)) return;
-    const vote = await this.#parts.vote();
+    const vote = await this.#dependencies.vote();
     if (vote?.accepted === undefined || vote.epoch !== map.epoch + 1) return;
     const next = decodeTopology(vote.accepted.value);
     const voters = decidersOf(map.topology, next);
@@ -121,11 +121,11 @@ export class Steward {
    */
   follow(): void {
     this.#timer?.cancel();
-    if (hasWork(this.#parts.map.topology) || this.#lacksVote()) this.#later();
+    if (hasWork(this.#dependencies.map.topology) || this.#isVoteMissing()) this.#scheduleRound();
   }
 
-  #later(): void {
-    if (!this.#isClosed) this.#timer = this.#parts.clock.about(ROUND_MS, () => this.#run());
+  #scheduleRound(): void {
+    if (!this.#isClosed) this.#timer = this.#dependencies.clock.about(ROUND_MS, () => this.#run());
   }
 
   close(): void {
@@ -140,7 +140,7 @@ export class Steward {
    * throws.
    */
   async change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
-    const { clock, map } = this.#parts;
+    const { clock, map } = this.#dependencies;
     const endMs = clock.monotonicMs() + DECIDE_MS;
     for (;;) {
       const { topology } = map;
@@ -151,7 +151,7 @@ export class Steward {
       if (map.topology !== topology) continue;
       // If a member does not respond, only deciding a new epoch proves that this topology was the
       // latest.
-      const next = wanted === topology ? renewed(topology) : wanted;
+      const next = wanted === topology ? withNextEpoch(topology) : wanted;
       const decision = await this.#propose(next, endMs - clock.monotonicMs());
       if (decision.kind !== 'decided' || decision.isOurs) return decision;
       if (clock.monotonicMs() >= endMs) return { kind: 'no-majority' };
@@ -164,21 +164,23 @@ export class Steward {
    * will never return: if they do, there are two clusters.
    */
   async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
-    const { decrees, follower, map } = this.#parts;
-    await this.#states(); // fetches any later topology
-    const births = await decrees.birthsOf(map.present.filter((member) => map.isAlive(member)));
-    const next = withLastOfLost(change(map.topology), map.beyondIncarnation);
-    follower.take(encodeTopology(withVoters({ ...next, voters: [] }, births)));
-    await Promise.all([this.#states(), follower.remembers(next.epoch)]);
+    const { proposer, follower, map } = this.#dependencies;
+    await this.#pollStates(); // fetches any later topology
+    const diskIds = await proposer.fetchDiskIds(
+      map.present.filter((member) => map.isAlive(member)),
+    );
+    const next = withLastIncarnations(change(map.topology), map.beyondIncarnation);
+    follower.adopt(encodeTopology(withVoters({ ...next, voters: [] }, diskIds)));
+    await Promise.all([this.#pollStates(), follower.hasStored(next.epoch)]);
   }
 
   /** Returns the voters that report that they have lost their votes along with their disks. */
-  async withoutVote(voters: readonly Voter[]): Promise<Voter[]> {
-    const { decrees, map } = this.#parts;
+  async findVotersWithoutVote(voters: readonly Voter[]): Promise<Voter[]> {
+    const { proposer, map } = this.#dependencies;
     const alive = voters.map(({ member }) => member).filter((member) => map.isAlive(member));
-    const births = await decrees.birthsOf(alive);
+    const diskIds = await proposer.fetchDiskIds(alive);
     return voters.filter(({ member, birth }) => {
-      return birth !== UNKNOWN_BIRTH && (births.get(member) ?? birth) !== birth;
+      return birth !== UNKNOWN_DISK_ID && (diskIds.get(member) ?? birth) !== birth;
     });
   }
 
@@ -187,24 +189,24 @@ export class Steward {
    * reach it, or although this node has just started and received nothing from it yet.
    */
   async isSilent(member: MemberIndex): Promise<boolean> {
-    const { clock, map } = this.#parts;
+    const { clock, map } = this.#dependencies;
     const fromMs = clock.monotonicMs();
     while (!map.isAlive(member)) {
       const nowMs = clock.monotonicMs();
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;
-      if (nowMs - fromMs >= HEARD_MS) return false;
+      if (nowMs - fromMs >= SILENCE_CHECK_MS_MAX) return false;
       await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
     }
     return false;
   }
 
   async #run(): Promise<void> {
-    const { log, map } = this.#parts;
+    const { log, map } = this.#dependencies;
     const { epoch } = map;
     try {
-      if (this.#lacksVote()) await this.#renewVote();
-      if (this.isSteward) await this.#step();
+      if (this.#isVoteMissing()) await this.#renewVote();
+      if (this.isController) await this.#step();
     } catch (error) {
       log.warn('topology not changed', { why: messageOf(error) });
     }
@@ -212,10 +214,10 @@ export class Steward {
   }
 
   /** Whether the topology names this node as a voter, but with a different acceptor disk id. */
-  #lacksVote(): boolean {
-    const { self, topology } = this.#parts.map;
+  #isVoteMissing(): boolean {
+    const { self, topology } = this.#dependencies.map;
     const own = topology.voters.find(({ member }) => member === self);
-    return own !== undefined && own.birth !== UNKNOWN_BIRTH && own.birth !== this.#birth;
+    return own !== undefined && own.birth !== UNKNOWN_DISK_ID && own.birth !== this.#diskId;
   }
 
   /**
@@ -223,37 +225,37 @@ export class Steward {
    * it again.
    */
   async #renewVote(): Promise<void> {
-    const { decrees, map } = this.#parts;
-    this.#birth ??= (await decrees.birthsOf([map.self])).get(map.self);
-    if (this.#birth !== undefined && this.#lacksVote()) await this.change(renewed);
+    const { proposer, map } = this.#dependencies;
+    this.#diskId ??= (await proposer.fetchDiskIds([map.self])).get(map.self);
+    if (this.#diskId !== undefined && this.#isVoteMissing()) await this.change(withNextEpoch);
   }
 
   /** Whether a membership change or a slot migration is in progress. */
   get hasWork(): boolean {
-    return hasWork(this.#parts.map.topology);
+    return hasWork(this.#dependencies.map.topology);
   }
 
-  get isSteward(): boolean {
-    const { map } = this.#parts;
+  get isController(): boolean {
+    const { map } = this.#dependencies;
     return map.topology.voters.find(({ member }) => map.isAlive(member))?.member === map.self;
   }
 
   async #step(): Promise<void> {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     const { topology } = map;
-    const states = await this.#states();
+    const states = await this.#pollStates();
     if (map.topology !== topology) return;
-    const away = this.#away(states);
+    const away = this.#findUnreachableMembers(states);
     if (away === 'unknown') return;
     if (away !== undefined) {
-      await this.#propose(withAway(topology, away), DECIDE_MS);
+      await this.#propose(withDownMembers(topology, away), DECIDE_MS);
       return;
     }
-    const isResting = topology.placement.moving === undefined;
+    const isIdle = topology.placement.moving === undefined;
     const next =
-      isResting && !isBalanced(topology)
-        ? planned(topology, balancedCopies(topology.configured))
-        : stepAfter(topology, this.#progressOf(states));
+      isIdle && !isBalanced(topology)
+        ? withPlannedMigration(topology, balancedCopies(topology.configured))
+        : nextMigrationStep(topology, this.#progressOf(states));
     if (next !== undefined) await this.#propose(next, DECIDE_MS);
   }
 
@@ -262,10 +264,10 @@ export class Steward {
    * and all others have adopted the current topology, and `unknown` while it is waiting for a
    * member.
    */
-  #away(
+  #findUnreachableMembers(
     states: ReadonlyMap<MemberIndex, TopologyReply>,
   ): ReadonlySet<MemberIndex> | 'unknown' | undefined {
-    const { clock, map } = this.#parts;
+    const { clock, map } = this.#dependencies;
     const { epoch, members, slotHolders } = map.topology;
     const nowMs = clock.monotonicMs();
     const away = new Set<MemberIndex>();
@@ -283,7 +285,7 @@ export class Steward {
         continue;
       }
       if (!slotHolders.includes(index)) continue;
-      if (nowMs - (this.#downSinceMs.get(index) ?? nowMs) < AWAY_MS) return 'unknown';
+      if (nowMs - (this.#downSinceMs.get(index) ?? nowMs) < UNREACHABLE_MS) return 'unknown';
       away.add(index);
       hasChanged = true;
     }
@@ -294,19 +296,19 @@ export class Steward {
    * Whether a majority of the voters responds and knows no later topology. A change that is still
    * being decided may be missed.
    */
-  async isInTouch(): Promise<boolean> {
-    const { map } = this.#parts;
+  async isCurrentWithMajority(): Promise<boolean> {
+    const { map } = this.#dependencies;
     const { topology } = map;
-    const states = await this.#states();
-    const answering = topology.voters.filter(({ member }) => states.has(member));
-    return map.topology === topology && 2 * answering.length > topology.voters.length;
+    const states = await this.#pollStates();
+    const responding = topology.voters.filter(({ member }) => states.has(member));
+    return map.topology === topology && 2 * responding.length > topology.voters.length;
   }
 
   /** Whether no member knows a later topology. False unless all members respond. */
   async #isLatest(topology: PlacedTopology): Promise<boolean> {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     if (!map.present.every((member) => map.isAlive(member))) return false;
-    const states = await this.#states();
+    const states = await this.#pollStates();
     return map.topology === topology && map.present.every((member) => states.has(member));
   }
 
@@ -315,30 +317,30 @@ export class Steward {
    * busy for a few milliseconds, so nodes get it one at a time and requests find the others free.
    * The newest members come first, because they take over slots.
    */
-  async #states(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
-    const { ask, follower, map } = this.#parts;
+  async #pollStates(): Promise<ReadonlyMap<MemberIndex, TopologyReply>> {
+    const { sendRequest, follower, map } = this.#dependencies;
     const states = new Map<MemberIndex, TopologyReply>();
     const { epoch } = map;
-    let lastTurn: Promise<unknown> = Promise.resolve();
+    let previousExchange: Promise<unknown> = Promise.resolve();
     const exchange = async (member: MemberIndex, topology?: Buffer) => {
-      const answer = await ask(member, { kind: 'exchange-topology', epoch, topology });
-      if (answer.kind !== 'topology') return;
-      states.set(member, answer);
-      if (answer.topology !== undefined) follower.take(answer.topology);
+      const response = await sendRequest(member, { kind: 'exchange-topology', epoch, topology });
+      if (response.kind !== 'topology') return;
+      states.set(member, response);
+      if (response.topology !== undefined) follower.adopt(response.topology);
     };
-    const asked = map.present.toReversed().map((member) => {
+    const exchanges = map.present.toReversed().map((member) => {
       if (map.gossip.heartbeat(member).epoch >= epoch) return exchange(member);
       if (!map.isAlive(member)) return exchange(member, follower.encoded);
-      const turn = lastTurn.then(() => exchange(member, follower.encoded));
-      lastTurn = turn;
-      return turn;
+      const queuedExchange = previousExchange.then(() => exchange(member, follower.encoded));
+      previousExchange = queuedExchange;
+      return queuedExchange;
     });
-    await Promise.all(asked);
+    await Promise.all(exchanges);
     return states;
   }
 
   #progressOf(states: ReadonlyMap<MemberIndex, TopologyReply>): Progress {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     const { topology } = map;
     let open = SlotSet.NONE;
     for (const member of map.present) {
@@ -346,39 +348,39 @@ export class Steward {
       const taken = bits === undefined ? SlotSet.NONE : SlotSet.ofBits(bits);
       for (const { number } of topology.configured) {
         if (topology.twinOf(number) !== number) continue;
-        open = open.union(slotsTakenBy(map, number, member).without(taken));
+        open = open.union(slotsToTakeOver(map, number, member).without(taken));
       }
     }
     return {
-      heldUp: topology.slotsWhere((slot) => topology.holdingUp(slot).length > 0),
+      heldUp: topology.slotsWhere((slot) => topology.blockingMembers(slot).length > 0),
       handedOver: SlotSet.ALL.without(open),
       lastOf: (member) => {
         const { incarnation, keepsForOthers } = states.get(member) ?? {};
         return keepsForOthers === false ? incarnation : undefined;
       },
-      wave: waveOf(this.#parts.slotBytes() ?? Number.POSITIVE_INFINITY),
+      wave: computeWaveSize(this.#dependencies.slotBytes() ?? Number.POSITIVE_INFINITY),
     };
   }
 
   async #propose(next: AgreedTopology, limitMs: number): Promise<Outcome> {
-    const { decrees, follower, map } = this.#parts;
+    const { proposer, follower, map } = this.#dependencies;
     const { topology } = map;
     const voters = decidersOf(topology, next);
     const followers = map.present.filter((member) => !isLostIn(next, member));
-    const members = decrees.unknownTo(followers);
+    const members = proposer.findUnsupportedMembers(followers);
     if (members.length > 0) return { kind: 'unknown-to', members };
-    const births = await this.#births(voters, limitMs);
-    if (births === undefined) return { kind: 'no-majority' };
-    const complete = withLastOfLost(withVoters(next, births), map.beyondIncarnation);
+    const diskIds = await this.#collectDiskIds(voters, limitMs);
+    if (diskIds === undefined) return { kind: 'no-majority' };
+    const complete = withLastIncarnations(withVoters(next, diskIds), map.beyondIncarnation);
     const value = encodeTopology(complete);
     const proposal = { epoch: next.epoch, value, voters, followers };
-    const decision = await decrees.decide(proposal, limitMs);
+    const decision = await proposer.decide(proposal, limitMs);
     if (decision.kind !== 'decided') return decision;
     const decided = decodeTopology(decision.value);
-    follower.take(decision.value);
+    follower.adopt(decision.value);
     // Make the decision durable before reporting it, so that it survives a power failure of all
     // nodes.
-    await Promise.all([this.#states(), follower.remembers(decision.epoch)]);
+    await Promise.all([this.#pollStates(), follower.hasStored(decision.epoch)]);
     return { kind: 'decided', topology: decided, isOurs: decision.value.equals(value) };
   }
 
@@ -387,16 +389,18 @@ export class Steward {
    * unknown, because they must agree in any case, and without them the next topology could name a
    * single voter, whose disk would then be the only one that can decide anything.
    */
-  async #births(
+  async #collectDiskIds(
     voters: readonly Voter[],
     limitMs: number,
   ): Promise<ReadonlyMap<MemberIndex, number> | undefined> {
-    const { clock, decrees, map } = this.#parts;
+    const { clock, proposer, map } = this.#dependencies;
     const endMs = clock.monotonicMs() + limitMs;
     for (;;) {
-      const births = await decrees.birthsOf(map.present.filter((member) => map.isAlive(member)));
-      if (voters.every(({ member, birth }) => birth !== UNKNOWN_BIRTH || births.has(member))) {
-        return births;
+      const diskIds = await proposer.fetchDiskIds(
+        map.present.filter((member) => map.isAlive(member)),
+      );
+      if (voters.every(({ member, birth }) => birth !== UNKNOWN_DISK_ID || diskIds.has(member))) {
+        return diskIds;
       }
       if (clock.monotonicMs() + ROUND_MS >= endMs) return undefined;
       await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
@@ -411,7 +415,7 @@ export class Steward {
  */
 export function decidersOf({ voters }: AgreedTopology, next: AgreedTopology): readonly Voter[] {
   const left = voters.filter(({ member, birth }) => {
-    return birth !== UNKNOWN_BIRTH || !isLostIn(next, member);
+    return birth !== UNKNOWN_DISK_ID || !isLostIn(next, member);
   });
   return 2 * left.length > voters.length ? left : voters;
 }
@@ -436,4 +440,4 @@ export type Outcome =
        */
       readonly isOurs: boolean;
     }
-  | Exclude<Decision, { readonly kind: 'decided' }>;
+  | Exclude<ProposalOutcome, { readonly kind: 'decided' }>;

@@ -11,7 +11,7 @@ export function refuseCopyLoss(before: PlacedTopology, after: AgreedTopology): v
   const losses = describeCopyLoss(before, after);
   if (losses.length === 0) return;
   const fix =
-    'Nothing was changed. Let another node join first, or accept this with --force (?force=true ' +
+    'Nothing was changed. Add another node first, or accept this with --force (?force=true ' +
     'over HTTP) on kvorum leave, plan or recover.';
   throw new KvorumError('CONFIRMATION_REQUIRED', losses.join('; '), fix);
 }

@@ -1,6 +1,6 @@
 // Hot-node rebalancing: reduces this node's share of the slots while some of its keys are hot
-// (topology/relief.ts). It compares the node's utilization with that of the others, as reported by
-// gossip, and proposes the change to the cluster.
+// (topology/load-shedding.ts). It compares the node's utilization with that of the others, as
+// reported by gossip, and proposes the change to the cluster.
 
 import { messageOf } from '../../base/errors.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -8,41 +8,45 @@ import type { Clock, Log, Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotTraffic } from '../../replication/load/slot-traffic.ts';
-import { decideRelief, type Heat, type ReliefMemory } from '../../topology/relief.ts';
-import { withRelief } from '../../topology/steps.ts';
+import {
+  decideLoadShedding,
+  type LoadSheddingState,
+  type NodeLoadSample,
+} from '../../topology/load-shedding.ts';
+import { withCapacityReduction } from '../../topology/steps.ts';
 import { contactOf } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
-import type { Steward } from './controller.ts';
+import type { Controller } from './controller.ts';
 
-interface HeatParts {
+interface HotNodeMonitorDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly steward: Steward;
+  readonly controller: Controller;
   readonly traffic: SlotTraffic;
   /** How long the node must be hot before it sheds slots. */
   readonly afterMs: number;
 }
 
 /** Number of load checks within `afterMs`. */
-const LOOKS = 60;
+const CHECKS_PER_PERIOD = 60;
 /** A slot is hot if it gets this share of a node's requests. A fair share is one in thousands. */
 const HOT_SHARE = 0.05;
 
 export class HeatWatch {
-  readonly #parts: HeatParts;
-  #memory: ReliefMemory = {};
+  readonly #dependencies: HotNodeMonitorDependencies;
+  #memory: LoadSheddingState = {};
   #timer: Timer | undefined;
-  #looks = 0;
+  #checks = 0;
   #isClosed = false;
 
-  constructor(parts: HeatParts) {
-    this.#parts = parts;
+  constructor(dependencies: HotNodeMonitorDependencies) {
+    this.#dependencies = dependencies;
   }
 
   start(): void {
-    const { afterMs, clock } = this.#parts;
-    if (!this.#isClosed) this.#timer = clock.after(afterMs / LOOKS, () => this.#run());
+    const { afterMs, clock } = this.#dependencies;
+    if (!this.#isClosed) this.#timer = clock.after(afterMs / CHECKS_PER_PERIOD, () => this.#run());
   }
 
   close(): void {
@@ -51,44 +55,48 @@ export class HeatWatch {
   }
 
   async #run(): Promise<void> {
-    const { log, traffic } = this.#parts;
+    const { log, traffic } = this.#dependencies;
     try {
-      await this.#look();
+      await this.#check();
     } catch (error) {
       log.warn('share of slots not changed', { why: messageOf(error) });
     }
-    this.#looks += 1;
-    if (this.#looks % (LOOKS / 10) === 0) traffic.halve();
+    this.#checks += 1;
+    if (this.#checks % (CHECKS_PER_PERIOD / 10) === 0) traffic.halve();
     this.start();
   }
 
-  async #look(): Promise<void> {
-    const { afterMs, clock, log, map, steward, traffic } = this.#parts;
+  async #check(): Promise<void> {
+    const { afterMs, clock, log, map, controller, traffic } = this.#dependencies;
     const { id, relief: known } = map.topology.members[map.self] ?? {};
     const { present, self } = map;
     // Compare only within this data center, because clients of other data centers use their own
     // nodes.
-    const near = present.filter((member) => map.dataCenterOf(member) === map.dataCenterOf(self));
-    if (id === undefined || near.length < 2) return;
+    const localMembers = present.filter(
+      (member) => map.dataCenterOf(member) === map.dataCenterOf(self),
+    );
+    if (id === undefined || localMembers.length < 2) return;
     const loadOf = (member: MemberIndex) => map.gossip.heartbeat(member).load;
     const busyOf = (member: MemberIndex) => (loadOf(member).busyPercent ?? 0) / 100;
     const heat = {
       nowMs: clock.monotonicMs(),
       own: busyOf(self),
-      mean: near.reduce((sum, member) => sum + busyOf(member), 0) / near.length,
+      mean: localMembers.reduce((sum, member) => sum + busyOf(member), 0) / localMembers.length,
       ...this.#ownShares(),
       relief: known?.share ?? 0,
       isChanging:
-        steward.hasWork ||
+        controller.hasWork ||
         present.some((member) => loadOf(member).isRebuilding || !map.isAlive(member)),
     };
-    const { relief: share, memory } = decideRelief(this.#memory, heat, afterMs);
+    const { relief: share, memory } = decideLoadShedding(this.#memory, heat, afterMs);
     if (share === heat.relief) {
       this.#memory = memory;
       return;
     }
     const slots = traffic.above(HOT_SHARE);
-    const { kind } = await steward.change((latest) => withRelief(latest, id, { share, slots }));
+    const { kind } = await controller.change((latest) =>
+      withCapacityReduction(latest, id, { share, slots }),
+    );
     if (kind !== 'decided') return;
     this.#memory = memory;
     log.info('share of slots changed', {
@@ -103,8 +111,8 @@ export class HeatWatch {
    * Returns this node's share of requests and of slots, counting the slots that clients route to
    * it.
    */
-  #ownShares(): Pick<Heat, 'ownRequests' | 'ownSlots'> {
-    const { map, traffic } = this.#parts;
+  #ownShares(): Pick<NodeLoadSample, 'ownRequests' | 'ownSlots'> {
+    const { map, traffic } = this.#dependencies;
     const keyspace = map.topology.keyspaces[0] as Keyspace;
     const own = map.slotsWhere((slot) => contactOf(map, keyspace, slot) === map.self);
     return { ownRequests: traffic.shareOf(own), ownSlots: own.size / SLOT_COUNT };

@@ -7,7 +7,7 @@
 
 import type { ScaleRules } from '../../topology/scaling.ts';
 
-export { USUAL_SCALE_TIMES } from '../../topology/scaling.ts';
+export { DEFAULT_SCALE_DELAYS } from '../../topology/scaling.ts';
 
 /** The autoscaling configuration of a cluster. */
 export interface ScalingOptions {
@@ -21,7 +21,7 @@ export interface Machines {
    * Returns the member that must leave before a machine can be removed, or undefined if none can be
    * stopped. `members` are in the order in which they joined.
    */
-  leaverAmong(members: readonly string[]): string | undefined;
+  chooseLeaver(members: readonly string[]): string | undefined;
   /**
    * Reconciles the machines with `target` and returns immediately. The controller calls it at every
    * tick. Every other node passes undefined, which cancels what it began while it was the
@@ -29,7 +29,7 @@ export interface Machines {
    * partitioned node also considers itself the controller and would stop the machines of members
    * that it does not know.
    */
-  want(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void;
+  reconcile(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void;
   /** Why the last attempt failed; undefined if it succeeded. */
   readonly problem: string | undefined;
   /** Cancels in-flight operations. */

@@ -9,19 +9,19 @@
 import { needsNewerParser, type UserRecord } from '../../access/user.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../base/ids.ts';
-import { UNKNOWN_BIRTH } from '../../consensus/acceptor.ts';
+import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
-import { type KeyspaceCopies, refuseOtherCopies } from '../../topology/keyspace-copies.ts';
+import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import {
-  atItsPlace,
-  cancelled,
   changed,
-  joined,
-  recovered,
-  replaced,
-  resized,
-  withAway,
+  withCancelledMigration,
+  withCapacity,
+  withDownMembers,
+  withJoinedMember,
+  withKnownPlacement,
   withLibraries,
+  withRecovery,
+  withReplacedMember,
   withUsers,
 } from '../../topology/steps.ts';
 import {
@@ -37,8 +37,13 @@ import { copyWarnings } from '../cluster-warnings.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { Standing } from '../status.ts';
 import type { RemotePeers } from '../transport/remote-peers.ts';
-import { type ChangeIdea, refuseImpossible, withIdea, withNextPlan } from './change-preview.ts';
-import { decidersOf, type Steward } from './controller.ts';
+import {
+  checkPlacementPossible,
+  type ProposedChange,
+  withNextPlan,
+  withProposedChange,
+} from './change-preview.ts';
+import { type Controller, decidersOf } from './controller.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
 import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
 import { type StopAdvice, stopAdvice } from './stop-advice.ts';
@@ -56,19 +61,19 @@ export interface TopologyReport {
   readonly moves: Moves | undefined;
 }
 
-type Described = Omit<
+type MemberDescription = Omit<
   ClusterMember,
   'awayIn' | 'configuredCapacity' | 'number' | 'membership' | 'lastIncarnation' | 'relief'
 >;
 
-export interface MemberReport extends Described {
+export interface MemberReport extends MemberDescription {
   readonly state: Standing;
   /** Number of slots for which the member is the first primary. */
   readonly slots: number;
 }
 
 /** The description that a node sends of itself when it joins. */
-export interface Newcomer extends Described {
+export interface JoiningNode extends MemberDescription {
   /** The cluster to which the node's directory belongs; undefined if the directory is empty. */
   readonly clusterId?: ClusterId | undefined;
   /** The cluster UUID that the node's directory records, if any. */
@@ -95,7 +100,7 @@ interface MemberChangesDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly reservations: StopReservations;
-  readonly steward: Steward;
+  readonly controller: Controller;
   readonly progress: MoveProgress;
   readonly peers: Pick<RemotePeers, 'supports'>;
 }
@@ -103,7 +108,7 @@ interface MemberChangesDependencies {
 export class MemberChanges {
   readonly #map: ClusterMap;
   readonly #identity: ClusterIdentity;
-  readonly #steward: Steward;
+  readonly #controller: Controller;
   readonly #progress: MoveProgress;
   readonly #reservations: StopReservations;
   readonly #peers: Pick<RemotePeers, 'supports'>;
@@ -112,14 +117,14 @@ export class MemberChanges {
     map,
     identity,
     reservations,
-    steward,
+    controller,
     progress,
     peers,
   }: MemberChangesDependencies) {
     this.#peers = peers;
     this.#map = map;
     this.#identity = identity;
-    this.#steward = steward;
+    this.#controller = controller;
     this.#progress = progress;
     this.#reservations = reservations;
   }
@@ -149,14 +154,15 @@ export class MemberChanges {
   }
 
   /** Learns the new addresses of members from another node's topology report. */
-  learnPlaces({ clusterId, clusterUuid, members }: TopologyReport): void {
+  learnAddresses({ clusterId, clusterUuid, members }: TopologyReport): void {
     const { topology } = this.#map;
     if (clusterId !== topology.clusterId || this.#isOtherUuid(clusterUuid)) return;
     for (const { id, peerAddress } of members) {
       const index = topology.members.findIndex((member) => member.id === id);
       // An address that matches the topology is not new: this node has already tried it.
-      const isNews = topology.members[index]?.peerAddress !== peerAddress;
-      if (isNews && index !== this.#map.self) this.#map.foundAt(index, { peerAddress });
+      const isNewAddress = topology.members[index]?.peerAddress !== peerAddress;
+      if (isNewAddress && index !== this.#map.self)
+        this.#map.recordAddresses(index, { peerAddress });
     }
   }
 
@@ -166,14 +172,14 @@ export class MemberChanges {
    * declared lost if no node can reach it. Rejects with BAD_OPTION, CONFIRMATION_REQUIRED,
    * FOREIGN_DIRECTORY, PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
    */
-  async join(request: Newcomer): Promise<ChangeOutcome> {
+  async join(request: JoiningNode): Promise<ChangeOutcome> {
     const { clusterId, clusterUuid, keyspaces, replace, ...newcomer } = request;
     const { members, topology } = this.#map;
     if (clusterId !== undefined && clusterId !== topology.clusterId) {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
       throw new KvorumError('BAD_OPTION', why, OTHER_DIRECTORY_FIX);
     }
-    refuseOtherCopies(topology.copies, keyspaces);
+    checkReplicationFactors(topology.copies, keyspaces);
     const index = members.findIndex(({ name }) => name === newcomer.name);
     const known = members[index];
     if (clusterId !== undefined && (known === undefined || this.#isOtherUuid(clusterUuid))) {
@@ -186,23 +192,23 @@ export class MemberChanges {
     const id = clusterId === undefined ? (known?.id ?? newcomer.id) : newcomer.id;
     const member = { ...newcomer, id };
     if (known !== undefined && isPresent(known)) {
-      if (isSame(known, atItsPlace(topology, member))) return this.#unchanged();
+      if (isSame(known, withKnownPlacement(topology, member))) return this.#unchanged();
       if (this.#map.isAlive(index) && known.peerAddress !== member.peerAddress) {
         throw nameTaken(known);
       }
     }
-    const place = replace === undefined ? index : this.#indexOf(replace);
+    const replacedIndex = replace === undefined ? index : this.#indexOf(replace);
     const isMember = known !== undefined && isPresent(known);
-    if (isMember || place === index || !this.#map.isPresent(place)) {
-      return await this.#change((latest) => joined(latest, member));
+    if (isMember || replacedIndex === index || !this.#map.isPresent(replacedIndex)) {
+      return await this.#change((latest) => withJoinedMember(latest, member));
     }
-    const to = (await this.#steward.isSilent(place)) ? 'lost' : 'leaving';
-    const left = { id: (members[place] as ClusterMember).id, to } as const;
+    const to = (await this.#controller.isSilent(replacedIndex)) ? 'lost' : 'leaving';
+    const left = { id: (members[replacedIndex] as ClusterMember).id, to } as const;
     return await this.#change((latest) => {
       const old = latest.members.find((each) => each.id === left.id);
       return old !== undefined && isPresent(old)
-        ? replaced(latest, member, left)
-        : joined(latest, member);
+        ? withReplacedMember(latest, member, left)
+        : withJoinedMember(latest, member);
     });
   }
 
@@ -219,9 +225,9 @@ export class MemberChanges {
     const { id, membership } = this.#map.members[index] as ClusterMember;
     const to = isLost ? 'lost' : 'leaving';
     if (!this.#map.isPresent(index) || membership === to) return this.#unchanged();
-    if (isLost && !(await this.#steward.isSilent(index))) {
-      const fix = `Stop it first, or let it leave in order: kvorum leave ${name}`;
-      throw new KvorumError('BAD_OPTION', `${name} is alive, so it is not lost`, fix);
+    if (isLost && !(await this.#controller.isSilent(index))) {
+      const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
+      throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
     return await this.#change((latest) => changed(latest, id, { membership: to }), confirmation);
   }
@@ -235,29 +241,37 @@ export class MemberChanges {
     const { members, topology } = this.#map;
     const indices = names.map((name) => this.#indexOf(name));
     for (const index of indices) {
-      if (await this.#steward.isSilent(index)) continue;
-      const why = `${this.#nameOf(index)} is alive, so it is not lost`;
+      if (await this.#controller.isSilent(index)) continue;
+      const why = `${this.#nameOf(index)} is alive, so it cannot be declared lost`;
       throw new KvorumError('BAD_OPTION', why, 'Name only nodes that will never come back.');
     }
     const ids = new Set(indices.map((index) => (members[index] as ClusterMember).id));
-    const next = recovered(topology, ids);
+    const next = withRecovery(topology, ids);
     const deciders = decidersOf(topology, next);
-    const wiped = await this.#steward.withoutVote(deciders);
+    const wiped = await this.#controller.findVotersWithoutVote(deciders);
     const able = deciders.filter((voter) => !wiped.includes(voter));
     const down = able.filter(({ member }) => !this.#map.isAlive(member));
     if (able.length - down.length >= quorumOf(deciders)) {
       const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
-      const fix = leaves || 'Nothing has to be recovered.';
-      throw new KvorumError('BAD_OPTION', 'enough voters answer to decide it in order', fix);
+      const fix = leaves || 'No recovery is needed.';
+      throw new KvorumError(
+        'BAD_OPTION',
+        'recovery refused: enough voters are responding for a regular decision',
+        fix,
+      );
     }
     if (names.length === 0 && able.length >= quorumOf(deciders)) {
       const absent = down.map(({ member }) => this.#nameOf(member)).join(',');
-      const fix = `Start them. If they are dead for good: kvorum recover --lost ${absent}`;
-      throw new KvorumError('BAD_OPTION', `voters are down that may still decide: ${absent}`, fix);
+      const fix = `Start them. If they are permanently dead: kvorum recover --lost ${absent}`;
+      throw new KvorumError(
+        'BAD_OPTION',
+        `recovery refused: these voters are down but have not been declared lost: ${absent}`,
+        fix,
+      );
     }
-    refuseImpossible(next, topology.configured);
-    await this.#steward.recover((latest) => {
-      const without = recovered(latest, ids);
+    checkPlacementPossible(next, topology.configured);
+    await this.#controller.recover((latest) => {
+      const without = withRecovery(latest, ids);
       if (!isConfirmed) refuseCopyLoss(this.#map.topology, without);
       return without;
     });
@@ -267,7 +281,7 @@ export class MemberChanges {
   async setCapacity(name: string, capacity: number): Promise<ChangeOutcome> {
     const known = this.#map.members[this.#indexOf(name)] as ClusterMember;
     if (known.capacity === capacity) return this.#unchanged();
-    return await this.#change((latest) => resized(latest, known.id, capacity));
+    return await this.#change((latest) => withCapacity(latest, known.id, capacity));
   }
 
   /** Changes the cluster's users. Rejects with any error that `change` throws. */
@@ -295,22 +309,22 @@ export class MemberChanges {
    * Cancels the migration and returns the slots to their previous owners. Rejects with BAD_OPTION.
    */
   async cancelPlan(): Promise<ChangeOutcome> {
-    return await this.#change(cancelled);
+    return await this.#change(withCancelledMigration);
   }
 
   /**
    * Estimates what a change would migrate after the current migration. Throws the errors of join().
    */
-  preview(idea: ChangeIdea): MovePreview {
+  preview(proposal: ProposedChange): MovePreview {
     const { present, topology } = this.#map;
     const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
-    let next = withIdea(topology, idea);
-    if (idea.add !== undefined && idea.remove !== undefined) {
-      const index = this.#indexOf(idea.remove);
+    let next = withProposedChange(topology, proposal);
+    if (proposal.add !== undefined && proposal.remove !== undefined) {
+      const index = this.#indexOf(proposal.remove);
       const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
       next = changed(next, (this.#map.members[index] as ClusterMember).id, { membership });
     }
-    const planned = withNextPlan(withAway(next, down), topology.configured);
+    const planned = withNextPlan(withDownMembers(next, down), topology.configured);
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);
     const warnings = copyWarnings({ configured: topology.configured, keyspaces })
@@ -322,7 +336,7 @@ export class MemberChanges {
 
   /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */
   adviceToStop(name: string, reserved = this.#reservations.reserved): StopAdvice {
-    const isMoving = this.#steward.hasWork;
+    const isMoving = this.#controller.hasWork;
     return stopAdvice(this.#map, this.#indexOf(name), { isMoving, reserved });
   }
 
@@ -344,10 +358,10 @@ export class MemberChanges {
   ): Promise<ChangeOutcome> {
     const { configured } = this.#map.topology;
     let { voters } = this.#map.topology;
-    const outcome = await this.#steward.change((latest) => {
+    const outcome = await this.#controller.change((latest) => {
       const next = change(latest);
       voters = decidersOf(latest, next);
-      refuseImpossible(next, configured);
+      checkPlacementPossible(next, configured);
       if (!isConfirmed) refuseCopyLoss(this.#map.topology, next);
       return next;
     });
@@ -357,7 +371,7 @@ export class MemberChanges {
     if (outcome.kind === 'unknown-to') {
       return { kind: 'unknown-to', members: outcome.members.map((each) => this.#nameOf(each)) };
     }
-    const isFirst = voters.some(({ birth }) => birth === UNKNOWN_BIRTH);
+    const isFirst = voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
     const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
     const names = voters.map(({ member }) => this.#nameOf(member));
     return { kind: 'no-majority', voters: names, needed };
@@ -396,6 +410,6 @@ function isSame(known: ClusterMember, member: Partial<ClusterMember>): boolean {
 }
 
 function nameTaken({ name, peerAddress }: ClusterMember): KvorumError {
-  const why = `there is a node "${name}" in the cluster, alive at ${peerAddress}`;
-  return new KvorumError('BAD_OPTION', why, 'Give this one another name with --node-id.');
+  const why = `the cluster already has a node "${name}", alive at ${peerAddress}`;
+  return new KvorumError('BAD_OPTION', why, 'Give this node another name with --node-id.');
 }

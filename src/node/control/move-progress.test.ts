@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { type Address, type ClusterId, type NodeId, SLOT_COUNT } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { joined, planned, stepAfter } from '../../topology/steps.ts';
+import { nextMigrationStep, withJoinedMember, withPlannedMigration } from '../../topology/steps.ts';
 import {
   type AgreedTopology,
   type ClusterMember,
@@ -42,7 +42,7 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
     map.topology = placed(topology);
     progress.follow();
   };
-  follow(planned(joined(map.topology, member(4)), 3));
+  follow(withPlannedMigration(withJoinedMember(map.topology, member(4)), 3));
   const first = progress.moves;
   ok(first !== undefined && first.bytesLeft !== undefined);
   // The fourth node gets three quarters of the slots, each of which another node gives up.
@@ -59,7 +59,7 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
   equal(preview.durationMs, Math.round(6_000 + first.bytesLeft / 10_000));
 
   // After ten seconds half of the slots have arrived.
-  const terms = {
+  const stepOptions = {
     handedOver: SlotSet.ALL,
     heldUp: SlotSet.NONE,
     lastOf: () => 1,
@@ -67,7 +67,10 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
   };
   for (let step = 0; step < 3; step++) {
     follow(
-      stepAfter(map.topology, { ...terms, wave: step === 0 ? terms.wave : 0 }) ?? map.topology,
+      nextMigrationStep(map.topology, {
+        ...stepOptions,
+        wave: step === 0 ? stepOptions.wave : 0,
+      }) ?? map.topology,
     );
   }
   nowMs += 10_000;

@@ -45,7 +45,7 @@ export interface MovePreview {
 }
 
 /** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
-const STEPS_MS = 6_000;
+const BASE_DURATION_MS = 6_000;
 /** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
 const COPIED_BYTES_PER_SECOND = 10_000_000;
 
@@ -57,8 +57,8 @@ interface Plan {
   readonly owners: Uint16Array;
   /** The time at which this node learned of the plan, and the work that was left then. */
   readonly sinceMs: number;
-  readonly slotsThen: number;
-  readonly copiesThen: number;
+  readonly initialSlots: number;
+  readonly initialCopies: number;
 }
 
 export class MoveProgress {
@@ -85,20 +85,20 @@ export class MoveProgress {
     if (owners === undefined) this.#plan = undefined;
     else if (this.#plan === undefined || !areSameOwners(this.#plan.owners, owners)) {
       const moves = movesIn(topology);
-      const [slotsThen, copiesThen] = [slotsLeftOf(moves), copiesLeftOf(moves)];
-      this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), slotsThen, copiesThen };
+      const [initialSlots, initialCopies] = [slotsLeftOf(moves), copiesLeftOf(moves)];
+      this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), initialSlots, initialCopies };
     }
   }
 
   /** The migration progress; undefined if no slot is migrating. */
   get moves(): Moves | undefined {
     if (this.#plan === undefined) return undefined;
-    const { copiesThen, sinceMs, slotsThen } = this.#plan;
+    const { initialCopies, sinceMs, initialSlots } = this.#plan;
     const moves = movesIn(this.#map.topology);
     const [slotsLeft, copiesLeft] = [slotsLeftOf(moves), copiesLeftOf(moves)];
     const { slotBytes } = this;
     const tookMs = this.#clock.monotonicMs() - sinceMs;
-    const done = slotsThen - slotsLeft;
+    const done = initialSlots - slotsLeft;
     return {
       ...waitingIn(moves, this.#map.topology),
       slotsTotal: slotsIn(moves),
@@ -107,7 +107,7 @@ export class MoveProgress {
       bytesPerSecond:
         slotBytes === undefined || done <= 0
           ? undefined
-          : Math.round((1_000 * (copiesThen - copiesLeft) * slotBytes) / tookMs),
+          : Math.round((1_000 * (initialCopies - copiesLeft) * slotBytes) / tookMs),
       leftMs: done > 0 ? Math.round((tookMs * slotsLeft) / done) : undefined,
     };
   }
@@ -118,10 +118,11 @@ export class MoveProgress {
     const { slotBytes } = this;
     const bytes = slotBytes && Math.round(copiesLeftOf(moves) * slotBytes);
     const waiting = waitingIn(moves, topology);
-    const takers = new Set(moves.flatMap(({ newcomers }) => newcomers)).size;
-    const copyMs = takers === 0 ? 0 : (1_000 * (bytes ?? 0)) / takers / COPIED_BYTES_PER_SECOND;
+    const receivers = new Set(moves.flatMap(({ newcomers }) => newcomers)).size;
+    const copyMs =
+      receivers === 0 ? 0 : (1_000 * (bytes ?? 0)) / receivers / COPIED_BYTES_PER_SECOND;
     const isKnown = bytes !== undefined && waiting.slotsWaiting === 0;
-    const durationMs = isKnown ? Math.round(STEPS_MS + copyMs) : undefined;
+    const durationMs = isKnown ? Math.round(BASE_DURATION_MS + copyMs) : undefined;
     return { slots: slotsIn(moves), bytes, durationMs, ...waiting };
   }
 
@@ -175,7 +176,7 @@ function movesIn(topology: PlacedTopology): Move[] {
     const [before, after] = [now.primaries(slot), next.primaries(slot)];
     const newcomers = after.filter((member) => !before.includes(member));
     const stage = topology.stageOf(slot);
-    const holdingUp = stage < ARRIVED ? topology.holdingUp(slot) : [];
+    const holdingUp = stage < ARRIVED ? topology.blockingMembers(slot) : [];
     const move = { slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
     if (newcomers.length > 0 || after.length < before.length) moves.push(move);
   }

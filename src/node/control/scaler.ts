@@ -8,22 +8,22 @@
 
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
-import { decideScale, nodesNeeded, type ScaleMemory } from '../../topology/scaling.ts';
-import { withOneLess, withWanted } from '../../topology/steps.ts';
+import { decideScale, nodesNeeded, type ScaleState } from '../../topology/scaling.ts';
+import { withSurplusMemberLeaving, withWanted } from '../../topology/steps.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { withNextPlan } from './change-preview.ts';
-import type { Steward } from './controller.ts';
+import type { Controller } from './controller.ts';
 import { refuseCopyLoss } from './copy-guard.ts';
 import { machineTarget, type ScalingOptions } from './machines.ts';
 
 const TICK_MS = 1_000;
 
-interface ScalerParts {
+interface ScalerDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
-  readonly steward: Steward;
+  readonly controller: Controller;
   readonly options: ScalingOptions;
 }
 
@@ -38,41 +38,41 @@ export interface ScaleReport {
 }
 
 export class Scaler {
-  readonly #parts: ScalerParts;
-  #memory: ScaleMemory | undefined;
+  readonly #dependencies: ScalerDependencies;
+  #memory: ScaleState | undefined;
   #why: string | undefined;
   /** The epoch in which removing the next member was found to be impossible. */
-  #neededIn: number | undefined;
+  #blockedInEpoch: number | undefined;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(parts: ScalerParts) {
-    this.#parts = parts;
+  constructor(dependencies: ScalerDependencies) {
+    this.#dependencies = dependencies;
   }
 
   start(): void {
-    if (!this.#isClosed) this.#timer = this.#parts.clock.about(TICK_MS, () => this.#run());
+    if (!this.#isClosed) this.#timer = this.#dependencies.clock.about(TICK_MS, () => this.#run());
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    await this.#parts.options.machines?.close();
+    await this.#dependencies.options.machines?.close();
   }
 
   get report(): ScaleReport {
-    const problem = this.#parts.options.machines?.problem;
-    return { ...scaleOf(this.#parts.map), why: this.#why, problem };
+    const problem = this.#dependencies.options.machines?.problem;
+    return { ...scaleOf(this.#dependencies.map), why: this.#why, problem };
   }
 
   async #run(): Promise<void> {
-    const { log, options, steward } = this.#parts;
+    const { log, options, controller } = this.#dependencies;
     try {
-      if (steward.isSteward) await this.#decide();
+      if (controller.isController) await this.#decide();
       else {
         this.#memory = undefined;
         this.#why = undefined;
-        options.machines?.want(undefined, () => Promise.resolve(false));
+        options.machines?.reconcile(undefined, () => Promise.resolve(false));
       }
     } catch (error) {
       log.warn('number of nodes not changed', { why: messageOf(error) });
@@ -81,7 +81,7 @@ export class Scaler {
   }
 
   async #decide(): Promise<void> {
-    const { clock, log, map, options, steward } = this.#parts;
+    const { clock, log, map, options, controller } = this.#dependencies;
     const { members, topology } = map;
     const staying = map.present.filter((member) => isStaying(members[member]));
     const { wanted } = scaleOf(map);
@@ -98,49 +98,49 @@ export class Scaler {
         needed: nodesNeeded(
           staying.map((member) => members[member] as ClusterMember),
           topology.configured,
-          this.#leaverAmong(staying) ?? members[staying.at(-1) as number],
+          this.#chooseLeaver(staying) ?? members[staying.at(-1) as number],
         ),
-        isMoving: steward.hasWork,
+        isMoving: controller.hasWork,
       },
       options.rules,
     );
     this.#why = decision.why;
     if (decision.wanted !== topology.wanted) {
       const change = { from: topology.wanted, to: decision.wanted };
-      const outcome = await steward.change((latest) => withWanted(latest, change));
+      const outcome = await controller.change((latest) => withWanted(latest, change));
       if (outcome.kind !== 'decided' || outcome.topology.wanted !== decision.wanted) return;
       const { why } = decision;
       if (decision.wanted !== wanted) log.info('nodes wanted', { nodes: decision.wanted, why });
     }
     this.#memory = decision.memory;
     if (options.machines === undefined) return;
-    if (decision.isCalm && staying.length > decision.wanted) await this.#letOneLeave(staying);
+    if (decision.isCalm && staying.length > decision.wanted) await this.#removeOneMember(staying);
     const described = members.map(({ name, membership: state = 'in' }) => ({ name, state }));
     const target = machineTarget(described, decision.wanted);
-    options.machines.want(target, () => steward.isInTouch());
+    options.machines.reconcile(target, () => controller.isCurrentWithMajority());
   }
 
-  async #letOneLeave(staying: readonly number[]): Promise<void> {
-    const { map, steward } = this.#parts;
-    const leaver = this.#leaverAmong(staying);
-    if (leaver === undefined || this.#neededIn === map.epoch) return;
+  async #removeOneMember(staying: readonly number[]): Promise<void> {
+    const { map, controller } = this.#dependencies;
+    const leaver = this.#chooseLeaver(staying);
+    if (leaver === undefined || this.#blockedInEpoch === map.epoch) return;
     // Check first that a plan without the member exists, because otherwise it would never finish
     // leaving.
-    this.#neededIn = map.epoch;
-    await steward.change((latest) => {
-      const next = withOneLess(latest, leaver.id);
+    this.#blockedInEpoch = map.epoch;
+    await controller.change((latest) => {
+      const next = withSurplusMemberLeaving(latest, leaver.id);
       if (next === latest) return next;
       refuseCopyLoss(map.topology, next);
       withNextPlan(next, map.topology.configured);
       return next;
     });
-    this.#neededIn = undefined;
+    this.#blockedInEpoch = undefined;
   }
 
-  #leaverAmong(staying: readonly number[]): ClusterMember | undefined {
-    const { map, options } = this.#parts;
+  #chooseLeaver(staying: readonly number[]): ClusterMember | undefined {
+    const { map, options } = this.#dependencies;
     const names = staying.map((member) => map.members[member]?.name ?? '');
-    const name = options.machines?.leaverAmong(names);
+    const name = options.machines?.chooseLeaver(names);
     return map.members.find((member) => member.name === name && isStaying(member));
   }
 }

@@ -45,11 +45,11 @@ function reasonToStay(
     return `without it some keys have too few replicas for reads or writes${besides}`;
   }
   if (isDecisive(map, leaver, alive)) {
-    return 'without it too few voters are left to let nodes join or leave';
+    return 'without it too few voters are left to decide membership changes';
   }
   const staying = new Set([...alive].filter((member) => !reserved.has(member)));
-  const mayTakeAway = staying.size < alive.size && map.isAlive(leaver);
-  if (mayTakeAway && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
+  const mayLoseReserved = staying.size < alive.size && map.isAlive(leaver);
+  if (mayLoseReserved && (!isServedBy(map, staying) || !keepsMajority(map, staying))) {
     const names = namesOf(map, [...alive.intersection(reserved)]);
     return `${names} may stop at any moment, and then too few nodes would be left`;
   }
@@ -58,9 +58,9 @@ function reasonToStay(
   if (rebuilding.length > 0) return `copies are being rebuilt on ${namesOf(map, rebuilding)}`;
   // Hints block a stop only if all nodes are up, because they stay for as long as their target is
   // down.
-  const keepers = present.filter((member) => loadOf(member).hints > 0);
-  if (alive.size === others.length && keepers.length > 0) {
-    return `a node still gets what it missed from ${namesOf(map, keepers)}`;
+  const hintHolders = present.filter((member) => loadOf(member).hints > 0);
+  if (alive.size === others.length && hintHolders.length > 0) {
+    return `hints are still being delivered by ${namesOf(map, hintHolders)}`;
   }
   return isMoving ? 'slots are moving between nodes' : undefined;
 }
@@ -70,7 +70,7 @@ function isServedBy(map: ClusterMap, alive: ReadonlySet<MemberIndex>): boolean {
   const view = {
     dataCenterOf: (member: MemberIndex) => map.dataCenterOf(member),
     isAlive: (member: MemberIndex) => alive.has(member),
-    takesWrites: (member: MemberIndex) => !map.isDiskFull(member),
+    acceptsWrites: (member: MemberIndex) => !map.isDiskFull(member),
   };
   // `local-quorum` needs different replicas in each data center.
   const homes = new Set(map.present.map((member) => map.dataCenterOf(member)));

@@ -12,7 +12,7 @@
 
 import type { Clock, Random } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { answerOf, type Peers } from '../../protocol/cluster-view.ts';
+import { callPeer, type Peers } from '../../protocol/cluster-view.ts';
 import type { ReservationReply, ReservationRequest } from '../../protocol/messages.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { StopAdvice } from './stop-advice.ts';
@@ -31,7 +31,7 @@ export interface StopReservationsDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly random: Random;
-  readonly peers: Pick<Peers, 'ask' | 'supports'>;
+  readonly peers: Pick<Peers, 'sendRequest' | 'supports'>;
 }
 
 /** Decides whether a member may stop, given the other members that may stop at any moment. */
@@ -59,7 +59,7 @@ export class StopReservations {
   }
 
   /** Records or withdraws a reservation on behalf of the requesting node. */
-  answer({ node, generation, token, forMs }: ReservationRequest): ReservationReply {
+  respond({ node, generation, token, forMs }: ReservationRequest): ReservationReply {
     const { clock, map } = this.#dependencies;
     if (map.memberNumbered(node) !== undefined) {
       const endMs = clock.monotonicMs() + Math.min(forMs, RESERVATION_MS);
@@ -103,9 +103,9 @@ export class StopReservations {
       return map.isAlive(member) && peers.supports(member, 'stop-reservations') !== false;
     });
     const replies = members.map(async (member) => {
-      if (member === map.self) return this.answer(request).nodes;
+      if (member === map.self) return this.respond(request).nodes;
       if (peers.supports(member, 'stop-reservations') === undefined) return undefined;
-      const reply = await answerOf(peers, member, request, REPLY_MS);
+      const reply = await callPeer(peers, member, request, REPLY_MS);
       return reply.kind === 'reserved' ? reply.nodes : undefined;
     });
     return Promise.all(replies);

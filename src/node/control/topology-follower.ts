@@ -13,10 +13,10 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Host, Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
-import type { Decree } from '../../protocol/consensus-messages.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
+import type { Decision } from '../../protocol/consensus-messages.ts';
 import type { Reply, TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
-import { dropGivenUp } from '../../replication/repair/released-slots.ts';
+import { dropReleased } from '../../replication/repair/released-slots.ts';
 import type { ReplicationContext } from '../../replication/replica/context.ts';
 import type { RoundMember } from '../../replication/tombstone-gc/round-member.ts';
 import {
@@ -32,10 +32,10 @@ import type { ClusterMap } from '../cluster-map.ts';
  * How long a node waits for the controller, which sends a topology to one node at a time, before
  * fetching it. The newest node waits this long, the next twice as long, and so on.
  */
-const TURN_MS = 50;
-const TURNS_MAX = 8;
+const FETCH_DELAY_MS = 50;
+const FETCH_DELAY_STEPS_MAX = 8;
 /** Interval between checks while a topology is not settled. */
-const LOOK_MS = 50;
+const CHECK_MS = 50;
 /**
  * Interval between checks while a caller waits for the topology to be recorded, which takes a few
  * syncs.
@@ -46,7 +46,7 @@ const DROP_MS = 5_000;
 /** Assumed throughput of the slowest write, in bytes per millisecond; as in admission.ts. */
 const BYTES_PER_MS = 2 * 1024;
 
-export interface FollowerParts {
+export interface FollowerDependencies {
   readonly map: ClusterMap;
   readonly host: Pick<Host, 'clock' | 'log'>;
   readonly context: ReplicationContext;
@@ -59,7 +59,7 @@ export interface FollowerParts {
 }
 
 export class TopologyFollower {
-  readonly #parts: FollowerParts;
+  readonly #dependencies: FollowerDependencies;
   #encoded: Buffer;
   #taken: number;
   /** The epoch of the topology that is in the data directory. */
@@ -69,11 +69,11 @@ export class TopologyFollower {
   #timer: Timer | undefined;
   #isClosed = false;
   /** Members from which a later topology has been requested and that have not responded yet. */
-  readonly #asked = new Set<MemberIndex>();
+  readonly #fetchingFrom = new Set<MemberIndex>();
 
-  constructor(parts: FollowerParts) {
-    this.#parts = parts;
-    const { topology } = parts.map;
+  constructor(dependencies: FollowerDependencies) {
+    this.#dependencies = dependencies;
+    const { topology } = dependencies.map;
     this.#encoded = encodeTopology(topology);
     this.#taken = topology.epoch;
     this.#recorded = topology.epoch;
@@ -84,15 +84,15 @@ export class TopologyFollower {
   }
 
   /** The current topology as a consensus decision, as the voters know it. */
-  get decree(): Decree {
-    return { epoch: this.#parts.map.epoch, value: this.#encoded };
+  get decision(): Decision {
+    return { epoch: this.#dependencies.map.epoch, value: this.#encoded };
   }
 
   /**
    * Waits until the topology of this epoch or a later one is on disk. Returns false on a timeout.
    */
-  async remembers(epoch: number): Promise<boolean> {
-    const { context, host } = this.#parts;
+  async hasStored(epoch: number): Promise<boolean> {
+    const { context, host } = this.#dependencies;
     const endMs = host.clock.monotonicMs() + context.requestMs;
     while (this.#recorded < epoch) {
       if (this.#isClosed || host.clock.monotonicMs() >= endMs) return false;
@@ -107,7 +107,7 @@ export class TopologyFollower {
   }
 
   start(): void {
-    this.#look();
+    this.#check();
   }
 
   close(): void {
@@ -117,51 +117,54 @@ export class TopologyFollower {
 
   /** Handles a topology request from another node, and adopts its topology if that is newer. */
   exchange({ epoch, topology }: TopologyRequest): Reply {
-    if (topology !== undefined && epoch > this.#parts.map.epoch) {
-      this.take(topology);
+    if (topology !== undefined && epoch > this.#dependencies.map.epoch) {
+      this.adopt(topology);
     }
     return this.state(epoch);
   }
 
   /** Returns this node's topology state for a requester that routes by `epoch`. */
   state(epoch: number): TopologyReply {
-    const { map, context } = this.#parts;
+    const { map, context } = this.#dependencies;
     return {
       kind: 'topology',
       epoch: map.epoch,
       taken: this.#taken,
       topology: map.epoch > epoch ? this.#encoded : undefined,
-      handedOver: this.#parts.handedOver(),
+      handedOver: this.#dependencies.handedOver(),
       keepsForOthers: !map.isSettled || this.#hasGivenUp || !context.hints.isEmpty,
       incarnation: context.engine.identity.incarnation,
     };
   }
 
   /** Records the epoch of a member's frame, and schedules a fetch if the epoch is newer. */
-  hear(member: MemberIndex, epoch: number): void {
-    const { host, map } = this.#parts;
-    map.heardEpoch = Math.max(map.heardEpoch, epoch);
-    if (epoch <= map.epoch || this.#asked.has(member) || this.#isClosed) return;
-    this.#asked.add(member);
+  observeEpoch(member: MemberIndex, epoch: number): void {
+    const { host, map } = this.#dependencies;
+    map.highestSeenEpoch = Math.max(map.highestSeenEpoch, epoch);
+    if (epoch <= map.epoch || this.#fetchingFrom.has(member) || this.#isClosed) return;
+    this.#fetchingFrom.add(member);
     const { slotHolders } = map.topology;
-    const turn = Math.min(slotHolders.length - slotHolders.indexOf(map.self), TURNS_MAX);
-    host.clock.after(turn * TURN_MS, () => this.#fetchFrom(member, epoch));
+    const delaySteps = Math.min(
+      slotHolders.length - slotHolders.indexOf(map.self),
+      FETCH_DELAY_STEPS_MAX,
+    );
+    host.clock.after(delaySteps * FETCH_DELAY_MS, () => this.#fetchFrom(member, epoch));
   }
 
   async #fetchFrom(member: MemberIndex, epoch: number): Promise<void> {
-    const { context, map, host } = this.#parts;
+    const { context, map, host } = this.#dependencies;
     if (epoch <= map.epoch || this.#isClosed) {
-      this.#asked.delete(member);
+      this.#fetchingFrom.delete(member);
       return;
     }
     const request = { kind: 'exchange-topology', epoch: map.epoch } as const;
-    const answer = await answerOf(context.peers, member, request, context.requestMs);
-    this.#asked.delete(member);
-    if (answer.kind !== 'topology' || answer.topology === undefined) return;
+    const response = await callPeer(context.peers, member, request, context.requestMs);
+    this.#fetchingFrom.delete(member);
+    if (response.kind !== 'topology' || response.topology === undefined) return;
     // Another member may have delivered the topology in the meantime.
-    if (answer.epoch <= map.epoch) return;
+    if (response.epoch <= map.epoch) return;
     try {
-      this.take(answer.topology);
+      this.adopt(response.topology);
     } catch (error) {
       host.log.warn('topology not taken', { from: member, why: messageOf(error) });
     }
@@ -170,22 +173,22 @@ export class TopologyFollower {
   /**
    * Adopts a topology if it is newer. Throws like decodeTopology, PlacedTopology and Engine.write.
    */
-  take(encoded: Buffer): void {
-    const { context, host, map, onSwap, rounds } = this.#parts;
+  adopt(encoded: Buffer): void {
+    const { context, host, map, onSwap, rounds } = this.#dependencies;
     const agreed = decodeTopology(encoded);
     if (agreed.epoch <= map.epoch || this.#isClosed) return;
     const keyspaces = map.topology.configured;
     const before = map.topology;
     const placed = new PlacedTopology({ ...agreed, keyspaces }, before);
     onSwap.before();
-    map.take(placed);
+    map.setTopology(placed);
     rounds.leaveAll();
     context.rebuild.follow(before);
     this.#coverGained(before, placed);
     onSwap.after(before);
     this.#encoded = Buffer.from(encoded);
     this.#hasGivenUp = true;
-    host.log.info('topology', { epoch: agreed.epoch, ...newsIn(agreed, before) });
+    host.log.info('topology', { epoch: agreed.epoch, ...describeChanges(agreed, before) });
     this.#record(agreed.epoch);
   }
 
@@ -193,7 +196,7 @@ export class TopologyFollower {
    * Extends the purge watermarks to newly gained slots, so that flushed keys stay removed in them.
    */
   #coverGained(before: PlacedTopology, placed: PlacedTopology): void {
-    const { context, map } = this.#parts;
+    const { context, map } = this.#dependencies;
     for (const keyspace of context.keyspaces) {
       const gained = placed.heldBy(keyspace, map.self).without(before.heldBy(keyspace, map.self));
       context.watermarks.coverGained(keyspace.number, gained);
@@ -201,7 +204,7 @@ export class TopologyFollower {
   }
 
   async #record(epoch: number): Promise<void> {
-    const { context, host, map } = this.#parts;
+    const { context, host, map } = this.#dependencies;
     const { admission, clock, engine, requestMs } = context;
     const { inFlightBytes } = admission;
     admission.countEarlier();
@@ -219,38 +222,38 @@ export class TopologyFollower {
       return;
     }
     while (admission.hasEarlier && clock.monotonicMs() < endMs && map.epoch === epoch) {
-      await new Promise<void>((resolve) => clock.after(LOOK_MS, resolve));
+      await new Promise<void>((resolve) => clock.after(CHECK_MS, resolve));
     }
     if (map.epoch !== epoch || this.#isClosed) return;
     this.#taken = epoch;
-    map.gossip.took(epoch);
-    this.#look();
+    map.gossip.setEpoch(epoch);
+    this.#check();
   }
 
   /**
    * Checks whether all nodes have taken the topology, and drops the slots that this node has given
    * up.
    */
-  #look(): void {
+  #check(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (this.#isClosed) return;
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     if (!map.isSettled && this.#isTakenByAll()) {
       map.isSettled = true;
       map.gossip.isAwaited = false;
-      this.#parts.onSettled();
+      this.#dependencies.onSettled();
     }
     if (map.isSettled && this.#hasGivenUp) this.#drop();
-    else if (!map.isSettled) this.#lookAgain(LOOK_MS);
+    else if (!map.isSettled) this.#scheduleCheck(CHECK_MS);
   }
 
-  #lookAgain(ms: number): void {
-    this.#timer = this.#parts.host.clock.after(ms, () => this.#look());
+  #scheduleCheck(ms: number): void {
+    this.#timer = this.#dependencies.host.clock.after(ms, () => this.#check());
   }
 
   #isTakenByAll(): boolean {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     if (this.#taken !== map.epoch) return false;
     return map.topology.slotHolders.every((index) => {
       const taken = map.gossip.heartbeat(index).epoch;
@@ -259,20 +262,20 @@ export class TopologyFollower {
   }
 
   async #drop(): Promise<void> {
-    const { context, host, rounds } = this.#parts;
-    const { epoch } = this.#parts.map;
+    const { context, host, rounds } = this.#dependencies;
+    const { epoch } = this.#dependencies.map;
     try {
-      const isDone = await dropGivenUp(context, rounds);
-      if (epoch === this.#parts.map.epoch) this.#hasGivenUp = !isDone;
+      const isDone = await dropReleased(context, rounds);
+      if (epoch === this.#dependencies.map.epoch) this.#hasGivenUp = !isDone;
     } catch (error) {
       // A disk that fails here also fails writes, which report the problem.
       host.log.warn('given-up slots not dropped', { why: messageOf(error) });
     }
-    if (this.#hasGivenUp && !this.#isClosed) this.#lookAgain(DROP_MS);
+    if (this.#hasGivenUp && !this.#isClosed) this.#scheduleCheck(DROP_MS);
   }
 }
 
-const NEWS = {
+const MEMBERSHIP_TEXTS = {
   in: 'takes part',
   leaving: 'is leaving',
   gone: 'has left',
@@ -280,11 +283,11 @@ const NEWS = {
 } as const;
 
 /** Returns log fields that list the membership changes and whether slots are migrating. */
-function newsIn({ members, placement }: AgreedTopology, before: AgreedTopology) {
+function describeChanges({ members, placement }: AgreedTopology, before: AgreedTopology) {
   const news = members.flatMap(({ name, membership = 'in' }, index) => {
     const known = before.members[index];
     const isKnown = known !== undefined && (known.membership ?? 'in') === membership;
-    return isKnown ? [] : [`${name} ${NEWS[membership]}`];
+    return isKnown ? [] : [`${name} ${MEMBERSHIP_TEXTS[membership]}`];
   });
   const isMoving = placement.moving !== undefined;
   return news.length === 0 ? { isMoving } : { news: news.join(', '), isMoving };

@@ -7,7 +7,7 @@
 // - The time up to which `expired` events were published, because a stub has lost its expiry.
 
 import type { ReplicaContext } from '../../replication/replica/replica-context.ts';
-import type { CommonTime } from '../common-time.ts';
+import type { ClusterTime } from '../cluster-time.ts';
 
 /**
  * The grace period. A node uses its own clock while that is up to 3 s behind cluster time, and must
@@ -17,7 +17,7 @@ const GRACE_MS = 5_000;
 
 export function startExpiryHorizon(
   { engine, expiring }: ReplicaContext,
-  time: CommonTime,
+  time: ClusterTime,
   graceMs = GRACE_MS,
 ): void {
   engine.setExpiryHorizon(() => {

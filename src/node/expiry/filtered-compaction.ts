@@ -4,4 +4,4 @@ import type { JobBody } from '../../host/host.ts';
 import { runJob as compact } from '../../storage/compaction/compaction-job.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 
-export const runJob: JobBody = (disk, order, pace) => compact(disk, order, pace, OBJECT_FILTER);
+export const runJob: JobBody = (disk, request, pace) => compact(disk, request, pace, OBJECT_FILTER);

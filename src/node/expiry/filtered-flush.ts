@@ -4,4 +4,4 @@ import type { JobBody } from '../../host/host.ts';
 import { runJob as flush } from '../../storage/flush-job.ts';
 import { OBJECT_FILTER } from './object-filter.ts';
 
-export const runJob: JobBody = (disk, order, pace) => flush(disk, order, pace, OBJECT_FILTER);
+export const runJob: JobBody = (disk, request, pace) => flush(disk, request, pace, OBJECT_FILTER);

@@ -15,7 +15,7 @@ import { type ClusterUuid, UUID_BYTES, uuidFromBytes, uuidToBytes } from '../../
 import type { Host } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { FrameHeader } from '../../protocol/wire.ts';
-import { type Identity, isDamage } from '../../storage/engine.ts';
+import { type Identity, isCorruption } from '../../storage/engine.ts';
 import {
   type ClusterRecord,
   readClusterRecord,
@@ -59,7 +59,7 @@ export class ClusterIdentity {
   ): Promise<ClusterIdentity> {
     const isEmpty = directory.incarnationBefore === 0 && directory.topology === undefined;
     const identity = new ClusterIdentity(host, map, isEmpty);
-    let stored = (await readUndamagedRecord(host))?.uuid;
+    let stored = (await readIntactRecord(host))?.uuid;
     if (isEmpty && stored !== undefined) {
       // The file has outlived the data that it described.
       await writeClusterRecord(host.disk, { uuid: undefined });
@@ -87,7 +87,7 @@ export class ClusterIdentity {
   }
 
   /** Learns from the header of a member's frame. Call it for each accepted frame. */
-  hear(member: MemberIndex, { capabilities, clusterUuid, epoch }: FrameHeader): void {
+  observeHeader(member: MemberIndex, { capabilities, clusterUuid, epoch }: FrameHeader): void {
     if (this.#bytes !== undefined) return;
     if (clusterUuid !== undefined) this.#adopt(Buffer.from(clusterUuid));
     else {
@@ -140,14 +140,14 @@ export class ClusterIdentity {
 /**
  * Reads the cluster record. A corrupt file counts as missing, because other members know the UUID.
  */
-export async function readUndamagedRecord({
+export async function readIntactRecord({
   disk,
   log,
 }: Pick<Host, 'disk' | 'log'>): Promise<ClusterRecord | undefined> {
   try {
     return await readClusterRecord(disk);
   } catch (error) {
-    if (!isDamage(error)) throw error;
+    if (!isCorruption(error)) throw error;
     log.warn('cluster UUID not read', { why: messageOf(error) });
     return undefined;
   }

@@ -39,8 +39,8 @@ export interface ForeignClustersDependencies {
 
 /** A foreign node that contacts this node. Its times are monotonic. */
 interface Caller {
-  readonly firstHeardMs: number;
-  lastHeardMs: number;
+  readonly firstContactMs: number;
+  lastContactMs: number;
   requestedMs: number;
   /** The age of the caller's cluster at its latest digest. */
   ageMs: number;
@@ -101,13 +101,13 @@ export class ForeignClusters {
   }
 
   /** Handles a foreign frame; `messages` is the rest of it. Throws BAD_BYTES. */
-  hear(header: FrameHeader, messages: ByteReader, from: Address): void {
+  handleFrame(header: FrameHeader, messages: ByteReader, from: Address): void {
     if (this.#isRejoining || messages.left === 0) return;
     // Only the first message matters: gossip has its own frames, and a caller that finds this node
     // down sends no requests.
     const message = readMessage(messages);
     if (message.kind === 'gossip' && message.gossip.kind === 'digest') {
-      this.#hearDigest(header, message.gossip, from);
+      this.#handleDigest(header, message.gossip, from);
     } else if (message.kind === 'reply' && message.reply.kind === 'topology') {
       const { topology } = message.reply;
       if (topology !== undefined) this.#judge(header, Buffer.from(topology), from);
@@ -119,19 +119,19 @@ export class ForeignClusters {
     return map.members[map.self] as ClusterMember;
   }
 
-  #hearDigest(header: FrameHeader, { sentMs, stamps }: Digest, from: Address): void {
+  #handleDigest(header: FrameHeader, { sentMs, stamps }: Digest, from: Address): void {
     const { clock, map, requestTopology } = this.#dependencies;
     const nowMs = clock.monotonicMs();
     const caller = this.#callers.get(from) ?? this.#track(from, nowMs);
     if (caller === undefined) return;
     const { clusterUuid } = header;
-    caller.lastHeardMs = nowMs;
+    caller.lastContactMs = nowMs;
     caller.ageMs = clusterUuid ? uuidAgeMs(clusterUuid, sentMs) : Number.POSITIVE_INFINITY;
     // The digest of a large cluster covers only some of its members.
     const predecessor = stamps.find(({ member }) => member === map.selfNumber);
     if (predecessor !== undefined) caller.hasSeenPredecessor = predecessor.generation > 0;
     const isCandidate = mayBeReplacement(this.#compareWith(caller, header));
-    if (!isCandidate || nowMs - caller.firstHeardMs > REPLY_MS) this.#report(caller, from);
+    if (!isCandidate || nowMs - caller.firstContactMs > REPLY_MS) this.#report(caller, from);
     if (!isCandidate || nowMs - caller.requestedMs < REQUEST_PERIOD_MS) return;
     caller.requestedMs = nowMs;
     requestTopology(from);
@@ -144,7 +144,7 @@ export class ForeignClusters {
       // A node without a UUID has members of an earlier release, which would not follow it.
       isCallerNameTaken: bytes === undefined || map.memberNumbered(sender) !== undefined,
       ownAgeMs: bytes === undefined ? 0 : uuidAgeMs(bytes, clock.wallMs()),
-      callerAgeMs: caller.ageMs + (clock.monotonicMs() - caller.lastHeardMs),
+      callerAgeMs: caller.ageMs + (clock.monotonicMs() - caller.lastContactMs),
     };
   }
 
@@ -187,7 +187,7 @@ export class ForeignClusters {
     this.#forgetSilent();
     if (this.#callers.size >= CALLERS_MAX) return undefined;
     const caller = {
-      ...{ firstHeardMs: nowMs, lastHeardMs: nowMs, requestedMs: Number.NEGATIVE_INFINITY },
+      ...{ firstContactMs: nowMs, lastContactMs: nowMs, requestedMs: Number.NEGATIVE_INFINITY },
       ...{ ageMs: 0, hasSeenPredecessor: false, isReported: false },
     };
     this.#callers.set(address, caller);
@@ -196,8 +196,8 @@ export class ForeignClusters {
 
   #forgetSilent(): void {
     const sinceMs = this.#dependencies.clock.monotonicMs() - FORGET_MS;
-    for (const [address, { lastHeardMs }] of this.#callers) {
-      if (lastHeardMs < sinceMs) this.#callers.delete(address);
+    for (const [address, { lastContactMs }] of this.#callers) {
+      if (lastContactMs < sinceMs) this.#callers.delete(address);
     }
   }
 }
@@ -211,9 +211,9 @@ function describeCaller(address: Address, name: string): string {
 
 function describeSuspension(address: Address, name: string): string {
   return (
-    `${name} serves no clients, because an older cluster lists it as a member and it has data of ` +
-    `its own: if ${name} had lost its disk, stop it, rename its data directory, keep that, and ` +
-    `start ${name} again; if the node at ${address} is unrelated, stop that node and ` +
+    `${name} serves no clients, because an older cluster lists it as a member but it has its ` +
+    `own data: if ${name} lost its disk, stop it, rename its data directory (do not delete ` +
+    `it), and start ${name} again; if the node at ${address} is unrelated, stop that node and ` +
     `restart ${name}`
   );
 }

@@ -13,7 +13,7 @@ import type { ClusterUuid, NodeId } from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
 import { isEngineFile, writeClusterRecord, writeIdentity } from '../../storage/open-engine.ts';
 import { decodeTopology } from '../../topology/topology-codec.ts';
-import { readUndamagedRecord } from './cluster-identity.ts';
+import { readIntactRecord } from './cluster-identity.ts';
 
 /** The cluster that a node rejoins. */
 export interface Rejoin {
@@ -49,11 +49,11 @@ export async function finishRejoin(
   moveFiles: MoveFiles,
 ): Promise<void> {
   const { disk } = host;
-  if ((await readUndamagedRecord(host))?.rejoin === undefined) return;
+  if ((await readIntactRecord(host))?.rejoin === undefined) return;
   const lock = await disk.lock();
   try {
     // Another process may have finished the rejoin before this process got the lock.
-    const { uuid, rejoin } = (await readUndamagedRecord(host)) ?? {};
+    const { uuid, rejoin } = (await readIntactRecord(host)) ?? {};
     if (rejoin === undefined) return;
     const { folder, topology } = rejoin;
     await moveFiles((await disk.list()).filter(isEngineFile), folder);

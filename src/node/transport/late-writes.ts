@@ -44,8 +44,8 @@ export class LateWrites {
   }
 
   /** Records the wall clock in a gossip digest that has just arrived. */
-  noteDigest(member: MemberIndex, sentMs: number): void {
-    this.#lags.note(member, sentMs, this.#dependencies.clock.monotonicMs());
+  recordDigest(member: MemberIndex, sentMs: number): void {
+    this.#lags.record(member, sentMs, this.#dependencies.clock.monotonicMs());
   }
 
   /** Decides whether a write that has just arrived from `member` may still run. */
@@ -61,9 +61,11 @@ export class LateWrites {
     if (usesOurClock && !isLinearizable) {
       return { lateMs, refusal: { kind: 'clock', ms: Math.floor(this.clockMs()) } };
     }
-    const late = `the write came ${Math.round(lateMs)} ms late, when its sender had given up`;
+    const late = `the write arrived ${Math.round(lateMs)} ms late, after its sender had given up`;
     const isSure = lateMs >= 0 && lateMs < CLOCK_STEP_MS;
-    const why = isSure ? late : 'its sender had given up, or knew the clock of an earlier start';
+    const why = isSure
+      ? late
+      : "its sender had given up, or used this node's clock from before a restart";
     // OVERLOADED keeps the sender from asking another primary to decide a conditional write. In a
     // linearizable keyspace, leader terms prevent a second decision, so the sender may retry.
     const code = isLinearizable ? 'NOT_ENOUGH_REPLICAS' : 'OVERLOADED';
@@ -79,8 +81,8 @@ interface Lags {
   /**
    * Smallest difference between our clock and the sender's, in this window and the previous one.
    */
-  least: number;
-  leastBefore: number;
+  minLag: number;
+  previousMinLag: number;
 }
 
 /**
@@ -94,17 +96,17 @@ export class LagMeter {
   readonly #lags = new Map<number, Lags>();
 
   /** Records a message, sent at `sentMs` by the sender's clock and received at `nowMs` by ours. */
-  note(sender: number, sentMs: number, nowMs: number): void {
+  record(sender: number, sentMs: number, nowMs: number): void {
     const lag = nowMs - sentMs;
     const known = this.#lags.get(sender);
     if (known === undefined) {
-      this.#lags.set(sender, { windowStartMs: nowMs, least: lag, leastBefore: lag });
+      this.#lags.set(sender, { windowStartMs: nowMs, minLag: lag, previousMinLag: lag });
     } else if (nowMs - known.windowStartMs > WINDOW_MS) {
-      known.leastBefore = known.least;
-      known.least = lag;
+      known.previousMinLag = known.minLag;
+      known.minLag = lag;
       known.windowStartMs = nowMs;
     } else {
-      known.least = Math.min(known.least, lag);
+      known.minLag = Math.min(known.minLag, lag);
     }
   }
 
@@ -114,6 +116,6 @@ export class LagMeter {
   lateMs(sender: number, sentMs: number, nowMs: number): number {
     const known = this.#lags.get(sender);
     if (known === undefined) return 0;
-    return Math.max(0, nowMs - sentMs - Math.min(known.least, known.leastBefore));
+    return Math.max(0, nowMs - sentMs - Math.min(known.minLag, known.previousMinLag));
   }
 }

@@ -5,14 +5,14 @@
 
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { PassedQuestion, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, RelayableCall } from '../../protocol/cluster-view.ts';
 import { COPIES_MAX } from '../../protocol/keyspace.ts';
 
 const SLOTS_MIN = 64;
 
-export interface OpenQuestion {
+export interface PendingRequest {
   readonly id: number;
-  readonly question: Question;
+  readonly call: PeerCall;
   readonly members: readonly MemberIndex[];
   /** Bit i is set while members[i] has not responded. Never 0 for a request in the table. */
   waiting: number;
@@ -27,20 +27,20 @@ export interface OpenQuestion {
 
 export interface Relaying {
   readonly delegate: MemberIndex;
-  readonly question: PassedQuestion;
+  readonly call: RelayableCall;
   /** The time at which to send the request to the other members directly. */
   readonly untilMs: number;
 }
 
-export function isWaitingFor({ members, waiting }: OpenQuestion, member: MemberIndex): boolean {
+export function isWaitingFor({ members, waiting }: PendingRequest, member: MemberIndex): boolean {
   return (waiting & (1 << members.indexOf(member))) !== 0;
 }
 
-export class QuestionTable {
+export class PendingRequests {
   /**
    * The table's entries. The length is a power of two, and at most half of the entries are in use.
    */
-  #slots = new Array<OpenQuestion | undefined>(SLOTS_MIN).fill(undefined);
+  #slots = new Array<PendingRequest | undefined>(SLOTS_MIN).fill(undefined);
   #size = 0;
   #lastId: number;
 
@@ -59,21 +59,24 @@ export class QuestionTable {
    */
   open(
     members: readonly MemberIndex[],
-    question: Question,
+    call: PeerCall,
     nowMs: number,
     relay?: Relaying,
-  ): OpenQuestion {
+  ): PendingRequest {
     const count = members.length;
-    assert(count > 0 && count <= COPIES_MAX, 'a question has one bit for each member asked');
+    assert(
+      count > 0 && count <= COPIES_MAX,
+      "the number of recipients must fit the request's bit mask",
+    );
     if (this.#size * 2 >= this.#slots.length) this.#grow();
     const id = this.#nextId();
-    const open: OpenQuestion = {
+    const open: PendingRequest = {
       id,
-      question,
+      call,
       members,
       waiting: 2 ** count - 1,
-      deadlineMs: nowMs + question.budgetMs,
-      slowMs: nowMs + (question.slowAfterMs ?? Number.POSITIVE_INFINITY),
+      deadlineMs: nowMs + call.budgetMs,
+      slowMs: nowMs + (call.slowAfterMs ?? Number.POSITIVE_INFINITY),
       relay,
     };
     this.#slots[this.#slotOf(id)] = open;
@@ -84,7 +87,7 @@ export class QuestionTable {
   /**
    * Marks `member` as done, with or without a response. Returns undefined if it was not awaited.
    */
-  settle(id: number, member: MemberIndex): Question | undefined {
+  settle(id: number, member: MemberIndex): PeerCall | undefined {
     const open = this.#slots[this.#slotOf(id)];
     if (open === undefined || open.id !== id) return undefined;
     if (!isWaitingFor(open, member)) return undefined;
@@ -93,7 +96,7 @@ export class QuestionTable {
       this.#slots[this.#slotOf(id)] = undefined;
       this.#size -= 1;
     }
-    return open.question;
+    return open.call;
   }
 
   /** Whether `member` received request `id` through a delegate, and not from this node. */
@@ -103,7 +106,7 @@ export class QuestionTable {
   }
 
   /** Returns a copy of the pending requests, so that the table may change during iteration. */
-  list(): OpenQuestion[] {
+  list(): PendingRequest[] {
     return this.#slots.filter((open) => open !== undefined);
   }
 
@@ -121,7 +124,7 @@ export class QuestionTable {
 
   #grow(): void {
     const old = this.#slots;
-    this.#slots = new Array<OpenQuestion | undefined>(old.length * 2).fill(undefined);
+    this.#slots = new Array<PendingRequest | undefined>(old.length * 2).fill(undefined);
     for (const open of old) if (open !== undefined) this.#slots[this.#slotOf(open.id)] = open;
   }
 }

@@ -11,7 +11,7 @@
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
-import { TurnEnd } from '../../base/turn-end.ts';
+import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import {
   type Clock,
@@ -31,7 +31,7 @@ import {
   type CapabilitySet,
   combineSupport,
 } from '../../protocol/capabilities.ts';
-import type { Answer, PassedQuestion, Peers, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
 import type { Reply, Request } from '../../protocol/messages.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
@@ -41,13 +41,13 @@ import {
   type Relay,
   readHeader,
   readMessage,
+  type SenderIdentity,
   SHORT_FRAME_BYTES_MAX,
-  type Speaker,
   setTime,
   writeHeader,
   writeMessage,
 } from '../../protocol/wire.ts';
-import { isStray, notHeld } from '../../replication/batch/batch-responder.ts';
+import { isStray, slotNotHeldError } from '../../replication/batch/batch-responder.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
 import { type Responder, refusal } from '../../replication/responder.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
@@ -57,7 +57,7 @@ import type { GossipAgent } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
 import { LateWrites } from './late-writes.ts';
-import { isWaitingFor, type OpenQuestion, QuestionTable } from './pending-requests.ts';
+import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
 import { SilentPeers } from './silent-peers.ts';
 import { UnknownMembers } from './unknown-members.ts';
 
@@ -67,19 +67,20 @@ const SWEEP_MS = 20;
  * How long to wait for the replies to a relayed request before contacting the members directly:
  * this multiple of the delegate's typical response time, but at least RELAY_MS_MIN.
  */
-const RELAY_PATIENCE = 4;
+const RELAY_TIMEOUT_FACTOR = 4;
 const RELAY_MS_MIN = 40;
 /** The relay timeout while the delegate's typical response time is unknown. */
 const RELAY_MS_UNKNOWN = 400;
 
 const OTHER_CLUSTER =
-  'it is of another cluster: the same cluster-name, members and copies must be set on all nodes';
+  'the sender belongs to another cluster: the same cluster-name, members and copies must be ' +
+  'set on all nodes';
 
-const NO_MEMBER = 'it is not in the list of members';
-const LOST = 'it was declared lost';
-const OLD = 'its release knows only the members from before the change: update it';
+const NO_MEMBER = 'the sender is not in the list of members';
+const LOST = 'the sender was declared lost';
+const OLD = 'the sender runs a release that does not support membership changes: upgrade it';
 
-export interface RemotePeersParts {
+export interface RemotePeersDependencies {
   readonly map: ClusterMap;
   readonly identity: ClusterIdentity;
   readonly clock: Clock;
@@ -95,11 +96,11 @@ export interface RemotePeersParts {
 }
 
 /** The handlers for messages from other nodes. */
-export interface Hearers {
-  readonly responder: Pick<Responder, 'answer'>;
-  readonly gossip: Pick<GossipAgent, 'hear'>;
-  readonly topology: Pick<TopologyFollower, 'hear' | 'take'>;
-  readonly foreignClusters: Pick<ForeignClusters, 'hear'>;
+export interface MessageHandlers {
+  readonly responder: Pick<Responder, 'respond'>;
+  readonly gossip: Pick<GossipAgent, 'receive'>;
+  readonly topology: Pick<TopologyFollower, 'observeEpoch' | 'adopt'>;
+  readonly foreignClusters: Pick<ForeignClusters, 'handleFrame'>;
 }
 
 export interface PeerCounters {
@@ -108,7 +109,7 @@ export interface PeerCounters {
   framesRefused: number;
   /** Number of requests that carried the fast-path reads or writes of one tick. */
   batchesSent: number;
-  questionsLost: number;
+  requestsLost: number;
   /** Number of relayed requests that had to be resent directly. */
   relaysRepeated: number;
   gossipBytesSent: number;
@@ -121,17 +122,17 @@ export class RemotePeers implements Peers, Receiver {
     framesReceived: 0,
     framesRefused: 0,
     batchesSent: 0,
-    questionsLost: 0,
+    requestsLost: 0,
     relaysRepeated: 0,
     gossipBytesSent: 0,
     gossipBytesReceived: 0,
   };
-  readonly #parts: RemotePeersParts;
+  readonly #dependencies: RemotePeersDependencies;
   readonly #message = new ByteWriter(4096);
   /** The outbox of each member, created with the first message to it. */
   readonly #outboxes: Outbox[] = [];
-  readonly #turnEnd: TurnEnd<MemberIndex>;
-  readonly #questions: QuestionTable;
+  readonly #tickEnd: TickEndQueue<MemberIndex>;
+  readonly #pendingRequests: PendingRequests;
   /**
    * The capabilities in each member's latest frame. A member that has sent no frame has no entry.
    */
@@ -140,33 +141,33 @@ export class RemotePeers implements Peers, Receiver {
   readonly #lateWrites: LateWrites;
   readonly #silentPeers = new SilentPeers();
   readonly #unknownMembers: UnknownMembers;
-  readonly #speaker: Speaker;
+  readonly #sender: SenderIdentity;
   /** Undefined until open() is called. No frame arrives before that. */
-  #hearers: Hearers | undefined;
+  #handlers: MessageHandlers | undefined;
   #endpoint: Endpoint | undefined;
   #isSweeping = false;
 
-  constructor(parts: RemotePeersParts) {
-    this.#parts = parts;
-    const { map } = parts;
+  constructor(dependencies: RemotePeersDependencies) {
+    this.#dependencies = dependencies;
+    const { map } = dependencies;
     const { clusterTag, selfNumber: sender } = map;
-    this.#speaker = {
+    this.#sender = {
       ...{ clusterTag, sender },
       get epoch() {
         return map.epoch;
       },
       get clusterUuid() {
-        return parts.identity.bytes;
+        return dependencies.identity.bytes;
       },
     };
-    const start = parts.random.u32();
-    this.#questions = new QuestionTable(start);
-    this.#lateWrites = new LateWrites(parts, start);
-    this.#turnEnd = new TurnEnd(parts.clock, (member) => this.#flush(member));
+    const start = dependencies.random.u32();
+    this.#pendingRequests = new PendingRequests(start);
+    this.#lateWrites = new LateWrites(dependencies, start);
+    this.#tickEnd = new TickEndQueue(dependencies.clock, (member) => this.#flush(member));
     this.#unknownMembers = new UnknownMembers({
-      ...parts,
+      ...dependencies,
       send: (to, message) => this.#endpoint?.send(to, this.#frameOf(message)),
-      take: (topology) => this.#hearers?.topology.take(topology),
+      take: (topology) => this.#handlers?.topology.adopt(topology),
     });
   }
 
@@ -174,9 +175,9 @@ export class RemotePeers implements Peers, Receiver {
    * Starts listening, at `bind` if that differs from the address in the topology. Until then every
    * request is lost. Rejects with the errors of Network.open.
    */
-  async open(network: Network, hearers: Hearers, bind?: Address): Promise<void> {
-    const { map } = this.#parts;
-    this.#hearers = hearers;
+  async open(network: Network, handlers: MessageHandlers, bind?: Address): Promise<void> {
+    const { map } = this.#dependencies;
+    this.#handlers = handlers;
     const { peerAddress } = map.members[map.self] as ClusterMember;
     this.#endpoint = await network.open(peerAddress, this, bind);
   }
@@ -185,28 +186,28 @@ export class RemotePeers implements Peers, Receiver {
   async close(): Promise<void> {
     const endpoint = this.#endpoint;
     this.#endpoint = undefined;
-    for (const { id, members } of this.#questions.list()) this.#loseAll(id, members);
+    for (const { id, members } of this.#pendingRequests.list()) this.#loseAll(id, members);
     await endpoint?.close();
   }
 
-  ask(members: readonly MemberIndex[], question: Question): void {
-    const { map, clock } = this.#parts;
-    const { id } = this.#questions.open(members, question, clock.monotonicMs());
+  sendRequest(members: readonly MemberIndex[], call: PeerCall): void {
+    const { map, clock } = this.#dependencies;
+    const { id } = this.#pendingRequests.open(members, call, clock.monotonicMs());
     this.#message.clear();
-    const { request } = question;
-    writeMessage(this.#message, { kind: 'request', questionId: id, request });
+    const { request } = call;
+    writeMessage(this.#message, { kind: 'request', requestId: id, request });
     const { length } = this.#message;
     const isBatch = BATCHES.has(request.kind);
     for (const member of members) {
-      const isThere = this.#endpoint !== undefined && map.isAlive(member);
-      if (isThere && member === map.self) this.#askSelf(id, request);
-      else if (isThere && length <= this.#messageBytesMax(member)) {
+      const isReachable = this.#endpoint !== undefined && map.isAlive(member);
+      if (isReachable && member === map.self) this.#sendToSelf(id, request);
+      else if (isReachable && length <= this.#messageBytesMax(member)) {
         if (isBatch) this.counters.batchesSent += 1;
-        this.#say(member);
-        if (question.leavesAtOnce) this.#flush(member);
+        this.#enqueue(member);
+        if (call.leavesAtOnce) this.#flush(member);
       } else {
-        const answer = isThere ? tooLarge(length) : LOST_UNSENT;
-        queueMicrotask(() => this.#settle(id, member, answer));
+        const response = isReachable ? tooLarge(length) : LOST_UNSENT;
+        queueMicrotask(() => this.#settle(id, member, response));
       }
     }
     this.#sweepSoon();
@@ -216,10 +217,10 @@ export class RemotePeers implements Peers, Receiver {
    * Handles a request to this node locally. It cannot use the network, because frames from this
    * node that come back are dropped as meant for a previous owner of its address.
    */
-  #askSelf(id: number, request: Request): void {
-    const { self } = this.#parts.map;
+  #sendToSelf(id: number, request: Request): void {
+    const { self } = this.#dependencies.map;
     queueMicrotask(() => {
-      this.#hearers?.responder.answer(request, (reply) => this.#settle(id, self, reply));
+      this.#handlers?.responder.respond(request, (reply) => this.#settle(id, self, reply));
     });
   }
 
@@ -228,39 +229,39 @@ export class RemotePeers implements Peers, Receiver {
   }
 
   supports(member: MemberIndex, capability: Capability): boolean | undefined {
-    return member === this.#parts.map.self || this.#capabilities[member]?.has(capability);
+    return member === this.#dependencies.map.self || this.#capabilities[member]?.has(capability);
   }
 
   allSupport(capability: Capability): boolean | undefined {
-    const { present } = this.#parts.map;
+    const { present } = this.#dependencies.map;
     return combineSupport(present.map((member) => this.supports(member, capability)));
   }
 
-  askThrough(members: readonly MemberIndex[], question: PassedQuestion): void {
-    const { map, clock } = this.#parts;
+  requestThrough(members: readonly MemberIndex[], call: RelayableCall): void {
+    const { map, clock } = this.#dependencies;
     const alive = members.filter((member) => map.isAlive(member));
     const { detector } = map.gossip;
     const delegate = alive.find((member) => !detector.isSlow(member)) ?? alive[0];
     if (delegate === undefined || alive.length === 1) {
-      this.ask(members, question);
+      this.sendRequest(members, call);
       return;
     }
     const nowMs = clock.monotonicMs();
-    const usualMs = detector.answerMs(delegate);
-    const waitMs = usualMs === undefined ? RELAY_MS_UNKNOWN : RELAY_PATIENCE * usualMs;
-    const relay = { delegate, question, untilMs: nowMs + Math.max(RELAY_MS_MIN, waitMs) };
-    const { id } = this.#questions.open(members, question, nowMs, relay);
+    const typicalMs = detector.answerMs(delegate);
+    const waitMs = typicalMs === undefined ? RELAY_MS_UNKNOWN : RELAY_TIMEOUT_FACTOR * typicalMs;
+    const relay = { delegate, call, untilMs: nowMs + Math.max(RELAY_MS_MIN, waitMs) };
+    const { id } = this.#pendingRequests.open(members, call, nowMs, relay);
     const others = alive.filter((member) => member !== delegate);
     const targets = others.map((member) => map.nodeNumber(member));
     this.#message.clear();
-    const { request } = question;
-    writeMessage(this.#message, { kind: 'relay', questionId: id, targets, request });
+    const { request } = call;
+    writeMessage(this.#message, { kind: 'relay', requestId: id, targets, request });
     const bytesMax = Math.min(...alive.map((member) => this.#messageBytesMax(member)));
     const isSendable = this.#message.length <= bytesMax && this.#endpoint !== undefined;
-    if (isSendable) this.#say(delegate);
+    if (isSendable) this.#enqueue(delegate);
     if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
-    const unasked = isSendable ? members.filter((member) => !alive.includes(member)) : members;
-    for (const member of unasked) {
+    const unsent = isSendable ? members.filter((member) => !alive.includes(member)) : members;
+    for (const member of unsent) {
       queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: false }));
     }
     this.#sweepSoon();
@@ -268,17 +269,15 @@ export class RemotePeers implements Peers, Receiver {
 
   /** Gossip travels in its own frames on its own connection, so it never waits behind data. */
   gossip({ to, exchange, message }: Outgoing): void {
-    const address = this.#parts.map.members[to]?.peerAddress;
+    const address = this.#dependencies.map.members[to]?.peerAddress;
     if (address === undefined || this.#endpoint === undefined) return;
-    const nowMs = this.#parts.clock.monotonicMs();
-    if (message.kind === 'digest') this.#silentPeers.call(this.#endpoint, to, address, nowMs);
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    if (message.kind === 'digest')
+      this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
     // Every release must be able to read a digest, because the member may have restarted with
     // another.
     const receiver = message.kind === 'digest' ? undefined : this.#capabilities[to];
-    const frame = this.#frameOf(
-      { kind: 'gossip', questionId: exchange, gossip: message },
-      receiver,
-    );
+    const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
     this.#endpoint.send(address, frame, 'gossip');
   }
@@ -289,9 +288,9 @@ export class RemotePeers implements Peers, Receiver {
    */
   requestForeignTopology(address: Address): void {
     const w = new ByteWriter();
-    writeHeader(w, { ...this.#speaker, epoch: 0, clusterUuid: undefined });
+    writeHeader(w, { ...this.#sender, epoch: 0, clusterUuid: undefined });
     const request = { kind: 'exchange-topology', epoch: 0 } as const;
-    writeMessage(w, { kind: 'request', questionId: 0, request });
+    writeMessage(w, { kind: 'request', requestId: 0, request });
     this.#endpoint?.send(address, w.view());
   }
 
@@ -299,8 +298,8 @@ export class RemotePeers implements Peers, Receiver {
   #frameOf(message: Message, receiver?: CapabilitySet): Buffer {
     const w = this.#message;
     w.clear();
-    writeHeader(w, this.#speaker, receiver);
-    setTime(w, this.#parts.replica.time);
+    writeHeader(w, this.#sender, receiver);
+    setTime(w, this.#dependencies.replica.time);
     writeMessage(w, message);
     return w.view();
   }
@@ -316,17 +315,19 @@ export class RemotePeers implements Peers, Receiver {
       let isCopied = false;
       const header = readHeader(r);
       const member = this.#memberOf(header, from);
-      if (member === 'unknown' && this.#unknownMembers.hear(header, r, from)) return;
-      if (typeof member === 'string') this.#hearers?.foreignClusters.hear(header, r, from.address);
+      if (member === 'unknown' && this.#unknownMembers.handleFrame(header, r, from)) return;
+      if (typeof member === 'string')
+        this.#handlers?.foreignClusters.handleFrame(header, r, from.address);
       if (typeof member !== 'number') return;
-      this.#parts.identity.hear(member, header);
+      this.#dependencies.identity.observeHeader(member, header);
       this.#capabilities[member] = header.capabilities;
-      if (this.#parts.map.members[member]?.peerAddress !== from.address) {
-        this.#parts.map.foundAt(member, { peerAddress: from.address });
+      if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {
+        this.#dependencies.map.recordAddresses(member, { peerAddress: from.address });
       }
-      if (header.epoch > this.#parts.map.epoch) this.#hearers?.topology.hear(member, header.epoch);
-      this.#parts.replica.observeTime(header.time);
-      let isAnswer = false;
+      if (header.epoch > this.#dependencies.map.epoch)
+        this.#handlers?.topology.observeEpoch(member, header.epoch);
+      this.#dependencies.replica.observeTime(header.time);
+      let hasDirectReply = false;
       while (r.left > 0) {
         if (!isCopied && !isBatchAt(frame, r.at)) {
           // Copy the frame, because keys and values are views of it and may have to wait for the
@@ -335,27 +336,31 @@ export class RemotePeers implements Peers, Receiver {
           isCopied = true;
         }
         const message = readMessage(r);
-        if (!isAnswer && this.#isAnswer(message, member)) {
-          this.#hear(member);
-          isAnswer = true;
+        if (!hasDirectReply && this.#isDirectReply(message, member)) {
+          this.#recordReply(member);
+          hasDirectReply = true;
         }
-        this.#take(member, header, message);
+        this.#handleMessage(member, header, message);
         if (message.kind === 'gossip') this.counters.gossipBytesReceived += frame.length;
       }
     } catch (error) {
       this.counters.framesRefused += 1;
-      this.#parts.log.warn('frame refused', { ...this.#nameOf(from), why: messageOf(error) });
+      this.#dependencies.log.warn('frame refused', {
+        ...this.#nameOf(from),
+        why: messageOf(error),
+      });
     }
   }
 
   onLost(peer: Address): void {
-    const { map, clock } = this.#parts;
+    const { map, clock } = this.#dependencies;
     const member = map.memberAt(peer);
     if (member === undefined) return;
-    map.gossip.detector.broke(member, clock.monotonicMs());
-    for (const open of this.#questions.list()) {
-      if (open.relay?.delegate === member) this.#askDirectly(open);
-      if (!open.question.isPatient) this.#settle(open.id, member, { kind: 'lost', wasSent: true });
+    map.gossip.detector.recordDisconnect(member, clock.monotonicMs());
+    for (const open of this.#pendingRequests.list()) {
+      if (open.relay?.delegate === member) this.#resendDirectly(open);
+      if (!open.call.waitsForDeadline)
+        this.#settle(open.id, member, { kind: 'lost', wasSent: true });
       else if (isWaitingFor(open, member)) open.slowMs = 0;
     }
   }
@@ -369,70 +374,76 @@ export class RemotePeers implements Peers, Receiver {
     { sender, clusterTag, clusterUuid, epoch, capabilities }: FrameHeader,
     from: Sender,
   ): MemberIndex | 'unknown' | 'foreign' | undefined {
-    const { identity, map, log } = this.#parts;
+    const { identity, map, log } = this.#dependencies;
     const member = map.memberNumbered(sender);
-    const isOfCluster = clusterTag === map.clusterTag;
-    if (isOfCluster && identity.conflictsWith(clusterUuid)) {
+    const isSameCluster = clusterTag === map.clusterTag;
+    if (isSameCluster && identity.conflictsWith(clusterUuid)) {
       this.counters.framesRefused += 1;
       return 'foreign';
     }
     // A frame from this node itself was meant for a node that previously had this address.
-    if (isOfCluster && member === map.self) return undefined;
+    if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
     const isOld = map.epoch > 1 && !capabilities.has('decrees');
-    if (isOfCluster && member !== undefined && !isLost && !isOld) return member;
+    if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
-    if (isOfCluster && isLost) map.heardLost(member);
-    if (isOfCluster && !isLost && epoch > map.epoch) return 'unknown';
-    const why = isLost ? LOST : isOld ? OLD : isOfCluster ? NO_MEMBER : OTHER_CLUSTER;
+    if (isSameCluster && isLost) map.recordLostMemberContact(member);
+    if (isSameCluster && !isLost && epoch > map.epoch) return 'unknown';
+    const why = isLost ? LOST : isOld ? OLD : isSameCluster ? NO_MEMBER : OTHER_CLUSTER;
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;
   }
 
   /** Identifies the sender in the log. */
   #nameOf({ address, machine }: Sender) {
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     const index = map.memberAt(address);
     const member = index === undefined ? undefined : map.members[index]?.name;
     return { member, peer: address, machine };
   }
 
-  #take(member: MemberIndex, { sender, epoch, capabilities }: FrameHeader, message: Message): void {
-    const { questionId } = message;
+  #handleMessage(
+    member: MemberIndex,
+    { sender, epoch, capabilities }: FrameHeader,
+    message: Message,
+  ): void {
+    const { requestId } = message;
     if (message.kind === 'reply') {
-      this.#settle(questionId, member, message.reply);
+      this.#settle(requestId, member, message.reply);
       return;
     }
     if (message.kind === 'gossip') {
-      this.#hearGossip(member, questionId, message.gossip);
+      this.#handleGossip(member, requestId, message.gossip);
       return;
     }
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     const { request } = message;
-    if (message.kind === 'relay' && !map.isOutdated(member, epoch)) this.#passOn(message, sender);
+    if (message.kind === 'relay' && !map.isOutdated(member, epoch)) this.#relay(message, sender);
     const isWrite = 'sentMs' in request;
     const arrival = isWrite ? this.#lateWrites.judge(member, request, capabilities) : undefined;
     const lateMs = arrival?.lateMs ?? 0;
     // The reply to a relayed request goes to the original requester, not to the delegate.
-    const asker = message.kind === 'relayed' ? map.memberNumbered(message.asker) : member;
+    const requester = message.kind === 'relayed' ? map.memberNumbered(message.requester) : member;
     const refused =
-      this.#refusal(member, request, epoch) ?? arrival?.refusal ?? this.#tooWeak(asker, request);
-    if (isWrite && !this.#deduplicator.isFirst(sender, questionId)) return;
-    if (asker === undefined || asker === map.self) return;
-    const reply = (answer: Reply) => this.#reply(asker, questionId, answer);
-    if (refused === undefined) this.#hearers?.responder.answer(request, reply, lateMs, sender);
+      this.#checkTopology(member, request, epoch) ??
+      arrival?.refusal ??
+      this.#checkLinearizable(requester, request);
+    if (isWrite && !this.#deduplicator.isFirst(sender, requestId)) return;
+    if (requester === undefined || requester === map.self) return;
+    const reply = (response: Reply) => this.#reply(requester, requestId, response);
+    if (refused === undefined) this.#handlers?.responder.respond(request, reply, lateMs, sender);
     else reply(refused);
   }
 
   /** Relays a request to members that are nearer to this node than to the requester. */
-  #passOn({ questionId, targets, request }: Relay, asker: number): void {
-    const { map } = this.#parts;
+  #relay({ requestId, targets, request }: Relay, requester: number): void {
+    const { map } = this.#dependencies;
     this.#message.clear();
-    writeMessage(this.#message, { kind: 'relayed', questionId, asker, request });
+    writeMessage(this.#message, { kind: 'relayed', requestId, requester, request });
     for (const target of targets) {
       const member = map.memberNumbered(target);
       if (member === undefined || member === map.self || !map.isAlive(member)) continue;
-      if (this.#message.length <= this.#messageBytesMax(member)) this.#say(member);
+      if (this.#message.length <= this.#messageBytesMax(member)) this.#enqueue(member);
     }
   }
 
@@ -440,18 +451,18 @@ export class RemotePeers implements Peers, Receiver {
    * Resends a relayed request directly to the members that have not replied and may not have
    * received it.
    */
-  #askDirectly(open: OpenQuestion): void {
+  #resendDirectly(open: PendingRequest): void {
     const { id, relay, members } = open;
     if (relay === undefined) return;
     open.relay = undefined;
     this.counters.relaysRepeated += 1;
     this.#message.clear();
-    const { request } = relay.question;
-    writeMessage(this.#message, { kind: 'request', questionId: id, request });
+    const { request } = relay.call;
+    writeMessage(this.#message, { kind: 'request', requestId: id, request });
     for (const member of members) {
       if (!isWaitingFor(open, member)) continue;
-      const isTaken = this.#message.length <= this.#messageBytesMax(member);
-      if (isTaken && this.#parts.map.isAlive(member)) this.#say(member);
+      const fits = this.#message.length <= this.#messageBytesMax(member);
+      if (fits && this.#dependencies.map.isAlive(member)) this.#enqueue(member);
       // Settle later, because the callback may immediately send to a fallback and overwrite
       // `#message`.
       else queueMicrotask(() => this.#settle(id, member, { kind: 'lost', wasSent: true }));
@@ -462,25 +473,25 @@ export class RemotePeers implements Peers, Receiver {
    * Whether the message proves that this node's own messages reach the member. The reply to a
    * relayed request does not, because the request went through the delegate.
    */
-  #isAnswer({ kind, questionId }: Message, member: MemberIndex): boolean {
-    return kind === 'reply' && !this.#questions.isRelayed(questionId, member);
+  #isDirectReply({ kind, requestId }: Message, member: MemberIndex): boolean {
+    return kind === 'reply' && !this.#pendingRequests.isRelayed(requestId, member);
   }
 
   /** Clears a member of suspicion. This requires a reply, which shows that both directions work. */
-  #hear(member: MemberIndex): void {
-    const { map, clock } = this.#parts;
-    map.gossip.detector.answered(member, clock.monotonicMs());
-    this.#silentPeers.answered(member, 'data');
+  #recordReply(member: MemberIndex): void {
+    const { map, clock } = this.#dependencies;
+    map.gossip.detector.recordResponse(member, clock.monotonicMs());
+    this.#silentPeers.recordResponse(member, 'data');
   }
 
-  #hearGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
-    const { map } = this.#parts;
+  #handleGossip(member: MemberIndex, exchange: number, message: GossipMessage): void {
+    const { map } = this.#dependencies;
     if (message.kind === 'digest') {
-      this.#lateWrites.noteDigest(member, message.sentMs);
-      map.time.heard(member, message.sentMs);
-      map.fingerprints.heard(member, message.stamps);
-    } else this.#silentPeers.answered(member, 'gossip');
-    this.#hearers?.gossip.hear(member, exchange, message);
+      this.#lateWrites.recordDigest(member, message.sentMs);
+      map.time.recordReading(member, message.sentMs);
+      map.fingerprints.recordDigest(member, message.stamps);
+    } else this.#silentPeers.recordResponse(member, 'gossip');
+    this.#handlers?.gossip.receive(member, exchange, message);
   }
 
   /**
@@ -504,20 +515,21 @@ export class RemotePeers implements Peers, Receiver {
    *
    * A flush from a member with an earlier topology is rejected, because it may omit newer members.
    */
-  #refusal(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
-    const { map } = this.#parts;
-    if (map.isOutdated(member, epoch) && !TO_ALL.has(request.kind)) return refusal(notHeld());
+  #checkTopology(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
+    const { map } = this.#dependencies;
+    if (map.isOutdated(member, epoch) && !SLOT_INDEPENDENT.has(request.kind))
+      return refusal(slotNotHeldError());
     if (request.kind === 'compare-digests' && epoch !== map.epoch) return OTHER_TOPOLOGY;
     if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;
     if (COORDINATED.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
     const isFarBehind = epoch < map.epoch - 1;
-    if (isFarBehind && OF_MANY_KEYS.has(request.kind)) return OTHER_TOPOLOGY;
+    if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
     const isRead = request.kind === 'read-version' || request.kind === 'read-object';
     const isCopy = request.kind === 'store-copy' || request.kind === 'store-together';
     if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {
       // The responder rejects requests for a keyspace that only the sender has.
       const keyspace = map.topology.keyspaces.find(({ number }) => number === request.keyspace);
-      if (keyspace && isStray(map, keyspace, request.slot)) return refusal(notHeld());
+      if (keyspace && isStray(map, keyspace, request.slot)) return refusal(slotNotHeldError());
     }
     return undefined;
   }
@@ -526,21 +538,21 @@ export class RemotePeers implements Peers, Receiver {
    * Rejects writes to a linearizable keyspace from a node on which the keyspace is not
    * linearizable.
    */
-  #tooWeak(asker: MemberIndex | undefined, request: Request): Reply | undefined {
-    const { map } = this.#parts;
+  #checkLinearizable(requester: MemberIndex | undefined, request: Request): Reply | undefined {
+    const { map } = this.#dependencies;
     if (!EVENTUAL_WRITES.has(request.kind) || !('keyspace' in request)) return undefined;
-    if (asker === undefined || !map.fingerprints.isWeakerOn(asker, request.keyspace))
+    if (requester === undefined || !map.fingerprints.isWeakerOn(requester, request.keyspace))
       return undefined;
-    const why = `keyspace ${request.keyspace} is linearizable here, and not on the node that asks`;
+    const why = `keyspace ${request.keyspace} is linearizable here, but not on the requesting node`;
     const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
     return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
   }
 
-  #reply(member: MemberIndex, questionId: number, reply: Reply): void {
+  #reply(member: MemberIndex, requestId: number, reply: Reply): void {
     this.#message.clear();
-    writeMessage(this.#message, { kind: 'reply', questionId, reply });
-    if (this.#message.length <= this.#messageBytesMax(member)) this.#say(member);
-    else this.#reply(member, questionId, tooLarge(this.#message.length));
+    writeMessage(this.#message, { kind: 'reply', requestId, reply });
+    if (this.#message.length <= this.#messageBytesMax(member)) this.#enqueue(member);
+    else this.#reply(member, requestId, tooLarge(this.#message.length));
   }
 
   #messageBytesMax(member: MemberIndex): number {
@@ -550,40 +562,40 @@ export class RemotePeers implements Peers, Receiver {
   /** Returns a live member that does not accept a message of this size, if there is one. */
   tooSmallFor(bytes: number): MemberIndex | undefined {
     if (bytes <= SHORT_MESSAGE_BYTES_MAX) return undefined;
-    const { map } = this.#parts;
+    const { map } = this.#dependencies;
     return [...map.members.keys()].find((member) => {
       return member !== map.self && map.isAlive(member) && bytes > this.#messageBytesMax(member);
     });
   }
 
   /** Adds `#message` to the frame for `member`. */
-  #say(member: MemberIndex): void {
+  #enqueue(member: MemberIndex): void {
     const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
-    if (outbox.isEmpty) this.#turnEnd.add(member);
+    if (outbox.isEmpty) this.#tickEnd.add(member);
     outbox.add(this.#message, this.#capabilities[member]);
     if (outbox.isFull) this.#flush(member);
   }
 
   #outboxTo(member: MemberIndex): Outbox {
-    const outbox = new Outbox(this.#speaker);
+    const outbox = new Outbox(this.#sender);
     this.#outboxes[member] = outbox;
     return outbox;
   }
 
   #flush(member: MemberIndex): void {
     const outbox = this.#outboxes[member];
-    const address = this.#parts.map.members[member]?.peerAddress;
+    const address = this.#dependencies.map.members[member]?.peerAddress;
     if (outbox === undefined || outbox.isEmpty || address === undefined) return;
-    const frame = outbox.take(this.#parts.replica.time);
+    const frame = outbox.take(this.#dependencies.replica.time);
     this.counters.framesSent += 1;
     this.#endpoint?.send(address, frame);
   }
 
-  #settle(id: number, member: MemberIndex, answer: Answer): void {
-    const question = this.#questions.settle(id, member);
-    if (question === undefined) return;
-    if (answer.kind === 'lost') this.counters.questionsLost += 1;
-    question.onAnswer(member, answer);
+  #settle(id: number, member: MemberIndex, response: PeerResponse): void {
+    const call = this.#pendingRequests.settle(id, member);
+    if (call === undefined) return;
+    if (response.kind === 'lost') this.counters.requestsLost += 1;
+    call.onResponse(member, response);
   }
 
   #loseAll(id: number, members: readonly MemberIndex[]): void {
@@ -593,42 +605,42 @@ export class RemotePeers implements Peers, Receiver {
   #sweepSoon(): void {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
-    this.#parts.clock.after(SWEEP_MS, () => {
+    this.#dependencies.clock.after(SWEEP_MS, () => {
       this.#isSweeping = false;
       this.#sweep();
-      if (this.#questions.size > 0) this.#sweepSoon();
+      if (this.#pendingRequests.size > 0) this.#sweepSoon();
     });
   }
 
   #sweep(): void {
-    const nowMs = this.#parts.clock.monotonicMs();
-    for (const open of this.#questions.list()) {
+    const nowMs = this.#dependencies.clock.monotonicMs();
+    for (const open of this.#pendingRequests.list()) {
       if (open.slowMs <= nowMs) {
         open.slowMs = Number.POSITIVE_INFINITY;
-        open.question.onSlow?.();
+        open.call.onSlow?.();
       }
-      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#askDirectly(open);
+      if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendDirectly(open);
       if (open.deadlineMs > nowMs) continue;
-      this.#blame(open, nowMs);
+      this.#reportTimeouts(open, nowMs);
       this.#loseAll(open.id, open.members);
     }
   }
 
   /** Reports to the failure detector the members that let a request time out. */
-  #blame(open: OpenQuestion, nowMs: number): void {
-    const { detector } = this.#parts.map.gossip;
-    const askedMs = open.deadlineMs - open.question.budgetMs;
-    const asked = open.relay === undefined ? open.members : [open.relay.delegate];
-    for (const member of asked) {
+  #reportTimeouts(open: PendingRequest, nowMs: number): void {
+    const { detector } = this.#dependencies.map.gossip;
+    const sentMs = open.deadlineMs - open.call.budgetMs;
+    const recipients = open.relay === undefined ? open.members : [open.relay.delegate];
+    for (const member of recipients) {
       if (!isWaitingFor(open, member)) continue;
-      detector.failed(member, askedMs, nowMs);
-      this.#silentPeers.asked(member, 'data', askedMs);
+      detector.recordTimeout(member, sentMs, nowMs);
+      this.#silentPeers.recordSent(member, 'data', sentMs);
     }
   }
 }
 
 /** Requests that do not concern slots, and so are accepted from any member. */
-const TO_ALL: ReadonlySet<Request['kind']> = new Set([
+const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
   'read-clock',
   'reserve-stop',
@@ -641,7 +653,7 @@ const COORDINATED: ReadonlySet<Request['kind']> = new Set([
 ]);
 
 /** Reads of many keys, whose slots this node may have given up. */
-const OF_MANY_KEYS: ReadonlySet<Request['kind']> = new Set([
+const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
   ...(['compare-many', 'read-many', 'list-slots', 'count-keys'] as const),
 ]);
 
@@ -656,7 +668,7 @@ const BATCHES: ReadonlySet<Request['kind']> = new Set([
   ...(['coordinate-many', 'read-many', 'store-hints'] as const),
 ]);
 
-const LOST_UNSENT: Answer = { kind: 'lost', wasSent: false };
+const LOST_UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
 
 const OTHER_TOPOLOGY: Reply = {
   kind: 'refused',
@@ -666,8 +678,8 @@ const OTHER_TOPOLOGY: Reply = {
 };
 
 function tooLarge(bytes: number): Reply {
-  const why = `a message of ${bytes} bytes is more than the other node takes`;
-  const fix = 'Ask for less at once, or split the value over several keys.';
+  const why = `a message of ${bytes} bytes exceeds the limit of the other node`;
+  const fix = 'Request less at a time, or split the value over several keys.';
   return { kind: 'refused', code: 'VALUE_TOO_LARGE', why, fix };
 }
 
@@ -719,11 +731,11 @@ export const SHORT_MESSAGE_BYTES_MAX = SHORT_FRAME_BYTES_MAX - FULL_BYTES - FRAM
  * sent before the tick ends, so that it does not delay other messages.
  */
 export class Outbox {
-  readonly #speaker: Speaker;
+  readonly #sender: SenderIdentity;
   #frame = new ByteWriter(1024);
 
-  constructor(speaker: Speaker) {
-    this.#speaker = speaker;
+  constructor(speaker: SenderIdentity) {
+    this.#sender = speaker;
   }
 
   get isEmpty(): boolean {
@@ -736,7 +748,7 @@ export class Outbox {
 
   /** Copies the content of `message` into the frame. `receiver` is as for writeHeader(). */
   add(message: ByteWriter, receiver?: CapabilitySet): void {
-    if (this.#frame.length === 0) writeHeader(this.#frame, this.#speaker, receiver);
+    if (this.#frame.length === 0) writeHeader(this.#frame, this.#sender, receiver);
     this.#frame.append(message);
   }
 

@@ -12,7 +12,7 @@ const PEER = 'n2:9000' as Address;
  */
 class Calls {
   readonly silent = new SilentPeers();
-  readonly givenUp: string[] = [];
+  readonly replaced: string[] = [];
   readonly #openedMs = { data: 0, gossip: 0 };
   #nowMs = 0;
   readonly #endpoint: Endpoint = {
@@ -22,15 +22,15 @@ class Calls {
     reconnect: (_: Address, lane: Lane, forMs: number) => {
       if (this.#nowMs - this.#openedMs[lane] < forMs) return false;
       this.#openedMs[lane] = this.#nowMs;
-      this.givenUp.push(`${lane} ${this.#nowMs / 1_000}`);
+      this.replaced.push(`${lane} ${this.#nowMs / 1_000}`);
       return true;
     },
   };
 
-  until(seconds: number, hear: (nowMs: number) => void = () => undefined): void {
+  until(seconds: number, onTick: (nowMs: number) => void = () => undefined): void {
     for (; this.#nowMs <= seconds * 1_000; this.#nowMs += 250) {
-      this.silent.call(this.#endpoint, 1, PEER, this.#nowMs);
-      hear(this.#nowMs);
+      this.silent.beforeGossip(this.#endpoint, 1, PEER, this.#nowMs);
+      onTick(this.#nowMs);
     }
   }
 
@@ -42,15 +42,15 @@ class Calls {
 test('connections to a member that responds are kept, however rarely it does', () => {
   const calls = new Calls();
   calls.until(60, (nowMs) => {
-    if (nowMs % 4_000 === 0) calls.silent.answered(1, 'gossip');
+    if (nowMs % 4_000 === 0) calls.silent.recordResponse(1, 'gossip');
   });
-  deepEqual(calls.givenUp, []);
+  deepEqual(calls.replaced, []);
 });
 
 test('connections to a silent member are replaced, at growing intervals', () => {
   const calls = new Calls();
   calls.until(200);
-  const gossip = calls.givenUp.filter((line) => line.startsWith('gossip'));
+  const gossip = calls.replaced.filter((line) => line.startsWith('gossip'));
   deepEqual(gossip, [
     'gossip 5',
     'gossip 15',
@@ -59,23 +59,19 @@ test('connections to a silent member are replaced, at growing intervals', () => 
     'gossip 135',
     'gossip 195',
   ]);
-  deepEqual(calls.givenUp.length, 2 * gossip.length, 'those for data likewise');
-  calls.silent.answered(1, 'gossip');
-  calls.givenUp.length = 0;
+  deepEqual(calls.replaced.length, 2 * gossip.length, 'data connections are replaced too');
+  calls.silent.recordResponse(1, 'gossip');
+  calls.replaced.length = 0;
   calls.until(206);
-  deepEqual(
-    calls.givenUp,
-    ['gossip 205.25', 'data 205.25'],
-    'an answer makes patience short again',
-  );
+  deepEqual(calls.replaced, ['gossip 205.25', 'data 205.25'], 'a response resets the timeout');
 });
 
 test('only the data connection is replaced if only it is silent', () => {
   const calls = new Calls();
   calls.until(0);
-  calls.silent.asked(1, 'data', 250);
-  calls.until(12, () => calls.silent.answered(1, 'gossip'));
-  deepEqual(calls.givenUp, ['data 5.25']);
+  calls.silent.recordSent(1, 'data', 250);
+  calls.until(12, () => calls.silent.recordResponse(1, 'gossip'));
+  deepEqual(calls.replaced, ['data 5.25']);
 });
 
 test('after its own pause a node does not replace connections immediately', () => {
@@ -83,5 +79,5 @@ test('after its own pause a node does not replace connections immediately', () =
   calls.until(1);
   calls.pause(30);
   calls.until(36);
-  deepEqual(calls.givenUp, []);
+  deepEqual(calls.replaced, []);
 });

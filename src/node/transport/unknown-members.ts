@@ -15,56 +15,57 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 
 /** How long known members have to deliver the topology, and an unknown member has to respond. */
-const PATIENCE_MS = 2_000;
+const TIMEOUT_MS = 2_000;
 
-export interface UnknownMembersParts {
+export interface UnknownMembersDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly identity: ClusterIdentity;
   readonly send: (to: Address, message: Message) => void;
-  /** Adopts a topology. Throws like TopologyFollower.take(). */
+  /** Adopts a topology. Throws like TopologyFollower.adopt(). */
   readonly take: (topology: Buffer) => void;
 }
 
 export class UnknownMembers {
-  readonly #parts: UnknownMembersParts;
+  readonly #dependencies: UnknownMembersDependencies;
   /**
    * The epoch in which an unknown member made contact, and when the topology may be requested from
    * one.
    */
-  #heard = { epoch: 0, dueMs: 0, hasAsked: false };
+  #contact = { epoch: 0, dueMs: 0, hasRequested: false };
 
-  constructor(parts: UnknownMembersParts) {
-    this.#parts = parts;
+  constructor(dependencies: UnknownMembersDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /**
    * Handles `messages`, the rest of a frame with a later epoch. Returns false, without reading
    * them, if the sender belongs to another cluster. Throws BAD_BYTES and the errors of `take`.
    */
-  hear({ clusterUuid }: FrameHeader, messages: ByteReader, from: Sender): boolean {
-    const { clock, identity, map, send, take } = this.#parts;
+  handleFrame({ clusterUuid }: FrameHeader, messages: ByteReader, from: Sender): boolean {
+    const { clock, identity, map, send, take } = this.#dependencies;
     const { epoch, present } = map;
     const nowMs = clock.monotonicMs();
-    const dueMs = nowMs + PATIENCE_MS;
-    if (this.#heard.epoch !== epoch) {
-      this.#heard = { epoch, dueMs: present.length > 1 ? dueMs : nowMs, hasAsked: false };
+    const dueMs = nowMs + TIMEOUT_MS;
+    if (this.#contact.epoch !== epoch) {
+      this.#contact = { epoch, dueMs: present.length > 1 ? dueMs : nowMs, hasRequested: false };
     }
-    while (this.#heard.hasAsked && messages.left > 0) {
+    while (this.#contact.hasRequested && messages.left > 0) {
       const message = readMessage(messages);
       if (message.kind !== 'reply' || message.reply.kind !== 'topology') continue;
       if (message.reply.topology !== undefined) take(message.reply.topology);
     }
-    if (nowMs < this.#heard.dueMs || map.epoch !== epoch) return true;
+    if (nowMs < this.#contact.dueMs || map.epoch !== epoch) return true;
     const isSameCluster = clusterUuid !== undefined && identity.bytes?.equals(clusterUuid) === true;
-    const isComplete = map.heardEpoch <= epoch && present.every((member) => map.isAlive(member));
+    const isComplete =
+      map.highestSeenEpoch <= epoch && present.every((member) => map.isAlive(member));
     if (isComplete && !isSameCluster) {
-      this.#heard.hasAsked = false;
+      this.#contact.hasRequested = false;
       return false;
     }
-    this.#heard = { epoch, dueMs, hasAsked: true };
+    this.#contact = { epoch, dueMs, hasRequested: true };
     const request = { kind: 'exchange-topology', epoch } as const;
-    send(from.address, { kind: 'request', questionId: 0, request });
+    send(from.address, { kind: 'request', requestId: 0, request });
     return true;
   }
 }

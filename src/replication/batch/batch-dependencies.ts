@@ -4,9 +4,9 @@ import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { PlainCopies } from '../replica/plain-copies.ts';
+import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
-import type { OpenPuts } from './open-puts.ts';
+import type { OpenPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 import type { ReplicaSets } from './replica-sets.ts';
 
@@ -20,7 +20,7 @@ export interface BatchDependencies {
   readonly coordinator: Coordinator;
   readonly meters: Meters;
   readonly counters: FastPathCounters;
-  readonly copies: PlainCopies;
+  readonly copies: FastPathCopies;
   readonly openPuts: OpenPuts;
   readonly sets: ReplicaSets;
   readonly scheduler: BatchScheduler;

@@ -15,17 +15,17 @@ import type { OtherCopy } from '../../protocol/copies.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ItemsRequest, Reply, StoreRequest } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { DIFFERS, ON_DISK, PlainCopies } from '../replica/plain-copies.ts';
+import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
 
 export class BatchResponder {
   readonly #context: ReplicationContext;
-  readonly #copies: PlainCopies;
+  readonly #copies: FastPathCopies;
   readonly #store: (request: StoreRequest) => MaybePromise<Reply>;
 
   /** `store` handles a request to store a single copy. */
   constructor(context: ReplicationContext, store: (request: StoreRequest) => MaybePromise<Reply>) {
     this.#context = context;
-    this.#copies = new PlainCopies(context, context.replica);
+    this.#copies = new FastPathCopies(context, context.replica);
     this.#store = store;
   }
 
@@ -39,7 +39,7 @@ export class BatchResponder {
     while (reader.next()) {
       const { key, value, index } = reader;
       // The sender may have a newer topology, in which this node is about to hold the slot.
-      if (!view.isChanging && isStray(view, configured, key.slot)) throw notHeld();
+      if (!view.isChanging && isStray(view, configured, key.slot)) throw slotNotHeldError();
       const sequence = rebuild.isRebuilding(key) ? 0 : this.#copies.merge(key, value);
       if (sequence > 0) {
         last = sequence;
@@ -56,7 +56,7 @@ export class BatchResponder {
       single.push(storing);
     }
     const durable = replica.whenKept(configured, { sequence: last });
-    if (single !== undefined) return this.#storedAll(durable, single);
+    if (single !== undefined) return this.#replyWhenAllStored(durable, single);
     return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
   }
 
@@ -67,7 +67,7 @@ export class BatchResponder {
   compareMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
     const { rebuild, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
-    const compared: Compared = { differing: [], lastSequence: 0 };
+    const compared: CompareResult = { differing: [], lastSequence: 0 };
     let reads: Promise<void>[] | undefined;
     while (reader.next()) {
       const { key, value, index } = reader;
@@ -87,8 +87,8 @@ export class BatchResponder {
   }
 
   /**
-   * Like PlainCopies.compare(), for a copy on disk. An unreadable copy counts as differing, and the
-   * retried read reports the error.
+   * Like FastPathCopies.compare(), for a copy on disk. An unreadable copy counts as differing, and
+   * the retried read reports the error.
    */
   async #compareOnDisk(at: KeyAt, version: Buffer): Promise<number> {
     const { engine, rebuild } = this.#context;
@@ -105,7 +105,7 @@ export class BatchResponder {
     }
   }
 
-  #replyWhenDurable(keyspace: Keyspace, compared: Compared): MaybePromise<Reply> {
+  #replyWhenDurable(keyspace: Keyspace, compared: CompareResult): MaybePromise<Reply> {
     const differing = compared.differing.sort((a, b) => a - b);
     const reply = { kind: 'compared-many', differing } as const;
     const durable = this.#context.replica.whenKept(keyspace, { sequence: compared.lastSequence });
@@ -120,7 +120,7 @@ export class BatchResponder {
     return descends(sent, context) ? undefined : { index, context };
   }
 
-  async #storedAll(
+  async #replyWhenAllStored(
     durable: MaybePromise<void>,
     single: readonly Promise<OtherCopy | undefined>[],
   ): Promise<Reply> {
@@ -139,14 +139,15 @@ export function isStray(view: ClusterView, keyspace: Keyspace, slot: Slot): bool
   return view.epoch > 1 && view.isSettled && !view.holders(keyspace, slot).includes(view.self);
 }
 
-export function notHeld(): KvorumError {
-  const why = 'this node does not hold the slot: the two nodes see different topologies';
-  return new KvorumError('NOT_ENOUGH_REPLICAS', why, 'Send it again.');
+export function slotNotHeldError(): KvorumError {
+  const why =
+    'this node does not hold the slot: the sender and this node have different topologies';
+  return new KvorumError('NOT_ENOUGH_REPLICAS', why, 'Retry the request.');
 }
 
 const ALL_STORED: Reply = { kind: 'stored-many', others: [] };
 
-interface Compared {
+interface CompareResult {
   /** Indexes of the items whose versions differ. */
   readonly differing: number[];
   /**
@@ -156,7 +157,7 @@ interface Compared {
   lastSequence: number;
 }
 
-function addResult(compared: Compared, index: number, sequence: number): void {
+function addResult(compared: CompareResult, index: number, sequence: number): void {
   if (sequence === DIFFERS) compared.differing.push(index);
   else if (sequence > compared.lastSequence) compared.lastSequence = sequence;
 }

@@ -7,7 +7,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GetBatch } from './get-batch.ts';
-import type { KeepBatch } from './keep-batch.ts';
+import type { KeepBatch } from './leader-write-batch.ts';
 import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
@@ -112,7 +112,7 @@ export class BatchScheduler {
         window.logging -= 1;
         if (!window.isEmpty) this.#markDue(window);
       },
-      onOver: () => {
+      onFinished: () => {
         window.putsInFlight -= count();
         if (!window.isEmpty) this.#markDue(window);
       },
@@ -164,7 +164,7 @@ export class BatchScheduler {
   awaitTickEnd(): void {
     if (this.#isTickEndAwaited) return;
     this.#isTickEndAwaited = true;
-    this.#clock.atTurnEnd(this.#endTick);
+    this.#clock.atTickEnd(this.#endTick);
   }
 
   /** Sends all batches now, however many are in flight. */

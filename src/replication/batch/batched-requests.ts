@@ -9,18 +9,18 @@ import type { Dot } from '../../causality/dot.ts';
 import { readVector, type VersionVector } from '../../causality/version-vector.ts';
 import {
   type Change,
-  type ExpectedAnswers,
   type Failure,
+  type FastPathRequests,
+  FastPathValue,
   type FoundCopy,
   type GetOutcome,
-  type PlainRequests,
-  PlainValue,
+  type PreparedReplies,
   type Receipt,
   type WriteOutcome,
   type WriteReceipt,
 } from '../../protocol/request.ts';
 
-interface Waiting {
+interface PendingRequest {
   readonly expected: GetOutcome | WriteOutcome;
   readonly promise: PromiseWithResolvers<GetOutcome | WriteOutcome>;
 }
@@ -30,22 +30,22 @@ const PART_BYTES_MAX = 16 * 1024;
 
 /** Reusable spans for the arguments of the current request. No callee retains them. */
 const keySpan = new ByteSpan();
-const valueSpan = new PlainValue();
+const valueSpan = new FastPathValue();
 
-export class BatchedRequests implements ExpectedAnswers {
+export class BatchedRequests implements PreparedReplies {
   readonly mayForward = true;
   readonly isForwarded = false;
   /** Remaining byte budget for the values that are read. */
   valueBytesMax: number;
-  readonly #plain: PlainRequests;
+  readonly #plain: FastPathRequests;
   readonly #keyspace: KeyspaceNumber;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingRequest>();
   #count = 0;
   /** The outcome of the most recent request. */
   #last: MaybePromise<GetOutcome | WriteOutcome> | undefined;
 
   constructor(
-    plain: PlainRequests,
+    plain: FastPathRequests,
     keyspace: KeyspaceNumber,
     valueBytesMax = Number.POSITIVE_INFINITY,
   ) {
@@ -87,8 +87,8 @@ export class BatchedRequests implements ExpectedAnswers {
   }
 
   /** Reads in a batch, after loading the key from disk if necessary. Falls back to `unbatched`. */
-  getOr(key: Buffer, alone: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
-    return this.get(key) ?? this.#retryAfterLoad(key, () => this.get(key), alone);
+  getOr(key: Buffer, unbatched: () => MaybePromise<GetOutcome>): MaybePromise<GetOutcome> {
+    return this.get(key) ?? this.#retryAfterLoad(key, () => this.get(key), unbatched);
   }
 
   /**
@@ -98,27 +98,27 @@ export class BatchedRequests implements ExpectedAnswers {
   writeOr(
     key: Buffer,
     change: Change,
-    alone: () => MaybePromise<WriteOutcome>,
+    unbatched: () => MaybePromise<WriteOutcome>,
   ): MaybePromise<WriteOutcome> {
     let attempt: () => Promise<WriteOutcome> | undefined;
     if (change.kind === 'delete') attempt = () => this.delete(key);
     else if (change.kind !== 'put' || change.expiresAt === 'keep' || change.expiresAt === 0) {
-      return alone();
+      return unbatched();
     } else {
       const expiresAt = change.expiresAt === 'default' ? 0 : change.expiresAt;
       attempt = () => this.put(key, change.value, expiresAt);
     }
-    return attempt() ?? this.#retryAfterLoad(key, attempt, alone);
+    return attempt() ?? this.#retryAfterLoad(key, attempt, unbatched);
   }
 
   #retryAfterLoad<Outcome>(
     key: Buffer,
     attempt: () => MaybePromise<Outcome> | undefined,
-    alone: () => MaybePromise<Outcome>,
+    unbatched: () => MaybePromise<Outcome>,
   ): MaybePromise<Outcome> {
     keySpan.pointAt(key);
     const loading = this.#plain.load(this.#keyspace, keySpan);
-    return loading === undefined ? alone() : loading.then(() => attempt() ?? alone());
+    return loading === undefined ? unbatched() : loading.then(() => attempt() ?? unbatched());
   }
 
   expectValue(copy: FoundCopy, receipt: Receipt, isFinal: boolean): number {
@@ -139,13 +139,13 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#expect({ kind: 'ok', ...known, receipt }, false);
   }
 
-  confirm(answer: number): void {
-    const { expected, promise } = this.#take(answer);
+  confirm(reply: number): void {
+    const { expected, promise } = this.#take(reply);
     promise.resolve(expected);
   }
 
-  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    const { promise } = this.#take(answer);
+  correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    const { promise } = this.#take(reply);
     if (outcome.kind === 'failed') promise.reject(outcome.error);
     else promise.resolve(outcome);
   }
@@ -160,9 +160,9 @@ export class BatchedRequests implements ExpectedAnswers {
     return this.#count;
   }
 
-  #take(answer: number): Waiting {
-    const waiting = this.#waiting.get(answer) as Waiting;
-    this.#waiting.delete(answer);
+  #take(reply: number): PendingRequest {
+    const waiting = this.#waiting.get(reply) as PendingRequest;
+    this.#waiting.delete(reply);
     return waiting;
   }
 }

@@ -14,7 +14,7 @@ import { PlainObject } from '../../causality/plain-object.ts';
 import { readVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import type { GetOutcome, Receipt } from '../../protocol/request.ts';
@@ -95,13 +95,13 @@ const copy = new PlainObject();
 const encodedContext = new ByteSpan();
 
 /** The reads of one tick that are sent to one member. */
-export class DirectBatch implements Question, PendingRead {
+export class DirectBatch implements PeerCall, PendingRead {
   readonly startMs: number;
   readonly budgetMs: number;
   request: Request;
   slowAfterMs = 0;
   lateAtMs = 0;
-  isOver = false;
+  isFinished = false;
   readonly #dependencies: BatchDependencies;
   readonly #options: DirectBatchOptions;
   readonly #items = BatchItems.take();
@@ -137,23 +137,23 @@ export class DirectBatch implements Question, PendingRead {
     this.request = this.#createRequest();
     this.slowAfterMs = hedger.slowAfterMs(member);
     this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
-    hedger.times.asked(member, nowMs);
+    hedger.times.recordRequest(member, nowMs);
     hedger.watch(member, this);
     rules.window.getsInFlight += this.#reads.length;
-    context.peers.ask([member], this);
+    context.peers.sendRequest([member], this);
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
+  onResponse(member: MemberIndex, reply: PeerResponse): void {
     const { context, coordinator, scheduler } = this.#dependencies;
     const { times } = coordinator.forwardHedger;
     const tookMs = context.clock.monotonicMs() - (this.#sentMs as number);
-    this.isOver = true;
-    if (answer.kind === 'lost') times.lost(member);
-    else times.answered(member, tookMs, this.#wasHedged);
+    this.isFinished = true;
+    if (reply.kind === 'lost') times.recordLoss(member);
+    else times.recordResponse(member, tookMs, this.#wasHedged);
     if (!this.#wasHedged) scheduler.endGets(this.#options.rules, this.#reads.length);
     const agreed = new Uint8Array(this.#reads.length);
     try {
-      if (answer.kind === 'read-copies') this.#addEntries(answer.entries, agreed);
+      if (reply.kind === 'read-copies') this.#addEntries(reply.entries, agreed);
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
     }
@@ -166,7 +166,7 @@ export class DirectBatch implements Question, PendingRead {
   }
 
   hedge(): boolean {
-    if (this.isOver || this.#wasHedged) return false;
+    if (this.isFinished || this.#wasHedged) return false;
     this.#wasHedged = true;
     // A member that hangs must not hold back the next batches.
     this.#dependencies.scheduler.endGets(this.#options.rules, this.#reads.length);
@@ -208,7 +208,7 @@ export class DirectBatch implements Question, PendingRead {
           run.startMs = request.startMs;
           run[outcome.kind] += 1;
           request.state = 'ended';
-          request.answers.correct(request.answer, outcome);
+          request.replies.correct(request.reply, outcome);
         }
         agreed[entry.index] = 1;
       }

@@ -23,11 +23,11 @@ import {
 } from '../../protocol/forwarded-items.ts';
 import type { CoordinatedMany, ItemsRequest } from '../../protocol/messages.ts';
 import {
-  type ExpectedAnswers,
   type Failure,
+  FastPathValue,
   type FoundCopy,
   type GetOutcome,
-  PlainValue,
+  type PreparedReplies,
   type Receipt,
   type WriteOutcome,
 } from '../../protocol/request.ts';
@@ -35,22 +35,22 @@ import type { KeySpan } from '../../storage/engine.ts';
 import type { Admission } from '../load/admission.ts';
 
 /**
- * Like PlainRequests, but only for keys that this node coordinates: it never forwards a request.
+ * Like FastPathRequests, but only for keys that this node coordinates: it never forwards a request.
  */
 export interface LocalRequests {
-  get(key: KeySpan, answers: ExpectedAnswers): boolean;
-  put(key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean;
-  delete(key: KeySpan, answers: ExpectedAnswers): boolean;
+  get(key: KeySpan, replies: PreparedReplies): boolean;
+  put(key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean;
+  delete(key: KeySpan, replies: PreparedReplies): boolean;
   load(key: KeySpan): Promise<void> | undefined;
 }
 
 /** Maximum reply size. Reads whose values would exceed it are not executed. */
 const REPLY_BYTES_MAX = 1024 * 1024;
 /** Initial size of the result buffer, small enough for the Node.js buffer pool. */
-const FIRST_BYTES = 2048;
+const INITIAL_BUFFER_BYTES = 2048;
 
 /** Reusable holder for the value of the current put. No request retains it. */
-const putValue = new PlainValue();
+const putValue = new FastPathValue();
 
 /**
  * Coordinates a forwarded batch. Throws BAD_BYTES or OVERLOADED only before executing any request.
@@ -82,7 +82,7 @@ function executeAll(
         if (execute(local, operation, reader, results)) continue;
         if (mayLoad && local.load(key) !== undefined) {
           // Copy the remaining items, because the frame buffer is reused during the wait.
-          const rest = Buffer.from(reader.fromPresent());
+          const rest = Buffer.from(reader.fromCurrent());
           const loading = loadAll(local, new ItemReader(keyspace, rest));
           return loading.then(() => executeFrom(new ItemReader(keyspace, rest), false));
         }
@@ -115,13 +115,13 @@ function execute(
   { key, value }: ItemReader,
   results: ForwardedResults,
 ): boolean {
-  const before = results.count;
+  const previousCount = results.count;
   try {
     if (operation === 'get') return local.get(key, results);
     if (operation === 'delete') return local.delete(key, results);
     return local.put(key, readPutItem(value, putValue), results);
   } catch (error) {
-    if (results.count !== before) throw error;
+    if (results.count !== previousCount) throw error;
     // The disk may be full, for example. The sender retries the request unbatched and then receives
     // the error.
     return false;
@@ -131,18 +131,18 @@ function execute(
 /**
  * Collects the results of one forwarded batch. Each result is numbered by the index of its item.
  */
-class ForwardedResults implements ExpectedAnswers {
+class ForwardedResults implements PreparedReplies {
   readonly mayForward = false;
   readonly isForwarded = true;
   count = 0;
-  readonly #results = new ByteWriter(FIRST_BYTES);
+  readonly #results = new ByteWriter(INITIAL_BUFFER_BYTES);
   readonly #receipts: Receipt[] = [];
   /** Whether each request is a write, by item index. */
   readonly #isWrite: boolean[] = [];
   readonly #corrected: number[] = [];
   readonly #corrections: (GetOutcome | WriteOutcome | undefined)[] = [];
   #correctedBytes = 0;
-  #open = 0;
+  #pendingCount = 0;
   #resolve: ((reply: CoordinatedMany) => void) | undefined;
 
   get valueBytesMax(): number {
@@ -176,29 +176,29 @@ class ForwardedResults implements ExpectedAnswers {
   }
 
   confirm(): void {
-    this.#open -= 1;
-    if (this.#open === 0) this.#resolve?.(this.#reply());
+    this.#pendingCount -= 1;
+    if (this.#pendingCount === 0) this.#resolve?.(this.#reply());
   }
 
-  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    this.#corrected.push(answer);
-    this.#corrections.push(this.#correctionOf(answer, outcome));
+  correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    this.#corrected.push(reply);
+    this.#corrections.push(this.#correctionOf(reply, outcome));
     this.confirm();
   }
 
   /** Returns the reply once every result is final. Call this after the last request. */
   whenFinal(): MaybePromise<CoordinatedMany> {
-    if (this.#open === 0) return this.#reply();
+    if (this.#pendingCount === 0) return this.#reply();
     return new Promise((resolve) => {
       this.#resolve = resolve;
     });
   }
 
-  #correctionOf(answer: number, outcome: GetOutcome | WriteOutcome | Failure) {
+  #correctionOf(reply: number, outcome: GetOutcome | WriteOutcome | Failure) {
     if (outcome.kind === 'failed') {
       // The write is already in the local commit log, so it must not be retried.
       const unknown = { kind: 'indeterminate', got: 0, needed: 1 } as const;
-      return this.#isWrite[answer] ? unknown : undefined;
+      return this.#isWrite[reply] ? unknown : undefined;
     }
     if (outcome.kind !== 'found') return outcome;
     const bytes = outcome.values.reduce((sum, { value }) => sum + value.length, 0);
@@ -219,7 +219,7 @@ class ForwardedResults implements ExpectedAnswers {
     w.varint(known < 0 ? this.#receipts.push(receipt) - 1 : known);
     if (context instanceof ByteSpan) appendSpan(w, context);
     else writeVector(w, context);
-    if (!isFinal) this.#open += 1;
+    if (!isFinal) this.#pendingCount += 1;
     this.#isWrite[this.count] = result === RESULTS.written;
     return this.count++;
   }

@@ -17,7 +17,7 @@ const IMPAIRED = 2;
 const UNUSABLE = Number.POSITIVE_INFINITY;
 
 /** A member's ranks and status, cached for one tick. */
-interface Standing {
+interface MemberStatus {
   tick: number;
   readRank: number;
   writeRank: number;
@@ -30,7 +30,7 @@ export class ForwardRoutes {
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
   /** The cached status of each member, by member index. */
-  readonly #standings: Standing[] = [];
+  readonly #statuses: MemberStatus[] = [];
   /**
    * Caches reader sets per Rules object, which lasts for one epoch. The inner key encodes the
    * members as the digits of a number.
@@ -61,11 +61,11 @@ export class ForwardRoutes {
     let bestRank = UNUSABLE;
     this.avoided = undefined;
     for (const member of view.primaries(view.keyspace(rules.keyspace.number, slot), slot)) {
-      const standing = this.#standingOf(member);
+      const status = this.#statusOf(member);
       // `local-quorum` refers to the data center of the node that received the client's request.
-      if (member === excluded || (standing.isRemote && rules.dependsOnHome)) continue;
-      if (standing.isLate && !standing.isRemote) this.avoided = member;
-      const rank = isWrite ? standing.writeRank : standing.readRank;
+      if (member === excluded || (status.isRemote && rules.dependsOnHome)) continue;
+      if (status.isLate && !status.isRemote) this.avoided = member;
+      const rank = isWrite ? status.writeRank : status.readRank;
       if (rank >= bestRank) continue;
       best = member;
       bestRank = rank;
@@ -81,14 +81,14 @@ export class ForwardRoutes {
     if (keyspace.n !== rules.keyspace.n) return undefined;
     const primaries = view.primaries(keyspace, slot);
     const chosen = this.#chosen;
-    let name = 0;
+    let cacheKey = 0;
     let lastRank = -1;
     this.avoided = undefined;
     // Selection sort is fastest here because the lists are very short. Ranks are distinct.
     for (let count = 0; count < rules.r; count++) {
       let bestRank = UNUSABLE;
       for (const member of primaries) {
-        const { isLate, isRemote, readRank } = this.#standingOf(member);
+        const { isLate, isRemote, readRank } = this.#statusOf(member);
         if (isRemote || readRank <= lastRank) continue;
         if (isLate) this.avoided = member;
         if (readRank >= bestRank) continue;
@@ -98,22 +98,22 @@ export class ForwardRoutes {
       if (bestRank === UNUSABLE) return undefined;
       if (this.avoided === chosen[count]) this.avoided = undefined;
       lastRank = bestRank;
-      name = name * view.memberCount + (chosen[count] as number);
+      cacheKey = cacheKey * view.memberCount + (chosen[count] as number);
     }
-    return Number.isSafeInteger(name) ? this.#readersNamed(rules, name) : undefined;
+    return Number.isSafeInteger(cacheKey) ? this.#cachedReaders(rules, cacheKey) : undefined;
   }
 
   /** Returns the members in `#chosen`, with the receipt that their reads share. */
-  #readersNamed(rules: Rules, name: number): Readers {
+  #cachedReaders(rules: Rules, cacheKey: number): Readers {
     const { view } = this.#context;
     const known = this.#readers.get(rules) ?? new Map<number, Readers>();
-    const cached = known.get(name);
+    const cached = known.get(cacheKey);
     if (cached !== undefined) return cached;
     const members = this.#chosen.slice(0, rules.r);
     const nodes = members.map((member) => view.nodeId(member));
     const { durability } = rules.keyspace;
     const readers = { members, receipt: { nodes, fallbacks: [], durability, epoch: view.epoch } };
-    this.#readers.set(rules, known.set(name, readers));
+    this.#readers.set(rules, known.set(cacheKey, readers));
     return readers;
   }
 
@@ -126,7 +126,7 @@ export class ForwardRoutes {
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const leader = view.leader(keyspace, slot);
     if (leader === undefined || view.otherSide(keyspace, slot) !== undefined) return undefined;
-    const { isRemote, writeRank } = this.#standingOf(leader);
+    const { isRemote, writeRank } = this.#statusOf(leader);
     return writeRank === UNUSABLE || (isRemote && rules.dependsOnHome) ? undefined : leader;
   }
 
@@ -134,20 +134,20 @@ export class ForwardRoutes {
   isUsable({ keyspace }: Rules, slot: Slot, member: MemberIndex): boolean {
     const { view } = this.#context;
     if (!view.primaries(view.keyspace(keyspace.number, slot), slot).includes(member)) return false;
-    return this.#standingOf(member).writeRank !== UNUSABLE;
+    return this.#statusOf(member).writeRank !== UNUSABLE;
   }
 
-  #standingOf(member: MemberIndex): Standing {
+  #statusOf(member: MemberIndex): MemberStatus {
     const { scheduler } = this.#dependencies;
-    const known = this.#standings[member];
+    const known = this.#statuses[member];
     if (known?.tick === scheduler.tick) return known;
     scheduler.awaitTickEnd();
-    const standing = this.#assess(member, scheduler.tick);
-    this.#standings[member] = standing;
-    return standing;
+    const status = this.#assess(member, scheduler.tick);
+    this.#statuses[member] = status;
+    return status;
   }
 
-  #assess(member: MemberIndex, tick: number): Standing {
+  #assess(member: MemberIndex, tick: number): MemberStatus {
     const { clock, peers, view } = this.#context;
     const { memberCount, self } = view;
     const isRemote = view.dataCenterOf(member) !== view.dataCenterOf(self);

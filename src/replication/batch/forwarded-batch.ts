@@ -10,16 +10,16 @@ import { KvorumError } from '../../base/errors.ts';
 import { type HybridTime, tick } from '../../causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import { decodeOutcomes, readOperation, readPutItem } from '../../protocol/forwarded-items.ts';
 import type { Request } from '../../protocol/messages.ts';
 import { noProgress } from '../../protocol/quorum-requirement.ts';
 import {
   type Change,
-  type ExpectedAnswers,
   type Failure,
+  FastPathValue,
   type GetOutcome,
-  PlainValue,
+  type PreparedReplies,
   type WriteOutcome,
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -32,9 +32,9 @@ type Outcome = GetOutcome | WriteOutcome | Failure;
 
 /** A client request in a forwarded batch. A read may be in several batches. */
 export interface ForwardedRequest {
-  readonly answers: ExpectedAnswers;
+  readonly replies: PreparedReplies;
   /** The request's number in `answers`. */
-  readonly answer: number;
+  readonly reply: number;
   readonly isWrite: boolean;
   /** Length of the value of a put. */
   readonly bytes: number;
@@ -60,10 +60,10 @@ export interface ForwardedBatchOptions {
    */
   reroute(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean;
   /** Called when all requests of a batch that is not read-only have finished. */
-  onOver(batch: ForwardedBatch): void;
+  onFinished(batch: ForwardedBatch): void;
 }
 
-export class ForwardedBatch implements Question, PendingRead {
+export class ForwardedBatch implements PeerCall, PendingRead {
   readonly items = BatchItems.take();
   readonly requests: ForwardedRequest[] = [];
   readonly options: ForwardedBatchOptions;
@@ -79,7 +79,7 @@ export class ForwardedBatch implements Question, PendingRead {
   successor: ForwardedBatch | undefined;
   isSent = false;
   /** Whether the member has responded or the request was lost. */
-  isOver = false;
+  isFinished = false;
   readonly #dependencies: BatchDependencies;
   readonly #epoch: number;
   #sentMs = 0;
@@ -110,7 +110,7 @@ export class ForwardedBatch implements Question, PendingRead {
     this.isSent = true;
     this.#sentMs = nowMs;
     if (sentMs === undefined || nowMs - this.startMs >= context.requestMs) {
-      queueMicrotask(() => this.onAnswer(member, { kind: 'lost', wasSent: false }));
+      queueMicrotask(() => this.onResponse(member, { kind: 'lost', wasSent: false }));
       return;
     }
     this.request = this.#createRequest(sentMs);
@@ -119,34 +119,34 @@ export class ForwardedBatch implements Question, PendingRead {
       const hedger = coordinator.forwardHedger;
       this.slowAfterMs = hedger.slowAfterMs(member);
       this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
-      hedger.times.asked(member, nowMs);
+      hedger.times.recordRequest(member, nowMs);
       hedger.watch(member, this);
     } else this.#sentTime = tick(context.replica.time, context.clock.wallMs());
-    context.peers.ask([member], this);
+    context.peers.sendRequest([member], this);
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
+  onResponse(member: MemberIndex, reply: PeerResponse): void {
     const { coordinator } = this.#dependencies;
-    this.isOver = true;
+    this.isFinished = true;
     // The member has restarted, or the batch arrived too late.
-    if (answer.kind === 'clock') coordinator.leaderClocks.forget(member);
-    if (this.options.isReadOnly) this.#measure(answer);
-    const outcomes = this.#outcomesIn(answer);
+    if (reply.kind === 'clock') coordinator.leaderClocks.forget(member);
+    if (this.options.isReadOnly) this.#measure(reply);
+    const outcomes = this.#decodeOutcomes(reply);
     const unfinished = outcomes === undefined ? this.requests.length : this.#endAll(outcomes);
     if (unfinished === 0) this.#finish();
     else if (this.options.isReadOnly) {
-      this.#repeatReads(outcomes === undefined ? 'elsewhere' : 'alone');
+      this.#retryReads(outcomes === undefined ? 'elsewhere' : 'alone');
       this.#finish();
-    } else this.#repeatInOrder(outcomes === undefined && mayBeExecuted(answer));
+    } else this.#retryInOrder(outcomes === undefined && mayBeExecuted(reply));
   }
 
   onSlow(): void {
-    if (!this.isOver) this.#repeatReads('elsewhere');
+    if (!this.isFinished) this.#retryReads('elsewhere');
   }
 
   hedge(): boolean {
     this.#wasHedged = true;
-    this.#repeatReads('hedge');
+    this.#retryReads('hedge');
     return true;
   }
 
@@ -155,22 +155,24 @@ export class ForwardedBatch implements Question, PendingRead {
     return { kind: 'coordinate-many', keyspace, sentMs, items: this.items.view() };
   }
 
-  #measure(answer: Answer): void {
+  #measure(reply: PeerResponse): void {
     const { context, coordinator } = this.#dependencies;
     const { times } = coordinator.forwardHedger;
     const { member } = this.options;
-    if (answer.kind === 'lost') times.lost(member);
-    else times.answered(member, context.clock.monotonicMs() - this.#sentMs, this.#wasHedged);
+    if (reply.kind === 'lost') times.recordLoss(member);
+    else times.recordResponse(member, context.clock.monotonicMs() - this.#sentMs, this.#wasHedged);
   }
 
   /**
    * Decodes the outcomes. Returns undefined unless the response has one entry (possibly empty) per
    * request.
    */
-  #outcomesIn(answer: Answer): readonly (GetOutcome | WriteOutcome | undefined)[] | undefined {
-    if (answer.kind !== 'coordinated-many') return undefined;
+  #decodeOutcomes(
+    reply: PeerResponse,
+  ): readonly (GetOutcome | WriteOutcome | undefined)[] | undefined {
+    if (reply.kind !== 'coordinated-many') return undefined;
     try {
-      const outcomes = decodeOutcomes(answer);
+      const outcomes = decodeOutcomes(reply);
       return outcomes.length === this.requests.length ? outcomes : undefined;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
@@ -203,7 +205,7 @@ export class ForwardedBatch implements Question, PendingRead {
       run[kind] += 1;
       run.bytes += request.bytes;
       request.state = 'ended';
-      request.answers.correct(request.answer, outcome);
+      request.replies.correct(request.reply, outcome);
     }
     const { gets, puts } = this.#dependencies.meters;
     gets.end('found', run.found, 0, this.startMs);
@@ -215,12 +217,12 @@ export class ForwardedBatch implements Question, PendingRead {
   #end(request: ForwardedRequest, outcome: Outcome): void {
     if (request.state === 'ended') return;
     const { gets, puts } = this.#dependencies.meters;
-    const { answer, answers, bytes, startMs } = request;
+    const { reply, replies, bytes, startMs } = request;
     const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
     request.state = 'ended';
     if (request.isWrite) puts.end(kind as WriteOutcome['kind'], 1, bytes, startMs);
     else gets.end(kind as GetOutcome['kind'], 1, 0, startMs);
-    answers.correct(answer, outcome);
+    replies.correct(reply, outcome);
   }
 
   /**
@@ -228,20 +230,20 @@ export class ForwardedBatch implements Question, PendingRead {
    * has already been in two batches. `hedge`: like `elsewhere`, but a read that has been in two
    * batches keeps waiting.
    */
-  #repeatReads(how: 'hedge' | 'elsewhere' | 'alone'): void {
+  #retryReads(mode: 'hedge' | 'elsewhere' | 'alone'): void {
     const reader = this.#read();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       const { state } = request;
       if (state === 'ended' || state === 'alone') continue;
-      const mayReroute = state === 'batched' && how !== 'alone';
+      const mayReroute = state === 'batched' && mode !== 'alone';
       if (mayReroute && this.options.reroute(this, request, reader.key)) request.state = 'hedged';
-      else if (how !== 'hedge') this.#prepareRepeat(request, reader)();
+      else if (mode !== 'hedge') this.#prepareRetry(request, reader)();
     }
   }
 
   /** Retries the pending requests unbatched, sequentially within each lane. */
-  async #repeatInOrder(mayBeExecuted: boolean): Promise<void> {
+  async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
     const deletes: Promise<void>[] = [];
     const reader = this.#read();
@@ -249,15 +251,15 @@ export class ForwardedBatch implements Question, PendingRead {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (request.state === 'ended') continue;
       if (readOperation(reader.value) === 'delete') {
-        deletes.push(this.#prepareRepeat(request, reader, mayBeExecuted)());
+        deletes.push(this.#prepareRetry(request, reader, mayBeExecuted)());
         continue;
       }
       if (request.isWrite && mayBeExecuted) {
         this.#end(request, { kind: 'indeterminate', ...this.#noProgress() });
         continue;
       }
-      const repeat = this.#prepareRepeat(request, reader);
-      lanes.set(request.lane, lanes.get(request.lane)?.then(repeat) ?? repeat());
+      const retry = this.#prepareRetry(request, reader);
+      lanes.set(request.lane, lanes.get(request.lane)?.then(retry) ?? retry());
     }
     await Promise.all([...lanes.values(), ...deletes]);
     this.#finish();
@@ -266,14 +268,14 @@ export class ForwardedBatch implements Question, PendingRead {
   /**
    * Copies the current item, and returns a function that retries it unbatched and never rejects.
    */
-  #prepareRepeat(
+  #prepareRetry(
     request: ForwardedRequest,
     item: ItemReader,
     mayBeExecuted = false,
   ): () => Promise<void> {
     const { context, coordinator, counters } = this.#dependencies;
     const keyed = { keyspace: item.key.keyspace, key: Buffer.from(item.key.view()) };
-    const change = request.isWrite ? changeIn(item) : undefined;
+    const change = request.isWrite ? decodeChange(item) : undefined;
     const endMs = request.startMs + context.requestMs;
     request.state = 'alone';
     counters.unbatched.forwarding += 1;
@@ -301,22 +303,21 @@ export class ForwardedBatch implements Question, PendingRead {
 
   #finish(): void {
     this.items.release();
-    if (!this.options.isReadOnly) this.options.onOver(this);
+    if (!this.options.isReadOnly) this.options.onFinished(this);
   }
 }
 
 /** Decodes the change of a put or delete into its own memory. */
-function changeIn({ value }: ItemReader): Change {
+function decodeChange({ value }: ItemReader): Change {
   if (readOperation(value) === 'delete') return { kind: 'delete' };
-  const put = readPutItem(value, new PlainValue());
+  const put = readPutItem(value, new FastPathValue());
   return { kind: 'put', value: Buffer.from(put.view()), expiresAt: put.expiresAt };
 }
 
 /** Whether the member may have executed the requests of a batch that returned no outcomes. */
-function mayBeExecuted(answer: Answer): boolean {
-  if (answer.kind === 'lost') return answer.wasSent;
+function mayBeExecuted(reply: PeerResponse): boolean {
+  if (reply.kind === 'lost') return reply.wasSent;
   // These rejections occur before the first request is executed.
-  if (answer.kind === 'refused')
-    return !['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(answer.code);
-  return answer.kind !== 'clock';
+  if (reply.kind === 'refused') return !['NOT_ENOUGH_REPLICAS', 'OVERLOADED'].includes(reply.code);
+  return reply.kind !== 'clock';
 }

@@ -5,21 +5,21 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { Answer, ClusterView, Question } from '../../protocol/cluster-view.ts';
+import type { ClusterView, PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
-import type { ExpectedAnswers, GetOutcome, Receipt } from '../../protocol/request.ts';
+import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import type { Reign } from '../leader/reign.ts';
+import type { Leadership } from '../leader/leadership.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type OpenPuts } from './open-puts.ts';
+import { nameOf, type OpenPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
-export interface GetBatchParts {
+export interface GetBatchDependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<GetOutcome['kind']>;
@@ -27,7 +27,7 @@ export interface GetBatchParts {
   readonly openPuts: OpenPuts;
 }
 
-export interface GetTerms {
+export interface GetBatchOptions {
   readonly keyspace: Keyspace;
   /** The other primaries, in the order in which they are contacted. */
   readonly others: readonly MemberIndex[];
@@ -37,7 +37,7 @@ export interface GetTerms {
    * The request kind: whether the primaries have the same versions, or whether this node is still
    * the leader.
    */
-  readonly question: 'compare-many' | 'confirm-many';
+  readonly call: 'compare-many' | 'confirm-many';
 }
 
 /** A receipt that names this node and the members that have confirmed its local copies. */
@@ -60,7 +60,7 @@ export class ReadReceipt implements Receipt {
   }
 }
 
-export class GetBatch implements Question, PendingRead, PendingWrite {
+export class GetBatch implements PeerCall, PendingRead, PendingWrite {
   readonly items: BatchItems;
   readonly receipt: ReadReceipt;
   request: Request;
@@ -69,53 +69,58 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   lateAtMs = 0;
   leavesAtOnce = false;
   deadlineMs: number;
-  readonly #parts: GetBatchParts;
-  readonly #terms: GetTerms;
+  readonly #dependencies: GetBatchDependencies;
+  readonly #options: GetBatchOptions;
   readonly #startMs: number;
   /**
    * For each item index, the client's pending replies and the number of the item's reply among
    * them.
    */
-  readonly #answers: ExpectedAnswers[] = [];
+  readonly #responses: PreparedReplies[] = [];
   readonly #numbers: number[] = [];
   /**
    * For each item index, the leadership under which the item was read, if this node responds as the
    * slot leader.
    */
-  readonly #reigns: Reign[] = [];
+  readonly #leaderships: Leadership[] = [];
   #missing = 0;
   /**
    * Sequence number of the latest copy that was read. That copy must be durable before clients see
    * it.
    */
   #sequence = 0;
-  #isOwnDurable = true;
-  #asked = 0;
-  #answered = 0;
+  #isLocalDurable = true;
+  #sentCount = 0;
+  #responseCount = 0;
   #hedge: MemberIndex | undefined;
   /** Indexes of the items that the coordinator reads again individually. */
-  #strays: Set<number> | undefined;
-  #isOver = false;
+  #unbatched: Set<number> | undefined;
+  #isFinished = false;
 
-  readonly #onOver: () => void;
+  readonly #onFinished: () => void;
 
-  /** `onOver` is called once, when the batch waits for nothing more. */
-  constructor(parts: GetBatchParts, terms: GetTerms, items: BatchItems, onOver: () => void) {
-    const { clock, requestMs, view } = parts.context;
-    this.#parts = parts;
-    this.#terms = terms;
+  /** `onFinished` is called once, when the batch has nothing left to wait for. */
+  constructor(
+    dependencies: GetBatchDependencies,
+    options: GetBatchOptions,
+    items: BatchItems,
+    onFinished: () => void,
+  ) {
+    const { clock, requestMs, view } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#options = options;
     this.items = items;
-    this.receipt = new ReadReceipt(view, terms.keyspace);
-    this.#onOver = onOver;
+    this.receipt = new ReadReceipt(view, options.keyspace);
+    this.#onFinished = onFinished;
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
     this.deadlineMs = this.#startMs + DISK_SLOW_MS;
-    const { keyspace, question: kind } = terms;
+    const { keyspace, call: kind } = options;
     this.request = { kind, keyspace: keyspace.number, items: items.view() };
   }
 
-  get isOver(): boolean {
-    return this.#isOver;
+  get isFinished(): boolean {
+    return this.#isFinished;
   }
 
   /** Number of requests. */
@@ -132,10 +137,10 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
    * Registers the item that was just appended. `sequence` is the sequence number of the copy, or 0
    * if there is no copy.
    */
-  add(sequence: number, answers: ExpectedAnswers, number: number, isMissing: boolean): void {
+  add(sequence: number, replies: PreparedReplies, number: number, isMissing: boolean): void {
     if (sequence > this.#sequence) this.#sequence = sequence;
-    if (isMissing && !answers.isForwarded) this.#missing += 1;
-    this.#answers.push(answers);
+    if (isMissing && !replies.isForwarded) this.#missing += 1;
+    this.#responses.push(replies);
     this.#numbers.push(number);
   }
 
@@ -143,48 +148,54 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
    * Registers an item that this node has read as the slot leader. Enough other replicas already
    * store its copy durably.
    */
-  addLed(reign: Reign, answers: ExpectedAnswers, number: number, isMissing: boolean): void {
-    this.#reigns.push(reign);
-    this.add(0, answers, number, isMissing);
+  addLed(
+    leadership: Leadership,
+    replies: PreparedReplies,
+    number: number,
+    isMissing: boolean,
+  ): void {
+    this.#leaderships.push(leadership);
+    this.add(0, replies, number, isMissing);
   }
 
   /** Sends the batch to other primaries. Called once. */
   send(via: MergedRequests): void {
-    const { keyspace, needed, question: kind } = this.#terms;
-    const { replica } = this.#parts.context;
+    const { keyspace, needed, call: kind } = this.#options;
+    const { replica } = this.#dependencies.context;
     this.request = { kind, keyspace: keyspace.number, items: this.items.view() };
     const kept = replica.whenKept(keyspace, { sequence: this.#sequence });
-    if (kept !== undefined) this.#awaitOwn(kept);
-    for (let i = 0; i < needed; i++) this.#askNext(via);
+    if (kept !== undefined) this.#awaitLocalDurability(kept);
+    for (let i = 0; i < needed; i++) this.#sendToNext(via);
     this.#conclude();
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    const { context, coordinator } = this.#parts;
+  onResponse(member: MemberIndex, reply: PeerResponse): void {
+    const { context, coordinator } = this.#dependencies;
     const { hedger } = coordinator.reader;
-    if (answer.kind === 'lost') hedger.times.lost(member);
-    if (answer.kind !== 'compared-many') {
-      if (!this.#isOver && !this.#askNext()) this.#strayAll();
+    if (reply.kind === 'lost') hedger.times.recordLoss(member);
+    if (reply.kind !== 'compared-many') {
+      if (!this.#isFinished && !this.#sendToNext()) this.#unbatchAll();
       return;
     }
     const tookMs = context.clock.monotonicMs() - this.#startMs;
-    if (member !== this.#hedge) hedger.times.answered(member, tookMs, this.#hedge !== undefined);
-    if (this.#isOver) return;
-    this.#answered += 1;
+    if (member !== this.#hedge)
+      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
+    if (this.#isFinished) return;
+    this.#responseCount += 1;
     this.receipt.members.push(member);
-    if (answer.differing.length > 0) this.#stray(answer.differing);
+    if (reply.differing.length > 0) this.#unbatch(reply.differing);
     this.#conclude();
-    if (this.#isOver && member === this.#hedge) hedger.counters.hedgeWins += 1;
+    if (this.#isFinished && member === this.#hedge) hedger.counters.hedgeWins += 1;
   }
 
   onSlow(): void {
-    if (!this.#isOver) this.#askNext();
+    if (!this.#isFinished) this.#sendToNext();
   }
 
   hedge(): boolean {
-    const next = this.#asked;
-    if (!this.#askNext()) return false;
-    this.#hedge = this.#terms.others[next];
+    const next = this.#sentCount;
+    if (!this.#sendToNext()) return false;
+    this.#hedge = this.#options.others[next];
     return true;
   }
 
@@ -193,18 +204,18 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
    * copies.
    */
   giveUp(): void {
-    if (!this.#isOver) this.#strayAll();
+    if (!this.#isFinished) this.#unbatchAll();
   }
 
-  #awaitOwn(kept: Promise<void>): void {
-    const { coordinator } = this.#parts;
-    this.#isOwnDurable = false;
+  #awaitLocalDurability(kept: Promise<void>): void {
+    const { coordinator } = this.#dependencies;
+    this.#isLocalDurable = false;
     coordinator.ownDisk.add(this);
     const end = () => coordinator.ownDisk.delete(this);
     kept.then(
       () => {
         end();
-        this.#isOwnDurable = true;
+        this.#isLocalDurable = true;
         this.#conclude();
       },
       () => {
@@ -217,93 +228,94 @@ export class GetBatch implements Question, PendingRead, PendingWrite {
   /**
    * Sends the batch to the next member that has not been contacted. Returns false if none is left.
    */
-  #askNext(via?: MergedRequests): boolean {
-    const { context, coordinator } = this.#parts;
+  #sendToNext(via?: MergedRequests): boolean {
+    const { context, coordinator } = this.#dependencies;
     const { hedger } = coordinator.reader;
-    const member = this.#terms.others[this.#asked];
+    const member = this.#options.others[this.#sentCount];
     if (member === undefined) return false;
     const nowMs = context.clock.monotonicMs();
-    this.#asked += 1;
+    this.#sentCount += 1;
     this.budgetMs = this.#startMs + context.requestMs - nowMs;
     this.slowAfterMs = hedger.slowAfterMs(member);
-    hedger.times.asked(member, nowMs);
-    if (this.#asked <= this.#terms.needed) {
+    hedger.times.recordRequest(member, nowMs);
+    if (this.#sentCount <= this.#options.needed) {
       this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
       hedger.watch(member, this);
     }
-    (via ?? context.peers).ask([member], this);
+    (via ?? context.peers).sendRequest([member], this);
     return true;
   }
 
   #conclude(): void {
-    if (this.#isOver || !this.#isOwnDurable || this.#answered < this.#terms.needed) return;
-    this.#isOver = true;
-    this.#onOver();
-    this.#strayEnded();
-    const strays = this.#strays;
+    if (this.#isFinished || !this.#isLocalDurable || this.#responseCount < this.#options.needed)
+      return;
+    this.#isFinished = true;
+    this.#onFinished();
+    this.#unbatchDeposed();
+    const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
     for (let index = 0; index < count; index++) {
-      if (strays?.has(index)) continue;
-      const answers = this.#answers[index] as ExpectedAnswers;
-      if (answers.isForwarded) forwarded += 1;
-      answers.confirm(this.#numbers[index] as number);
+      if (unbatched?.has(index)) continue;
+      const replies = this.#responses[index] as PreparedReplies;
+      if (replies.isForwarded) forwarded += 1;
+      replies.confirm(this.#numbers[index] as number);
     }
-    const own = count - (strays?.size ?? 0) - forwarded;
+    const own = count - (unbatched?.size ?? 0) - forwarded;
     // Usually few items differ, so counting exactly how many of them were missing keys is not
     // worthwhile.
     const missing = Math.min(this.#missing, own);
     this.items.release();
-    this.#parts.meter.end('missing', missing, 0, this.#startMs);
-    this.#parts.meter.end('found', own - missing, 0, this.#startMs);
-    this.#parts.meter.end('forwarded', forwarded, 0, this.#startMs);
+    this.#dependencies.meter.end('missing', missing, 0, this.#startMs);
+    this.#dependencies.meter.end('found', own - missing, 0, this.#startMs);
+    this.#dependencies.meter.end('forwarded', forwarded, 0, this.#startMs);
   }
 
   /** Retries the reads that were made under a leadership that has since ended. */
-  #strayEnded(): void {
-    const { reigns } = this.#parts.coordinator;
+  #unbatchDeposed(): void {
+    const { leaderships } = this.#dependencies.coordinator;
     const ended: number[] = [];
-    for (const [index, reign] of this.#reigns.entries()) {
-      if (!reigns.holds(reign)) ended.push(index);
+    for (const [index, leadership] of this.#leaderships.entries()) {
+      if (!leaderships.holds(leadership)) ended.push(index);
     }
-    if (ended.length > 0) this.#stray(ended);
+    if (ended.length > 0) this.#unbatch(ended);
   }
 
-  #strayAll(): void {
-    this.#isOver = true;
-    this.#onOver();
-    this.#stray(this.#numbers.keys());
+  #unbatchAll(): void {
+    this.#isFinished = true;
+    this.#onFinished();
+    this.#unbatch(this.#numbers.keys());
     this.items.release();
   }
 
   /** Has the coordinator read these items again individually, unless it is already doing so. */
-  #stray(indexes: Iterable<number>): void {
-    const strays = this.#strays ?? new Set<number>();
+  #unbatch(indexes: Iterable<number>): void {
+    const unbatched = this.#unbatched ?? new Set<number>();
     const wanted = new Set(indexes);
-    for (const index of strays) wanted.delete(index);
-    this.#strays = strays;
-    const reader = new ItemReader(this.#terms.keyspace.number, this.items.view());
+    for (const index of unbatched) wanted.delete(index);
+    this.#unbatched = unbatched;
+    const reader = new ItemReader(this.#options.keyspace.number, this.items.view());
     while (reader.next()) {
       if (!wanted.has(reader.index)) continue;
-      strays.add(reader.index);
+      unbatched.add(reader.index);
       const { key } = reader;
       this.#readAgain(reader.index, Buffer.from(key.view()), nameOf(key));
     }
   }
 
   async #readAgain(index: number, key: Buffer, name: string): Promise<void> {
-    const { coordinator, counters, meter, openPuts } = this.#parts;
-    const answers = this.#answers[index] as ExpectedAnswers;
+    const { coordinator, counters, meter, openPuts } = this.#dependencies;
+    const replies = this.#responses[index] as PreparedReplies;
     const number = this.#numbers[index] as number;
     counters.unbatched.replies += 1;
     try {
       await openPuts.whenFinal(this.#sequence, name);
-      const outcome = await coordinator.get({ keyspace: this.#terms.keyspace.number, key });
-      meter.end(answers.isForwarded ? 'forwarded' : outcome.kind, 1, 0, this.#startMs);
-      answers.correct(number, outcome);
+      const outcome = await coordinator.get({ keyspace: this.#options.keyspace.number, key });
+      meter.end(replies.isForwarded ? 'forwarded' : outcome.kind, 1, 0, this.#startMs);
+      replies.correct(number, outcome);
     } catch (error) {
-      meter.end(answers.isForwarded ? 'forwarded' : 'error', 1, 0, this.#startMs);
-      answers.correct(number, { kind: 'failed', error });
+      meter.end(replies.isForwarded ? 'forwarded' : 'error', 1, 0, this.#startMs);
+      replies.correct(number, { kind: 'failed', error });
     }
   }
 }

@@ -10,13 +10,13 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { ItemsRequest, RemoteWriteOutcome, Reply, Request } from '../../protocol/messages.ts';
 import type {
-  ExpectedAnswers,
+  FastPathRequests,
+  FastPathValue,
   GetOutcome,
-  PlainRequests,
-  PlainValue,
+  PreparedReplies,
   WriteOutcome,
 } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -24,7 +24,7 @@ import type { Coordinator } from '../coordinator/coordinator.ts';
 import { GRACE_MS } from '../quorum/forwarder.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { BatchedRequests } from './batched-requests.ts';
-import { nameOf } from './open-puts.ts';
+import { nameOf } from './pending-puts.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import type { BatchMeter } from './put-batch.ts';
 
@@ -32,11 +32,11 @@ import type { BatchMeter } from './put-batch.ts';
 const READ_MS = 1_000;
 const EXPIRY_BYTES = 8;
 /** The leader omits values that would make its response longer than this limit. */
-const ANSWER_BYTES_MAX = 1024 * 1024;
+const RESPONSE_BYTES_MAX = 1024 * 1024;
 
 const SETTLED = Promise.resolve();
 
-export interface LeadParts {
+export interface LeadDependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly gets: BatchMeter<GetOutcome['kind']>;
@@ -47,86 +47,86 @@ export interface LeadParts {
   readonly openPuts: Set<string>;
 }
 
-export interface LeadTerms {
+export interface LeadOptions {
   readonly keyspace: KeyspaceNumber;
   readonly leader: MemberIndex;
   /** The send time on the leader's clock (see Sent). */
   readonly sentMs: number;
 }
 
-type Outcome = Parameters<ExpectedAnswers['correct']>[1];
+type Outcome = Parameters<PreparedReplies['correct']>[1];
 
 interface Forwarded {
-  readonly answers: ExpectedAnswers;
-  readonly answer: number;
+  readonly replies: PreparedReplies;
+  readonly reply: number;
   /** The key of a put; undefined for a get. */
   readonly put: string | undefined;
   readonly bytes: number;
   isOpen: boolean;
 }
 
-export class LeadBatch implements Question {
+export class LeadBatch implements PeerCall {
   readonly items = BatchItems.take();
   readonly slowAfterMs = READ_MS;
   /**
    * The batch waits for its full timeout, because an indeterminate write that a client's later read
    * does not find must never take effect.
    */
-  readonly isPatient = true;
+  readonly waitsForDeadline = true;
   readonly budgetMs: number;
   request: Request;
-  readonly #parts: LeadParts;
-  readonly #terms: LeadTerms;
+  readonly #dependencies: LeadDependencies;
+  readonly #options: LeadOptions;
   readonly #startMs: number;
   readonly #requests: Forwarded[] = [];
 
-  constructor(parts: LeadParts, terms: LeadTerms) {
-    const { clock, requestMs } = parts.context;
-    this.#parts = parts;
-    this.#terms = terms;
+  constructor(dependencies: LeadDependencies, options: LeadOptions) {
+    const { clock, requestMs } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#options = options;
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs + GRACE_MS;
-    this.request = this.#whole();
+    this.request = this.#buildRequest();
   }
 
-  addGet(key: KeySpan, answers: ExpectedAnswers): void {
+  addGet(key: KeySpan, replies: PreparedReplies): void {
     const { items } = this;
     const at = items.begin(key, 0);
     items.end(at, at);
-    this.#parts.gets.begin(0);
-    const answer = answers.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
-    this.#requests.push({ answers, answer, put: undefined, bytes: 0, isOpen: true });
+    this.#dependencies.gets.begin(0);
+    const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
+    this.#requests.push({ replies, reply, put: undefined, bytes: 0, isOpen: true });
   }
 
-  addPut(key: KeySpan, value: PlainValue, answers: ExpectedAnswers): void {
+  addPut(key: KeySpan, value: FastPathValue, replies: PreparedReplies): void {
     const { items } = this;
     const { bytes, expiresAt, from, length } = value;
     const at = items.begin(key, EXPIRY_BYTES + length);
     const start = items.buffer.writeDoubleBE(expiresAt, at);
     items.end(at, start + bytes.copy(items.buffer, start, from, from + length));
-    this.#parts.puts.begin(length);
+    this.#dependencies.puts.begin(length);
     const put = nameOf(key);
-    this.#parts.openPuts.add(put);
-    const answer = answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
-    this.#requests.push({ answers, answer, put, bytes: length, isOpen: true });
+    this.#dependencies.openPuts.add(put);
+    const reply = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
+    this.#requests.push({ replies, reply, put, bytes: length, isOpen: true });
   }
 
   /** Sends the batch to the leader. Called once, at the end of the event-loop tick. */
   send(): void {
-    this.request = this.#whole();
-    this.#parts.context.peers.ask([this.#terms.leader], this);
+    this.request = this.#buildRequest();
+    this.#dependencies.context.peers.sendRequest([this.#options.leader], this);
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    const outcomes = answer.kind === 'led-many' ? answer.outcomes : [];
-    const isUnknown = mayBeDone(answer);
-    if (answer.kind === 'refused') this.#parts.coordinator.leaderClocks.forget(member);
+  onResponse(member: MemberIndex, reply: PeerResponse): void {
+    const outcomes = reply.kind === 'led-many' ? reply.outcomes : [];
+    const isUnknown = mayHaveExecuted(reply);
+    if (reply.kind === 'refused') this.#dependencies.coordinator.leaderClocks.forget(member);
     const item = this.#read();
     while (item.next()) {
       const request = this.#requests[item.index] as Forwarded;
       const outcome = outcomes[item.index];
       if (!request.isOpen) continue;
-      if (outcome !== undefined) this.#end(request, completed(outcome), false);
+      if (outcome !== undefined) this.#end(request, withSettledReceipt(outcome), false);
       else if (isUnknown && request.put !== undefined) {
         this.#end(request, { kind: 'indeterminate', got: 0, needed: 1 }, true);
       } else this.#sendAgain(request, item);
@@ -143,11 +143,11 @@ export class LeadBatch implements Question {
   }
 
   #read(): ItemReader {
-    return new ItemReader(this.#terms.keyspace, this.items.view());
+    return new ItemReader(this.#options.keyspace, this.items.view());
   }
 
-  #whole(): Request {
-    const { keyspace, sentMs } = this.#terms;
+  #buildRequest(): Request {
+    const { keyspace, sentMs } = this.#options;
     return { kind: 'lead-many', keyspace, sentMs, items: this.items.view() };
   }
 
@@ -157,14 +157,14 @@ export class LeadBatch implements Question {
    */
   async #sendAgain(request: Forwarded, item: ItemReader): Promise<void> {
     request.isOpen = false;
-    const { keyspace } = this.#terms;
+    const { keyspace } = this.#options;
     const key = Buffer.from(item.key.view());
-    const { coordinator } = this.#parts;
+    const { coordinator } = this.#dependencies;
     let outcome: Outcome;
     try {
       if (request.put === undefined) outcome = await coordinator.get({ keyspace, key });
       else {
-        const { expiresAt, value } = putIn(item);
+        const { expiresAt, value } = decodePut(item);
         const change = { kind: 'put', value: Buffer.from(value), expiresAt } as const;
         outcome = await coordinator.write({ keyspace, key, change });
       }
@@ -179,8 +179,8 @@ export class LeadBatch implements Question {
    * leader has not.
    */
   #end(request: Forwarded, outcome: Outcome, isCounted: boolean): void {
-    const { context, gets, openPuts, puts } = this.#parts;
-    const { answer, answers, bytes, put } = request;
+    const { context, gets, openPuts, puts } = this.#dependencies;
+    const { reply, replies, bytes, put } = request;
     request.isOpen = false;
     if (put !== undefined) openPuts.delete(put);
     const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
@@ -189,33 +189,33 @@ export class LeadBatch implements Question {
       context.admission.leaveBatch(1, bytes, nowMs - this.#startMs, nowMs);
     } else if (put === undefined) gets.end(kind as GetOutcome['kind'], 1, bytes, this.#startMs);
     else puts.end(kind as WriteOutcome['kind'], 1, bytes, this.#startMs);
-    answers.correct(answer, outcome);
+    replies.correct(reply, outcome);
   }
 }
 
 /** Whether puts without an outcome may have been executed. */
-function mayBeDone(answer: Answer): boolean {
+function mayHaveExecuted(reply: PeerResponse): boolean {
   // Other rejections, such as for a response that was too long to send, can occur after the puts
   // were executed.
-  if (answer.kind === 'refused') return answer.code !== 'NOT_ENOUGH_REPLICAS';
-  return answer.kind === 'lost' && answer.wasSent;
+  if (reply.kind === 'refused') return reply.code !== 'NOT_ENOUGH_REPLICAS';
+  return reply.kind === 'lost' && reply.wasSent;
 }
 
 /**
  * Marks the receipt as settled, because no further acknowledgements arrive for a write that another
  * node executed.
  */
-function completed(outcome: GetOutcome | RemoteWriteOutcome): GetOutcome | WriteOutcome {
+function withSettledReceipt(outcome: GetOutcome | RemoteWriteOutcome): GetOutcome | WriteOutcome {
   if (outcome.kind !== 'ok') return outcome;
   return { ...outcome, receipt: { ...outcome.receipt, settled: SETTLED } };
 }
 
 /** Executes a batch that another node has forwarded to this leader. */
 export async function leadMany(
-  led: PlainRequests,
+  led: FastPathRequests,
   { items, keyspace }: ItemsRequest,
 ): Promise<Reply> {
-  const batched = new BatchedRequests(led, keyspace, ANSWER_BYTES_MAX);
+  const batched = new BatchedRequests(led, keyspace, RESPONSE_BYTES_MAX);
   const reader = new ItemReader(keyspace, items);
   const outcomes: MaybePromise<GetOutcome | WriteOutcome | undefined>[] = [];
   while (reader.next()) outcomes.push(lead(batched, reader));
@@ -230,7 +230,7 @@ function lead(
   const key = reader.key.view();
   try {
     if (reader.value.length > 0) {
-      const { expiresAt, value } = putIn(reader);
+      const { expiresAt, value } = decodePut(reader);
       return batched.put(key, value, expiresAt);
     }
     const read = batched.get(key);
@@ -242,7 +242,7 @@ function lead(
 }
 
 /** Decodes a put item into a view of its value and its expiry time. */
-function putIn({ value }: ItemReader): { readonly expiresAt: number; readonly value: Buffer } {
+function decodePut({ value }: ItemReader): { readonly expiresAt: number; readonly value: Buffer } {
   const bytes = value.view();
   return { expiresAt: bytes.readDoubleBE(0), value: bytes.subarray(EXPIRY_BYTES) };
 }

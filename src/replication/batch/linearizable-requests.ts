@@ -1,18 +1,18 @@
 // Handles fast-path requests in linearizable keyspaces. The slot leader serves them in batches
-// (get-batch.ts, keep-batch.ts); other nodes forward them to the leader (lead-batch.ts).
+// (get-batch.ts, leader-write-batch.ts); other nodes forward them to the leader (lead-batch.ts).
 
 import type { NodeId } from '../../base/ids.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import { areLocal } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { ExpectedAnswers, PlainValue, Receipt } from '../../protocol/request.ts';
+import type { FastPathValue, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
-import { leadersOf } from '../leader/reign.ts';
+import { leadersOf } from '../leader/leadership.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { KeepBatch } from './keep-batch.ts';
-import { LeadBatch, type LeadParts } from './lead-batch.ts';
-import { nameOf } from './open-puts.ts';
+import { LeadBatch, type LeadDependencies } from './lead-batch.ts';
+import { KeepBatch } from './leader-write-batch.ts';
+import { nameOf } from './pending-puts.ts';
 import type { PlainReads } from './plain-reads.ts';
 import type { ReplicaSet, Rules } from './replica-sets.ts';
 
@@ -24,7 +24,7 @@ const TERM_BYTES = 4;
 export class LinearizableRequests {
   readonly #dependencies: BatchDependencies;
   readonly #reads: PlainReads;
-  readonly #forwardParts: LeadParts;
+  readonly #forwardDependencies: LeadDependencies;
   /** Batches for the leaders of other slots, indexed by keyspace and leader. */
   readonly #forwards = new Map<number, LeadBatch>();
   /** Cached list that contains only this node's id. */
@@ -34,24 +34,24 @@ export class LinearizableRequests {
     const { context, coordinator, meters } = dependencies;
     this.#dependencies = dependencies;
     this.#reads = reads;
-    this.#forwardParts = { context, coordinator, ...meters, openPuts: new Set() };
+    this.#forwardDependencies = { context, coordinator, ...meters, openPuts: new Set() };
   }
 
-  /** Implements PlainRequests.get() for linearizable keyspaces. */
-  get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+  /** Implements FastPathRequests.get() for linearizable keyspaces. */
+  get(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
     if (this.#isForwarded(key)) return false;
-    if (this.getLed(rules, key, answers)) return true;
+    if (this.getLed(rules, key, replies)) return true;
     const forward = this.#forwardTo(rules, key);
-    forward?.addGet(key, answers);
+    forward?.addGet(key, replies);
     return forward !== undefined;
   }
 
-  /** Implements PlainRequests.put() for linearizable keyspaces. */
-  put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+  /** Implements FastPathRequests.put() for linearizable keyspaces. */
+  put(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
     if (this.#isForwarded(key)) return false;
-    if (this.putLed(rules, key, value, answers)) return true;
+    if (this.putLed(rules, key, value, replies)) return true;
     const forward = this.#forwardTo(rules, key);
-    forward?.addPut(key, value, answers);
+    forward?.addPut(key, value, replies);
     return forward !== undefined;
   }
 
@@ -61,7 +61,7 @@ export class LinearizableRequests {
   }
 
   #isForwarded(key: KeySpan): boolean {
-    const { openPuts } = this.#forwardParts;
+    const { openPuts } = this.#forwardDependencies;
     return openPuts.size > 0 && openPuts.has(nameOf(key));
   }
 
@@ -83,15 +83,15 @@ export class LinearizableRequests {
     const sentMs = coordinator.leaderClocks.at(leader, clock.monotonicMs());
     if (sentMs === undefined) return undefined;
     filling?.send();
-    const terms = { keyspace: keyspace.number, leader, sentMs };
-    const forward = new LeadBatch(this.#forwardParts, terms);
+    const options = { keyspace: keyspace.number, leader, sentMs };
+    const forward = new LeadBatch(this.#forwardDependencies, options);
     this.#forwards.set(name, forward);
     scheduler.awaitTickEnd();
     return forward;
   }
 
   /** Like get(), but only for a key whose slot this node leads. */
-  getLed(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+  getLed(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
     const { keyspace } = rules;
     const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
     const { rebuild, view } = context;
@@ -100,62 +100,62 @@ export class LinearizableRequests {
     const needed = majority(set.primaries.length) - 1;
     if (set.readable.length < needed) return false;
     this.#reads.maybeSendEarly(set);
-    const reign = coordinator.reigns.present(key);
-    if (reign === undefined || reign.isOpen(key)) return false;
+    const leadership = coordinator.leaderships.current(key);
+    if (leadership === undefined || leadership.hasPendingWrite(key)) return false;
     const { copy } = copies;
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;
     const isKnown = peeked === 'found';
-    if (!reign.isCurrent(isKnown ? copy : undefined, view.wallMs())) return false;
-    if (isKnown && copy.valueLength > answers.valueBytesMax) return false;
-    if (isKnown) copies.show();
+    if (!leadership.isCurrent(isKnown ? copy : undefined, view.wallMs())) return false;
+    if (isKnown && copy.valueLength > replies.valueBytesMax) return false;
+    if (isKnown) copies.loadValue();
     // Expiry was decided above. Reading the clock again could give a different result.
     const isFound = isKnown && !copy.isTombstone;
     const batch = set.gets ?? this.#reads.beginBatch(set, needed);
     meters.gets.begin(0);
     const { items } = batch;
     const at = items.begin(key, TERM_BYTES);
-    items.end(at, items.buffer.writeUInt32BE(reign.term, at));
-    const receipt = this.#ledReceipt(keyspace, isKnown ? copy.time : undefined);
-    const number = this.#reads.expect(key, isKnown, isFound, answers, receipt, false);
-    batch.addLed(reign, answers, number, !isFound);
+    items.end(at, items.buffer.writeUInt32BE(leadership.term, at));
+    const receipt = this.#leaderReceipt(keyspace, isKnown ? copy.time : undefined);
+    const number = this.#reads.expect(key, isKnown, isFound, replies, receipt, false);
+    batch.addLed(leadership, replies, number, !isFound);
     if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
   }
 
   /** Like put(), but only for a key whose slot this node leads. */
-  putLed(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+  putLed(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
     const { keyspace } = rules;
     const { context, coordinator, copies, meters, scheduler, sets } = this.#dependencies;
     const { rebuild } = context;
     const set = sets.setOf(rules, key);
     if (set === undefined || !set.isWritable || rebuild.isRebuilding(key)) return false;
-    const reign = coordinator.reigns.present(key);
-    if (reign === undefined) return false;
-    const batch = (set.puts as KeepBatch | undefined) ?? this.#beginKeeps(set);
-    const time = reign.nextTime();
+    const leadership = coordinator.leaderships.current(key);
+    if (leadership === undefined) return false;
+    const batch = (set.puts as KeepBatch | undefined) ?? this.#beginWriteBatch(set);
+    const time = leadership.nextTime();
     const sequence = copies.put(keyspace, key, value, batch.items, time);
     if (sequence === 0) return false;
     meters.puts.begin(value.length);
-    batch.add(sequence, copies, { answers, key, reign });
+    batch.add(sequence, copies, { replies, key, leadership });
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
   }
 
   /** Returns the receipt of a read that the slot leader serves from its local copy. */
-  #ledReceipt({ durability }: Keyspace, token: number | undefined): Receipt {
+  #leaderReceipt({ durability }: Keyspace, token: number | undefined): Receipt {
     const { view } = this.#dependencies.context;
     this.#self ??= [view.nodeId(view.self)];
     return { nodes: this.#self, fallbacks: [], durability, epoch: view.epoch, token };
   }
 
-  #beginKeeps(set: ReplicaSet): KeepBatch {
+  #beginWriteBatch(set: ReplicaSet): KeepBatch {
     const { context, meters, scheduler } = this.#dependencies;
-    const terms = { keyspace: set.rules.keyspace, primaries: set.primaries };
+    const options = { keyspace: set.rules.keyspace, primaries: set.primaries };
     const listener = scheduler.listenerOf(set, () => batch.count);
     const batch = new KeepBatch(
       { context, meter: meters.puts },
-      terms,
+      options,
       BatchItems.take(),
       listener,
     );

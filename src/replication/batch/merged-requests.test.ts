@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import { EMPTY_VECTOR as context } from '../../causality/version-vector.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import type { Answer, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import type { ItemsRequest } from '../../protocol/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { MergedRequests } from './merged-requests.ts';
@@ -18,30 +18,30 @@ function createBatch(kind: 'store-many' | 'compare-many', keys: string, valueByt
     const at = items.begin(key, valueBytes);
     items.end(at, at + valueBytes);
   }
-  const answers: Answer[] = [];
-  const onAnswer = (_: number, answer: Answer) => void answers.push(answer);
+  const replies: PeerResponse[] = [];
+  const onResponse = (_: number, reply: PeerResponse) => void replies.push(reply);
   return {
     items,
     request: { kind, keyspace, items: items.view() },
     budgetMs: 9,
-    answers,
-    onAnswer,
+    replies,
+    onResponse,
   };
 }
 
 /** Sends each batch to its members, and returns the requests that the peers get. */
 function mergeAll(...batches: (readonly [number[], ReturnType<typeof createBatch>])[]) {
-  const sent: { member: number; keys: string; question: Question }[] = [];
+  const sent: { member: number; keys: string; call: PeerCall }[] = [];
   const requests = new MergedRequests({
-    ask([member = -1], question) {
-      const reader = new ItemReader(keyspace, (question.request as ItemsRequest).items);
+    sendRequest([member = -1], call) {
+      const reader = new ItemReader(keyspace, (call.request as ItemsRequest).items);
       let keys = '';
       while (reader.next()) keys += reader.key.view();
-      sent.push({ member, keys, question });
+      sent.push({ member, keys, call });
     },
   });
   requests.merge(() => {
-    for (const [members, batch] of batches) requests.ask(members, batch);
+    for (const [members, batch] of batches) requests.sendRequest(members, batch);
   });
   return sent;
 }
@@ -54,19 +54,19 @@ test('each peer gets one request, and each batch gets its part of the response',
     ['1:ab', '2:abcde', '3:cde'],
   );
   const others = (...indexes: number[]) => indexes.map((index) => ({ index, context }));
-  sent[1]?.question.onAnswer(2, { kind: 'stored-many', others: others(4, 1, 2) });
-  deepEqual(first.answers, [{ kind: 'stored-many', others: others(1) }]);
-  deepEqual(second.answers, [{ kind: 'stored-many', others: others(2, 0) }]);
+  sent[1]?.call.onResponse(2, { kind: 'stored-many', others: others(4, 1, 2) });
+  deepEqual(first.replies, [{ kind: 'stored-many', others: others(1) }]);
+  deepEqual(second.replies, [{ kind: 'stored-many', others: others(2, 0) }]);
 });
 
 test('comparison responses are split too, and every batch is notified of a lost peer', () => {
   const [first, second] = [createBatch('compare-many', 'ab'), createBatch('compare-many', 'cd')];
   const sent = mergeAll([[1, 2], first], [[1, 2], second]);
   const lost = { kind: 'lost', wasSent: true } as const;
-  sent[0]?.question.onAnswer(1, { kind: 'compared-many', differing: [2] });
-  sent[1]?.question.onAnswer(2, lost);
-  deepEqual(first.answers, [{ kind: 'compared-many', differing: [] }, lost]);
-  deepEqual(second.answers, [{ kind: 'compared-many', differing: [0] }, lost]);
+  sent[0]?.call.onResponse(1, { kind: 'compared-many', differing: [2] });
+  sent[1]?.call.onResponse(2, lost);
+  deepEqual(first.replies, [{ kind: 'compared-many', differing: [] }, lost]);
+  deepEqual(second.replies, [{ kind: 'compared-many', differing: [0] }, lost]);
 });
 
 test('a full request accepts no more batches', () => {

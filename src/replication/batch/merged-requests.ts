@@ -6,22 +6,22 @@
 import { assert } from '../../base/assert.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, type BatchItems } from '../../protocol/batch-items.ts';
-import type { Answer, Asking, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse, RequestSender } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
 
 /** An outgoing request that carries a batch of items. */
-export interface BatchQuestion extends Question {
+export interface BatchCall extends PeerCall {
   readonly items: BatchItems;
 }
 
 type MergedRequest = Extract<Request, { kind: 'store-many' | 'compare-many' }>;
 
 export class MergedRequests {
-  readonly #peers: Asking;
+  readonly #peers: RequestSender;
   /** Maps each member to its merged request. Undefined outside merge(). */
-  #merging: Map<MemberIndex, MergedQuestion> | undefined;
+  #merging: Map<MemberIndex, MergedCall> | undefined;
 
-  constructor(peers: Asking) {
+  constructor(peers: RequestSender) {
     this.#peers = peers;
   }
 
@@ -30,46 +30,46 @@ export class MergedRequests {
    * keyspace.
    */
   merge(send: () => void): void {
-    const merging = new Map<MemberIndex, MergedQuestion>();
+    const merging = new Map<MemberIndex, MergedCall>();
     this.#merging = merging;
     try {
       send();
     } finally {
       this.#merging = undefined;
     }
-    for (const [member, merged] of merging) this.#peers.ask([member], merged.seal());
+    for (const [member, merged] of merging) this.#peers.sendRequest([member], merged.seal());
   }
 
   /** Like Peers.ask(). The items must not change until all responses have arrived. */
-  ask(members: readonly MemberIndex[], question: BatchQuestion): void {
-    const { request } = question;
+  sendRequest(members: readonly MemberIndex[], call: BatchCall): void {
+    const { request } = call;
     const merging = this.#merging;
     if (
       merging === undefined ||
       (request.kind !== 'store-many' && request.kind !== 'compare-many')
     ) {
-      this.#peers.ask(members, question);
+      this.#peers.sendRequest(members, call);
       return;
     }
     for (const member of members) {
-      const merged = merging.get(member) ?? new MergedQuestion(request);
-      merged.add(question, request);
+      const merged = merging.get(member) ?? new MergedCall(request);
+      merged.add(call, request);
       if (merged.length < BATCH_BYTES_MAX) merging.set(member, merged);
       else {
         merging.delete(member);
-        this.#peers.ask([member], merged.seal());
+        this.#peers.sendRequest([member], merged.seal());
       }
     }
   }
 }
 
-class MergedQuestion implements Question {
+class MergedCall implements PeerCall {
   request: MergedRequest;
   budgetMs = Number.POSITIVE_INFINITY;
   slowAfterMs = Number.POSITIVE_INFINITY;
   /** Total size of all items in bytes. */
   length = 0;
-  readonly #questions: Question[] = [];
+  readonly #pendingRequests: PeerCall[] = [];
   readonly #parts: Buffer[] = [];
   /** For each merged batch, the index that follows its last item. */
   readonly #ends: number[] = [];
@@ -78,14 +78,17 @@ class MergedQuestion implements Question {
     this.request = first;
   }
 
-  add(question: BatchQuestion, { items, keyspace, kind }: MergedRequest): void {
-    assert(kind === this.request.kind && keyspace === this.request.keyspace, 'requests are alike');
-    this.#questions.push(question);
+  add(call: BatchCall, { items, keyspace, kind }: MergedRequest): void {
+    assert(
+      kind === this.request.kind && keyspace === this.request.keyspace,
+      'merged requests must have the same kind and keyspace',
+    );
+    this.#pendingRequests.push(call);
     this.#parts.push(items);
-    this.#ends.push((this.#ends.at(-1) ?? 0) + question.items.count);
+    this.#ends.push((this.#ends.at(-1) ?? 0) + call.items.count);
     this.length += items.length;
-    this.budgetMs = Math.min(this.budgetMs, question.budgetMs);
-    this.slowAfterMs = Math.min(this.slowAfterMs, question.slowAfterMs ?? this.slowAfterMs);
+    this.budgetMs = Math.min(this.budgetMs, call.budgetMs);
+    this.slowAfterMs = Math.min(this.slowAfterMs, call.slowAfterMs ?? this.slowAfterMs);
   }
 
   /** Builds the request. Nothing is added afterwards. */
@@ -96,17 +99,17 @@ class MergedQuestion implements Question {
     return this;
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
+  onResponse(member: MemberIndex, response: PeerResponse): void {
     let from = 0;
-    for (const [at, question] of this.#questions.entries()) {
+    for (const [at, call] of this.#pendingRequests.entries()) {
       const end = this.#ends[at] as number;
-      question.onAnswer(member, sliceAnswer(answer, from, end));
+      call.onResponse(member, sliceResponse(response, from, end));
       from = end;
     }
   }
 
   onSlow(): void {
-    for (const question of this.#questions) question.onSlow?.();
+    for (const call of this.#pendingRequests) call.onSlow?.();
   }
 }
 
@@ -114,14 +117,14 @@ class MergedQuestion implements Question {
  * Returns the part of the response for the items from `from` up to but excluding `end`, renumbered
  * from 0.
  */
-function sliceAnswer(answer: Answer, from: number, end: number): Answer {
-  if (answer.kind === 'stored-many' && answer.others.length > 0) {
-    const own = answer.others.filter(({ index }) => index >= from && index < end);
-    return { ...answer, others: own.map((other) => ({ ...other, index: other.index - from })) };
+function sliceResponse(response: PeerResponse, from: number, end: number): PeerResponse {
+  if (response.kind === 'stored-many' && response.others.length > 0) {
+    const own = response.others.filter(({ index }) => index >= from && index < end);
+    return { ...response, others: own.map((other) => ({ ...other, index: other.index - from })) };
   }
-  if (answer.kind === 'compared-many' && answer.differing.length > 0) {
-    const own = answer.differing.filter((index) => index >= from && index < end);
-    return { ...answer, differing: own.map((index) => index - from) };
+  if (response.kind === 'compared-many' && response.differing.length > 0) {
+    const own = response.differing.filter((index) => index >= from && index < end);
+    return { ...response, differing: own.map((index) => index - from) };
   }
-  return answer;
+  return response;
 }

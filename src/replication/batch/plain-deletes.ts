@@ -16,14 +16,14 @@ import { readVector } from '../../causality/version-vector.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
 import {
+  defaultRequirement,
   intersects,
   noProgress,
   type QuorumRequirement,
-  usualRequirement,
 } from '../../protocol/quorum-requirement.ts';
 import type {
-  ExpectedAnswers,
   Failure,
+  PreparedReplies,
   WriteOutcome,
   WriteReceipt,
   WriteRequest,
@@ -31,12 +31,17 @@ import type {
 import { KeySpan } from '../../storage/engine.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
-import { NOTHING_TO_DELETE } from '../replica/plain-copies.ts';
+import { NOTHING_TO_DELETE } from '../replica/fast-path-copies.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { BatchQueue } from './batch-scheduler.ts';
-import { OpenPuts } from './open-puts.ts';
+import { OpenPuts } from './pending-puts.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
-import { type BatchMeter, PutBatch, type PutBatchParts, type WriteAnswers } from './put-batch.ts';
+import {
+  type BatchMeter,
+  PutBatch,
+  type PutBatchDependencies,
+  type WriteReplies,
+} from './put-batch.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
 /** State that the deletes of one replica set share. */
@@ -55,7 +60,7 @@ const NO_METER: BatchMeter<WriteOutcome['kind']> = { begin() {}, end() {} };
 
 export class PlainDeletes {
   readonly #dependencies: BatchDependencies;
-  readonly #batchParts: PutBatchParts;
+  readonly #batchDependencies: PutBatchDependencies;
   readonly #plans = new WeakMap<ReplicaSet, DeletePlan>();
   readonly #key = new KeySpan();
 
@@ -65,22 +70,22 @@ export class PlainDeletes {
     // Deletes are tracked separately, because a repeated put must never mistake a later tombstone
     // for its replacement.
     const openPuts = new OpenPuts();
-    this.#batchParts = { context, coordinator, counters, openPuts, meter: NO_METER };
+    this.#batchDependencies = { context, coordinator, counters, openPuts, meter: NO_METER };
   }
 
   /**
-   * Implements PlainRequests.delete(). The keyspace of the set must support fast-path reads and
+   * Implements FastPathRequests.delete(). The keyspace of the set must support fast-path reads and
    * writes.
    */
-  delete(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
+  delete(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): boolean {
     if (!this.#leads(set, key)) return false;
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
     const checking = this.#check(set, key, at);
     if (checking === undefined) return false;
-    const request = new OpenDelete(this.#dependencies, at, answers);
+    const request = new PendingDelete(this.#dependencies, at, replies);
     checking
       .then((isCurrent) =>
-        isCurrent && this.#write(request) ? undefined : this.#runAlone(request),
+        isCurrent && this.#write(request) ? undefined : this.#runUnbatched(request),
       )
       .catch((error) => request.end({ kind: 'failed', error }));
     return true;
@@ -115,7 +120,7 @@ export class PlainDeletes {
     if (known !== undefined) return known;
     const { view } = this.#dependencies.context;
     const { keyspace, slot } = set;
-    const r = usualRequirement(keyspace, 'R', view.dataCenterOf(view.self));
+    const r = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self));
     const need = r !== undefined && intersects(r, set.need, keyspace) ? r : set.need;
     const at = { keyspace: keyspace.number, slot };
     const queue = { gets: undefined, puts: undefined, window: set.window };
@@ -125,7 +130,7 @@ export class PlainDeletes {
   }
 
   /** Writes the tombstone (step 2). Returns false if nothing was done. */
-  #write(request: OpenDelete): boolean {
+  #write(request: PendingDelete): boolean {
     const { context, coordinator, copies, scheduler, sets } = this.#dependencies;
     const { at } = request;
     const key = this.#key;
@@ -135,7 +140,7 @@ export class PlainDeletes {
     if (context.view.epoch !== request.epoch || request.isLate()) return false;
     const set = sets.setOf(sets.rulesOf(at.keyspace), key);
     if (set === undefined || !this.#leads(set, key)) return false;
-    if (this.#batchParts.openPuts.isResumed(key)) return false;
+    if (this.#batchDependencies.openPuts.isResumed(key)) return false;
     const { coverage, queue } = this.#planOf(set);
     const batch = this.#batchOf(set, queue);
     const options = { coverage, mayDerive: coordinator.mayDerive() };
@@ -154,13 +159,13 @@ export class PlainDeletes {
     if (queue.puts !== undefined) return queue.puts as PutBatch;
     const { scheduler } = this.#dependencies;
     const listener = scheduler.listenerOf(queue, () => batch.count);
-    const batch = new PutBatch(this.#batchParts, set, BatchItems.take(), listener);
+    const batch = new PutBatch(this.#batchDependencies, set, BatchItems.take(), listener);
     queue.puts = batch;
     scheduler.sendLater(queue);
     return batch;
   }
 
-  async #runAlone(request: OpenDelete): Promise<void> {
+  async #runUnbatched(request: PendingDelete): Promise<void> {
     const { context, coordinator, counters, sets } = this.#dependencies;
     const { keyspace, key } = request.at;
     const write = { keyspace, key, change: { kind: 'delete' } } as const;
@@ -191,7 +196,7 @@ export class PlainDeletes {
  * Tracks a delete from its admission to its outcome, and receives the result of its batch of
  * tombstones.
  */
-class OpenDelete implements WriteAnswers {
+class PendingDelete implements WriteReplies {
   readonly at: KeyAt;
   readonly epoch: number;
   readonly startMs: number;
@@ -199,19 +204,19 @@ class OpenDelete implements WriteAnswers {
   /** False if the tombstone is written only because the value may arrive later. */
   hadValue = false;
   readonly #dependencies: BatchDependencies;
-  readonly #answers: ExpectedAnswers;
+  readonly #responses: PreparedReplies;
   readonly #number: number;
   #expected: WriteOutcome = NOT_FOUND;
 
-  constructor(dependencies: BatchDependencies, at: KeyAt, answers: ExpectedAnswers) {
+  constructor(dependencies: BatchDependencies, at: KeyAt, replies: PreparedReplies) {
     const { context, meters } = dependencies;
     this.at = at;
     this.epoch = context.view.epoch;
     this.startMs = context.clock.monotonicMs();
-    this.isForwarded = answers.isForwarded;
+    this.isForwarded = replies.isForwarded;
     this.#dependencies = dependencies;
-    this.#answers = answers;
-    this.#number = answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
+    this.#responses = replies;
+    this.#number = replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT);
     meters.puts.begin(0);
   }
 
@@ -239,6 +244,6 @@ class OpenDelete implements WriteAnswers {
   end(outcome: WriteOutcome | Failure): void {
     const kind = outcome.kind === 'failed' ? 'error' : outcome.kind;
     this.#dependencies.meters.puts.end(this.isForwarded ? 'forwarded' : kind, 1, 0, this.startMs);
-    this.#answers.correct(this.#number, outcome);
+    this.#responses.correct(this.#number, outcome);
   }
 }

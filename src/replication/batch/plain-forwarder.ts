@@ -11,7 +11,7 @@
 //                  SET a 2 │ GET a ──► successor                    └──► sent
 //
 // The caller is responsible for ordering a write after a pending read of the same key
-// (turn-batches.ts).
+// (fast-path.ts).
 
 import { ByteSpan } from '../../base/bytes.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -19,7 +19,7 @@ import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { addDeleteItem, addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
-import type { ExpectedAnswers, PlainValue, WriteReceipt } from '../../protocol/request.ts';
+import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { DirectBatch, DirectRead, type Forward } from './direct-reads.ts';
@@ -56,7 +56,7 @@ export class PlainForwarder {
   readonly #dependencies: BatchDependencies;
   readonly #routes: ForwardRoutes;
   readonly #keyspaces: (KeyspaceState | undefined)[] = [];
-  readonly #clientNumbers = new WeakMap<ExpectedAnswers, number>();
+  readonly #clientNumbers = new WeakMap<PreparedReplies, number>();
   #clientCount = 0;
 
   constructor(dependencies: BatchDependencies) {
@@ -65,31 +65,31 @@ export class PlainForwarder {
   }
 
   /** Whether a request must follow a forwarded write of its client, and so cannot run locally. */
-  hasOpenWrite(key: KeySpan, answers: ExpectedAnswers): boolean {
+  hasOpenWrite(key: KeySpan, replies: PreparedReplies): boolean {
     const lanes = this.#keyspaces[key.keyspace]?.lanes;
-    if (lanes === undefined || lanes.size === 0 || answers.isForwarded) return false;
-    return lanes.has(this.#laneOf(key, answers));
+    if (lanes === undefined || lanes.size === 0 || replies.isForwarded) return false;
+    return lanes.has(this.#laneOf(key, replies));
   }
 
-  /** Implements PlainRequests.get() by direct read or forwarding. */
-  get(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+  /** Implements FastPathRequests.get() by direct read or forwarding. */
+  get(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
     const { lanes } = this.#stateOf(rules);
-    const lane = lanes.size === 0 ? undefined : this.#laneOf(key, answers);
+    const lane = lanes.size === 0 ? undefined : this.#laneOf(key, replies);
     const last = lane === undefined ? undefined : lanes.get(lane);
-    if (last === undefined && this.#readDirectly(rules, key, answers)) return true;
+    if (last === undefined && this.#readDirectly(rules, key, replies)) return true;
     const batch =
       last === undefined ? this.#route(rules, key, false) : this.#follow(rules, key, last);
     if (batch === undefined) return false;
-    const request = this.#beginRead(answers, lane, batch.startMs);
+    const request = this.#beginRead(replies, lane, batch.startMs);
     this.#addRead(batch, request, key);
     if (last === undefined) this.#maybeProbe(rules, key, request);
     return true;
   }
 
-  /** Implements PlainRequests.put() by forwarding. */
-  put(rules: Rules, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+  /** Implements FastPathRequests.put() by forwarding. */
+  put(rules: Rules, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
     const { lanes } = this.#stateOf(rules);
-    const lane = this.#laneOf(key, answers);
+    const lane = this.#laneOf(key, replies);
     const last = lanes.get(lane);
     const batch =
       last === undefined ? this.#route(rules, key, true) : this.#follow(rules, key, last);
@@ -98,8 +98,8 @@ export class PlainForwarder {
     addPutItem(batch.items, key, value);
     this.#dependencies.meters.puts.begin(value.length);
     batch.requests.push({
-      answers,
-      answer: answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
+      replies,
+      reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
       isWrite: true,
       bytes: value.length,
       lane,
@@ -110,18 +110,18 @@ export class PlainForwarder {
   }
 
   /**
-   * Implements PlainRequests.delete() for a key whose slot another node leads. Deletes use separate
-   * batches, because they take one more round trip than puts.
+   * Implements FastPathRequests.delete() for a key whose slot another node leads. Deletes use
+   * separate batches, because they take one more round trip than puts.
    */
-  delete(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+  delete(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
     const leader = this.#routes.leaderOf(rules, key.slot);
     if (leader === undefined) return false;
-    const batch = this.#fillingAmong(this.#stateOf(rules).deletes, rules, leader, false);
+    const batch = this.#openBatchAmong(this.#stateOf(rules).deletes, rules, leader, false);
     addDeleteItem(batch.items, key);
     this.#dependencies.meters.puts.begin(0);
     batch.requests.push({
-      answers,
-      answer: answers.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
+      replies,
+      reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
       isWrite: true,
       bytes: 0,
       lane: undefined,
@@ -132,14 +132,14 @@ export class PlainForwarder {
   }
 
   /** Queries R primaries in parallel. Returns false if this data center has too few primaries. */
-  #readDirectly(rules: Rules, key: KeySpan, answers: ExpectedAnswers): boolean {
+  #readDirectly(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
     if (this.#dependencies.openPuts.mayBeOpen(key)) return false;
     const readers = this.#routes.chooseReaders(rules, key.slot);
     if (readers === undefined) return false;
     let read: DirectRead | undefined;
     for (const member of readers.members) {
       const batch = this.#directBatchFor(rules, member);
-      read ??= new DirectRead(this.#beginRead(answers, undefined, batch.startMs), readers);
+      read ??= new DirectRead(this.#beginRead(replies, undefined, batch.startMs), readers);
       batch.add(key, read);
     }
     this.#maybeProbe(rules, key, (read as DirectRead).request);
@@ -161,13 +161,13 @@ export class PlainForwarder {
   }
 
   #beginRead(
-    answers: ExpectedAnswers,
+    replies: PreparedReplies,
     lane: number | undefined,
     startMs: number,
   ): ForwardedRequest {
     this.#dependencies.meters.gets.begin(0);
-    const answer = answers.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
-    return { answers, answer, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
+    const reply = replies.expectMissing(EMPTY_VECTOR, NO_RECEIPT, false);
+    return { replies, reply, isWrite: false, bytes: 0, lane, startMs, state: 'batched' };
   }
 
   /**
@@ -176,7 +176,7 @@ export class PlainForwarder {
    */
   readonly #forwardRead: Forward = (rules, request, key, failed) => {
     const member = this.#routes.choose(rules, key.slot, false, failed) ?? failed;
-    this.#addRead(this.#fillingFor(rules, member, false), request, key);
+    this.#addRead(this.#openBatchFor(rules, member, false), request, key);
   };
 
   #stateOf({ keyspace }: Rules): KeyspaceState {
@@ -189,11 +189,11 @@ export class PlainForwarder {
     });
   }
 
-  #laneOf({ slot }: KeySpan, answers: ExpectedAnswers): number {
-    let client = this.#clientNumbers.get(answers);
+  #laneOf({ slot }: KeySpan, replies: PreparedReplies): number {
+    let client = this.#clientNumbers.get(replies);
     if (client === undefined) {
       client = this.#clientCount++ % CLIENT_NUMBERS;
-      this.#clientNumbers.set(answers, client);
+      this.#clientNumbers.set(replies, client);
     }
     return client * SLOT_COUNT + slot;
   }
@@ -206,7 +206,7 @@ export class PlainForwarder {
     // This node may have coordinated a put of the key before the slot moved.
     if (this.#dependencies.openPuts.mayBeOpen(key)) return undefined;
     const member = this.#routes.choose(rules, key.slot, isWrite);
-    return member === undefined ? undefined : this.#fillingFor(rules, member, isWrite);
+    return member === undefined ? undefined : this.#openBatchFor(rules, member, isWrite);
   }
 
   /** The batch for a request that follows a write in `last`; undefined if the route has changed. */
@@ -218,12 +218,12 @@ export class PlainForwarder {
     return batch;
   }
 
-  #fillingFor(rules: Rules, member: MemberIndex, isWrite: boolean): ForwardedBatch {
+  #openBatchFor(rules: Rules, member: MemberIndex, isWrite: boolean): ForwardedBatch {
     const state = this.#stateOf(rules);
-    return this.#fillingAmong(isWrite ? state.writes : state.reads, rules, member, !isWrite);
+    return this.#openBatchAmong(isWrite ? state.writes : state.reads, rules, member, !isWrite);
   }
 
-  #fillingAmong(
+  #openBatchAmong(
     batches: (ForwardedBatch | undefined)[],
     rules: Rules,
     member: MemberIndex,
@@ -238,7 +238,13 @@ export class PlainForwarder {
   }
 
   #createBatch(rules: Rules, member: MemberIndex, isReadOnly: boolean): ForwardedBatch {
-    const options = { rules, member, isReadOnly, reroute: this.#reroute, onOver: this.#onOver };
+    const options = {
+      rules,
+      member,
+      isReadOnly,
+      reroute: this.#reroute,
+      onFinished: this.#handleFinished,
+    };
     return new ForwardedBatch(this.#dependencies, options);
   }
 
@@ -254,7 +260,7 @@ export class PlainForwarder {
     const { avoided } = this.#routes;
     if (avoided === undefined) return;
     if (!this.#dependencies.coordinator.forwardHedger.maybeProbe(avoided, request.startMs)) return;
-    this.#addRead(this.#fillingFor(rules, avoided, false), request, key);
+    this.#addRead(this.#openBatchFor(rules, avoided, false), request, key);
   }
 
   #addRead(batch: ForwardedBatch, request: ForwardedRequest, key: KeySpan): void {
@@ -265,11 +271,11 @@ export class PlainForwarder {
   readonly #reroute = (from: ForwardedBatch, request: ForwardedRequest, key: KeySpan): boolean => {
     const { rules, member: excluded } = from.options;
     const member = this.#routes.choose(rules, key.slot, false, excluded);
-    if (member !== undefined) this.#addRead(this.#fillingFor(rules, member, false), request, key);
+    if (member !== undefined) this.#addRead(this.#openBatchFor(rules, member, false), request, key);
     return member !== undefined;
   };
 
-  readonly #onOver = (batch: ForwardedBatch): void => {
+  readonly #handleFinished = (batch: ForwardedBatch): void => {
     const { lanes } = this.#stateOf(batch.options.rules);
     for (const { lane } of batch.requests) {
       if (lane !== undefined && lanes.get(lane) === batch) lanes.delete(lane);

@@ -2,27 +2,27 @@
 // local copy, and a batch checks whether other replicas have the same version (get-batch.ts).
 
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
-import type { ExpectedAnswers, Receipt } from '../../protocol/request.ts';
+import type { PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { GetBatch, type GetBatchParts } from './get-batch.ts';
-import { OwnReads } from './own-reads.ts';
+import { GetBatch, type GetBatchDependencies } from './get-batch.ts';
+import { LocalReads } from './local-reads.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
 export class PlainReads {
   readonly #dependencies: BatchDependencies;
-  readonly #batchParts: GetBatchParts;
-  readonly #ownReads: OwnReads;
+  readonly #batchDependencies: GetBatchDependencies;
+  readonly #localReads: LocalReads;
 
   constructor(dependencies: BatchDependencies) {
     const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
-    this.#batchParts = { context, coordinator, counters, openPuts, meter: meters.gets };
-    this.#ownReads = new OwnReads(context.clock, meters.gets);
+    this.#batchDependencies = { context, coordinator, counters, openPuts, meter: meters.gets };
+    this.#localReads = new LocalReads(context.clock, meters.gets);
   }
 
-  /** Implements PlainRequests.get() on a replica of the key. */
-  get(set: ReplicaSet, key: KeySpan, answers: ExpectedAnswers): boolean {
+  /** Implements FastPathRequests.get() on a replica of the key. */
+  get(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): boolean {
     const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
     const { r } = set;
     if (set.readable.length < r - 1 || openPuts.isResumed(key)) return false;
@@ -32,12 +32,12 @@ export class PlainReads {
     const isKnown = peeked === 'found';
     if (isKnown) {
       if (openPuts.mayHaveLost(copies.copy)) return false;
-      if (copies.copy.valueLength > answers.valueBytesMax) return false;
+      if (copies.copy.valueLength > replies.valueBytesMax) return false;
     }
-    const isFound = isKnown && copies.show();
+    const isFound = isKnown && copies.loadValue();
     if (r === 1 && copies.sequence <= context.engine.durableSequence()) {
-      this.expect(key, isKnown, isFound, answers, set.rules.ownReceipt, true);
-      this.#ownReads.add(answers.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
+      this.expect(key, isKnown, isFound, replies, set.rules.ownReceipt, true);
+      this.#localReads.add(replies.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
       return true;
     }
     const batch = set.gets ?? this.beginBatch(set, r - 1);
@@ -49,14 +49,14 @@ export class PlainReads {
     const { bytes, from } = copies.copy;
     for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
     items.end(at, at + length);
-    const number = this.expect(key, isKnown, isFound, answers, batch.receipt, false);
-    batch.add(copies.sequence, answers, number, !isFound);
+    const number = this.expect(key, isKnown, isFound, replies, batch.receipt, false);
+    batch.add(copies.sequence, replies, number, !isFound);
     if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
   }
 
   endTick(): void {
-    this.#ownReads.endTurn();
+    this.#localReads.endTick();
   }
 
   /**
@@ -71,9 +71,9 @@ export class PlainReads {
   beginBatch(set: ReplicaSet, needed: number): GetBatch {
     const { scheduler } = this.#dependencies;
     const { keyspace } = set.rules;
-    const question = keyspace.isLinearizable ? 'confirm-many' : 'compare-many';
-    const terms = { keyspace, others: set.readable, needed, question } as const;
-    const batch = new GetBatch(this.#batchParts, terms, BatchItems.take(), () => {
+    const call = keyspace.isLinearizable ? 'confirm-many' : 'compare-many';
+    const options = { keyspace, others: set.readable, needed, call } as const;
+    const batch = new GetBatch(this.#batchDependencies, options, BatchItems.take(), () => {
       scheduler.endGets(set, batch.count);
     });
     set.gets = batch;
@@ -89,7 +89,7 @@ export class PlainReads {
     key: KeySpan,
     isKnown: boolean,
     isFound: boolean,
-    answers: ExpectedAnswers,
+    replies: PreparedReplies,
     receipt: Receipt,
     isFinal: boolean,
   ): number {
@@ -97,8 +97,8 @@ export class PlainReads {
       context: { watermarks },
       copies,
     } = this.#dependencies;
-    if (isFound) return answers.expectValue(copies, receipt, isFinal);
+    if (isFound) return replies.expectValue(copies, receipt, isFinal);
     const context = isKnown ? copies.context : watermarks.objectAt(key).context;
-    return answers.expectMissing(context, receipt, isFinal);
+    return replies.expectMissing(context, receipt, isFinal);
   }
 }

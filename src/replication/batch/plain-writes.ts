@@ -2,35 +2,35 @@
 // local copy immediately, and a batch sends the new object to the other replicas (put-batch.ts).
 
 import { BATCH_BYTES_MAX, BatchItems } from '../../protocol/batch-items.ts';
-import type { ExpectedAnswers, PlainValue } from '../../protocol/request.ts';
+import type { FastPathValue, PreparedReplies } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
-import { PutBatch, type PutBatchParts } from './put-batch.ts';
+import { PutBatch, type PutBatchDependencies } from './put-batch.ts';
 import type { ReplicaSet } from './replica-sets.ts';
 
 export class PlainWrites {
   readonly #dependencies: BatchDependencies;
-  readonly #batchParts: PutBatchParts;
+  readonly #batchDependencies: PutBatchDependencies;
 
   constructor(dependencies: BatchDependencies) {
     const { context, coordinator, counters, meters, openPuts } = dependencies;
     this.#dependencies = dependencies;
-    this.#batchParts = { context, coordinator, counters, openPuts, meter: meters.puts };
+    this.#batchDependencies = { context, coordinator, counters, openPuts, meter: meters.puts };
   }
 
   /**
-   * Implements PlainRequests.put() on a replica of the key. The keyspace of the set must have a
+   * Implements FastPathRequests.put() on a replica of the key. The keyspace of the set must have a
    * write requirement.
    */
-  put(set: ReplicaSet, key: KeySpan, value: PlainValue, answers: ExpectedAnswers): boolean {
+  put(set: ReplicaSet, key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean {
     const { copies, meters, openPuts, scheduler } = this.#dependencies;
     if (!set.isWritable || openPuts.isResumed(key)) return false;
     const batch = (set.puts as PutBatch | undefined) ?? this.#beginBatch(set);
     const sequence = copies.put(set.keyspace, key, value, batch.items);
     if (sequence === 0) return false;
-    openPuts.noteWritten(key, sequence);
+    openPuts.recordWritten(key, sequence);
     meters.puts.begin(value.length);
-    batch.add(sequence, copies, answers);
+    batch.add(sequence, copies, replies);
     if (batch.items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
   }
@@ -38,7 +38,7 @@ export class PlainWrites {
   #beginBatch(set: ReplicaSet): PutBatch {
     const { scheduler } = this.#dependencies;
     const listener = scheduler.listenerOf(set, () => batch.count);
-    const batch = new PutBatch(this.#batchParts, set, BatchItems.take(), listener);
+    const batch = new PutBatch(this.#batchDependencies, set, BatchItems.take(), listener);
     set.puts = batch;
     scheduler.sendLater(set);
     return batch;

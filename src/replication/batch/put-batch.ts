@@ -7,7 +7,7 @@
 // responses affect individual puts: a replica may know of other writes, or may fail unexpectedly,
 // in which case its fallback depends on the slot. An affected put continues as an individual
 // ReplicatedWrite, which receives all past and future responses. If several puts of its key are
-// pending, the last of them continues (open-puts.ts).
+// pending, the last of them continues (pending-puts.ts).
 
 import type { Slot } from '../../base/ids.ts';
 import type { Actor, Dot } from '../../causality/dot.ts';
@@ -19,12 +19,12 @@ import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import type { BatchItems } from '../../protocol/batch-items.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import {
-  type Answer,
   areLocal,
   availableFallbacks,
   fallbackDataCenter,
   hasFallback,
-  type PassedQuestion,
+  type PeerResponse,
+  type RelayableCall,
 } from '../../protocol/cluster-view.ts';
 import type { OtherCopy } from '../../protocol/copies.ts';
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
@@ -33,26 +33,26 @@ import type { StoreManyRequest } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   Change,
-  ExpectedAnswers,
   Failure,
+  PreparedReplies,
   WriteOutcome,
   WriteReceipt,
 } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import {
-  askAcrossDataCenters,
   awaitPrimaries,
   GrowingReceipt,
   type PendingWrite,
   type ReplicatedWrite,
+  sendAcrossDataCenters,
 } from '../quorum/replicated-write.ts';
 import { WriteQuorum } from '../quorum/write-quorum.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { PlainCopies } from '../replica/plain-copies.ts';
+import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type OpenPuts } from './open-puts.ts';
+import { nameOf, type OpenPuts } from './pending-puts.ts';
 
-export interface PutBatchParts {
+export interface PutBatchDependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<WriteOutcome['kind']>;
@@ -71,18 +71,18 @@ export interface BatchMeter<Kind> {
 }
 
 /** A put that has left the batch; undefined if a later put of the key is written in its place. */
-type Stray = ReplicatedWrite | undefined;
+type UnbatchedPut = ReplicatedWrite | undefined;
 
-/** The copy that PlainCopies.put() has written. It is valid until the next put. */
+/** The copy that FastPathCopies.put() has written. It is valid until the next put. */
 export type WrittenCopy = Pick<
-  PlainCopies,
+  FastPathCopies,
   'written' | 'context' | 'durable' | 'hasEarlierIncarnations'
 >;
 
 /** Receives the outcomes of the writes in a batch. */
-export interface WriteAnswers
-  extends Pick<ExpectedAnswers, 'isForwarded' | 'expectWritten' | 'confirm'> {
-  correct(answer: number, outcome: WriteOutcome | Failure): void;
+export interface WriteReplies
+  extends Pick<PreparedReplies, 'isForwarded' | 'expectWritten' | 'confirm'> {
+  correct(response: number, outcome: WriteOutcome | Failure): void;
 }
 
 /** Callbacks for the progress of a batch. Each callback is called once. */
@@ -90,10 +90,10 @@ export interface PutListener {
   /** Called when the local log has written the puts, or has failed. */
   onLogged(): void;
   /** Called when the batch has nothing left to wait for before it replies to its clients. */
-  onOver(): void;
+  onFinished(): void;
 }
 
-export interface PutTerms {
+export interface PutBatchOptions {
   readonly keyspace: Keyspace;
   /** The primaries, including both old and new primaries during a slot migration. */
   readonly holders: readonly MemberIndex[];
@@ -107,14 +107,14 @@ export interface PutTerms {
   readonly need: QuorumRequirement;
 }
 
-export class PutBatch implements PassedQuestion, PendingWrite {
+export class PutBatch implements RelayableCall, PendingWrite {
   readonly items: BatchItems;
   readonly receipt: WriteReceipt;
   readonly deadlineMs: number;
   readonly budgetMs: number;
   request: StoreManyRequest;
-  readonly #parts: PutBatchParts;
-  readonly #terms: PutTerms;
+  readonly #dependencies: PutBatchDependencies;
+  readonly #options: PutBatchOptions;
   readonly #startMs: number;
   readonly #quorum: WriteQuorum;
   readonly #growingReceipt: GrowingReceipt;
@@ -122,7 +122,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
    * For each item index, the client's pending replies and the number of the item's reply among
    * them.
    */
-  readonly #answers: WriteAnswers[] = [];
+  readonly #responses: WriteReplies[] = [];
   readonly #numbers: number[] = [];
   readonly #listener: PutListener;
   /** Number of puts that have not been metered yet, and the size of their values. */
@@ -137,32 +137,39 @@ export class PutBatch implements PassedQuestion, PendingWrite {
   #delayed: Promise<void> | undefined;
   /** Indexes of the items whose contexts can be shortened if all primaries confirm them. */
   #closable: Set<number> | undefined;
-  /** Members that have confirmed all objects, or all but those of #strays. */
+  /** Members that have confirmed all objects, except possibly those in #unbatched. */
   readonly #confirmed: MemberIndex[] = [];
   /** Members that will not confirm any object. */
   readonly #lost: MemberIndex[] = [];
   /** The puts that have left the batch, by item index. */
-  #strays: Map<number, Stray> | undefined;
+  #unbatched: Map<number, UnbatchedPut> | undefined;
   /** The fallbacks contacted so far. Allocated on first use, because few batches need fallbacks. */
-  #askedFallbacks: MemberIndex[] | undefined;
+  #triedFallbacks: MemberIndex[] | undefined;
   /** Ends the wait for primaries when the quorum is reached only with fallbacks. */
   #primariesTimer: Timer | undefined;
   #isSent = false;
   #isDecided = false;
-  #isOver = false;
-  /** The promise of whenOver(). Allocated on first use, because few callers wait for a batch. */
-  #over: PromiseWithResolvers<void> | undefined;
+  #isFinished = false;
+  /**
+   * The promise of whenFinished(). Allocated on first use, because few callers wait for a batch.
+   */
+  #finished: PromiseWithResolvers<void> | undefined;
 
-  constructor(parts: PutBatchParts, terms: PutTerms, items: BatchItems, listener: PutListener) {
-    const { clock, requestMs, view } = parts.context;
-    this.#parts = parts;
-    this.#terms = terms;
+  constructor(
+    dependencies: PutBatchDependencies,
+    options: PutBatchOptions,
+    items: BatchItems,
+    listener: PutListener,
+  ) {
+    const { clock, requestMs, view } = dependencies.context;
+    this.#dependencies = dependencies;
+    this.#options = options;
     this.items = items;
     this.#listener = listener;
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
     this.deadlineMs = this.#startMs + requestMs;
-    const { keyspace, need, holders } = terms;
+    const { keyspace, need, holders } = options;
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: items.view() };
     this.#quorum = new WriteQuorum(need, holders, view, true);
     this.#growingReceipt = new GrowingReceipt(this.#quorum, keyspace.durability, view);
@@ -186,59 +193,59 @@ export class PutBatch implements PassedQuestion, PendingWrite {
 
   mayShareKeysWith(other: PutBatch): boolean {
     if (this.receipt.epoch !== other.receipt.epoch) return true;
-    const [ours, theirs] = [this.#terms.holders, other.#terms.holders];
+    const [ours, theirs] = [this.#options.holders, other.#options.holders];
     return ours === theirs || ours.every((member) => theirs.includes(member));
   }
 
   /** Resolves when each put has its outcome, or has left the batch. */
-  whenOver(): Promise<void> {
-    this.#over ??= Promise.withResolvers();
-    if (this.#isOver) this.#over.resolve();
-    return this.#over.promise;
+  whenFinished(): Promise<void> {
+    this.#finished ??= Promise.withResolvers();
+    if (this.#isFinished) this.#finished.resolve();
+    return this.#finished.promise;
   }
 
   /**
    * Registers the item that was just appended, which the engine has accepted with this sequence
    * number.
    */
-  add(sequence: number, copy: WrittenCopy, answers: WriteAnswers): void {
+  add(sequence: number, copy: WrittenCopy, replies: WriteReplies): void {
     const { written, context } = copy;
     const { actor, counter, valueLength } = written;
     if (this.#numbers.length === 0) {
       this.#firstSequence = sequence;
       this.#firstDot = { actor, counter };
-      this.#parts.openPuts.add(this);
+      this.#dependencies.openPuts.add(this);
     }
     this.#sequence = sequence;
     if (copy.durable !== undefined) this.#delayed = copy.durable;
     if (copy.hasEarlierIncarnations) (this.#closable ??= new Set()).add(this.#numbers.length);
     this.#uncounted += 1;
     this.#valueBytes += valueLength;
-    this.#answers.push(answers);
-    this.#numbers.push(answers.expectWritten(this.receipt, written, context));
+    this.#responses.push(replies);
+    this.#numbers.push(replies.expectWritten(this.receipt, written, context));
   }
 
   /** Sends the batch to the other replicas. Called once, at the end of the event-loop tick. */
   send(via: MergedRequests): void {
-    const { context, coordinator } = this.#parts;
+    const { context, coordinator } = this.#dependencies;
     const { peers, view } = context;
-    const { absent, holders, keyspace } = this.#terms;
+    const { absent, holders, keyspace } = this.#options;
     const down = absent.length === 0 ? absent : absent.filter((member) => !view.isAlive(member));
     const others = holders.filter((member) => member !== view.self && !down.includes(member));
     this.request = { kind: 'store-many', keyspace: keyspace.number, items: this.items.view() };
     this.#isSent = true;
     if (others.length === 0) coordinator.ownDisk.add(this);
     else if (areLocal(view, others) || !peers.allSupport('forwarded-batches'))
-      via.ask(others, this);
-    else askAcrossDataCenters(context, others, this);
+      via.sendRequest(others, this);
+    else sendAcrossDataCenters(context, others, this);
     this.#durable = this.#whenDurable();
     this.#durable.then(
-      () => this.#countOwn(true),
-      () => this.#countOwn(false),
+      () => this.#recordLocalResult(true),
+      () => this.#recordLocalResult(false),
     );
     // Contact the fallbacks of down replicas immediately, so that these requests share frames with
     // the other requests.
-    for (const member of down) this.onAnswer(member, { kind: 'lost', wasSent: false });
+    for (const member of down) this.onResponse(member, { kind: 'lost', wasSent: false });
   }
 
   /**
@@ -249,7 +256,7 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     const last = new Map<string, number>();
     for (const { key, index } of this.#read()) {
       const name = nameOf(key);
-      if (names.has(name) && !this.#strays?.has(index)) last.set(name, index);
+      if (names.has(name) && !this.#unbatched?.has(index)) last.set(name, index);
     }
     if (last.size === 0) return [];
     const wanted = new Set(last.values());
@@ -257,95 +264,95 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     return last.keys();
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    if (answer.kind === 'stored-many') {
-      this.#noteOthers(answer.others);
-      if (this.#strays !== undefined) this.#passToStrays(member, answer.others);
+  onResponse(member: MemberIndex, response: PeerResponse): void {
+    if (response.kind === 'stored-many') {
+      this.#handleOtherWrites(response.others);
+      if (this.#unbatched !== undefined) this.#passToUnbatched(member, response.others);
       this.#confirmed.push(member);
       this.#quorum.addAck(member);
-    } else this.#replace(member, answer);
+    } else this.#replace(member, response);
     this.#conclude();
   }
 
-  #passToStrays(member: MemberIndex, others: readonly OtherCopy[]): void {
+  #passToUnbatched(member: MemberIndex, others: readonly OtherCopy[]): void {
     const contexts = new Map(others.map(({ index, context }) => [index, context]));
-    for (const [index, write] of this.#strays ?? []) {
+    for (const [index, write] of this.#unbatched ?? []) {
       // If an item is not listed in `others`, the replica knows of no write beyond that put.
-      write?.onAnswer(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
+      write?.onResponse(member, { kind: 'stored', context: contexts.get(index) ?? EMPTY_VECTOR });
     }
   }
 
   /** Lets a fallback store the puts that `member` did not store, or keeps hints for it. */
-  #replace(member: MemberIndex, answer: Answer): void {
-    const { view } = this.#parts.context;
-    const { absent, keyspace, slot } = this.#terms;
-    const isSingly = !absent.includes(member) && hasFallback(view, keyspace, slot, member);
-    if (isSingly) this.#stray(this.#numbers.keys());
-    for (const write of this.#strays?.values() ?? []) write?.onAnswer(member, answer);
+  #replace(member: MemberIndex, response: PeerResponse): void {
+    const { view } = this.#dependencies.context;
+    const { absent, keyspace, slot } = this.#options;
+    const isPerPut = !absent.includes(member) && hasFallback(view, keyspace, slot, member);
+    if (isPerPut) this.#unbatch(this.#numbers.keys());
+    for (const write of this.#unbatched?.values() ?? []) write?.onResponse(member, response);
     this.#lost.push(member);
     this.#quorum.noteAbsent(member);
-    if (isSingly) this.#quorum.addFailure(member);
-    else this.#askFallback(member);
+    if (isPerPut) this.#quorum.addFailure(member);
+    else this.#sendToFallback(member);
   }
 
   /**
    * Sends the batch to the next fallback for `holder`. Puts that have left the batch contact their
    * own fallbacks.
    */
-  #askFallback(holder: MemberIndex): void {
-    const { clock, peers, replica, requestMs, view } = this.#parts.context;
-    const { keyspace, slot } = this.#terms;
-    const asked = (this.#askedFallbacks ??= []);
+  #sendToFallback(holder: MemberIndex): void {
+    const { clock, peers, replica, requestMs, view } = this.#dependencies.context;
+    const { keyspace, slot } = this.#options;
+    const tried = (this.#triedFallbacks ??= []);
     const where = fallbackDataCenter(view, keyspace, holder);
     const fallback = availableFallbacks(view, keyspace, slot, where).find((member) => {
-      return !asked.includes(member) && peers.supports(member, 'forwarded-batches');
+      return !tried.includes(member) && peers.supports(member, 'forwarded-batches');
     });
     const target = view.nodeNumber(holder);
     // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
-    const budgetMs = this.#isOver ? requestMs : this.deadlineMs - clock.monotonicMs();
+    const budgetMs = this.#isFinished ? requestMs : this.deadlineMs - clock.monotonicMs();
     if (fallback === undefined || budgetMs <= 0) {
       replica.addHints(target, keysIn(keyspace, this.items));
       this.#quorum.addFailure(holder);
       return;
     }
-    const onAnswer = (_: MemberIndex, answer: Answer) => {
-      if (answer.kind === 'stored-many') {
-        this.#noteOthers(answer.others);
+    const onResponse = (_: MemberIndex, response: PeerResponse) => {
+      if (response.kind === 'stored-many') {
+        this.#handleOtherWrites(response.others);
         this.#quorum.addFallback(holder, fallback);
-      } else this.#askFallback(holder);
+      } else this.#sendToFallback(holder);
       this.#conclude();
     };
-    asked.push(fallback);
+    tried.push(fallback);
     const request = { ...this.request, kind: 'store-hints', target } as const;
-    peers.ask([fallback], { request, budgetMs, onAnswer });
+    peers.sendRequest([fallback], { request, budgetMs, onResponse });
   }
 
   /** Removes from the batch the puts for which a node knew of other writes. */
-  #noteOthers(others: readonly OtherCopy[]): void {
+  #handleOtherWrites(others: readonly OtherCopy[]): void {
     if (others.length === 0) return;
     for (const { context, index } of others) {
-      this.#parts.context.replica.learnContext(context);
+      this.#dependencies.context.replica.learnContext(context);
       this.#closable?.delete(index);
     }
-    if (!this.#isDecided) this.#stray(others.map(({ index }) => index));
+    if (!this.#isDecided) this.#unbatch(others.map(({ index }) => index));
   }
 
   /**
    * Called when the local disk has not responded in time. Each put then reports its own progress.
    */
   giveUp(): void {
-    this.#stray(this.#numbers.keys());
-    for (const write of this.#strays?.values() ?? []) write?.giveUp();
+    this.#unbatch(this.#numbers.keys());
+    for (const write of this.#unbatched?.values() ?? []) write?.giveUp();
   }
 
-  #countOwn(isDurable: boolean): void {
-    const { context, coordinator } = this.#parts;
+  #recordLocalResult(isDurable: boolean): void {
+    const { context, coordinator } = this.#dependencies;
     coordinator.ownDisk.delete(this);
     this.#listener.onLogged();
     if (isDurable) {
       this.#quorum.addAck(context.view.self);
     } else {
-      this.#stray(this.#numbers.keys());
+      this.#unbatch(this.#numbers.keys());
       this.#quorum.addFailure(context.view.self);
     }
     this.#conclude();
@@ -353,55 +360,55 @@ export class PutBatch implements PassedQuestion, PendingWrite {
 
   #conclude(): void {
     const quorum = this.#quorum;
-    const { clock, view } = this.#parts.context;
+    const { clock, view } = this.#dependencies.context;
     const state = this.#isDecided ? 'reached' : quorum.state();
-    if (state === 'impossible') this.#stray(this.#numbers.keys());
+    if (state === 'impossible') this.#unbatch(this.#numbers.keys());
     if (!this.#isDecided && state === 'reached') {
       if (!quorum.mayDoWithoutFallbacks()) this.#confirm();
       else this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#confirm());
-    } else if (quorum.waitsOnlyFor(view.self)) this.#parts.coordinator.ownDisk.add(this);
+    } else if (quorum.waitsOnlyFor(view.self)) this.#dependencies.coordinator.ownDisk.add(this);
     if (!quorum.isComplete()) return;
     this.#growingReceipt.settle();
     // An individual write shortens its context once every replica has confirmed it.
-    if (this.#closable !== undefined && quorum.isEverywhere()) this.#stray(this.#closable);
+    if (this.#closable !== undefined && quorum.isEverywhere()) this.#unbatch(this.#closable);
     this.items.release();
   }
 
   #end(): void {
-    if (this.#isOver) return;
-    this.#isOver = true;
-    this.#parts.openPuts.delete(this);
-    this.#over?.resolve();
-    this.#listener.onOver();
+    if (this.#isFinished) return;
+    this.#isFinished = true;
+    this.#dependencies.openPuts.delete(this);
+    this.#finished?.resolve();
+    this.#listener.onFinished();
   }
 
   /** Acknowledges all puts that are still in the batch, once W copies of them are durable. */
   #confirm(): void {
     this.#isDecided = true;
     this.#primariesTimer?.cancel();
-    if (this.#parts.openPuts.hasOpenBefore(this)) this.#noteOvertaking();
+    if (this.#dependencies.openPuts.hasOpenBefore(this)) this.#recordOvertaking();
     this.#end();
-    const strays = this.#strays;
+    const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
     for (let index = 0; index < count; index++) {
-      if (strays?.has(index)) continue;
-      const answers = this.#answers[index] as WriteAnswers;
-      if (answers.isForwarded) forwarded += 1;
-      answers.confirm(this.#numbers[index] as number);
+      if (unbatched?.has(index)) continue;
+      const replies = this.#responses[index] as WriteReplies;
+      if (replies.isForwarded) forwarded += 1;
+      replies.confirm(this.#numbers[index] as number);
     }
-    const own = count - (strays?.size ?? 0) - forwarded;
+    const own = count - (unbatched?.size ?? 0) - forwarded;
     if (own > 0) this.#count('ok', own);
     if (forwarded > 0) this.#count('forwarded', forwarded);
   }
 
-  #noteOvertaking(): void {
+  #recordOvertaking(): void {
     for (const { index, key, value } of this.#read()) {
-      if (this.#strays?.has(index)) continue;
+      if (this.#unbatched?.has(index)) continue;
       const object = decodeObject(value.view());
-      const known = { dot: siblingIn(object).dot, context: object.context, previous: undefined };
+      const known = { dot: firstSibling(object).dot, context: object.context, previous: undefined };
       const outcome = Promise.resolve({ kind: 'ok', ...known, receipt: this.receipt } as const);
-      this.#parts.openPuts.noteEnded(nameOf(key), { dot: known.dot, outcome });
+      this.#dependencies.openPuts.recordFinished(nameOf(key), { dot: known.dot, outcome });
     }
   }
 
@@ -413,19 +420,19 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     const bytes = Math.round((this.#valueBytes * count) / this.#uncounted);
     this.#uncounted -= count;
     this.#valueBytes -= bytes;
-    this.#parts.meter.end(kind, count, bytes, this.#startMs);
+    this.#dependencies.meter.end(kind, count, bytes, this.#startMs);
   }
 
   /** Removes these puts from the batch, unless they have already left it. */
-  #stray(indexes: Iterable<number>): void {
+  #unbatch(indexes: Iterable<number>): void {
     const wanted = new Set(indexes);
-    for (const index of this.#strays?.keys() ?? []) wanted.delete(index);
+    for (const index of this.#unbatched?.keys() ?? []) wanted.delete(index);
     if (wanted.size > 0) this.#resumeAll(wanted);
-    if (this.#isSent && this.#strays?.size === this.#numbers.length) this.#end();
+    if (this.#isSent && this.#unbatched?.size === this.#numbers.length) this.#end();
   }
 
   #resumeAll(wanted: ReadonlySet<number>): void {
-    const { openPuts } = this.#parts;
+    const { openPuts } = this.#dependencies;
     if (this.#isDecided) {
       // The clients already have their replies. All that remains is to store hints for unreachable
       // members.
@@ -435,13 +442,13 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     const puts = [];
     for (const { index, key, value } of this.#read()) {
       if (!wanted.has(index)) continue;
-      const [name, { dot }] = [nameOf(key), siblingIn(decodeObject(value.view()))];
+      const [name, { dot }] = [nameOf(key), firstSibling(decodeObject(value.view()))];
       puts.push({ index, name, dot, later: openPuts.laterThan(name, dot) });
     }
     openPuts.resume(puts.filter(({ later }) => later === undefined).map(({ name }) => name));
     for (const { index, name, dot, later } of puts) {
-      if (this.#strays?.has(index)) continue;
-      this.#addStray(index, undefined);
+      if (this.#unbatched?.has(index)) continue;
+      this.#addUnbatched(index, undefined);
       const shared = later ?? (openPuts.outcomeOf(name) as Promise<WriteOutcome>);
       this.#correctWith(
         index,
@@ -450,9 +457,9 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     }
   }
 
-  #addStray(index: number, stray: Stray): void {
-    this.#strays ??= new Map();
-    this.#strays.set(index, stray);
+  #addUnbatched(index: number, stray: UnbatchedPut): void {
+    this.#unbatched ??= new Map();
+    this.#unbatched.set(index, stray);
   }
 
   /** Continues the current item as an individual write. */
@@ -460,49 +467,49 @@ export class PutBatch implements PassedQuestion, PendingWrite {
     const object = Buffer.from(value.view());
     const decoded = decodeObject(object);
     const { context } = decoded;
-    const { dot, value: put, expiresAt, isTombstone } = siblingIn(decoded);
+    const { dot, value: put, expiresAt, isTombstone } = firstSibling(decoded);
     const change: Change = isTombstone
       ? { kind: 'delete' }
       : { kind: 'put', value: put, expiresAt };
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
     const durable = this.#durable ?? this.#whenDurable();
     const minted = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
-    const { need, holders } = this.#terms;
+    const { need, holders } = this.#options;
     const sent = { need, holders, deadlineMs: this.deadlineMs };
-    const { write, outcome } = this.#parts.coordinator.resumePut(request, minted, sent);
-    this.#addStray(index, write);
-    for (const member of this.#confirmed) write.onAnswer(member, { kind: 'stored', context });
-    for (const member of this.#lost) write.onAnswer(member, { kind: 'lost', wasSent: true });
+    const { write, outcome } = this.#dependencies.coordinator.resumePut(request, minted, sent);
+    this.#addUnbatched(index, write);
+    for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
+    for (const member of this.#lost) write.onResponse(member, { kind: 'lost', wasSent: true });
     if (this.#isDecided) return;
-    this.#parts.openPuts.noteResumed(nameOf(key), dot, outcome);
+    this.#dependencies.openPuts.recordResumed(nameOf(key), dot, outcome);
     this.#correctWith(index, outcome);
   }
 
   /** Yields the items in order, reusing one reader object. */
   *#read(): Iterable<ItemReader> {
-    const reader = new ItemReader(this.#terms.keyspace.number, this.items.view());
+    const reader = new ItemReader(this.#options.keyspace.number, this.items.view());
     while (reader.next()) yield reader;
   }
 
   /** Resolves when the puts that were added so far are as durable as the keyspace requires. */
   #whenDurable(): Promise<void> {
-    const { replica } = this.#parts.context;
-    const kept = replica.whenKept(this.#terms.keyspace, { sequence: this.#sequence });
+    const { replica } = this.#dependencies.context;
+    const kept = replica.whenKept(this.#options.keyspace, { sequence: this.#sequence });
     if (this.#delayed === undefined) return Promise.resolve(kept);
     return Promise.all([kept, this.#delayed]).then(() => undefined);
   }
 
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {
-    const answers = this.#answers[index] as WriteAnswers;
+    const replies = this.#responses[index] as WriteReplies;
     const number = this.#numbers[index] as number;
-    this.#parts.counters.unbatched.replies += 1;
+    this.#dependencies.counters.unbatched.replies += 1;
     try {
       const result = await outcome;
-      this.#count(answers.isForwarded ? 'forwarded' : result.kind, 1);
-      answers.correct(number, result);
+      this.#count(replies.isForwarded ? 'forwarded' : result.kind, 1);
+      replies.correct(number, result);
     } catch (error) {
-      this.#count(answers.isForwarded ? 'forwarded' : 'error', 1);
-      answers.correct(number, { kind: 'failed', error });
+      this.#count(replies.isForwarded ? 'forwarded' : 'error', 1);
+      replies.correct(number, { kind: 'failed', error });
     }
   }
 }
@@ -524,6 +531,6 @@ export function keysIn(
 
 const NO_DOT: Dot = { actor: 0 as Actor, counter: Number.POSITIVE_INFINITY };
 
-function siblingIn({ siblings }: StoredObject): Sibling {
+function firstSibling({ siblings }: StoredObject): Sibling {
   return siblings[0] as Sibling;
 }

@@ -7,7 +7,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { addReadItem, EntryReader } from '../../protocol/read-items.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import { testContext } from '../replica/test-context.ts';
-import { answerReads } from './read-responder.ts';
+import { handleDirectReads } from './read-responder.ts';
 
 const [HELD, REBUILDING, GIVEN_UP] = [1, 2, 3] as [Slot, Slot, Slot];
 
@@ -28,7 +28,7 @@ test('only a primary with a complete slot reports that a key is absent', async (
     key.slot = slot;
     addReadItem(items, key, true);
   }
-  const reply = await answerReads(context, {
+  const reply = await handleDirectReads(context, {
     keyspace: DEFAULT_KEYSPACE.number,
     items: items.view(),
   });

@@ -26,7 +26,7 @@ const content = new ByteSpan();
 const watermark = new ByteWriter();
 
 /** Handles a batch of direct reads. Throws BAD_BYTES. */
-export function answerReads(
+export function handleDirectReads(
   context: ReplicationContext,
   request: ItemsRequest,
 ): MaybePromise<Reply> {
@@ -38,7 +38,7 @@ export function answerReads(
   while (reader.next()) {
     const { index, key } = reader;
     const wantsValue = isValueWanted(reader.value);
-    if (!reply.mayAnswer(key)) continue;
+    if (!reply.mayServe(key)) continue;
     if (wantsValue) traffic.note(key.slot);
     const peeked = engine.peek(key, found);
     if (peeked === 'absent') reply.addAbsent(index, key, wantsValue);
@@ -65,7 +65,7 @@ class ReadReply {
   }
 
   /** Whether the local copies count for reads of the slot. */
-  mayAnswer(at: SlotAt): boolean {
+  mayServe(at: SlotAt): boolean {
     return this.#isPrimary(at.slot) && !this.#context.rebuild.isRebuilding(at);
   }
 
@@ -90,7 +90,7 @@ class ReadReply {
   async addFromDisk(index: number, at: KeyAt, wantsValue: boolean): Promise<void> {
     try {
       const stored = await this.#context.engine.get(at);
-      if (!this.mayAnswer(at)) return;
+      if (!this.mayServe(at)) return;
       if (stored === undefined) {
         this.addAbsent(index, at, wantsValue);
         return;

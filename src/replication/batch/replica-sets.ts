@@ -9,18 +9,18 @@
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  type Answer,
   areLocal,
   availableFallbacks,
   fallbackDataCenter,
   localFirst,
+  type PeerResponse,
 } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   amongOnly,
-  counts,
+  countsTowardShare,
+  defaultRequirement,
   type QuorumRequirement,
-  usualRequirement,
 } from '../../protocol/quorum-requirement.ts';
 import type { Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -29,7 +29,7 @@ import { availableFor } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { BatchQueue, BatchScheduler, SendWindow } from './batch-scheduler.ts';
 import { ReadReceipt } from './get-batch.ts';
-import type { PutTerms } from './put-batch.ts';
+import type { PutBatchOptions } from './put-batch.ts';
 
 /** Describes how the fast-path requests of a keyspace are served. */
 export interface Rules {
@@ -61,7 +61,7 @@ export interface Rules {
  * The replicas of a group of slots of which this node is a primary, and the batches being filled
  * for them.
  */
-export interface ReplicaSet extends PutTerms, BatchQueue {
+export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   readonly rules: Rules;
   /** The replicas that serve reads. They equal `holders` unless the slots are migrating. */
   readonly primaries: readonly MemberIndex[];
@@ -83,7 +83,7 @@ export interface ReplicaSet extends PutTerms, BatchQueue {
 
 const UNKNOWN = 0;
 const NO_SET = 1;
-const NOBODY: readonly MemberIndex[] = [];
+const NO_MEMBERS: readonly MemberIndex[] = [];
 const NO_BYTES = Buffer.alloc(0);
 
 export class ReplicaSets {
@@ -145,12 +145,12 @@ export class ReplicaSets {
     const { view } = this.#context;
     const keyspace = view.keyspace(number);
     const home = view.dataCenterOf(view.self);
-    const r = usualRequirement(keyspace, 'R', home);
+    const r = defaultRequirement(keyspace, 'R', home);
     return {
       keyspace,
       hasReads: r?.length === 1 && keyspace.merge === undefined,
       r: r?.[0]?.needed ?? 0,
-      w: usualRequirement(keyspace, 'W', home),
+      w: defaultRequirement(keyspace, 'W', home),
       dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
       ownReceipt: new ReadReceipt(view, keyspace),
       window: this.#scheduler.windowOf(number),
@@ -192,17 +192,17 @@ export class ReplicaSets {
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const [primaries, holders] = [view.primaries(keyspace, slot), view.holders(keyspace, slot)];
     const [share = { needed: Number.POSITIVE_INFINITY }] =
-      usualRequirement(keyspace, 'R', home) ?? [];
+      defaultRequirement(keyspace, 'R', home) ?? [];
     const others = primaries.filter(
-      (member) => member !== view.self && counts(share, view, member),
+      (member) => member !== view.self && countsTowardShare(share, view, member),
     );
     const orders = others.map((_, first) => {
       return localFirst(view, [...others.slice(first), ...others.slice(0, first)]);
     });
-    let need = usualRequirement(keyspace, 'W', home) ?? [];
+    let need = defaultRequirement(keyspace, 'W', home) ?? [];
     const other = holders === primaries ? undefined : view.otherSide(keyspace, slot);
     if (other !== undefined) {
-      const needThere = usualRequirement(other.keyspace, 'W', home) ?? [];
+      const needThere = defaultRequirement(other.keyspace, 'W', home) ?? [];
       need = [...amongOnly(need, primaries), ...amongOnly(needThere, other.primaries)];
     }
     return {
@@ -244,38 +244,38 @@ export class ReplicaSets {
     const { clock, peers, view } = this.#context;
     const { reader } = this.#coordinator;
     const nowMs = clock.monotonicMs();
-    const others = orders[reader.nextRotation() % orders.length] ?? NOBODY;
-    const isAble = (member: MemberIndex) =>
+    const others = orders[reader.nextRotation() % orders.length] ?? NO_MEMBERS;
+    const isAvailable = (member: MemberIndex) =>
       view.isAlive(member) && peers.supports(member, 'batches');
     const isImpaired = (member: MemberIndex) => {
       return reader.hedger.isLate(member, nowMs) || view.isRebuilding(member);
     };
-    if (others.every((member) => isAble(member) && !isImpaired(member))) return others;
-    const able = others.filter(isAble);
-    const impaired = able.filter(isImpaired);
+    if (others.every((member) => isAvailable(member) && !isImpaired(member))) return others;
+    const available = others.filter(isAvailable);
+    const impaired = available.filter(isImpaired);
     for (const member of impaired) {
       if (reader.hedger.maybeProbe(member, nowMs)) this.#probe(keyspace, member, nowMs);
     }
-    return [...able.filter((member) => !impaired.includes(member)), ...impaired];
+    return [...available.filter((member) => !impaired.includes(member)), ...impaired];
   }
 
   /** Sends an empty batch to a member that reads currently avoid, to detect its recovery. */
   #probe({ number: keyspace }: Keyspace, member: MemberIndex, nowMs: number): void {
     const { clock, peers, requestMs } = this.#context;
     const { times } = this.#coordinator.reader.hedger;
-    const onAnswer = (_: MemberIndex, answer: Answer) => {
-      if (answer.kind === 'lost') times.lost(member);
-      else times.answered(member, clock.monotonicMs() - nowMs, false);
+    const onResponse = (_: MemberIndex, response: PeerResponse) => {
+      if (response.kind === 'lost') times.recordLoss(member);
+      else times.recordResponse(member, clock.monotonicMs() - nowMs, false);
     };
-    times.asked(member, nowMs);
+    times.recordRequest(member, nowMs);
     const request = { kind: 'compare-many', keyspace, items: NO_BYTES } as const;
-    peers.ask([member], { request, budgetMs: requestMs, onAnswer });
+    peers.sendRequest([member], { request, budgetMs: requestMs, onResponse });
   }
 
   /** Regroups the slots after this tick, because a replica has gone down or come back. */
   #resetLater(): void {
     if (this.#isResetDue) return;
     this.#isResetDue = true;
-    this.#context.clock.atTurnEnd(() => this.reset());
+    this.#context.clock.atTickEnd(() => this.reset());
   }
 }

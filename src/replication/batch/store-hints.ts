@@ -1,4 +1,5 @@
-// Stores a batch of copies on a fallback, each with a hint for the absent replica (put-batch.ts).
+// Stores a batch of copies on a fallback, each with a hint for the unreachable replica
+// (put-batch.ts).
 
 import { ByteReader } from '../../base/bytes.ts';
 import { readVersion } from '../../causality/object-format.ts';

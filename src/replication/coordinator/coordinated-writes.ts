@@ -27,24 +27,24 @@ import type {
 } from '../../protocol/request.ts';
 import type { EditSupport } from '../leader/edit-support.ts';
 import { Succession } from '../leader/succession.ts';
-import type { Coordination, TransactionPlace } from '../leader/transactor.ts';
+import type { Coordination, TransactionTarget } from '../leader/transactor.ts';
 import { extraMs } from '../load/admission.ts';
 import { CopyChecks } from '../quorum/copy-checks.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { planRepeat } from '../quorum/missed-writes.ts';
-import type { QuorumReader, ReadResult, ReadTerms } from '../quorum/quorum-reader.ts';
+import type { QuorumReader, QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import {
   type DeadlineSweep,
   ReplicatedWrite,
-  type WriteTerms,
+  type ReplicatedWriteOptions,
 } from '../quorum/replicated-write.ts';
 import type { RequestPlacement } from '../quorum/request-placement.ts';
 import type { StoreBatches } from '../quorum/store-batches.ts';
-import { isPlainPut, needsRead } from '../replica/change.ts';
+import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Minted, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
+import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
 
 export interface CoordinatedWriteDependencies {
   readonly merger: Merger;
@@ -55,7 +55,9 @@ export interface CoordinatedWriteDependencies {
   readonly stores: StoreBatches;
 }
 
-interface Terms extends Pick<WriteTerms, 'need' | 'deadlineMs' | 'onMissed'>, VersionOptions {
+interface CoordinatedWriteOptions
+  extends Pick<ReplicatedWriteOptions, 'need' | 'deadlineMs' | 'onMissed'>,
+    VersionOptions {
   /** Node numbers of all replicas if this node is a fallback coordinator, otherwise empty. */
   readonly targets: readonly number[];
 }
@@ -63,10 +65,10 @@ interface Terms extends Pick<WriteTerms, 'need' | 'deadlineMs' | 'onMissed'>, Ve
 interface MissedPut {
   readonly written: WriteOk;
   readonly missed: VersionVector;
-  readonly minted: Minted;
+  readonly minted: LocallyAppliedWrite;
 }
 
-const NOBODY: readonly number[] = [];
+const NO_TARGETS: readonly number[] = [];
 const NO_KEY = Buffer.alloc(0);
 
 export class CoordinatedWrites {
@@ -103,20 +105,20 @@ export class CoordinatedWrites {
   ): MaybePromise<WriteOutcome> {
     const deadlineMs = this.#placement.deadline() + extraMs(request);
     for (const share of need) {
-      const able = availableFor(this.#context.view, located, share);
-      if (able.got < able.needed) return { kind: 'not-applied', ...able };
+      const available = availableFor(this.#context.view, located, share);
+      if (available.got < available.needed) return { kind: 'not-applied', ...available };
     }
     if (!this.#placement.isPrimary(located)) {
-      if (!isPlainPut(request)) {
+      if (!isUnconditionalPut(request)) {
         return { kind: 'not-applied', ...noProgress(need), why: NO_PRIMARY };
       }
       const targets = located.holders.map((member) => this.#context.view.nodeNumber(member));
       return this.#put(request, located, { need, deadlineMs, targets });
     }
-    const terms = { need, deadlineMs, targets: NOBODY };
-    if (!needsRead(request)) return this.#put(request, located, terms);
+    const options = { need, deadlineMs, targets: NO_TARGETS };
+    if (!needsRead(request)) return this.#put(request, located, options);
     const mayCount = request.change.kind === 'edit' && this.#edits.isEverywhere();
-    const outcome = this.#readAndWrite(request, located, { ...terms, mayCount });
+    const outcome = this.#readAndWrite(request, located, { ...options, mayCount });
     return request.change.kind === 'delete' ? outcome.then(asDeleteOutcome) : outcome;
   }
 
@@ -126,15 +128,17 @@ export class CoordinatedWrites {
    */
   resumePut(
     request: WriteRequest,
-    minted: Minted,
-    { holders, need, deadlineMs }: Pick<WriteTerms, 'holders' | 'need' | 'deadlineMs'>,
+    minted: LocallyAppliedWrite,
+    { holders, need, deadlineMs }: Pick<ReplicatedWriteOptions, 'holders' | 'need' | 'deadlineMs'>,
   ): { write: ReplicatedWrite; outcome: Promise<WriteOutcome> } {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
-    const given = { need, deadlineMs, targets: NOBODY };
+    const baseOptions = { need, deadlineMs, targets: NO_TARGETS };
     // A delete reads a quorum first, so any write that its replicas report is concurrent with it.
-    const terms = needsRead(request) ? given : this.#onTopIfMissed(request, located, given);
-    const write = new ReplicatedWrite(this.#context, minted, this.#writeTerms(located, terms));
+    const options = needsRead(request)
+      ? baseOptions
+      : this.#withRepeatOnMiss(request, located, baseOptions);
+    const write = new ReplicatedWrite(this.#context, minted, this.#writeOptions(located, options));
     return { write, outcome: write.resume() };
   }
 
@@ -143,25 +147,33 @@ export class CoordinatedWrites {
    * keyspace that keeps siblings is not repeated: it replaces only what its context covers, so the
    * missed writes are its siblings, and its own first attempt would become a sibling too.
    */
-  #onTopIfMissed(request: WriteRequest, located: LocatedKey, terms: Terms): Terms {
+  #withRepeatOnMiss(
+    request: WriteRequest,
+    located: LocatedKey,
+    options: CoordinatedWriteOptions,
+  ): CoordinatedWriteOptions {
     const { conflictRule } = located.keyspace;
-    if (conflictRule === 'siblings' && request.context !== undefined) return terms;
-    const onMissed = (written: WriteOk, missed: VersionVector, minted: Minted) => {
-      return this.#putOnTop(request, located, terms, { written, missed, minted });
+    if (conflictRule === 'siblings' && request.context !== undefined) return options;
+    const onMissed = (written: WriteOk, missed: VersionVector, minted: LocallyAppliedWrite) => {
+      return this.#repeatPut(request, located, options, { written, missed, minted });
     };
-    return { ...terms, onMissed };
+    return { ...options, onMissed };
   }
 
   /**
    * Writes an unconditional put. Writes it a second time if a replica reports an acknowledged write
    * that the put missed.
    */
-  #put(request: WriteRequest, located: LocatedKey, terms: Terms): MaybePromise<WriteOutcome> {
+  #put(
+    request: WriteRequest,
+    located: LocatedKey,
+    options: CoordinatedWriteOptions,
+  ): MaybePromise<WriteOutcome> {
     const write = () => {
       return this.#writeAndReplicate(
         request,
         located,
-        this.#onTopIfMissed(request, located, terms),
+        this.#withRepeatOnMiss(request, located, options),
       );
     };
     if (!this.#context.rebuild.isRebuilding(located.at)) return write();
@@ -187,14 +199,14 @@ export class CoordinatedWrites {
    * (missed-writes.ts). The second write covers everything that was acknowledged before the put
    * began, so a third write is never needed.
    */
-  async #putOnTop(
+  async #repeatPut(
     request: WriteRequest,
     located: LocatedKey,
-    terms: Terms,
+    options: CoordinatedWriteOptions,
     { written, missed, minted }: MissedPut,
   ): Promise<WriteOutcome> {
     const { keyspace } = located;
-    const { deadlineMs, need } = terms;
+    const { deadlineMs, need } = options;
     if (!intersects(need, need, keyspace)) return written;
     try {
       const read = await this.#readIntoCopy(located, {
@@ -205,14 +217,14 @@ export class CoordinatedWrites {
       if (read.kind === 'no-answer') return indeterminateOutcome(need);
       const repeat = planRepeat(keyspace, read.object, minted, missed);
       if (repeat.kind === 'none') return written;
-      if (repeat.kind === 'discard' && terms.targets.length === 0) {
+      if (repeat.kind === 'discard' && options.targets.length === 0) {
         const discarding = this.#context.replica.discard(keyspace, located.at, repeat.dots);
         const discarded = await this.#beforeDeadline(Promise.resolve(discarding), deadlineMs);
-        const outcome = discarded && (await this.#replicate(discarded, located, terms));
+        const outcome = discarded && (await this.#replicate(discarded, located, options));
         if (outcome?.kind === 'ok') return { ...written, context: outcome.context };
         if (outcome !== undefined) return outcome;
       }
-      const again = await this.#writeAndReplicate(request, located, terms);
+      const again = await this.#writeAndReplicate(request, located, options);
       return again.kind === 'not-applied' ? indeterminateOutcome(need) : again;
     } catch (error) {
       // A disk may reject the second write, for example. The first write may still become visible.
@@ -222,24 +234,27 @@ export class CoordinatedWrites {
   }
 
   /** Reads a quorum and merges the result into the local copy. */
-  async #readIntoCopy({ keyspace, at }: LocatedKey, terms: ReadTerms): Promise<ReadResult> {
-    const read = await this.#reader.read(keyspace, at, terms);
+  async #readIntoCopy(
+    { keyspace, at }: LocatedKey,
+    options: QuorumReadOptions,
+  ): Promise<ReadResult> {
+    const read = await this.#reader.read(keyspace, at, options);
     if (read.kind === 'no-answer' || read.isOwn) return read;
     const merged = this.#context.replica.merge(keyspace, at, encodeObject(read.object));
-    if (merged instanceof Promise) await this.#beforeDeadline(merged, terms.deadlineMs);
+    if (merged instanceof Promise) await this.#beforeDeadline(merged, options.deadlineMs);
     return read;
   }
 
   async #readAndWrite(
     request: WriteRequest,
     located: LocatedKey,
-    given: Terms,
+    baseOptions: CoordinatedWriteOptions,
   ): Promise<WriteOutcome> {
     const { keyspace } = located;
-    const { deadlineMs } = given;
+    const { deadlineMs } = baseOptions;
     const { home } = request;
-    if (!(await this.#succession.completed(keyspace, located.at.slot, deadlineMs))) {
-      return { kind: 'not-applied', ...noProgress(given.need) };
+    if (!(await this.#succession.waitForSoleLeadership(keyspace, located.at.slot, deadlineMs))) {
+      return { kind: 'not-applied', ...noProgress(baseOptions.need) };
     }
     // The read must see every acknowledged write, so its quorum must intersect every write quorum.
     const [r, w] = [
@@ -252,33 +267,33 @@ export class CoordinatedWrites {
     const need = this.#placement.limitedToAlive(wanted, located);
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
-    const terms = { ...given, coverage, mayDerive: this.#edits.mayDerive() };
+    const options = { ...baseOptions, coverage, mayDerive: this.#edits.mayDerive() };
     if (request.change.kind === 'put-all') {
-      return this.#putAll(request, request.change, located, { ...terms, read: need });
+      return this.#putAll(request, request.change, located, { ...options, read: need });
     }
     const isMerged = keyspace.merge !== undefined;
     if (request.condition === 'unchanged' && !isMerged) {
       // The write is ordered after the local copy, so that copy must include the version that the
       // client has read.
       const read = await this.#readIntoCopy(located, { need, deadlineMs, after: request.context });
-      if (read.kind === 'read') return this.#writeAndReplicate(request, located, terms);
+      if (read.kind === 'read') return this.#writeAndReplicate(request, located, options);
       if (!read.isBehind) return { ...read, kind: 'not-applied' };
-      terms.mayDerive = false;
+      options.mayDerive = false;
     }
     const isCurrent = !isMerged && (await this.checks.isCurrent(keyspace, located.at, need));
-    if (isCurrent) return this.#writeAndReplicate(request, located, terms);
+    if (isCurrent) return this.#writeAndReplicate(request, located, options);
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
     const usesValue = request.change.kind === 'expire' || request.returnPrevious === true;
-    if (!usesValue || !isMerged) return this.#writeAndReplicate(request, located, terms);
+    if (!usesValue || !isMerged) return this.#writeAndReplicate(request, located, options);
     const value = await this.#mergedValue(located, read.object);
-    if (value === undefined) return this.#writeAndReplicate(request, located, terms);
+    if (value === undefined) return this.#writeAndReplicate(request, located, options);
     // Writes that arrived after the read are not in the merged value, so they remain as siblings.
     const { context = read.object.context } = request;
     const merged = { ...asPutOf(request, value), context };
-    const outcome = await this.#writeAndReplicate(merged, located, terms);
-    const saysPrevious = outcome.kind === 'ok' || outcome.kind === 'condition-failed';
-    return saysPrevious ? { ...outcome, previous: value } : outcome;
+    const outcome = await this.#writeAndReplicate(merged, located, options);
+    const reportsPrevious = outcome.kind === 'ok' || outcome.kind === 'condition-failed';
+    return reportsPrevious ? { ...outcome, previous: value } : outcome;
   }
 
   /**
@@ -289,10 +304,10 @@ export class CoordinatedWrites {
     request: WriteRequest,
     { value, others }: PutAll,
     located: LocatedKey,
-    terms: Terms & { readonly read: QuorumRequirement },
+    options: CoordinatedWriteOptions & { readonly read: QuorumRequirement },
   ): Promise<WriteOutcome> {
     const { keyspace, at } = located;
-    const { deadlineMs, read: need } = terms;
+    const { deadlineMs, read: need } = options;
     const keys = [{ key: request.key, value }, ...others];
     const places = keys.map(({ key }) => ({ ...located, at: { ...at, key } }));
     const reading = places.map((each) => this.#readIntoCopy(each, { need, deadlineMs }));
@@ -306,11 +321,12 @@ export class CoordinatedWrites {
         { ...request, key, change, condition: 'absent' },
       ] as const;
     });
-    const writing = this.#context.replica.writeAll(keyspace, writes, terms);
-    const taken = await this.#beforeDeadline(writing, deadlineMs);
-    if (taken === undefined || 'kind' in taken) return this.#replicate(taken, located, terms);
-    const replicating = taken.map((minted, place) => {
-      const where = this.#writeTerms(places[place] as LocatedKey, terms);
+    const writing = this.#context.replica.writeAll(keyspace, writes, options);
+    const applied = await this.#beforeDeadline(writing, deadlineMs);
+    if (applied === undefined || 'kind' in applied)
+      return this.#replicate(applied, located, options);
+    const replicating = applied.map((minted, place) => {
+      const where = this.#writeOptions(places[place] as LocatedKey, options);
       return new ReplicatedWrite(this.#context, minted, where).run();
     });
     const outcomes = await Promise.all(replicating);
@@ -334,12 +350,12 @@ export class CoordinatedWrites {
   #writeAndReplicate(
     request: WriteRequest,
     located: LocatedKey,
-    terms: Terms,
+    options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
-    const { deadlineMs } = terms;
-    const turn = this.#context.replica.write(located.keyspace, located.at, request, terms);
-    const taken = turn instanceof Promise ? this.#beforeDeadline(turn, deadlineMs) : turn;
-    return thenOrNow(taken, (each) => this.#replicate(each, located, terms));
+    const { deadlineMs } = options;
+    const turn = this.#context.replica.write(located.keyspace, located.at, request, options);
+    const applied = turn instanceof Promise ? this.#beforeDeadline(turn, deadlineMs) : turn;
+    return thenOrNow(applied, (each) => this.#replicate(each, located, options));
   }
 
   /** Resolves with undefined if the deadline passes first. */
@@ -353,21 +369,24 @@ export class CoordinatedWrites {
 
   /** Sends the object to all other primaries and waits for W durable copies. */
   #replicate(
-    taken: Minted | Refusal | TooLate | undefined,
+    applied: LocallyAppliedWrite | Refusal | TooLate | undefined,
     located: LocatedKey,
-    terms: Terms,
+    options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
-    if (taken === undefined || taken.kind === 'too-late') {
+    if (applied === undefined || applied.kind === 'too-late') {
       return {
         kind: 'not-applied',
-        ...availableFor(this.#context.view, located, terms.need[0] as Share),
+        ...availableFor(this.#context.view, located, options.need[0] as Share),
       };
     }
-    if (taken.kind === 'condition-failed') return taken;
-    return new ReplicatedWrite(this.#context, taken, this.#writeTerms(located, terms)).run();
+    if (applied.kind === 'condition-failed') return applied;
+    return new ReplicatedWrite(this.#context, applied, this.#writeOptions(located, options)).run();
   }
 
-  #writeTerms(located: LocatedKey, { need, deadlineMs, onMissed }: Terms): WriteTerms {
+  #writeOptions(
+    located: LocatedKey,
+    { need, deadlineMs, onMissed }: CoordinatedWriteOptions,
+  ): ReplicatedWriteOptions {
     const { keyspace, at, holders } = located;
     const own = this.#placement.countedAs(located);
     const ownDisk = this.#ownDisk;
@@ -377,15 +396,15 @@ export class CoordinatedWrites {
 
   /** Returns the operations with which transactions read and write single keys. */
   coordination(): Coordination {
-    const locate = ({ keyspace: { number }, slot }: TransactionPlace, key: Buffer) => {
+    const locate = ({ keyspace: { number }, slot }: TransactionTarget, key: Buffer) => {
       const keyspace = this.#context.view.keyspace(number, slot);
       return this.#placement.locatedAt(keyspace, { keyspace: number, slot, key });
     };
     return {
-      readIntoCopy: (place, key, terms) => this.#readIntoCopy(locate(place, key), terms),
+      readIntoCopy: (place, key, options) => this.#readIntoCopy(locate(place, key), options),
       mayDerive: () => this.#edits.mayDerive(),
       leadsAlone: ({ keyspace, slot }, deadlineMs) => {
-        return this.#succession.completed(keyspace, slot, deadlineMs);
+        return this.#succession.waitForSoleLeadership(keyspace, slot, deadlineMs);
       },
       needs: (place) => {
         const located = locate(place, NO_KEY);
@@ -402,8 +421,8 @@ export class CoordinatedWrites {
         // node.
         const { holders: primaries, keyspace } = located;
         const strict = { ...located, primaries, keyspace: { ...keyspace, isSloppy: false } };
-        const terms = { need, deadlineMs, onMissed, targets: NOBODY };
-        return this.#writeAndReplicate(request, strict, terms);
+        const options = { need, deadlineMs, onMissed, targets: NO_TARGETS };
+        return this.#writeAndReplicate(request, strict, options);
       },
     };
   }
@@ -436,5 +455,5 @@ function indeterminateOutcome(need: QuorumRequirement): WriteOutcome {
 
 const NO_PRIMARY = {
   code: 'NOT_ENOUGH_REPLICAS',
-  message: 'no primary of the key can be reached, and those who stand in take plain puts only',
+  message: 'no primary of the key is reachable, and fallback nodes accept only unconditional puts',
 } as const;

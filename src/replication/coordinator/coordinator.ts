@@ -13,9 +13,9 @@
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), sections 4.5 and 5.
 
-import { KvorumError, lineOf } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { refuseFutureIncarnations } from '../../causality/context.ts';
+import { rejectFutureIncarnations } from '../../causality/context.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { Edit } from '../../datatypes/edit.ts';
 import type { Merger } from '../../merge/merger.ts';
@@ -34,10 +34,10 @@ import type {
 import { slotOf } from '../../ring/slot.ts';
 import { editByTrial } from '../leader/edit-by-trial.ts';
 import { EditSupport } from '../leader/edit-support.ts';
-import type { Place } from '../leader/linear-keys.ts';
+import type { Leaderships } from '../leader/leaderships.ts';
+import type { LinearSlot } from '../leader/linear-keys.ts';
 import { LinearRequests } from '../leader/linear-requests.ts';
-import type { Reigns } from '../leader/reigns.ts';
-import { isContested, orAgain } from '../leader/succession.ts';
+import { isContested, retryIfUnclaimed } from '../leader/succession.ts';
 import { Transactor } from '../leader/transactor.ts';
 import { extraMs } from '../load/admission.ts';
 import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
@@ -85,8 +85,8 @@ export class Coordinator {
   }
 
   /** This node's leaderships of slots in linearizable keyspaces. */
-  get reigns(): Reigns {
-    return this.#linear.reigns;
+  get leaderships(): Leaderships {
+    return this.#linear.leaderships;
   }
 
   get checks(): CoordinatedWrites['checks'] {
@@ -121,10 +121,15 @@ export class Coordinator {
     const located = this.#placement.locate(request);
     if (located.keyspace.isLinearizable) return this.#linear.get(request, placeOf(located));
     const need = this.#placement.needOfRead(request, located);
-    if (this.#placement.mayCoordinate(located)) return this.#getHere(request, located, need);
+    if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
     const forwarded = this.#forwarder.get(need, { home: this.#placement.home, ...request }, near);
-    return orAgain(this.#context, forwarded, (untilMs) => this.get(request, untilMs), endMs);
+    return retryIfUnclaimed(
+      this.#context,
+      forwarded,
+      (untilMs) => this.get(request, untilMs),
+      endMs,
+    );
   }
 
   /**
@@ -136,12 +141,12 @@ export class Coordinator {
     const { isLinearizable } = located.keyspace;
     if (isLinearizable) return this.#linear.getForwarded(request, placeOf(located));
     const need = this.#placement.needOfRead(request, located);
-    return this.#placement.takesForwarded(located)
-      ? this.#getHere(request, located, need)
+    return this.#placement.acceptsForwarded(located)
+      ? this.#getLocally(request, located, need)
       : undefined;
   }
 
-  #getHere(
+  #getLocally(
     request: GetRequest,
     located: LocatedKey,
     need: QuorumRequirement,
@@ -185,15 +190,15 @@ export class Coordinator {
   write(request: WriteRequest, endMs?: number): MaybePromise<WriteOutcome> {
     const located = this.#placement.locate(request);
     const { clock } = this.#context;
-    if (request.context !== undefined) refuseFutureIncarnations(request.context, clock.wallMs());
+    if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
     if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
     const need = this.#placement.needOfWrite(request, located);
-    const asking = this.#whenEditsKnown(request, located);
-    if (asking !== undefined) return asking.then(() => this.write(request, endMs));
+    const supportCheck = this.#whenEditsKnown(request, located);
+    if (supportCheck !== undefined) return supportCheck.then(() => this.write(request, endMs));
     const { change } = request;
     if (change.kind === 'edit' || change.kind === 'put-all') {
       // Check the current leader of the slot and every node that could take over after a failure.
-      const isKnown = this.#edits.isAt(this.#placement.coordinators(located));
+      const isKnown = this.#edits.isSupportedBy(this.#placement.coordinators(located));
       if (change.kind === 'put-all') {
         if (!isKnown) return { kind: 'not-applied', ...noProgress(need), why: OLD_RELEASE };
       } else if (!isKnown || located.keyspace.merge !== undefined) {
@@ -207,7 +212,7 @@ export class Coordinator {
       const forwarded = this.#forward(request, located, need);
       const led = needsRead(request) ? placeOf(located) : undefined;
       const again = (untilMs: number) => this.write(request, untilMs);
-      return orAgain(this.#context, forwarded, again, endMs, led);
+      return retryIfUnclaimed(this.#context, forwarded, again, endMs, led);
     }
     try {
       const outcome = this.#writer.write(request, located, need);
@@ -232,8 +237,8 @@ export class Coordinator {
     return editByTrial(request, change, {
       get: async (each) => this.get(each),
       write: async (each) => this.write(each),
-      isOver: () => this.#context.clock.monotonicMs() >= deadlineMs,
-      refuseUnmerged: (why) => {
+      isPastDeadline: () => this.#context.clock.monotonicMs() >= deadlineMs,
+      throwUnmerged: (why) => {
         throw mergeFailed(why);
       },
     });
@@ -248,24 +253,30 @@ export class Coordinator {
     const { isLinearizable } = located.keyspace;
     if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
     const need = this.#placement.needOfWrite(request, located);
-    const asking = this.#whenEditsKnown(request, located);
-    if (asking !== undefined) return asking.then(() => this.writeForwarded(request, lateMs));
+    const supportCheck = this.#whenEditsKnown(request, located);
+    if (supportCheck !== undefined)
+      return supportCheck.then(() => this.writeForwarded(request, lateMs));
     const { keyspace, at } = located;
     // The sender may consider this node the leader based on a topology that only one of the two
     // nodes has adopted.
     const isOpen = isContested(this.#context.view, keyspace, at.slot);
     if (isOpen && this.#placement.belongsToLeader(request, located)) return undefined;
-    return this.#placement.takesForwarded(located)
+    return this.#placement.acceptsForwarded(located)
       ? this.#writer.write(request, located, need)
       : undefined;
   }
 
   /** See Transactor.run, and LinearRequests.transact. */
   transact(request: TransactionRequest, endMs?: number): Promise<WriteOutcome> {
-    const place = this.#placeOf(request);
+    const place = this.#linearSlotOf(request);
     if (place.keyspace.isLinearizable) return this.#linear.transact(request, place);
     const run = this.transactor.run(request);
-    return orAgain(this.#context, run, (untilMs) => this.transact(request, untilMs), endMs);
+    return retryIfUnclaimed(
+      this.#context,
+      run,
+      (untilMs) => this.transact(request, untilMs),
+      endMs,
+    );
   }
 
   /**
@@ -276,7 +287,7 @@ export class Coordinator {
     request: TransactionRequest,
     lateMs: number,
   ): Promise<WriteOutcome | undefined> {
-    const place = this.#placeOf(request);
+    const place = this.#linearSlotOf(request);
     if (!place.keyspace.isLinearizable) return this.transactor.runForwarded(request);
     return this.#linear.transactForwarded(request, place, lateMs);
   }
@@ -298,7 +309,7 @@ export class Coordinator {
 
   learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
 
-  #placeOf({ keyspace, items }: TransactionRequest): Place {
+  #linearSlotOf({ keyspace, items }: TransactionRequest): LinearSlot {
     this.#context.view.refuseOverruled(keyspace);
     const slot = slotOf((items[0] as TransactionItem).key);
     return { keyspace: this.#context.view.keyspace(keyspace, slot), slot };
@@ -311,17 +322,17 @@ export class Coordinator {
   ): Promise<WriteOutcome> {
     const { view } = this.#context;
     const { keyspace } = located;
-    const asked = this.#placement.coordinators(located);
+    const candidates = this.#placement.coordinators(located);
     // Conditional writes must meet at the same node, so they keep the order of the preference list.
-    const inOrder = needsRead(request) ? asked : localFirst(view, asked);
+    const inOrder = needsRead(request) ? candidates : localFirst(view, candidates);
     const outcome = await this.#forwarder.write(
       { keyspace, need },
       this.#placement.withHome(request),
       inOrder,
     );
-    if (outcome.kind !== 'not-applied' || asked !== located.primaries) return outcome;
+    if (outcome.kind !== 'not-applied' || candidates !== located.primaries) return outcome;
     // If the primaries have turned out to be down, retry with fallbacks as coordinators.
-    return this.#placement.coordinators(located) === asked ? outcome : this.write(request);
+    return this.#placement.coordinators(located) === candidates ? outcome : this.write(request);
   }
 
   /**
@@ -337,14 +348,14 @@ export class Coordinator {
     if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
     const { view } = this.#context;
     const { keyspace } = located;
-    const why = { code: error.code, message: lineOf(error) };
+    const why = { code: error.code, message: formatErrorWithFix(error) };
     // An overloaded leader still executes the writes that it has accepted, so no other node may
     // decide.
     if (error.code === 'OVERLOADED' && needsRead(request)) {
       return { kind: 'not-applied', ...noProgress(need), why } as const;
     }
-    const able = localFirst(view, this.#placement.coordinators(located));
-    const others = able.filter((member) => member !== view.self);
+    const available = localFirst(view, this.#placement.coordinators(located));
+    const others = available.filter((member) => member !== view.self);
     const outcome = await this.#forwarder.write(
       { keyspace, need },
       this.#placement.withHome(request),
@@ -354,11 +365,11 @@ export class Coordinator {
   }
 }
 
-function placeOf({ keyspace, at }: LocatedKey): Place {
+function placeOf({ keyspace, at }: LocatedKey): LinearSlot {
   return { keyspace, slot: at.slot };
 }
 
 const OLD_RELEASE = {
   code: 'NOT_ENOUGH_REPLICAS',
-  message: 'a node runs a release that cannot write several keys at once: update it',
+  message: 'a node runs an older release without atomic multi-key writes: upgrade that node',
 } as const;

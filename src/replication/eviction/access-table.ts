@@ -107,13 +107,13 @@ export class AccessTable {
   #leastValuable(hash: number, nowMs: number): number {
     const first = (hash & this.#bucketMask) * WAYS * 2;
     let found = first;
-    let leastRank = Number.POSITIVE_INFINITY;
+    let lowestRank = Number.POSITIVE_INFINITY;
     for (let at = first; at < first + WAYS * 2; at += 2) {
       if (this.#words[at] === 0) return at;
       const frequency = this.countsFrequency ? this.#frequencyAt(at, nowMs) : 0;
       const rank = frequency * TIME_RANGE - this.#idleAt(at, nowMs);
-      if (rank >= leastRank) continue;
-      leastRank = rank;
+      if (rank >= lowestRank) continue;
+      lowestRank = rank;
       found = at;
     }
     return found;

@@ -9,14 +9,14 @@
 import { latestOf } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import type { JointCopy } from '../../protocol/copies.ts';
+import type { MultiKeyCopy } from '../../protocol/copies.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { ReplicatedWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { JointTurn } from '../replica/joint-turn.ts';
-import type { Minted } from '../replica/replica.ts';
+import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
+import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import { KeyFacts } from './key-lists.ts';
 import { describeObject, hasExpired } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
@@ -55,7 +55,7 @@ export class KeyEvictor {
    * Sends the tombstone to the other replicas in a batch. Resolves with false if a replica knew a
    * write that this node was missing: a newer value, or an earlier eviction of the key.
    */
-  async replicate(at: Candidate, minted: Minted): Promise<boolean> {
+  async replicate(at: Candidate, minted: LocallyAppliedWrite): Promise<boolean> {
     const { clock, requestMs, view } = this.#context;
     const { ownDisk, stores: batches } = this.#coordinator;
     const keyspace = view.keyspace(at.keyspace, at.slot);
@@ -71,7 +71,11 @@ export class KeyEvictor {
     return (await write.run()).kind !== 'condition-failed';
   }
 
-  #mayEvict(victim: Candidate, policy: EvictionPolicy, { objects: [object] }: JointTurn): boolean {
+  #mayEvict(
+    victim: Candidate,
+    policy: EvictionPolicy,
+    { objects: [object] }: MultiKeyLock,
+  ): boolean {
     const { actor, replica, view } = this.#context;
     if (object === undefined || replica.learnContext(object.context) || actor.isStale) return false;
     if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
@@ -84,11 +88,11 @@ export class KeyEvictor {
     return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts, view.wallMs());
   }
 
-  #writeTombstone(turn: JointTurn): Minted {
+  #writeTombstone(turn: MultiKeyLock): LocallyAppliedWrite {
     const { peers, replica } = this.#context;
     const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
     const { copies, own } = turn.writeNow(EARLIEST_TIME, DELETE, { mayDerive });
-    const { object } = copies[0] as JointCopy;
+    const { object } = copies[0] as MultiKeyCopy;
     const written = turn.objects[0] as StoredObject;
     const { dot, time } = latestOf(written) as Sibling;
     replica.observeTime(time);

@@ -109,7 +109,7 @@ export class LimitedKeys {
     for (const ledger of this.#ledgers.values()) ledger.close();
     this.#ledgers.clear();
     this.#others = [];
-    this.takeReports([], this.beginExchange());
+    this.applyReports([], this.beginExchange());
   }
 
   get ledgerCount(): number {
@@ -157,10 +157,10 @@ export class LimitedKeys {
   }
 
   /** Records a write to a local copy. Call this only while there is a limit. */
-  note(keyspace: KeyspaceNumber, slot: Slot, before: KeyFacts, after: KeyFacts): void {
+  recordWrite(keyspace: KeyspaceNumber, slot: Slot, before: KeyFacts, after: KeyFacts): void {
     const pinnedGrowth = this.#pinned(after) - this.#pinned(before);
     const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
-    this.#growth.bytes += ledger.note(slot, before, after);
+    this.#growth.bytes += ledger.recordWrite(slot, before, after);
     this.#growth.pinnedBytes += pinnedGrowth;
   }
 
@@ -205,7 +205,7 @@ export class LimitedKeys {
     return { scope: this.scope, slots: this.#ledSlots, bytes, volatileBytes };
   }
 
-  /** The state of this node when it asks the others, for takeReports(). */
+  /** Captures this node's state at the start of an exchange, to be passed to applyReports(). */
   beginExchange() {
     return { own: this.report(), growth: { ...this.#growth } };
   }
@@ -213,7 +213,7 @@ export class LimitedKeys {
   /**
    * Applies the usage reports of the other nodes, and starts evicting or measuring if necessary.
    */
-  takeReports(others: readonly Usage[], { own, growth }: ReturnType<typeof this.beginExchange>) {
+  applyReports(others: readonly Usage[], { own, growth }: ReturnType<typeof this.beginExchange>) {
     const { bytes, policy } = this.#limit;
     const all = bytes === 0 ? [] : [own, ...others];
     const sum = (figure: (usage: Usage) => number) => all.reduce((n, each) => n + figure(each), 0);

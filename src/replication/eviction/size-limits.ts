@@ -83,20 +83,20 @@ export interface SizeLimitsOptions {
 
 export const OUT_OF_MEMORY = new KvorumError(
   'OUT_OF_MEMORY',
-  'the keys have reached maxmemory, and maxmemory-policy lets none of them be evicted',
+  'maxmemory has been reached, and maxmemory-policy does not allow evicting any key',
   'Nothing was written. Delete keys, raise maxmemory, or choose another policy.',
 );
 
 const EVICTION_IS_BEHIND = new KvorumError(
   'OVERLOADED',
-  'the keys are far above maxmemory, and eviction does not keep up',
-  'Nothing was written. Try again; if it lasts, see the logs of the nodes.',
+  'usage is far above maxmemory, and eviction is not keeping up',
+  'Nothing was written. Try again. If the error persists, check the node logs.',
 );
 
 /** Maximum time that a write waits for eviction. */
-const ROOM_MS = 2_000;
+const EVICTION_WAIT_MS = 2_000;
 /** Pause between exchange rounds while writes are waiting. */
-const ROOM_POLL_MS = 2;
+const EVICTION_POLL_MS = 2;
 /** Maximum time that eviction waits for the accesses that other nodes have seen. */
 const REFRESH_MS = 25;
 /** Maximum time that INFO waits for the usage of other nodes. */
@@ -203,8 +203,8 @@ export class SizeLimits implements Limits, SizeListener {
       // even during an upgrade.
       const { limit } = this.#settings;
       if (LIMIT_FIELDS.every((field) => (change[field] ?? limit[field]) === limit[field])) return;
-      const why = 'a node runs a release without size limits, so nothing was changed';
-      throw new KvorumError('BAD_OPTION', why, 'Update all nodes first.');
+      const why = 'a node runs an older release without size limits, so nothing was changed';
+      throw new KvorumError('BAD_OPTION', why, 'Upgrade all nodes first.');
     }
     // Refresh first, because a change must be ordered after any change that this node has missed,
     // regardless of clocks.
@@ -224,7 +224,7 @@ export class SizeLimits implements Limits, SizeListener {
       if (member === view.self) this.#table?.record(hash, clock.monotonicMs());
       else this.#exchange.queueAccess(member, hash);
     }
-    this.#exchange.noteActivity();
+    this.#exchange.recordActivity();
   }
 
   async accessesOf(keyspace: KeyspaceNumber, key: Buffer, ageMs: number): Promise<KeyAccesses> {
@@ -233,7 +233,7 @@ export class SizeLimits implements Limits, SizeListener {
     const hash = hashKey(keyspace, { bytes: key, from: 0, length: key.length });
     const leader = view.leader(view.keyspace(keyspace), slotOfBytes(key, 0, key.length));
     if (leader !== undefined && leader !== view.self) {
-      return withWrite((await this.#exchange.ask(leader, hash))?.probed, ageMs);
+      return withWrite((await this.#exchange.exchangeWith(leader, hash))?.probed, ageMs);
     }
     await this.#exchange.refresh();
     return withWrite(this.#table?.lookUp(hash, clock.monotonicMs()), ageMs);
@@ -242,7 +242,7 @@ export class SizeLimits implements Limits, SizeListener {
   hasRoom(keyspace: KeyspaceNumber): boolean {
     const keys = this.#byKeyspace[keyspace];
     if (keys === undefined || keys.limit.bytes === 0) return true;
-    this.#exchange.noteActivity();
+    this.#exchange.recordActivity();
     return !keys.isFull && !keys.isFarAbove;
   }
 
@@ -272,7 +272,7 @@ export class SizeLimits implements Limits, SizeListener {
     this.#after.key.pointAt(at.bytes, at.from, at.length);
     describePlain(this.#before, before);
     describePlain(this.#after, after);
-    this.#note(keys, at);
+    this.#recordWrite(keys, at);
   }
 
   noteObject(at: KeyAt, before: StoredObject, after: StoredObject): void {
@@ -282,39 +282,42 @@ export class SizeLimits implements Limits, SizeListener {
     this.#after.key.pointAt(at.key);
     describeObject(this.#before, before);
     describeObject(this.#after, after);
-    this.#note(keys, at);
+    this.#recordWrite(keys, at);
   }
 
   /**
    * Handles a usage request from the node numbered `sender`. Responds once the settings in the
    * request are durable.
    */
-  answer(request: UsageRequest, asker: number): MaybePromise<UsageReply> {
+  respond(request: UsageRequest, sender: number): MaybePromise<UsageReply> {
     const { clock, view } = this.#context;
     this.#merge(request);
     this.#update();
     const reply: UsageReply = {
       kind: 'usage',
       registers: this.#settings.registers,
-      accesses: this.#exchange.takeAccesses(view.memberNumbered(asker)),
+      accesses: this.#exchange.takeAccesses(view.memberNumbered(sender)),
       usages: this.#all.filter(({ limit }) => limit.bytes > 0).map((keys) => keys.report()),
       probed: request.probe ? this.#table?.lookUp(request.probe, clock.monotonicMs()) : undefined,
     };
     return thenOrNow(this.#save(), () => reply);
   }
 
-  #note(keys: LimitedKeys, { keyspace, slot }: { keyspace: KeyspaceNumber; slot: Slot }): void {
-    keys.note(keyspace, slot, this.#before, this.#after);
-    this.#exchange.noteActivity();
+  #recordWrite(
+    keys: LimitedKeys,
+    { keyspace, slot }: { keyspace: KeyspaceNumber; slot: Slot },
+  ): void {
+    keys.recordWrite(keyspace, slot, this.#before, this.#after);
+    this.#exchange.recordActivity();
     if (this.#after.bytes > 0 && keys.isUrgent) this.#exchange.refresh();
   }
 
   async #awaitEviction(keys: LimitedKeys): Promise<KvorumError | undefined> {
     const { clock } = this.#context;
-    const endMs = clock.monotonicMs() + ROOM_MS;
+    const endMs = clock.monotonicMs() + EVICTION_WAIT_MS;
     while (!keys.admitWaiting()) {
       if (clock.monotonicMs() >= endMs) return EVICTION_IS_BEHIND;
-      await new Promise<void>((resolve) => void clock.after(ROOM_POLL_MS, resolve));
+      await new Promise<void>((resolve) => void clock.after(EVICTION_POLL_MS, resolve));
       await this.#exchange.refresh();
     }
     return undefined;
@@ -365,7 +368,7 @@ export class SizeLimits implements Limits, SizeListener {
     this.#reconciledSequence = -1;
     this.#leadersTag = '';
     this.#update();
-    this.#exchange.noteActivity();
+    this.#exchange.recordActivity();
   }
 
   /** Brings the ledgers up to date with the leaders of the slots and with the engine. */
@@ -390,7 +393,7 @@ export class SizeLimits implements Limits, SizeListener {
     const begun = this.#all.map((keys) => [keys, keys.beginExchange()] as const);
     return (usages) => {
       for (const [keys, state] of begun) {
-        keys.takeReports(
+        keys.applyReports(
           usages.filter(({ scope }) => scope === keys.scope),
           state,
         );

@@ -24,7 +24,7 @@ import { KeyFacts, KeyLists, type ListBudget } from './key-lists.ts';
 export type KeyVisitor = (facts: KeyFacts) => void;
 
 const NEVER = Number.POSITIVE_INFINITY;
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024, isSoundOnly: true };
+const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
 /**
  * A slot with more keys than this is not rescanned just because it was written to during its scan.
  */
@@ -147,7 +147,7 @@ export class SlotLedger {
   }
 
   /** Records a write. Returns by how many bytes the slot has grown. */
-  note(slot: Slot, before: KeyFacts, after: KeyFacts): number {
+  recordWrite(slot: Slot, before: KeyFacts, after: KeyFacts): number {
     if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
     const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);

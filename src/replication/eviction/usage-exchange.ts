@@ -30,7 +30,7 @@ const ACTIVE_MS_PER_MEMBER = 8;
 /** Rounds stay frequent for this long after the last activity, until evictions have settled. */
 const ACTIVE_FOR_MS = 500;
 /** If a member takes longer than this to respond, the round continues with its previous report. */
-const ANSWER_MS = 500;
+const RESPONSE_TIMEOUT_MS = 500;
 /**
  * Size limit of the accesses queued for one member (65,536 accesses). Further accesses are dropped.
  */
@@ -67,7 +67,7 @@ export class UsageExchange {
   }
 
   /** Starts the rounds if they are not running, and makes them frequent. */
-  noteActivity(): void {
+  recordActivity(): void {
     if (this.#wasActive) return;
     this.#wasActive = true;
     const isIdle = this.#context.clock.monotonicMs() >= this.#activeUntilMs;
@@ -101,21 +101,21 @@ export class UsageExchange {
    * Runs one exchange with a member. Returns undefined if it does not respond. See
    * UsageRequest.probe.
    */
-  async ask(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
+  async exchangeWith(member: MemberIndex, probe = 0): Promise<UsageReply | undefined> {
     const { peers } = this.#context;
     if (peers.supports(member, 'size-limits') !== true) return undefined;
     const [registers, accesses] = [this.#listener.registers(), this.takeAccesses(member)];
     const request = { kind: 'exchange-usage', registers, accesses, probe } as const;
     return await new Promise((resolve) => {
-      peers.ask([member], {
-        ...{ request, budgetMs: ANSWER_MS },
-        onAnswer: (_, answer) => {
-          if (answer.kind !== 'usage' || this.#isClosed) return resolve(undefined);
+      peers.sendRequest([member], {
+        ...{ request, budgetMs: RESPONSE_TIMEOUT_MS },
+        onResponse: (_, response) => {
+          if (response.kind !== 'usage' || this.#isClosed) return resolve(undefined);
           // Merge immediately, because the accesses are a view of the frame buffer.
-          this.#listener.onReply(answer);
-          this.#reports.set(member, answer.usages);
+          this.#listener.onReply(response);
+          this.#reports.set(member, response.usages);
           this.isInformed = true;
-          resolve(answer);
+          resolve(response);
         },
       });
     });
@@ -141,7 +141,7 @@ export class UsageExchange {
       this.#outboxes[member] = undefined;
     }
     if (present.length === 0) this.isInformed = true;
-    await Promise.all(alive.map((member) => this.ask(member)));
+    await Promise.all(alive.map((member) => this.exchangeWith(member)));
     if (!this.#isClosed) endRound([...this.#reports.values()].flat());
     this.#isRunning = false;
     waiting?.resolve();

@@ -42,8 +42,8 @@ function oneKey(): Trial & { readonly value: () => string | undefined } {
       if (values.length === 0) return { kind: 'missing', context, receipt: RECEIPT };
       return { kind: 'found', values, context, receipt: RECEIPT };
     },
-    isOver: () => false,
-    refuseUnmerged: (why) => assert.fail(why),
+    isPastDeadline: () => false,
+    throwUnmerged: (why) => assert.fail(why),
     value: () => liveSiblings(object, 1)[0]?.value.toString(),
   };
 }
@@ -55,7 +55,7 @@ test('concurrent optimistic increments are each applied exactly once', async () 
   );
   assert.equal(trial.value(), '30');
   const before = outcomes.map((each) => each.kind === 'ok' && each.previous?.value.toString());
-  assert.equal(new Set(before).size, 30, 'each saw another value');
+  assert.equal(new Set(before).size, 30, 'each client saw a different previous value');
 });
 
 test('a failed attempt returns the value, and a timeout reports not-applied', async () => {
@@ -67,7 +67,7 @@ test('a failed attempt returns the value, and a timeout reports not-applied', as
   const late: Trial = {
     ...trial,
     get: async () => ({ kind: 'missing', context: [], receipt: RECEIPT }),
-    isOver: () => true,
+    isPastDeadline: () => true,
   };
   assert.equal((await editByTrial({ ...KEY, change: ADD }, ADD, late)).kind, 'not-applied');
 });

@@ -5,16 +5,16 @@
 // read-modify-write support, and in keyspaces with a merge function, where a user module may
 // compute the value.
 
-import { type Edit, edited } from '../../datatypes/edit.ts';
+import { type Edit, evaluateEdit } from '../../datatypes/edit.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 
 export interface Trial {
   readonly get: (request: GetRequest) => Promise<GetOutcome>;
   readonly write: (request: WriteRequest) => Promise<WriteOutcome>;
   /** Whether the deadline for another attempt has passed. */
-  readonly isOver: () => boolean;
+  readonly isPastDeadline: () => boolean;
   /** Throws the client error for siblings that could not be merged. */
-  readonly refuseUnmerged: (why: string) => never;
+  readonly throwUnmerged: (why: string) => never;
 }
 
 /** Runs the retry loop. Rejects with any error that `trial` raises. */
@@ -32,17 +32,17 @@ export async function editByTrial(
       return { kind: 'not-applied', needed: read.needed, got: read.got };
     }
     const isFound = read.kind === 'found';
-    if (isFound && read.merge?.kind === 'unmerged') trial.refuseUnmerged(read.merge.why);
+    if (isFound && read.merge?.kind === 'unmerged') trial.throwUnmerged(read.merge.why);
     const previous = isFound ? read.values[0] : undefined;
-    const { next } = edited(edit, previous);
+    const { next } = evaluateEdit(edit, previous);
     if (next === undefined) return { kind: 'condition-failed', previous };
     const condition = 'unchanged';
-    const terms = { keyspace, key, condition, context: read.context, home, w } as const;
+    const options = { keyspace, key, condition, context: read.context, home, w } as const;
     const outcome = await trial.write(
       next === 'deleted'
-        ? { ...terms, change: { kind: 'delete' } }
+        ? { ...options, change: { kind: 'delete' } }
         : {
-            ...terms,
+            ...options,
             change: {
               kind: 'put',
               value: next.make(),
@@ -52,6 +52,6 @@ export async function editByTrial(
     );
     if (outcome.kind === 'ok') return { ...outcome, previous };
     if (outcome.kind !== 'condition-failed') return outcome;
-    if (trial.isOver()) return { kind: 'not-applied', needed: 1, got: 0 };
+    if (trial.isPastDeadline()) return { kind: 'not-applied', needed: 1, got: 0 };
   }
 }

@@ -1,50 +1,54 @@
-// Which members run a release that knows edits (datatypes/edit.ts), and with them counters.
+// Tracks which members run a release that supports read-modify-write operations
+// (datatypes/edit.ts), and therefore counters.
 //
-// A node says so in each of its frames. Through gossip a member can seem alive before any frame of
-// it has come, after a start or in a large cluster. To take it for old would make a count a plain
-// value, which replaces what others count meanwhile. To take it for new would send it objects that
-// it may not read. So it is asked first. Only of a member that is down, or does not answer, it is
-// taken for granted.
+// A node advertises this support in every frame. After a start, or in a large cluster, gossip can
+// report a member as alive before any frame has arrived from it. Assuming an old release would turn
+// a counter into an ordinary value, which overwrites concurrent increments. Assuming a new release
+// would send the member objects that it may be unable to read. The member is therefore probed
+// first. Support is assumed only if the member is down or does not respond.
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
-/** The share of the time of a request that the question may take. */
-const QUESTION_SHARE = 1 / 3;
+/** Fraction of the request timeout that a probe may use. */
+const PROBE_TIMEOUT_SHARE = 1 / 3;
 
 export class EditSupport {
   readonly #context: ReplicationContext;
-  /** Each member is asked once; undefined when that is over. */
-  readonly #questions = new Map<MemberIndex, Promise<unknown> | undefined>();
+  /**
+   * Maps a member to its pending probe, or to undefined once the probe has finished. Each member is
+   * probed once.
+   */
+  readonly #probes = new Map<MemberIndex, Promise<unknown> | undefined>();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
   }
 
   /**
-   * Resolves when the members that seem alive were heard, or asked in vain for their version of the
-   * key. Undefined if that is so already. Never rejects.
+   * Resolves when every live member has sent a frame or has failed to respond to a probe (a request
+   * for its version of the key). Returns undefined if there is nothing to wait for. Never rejects.
    */
   whenKnown(at: KeyAt): Promise<unknown> | undefined {
     const { peers, view } = this.#context;
-    let open: Promise<unknown>[] | undefined;
+    let pending: Promise<unknown>[] | undefined;
     for (let member = 0; member < view.memberCount; member++) {
       if (peers.supports(member, 'edits') !== undefined || !view.isAlive(member)) continue;
-      if (!this.#questions.has(member)) this.#questions.set(member, this.#ask(member, at));
-      const question = this.#questions.get(member);
-      if (question !== undefined) (open ??= []).push(question);
+      if (!this.#probes.has(member)) this.#probes.set(member, this.#probe(member, at));
+      const probe = this.#probes.get(member);
+      if (probe !== undefined) (pending ??= []).push(probe);
     }
-    return open && Promise.all(open);
+    return pending && Promise.all(pending);
   }
 
-  async #ask(member: MemberIndex, at: KeyAt): Promise<void> {
+  async #probe(member: MemberIndex, at: KeyAt): Promise<void> {
     const { peers, requestMs } = this.#context;
-    await answerOf(peers, member, { kind: 'read-version', ...at }, requestMs * QUESTION_SHARE);
-    this.#questions.set(member, undefined);
+    await callPeer(peers, member, { kind: 'read-version', ...at }, requestMs * PROBE_TIMEOUT_SHARE);
+    this.#probes.set(member, undefined);
   }
 
-  /** Whether no member of the cluster is known to lack them. */
+  /** Whether all members support read-modify-write operations, as far as this node knows. */
   isEverywhere(): boolean {
     const { peers, view } = this.#context;
     for (let member = 0; member < view.memberCount; member++) {
@@ -54,16 +58,17 @@ export class EditSupport {
   }
 
   /**
-   * Whether writes may get origins (causality/origin.ts), which earlier releases cannot read. A
-   * member that was not heard since the start counts only if another node has vouched for it.
+   * Whether writes may carry origins (causality/origin.ts), which earlier releases cannot read. A
+   * member that has sent nothing since this node started counts as supporting origins only if
+   * another node has confirmed that.
    */
   mayDerive(): boolean {
     const { peers, replica } = this.#context;
     return peers.allSupport('origins') ?? replica.hasSeenOrigins;
   }
 
-  /** The same as isEverywhere() for those of the members that are alive. */
-  isAt(members: readonly MemberIndex[]): boolean {
+  /** Like isEverywhere(), but checks only the given members that are alive. */
+  isSupportedBy(members: readonly MemberIndex[]): boolean {
     const { peers, view } = this.#context;
     return members.every(
       (member) => !view.isAlive(member) || peers.supports(member, 'edits') !== false,

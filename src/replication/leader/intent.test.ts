@@ -4,7 +4,7 @@ import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { intentKeyOf } from './intent.ts';
 
-test('the key of an intent has the first number that leads to its slot', () => {
+test('an intent key uses the lowest hash tag that maps to its slot', () => {
   const first = new Map<Slot, string>();
   const key = Buffer.from('\0kvorum:intent:{..}');
   for (let tag = 0; tag < 2 ** 16; tag++) {

@@ -1,15 +1,15 @@
-// What a transaction does, as it travels to the leader of its slot, and as the leader stores it
-// before it changes any key: its intent. Every slot has one place for that, a key of its own whose
-// value has expired from the beginning. So clients never see it, it counts as no key, and purging
-// removes it when all primaries have it.
+// An intent describes the writes of a transaction. It is sent to the slot's leader, which stores it
+// before changing any key. Each slot has one reserved key for its intent, and the value of that key
+// is written as already expired. As a result clients never see the key, key counts exclude it, and
+// purging removes it once all primaries have it.
 //
 //   intent  u8 format, 1 │ varint hybrid time │ items
 //   items   varint count │ (bytes key │ vector context │ change)*
 //   change  u8: 0 none │ 1 put: varint expiry, 0 never │ bytes value │ 2 delete
 //
-// An item without a change that names the key of the intent itself says that the transaction had
-// written other keys before: these are what is left of it. Only keyspaces that are not linearizable
-// have that.
+// An item that names the intent key itself and has no change marks a transaction that has already
+// written other keys: the intent's items are the remaining writes. This marker occurs only in
+// keyspaces that are not linearizable.
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -24,19 +24,22 @@ import type { TransactionItem } from '../../protocol/request.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
 import { isUnchanged } from '../replica/change.ts';
 
-/** The values of intents expire at this time, long before anything was written. */
-export const EXPIRED_FROM_THE_START = 1;
+/** The expiry time of intent values, which is earlier than any write. */
+export const INTENT_EXPIRY = 1;
 
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
 
 export interface Intent {
-  /** The time of all its writes. */
+  /** The timestamp of all writes of the transaction. */
   readonly time: HybridTime;
   readonly items: readonly TransactionItem[];
 }
 
-/** Whether none of the objects, given in the order of the items, was written since it was read. */
+/**
+ * Whether all objects are unchanged since the transaction read them. `objects` is in the order of
+ * `items`.
+ */
 export function areAsRead(
   objects: readonly StoredObject[],
   items: readonly TransactionItem[],
@@ -45,8 +48,8 @@ export function areAsRead(
 }
 
 /**
- * The same for a transaction that was checked before its intent was stored. A purge round since
- * then is no reason to leave it unfinished.
+ * Like areAsRead(), for a transaction that was validated before its intent was stored. Ignores
+ * purge rounds since then, because they must not prevent the transaction from completing.
  */
 export function haveNoOtherWrites(
   objects: readonly StoredObject[],
@@ -57,44 +60,45 @@ export function haveNoOtherWrites(
   });
 }
 
-/** What a new leader of a slot finds of an intent. */
-export interface Rest {
-  /** All keys have the writes of the transaction, or later ones. */
+/** The state of an intent as found by a slot's new leader. */
+export interface RemainingWrites {
+  /** Whether all keys have the transaction's writes or later writes. */
   readonly isDone: boolean;
   /**
-   * What makes all keys those after the transaction, in the order of the items. Undefined: it has
-   * not begun, and never will, because another writer came first.
+   * The changes that complete the transaction, in item order. Undefined if the transaction has not
+   * started and never will, because of a conflicting write.
    */
   readonly changes: readonly TransactionItem['change'][] | undefined;
 }
 
 /**
- * Compares the keys with an intent in a slot that only its leaders write to. `told` is the dot of
- * the intent. Its node wrote the keys next, if it came that far: so a copy that knows a later write
- * of it has seen the transaction. Such a copy may have travelled alone, and the others must follow.
+ * Compares the keys with an intent, in a slot that only its leaders write to. `intentDot` is the
+ * dot of the intent. The intent's author wrote the keys next, unless it failed first, so a copy
+ * that covers a later write by that author has seen the transaction. Such a copy may have been
+ * replicated on its own, in which case the other keys must be written too.
  */
-export function restOf(
-  { items, told }: { readonly items: readonly TransactionItem[]; readonly told: Dot },
+export function findRemainingWrites(
+  { items, intentDot }: { readonly items: readonly TransactionItem[]; readonly intentDot: Dot },
   objects: readonly StoredObject[],
   nowMs: number,
-): Rest {
-  const next = { actor: told.actor, counter: told.counter + 1 };
-  const written = items.flatMap(({ change }, place) => {
-    return change === undefined ? [] : [covers((objects[place] as StoredObject).context, next)];
+): RemainingWrites {
+  const next = { actor: intentDot.actor, counter: intentDot.counter + 1 };
+  const written = items.flatMap(({ change }, index) => {
+    return change === undefined ? [] : [covers((objects[index] as StoredObject).context, next)];
   });
   const hasBegun = written.includes(true);
   const isDone = !written.includes(false);
   if (!hasBegun && !haveNoOtherWrites(objects, items)) return { isDone, changes: undefined };
-  const changes = items.map((item, place) => {
-    const object = objects[place] as StoredObject;
+  const changes = items.map((item, index) => {
+    const object = objects[index] as StoredObject;
     const isOpen = !covers(object.context, next) && haveNoOtherWrites([object], [item]);
-    return isOpen || item.change === undefined ? item.change : asItIs(object, nowMs);
+    return isOpen || item.change === undefined ? item.change : toRewriteChange(object, nowMs);
   });
   return { isDone, changes };
 }
 
-/** The change that writes a key anew as it is. */
-export function asItIs(
+/** Returns a change that rewrites a key with its current state. */
+export function toRewriteChange(
   object: StoredObject,
   nowMs: number,
 ): NonNullable<TransactionItem['change']> {
@@ -104,7 +108,7 @@ export function asItIs(
   return { kind: 'put', expiresAt, value };
 }
 
-/** Says in an intent that the transaction has written other keys already. */
+/** Returns the intent item that marks a transaction as having already written other keys. */
 export function begunItem(slot: Slot): TransactionItem {
   return { key: intentKeyOf(slot), context: EMPTY_VECTOR, change: undefined };
 }
@@ -121,7 +125,7 @@ export function encodeIntent({ time, items }: Intent): Buffer {
 export function decodeIntent(bytes: Buffer): Intent {
   const r = new ByteReader(bytes);
   const format = r.u8();
-  if (format !== FORMAT) throw badBytes(`an intent has format ${format}, not ${FORMAT}`);
+  if (format !== FORMAT) throw badBytes(`the intent has format ${format}, expected ${FORMAT}`);
   const intent = { time: r.varint(), items: readItems(r) };
   r.end();
   return intent;
@@ -130,8 +134,8 @@ export function decodeIntent(bytes: Buffer): Intent {
 const intentKeys: Buffer[] = [];
 
 /**
- * The key of this slot under which its intents are stored. In its braces stands the first number of
- * two bytes that leads to the slot.
+ * Returns the key that stores a slot's intent. Its hash tag is the lowest two-byte number that maps
+ * to the slot.
  */
 export function intentKeyOf(slot: Slot): Buffer {
   const known = intentKeys[slot];
@@ -153,12 +157,15 @@ function intentKeyWith(tag: number): Buffer {
   return key;
 }
 
-/** Whether a byte of the tag closes the braces too early, so that other bytes decide the slot. */
+/**
+ * Whether the tag contains a closing brace, which ends the hash tag early so that different bytes
+ * determine the slot.
+ */
 function hasBrace(tag: number): boolean {
   return tag >>> 8 === CLOSING_BRACE || (tag & 0xff) === CLOSING_BRACE;
 }
 
-/** By slot the first number with such a byte that leads there. */
+/** Maps a slot to the lowest tag that contains a closing brace and hashes to that slot. */
 let unusualTags: ReadonlyMap<number, number> | undefined;
 
 function tagsWithBrace(): ReadonlyMap<number, number> {

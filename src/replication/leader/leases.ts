@@ -1,7 +1,7 @@
-// Which node may carry out the transactions of a slot. Nodes may disagree for seconds on who leads,
-// above all when one comes back. So a leader asks a quorum of the primaries for a lease first, and
-// each of them promises the slot to one node at a time. A leader that gives up its place in order
-// passes the lease on.
+// Leases determine which node may execute a slot's transactions. Nodes may disagree about the
+// leader for several seconds, especially when a node rejoins. A leader therefore first requests a
+// lease from a quorum of the primaries, and each primary grants the slot to one node at a time. A
+// leader that steps down gracefully transfers its lease.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
@@ -13,10 +13,15 @@ interface Lease {
 }
 
 export class Leases {
-  /** After a crash of the leader its slots have no transactions for so long. */
+  /**
+   * The lease duration. After a leader crashes, its slots cannot run transactions for this long.
+   */
   readonly leaseMs: number;
   readonly #clock: Clock;
-  /** This node may have promised slots before it started. */
+  /**
+   * No lease is granted before this time, because leases granted before this node restarted may
+   * still be valid.
+   */
   readonly #silentUntilMs: number;
   readonly #promised = new Map<number, Lease>();
 
@@ -26,22 +31,22 @@ export class Leases {
     this.#silentUntilMs = clock.monotonicMs() + this.leaseMs;
   }
 
-  /** Whether this node promises nothing yet. */
+  /** Whether this node is still in the startup period in which it grants no leases. */
   get isSilent(): boolean {
     return this.#clock.monotonicMs() < this.#silentUntilMs;
   }
 
   /**
-   * Promises the slot to the node numbered `leader`, unless another one may still hold it. If
-   * `asker` is that one, it passes the lease on.
+   * Grants the slot's lease to node number `leader`, unless another node may still hold it. If
+   * `requester` is the current lease holder, the lease is transferred.
    */
-  promise({ keyspace, slot }: SlotAt, leader: number, asker = leader): boolean {
+  promise({ keyspace, slot }: SlotAt, leader: number, requester = leader): boolean {
     const nowMs = this.#clock.monotonicMs();
     const number = keyspace * SLOT_COUNT + slot;
     const known = this.#promised.get(number);
-    const isOpen = known === undefined || known.untilMs <= nowMs;
-    const isOthers = !isOpen && known.leader !== leader && known.leader !== asker;
-    if (isOthers || this.isSilent) return false;
+    const isFree = known === undefined || known.untilMs <= nowMs;
+    const isHeldByOther = !isFree && known.leader !== leader && known.leader !== requester;
+    if (isHeldByOther || this.isSilent) return false;
     this.#promised.set(number, { leader, untilMs: nowMs + this.leaseMs });
     return true;
   }

@@ -1,24 +1,25 @@
-// Reads and writes of linearizable keyspaces. Each happens at one moment between its begin and its
-// end, the same for everybody, whatever nodes, clocks and networks do. The leader of the slot
-// carries out all of them (reigns.ts):
+// Reads and writes in linearizable keyspaces. Each operation takes effect at a single instant
+// between its start and its end, for all clients, regardless of node, clock and network faults. The
+// slot's leader executes all operations (leaderships.ts):
 //
-//   write  decide on its own copy → write that → all other holders → more than half are durable
-//   read   its own copy, as soon as enough others confirm the term
+//   write  decide on the local copy → write it → send to all other replicas → a majority is durable
+//   read   return the local copy as soon as enough other replicas confirm the term
 //
-// Its own copy is the truth, except for what was written before its reign when not all others could
-// be asked. Such a key is first learned from more than half of them, and written anew under the
-// present term, even if it is not there. So whatever a lost leader left behind cannot come back,
-// and after an unknown outcome a read decides what became of the write.
+// The leader's local copy is authoritative, except for keys written before its leadership if it
+// could not compare copies with all other replicas. Such a key is first read from a majority and
+// rewritten under the current term, even if the key is absent. Writes left behind by a failed
+// leader therefore cannot reappear, and after an unknown outcome the next read decides whether the
+// write took effect.
 //
-// Several keys are written together as in other keyspaces: an intent says what is about to be
-// written (leader/intent.ts). Each reign begins with the end of what an intent tells about.
+// Multi-key writes are atomic, as in other keyspaces: an intent records the planned writes
+// (leader/intent.ts). Each leadership starts by resolving any stored intent.
 
 import type { Slot } from '../../base/ids.ts';
 import { latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { covers, descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import type { Answer } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Progress } from '../../protocol/quorum-requirement.ts';
 import type {
@@ -30,66 +31,83 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import { decide, needsRead, refuseGrowth } from '../replica/change.ts';
+import { checkObjectGrowth, decide, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { JointTurn } from '../replica/joint-turn.ts';
+import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
 import { termIn, termOf } from '../replica/term-store.ts';
 import {
   areAsRead,
-  asItIs,
   decodeIntent,
-  EXPIRED_FROM_THE_START,
   encodeIntent,
+  findRemainingWrites,
+  INTENT_EXPIRY,
   intentKeyOf,
-  type Rest,
-  restOf,
+  type RemainingWrites,
+  toRewriteChange,
 } from './intent.ts';
-import { JointWrite } from './joint-write.ts';
-import { type Commit, type OpenWrite, placementOf, type Reign, Votes } from './reign.ts';
-import { Reigns } from './reigns.ts';
+import {
+  type Commit,
+  type Leadership,
+  type PendingWrite,
+  placementOf,
+  Votes,
+} from './leadership.ts';
+import { Leaderships } from './leaderships.ts';
+import { MultiKeyWrite } from './multi-key-write.ts';
 
 type ItemChange = TransactionItem['change'];
 
 /** A slot of a linearizable keyspace. */
-export interface Place {
+export interface LinearSlot {
   readonly keyspace: Keyspace;
   readonly slot: Slot;
 }
 
 /**
- * What a change of some keys comes to. `over`: nothing was written, because the reign has ended or
- * a key has just expired. `late`: nor was it in the time of the request. `unreachable`: nor could
- * enough nodes keep it.
+ * The result of changing a set of keys. Nothing was written in these cases: `over` (the leadership
+ * has ended or a key has just expired), `late` (the request deadline has passed) and `unreachable`
+ * (too few nodes are available to store the write).
  */
-type Changed = Commit | 'refused' | 'over' | 'late' | 'unreachable' | 'unknown';
+type ChangeResult = Commit | 'refused' | 'over' | 'late' | 'unreachable' | 'unknown';
 
-/** A change that depends on the values before, or not. */
+/** A change to a set of keys, which may depend on their previous values. */
 interface Update {
-  /** Whether the values before do not matter, so that nobody has to find out what they are. */
+  /** Whether the update ignores the previous values, so that they need not be read. */
   readonly isBlind: boolean;
-  /** Decides on the copies, given in the order of the keys; undefined: nothing is to change. */
+  /**
+   * Computes the changes from the copies, which are in key order. Returns undefined if nothing
+   * should change.
+   */
   decideAll(objects: readonly StoredObject[]): readonly ItemChange[] | undefined;
-  /** The outcome if nothing is to change, when it is certain that the copies told the truth. */
+  /**
+   * Returns the outcome of an update that changes nothing. Called once the copies are confirmed to
+   * be current.
+   */
   refusal(): WriteOutcome;
 }
 
 export class LinearKeys {
   readonly #context: ReplicationContext;
-  /** Those of this node. */
-  readonly reigns: Reigns;
+  /** The leaderships held by this node. */
+  readonly leaderships: Leaderships;
 
   constructor(context: ReplicationContext) {
     this.#context = context;
-    this.reigns = new Reigns(context, (reign, deadlineMs) => this.#endIntent(reign, deadlineMs));
+    this.leaderships = new Leaderships(context, (leadership, deadlineMs) =>
+      this.#resolveIntent(leadership, deadlineMs),
+    );
   }
 
-  /** The rest runs on the leader; linear-requests.ts finds it. Rejects as Engine.get. */
-  async get(place: Place, key: Buffer, deadlineMs: number): Promise<GetOutcome> {
-    const object = await this.#withReign(place, deadlineMs, (reign) => {
-      return this.#read(reign, atOf(place, key), deadlineMs);
+  /**
+   * This method and the following methods run on the leader; linear-requests.ts routes requests
+   * there. Rejects with the errors of Engine.get.
+   */
+  async get(place: LinearSlot, key: Buffer, deadlineMs: number): Promise<GetOutcome> {
+    const object = await this.#withLeadership(place, deadlineMs, (leadership) => {
+      return this.#read(leadership, atOf(place, key), deadlineMs);
     });
     if (object === undefined) return { kind: 'no-answer', ...this.reachable(place) };
-    // Whether it has expired was decided before the others were asked, and stays so.
+    // Expiry was checked before the other replicas confirmed the term, and is not checked again.
     const values = object.siblings.filter(({ isTombstone }) => !isTombstone);
     const { context } = object;
     const receipt = { ...this.#receipt(place), token: latestOf(object)?.time };
@@ -97,8 +115,8 @@ export class LinearKeys {
     return { kind: 'found', context, receipt, values };
   }
 
-  /** Rejects as decide(), refuseGrowth() and Engine.write. */
-  async write(place: Place, request: WriteRequest, deadlineMs: number): Promise<WriteOutcome> {
+  /** Rejects with the errors of decide(), checkObjectGrowth() and Engine.write. */
+  async write(place: LinearSlot, request: WriteRequest, deadlineMs: number): Promise<WriteOutcome> {
     const { change, key } = request;
     if (change.kind === 'put-all') {
       const keys = [{ key, value: change.value }, ...change.others];
@@ -113,7 +131,7 @@ export class LinearKeys {
         previous = decision.previous;
         if (decision.kind === 'condition-failed') return undefined;
         const { expiresAt, isTombstone, value } = decision;
-        refuseGrowth(place.keyspace, NO_SIZE, { siblings: 1, bytes: value.length });
+        checkObjectGrowth(place.keyspace, NO_SIZE, { siblings: 1, bytes: value.length });
         return [isTombstone ? DELETE : { kind: 'put', value, expiresAt }];
       },
       refusal: () => ({ kind: 'condition-failed', previous }),
@@ -121,9 +139,12 @@ export class LinearKeys {
     return outcome.kind === 'ok' ? { ...outcome, previous } : outcome;
   }
 
-  /** `condition-failed`: another writer came first, and nothing was written. */
+  /**
+   * Commits a transaction. The outcome `condition-failed` means that a conflicting write came first
+   * and nothing was written.
+   */
   transact(
-    place: Place,
+    place: LinearSlot,
     items: readonly TransactionItem[],
     deadlineMs: number,
   ): Promise<WriteOutcome> {
@@ -137,13 +158,13 @@ export class LinearKeys {
         areSame = areAsRead(objects, items);
         return areSame && !isReading ? changes : undefined;
       },
-      refusal: () => (areSame ? this.#readAll(place) : CONFLICT),
+      refusal: () => (areSame ? this.#readOnlyOutcome(place) : CONFLICT),
     });
   }
 
-  /** MSETNX: all of the values, if none of the keys exists. */
+  /** Implements MSETNX: writes all values if none of the keys exists. */
   #writeAbsent(
-    place: Place,
+    place: LinearSlot,
     values: readonly { readonly key: Buffer; readonly value: Buffer }[],
     deadlineMs: number,
   ): Promise<WriteOutcome> {
@@ -162,210 +183,248 @@ export class LinearKeys {
     });
   }
 
-  /** Carries out an update of some keys of the slot, all of it or nothing. */
+  /** Applies an update to keys of one slot atomically. */
   async #update(
-    place: Place,
+    place: LinearSlot,
     keys: readonly Buffer[],
     deadlineMs: number,
     { decideAll, isBlind, refusal }: Update,
   ): Promise<WriteOutcome> {
-    const outcome = await this.#withReign(place, deadlineMs, async (reign) => {
+    const outcome = await this.#withLeadership(place, deadlineMs, async (leadership) => {
       if (!isBlind) {
-        const known = keys.map((key) => this.#isKnown(reign, atOf(place, key), deadlineMs));
+        const known = keys.map((key) =>
+          this.#ensureCurrent(leadership, atOf(place, key), deadlineMs),
+        );
         if ((await Promise.all(known)).includes(false)) return undefined;
       }
-      const changed = await this.#change(reign, keys, deadlineMs, decideAll);
+      const changed = await this.#change(leadership, keys, deadlineMs, decideAll);
       if (changed !== 'refused') return this.#outcomeOf(changed, place);
-      return (await this.#isAsRead(reign, keys)) ? refusal() : undefined;
+      return (await this.#confirmRead(leadership, keys)) ? refusal() : undefined;
     });
     return outcome ?? this.#notApplied(place);
   }
 
   /**
-   * Runs `act` under a reign of this node, again if it answers undefined. Undefined if there is no
-   * such reign, or no time is left.
+   * Runs `act` under this node's leadership, and retries while it returns undefined. Returns
+   * undefined if this node cannot become the leader or the deadline has passed.
    */
-  async #withReign<T>(
-    place: Place,
+  async #withLeadership<T>(
+    place: LinearSlot,
     deadlineMs: number,
-    act: (reign: Reign) => Promise<T | undefined>,
+    act: (leadership: Leadership) => Promise<T | undefined>,
   ): Promise<T | undefined> {
     const { clock } = this.#context;
     while (clock.monotonicMs() < deadlineMs) {
-      const reign = await this.reigns.over(place.keyspace.number, place.slot, deadlineMs);
-      if (reign === undefined) return undefined;
-      const result = await act(reign);
+      const leadership = await this.leaderships.acquire(
+        place.keyspace.number,
+        place.slot,
+        deadlineMs,
+      );
+      if (leadership === undefined) return undefined;
+      const result = await act(leadership);
       if (result !== undefined) return result;
       const { got, needed } = this.reachable(place);
       if (got < needed) return undefined;
-      // Without a pause nothing else would happen on this node, and so nothing would change.
+      // Yield to the event loop, because otherwise no state could change before the retry.
       await new Promise<void>((resolve) => void clock.after(PAUSE_MS, resolve));
     }
     return undefined;
   }
 
-  /** Undefined if the reign has ended. */
-  async #read(reign: Reign, at: KeyAt, deadlineMs: number): Promise<StoredObject | undefined> {
+  /** Reads a key. Returns undefined if the leadership has ended. */
+  async #read(
+    leadership: Leadership,
+    at: KeyAt,
+    deadlineMs: number,
+  ): Promise<StoredObject | undefined> {
     const { engine, replica, view } = this.#context;
     const name = nameOf(at.key);
-    const open = reign.openWrites.get(name);
+    const open = leadership.pendingWrites.get(name);
     const found = engine.get(at);
     const stored = found instanceof Promise ? await found : found;
-    // Somebody has written the key while the disk was read.
-    if (reign.openWrites.get(name) !== open) return this.#read(reign, at, deadlineMs);
+    // Retry if the key was written during the disk read.
+    if (leadership.pendingWrites.get(name) !== open) return this.#read(leadership, at, deadlineMs);
     const object = replica.objectOf(at, stored?.value);
-    const isCurrent = reign.isCurrent(latestOf(object), view.wallMs());
+    const isCurrent = leadership.isCurrent(latestOf(object), view.wallMs());
     if (open === undefined) {
-      if (!isCurrent) return this.#renew(reign, at, deadlineMs);
-      return (await this.reigns.confirm(reign)) ? object : undefined;
+      if (!isCurrent) return this.#rewriteKey(leadership, at, deadlineMs);
+      return (await this.leaderships.confirm(leadership)) ? object : undefined;
     }
-    // The others may have kept the write before this read began, and promised another term since.
-    const are = await Promise.all([open.done, this.reigns.confirm(reign)]);
-    return isCurrent && !are.includes(false) ? object : undefined;
+    // Confirm the term too, because the other replicas may have stored the write before this read
+    // began and promised a later term since.
+    const results = await Promise.all([open.done, this.leaderships.confirm(leadership)]);
+    return isCurrent && !results.includes(false) ? object : undefined;
   }
 
-  /** Makes sure that this copy says what the key is. Returns whether it does. */
-  async #isKnown(reign: Reign, at: KeyAt, deadlineMs: number): Promise<boolean> {
+  /** Ensures that the local copy of the key is authoritative. Returns whether that succeeded. */
+  async #ensureCurrent(leadership: Leadership, at: KeyAt, deadlineMs: number): Promise<boolean> {
     const { engine, replica, view } = this.#context;
     const found = engine.get(at);
     const stored = found instanceof Promise ? await found : found;
     const latest = latestOf(replica.objectOf(at, stored?.value));
-    if (reign.isCurrent(latest, view.wallMs())) return true;
-    return (await this.#renew(reign, at, deadlineMs)) !== undefined;
+    if (leadership.isCurrent(latest, view.wallMs())) return true;
+    return (await this.#rewriteKey(leadership, at, deadlineMs)) !== undefined;
   }
 
-  /** False if a key has expired since #isKnown(): nobody may hear of that before it is deleted. */
-  #areCurrent(reign: Reign, objects: readonly StoredObject[]): boolean {
+  /**
+   * Returns false if a key has expired since #ensureCurrent(), because no client may observe the
+   * expiry before the key is deleted.
+   */
+  #areCurrent(leadership: Leadership, objects: readonly StoredObject[]): boolean {
     const nowMs = this.#context.view.wallMs();
-    return objects.every((object) => reign.isCurrent(latestOf(object), nowMs));
+    return objects.every((object) => leadership.isCurrent(latestOf(object), nowMs));
   }
 
-  /** Writes a key anew as it is. Undefined if the reign has ended. */
-  async #renew(reign: Reign, at: KeyAt, deadlineMs: number): Promise<StoredObject | undefined> {
-    if (!reign.isSettled && !(await this.#learn(reign, at, deadlineMs))) return undefined;
-    const commit = await this.#change(reign, [at.key], deadlineMs, ([object]) => {
-      return [asItIs(object as StoredObject, this.#context.view.wallMs())];
+  /** Rewrites a key with its current state. Returns undefined if the leadership has ended. */
+  async #rewriteKey(
+    leadership: Leadership,
+    at: KeyAt,
+    deadlineMs: number,
+  ): Promise<StoredObject | undefined> {
+    if (!leadership.isSettled && !(await this.#readFromMajority(leadership, at, deadlineMs)))
+      return undefined;
+    const commit = await this.#change(leadership, [at.key], deadlineMs, ([object]) => {
+      return [toRewriteChange(object as StoredObject, this.#context.view.wallMs())];
     });
     if (typeof commit === 'string' || !(await commit.done)) return undefined;
     return commit.objects.get(nameOf(at.key));
   }
 
-  /** Merges into this copy what more than half of the primaries have of the key. */
-  #learn(reign: Reign, at: KeyAt, deadlineMs: number): Promise<boolean> {
+  /** Reads the key from a majority of the primaries and merges their copies into the local copy. */
+  #readFromMajority(leadership: Leadership, at: KeyAt, deadlineMs: number): Promise<boolean> {
     const { clock, peers, replica, view } = this.#context;
-    const { keyspace, voters } = reign.placement;
-    const heard = new Votes(reign.placement, view.self);
+    const { keyspace, voters } = leadership.placement;
+    const responders = new Votes(leadership.placement, view.self);
     const others = [...new Set(voters.flat())].filter((member) => member !== view.self);
-    let left = others.length;
+    let pendingCount = others.length;
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    const take = async (answer: Answer) => {
-      if (answer.kind !== 'object') return false;
-      if (answer.object !== undefined) await replica.merge(keyspace, at, answer.object);
+    const mergeResponse = async (response: PeerResponse) => {
+      if (response.kind !== 'object') return false;
+      if (response.object !== undefined) await replica.merge(keyspace, at, response.object);
       return true;
     };
-    const onAnswer = async (member: number, answer: Answer) => {
-      // A disk that refuses the copy refuses the write that follows too.
-      if (await take(answer).catch(() => false)) heard.add(member);
-      // If it has promised a later term, this ends the reign: there is nothing more to wait for.
-      if (answer.kind === 'refused') await this.reigns.confirm(reign);
-      left -= 1;
-      if (heard.isEnough() || left === 0 || reign.isOver) resolve(heard.isEnough());
+    const onResponse = async (member: number, response: PeerResponse) => {
+      // The error can be ignored, because a disk that rejects the copy also rejects the subsequent
+      // write.
+      if (await mergeResponse(response).catch(() => false)) responders.add(member);
+      // If the member has promised a later term, confirm() ends the leadership and the wait can
+      // stop.
+      if (response.kind === 'refused') await this.leaderships.confirm(leadership);
+      pendingCount -= 1;
+      if (responders.isEnough() || pendingCount === 0 || leadership.isFinished)
+        resolve(responders.isEnough());
     };
     if (others.length === 0) resolve(true);
     else {
       const budgetMs = deadlineMs - clock.monotonicMs();
-      const request = { kind: 'learn-key', ...at, term: reign.term } as const;
-      peers.ask(others, { request, budgetMs, onAnswer });
+      const request = { kind: 'learn-key', ...at, term: leadership.term } as const;
+      peers.sendRequest(others, { request, budgetMs, onResponse });
     }
     return promise;
   }
 
   /**
-   * Whether what this node has just read of the keys was, and is, the truth: their writes have come
-   * to an end, and nobody else leads the slot.
+   * Whether the values just read were, and still are, authoritative: the pending writes to the keys
+   * have succeeded, and no other node leads the slot.
    */
-  async #isAsRead(reign: Reign, keys: readonly Buffer[]): Promise<boolean> {
-    const open = keys.map((key) => reign.openWrites.get(nameOf(key))?.done ?? true);
+  async #confirmRead(leadership: Leadership, keys: readonly Buffer[]): Promise<boolean> {
+    const open = keys.map((key) => leadership.pendingWrites.get(nameOf(key))?.done ?? true);
     if ((await Promise.all(open)).includes(false)) return false;
-    return await this.reigns.confirm(reign);
+    return await this.leaderships.confirm(leadership);
   }
 
-  /** Lets `decideAll` change some keys of the slot; undefined: it refuses. */
+  /**
+   * Applies the changes that `decideAll` computes for keys of the slot. `decideAll` returns
+   * undefined to reject the update.
+   */
   async #change(
-    reign: Reign,
+    leadership: Leadership,
     keys: readonly Buffer[],
     deadlineMs: number,
     decideAll: Update['decideAll'],
-  ): Promise<Changed> {
+  ): Promise<ChangeResult> {
     const { actor, clock, replica } = this.#context;
-    // Transactions of a slot run one after the other, because they share its intent.
-    const intents = keys.length > 1 ? [intentKeyOf(reign.placement.slot)] : [];
-    return await replica.together(reign.placement, [...intents, ...keys], async (turn) => {
-      if (isLastIntent(reign, keys)) await reign.lastJoint?.done;
+    // The transactions of a slot run sequentially, because they share the slot's intent key.
+    const intents = keys.length > 1 ? [intentKeyOf(leadership.placement.slot)] : [];
+    return await replica.together(leadership.placement, [...intents, ...keys], async (turn) => {
+      if (isLastIntent(leadership, keys)) await leadership.lastMultiKeyWrite?.done;
       await turn.ready();
       if (clock.monotonicMs() >= deadlineMs) return 'late';
-      // Since the reign was found the slot may have got other holders, who need the write too.
-      if (!this.reigns.holds(reign)) return 'over';
+      // The slot may have gained replicas since the leadership was looked up, and they need the
+      // write too.
+      if (!this.leaderships.holds(leadership)) return 'over';
       const objects = turn.objects.slice(intents.length);
       const changes = decideAll(objects);
-      if (changes === undefined) return this.#areCurrent(reign, objects) ? 'refused' : 'over';
-      const { got, needed } = this.reigns.reachable(reign.placement.sides);
+      if (changes === undefined) return this.#areCurrent(leadership, objects) ? 'refused' : 'over';
+      const { got, needed } = this.leaderships.reachable(leadership.placement.sides);
       if (got < needed) return 'unreachable';
-      if (intents.length === 0) return this.#store(reign, turn, changes, deadlineMs) ?? 'over';
+      if (intents.length === 0) return this.#store(leadership, turn, changes, deadlineMs) ?? 'over';
       const isOne = changes.filter((change) => change !== undefined).length === 1;
-      if (isOne) return this.#store(reign, turn, [undefined, ...changes], deadlineMs) ?? 'over';
+      if (isOne)
+        return this.#store(leadership, turn, [undefined, ...changes], deadlineMs) ?? 'over';
       const items = keys.map((key, place): TransactionItem => {
         const { context } = objects[place] as StoredObject;
         return { key, context, change: changes[place] };
       });
-      const last = reign.lastJoint;
-      let told = last === undefined ? items : this.#withLast(reign, last, items);
-      if (told === undefined) {
+      const last = leadership.lastMultiKeyWrite;
+      let intended =
+        last === undefined ? items : this.#mergeWithLastIntent(leadership, last, items);
+      if (intended === undefined) {
         await last?.done;
         if (clock.monotonicMs() >= deadlineMs) return 'late';
-        told = items;
+        intended = items;
       }
       const author = actor.current;
-      const value = encodeIntent({ time: reign.term, items: told });
-      const change = { kind: 'put', value, expiresAt: EXPIRED_FROM_THE_START } as const;
-      const intent = this.#store(reign, turn, [change], deadlineMs);
+      const value = encodeIntent({ time: leadership.term, items: intended });
+      const change = { kind: 'put', value, expiresAt: INTENT_EXPIRY } as const;
+      const intent = this.#store(leadership, turn, [change], deadlineMs);
       if (intent === undefined) return 'over';
       if (!(await this.#areDone([intent, last], deadlineMs))) {
-        // The next reign carries it out, before anybody reads.
-        reign.isOver = true;
+        // The next leadership completes the intent before it serves any read.
+        leadership.isFinished = true;
         return 'unknown';
       }
-      // By later dots of the same actor the next reign sees that this has begun (restOf).
-      if (actor.current !== author) reign.isOver = true;
+      // The next leadership detects a started transaction by later dots of the same actor
+      // (findRemainingWrites).
+      if (actor.current !== author) leadership.isFinished = true;
       try {
-        // The intent stays: while some copies of the keys travel alone, it tells of the others.
-        const commit = this.#store(reign, turn, [undefined, ...changes], deadlineMs);
-        if (commit !== undefined) reign.beginJoint(commit);
+        // The intent is kept because the keys may be replicated separately, and it identifies the
+        // keys that are still missing.
+        const commit = this.#store(leadership, turn, [undefined, ...changes], deadlineMs);
+        if (commit !== undefined) leadership.beginMultiKeyWrite(commit);
         return commit ?? 'unknown';
       } catch {
-        // A full disk, for example. The next reign carries out what the intent says.
-        reign.isOver = true;
+        // The write failed, for example because the disk is full. The next leadership completes the
+        // intent.
+        leadership.isFinished = true;
         return 'unknown';
       }
     });
   }
 
-  /** Whether the writes are done before the deadline: until then their client waits. */
-  async #areDone(writes: readonly (OpenWrite | undefined)[], deadlineMs: number): Promise<boolean> {
+  /** Whether all writes succeed before the deadline, which is when their client stops waiting. */
+  async #areDone(
+    writes: readonly (PendingWrite | undefined)[],
+    deadlineMs: number,
+  ): Promise<boolean> {
     const { clock } = this.#context;
     const late = Promise.withResolvers<readonly boolean[]>();
     const timer = clock.after(deadlineMs - clock.monotonicMs(), () => late.resolve([false]));
-    const are = await Promise.race([late.promise, Promise.all(writes.map((each) => each?.done))]);
+    const results = await Promise.race([
+      late.promise,
+      Promise.all(writes.map((each) => each?.done)),
+    ]);
     timer.cancel();
-    return !are.includes(false) && clock.monotonicMs() < deadlineMs;
+    return !results.includes(false) && clock.monotonicMs() < deadlineMs;
   }
 
   /**
-   * The items of an intent that replaces that of the last transaction, whose keys may not have
-   * arrived yet: so it tells what these are, too. Undefined if one of them was written since.
+   * Returns the items for an intent that replaces the previous transaction's intent. The result
+   * includes the previous transaction's keys, because they may not have been replicated yet.
+   * Returns undefined if one of those keys has been written since.
    */
-  #withLast(
-    reign: Reign,
+  #mergeWithLastIntent(
+    leadership: Leadership,
     { objects }: Commit,
     items: readonly TransactionItem[],
   ): readonly TransactionItem[] | undefined {
@@ -375,86 +434,96 @@ export class LinearKeys {
       const own = all.get(name);
       if (own?.change !== undefined) continue;
       const key = Buffer.from(name, 'latin1');
-      const at = atOf(reign.placement, key);
+      const at = atOf(leadership.placement, key);
       const stored = engine.get(at);
       if (stored === undefined || stored instanceof Promise) return undefined;
       const { context } = replica.objectOf(at, stored.value);
       if (!descends(object.context, context)) return undefined;
-      all.set(name, { key, context, change: asItIs(object, view.wallMs()) });
+      all.set(name, { key, context, change: toRewriteChange(object, view.wallMs()) });
     }
     return [...all.values()];
   }
 
-  /** Writes here and sends it to the others; undefined if the reign is over. */
+  /**
+   * Writes the changes locally and sends them to the other replicas. Returns undefined if the
+   * leadership has ended.
+   */
   #store(
-    reign: Reign,
-    turn: JointTurn,
+    leadership: Leadership,
+    turn: MultiKeyLock,
     changes: readonly ItemChange[],
     deadlineMs: number,
   ): Commit | undefined {
     const { terms } = this.#context;
-    const { at, placement, term } = reign;
-    // A copy of a later term may have come, behind the back of both leaders.
+    const { at, placement, term } = leadership;
+    // A copy from a later term may have arrived without either leader's involvement.
     const latest = Math.max(...turn.objects.map(termOf));
     if (latest > term) {
-      // If the disk fails meanwhile, the copy still tells its term.
+      // The error can be ignored: if the disk fails, the copy itself still records its term.
       Promise.resolve(terms.promise(at, latest)).catch(() => undefined);
     }
-    if (terms.promised(at) > term) reign.isOver = true;
-    if (reign.isOver) return undefined;
-    const time = reign.nextTime();
+    if (terms.promised(at) > term) leadership.isFinished = true;
+    if (leadership.isFinished) return undefined;
+    const time = leadership.nextTime();
     const { copies, own } = turn.writeNow(time, changes);
     const { holders, keyspace, later, need } = placement;
-    const write = new JointWrite(this.#context, {
+    const write = new MultiKeyWrite(this.#context, {
       ...{ keyspace, holders, later, need, deadlineMs, own, token: time },
       copies: { ...at, term, copies },
     });
-    // The copies of the turn are those after the write, in the order of the keys.
+    // The locked objects reflect the state after the write, in key order.
     const after = turn.objects.filter((_, place) => changes[place] !== undefined);
     const objects = new Map(copies.map(({ key }, place) => [nameOf(key), after[place]!]));
     const commit = { objects, write, done: write.run() };
-    reign.begin(commit);
+    leadership.begin(commit);
     return commit;
   }
 
   /**
-   * Carries out, or forgets, what an earlier leader was about to write to several keys. It is
-   * written as a transaction of this reign, because this leader may be lost on the way as well.
+   * Completes or discards a multi-key write that an earlier leader had prepared. The write is
+   * repeated as a transaction of this leadership, because this leader may also fail partway
+   * through.
    */
-  async #endIntent(reign: Reign, deadlineMs: number): Promise<boolean> {
+  async #resolveIntent(leadership: Leadership, deadlineMs: number): Promise<boolean> {
     const { engine, replica, view, watermarks } = this.#context;
-    const { isSettled, placement } = reign;
+    const { isSettled, placement } = leadership;
     const at = atOf(placement, intentKeyOf(placement.slot));
-    if (!isSettled && !(await this.#learn(reign, at, deadlineMs))) return false;
+    if (!isSettled && !(await this.#readFromMajority(leadership, at, deadlineMs))) return false;
     const stored = await engine.get(at);
-    const told = stored && latestOf(replica.objectOf(at, stored.value));
-    const isOurs = told !== undefined && termIn(told.time) === reign.term;
-    if (told === undefined || told.isTombstone || isOurs) return true;
-    const { items } = decodeIntent(told.value);
+    const intended = stored && latestOf(replica.objectOf(at, stored.value));
+    const isOurs = intended !== undefined && termIn(intended.time) === leadership.term;
+    if (intended === undefined || intended.isTombstone || isOurs) return true;
+    const { items } = decodeIntent(intended.value);
     const keys = items.map(({ key }) => key);
     const learned = keys.map((key) => {
-      return isSettled || this.#learn(reign, atOf(placement, key), deadlineMs);
+      return isSettled || this.#readFromMajority(leadership, atOf(placement, key), deadlineMs);
     });
     if ((await Promise.all(learned)).includes(false)) return false;
-    let rest: Rest | undefined;
-    let changed = await this.#change(reign, keys, deadlineMs, (objects) => {
-      // All nodes had the same keys then, and this one is yet to erase the intent. By the watermark
-      // absent keys would seem to have seen it.
-      const isPurged = covers(watermarks.watermarkOf(at), told.dot);
-      rest = isPurged ? NOTHING_LEFT : restOf({ told: told.dot, items }, objects, view.wallMs());
+    let rest: RemainingWrites | undefined;
+    let changed = await this.#change(leadership, keys, deadlineMs, (objects) => {
+      // A purged intent means that all nodes had the same keys at that time, and this node has yet
+      // to erase the intent. The watermark would make absent keys appear to have seen the
+      // transaction.
+      const isPurged = covers(watermarks.watermarkOf(at), intended.dot);
+      rest = isPurged
+        ? NOTHING_LEFT
+        : findRemainingWrites({ intentDot: intended.dot, items }, objects, view.wallMs());
       return rest.isDone && isSettled ? undefined : rest.changes;
     });
     if (rest?.isDone && isSettled) return true;
     if (rest !== undefined && rest.changes === undefined) {
-      changed = await this.#change(reign, [at.key], deadlineMs, () => [DELETE]);
+      changed = await this.#change(leadership, [at.key], deadlineMs, () => [DELETE]);
     }
     return typeof changed !== 'string' && (await changed.done);
   }
 
-  /** Undefined if nothing was written and the change should be tried again. */
+  /**
+   * Converts a change result to a write outcome. Returns undefined if nothing was written and the
+   * change should be retried.
+   */
   async #outcomeOf(
-    changed: Exclude<Changed, 'refused'>,
-    place: Place,
+    changed: Exclude<ChangeResult, 'refused'>,
+    place: LinearSlot,
   ): Promise<WriteOutcome | undefined> {
     if (changed === 'over') return undefined;
     if (changed === 'late' || changed === 'unreachable') return this.#notApplied(place);
@@ -467,48 +536,56 @@ export class LinearKeys {
     return { kind: 'ok', dot, context, previous: undefined, receipt };
   }
 
-  /** Of a transaction that changes nothing: all its reads were of one moment. */
-  #readAll(place: Place): WriteOutcome {
+  /** Returns the outcome of a read-only transaction whose reads formed a consistent snapshot. */
+  #readOnlyOutcome(place: LinearSlot): WriteOutcome {
     const receipt = { ...this.#receipt(place), settled: Promise.resolve() };
     const dot = this.#context.actor.last;
     return { kind: 'ok', dot, context: EMPTY_VECTOR, previous: undefined, receipt };
   }
 
-  #receipt({ keyspace }: Place): Receipt {
+  #receipt({ keyspace }: LinearSlot): Receipt {
     const { view } = this.#context;
     const nodes = [view.nodeId(view.self)];
     return { nodes, fallbacks: [], durability: keyspace.durability, epoch: view.epoch };
   }
 
-  #notApplied(place: Place): NotApplied {
+  #notApplied(place: LinearSlot): NotApplied {
     return { kind: 'not-applied', ...this.writable(place) };
   }
 
-  /** How many of the primaries seem alive, and how many are needed. */
-  reachable({ keyspace, slot }: Place): Progress {
-    return this.reigns.reachable(placementOf(this.#context.view, keyspace.number, slot).voters);
+  /** Returns the number of primaries that appear alive and the number required. */
+  reachable({ keyspace, slot }: LinearSlot): Progress {
+    return this.leaderships.reachable(
+      placementOf(this.#context.view, keyspace.number, slot).voters,
+    );
   }
 
-  /** The same for a write, which needs enough of them on both sides of a slot that moves. */
-  writable({ keyspace, slot }: Place): Progress {
-    return this.reigns.reachable(placementOf(this.#context.view, keyspace.number, slot).sides);
+  /**
+   * Like reachable(), but for a write, which needs a majority of both the old and the new primaries
+   * during a slot migration.
+   */
+  writable({ keyspace, slot }: LinearSlot): Progress {
+    return this.leaderships.reachable(placementOf(this.#context.view, keyspace.number, slot).sides);
   }
 }
 
-/** Before a request is tried again under another reign. */
+/** Delay before a request is retried under a new leadership. */
 const PAUSE_MS = 2;
 const DELETE = { kind: 'delete' } as const;
-const NOTHING_LEFT: Rest = { isDone: false, changes: undefined };
+const NOTHING_LEFT: RemainingWrites = { isDone: false, changes: undefined };
 const NO_SIZE = { siblings: 0, bytes: 0 };
 const CONFLICT: WriteOutcome = { kind: 'condition-failed', previous: undefined };
 
-/** Whether the only key is that of an intent which is still needed. */
-function isLastIntent({ lastJoint, placement }: Reign, keys: readonly Buffer[]): boolean {
-  if (lastJoint === undefined || keys.length > 1) return false;
+/** Whether `keys` contains only the key of an intent that is still needed. */
+function isLastIntent(
+  { lastMultiKeyWrite, placement }: Leadership,
+  keys: readonly Buffer[],
+): boolean {
+  if (lastMultiKeyWrite === undefined || keys.length > 1) return false;
   return intentKeyOf(placement.slot).equals(keys[0] as Buffer);
 }
 
-function atOf({ keyspace, slot }: Place, key: Buffer): KeyAt {
+function atOf({ keyspace, slot }: LinearSlot, key: Buffer): KeyAt {
   return { keyspace: keyspace.number, slot, key };
 }
 

@@ -1,16 +1,16 @@
-// Brings the requests of linearizable keyspaces to the leader of their slot (see leadersOf). If it
-// does not take them, the next primary may lead as well; terms keep two of them apart. A write that
-// may have arrived is never sent twice.
+// Routes requests in linearizable keyspaces to the leader of their slot (see leadersOf). If the
+// leader rejects a request, the next primary may take over; terms fence two concurrent leaders. A
+// write that may have been delivered is never sent twice.
 
-import { KvorumError, lineOf } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { Progress } from '../../protocol/quorum-requirement.ts';
 import type {
   GetOutcome,
   GetRequest,
-  NoAnswer,
+  NoResponse,
   NotApplied,
   TransactionRequest,
   WriteOutcome,
@@ -20,24 +20,31 @@ import { extraMs } from '../load/admission.ts';
 import { errorOf, isRequestError } from '../quorum/forwarder.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { LinearKeys, type Place } from './linear-keys.ts';
-import { leadersOf } from './reign.ts';
-import type { Reigns } from './reigns.ts';
+import { leadersOf } from './leadership.ts';
+import type { Leaderships } from './leaderships.ts';
+import { LinearKeys, type LinearSlot } from './linear-keys.ts';
 
-/** A read that got no answer in this time is sent to the next primary, in milliseconds. */
+/** Timeout in milliseconds after which an unanswered read is sent to the next primary. */
 const READ_MS = 1_000;
-/** Added to the time limit of the leader, in milliseconds, for the way of its answer. */
+/** Milliseconds added to the leader's time limit to allow for delivery of its response. */
 const GRACE_MS = 200;
-/** Pause while every primary refuses: one of them is about to be ready. */
+/**
+ * Retry delay while all primaries reject a request, because one of them is about to become ready.
+ */
 const PAUSE_MS = 50;
 
-/** How a request is carried out by this node, and by another one. */
-interface Errand<Outcome> {
+/** The operations that execute a request locally or on another node. */
+interface RoutedRequest<Outcome> {
   here(deadlineMs: number): Promise<Outcome>;
-  /** `refused`: the member does not take it, and nothing has happened. */
+  /**
+   * Forwards the request to a member. Resolves with `refused` if the member rejected it without any
+   * effect.
+   */
   at(member: MemberIndex, deadlineMs: number): Promise<Outcome | 'refused'>;
-  /** Whether the outcome says that nothing has happened, so that another node may do better. */
-  isNothing(outcome: Outcome): boolean;
+  /**
+   * Whether the outcome shows that the request had no effect, so that another node can be tried.
+   */
+  hadNoEffect(outcome: Outcome): boolean;
 }
 
 export class LinearRequests {
@@ -51,46 +58,51 @@ export class LinearRequests {
     this.clocks = new LeaderClocks(context);
   }
 
-  /** Those of this node. */
-  get reigns(): Reigns {
-    return this.#keys.reigns;
+  /** The leaderships held by this node. */
+  get leaderships(): Leaderships {
+    return this.#keys.leaderships;
   }
 
   /** Rejects with BAD_OPTION if the request names a consistency level, and with OVERLOADED. */
-  async get(request: GetRequest, place: Place): Promise<GetOutcome> {
-    refuseLevel(place, 'R', request.r);
+  async get(request: GetRequest, place: LinearSlot): Promise<GetOutcome> {
+    rejectConsistencyLevel(place, 'R', request.r);
     const { keyspace, key } = request;
-    const none = (): NoAnswer => ({ kind: 'no-answer', ...this.#keys.reachable(place) });
-    return await this.#atLeader(place, this.#deadlineMs(), none, {
+    const none = (): NoResponse => ({ kind: 'no-answer', ...this.#keys.reachable(place) });
+    return await this.#runAtLeader(place, this.#deadlineMs(), none, {
       here: (untilMs) => {
         const reading = this.#keys.get(place, key, untilMs).catch((error: unknown) => {
           if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
           if (error.code === 'OVERLOADED') throw error;
-          // Its disk may be full, and this node may have to write the key anew.
+          // Executing the read may require rewriting the key, which fails if the local disk is
+          // full.
           return none();
         });
-        return this.#inTime(reading, untilMs, none);
+        return this.#withDeadline(reading, untilMs, none);
       },
       at: async (member, deadlineMs) => {
         const leftMs = Math.min(READ_MS, deadlineMs - this.#context.clock.monotonicMs());
-        const answer = await this.#ask(member, { kind: 'coordinate-get', keyspace, key }, leftMs);
-        return answer.kind === 'got' ? answer.outcome : 'refused';
+        const response = await this.#sendRequest(
+          member,
+          { kind: 'coordinate-get', keyspace, key },
+          leftMs,
+        );
+        return response.kind === 'got' ? response.outcome : 'refused';
       },
-      isNothing: ({ kind }) => kind === 'no-answer',
+      hadNoEffect: ({ kind }) => kind === 'no-answer',
     });
   }
 
-  /** Rejects with BAD_OPTION as get(), and as LinearKeys.write. */
-  async write(request: WriteRequest, place: Place): Promise<WriteOutcome> {
-    refuseLevel(place, 'W', request.w);
+  /** Rejects with BAD_OPTION like get(), and with the errors of LinearKeys.write. */
+  async write(request: WriteRequest, place: LinearSlot): Promise<WriteOutcome> {
+    rejectConsistencyLevel(place, 'W', request.w);
     return await this.#writeAtLeader(place, extraMs(request), {
       here: (untilMs) => this.#keys.write(place, request, untilMs),
       request: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
     });
   }
 
-  /** Rejects as LinearKeys.transact. */
-  async transact(request: TransactionRequest, place: Place): Promise<WriteOutcome> {
+  /** Rejects with the errors of LinearKeys.transact. */
+  async transact(request: TransactionRequest, place: LinearSlot): Promise<WriteOutcome> {
     return await this.#writeAtLeader(place, 0, {
       here: (untilMs) => this.#keys.transact(place, request.items, untilMs),
       request: (sentMs) => ({ kind: 'coordinate-together', sentMs, ...request }),
@@ -98,55 +110,65 @@ export class LinearRequests {
   }
 
   /**
-   * The next three run what another node has forwarded; undefined if this one may not lead. A write
-   * came `lateMs` after its client began to wait. It must not begin when the client has been told
-   * that nobody knows: from then on reads decide.
+   * The next three methods execute requests forwarded by another node, and return undefined if this
+   * node may not lead the slot. A write arrives `lateMs` after its client began to wait. It must
+   * not start once the client has been told that the outcome is unknown, because from then on reads
+   * decide the outcome.
    */
-  getForwarded({ key }: GetRequest, place: Place): Promise<GetOutcome> | undefined {
+  getForwarded({ key }: GetRequest, place: LinearSlot): Promise<GetOutcome> | undefined {
     return this.#mayLead(place) ? this.#keys.get(place, key, this.#deadlineMs()) : undefined;
   }
 
   writeForwarded(
     request: WriteRequest,
-    place: Place,
+    place: LinearSlot,
     lateMs: number,
   ): Promise<WriteOutcome> | undefined {
     if (!this.#mayLead(place)) return undefined;
     const deadlineMs = this.#deadlineMs() - lateMs + extraMs(request);
-    return this.#writeHere(place, () => this.#keys.write(place, request, deadlineMs));
+    return this.#writeLocally(place, () => this.#keys.write(place, request, deadlineMs));
   }
 
   transactForwarded(
     { items }: TransactionRequest,
-    place: Place,
+    place: LinearSlot,
     lateMs: number,
   ): Promise<WriteOutcome> | undefined {
     if (!this.#mayLead(place)) return undefined;
     const deadlineMs = this.#deadlineMs() - lateMs;
-    return this.#writeHere(place, () => this.#keys.transact(place, items, deadlineMs));
+    return this.#writeLocally(place, () => this.#keys.transact(place, items, deadlineMs));
   }
 
-  /** Rejects only if the request itself is wrong. */
-  async #writeHere(place: Place, write: () => Promise<WriteOutcome>): Promise<WriteOutcome> {
+  /** Executes a write locally. Rejects only if the request itself is invalid. */
+  async #writeLocally(
+    place: LinearSlot,
+    write: () => Promise<WriteOutcome>,
+  ): Promise<WriteOutcome> {
     try {
       return await write();
     } catch (error) {
-      // A full disk, for example: another node may lead instead.
+      // After a local failure such as a full disk, another node may take over as leader.
       if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
-      return { ...this.#none(place), why: { code: error.code, message: lineOf(error) } };
+      return {
+        ...this.#notApplied(place),
+        why: { code: error.code, message: formatErrorWithFix(error) },
+      };
     }
   }
 
-  #none(place: Place): NotApplied {
+  #notApplied(place: LinearSlot): NotApplied {
     return { kind: 'not-applied', ...this.#keys.writable(place) };
   }
 
-  #unknown(place: Place): WriteOutcome {
+  #unknown(place: LinearSlot): WriteOutcome {
     return { kind: 'indeterminate', ...this.#keys.writable(place) };
   }
 
-  /** The outcome, or what `late` says soon after the deadline: a disk may hang. */
-  #inTime<Outcome>(
+  /**
+   * Resolves with the outcome, or with the result of `late` shortly after the deadline, because a
+   * disk may hang.
+   */
+  #withDeadline<Outcome>(
     working: Promise<Outcome>,
     deadlineMs: number,
     late: () => Outcome,
@@ -159,74 +181,87 @@ export class LinearRequests {
     });
   }
 
-  /** `request` gets the time at which this one began by the clock of the leader. */
+  /**
+   * Sends a write to the leader. `request` receives the start time of the write according to the
+   * leader's clock.
+   */
   #writeAtLeader(
-    place: Place,
+    place: LinearSlot,
     moreMs: number,
     {
       here,
       request,
-    }: Pick<Errand<WriteOutcome>, 'here'> & { readonly request: (sentMs: number) => Request },
+    }: Pick<RoutedRequest<WriteOutcome>, 'here'> & {
+      readonly request: (sentMs: number) => Request;
+    },
   ): Promise<WriteOutcome> {
     const { clock } = this.#context;
     const begunMs = clock.monotonicMs();
     const deadlineMs = this.#deadlineMs() + moreMs;
-    return this.#atLeader<WriteOutcome>(place, deadlineMs, () => this.#none(place), {
+    return this.#runAtLeader<WriteOutcome>(place, deadlineMs, () => this.#notApplied(place), {
       here: (untilMs) => {
-        const writing = this.#writeHere(place, () => here(untilMs));
-        return this.#inTime(writing, untilMs, () => this.#unknown(place));
+        const writing = this.#writeLocally(place, () => here(untilMs));
+        return this.#withDeadline(writing, untilMs, () => this.#unknown(place));
       },
       at: async (member, untilMs) => {
         const sentMs = await this.clocks.whenKnown(member, begunMs);
         const leftMs = untilMs - clock.monotonicMs();
         if (sentMs === undefined || leftMs <= 0) return 'refused';
-        // What the client does not find when it has been told that nobody knows must never happen.
-        const answer = await this.#ask(member, request(sentMs), leftMs + GRACE_MS, true);
-        if (answer.kind === 'lost' && answer.wasSent) return this.#unknown(place);
-        if (answer.kind !== 'wrote') return 'refused';
-        const { outcome } = answer;
+        // Once the client has been told that the outcome is unknown, a write that its reads do not
+        // see must never take effect.
+        const response = await this.#sendRequest(member, request(sentMs), leftMs + GRACE_MS, true);
+        if (response.kind === 'lost' && response.wasSent) return this.#unknown(place);
+        if (response.kind !== 'wrote') return 'refused';
+        const { outcome } = response;
         if (outcome.kind !== 'ok') return outcome;
         return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
       },
-      isNothing: ({ kind }) => kind === 'not-applied',
+      hadNoEffect: ({ kind }) => kind === 'not-applied',
     });
   }
 
   /**
-   * Rejects if the request itself is wrong, or if the member is overloaded: another one would have
-   * to take the lead from it, and the outcome of all that it has under way would be unknown.
+   * Sends a request to a member. Rejects if the request is invalid or the member is overloaded.
+   * Overload is not retried elsewhere, because another node would have to take over the leadership,
+   * which would make the outcome of all the member's in-flight writes unknown.
    */
-  async #ask(
+  async #sendRequest(
     member: MemberIndex,
     request: Request,
     budgetMs: number,
-    isPatient = false,
-  ): Promise<Answer> {
-    const answer = await answerOf(this.#context.peers, member, request, budgetMs, isPatient);
-    if (answer.kind !== 'refused') return answer;
+    waitsForDeadline = false,
+  ): Promise<PeerResponse> {
+    const response = await callPeer(
+      this.#context.peers,
+      member,
+      request,
+      budgetMs,
+      waitsForDeadline,
+    );
+    if (response.kind !== 'refused') return response;
     this.clocks.forget(member);
-    if (isRequestError(answer.code) || answer.code === 'OVERLOADED') throw errorOf(answer);
-    return answer;
+    if (isRequestError(response.code) || response.code === 'OVERLOADED') throw errorOf(response);
+    return response;
   }
 
-  async #atLeader<Outcome>(
-    place: Place,
+  async #runAtLeader<Outcome>(
+    place: LinearSlot,
     deadlineMs: number,
     none: () => Outcome & Progress,
-    errand: Errand<Outcome>,
+    routed: RoutedRequest<Outcome>,
   ): Promise<Outcome> {
     const { clock, view } = this.#context;
     for (;;) {
       let last: Outcome | undefined;
       for (const member of this.#candidates(place)) {
-        // The outcome would only be unknown.
+        // An attempt after the deadline could only end with an unknown outcome.
         if (clock.monotonicMs() >= deadlineMs) break;
         const isHere = member === view.self;
         const outcome = isHere
-          ? await errand.here(deadlineMs)
-          : await errand.at(member, deadlineMs);
+          ? await routed.here(deadlineMs)
+          : await routed.at(member, deadlineMs);
         if (outcome === 'refused') continue;
-        if (!errand.isNothing(outcome as Outcome)) return outcome as Outcome;
+        if (!routed.hadNoEffect(outcome as Outcome)) return outcome as Outcome;
         last = outcome as Outcome;
       }
       const { got, needed } = none();
@@ -236,15 +271,15 @@ export class LinearRequests {
     }
   }
 
-  /** In the order in which all nodes ask them. */
-  #candidates({ keyspace, slot }: Place): readonly MemberIndex[] {
+  /** Returns the possible leaders of the slot, in the order in which all nodes try them. */
+  #candidates({ keyspace, slot }: LinearSlot): readonly MemberIndex[] {
     const { view } = this.#context;
     return leadersOf(view, keyspace, slot).filter((member) => {
       return member === view.self ? this.#mayLead({ keyspace, slot }) : view.isAlive(member);
     });
   }
 
-  #mayLead({ keyspace, slot }: Place): boolean {
+  #mayLead({ keyspace, slot }: LinearSlot): boolean {
     const { rebuild, view } = this.#context;
     const isPrimary = view.primaries(keyspace, slot).includes(view.self);
     return isPrimary && !rebuild.isRebuilding({ keyspace: keyspace.number, slot });
@@ -255,8 +290,13 @@ export class LinearRequests {
   }
 }
 
-function refuseLevel({ keyspace }: Place, letter: 'R' | 'W', level: unknown): void {
+function rejectConsistencyLevel({ keyspace }: LinearSlot, letter: 'R' | 'W', level: unknown): void {
   if (level === undefined) return;
-  const why = `keyspace "${keyspace.name}" is linearizable, and its requests take no ${letter}`;
-  throw new KvorumError('BAD_OPTION', why, `Leave ${letter} out, or ask another keyspace.`);
+  const why =
+    `keyspace "${keyspace.name}" is linearizable and does not accept the ` + `${letter} option`;
+  throw new KvorumError(
+    'BAD_OPTION',
+    why,
+    `Omit ${letter}, or use a keyspace that is not linearizable.`,
+  );
 }

@@ -10,20 +10,20 @@
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { answerOf, type ClusterView } from '../../protocol/cluster-view.ts';
+import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Interval for polling a former leader that still has requests in flight. */
-const ASK_MS = 20;
+const POLL_INTERVAL_MS = 20;
 /** Delay before retrying a request that no node accepted. */
-const AGAIN_MS = 20;
+const RETRY_DELAY_MS = 20;
 
 export class Succession {
   readonly #context: ReplicationContext;
   /** Maps each member to the latest epoch that it is known to have adopted. */
-  readonly #taken = new Map<MemberIndex, number>();
+  readonly #adoptedEpochs = new Map<MemberIndex, number>();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
@@ -33,7 +33,11 @@ export class Succession {
    * Resolves to true as soon as this node is the only leader of the slot, or to false if that is
    * still unconfirmed at the deadline.
    */
-  async completed(keyspace: Keyspace, slot: Slot, deadlineMs: number): Promise<boolean> {
+  async waitForSoleLeadership(
+    keyspace: Keyspace,
+    slot: Slot,
+    deadlineMs: number,
+  ): Promise<boolean> {
     const { clock, peers, view } = this.#context;
     for (;;) {
       const former = otherLeader(view, keyspace, slot);
@@ -41,13 +45,13 @@ export class Succession {
       // Do not wait for the latest epoch: the former leader's adoption of it may be blocked by a
       // request that it forwarded to this node.
       const since = view.ledSince(slot);
-      if (former === undefined || (this.#taken.get(former) ?? 0) >= since) return true;
+      if (former === undefined || (this.#adoptedEpochs.get(former) ?? 0) >= since) return true;
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0) return false;
-      const answer = await answerOf(peers, former, { kind: 'exchange-topology', epoch }, leftMs);
-      if (answer.kind === 'topology') this.#taken.set(former, answer.taken);
-      if (answer.kind === 'topology' && answer.taken >= since) continue;
-      await new Promise<void>((resolve) => clock.after(ASK_MS, resolve));
+      const response = await callPeer(peers, former, { kind: 'exchange-topology', epoch }, leftMs);
+      if (response.kind === 'topology') this.#adoptedEpochs.set(former, response.taken);
+      if (response.kind === 'topology' && response.taken >= since) continue;
+      await new Promise<void>((resolve) => clock.after(POLL_INTERVAL_MS, resolve));
     }
   }
 }
@@ -58,17 +62,17 @@ export class Succession {
  * request that only the slot's leader accepts: while leadership is contested, no other primary
  * substitutes for the leader.
  */
-export async function orAgain<Outcome extends GetOutcome | WriteOutcome>(
+export async function retryIfUnclaimed<Outcome extends GetOutcome | WriteOutcome>(
   { clock, requestMs, view }: ReplicationContext,
   forwarded: Promise<Outcome>,
-  again: (endMs: number) => MaybePromise<Outcome>,
+  retry: (endMs: number) => MaybePromise<Outcome>,
   endMs = clock.monotonicMs() + requestMs,
   led?: { readonly keyspace: Keyspace; readonly slot: Slot },
 ): Promise<Outcome> {
   const { epoch } = view;
   const outcome = await forwarded;
-  const isNothing = outcome.kind === 'no-answer' || outcome.kind === 'not-applied';
-  if (!isNothing || clock.monotonicMs() >= endMs) return outcome;
+  const isUnhandled = outcome.kind === 'no-answer' || outcome.kind === 'not-applied';
+  if (!isUnhandled || clock.monotonicMs() >= endMs) return outcome;
   if (view.epoch === epoch) {
     const isUnclaimed =
       led !== undefined &&
@@ -76,9 +80,9 @@ export async function orAgain<Outcome extends GetOutcome | WriteOutcome>(
       isContested(view, led.keyspace, led.slot) &&
       view.leader(led.keyspace, led.slot) !== undefined;
     if (!(view.isChanging || isUnclaimed) || outcome.got > 0) return outcome;
-    await new Promise<void>((resolve) => void clock.after(AGAIN_MS, resolve));
+    await new Promise<void>((resolve) => void clock.after(RETRY_DELAY_MS, resolve));
   }
-  return again(endMs);
+  return retry(endMs);
 }
 
 /**

@@ -1,6 +1,6 @@
-// Answers the leaders of slots in linearizable keyspaces. A node that lost its disk, or gets the
-// slot only now, may have forgotten promises and writes: until it has been rebuilt, it keeps what
-// it gets but has no vote.
+// Handles requests from the leaders of slots in linearizable keyspaces. A node that has lost its
+// disk, or is newly assigned a slot, may be missing promises and writes. Until its rebuild
+// completes, it stores the writes it receives but does not vote.
 
 import type { ByteSpan } from '../../base/bytes.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -12,37 +12,37 @@ import type { SlotAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { OtherCopy } from '../../protocol/copies.ts';
 import type { ItemsRequest, Reply } from '../../protocol/messages.ts';
-import type { TermAnswer, TermCopies, TermRequest } from '../../protocol/term-messages.ts';
+import type { TermCopies, TermRequest, TermResponse } from '../../protocol/term-messages.ts';
 import type { Engine, KeySpan } from '../../storage/engine.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { PlainCopies } from '../replica/plain-copies.ts';
+import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { termIn, termOf, WRITES_PER_TERM } from '../replica/term-store.ts';
 import { intentKeyOf } from './intent.ts';
 
-/** The answer to one of many copies; undefined: it could not be stored. */
-interface Single {
+/** The result for one copy in a batch. `reply` is undefined if the copy could not be stored. */
+interface CopyResult {
   readonly index: number;
   readonly reply: Reply | undefined;
 }
 
 export class TermVoter {
   readonly #context: ReplicationContext;
-  readonly #copies: PlainCopies;
+  readonly #copies: FastPathCopies;
   readonly #incoming = new PlainObject();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
-    this.#copies = new PlainCopies(context, context.replica);
+    this.#copies = new FastPathCopies(context, context.replica);
   }
 
-  /** Rejects as Engine.write and Engine.get. */
-  answer(request: TermRequest): MaybePromise<Reply> {
+  /** Handles a term request. Rejects with the errors of Engine.write and Engine.get. */
+  respond(request: TermRequest): MaybePromise<Reply> {
     switch (request.kind) {
       case 'ask-terms':
-        return this.#promise(request);
+        return this.#promiseTerms(request);
       case 'learn-key':
-        return this.#tell(request);
+        return this.#readKey(request);
       case 'keep-together':
         return this.#keep(request);
       case 'read-terms':
@@ -53,13 +53,14 @@ export class TermVoter {
   }
 
   /**
-   * Keeps many copies, each as #keep does. The usual ones, of slots whose leader is known, need no
-   * object of their own. Throws or rejects as Engine.write and Engine.get.
+   * Stores a batch of copies with the same rules as #keep. In the common case, where the slot's
+   * leader is known, no object is allocated per copy. Throws or rejects with the errors of
+   * Engine.write and Engine.get.
    */
   keepMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
     const reader = new ItemReader(keyspace, items);
     const kept: { readonly index: number; readonly at: SlotAt }[] = [];
-    const single: Promise<Single>[] = [];
+    const single: Promise<CopyResult>[] = [];
     let last = 0;
     while (reader.next()) {
       const { index, key, value } = reader;
@@ -69,7 +70,8 @@ export class TermVoter {
         kept.push({ index, at: { keyspace, slot: key.slot } });
         continue;
       }
-      // Copied, because the frame is used again while these may wait for the disk.
+      // Copy the key and object, because the frame buffer is reused while the write waits for the
+      // disk.
       const object = Buffer.from(value.view());
       const copies = [{ key: Buffer.from(key.view()), object }];
       const term = termOf(decodeObject(object));
@@ -87,7 +89,7 @@ export class TermVoter {
     return Promise.all([Promise.all(single), durable]).then(([each]) => this.#keptMany(kept, each));
   }
 
-  /** Whether this node votes about the slot, and has promised the very term of the object. */
+  /** Whether this node votes for the slot and has promised exactly the object's term. */
   #mayKeep(key: KeySpan, { bytes, from, length }: ByteSpan): boolean {
     const object = this.#incoming;
     if (!object.read(bytes, from, length)) return false;
@@ -96,11 +98,11 @@ export class TermVoter {
 
   #keptMany(
     kept: readonly { readonly index: number; readonly at: SlotAt }[],
-    single: readonly Single[],
+    single: readonly CopyResult[],
   ): Reply {
     const refused: number[] = [];
     const others: OtherCopy[] = [];
-    // The slot may have moved, or the disk may have failed, while the log was written.
+    // The slot may have migrated, or the disk may have failed, during the log write.
     for (const { at, index } of kept) if (!this.#hasVote(at)) refused.push(index);
     for (const { index, reply } of single) {
       if (reply?.kind !== 'stored-many') refused.push(index);
@@ -109,12 +111,12 @@ export class TermVoter {
     return { kind: 'kept-many', refused, others };
   }
 
-  /** Names the keys of whose slots this node cannot say that the sender leads them. */
+  /** Reports the keys for which this node cannot confirm that the sender leads the slot. */
   confirmMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
     const { terms } = this.#context;
     const reader = new ItemReader(keyspace, items);
     const differing: number[] = [];
-    const open: Promise<void>[] = [];
+    const pending: Promise<void>[] = [];
     while (reader.next()) {
       const { index, key, value } = reader;
       const term = value.bytes.readUInt32BE(value.from);
@@ -123,38 +125,39 @@ export class TermVoter {
         continue;
       }
       const promise = terms.promise(key, term);
-      if (promise instanceof Promise) open.push(promise);
+      if (promise instanceof Promise) pending.push(promise);
     }
     const reply: Reply = { kind: 'compared-many', differing };
-    return open.length === 0 ? reply : Promise.all(open).then(() => reply);
+    return pending.length === 0 ? reply : Promise.all(pending).then(() => reply);
   }
 
-  async #promise(request: Extract<TermRequest, { kind: 'ask-terms' }>): Promise<Reply> {
+  async #promiseTerms(request: Extract<TermRequest, { kind: 'ask-terms' }>): Promise<Reply> {
     const { engine, terms } = this.#context;
     const { keyspace, isNew } = request;
-    const open: (void | Promise<void>)[] = [];
-    const are = request.terms.map(({ slot, term }) => {
+    const pending: (void | Promise<void>)[] = [];
+    const granted = request.terms.map(({ slot, term }) => {
       const at = { keyspace, slot };
       const known = terms.promised(at);
       const isPromised = this.#hasVote(at) && (isNew ? known < term : known <= term);
-      if (isPromised) open.push(terms.promise(at, term));
+      if (isPromised) pending.push(terms.promise(at, term));
       return isPromised;
     });
-    // What they tell of comes before a promise in the log, and so is durable with it.
+    // The data that the digests cover precedes the promise in the log, so it is durable once the
+    // promise is durable.
     const digests = request.terms.map(({ slot }) => slotDigest(engine, { keyspace, slot }));
-    await Promise.all(open);
-    const answers = request.terms.map(({ slot }, place): TermAnswer => {
+    await Promise.all(pending);
+    const replies = request.terms.map(({ slot }, index): TermResponse => {
       const term = terms.promised({ keyspace, slot });
-      return { isPromised: are[place] === true, term, digest: digests[place] as Digest };
+      return { isPromised: granted[index] === true, term, digest: digests[index] as Digest };
     });
-    return { kind: 'terms', answers };
+    return { kind: 'terms', replies };
   }
 
-  async #tell(request: Extract<TermRequest, { kind: 'learn-key' }>): Promise<Reply> {
+  async #readKey(request: Extract<TermRequest, { kind: 'learn-key' }>): Promise<Reply> {
     const { engine, replica, terms, view } = this.#context;
     if (!this.#hasVote(request) || terms.promised(request) > request.term) return refused();
     await terms.promise(request, request.term);
-    // The leader may be about to rely on all copies of the slot (Reigns.#settle).
+    // The leader may be about to rely on all copies of the slot (Leaderships.#settle).
     const isIntent = request.key.equals(intentKeyOf(request.slot));
     if (isIntent) await engine.whenDurable(engine.lastSequence());
     const found = await replica.read(view.keyspace(request.keyspace), request);
@@ -171,29 +174,32 @@ export class TermVoter {
     if (!isHolder) return refused();
     const keys = copies.map(({ key }) => key);
     const kept = await replica.together({ keyspace, slot }, keys, (turn) => {
-      // Nothing may come between this check and the write.
+      // This check and the write must run without interruption.
       if (terms.promised(request) > term) return undefined;
       const promise = terms.promise(request, term);
-      // It is awaited below, but not if the merge throws.
+      // Prevent an unhandled rejection: the promise is awaited below, but not if the merge throws.
       if (promise instanceof Promise) promise.catch(() => undefined);
       return { promise, merged: turn.merge(copies) };
     });
     if (kept === undefined) return refused();
     await kept.promise;
     await replica.whenKept(keyspace, kept.merged);
-    // A copy of a later term may have come from a third node, behind the back of both.
+    // A copy from a later term may have arrived from a third node, without the leader or this node
+    // knowing of that term.
     const isLater = kept.merged.newestTime >= (term + 1) * WRITES_PER_TERM;
-    // While a slot is filling, its present primaries answer for what was written before.
-    const isNext = view.isFilling(slot) && !view.primaries(keyspace, slot).includes(view.self);
-    const counts = isNext || this.#hasVote(request);
+    // While a slot is filling, its current primaries are responsible for earlier writes, so a
+    // pending replica may count.
+    const isPendingReplica =
+      view.isFilling(slot) && !view.primaries(keyspace, slot).includes(view.self);
+    const counts = isPendingReplica || this.#hasVote(request);
     return isLater || !counts ? refused() : { kind: 'stored-many', others: kept.merged.others };
   }
 
   async #read({ keyspace, slots }: Extract<TermRequest, { kind: 'read-terms' }>): Promise<Reply> {
     const { terms } = this.#context;
-    const asked = SlotSet.ofBits(slots);
-    const found = [...terms.in(keyspace)].filter(({ slot }) => asked.has(slot));
-    // Others rely on what they hear of these promises.
+    const requestedSlots = SlotSet.ofBits(slots);
+    const found = [...terms.in(keyspace)].filter(({ slot }) => requestedSlots.has(slot));
+    // Make the promises durable first, because other nodes rely on the reported terms.
     await Promise.all(found.map((each) => terms.promise(each, each.term)));
     return { kind: 'promises', terms: found.map(({ slot, term }) => ({ slot, term })) };
   }
@@ -205,13 +211,13 @@ export class TermVoter {
   }
 }
 
-/** Of this node's copy of the slot. */
+/** Returns the digest of this node's copy of the slot. */
 export function slotDigest(engine: Engine, { keyspace, slot }: SlotAt): Digest {
   const words = engine.digests(keyspace)?.words;
   return { high: words?.[2 * slot] ?? 0, low: words?.[2 * slot + 1] ?? 0 };
 }
 
 function refused(): Reply {
-  const why = 'the node has promised a later term of the slot, or has no vote in it';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Ask for a later term.' };
+  const why = 'the node has promised a later term for the slot, or is not a voter for it';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Request a later term.' };
 }

@@ -1,21 +1,20 @@
-// Transactions: changes of several keys of one slot that take effect together, on the condition
-// that nobody else has written the keys that were read. The leader of the slot carries out one
-// after the other:
+// A transaction changes several keys of one slot atomically, provided that no other client has
+// written the keys that it read. The slot's leader executes transactions sequentially:
 //
-//   quorum reads of all keys → are they as they were read? → the intent, to W copies
-//     → all new values, to this node and to the others in one piece each → W copies
+//   quorum reads of all keys → check that they are unchanged → store the intent on W replicas
+//     → write all new values locally, and in one message per replica → wait for W replicas
 //
-// The intent (intent.ts) is one value of one key, so it is stored whole or not at all, and of two
-// of them one replaces the other. When a leader is lost between the two steps, the next one finds
-// the intent in its quorum read. If none of the keys has changed since, or only by the transaction
-// itself, it carries out what is missing, with an intent of its own about that. Then it makes sure
-// that all keys are as they are on a quorum before it goes on. Without the intent, some keys of a
-// transaction that reached only a lost node could return when later transactions have replaced
-// others.
+// The intent (intent.ts) is a single value of a single key, so it is stored atomically, and a newer
+// intent replaces an older intent. If a leader fails between the two write steps, the next leader
+// finds the intent in its quorum read. If the keys are unchanged, or were changed only by that
+// transaction, the new leader applies the missing writes under a new intent. It then replicates the
+// current state of all keys to a quorum before continuing. Without the intent, some keys of a
+// transaction that reached only a failed node could reappear after later transactions had replaced
+// its other keys.
 //
-// While the nodes disagree on who leads, only one of them has the lease of the slot (leases.ts).
+// If nodes disagree about the leader, only one node holds the slot's lease (leases.ts).
 
-import { KvorumError, lineOf } from '../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
@@ -24,7 +23,7 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
@@ -38,73 +37,87 @@ import { slotOf } from '../../ring/slot.ts';
 import { errorOf, isRequestError } from '../quorum/forwarder.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
-import type { ReadResult, ReadTerms } from '../quorum/quorum-reader.ts';
+import type { QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { JointlyWritten, JointTurn } from '../replica/joint-turn.ts';
+import type { MultiKeyLock, MultiKeyWriteResult } from '../replica/multi-key-lock.ts';
 import {
   areAsRead,
   begunItem,
   decodeIntent,
-  EXPIRED_FROM_THE_START,
   encodeIntent,
   haveNoOtherWrites,
+  INTENT_EXPIRY,
   type Intent,
   intentKeyOf,
 } from './intent.ts';
-import { JointWrite, type JointWriteTerms } from './joint-write.ts';
 import { Leases } from './leases.ts';
+import { MultiKeyWrite, type MultiKeyWriteOptions } from './multi-key-write.ts';
 
 /**
- * What the coordinator does for transactions as for single writes. It goes by the topology of the
- * moment: that in which the transaction arrived may have had another number of copies.
+ * The coordinator operations that transactions share with single writes. They use the current
+ * topology, because the topology at the transaction's arrival may have had a different replication
+ * factor.
  */
 export interface Coordination {
   /** Reads a quorum and merges the result into this node's copy. */
-  readIntoCopy(at: TransactionPlace, key: Buffer, terms: ReadTerms): Promise<ReadResult>;
-  /** Writes a value that `missed` tells about if other nodes knew more of the key. */
-  put(at: TransactionPlace, request: WriteRequest, terms: PutTerms): Promise<WriteOutcome>;
-  /** How many holders must have a write, and how many must answer a read. */
-  needs(at: TransactionPlace): { readonly w: QuorumRequirement; readonly r: QuorumRequirement };
-  /** See VersionOptions. */
+  readIntoCopy(at: TransactionTarget, key: Buffer, options: QuorumReadOptions): Promise<ReadResult>;
+  /**
+   * Writes a value. Calls `onMissed` if other nodes have writes of the key that this node has not
+   * seen.
+   */
+  put(
+    at: TransactionTarget,
+    request: WriteRequest,
+    options: IntentPutOptions,
+  ): Promise<WriteOutcome>;
+  /** Returns the write quorum and the read quorum. */
+  needs(at: TransactionTarget): { readonly w: QuorumRequirement; readonly r: QuorumRequirement };
+  /** Whether writes may carry origins (see VersionOptions). */
   mayDerive(): boolean;
-  /** Whether this node alone leads the slot. */
-  leadsAlone(at: TransactionPlace, deadlineMs: number): Promise<boolean>;
+  /** Whether this node is the only leader of the slot. */
+  leadsAlone(at: TransactionTarget, deadlineMs: number): Promise<boolean>;
 }
 
-export interface TransactionPlace {
+export interface TransactionTarget {
   readonly keyspace: Keyspace;
   readonly slot: Slot;
   readonly home: string;
 }
 
-export interface PutTerms {
+export interface IntentPutOptions {
   readonly need: QuorumRequirement;
   readonly deadlineMs: number;
   readonly onMissed: (written: WriteOutcome, missed: VersionVector) => Promise<WriteOutcome>;
 }
 
-/** Added to the time limit of the leader, in milliseconds, for the way of its answer. */
+/** Milliseconds added to the leader's time limit to allow for delivery of its response. */
 const GRACE_MS = 200;
-const ASK_AGAIN_MS = 50;
-const NOTHING: JointlyWritten = { copies: [], own: { sequence: 0, durable: undefined } };
-/** Time for a node to read some keys again and to run some commands, on a busy machine too. */
-const KEPT_MS = 50;
+const LEASE_RETRY_MS = 50;
+const NOTHING: MultiKeyWriteResult = { copies: [], own: { sequence: 0, durable: undefined } };
+/**
+ * Time for which the slot stays reserved for a retry. It lets a node reread a few keys and rerun a
+ * few commands, even on a busy machine.
+ */
+const RESERVATION_MS = 50;
 const CONFLICT: WriteOutcome = { kind: 'condition-failed', previous: undefined };
 
 export class Transactor {
   readonly #context: ReplicationContext;
   readonly #coordination: Coordination;
   readonly #clocks: LeaderClocks;
-  /** By keyspace and slot: when the last transaction that has arrived will be over. */
-  readonly #lines = new Map<string, Promise<unknown>>();
-  /** By keyspace and slot: the turn that waits for the next attempt of a node. */
-  readonly #kept = new Map<string, KeptTurn>();
-  /** By keyspace and slot: the last intent that was carried out, down to W copies. */
-  readonly #done = new Map<string, Dot>();
+  /**
+   * Maps a keyspace and slot to a promise that resolves when the last queued transaction has
+   * finished.
+   */
+  readonly #queueTails = new Map<string, Promise<unknown>>();
+  /** Maps a keyspace and slot to the slot lock that is reserved for a node's retry. */
+  readonly #reservations = new Map<string, SlotReservation>();
+  /** Maps a keyspace and slot to the dot of the last intent whose writes reached W replicas. */
+  readonly #completedIntents = new Map<string, Dot>();
 
-  /** By keyspace and slot: the leases that a quorum has promised to this node. */
-  readonly #held = new Map<string, HeldLease>();
-  /** What this node has promised to others. */
+  /** Maps a keyspace and slot to the lease that a quorum has granted to this node. */
+  readonly #heldLeases = new Map<string, HeldLease>();
+  /** The leases that this node has granted. */
   readonly leases: Leases;
 
   constructor(context: ReplicationContext, coordination: Coordination) {
@@ -115,33 +128,41 @@ export class Transactor {
   }
 
   /**
-   * `condition-failed`: another writer came first, and nothing was written. Rejects with BAD_OPTION
-   * if the keyspace or the release of a node allows no transactions, and as Coordinator.write.
+   * Runs a transaction. The outcome `condition-failed` means that a conflicting write came first
+   * and nothing was written. Rejects with BAD_OPTION if the keyspace or a node's release does not
+   * support transactions, and with the errors of Coordinator.write.
    */
   async run(request: TransactionRequest): Promise<WriteOutcome> {
     const { view } = this.#context;
-    const at = this.#placeOf(request);
+    const at = this.#targetOf(request);
     const leader = view.leader(at.keyspace, at.slot);
     if (leader === undefined) return this.#notApplied(at);
-    if (leader === view.self) return this.#inLine(request, at);
+    if (leader === view.self) return this.#enqueue(request, at);
     return this.#forward(leader, { ...request, home: at.home }, at);
   }
 
-  /** Runs a transaction that another node forwarded; undefined if this node does not lead. */
+  /**
+   * Runs a transaction that another node forwarded. Returns undefined if this node is not the
+   * leader.
+   */
   async runForwarded(request: TransactionRequest): Promise<WriteOutcome | undefined> {
     const { view } = this.#context;
-    const at = this.#placeOf(request);
+    const at = this.#targetOf(request);
     const isLeader = view.leader(at.keyspace, at.slot) === view.self;
-    return isLeader ? this.#inLine(request, at) : undefined;
+    return isLeader ? this.#enqueue(request, at) : undefined;
   }
 
-  #placeOf({ keyspace: number, items, home }: TransactionRequest): TransactionPlace {
+  #targetOf({ keyspace: number, items, home }: TransactionRequest): TransactionTarget {
     const { view } = this.#context;
     const slot = slotOf((items[0] as TransactionItem).key);
     const keyspace = view.keyspace(number, slot);
     if (keyspace.conflictRule !== 'latest') {
-      const message = `keyspace "${keyspace.name}" keeps siblings, and has no transactions`;
-      throw new KvorumError('BAD_OPTION', message, 'SELECT one with the conflict rule latest.');
+      const message = `keyspace "${keyspace.name}" keeps siblings and does not support transactions`;
+      throw new KvorumError(
+        'BAD_OPTION',
+        message,
+        'SELECT a keyspace whose conflict rule is latest.',
+      );
     }
     return { keyspace, slot, home: home ?? view.dataCenterOf(view.self) };
   }
@@ -149,109 +170,110 @@ export class Transactor {
   async #forward(
     leader: MemberIndex,
     request: TransactionRequest,
-    at: TransactionPlace,
+    at: TransactionTarget,
   ): Promise<WriteOutcome> {
-    this.#refuseOld([leader]);
+    this.#assertTransactionSupport([leader]);
     const build = (sentMs: number) =>
       ({ kind: 'coordinate-together', sentMs, ...request }) as const;
-    const answer = await this.#clocks.forward(leader, build, this.#context.requestMs + GRACE_MS);
-    if (answer.kind === 'wrote') {
-      const { outcome } = answer;
+    const response = await this.#clocks.forward(leader, build, this.#context.requestMs + GRACE_MS);
+    if (response.kind === 'wrote') {
+      const { outcome } = response;
       if (outcome.kind !== 'ok') return outcome;
       return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
     }
-    if (answer.kind === 'refused') {
-      const error = errorOf(answer);
+    if (response.kind === 'refused') {
+      const error = errorOf(response);
       if (isRequestError(error.code)) throw error;
-      const why = { code: error.code, message: lineOf(error) };
+      const why = { code: error.code, message: formatErrorWithFix(error) };
       return { ...this.#notApplied(at), kind: 'not-applied', why };
     }
-    const isUnknown = answer.kind === 'lost' && answer.wasSent && hasChanges(request);
+    const isUnknown = response.kind === 'lost' && response.wasSent && hasChanges(request);
     return isUnknown ? this.#indeterminate(at) : this.#notApplied(at);
   }
 
-  /** Throws BAD_OPTION if one of the members is alive and knows no transactions. */
-  #refuseOld(members: readonly MemberIndex[]): void {
+  /** Throws BAD_OPTION if a live member does not support transactions. */
+  #assertTransactionSupport(members: readonly MemberIndex[]): void {
     const { peers, view } = this.#context;
     const old = members.find((member) => {
       return view.isAlive(member) && peers.supports(member, 'transactions') === false;
     });
     if (old === undefined) return;
-    const message = `node ${view.nodeId(old)} runs a release without transactions`;
-    throw new KvorumError('BAD_OPTION', message, 'Nothing was written. Update that node.');
+    const message = `node ${view.nodeId(old)} runs a release that does not support transactions`;
+    throw new KvorumError('BAD_OPTION', message, 'Nothing was written. Upgrade that node.');
   }
 
   /**
-   * Transactions of a slot run one after the other. When another writer came first and the node
-   * that sent the transaction tries again, the turn is kept for it. Otherwise the clients of this
-   * node, which have a shorter way, would leave no room for those of others.
+   * Queues a transaction, so that the transactions of a slot run sequentially. After a conflict,
+   * the slot stays reserved for the sending node's retry. Otherwise this node's own clients, which
+   * have lower latency, would starve the clients of other nodes.
    */
-  async #inLine(request: TransactionRequest, at: TransactionPlace): Promise<WriteOutcome> {
+  async #enqueue(request: TransactionRequest, at: TransactionTarget): Promise<WriteOutcome> {
     const { clock, requestMs } = this.#context;
     const name = nameOf(at);
     const deadlineMs = clock.monotonicMs() + requestMs;
-    const kept = this.#kept.get(name);
+    const kept = this.#reservations.get(name);
     if (kept !== undefined && kept.retrier === request.retrier) {
-      this.#kept.delete(name);
+      this.#reservations.delete(name);
       kept.timer.cancel();
-      return this.#turn(request, at, { deadlineMs, end: kept.end });
+      return this.#runWithSlotLock(request, at, { deadlineMs, end: kept.end });
     }
-    const before = this.#lines.get(name);
+    const before = this.#queueTails.get(name);
     const over = Promise.withResolvers<void>();
-    this.#lines.set(name, over.promise);
+    this.#queueTails.set(name, over.promise);
     await before;
     const end = () => {
-      if (this.#lines.get(name) === over.promise) this.#lines.delete(name);
+      if (this.#queueTails.get(name) === over.promise) this.#queueTails.delete(name);
       over.resolve();
     };
-    return this.#turn(request, at, { deadlineMs, end });
+    return this.#runWithSlotLock(request, at, { deadlineMs, end });
   }
 
-  async #turn(
+  async #runWithSlotLock(
     request: TransactionRequest,
-    at: TransactionPlace,
-    { deadlineMs, end }: Turn,
+    at: TransactionTarget,
+    { deadlineMs, end }: SlotLock,
   ): Promise<WriteOutcome> {
     const { clock } = this.#context;
-    let isKept = false;
+    let isReserved = false;
     try {
       if (clock.monotonicMs() >= deadlineMs) return this.#notApplied(at, deadlineMs);
-      const outcome = await this.#carryOut(request, at, deadlineMs);
+      const outcome = await this.#execute(request, at, deadlineMs);
       const { retrier = 0 } = request;
-      isKept = outcome.kind === 'condition-failed' && retrier !== 0;
-      if (isKept) {
+      isReserved = outcome.kind === 'condition-failed' && retrier !== 0;
+      if (isReserved) {
         const name = nameOf(at);
-        const timer = clock.after(KEPT_MS, () => {
-          this.#kept.delete(name);
+        const timer = clock.after(RESERVATION_MS, () => {
+          this.#reservations.delete(name);
           end();
         });
-        this.#kept.set(name, { retrier, end, timer });
+        this.#reservations.set(name, { retrier, end, timer });
       }
       return outcome;
     } finally {
-      if (!isKept) end();
+      if (!isReserved) end();
     }
   }
 
-  async #carryOut(
+  async #execute(
     request: TransactionRequest,
-    at: TransactionPlace,
+    at: TransactionTarget,
     deadlineMs: number,
   ): Promise<WriteOutcome> {
     const { replica, view } = this.#context;
-    this.#refuseOld(view.holders(at.keyspace, at.slot));
+    this.#assertTransactionSupport(view.holders(at.keyspace, at.slot));
     if (!(await this.#coordination.leadsAlone(at, deadlineMs)))
       return this.#notApplied(at, deadlineMs);
-    if (!(await this.#hold(at, deadlineMs))) return this.#notApplied(at, deadlineMs);
+    if (!(await this.#acquireLease(at, deadlineMs))) return this.#notApplied(at, deadlineMs);
     const keys = request.items.map(({ key }) => key);
-    // The writes are placed after the local copies, so these need what the commands have read.
+    // The new writes supersede the local copies, so the local copies must include everything that
+    // the commands have read.
     const wanted = [{ key: intentKeyOf(at.slot) }, ...request.items];
     const [last, ...others] = await this.#readAll(at, wanted, deadlineMs);
     const unread = [last, ...others].find((read) => read?.kind === 'no-answer');
     if (last?.kind !== 'read' || unread !== undefined) return this.#notApplied(at, deadlineMs);
-    if (!(await this.#complete(at, last.object, deadlineMs)))
+    if (!(await this.#completeIntent(at, last.object, deadlineMs)))
       return this.#notApplied(at, deadlineMs);
-    const act = async (turn: JointTurn): Promise<WriteOutcome | Begun> => {
+    const act = async (turn: MultiKeyLock): Promise<WriteOutcome | StartedWrite> => {
       const { items } = request;
       if (!areAsRead(turn.objects, items)) return CONFLICT;
       if (!hasChanges(request)) return this.#readOnly(at);
@@ -263,116 +285,130 @@ export class Transactor {
     if (begun.kind !== 'begun') return begun;
     const write = this.#replicate(at, begun, deadlineMs);
     if (!(await write.run())) return { kind: 'indeterminate', ...write.quorum.progress() };
-    if (begun.told !== undefined) this.#done.set(nameOf(at), begun.told);
+    if (begun.intentInfo !== undefined) this.#completedIntents.set(nameOf(at), begun.intentInfo);
     const { receipt } = write;
     return { kind: 'ok', dot: begun.dot, context: EMPTY_VECTOR, previous: undefined, receipt };
   }
 
-  /** Stores the intent on a quorum, and then writes the changes to the copies of this node. */
+  /** Stores the intent on a quorum, then applies the changes to the local copies. */
   async #write(
-    at: TransactionPlace,
-    turn: JointTurn,
-    { intent, changes, deadlineMs, isRepeated }: ToWrite,
-  ): Promise<WriteOutcome | Begun> {
+    at: TransactionTarget,
+    turn: MultiKeyLock,
+    { intent, changes, deadlineMs, isRepeated }: WritePlan,
+  ): Promise<WriteOutcome | StartedWrite> {
     const { actor } = this.#context;
-    // A single key cannot be written in part.
+    // A single-key write is already atomic and needs no intent.
     const isSingle = intent.items.length === 1;
-    let told: WriteOutcome | undefined;
-    let isOnlyTold = false;
+    let intentInfo: WriteOutcome | undefined;
+    let isOnlyIntentStored = false;
     try {
-      // By later dots of the same actor others see that this has begun (changesLeft). If this node
-      // has become a new actor meanwhile, that one tells the intent once more.
+      // Other nodes detect a started transaction by later dots of the same actor
+      // (findRemainingChanges). If this node has switched to a new actor meanwhile, the new actor
+      // stores the intent again.
       do {
-        const wasTold = told !== undefined;
-        told = isSingle ? undefined : await this.#tell(at, intent, deadlineMs);
-        isOnlyTold = told?.kind === 'ok' || told?.kind === 'indeterminate';
-        if (told !== undefined && told.kind !== 'ok') {
-          return wasTold ? this.#indeterminate(at) : told;
+        const wasIntentStored = intentInfo !== undefined;
+        intentInfo = isSingle ? undefined : await this.#storeIntent(at, intent, deadlineMs);
+        isOnlyIntentStored = intentInfo?.kind === 'ok' || intentInfo?.kind === 'indeterminate';
+        if (intentInfo !== undefined && intentInfo.kind !== 'ok') {
+          return wasIntentStored ? this.#indeterminate(at) : intentInfo;
         }
         await turn.ready();
-      } while (told !== undefined && told.dot.actor !== actor.current);
-      if (!this.#isHeld(at)) return this.#indeterminate(at);
+      } while (intentInfo !== undefined && intentInfo.dot.actor !== actor.current);
+      if (!this.#holdsLease(at)) return this.#indeterminate(at);
       const mayDerive = this.#coordination.mayDerive();
       const written = turn.writeNow(intent.time, changes, { mayDerive, isRepeated });
-      isOnlyTold = false;
-      return { kind: 'begun', told: told?.dot, dot: actor.last, ...written };
+      isOnlyIntentStored = false;
+      return { kind: 'begun', intentInfo: intentInfo?.dot, dot: actor.last, ...written };
     } catch (error) {
-      // A full disk, for example. The next transaction carries out what the intent says.
-      if (isOnlyTold && error instanceof KvorumError) return this.#indeterminate(at);
+      // The write failed, for example because the disk is full. The next transaction completes the
+      // intent.
+      if (isOnlyIntentStored && error instanceof KvorumError) return this.#indeterminate(at);
       throw error;
     } finally {
-      // Later writes of this node must not look like those that the intent tells about.
-      if (isOnlyTold) actor.retire();
+      // Retire the actor so that this node's later writes are not mistaken for the writes that the
+      // intent describes.
+      if (isOnlyIntentStored) actor.retire();
     }
   }
 
-  /** Whether nobody else carries out transactions of the slot for a while. */
-  #isHeld(at: SlotPlace, leftMs = 0): boolean {
-    const untilMs = this.#held.get(nameOf(at))?.untilMs ?? 0;
+  /** Whether this node holds the slot's lease for more than `leftMs`. */
+  #holdsLease(at: SlotRef, leftMs = 0): boolean {
+    const untilMs = this.#heldLeases.get(nameOf(at))?.untilMs ?? 0;
     return untilMs > this.#context.clock.monotonicMs() + leftMs;
   }
 
-  /** Asks for a lease until the deadline, unless there is one with enough time left. */
-  async #hold(at: TransactionPlace, deadlineMs: number): Promise<boolean> {
+  /**
+   * Requests the lease, retrying until the deadline, unless the current lease has enough time left.
+   */
+  async #acquireLease(at: TransactionTarget, deadlineMs: number): Promise<boolean> {
     const { clock, view } = this.#context;
     const place = { keyspace: at.keyspace.number, slot: at.slot };
     const self = view.nodeNumber(view.self);
-    while (!this.#isHeld(at, this.leases.leaseMs / 2)) {
-      const askedMs = clock.monotonicMs();
-      if (askedMs >= deadlineMs) return false;
+    while (!this.#holdsLease(at, this.leases.leaseMs / 2)) {
+      const requestedMs = clock.monotonicMs();
+      if (requestedMs >= deadlineMs) return false;
       const isOwn = this.leases.promise(place, self);
       const asked = isOwn ? NOTHING : { ...NOTHING, own: undefined };
       const isPromised =
         view.holders(at.keyspace, at.slot).length === 1 ||
         ((isOwn || this.leases.isSilent) &&
           (await this.#replicate(at, asked, deadlineMs, self).run()));
-      if (isPromised) this.#held.set(nameOf(at), { at, untilMs: askedMs + this.leases.leaseMs });
-      else await new Promise<void>((resolve) => void clock.after(ASK_AGAIN_MS, resolve));
+      if (isPromised)
+        this.#heldLeases.set(nameOf(at), { at, untilMs: requestedMs + this.leases.leaseMs });
+      else await new Promise<void>((resolve) => void clock.after(LEASE_RETRY_MS, resolve));
     }
     return true;
   }
 
   /**
-   * Promises the slot to the node numbered `leader`, for which `asker` asks. If this node has led
-   * the slot and is done with it, that node need not wait until its lease has ended.
+   * Grants the slot's lease to node number `leader` at the request of `requester`. If this node
+   * held the lease and has no transactions left, it transfers the lease, so that the new leader
+   * need not wait for the lease to expire.
    */
-  promise({ keyspace: number, slot }: SlotAt, leader: number, asker: number): boolean {
+  promise({ keyspace: number, slot }: SlotAt, leader: number, requester: number): boolean {
     const { view } = this.#context;
     const keyspace = view.keyspace(number, slot);
     const next = view.leader(keyspace, slot);
     const isNext = next !== undefined && next !== view.self && view.nodeNumber(next) === leader;
-    if (isNext) this.#pass({ keyspace, slot }, next);
-    return this.leases.promise({ keyspace: number, slot }, leader, asker);
+    if (isNext) this.#transferLease({ keyspace, slot }, next);
+    return this.leases.promise({ keyspace: number, slot }, leader, requester);
   }
 
-  /** Passes all leases on to those who lead when this node has ended. */
+  /** Transfers all leases to the nodes that will lead after this node shuts down. */
   async close(waitMs: number): Promise<void> {
     const { view } = this.#context;
-    const passed = [...this.#held.values()].map(({ at }) => {
+    const passed = [...this.#heldLeases.values()].map(({ at }) => {
       const others = view.primaries(at.keyspace, at.slot).filter((each) => each !== view.self);
       const next = others.find((member) => view.isAlive(member));
-      return next === undefined ? undefined : this.#pass(at, next, waitMs);
+      return next === undefined ? undefined : this.#transferLease(at, next, waitMs);
     });
     await Promise.all(passed);
   }
 
-  /** Not while there are transactions of the slot. Members of earlier releases refuse it. */
-  async #pass(at: SlotPlace, next: MemberIndex, waitMs = this.leases.leaseMs): Promise<void> {
+  /**
+   * Transfers a slot's lease, unless the slot has transactions in progress. Members that run
+   * earlier releases reject the transfer.
+   */
+  async #transferLease(
+    at: SlotRef,
+    next: MemberIndex,
+    waitMs = this.leases.leaseMs,
+  ): Promise<void> {
     const { peers, view } = this.#context;
     const [name, self] = [nameOf(at), view.nodeNumber(view.self)];
-    if (this.#lines.has(name)) return;
-    const isHeld = this.#isHeld(at);
-    this.#held.delete(name);
+    if (this.#queueTails.has(name)) return;
+    const isHeld = this.#holdsLease(at);
+    this.#heldLeases.delete(name);
     const place = { keyspace: at.keyspace.number, slot: at.slot };
     const leader = view.nodeNumber(next);
     this.leases.promise(place, leader, self);
     if (!isHeld) return;
     const request = { kind: 'store-together', ...place, copies: [], leader } as const;
     const others = view.holders(at.keyspace, at.slot).filter((member) => member !== view.self);
-    await Promise.all(others.map((member) => answerOf(peers, member, request, waitMs)));
+    await Promise.all(others.map((member) => callPeer(peers, member, request, waitMs)));
   }
 
-  #readAll(at: TransactionPlace, keys: readonly KeyToRead[], deadlineMs: number) {
+  #readAll(at: TransactionTarget, keys: readonly KeyToRead[], deadlineMs: number) {
     const need = this.#coordination.needs(at).r;
     const reads = keys.map(({ key, context: after }) => {
       return this.#coordination.readIntoCopy(at, key, { need, after, deadlineMs });
@@ -381,11 +417,11 @@ export class Transactor {
   }
 
   /** Stores the intent before any key changes. */
-  #tell(at: TransactionPlace, intent: Intent, deadlineMs: number): Promise<WriteOutcome> {
+  #storeIntent(at: TransactionTarget, intent: Intent, deadlineMs: number): Promise<WriteOutcome> {
     const change = {
       kind: 'put',
       value: encodeIntent(intent),
-      expiresAt: EXPIRED_FROM_THE_START,
+      expiresAt: INTENT_EXPIRY,
     } as const;
     const request = { keyspace: at.keyspace.number, key: intentKeyOf(at.slot), change };
     return this.#coordination.put(at, request, {
@@ -400,17 +436,18 @@ export class Transactor {
   }
 
   /**
-   * Ends what the last intent of the slot has begun, unless this node has seen that through.
-   * Returns whether that reached enough copies. This node may be lost on the way as well, and the
-   * intent may have reached too few: so it first stores one of its own, about what is left.
+   * Completes the slot's last intent, unless this node has already completed it. Returns whether
+   * the writes reached enough replicas. It first stores a new intent for the remaining writes,
+   * because this node may also fail partway through and the old intent may have reached too few
+   * replicas.
    */
-  async #complete(
-    at: TransactionPlace,
+  async #completeIntent(
+    at: TransactionTarget,
     stored: StoredObject,
     deadlineMs: number,
   ): Promise<boolean> {
     const latest = latestOf(stored);
-    const done = this.#done.get(nameOf(at));
+    const done = this.#completedIntents.get(nameOf(at));
     if (latest === undefined || latest.isTombstone) return true;
     if (done !== undefined && compareDots(done, latest.dot) === 0) return true;
     const intent = decodeIntent(latest.value);
@@ -419,48 +456,54 @@ export class Transactor {
     const keys = changed.map(({ key }) => key);
     const wanted = keys.map((key) => ({ key }));
     const reads = await this.#readAll(at, wanted, deadlineMs);
-    if (reads.some(({ kind }) => kind === 'no-answer') || !this.#isHeld(at)) return false;
-    let told = latest.dot;
+    if (reads.some(({ kind }) => kind === 'no-answer') || !this.#holdsLease(at)) return false;
+    let intentInfo = latest.dot;
     const copies = await this.#together(at, { keys, deadlineMs }, async (turn) => {
-      const changes = changesLeft({ ...intent, dot: latest.dot, hasBegun }, turn.objects, changed);
-      if (changes === undefined) return turn.asItIs();
+      const changes = findRemainingChanges(
+        { ...intent, dot: latest.dot, hasBegun },
+        turn.objects,
+        changed,
+      );
+      if (changes === undefined) return turn.currentCopies();
       const left = changed.filter((_, place) => changes[place] !== undefined);
       const isPart = hasBegun || left.length < changed.length;
-      // The next intent says nothing of the keys that are written, so these must be safe before.
-      if (isPart && !(await this.#replicate(at, turn.asItIs(), deadlineMs).run())) return undefined;
+      // The new intent omits the keys that are already written, so those keys must reach a quorum
+      // first.
+      if (isPart && !(await this.#replicate(at, turn.currentCopies(), deadlineMs).run()))
+        return undefined;
       const items = isPart ? [...left, begunItem(at.slot)] : intent.items;
       const toWrite = { intent: { time: intent.time, items }, changes, deadlineMs };
       const written = await this.#write(at, turn, { ...toWrite, isRepeated: true });
       if (written.kind !== 'begun') return undefined;
-      told = written.told ?? told;
-      return turn.asItIs();
+      intentInfo = written.intentInfo ?? intentInfo;
+      return turn.currentCopies();
     });
     if (copies === undefined) return false;
     if (!(await this.#replicate(at, copies, deadlineMs).run())) return false;
-    this.#done.set(nameOf(at), told);
+    this.#completedIntents.set(nameOf(at), intentInfo);
     return true;
   }
 
   /**
-   * See Replica.together(). Undefined if the disk has not told the copies at the deadline, and then
-   * `act` is never called.
+   * Runs `act` through Replica.together(). Resolves with undefined, and never calls `act`, if the
+   * copies have not been read from disk by the deadline.
    */
   #together<T>(
-    at: TransactionPlace,
+    at: TransactionTarget,
     { keys, deadlineMs }: { readonly keys: readonly Buffer[]; readonly deadlineMs: number },
-    act: (turn: JointTurn) => Promise<T>,
+    act: (turn: MultiKeyLock) => Promise<T>,
   ): Promise<T | undefined> {
     const { clock, replica } = this.#context;
     return new Promise((resolve, reject) => {
-      let isOver = false;
+      let isFinished = false;
       const timer = clock.after(deadlineMs - clock.monotonicMs(), () => {
-        isOver = true;
+        isFinished = true;
         resolve(undefined);
       });
       const begin = async () => {
         return await replica.together(at, keys, (turn) => {
           timer.cancel();
-          return isOver ? undefined : act(turn);
+          return isFinished ? undefined : act(turn);
         });
       };
       begin().then(resolve, reject);
@@ -468,14 +511,14 @@ export class Transactor {
   }
 
   #replicate(
-    at: TransactionPlace,
-    written: Pick<JointlyWritten, 'copies'> & Pick<JointWriteTerms, 'own'>,
+    at: TransactionTarget,
+    written: Pick<MultiKeyWriteResult, 'copies'> & Pick<MultiKeyWriteOptions, 'own'>,
     deadlineMs: number,
     leader = 0,
-  ): JointWrite {
+  ): MultiKeyWrite {
     const { keyspace, slot } = at;
     const { copies, own } = written;
-    return new JointWrite(this.#context, {
+    return new MultiKeyWrite(this.#context, {
       keyspace,
       copies: { keyspace: keyspace.number, slot, copies, leader },
       holders: this.#context.view.holders(keyspace, slot),
@@ -485,8 +528,11 @@ export class Transactor {
     });
   }
 
-  /** All keys are as they were read: the reads are of one moment. */
-  #readOnly({ keyspace }: TransactionPlace): WriteOutcome {
+  /**
+   * Returns the outcome of a read-only transaction whose keys are unchanged, which means that its
+   * reads formed a consistent snapshot.
+   */
+  #readOnly({ keyspace }: TransactionTarget): WriteOutcome {
     const { actor, view } = this.#context;
     const receipt = {
       nodes: [view.nodeId(view.self)],
@@ -498,8 +544,11 @@ export class Transactor {
     return { kind: 'ok', dot: actor.last, context: EMPTY_VECTOR, previous: undefined, receipt };
   }
 
-  /** After the deadline it counts the live replicas, so that they are not blamed for a timeout. */
-  #notApplied(at: TransactionPlace, deadlineMs = Number.POSITIVE_INFINITY): NotApplied {
+  /**
+   * Builds a `not-applied` outcome. After the deadline it reports the number of live replicas, so
+   * that a timeout is not reported as missing replicas.
+   */
+  #notApplied(at: TransactionTarget, deadlineMs = Number.POSITIVE_INFINITY): NotApplied {
     const { clock, view } = this.#context;
     const share = noProgress(this.#coordination.needs(at).w);
     if (clock.monotonicMs() < deadlineMs) return { kind: 'not-applied', ...share };
@@ -507,50 +556,50 @@ export class Transactor {
     return { kind: 'not-applied', ...share, got };
   }
 
-  #indeterminate(at: TransactionPlace): WriteOutcome {
+  #indeterminate(at: TransactionTarget): WriteOutcome {
     return { kind: 'indeterminate', ...noProgress(this.#coordination.needs(at).w) };
   }
 }
 
-type SlotPlace = Pick<TransactionPlace, 'keyspace' | 'slot'>;
+type SlotRef = Pick<TransactionTarget, 'keyspace' | 'slot'>;
 
-/** The read must cover `context`, if there is one. */
+/** A key to read. The read must cover `context`, if it is given. */
 type KeyToRead = Pick<TransactionItem, 'key'> & Partial<Pick<TransactionItem, 'context'>>;
 
 interface HeldLease {
-  readonly at: SlotPlace;
+  readonly at: SlotRef;
   readonly untilMs: number;
 }
 
-interface Turn {
+interface SlotLock {
   readonly deadlineMs: number;
   /** Lets the next transaction of the slot begin. */
   readonly end: () => void;
 }
 
-interface KeptTurn extends Pick<Turn, 'end'> {
+interface SlotReservation extends Pick<SlotLock, 'end'> {
   readonly retrier: number;
   readonly timer: Timer;
 }
 
-interface ToWrite {
+interface WritePlan {
   readonly intent: Intent;
-  /** In the order of the keys of the turn. */
+  /** The changes, in the order of the locked keys. */
   readonly changes: readonly TransactionItem['change'][];
   readonly deadlineMs: number;
   /** Whether this completes the transaction of an earlier leader. */
   readonly isRepeated?: boolean;
 }
 
-interface Begun extends JointlyWritten {
+interface StartedWrite extends MultiKeyWriteResult {
   readonly kind: 'begun';
   /** The dot of the intent, if there is one. */
-  readonly told: Dot | undefined;
-  /** Of the last key. */
+  readonly intentInfo: Dot | undefined;
+  /** The dot of the write to the last key. */
   readonly dot: Dot;
 }
 
-function nameOf({ keyspace, slot }: SlotPlace): string {
+function nameOf({ keyspace, slot }: SlotRef): string {
   return `${keyspace.number}:${slot}`;
 }
 
@@ -559,26 +608,27 @@ function changesOf(items: readonly TransactionItem[]) {
 }
 
 /**
- * What is left to be written of a transaction: all of it, or what is missing if some have come from
- * a lost leader. Undefined if nothing is, or another writer came first. `told` are the time of its
- * writes, the dot of its intent, and whether that says that some keys were written before. The
- * others have later dots of the same actor, which retires if it does not come that far: so a key
- * that knows such a dot has had its write, even if somebody has replaced that.
+ * Returns the changes of a transaction that remain to be written: all changes, or only the missing
+ * changes if a failed leader wrote some. Returns undefined if none remain or a conflicting write
+ * came first. `intentInfo` holds the timestamp of the writes, the dot of the intent, and whether
+ * the intent marks some keys as already written. The other keys get later dots of the same actor,
+ * which retires if it fails before writing them. A key that covers such a dot has therefore
+ * received its write, even if the value has since been replaced.
  */
-function changesLeft(
-  told: { readonly time: HybridTime; readonly dot: Dot; readonly hasBegun: boolean },
+function findRemainingChanges(
+  intentInfo: { readonly time: HybridTime; readonly dot: Dot; readonly hasBegun: boolean },
   objects: readonly StoredObject[],
   items: readonly TransactionItem[],
 ): TransactionItem['change'][] | undefined {
-  const { actor, counter } = told.dot;
+  const { actor, counter } = intentInfo.dot;
   const areDone = objects.map((object) => {
     const hasHadIt = object.context.some((each) => each.actor === actor && each.counter > counter);
-    return hasHadIt || latestOf(object)?.time === told.time;
+    return hasHadIt || latestOf(object)?.time === intentInfo.time;
   });
   const areOpen = items.map((item, place) => {
     return !areDone[place] && haveNoOtherWrites([objects[place] as StoredObject], [item]);
   });
-  const hasBegun = told.hasBegun || areDone.includes(true);
+  const hasBegun = intentInfo.hasBegun || areDone.includes(true);
   if (!hasBegun && areOpen.includes(false)) return undefined;
   if (!areOpen.includes(true)) return undefined;
   return items.map(({ change }, place) => (areOpen[place] ? change : undefined));

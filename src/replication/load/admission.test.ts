@@ -20,7 +20,7 @@ function admission() {
   return { world, admission: new Admission(world.node('n1').boot().clock) };
 }
 
-function isRefused(admission: Admission, kind: RequestClass, bytes = 0): boolean {
+function isRejected(admission: Admission, kind: RequestClass, bytes = 0): boolean {
   try {
     admission.enter(kind, bytes);
   } catch (error) {
@@ -47,7 +47,7 @@ for (const [inFlight, refused] of FILLS) {
     for (let i = 0; i < inFlight; i++) door.enter('write', 0);
     const all: readonly RequestClass[] = ['scan', 'comparison', 'read', 'write'];
     assert.deepEqual(
-      all.filter((kind) => isRefused(door, kind)),
+      all.filter((kind) => isRejected(door, kind)),
       refused,
     );
     for (let i = 0; i < inFlight; i++) door.leave(0);
@@ -58,10 +58,10 @@ for (const [inFlight, refused] of FILLS) {
 test('the bytes of values in flight are bounded', () => {
   const { admission: door } = admission();
   for (let i = 0; i < 64; i++) door.enter('write', MIB);
-  assert.ok(isRefused(door, 'write', 1));
-  assert.ok(!isRefused(door, 'read'));
+  assert.ok(isRejected(door, 'write', 1));
+  assert.ok(!isRejected(door, 'read'));
   door.leave(MIB);
-  assert.ok(!isRefused(door, 'write', MIB));
+  assert.ok(!isRejected(door, 'write', MIB));
 });
 
 test('a permit is released whether the work succeeds or fails', async () => {
@@ -70,7 +70,7 @@ test('a permit is released whether the work succeeds or fails', async () => {
     door.run('scan', 0, () => 7),
     7,
   );
-  assert.throws(() => door.run('scan', 0, () => assert.fail('at once')));
+  assert.throws(() => door.run('scan', 0, () => assert.fail('synchronous failure')));
   await assert.rejects(async () => door.run('scan', 0, () => Promise.reject(new Error('later'))));
   assert.equal(await door.run('scan', 0, async () => 8), 8);
   assert.equal(door.inFlight, 0);
@@ -80,7 +80,7 @@ test('background work pauses for a second after a rejection', async () => {
   const { world, admission: door } = admission();
   assert.ok(!door.isBusy);
   for (let i = 0; i < 1_024; i++) door.enter('write', 0);
-  assert.ok(isRefused(door, 'write'));
+  assert.ok(isRejected(door, 'write'));
   assert.ok(door.isBusy);
   await world.runFor(1_001);
   assert.ok(!door.isBusy);
@@ -108,7 +108,7 @@ test('a waiting connection is notified once when a permit becomes free', () => {
   const { admission: door } = admission();
   let calls = 0;
   for (let i = 0; i < 600; i++) door.enter('write', 0);
-  door.whenFree(() => assert.fail('somebody else asked after him'));
+  door.whenFree(() => assert.fail('a later callback should have replaced this callback'));
   door.whenFree(() => {
     calls += 1;
   });
@@ -125,19 +125,19 @@ interface SimpleNode {
 }
 
 /** Returns the limit after a period of light load followed by sustained overload. */
-function settled({ perSecond, leastMs }: SimpleNode, seconds = 25) {
+function limitAfterOverload({ perSecond, leastMs }: SimpleNode, seconds = 25) {
   const limit = new ConcurrencyLimit();
   let nowMs = 0;
-  const rush = (untilMs: number, inFlight: () => number) => {
+  const runLoad = (untilMs: number, inFlight: () => number) => {
     while (nowMs < untilMs) {
       // Little's law: latency = requests in flight / throughput.
       const tookMs = Math.max(leastMs, (inFlight() * 1_000) / perSecond);
-      limit.note(tookMs, inFlight(), nowMs);
+      limit.recordLatency(tookMs, inFlight(), nowMs);
       nowMs += 1_000 / perSecond;
     }
   };
-  rush(1_000, () => 1);
-  rush(1_000 + seconds * 1_000, () => limit.value);
+  runLoad(1_000, () => 1);
+  runLoad(1_000 + seconds * 1_000, () => limit.value);
   return limit;
 }
 
@@ -156,14 +156,14 @@ const NODES: readonly (readonly [node: SimpleNode, least: number, most: number])
 for (const [node, least, most] of NODES) {
   const { perSecond, leastMs } = node;
   test(`at ${perSecond} requests/s and ${leastMs} ms, the limit is ${least} to ${most}`, () => {
-    const { value } = settled(node);
+    const { value } = limitAfterOverload(node);
     assert.ok(value >= least && value <= most, `${value}`);
   });
 }
 
 test('the limit does not drift upwards during ten minutes of overload', () => {
-  const soon = settled({ perSecond: 20_000, leastMs: 2 }, 65).value;
-  const late = settled({ perSecond: 20_000, leastMs: 2 }, 605).value;
+  const soon = limitAfterOverload({ perSecond: 20_000, leastMs: 2 }, 65).value;
+  const late = limitAfterOverload({ perSecond: 20_000, leastMs: 2 }, 605).value;
   assert.ok(late <= 1.3 * soon, `${soon}, then ${late}`);
 });
 
@@ -171,7 +171,7 @@ test('the baseline latency is measured again after a slow start', () => {
   const limit = new ConcurrencyLimit();
   for (let nowMs = 0; nowMs < 40_000; nowMs += 0.1) {
     const perSecond = Math.min(10_000, nowMs);
-    limit.note((limit.value * 1_000) / Math.max(100, perSecond), limit.value, nowMs);
+    limit.recordLatency((limit.value * 1_000) / Math.max(100, perSecond), limit.value, nowMs);
   }
   assert.ok(limit.value < 500, `${limit.value}`);
 });
@@ -179,7 +179,7 @@ test('the baseline latency is measured again after a slow start', () => {
 test('a few requests that wait for a dead replica do not change the limit', () => {
   const limit = new ConcurrencyLimit();
   for (let done = 0; done < 50_000; done++) {
-    limit.note(done % 4 === 0 ? 3_000 : 5, limit.value, done);
+    limit.recordLatency(done % 4 === 0 ? 3_000 : 5, limit.value, done);
   }
   assert.equal(limit.value, IN_FLIGHT_MAX);
 });
@@ -187,7 +187,7 @@ test('a few requests that wait for a dead replica do not change the limit', () =
 test('the limit does not change while permits are free, however long requests take', () => {
   const limit = new ConcurrencyLimit();
   const { value } = limit;
-  for (let done = 0; done < 50_000; done++) limit.note(done < 1_000 ? 5 : 400, 200, done);
+  for (let done = 0; done < 50_000; done++) limit.recordLatency(done < 1_000 ? 5 : 400, 200, done);
   assert.equal(limit.value, value);
 });
 
@@ -204,10 +204,10 @@ test('reports when all requests that were in flight at a given time have finishe
   entered.enter('write', 0);
   await world.runFor(10);
   const end = (sinceMs: number) => [clock.monotonicMs() - sinceMs, clock.monotonicMs()] as const;
-  entered.ended(0, ...end(laterMs));
+  entered.recordCompletion(0, ...end(laterMs));
   entered.leaveBatch(2, 0, ...end(startMs));
   assert.equal(entered.hasEarlier, true);
-  entered.ended(0, ...end(startMs));
+  entered.recordCompletion(0, ...end(startMs));
   assert.equal(entered.hasEarlier, false);
   assert.equal(entered.inFlight, 0);
 });
@@ -215,11 +215,11 @@ test('reports when all requests that were in flight at a given time have finishe
 test('writes are rejected for a second after the process resumes from a pause', async () => {
   const { admission: door, world } = admission();
   const { clock } = world.node('n2').boot();
-  const tick = () => door.awake(clock.monotonicMs());
+  const tick = () => door.recordTick(clock.monotonicMs());
   tick();
   await world.runFor(3_500);
   tick();
-  assert.equal(door.refusal('write'), undefined, 'slow, because it starts');
+  assert.equal(door.refusal('write'), undefined, 'a slow start is not a pause');
   for (let i = 0; i < 10; i++) tick();
   await world.runFor(2_000);
   assert.equal(door.refusal('write'), undefined);

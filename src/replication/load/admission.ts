@@ -21,7 +21,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
-import { type EditName, edited } from '../../datatypes/edit.ts';
+import { type EditName, evaluateEdit } from '../../datatypes/edit.ts';
 import type { Clock } from '../../host/host.ts';
 import type { TransactionRequest, WriteRequest } from '../../protocol/request.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
@@ -39,11 +39,11 @@ const SHARES: Readonly<Record<RequestClass, number>> = {
  * Fraction of a permit that a batched request holds, because it costs a fraction of the work and
  * memory of an unbatched request. The value is a power of two, so that sums are exact.
  */
-const BATCHED_PLACE = 1 / 8;
+const BATCHED_PERMIT = 1 / 8;
 /**
- * After a batch that took longer, each request in a batch counts as a whole place, until none was
- * slow or refused for REST_MS. Many connections with small batches would otherwise queue for
- * seconds without filling the places.
+ * After a batch that took longer than this threshold, each batched request counts as a whole permit
+ * until there has been no slow batch and no rejection for COOLDOWN_MS. Otherwise many connections
+ * with small batches would queue for seconds without exhausting the permits.
  */
 const SLOW_BATCH_MS = 250;
 /** Number of permits for requests that cannot wait, as a multiple of the limit. */
@@ -51,16 +51,19 @@ const HARD_LIMIT_FACTOR = 2;
 /** No further write is admitted while writes with this many bytes of values are in flight. */
 const BYTES_MAX = 64 * 1024 * 1024;
 /** How long background work pauses after a rejection. */
-const REST_MS = 1_000;
+const COOLDOWN_MS = 1_000;
 
-/** A gap between two calls of awake() that means that the process was stopped. */
+/** A longer gap between two calls of recordTick() means that the process was paused. */
 const STOPPED_MS = 3_000;
 /**
  * How long writes are rejected after a pause. Stale commands are read in the first event-loop
  * ticks.
  */
 const WAKING_MS = 1_000;
-/** The first calls of awake() tell nothing: on a busy machine a start takes as long as a stop. */
+/**
+ * Number of initial recordTick() calls to ignore, because startup on a busy machine can look like a
+ * pause.
+ */
 const STARTING_TICKS = 10;
 
 /** The admission control interface that the servers use. */
@@ -91,8 +94,8 @@ export interface Gate {
  */
 const OVERLOADED = new KvorumError(
   'OVERLOADED',
-  'this node takes no such request now: it has more to do than it gets through in time',
-  'Nothing was done. Try again in 100 ms, and ask for less at once if it lasts.',
+  'this node is overloaded and is rejecting requests of this kind',
+  'Nothing was done. Retry in 100 ms, and reduce concurrency if the error persists.',
 );
 
 /**
@@ -101,8 +104,8 @@ const OVERLOADED = new KvorumError(
  */
 const STOPPED = new KvorumError(
   'NOT_ENOUGH_REPLICAS',
-  'this node was stopped until just now, and others may have written since this was sent',
-  'Nothing was done: send it again if it still holds.',
+  'this node has just resumed from a pause, so the write may be stale',
+  'Nothing was done. Send the write again if it is still valid.',
 );
 
 /**
@@ -118,7 +121,9 @@ export class Admission implements Gate {
   readonly #limit = new ConcurrencyLimit();
   /** Number of permits in use. */
   #inFlight = 0;
-  /** Number of requests in batches, and the places that each occupies beyond BATCHED_PLACE. */
+  /**
+   * Number of batched requests, and the fraction of a permit that each holds beyond BATCHED_PERMIT.
+   */
   #batched = 0;
   #surcharge = 0;
   #slowBatchMs = Number.NEGATIVE_INFINITY;
@@ -159,8 +164,8 @@ export class Admission implements Gate {
     return this.#earlier > 0;
   }
 
-  #leaveEarlier(places: number, startMs: number): void {
-    if (startMs < this.#earlierMs) this.#earlier -= places;
+  #leaveEarlier(permits: number, startMs: number): void {
+    if (startMs < this.#earlierMs) this.#earlier -= permits;
   }
 
   get limit(): number {
@@ -179,7 +184,7 @@ export class Admission implements Gate {
    * Records that the process is running. Must be called at least once a second, with the monotonic
    * time.
    */
-  awake(nowMs: number): void {
+  recordTick(nowMs: number): void {
     this.#ticks += 1;
     if (this.#ticks <= STARTING_TICKS) return;
     if (nowMs - this.#awakeMs > STOPPED_MS) this.#wokeMs = nowMs;
@@ -188,24 +193,24 @@ export class Admission implements Gate {
 
   get afterStop(): KvorumError | undefined {
     const nowMs = this.#clock.monotonicMs();
-    // Sockets may be read before the next call of awake().
+    // After a pause, sockets may be read before the next call of recordTick().
     const isWaking = nowMs - this.#awakeMs > STOPPED_MS || nowMs - this.#wokeMs < WAKING_MS;
     return isWaking ? STOPPED : undefined;
   }
 
   /** Whether background work should pause. */
   get isBusy(): boolean {
-    return this.#clock.monotonicMs() - this.#refusedMs < REST_MS;
+    return this.#clock.monotonicMs() - this.#refusedMs < COOLDOWN_MS;
   }
 
   /**
-   * Occupies a place, which leave() or ended() frees. `bytes` is the size of the value that the
-   * request carries. Throws OVERLOADED.
+   * Acquires a permit, which leave() or recordCompletion() releases. `bytes` is the size of the
+   * value that the request carries. Throws OVERLOADED.
    */
   enter(kind: RequestClass, bytes: number): void {
-    const places = HARD_LIMIT_FACTOR * this.#limit.steady * SHARES[kind];
+    const permits = HARD_LIMIT_FACTOR * this.#limit.steady * SHARES[kind];
     const isTooMuch = bytes > 0 && this.#bytes >= BYTES_MAX;
-    if (this.#inFlight >= places || isTooMuch) throw this.#refused(kind);
+    if (this.#inFlight >= permits || isTooMuch) throw this.#recordRejection(kind);
     this.#inFlight += 1;
     this.#bytes += bytes;
   }
@@ -221,9 +226,9 @@ export class Admission implements Gate {
   }
 
   refusal(kind: 'read' | 'write'): KvorumError | undefined {
-    if (this.isFull(kind)) return this.#refused(kind);
+    if (this.isFull(kind)) return this.#recordRejection(kind);
     const late = kind === 'write' ? this.afterStop : undefined;
-    return late && this.#refused(kind, late);
+    return late && this.#recordRejection(kind, late);
   }
 
   whenFree(callback: () => void): void {
@@ -234,15 +239,15 @@ export class Admission implements Gate {
    * Releases the permit of a request that waited for a disk or another node, and records its
    * latency.
    */
-  ended(bytes: number, tookMs: number, nowMs: number): void {
-    this.#limit.note(tookMs, this.#load, nowMs);
+  recordCompletion(bytes: number, tookMs: number, nowMs: number): void {
+    this.#limit.recordLatency(tookMs, this.#load, nowMs);
     this.#leaveEarlier(1, nowMs - tookMs);
     this.leave(bytes);
   }
 
   /** Admits a request to a batch. Call it only if isFull() is false. */
   enterBatch(bytes: number): void {
-    this.#inFlight += BATCHED_PLACE;
+    this.#inFlight += BATCHED_PERMIT;
     this.#batched += 1;
     this.#bytes += bytes;
   }
@@ -250,12 +255,12 @@ export class Admission implements Gate {
   /** Releases the permits of `count` batched requests that carried `bytes` in total. */
   leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
     if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
-    const isAtRest = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= REST_MS;
-    this.#surcharge = isAtRest ? 0 : 1 - BATCHED_PLACE;
-    this.#limit.note(tookMs, this.#load, nowMs);
+    const isCooledDown = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= COOLDOWN_MS;
+    this.#surcharge = isCooledDown ? 0 : 1 - BATCHED_PERMIT;
+    this.#limit.recordLatency(tookMs, this.#load, nowMs);
     this.#batched -= count;
-    this.#leaveEarlier(count * BATCHED_PLACE, nowMs - tookMs);
-    this.#inFlight -= count * BATCHED_PLACE - 1;
+    this.#leaveEarlier(count * BATCHED_PERMIT, nowMs - tookMs);
+    this.#inFlight -= count * BATCHED_PERMIT - 1;
     this.leave(bytes);
   }
 
@@ -276,7 +281,7 @@ export class Admission implements Gate {
     });
   }
 
-  #refused(kind: RequestClass, why = OVERLOADED): KvorumError {
+  #recordRejection(kind: RequestClass, why = OVERLOADED): KvorumError {
     this.refused[kind] += 1;
     this.#refusedMs = this.#clock.monotonicMs();
     return why;
@@ -293,7 +298,7 @@ export const IN_FLIGHT_MAX = 4_096;
  * each is slow.
  */
 export const IN_FLIGHT_MIN = 256;
-const IN_FLIGHT_FIRST = 512;
+const IN_FLIGHT_INITIAL = 512;
 
 const INTERVAL_MS = 100;
 /** Tolerated queueing time: batches need a queue, and garbage collections cause one. */
@@ -332,16 +337,16 @@ const PROBE_LIMIT = 64;
  * The median also ignores the few requests that wait for a dead replica until their deadline.
  */
 export class ConcurrencyLimit {
-  #usual = new LatencyQuantile(0.5);
-  #limit = IN_FLIGHT_FIRST;
+  #median = new LatencyQuantile(0.5);
+  #limit = IN_FLIGHT_INITIAL;
   /** The lowest median latency since the last probe, in milliseconds. */
-  #leastUsualMs = Number.POSITIVE_INFINITY;
+  #minMedianMs = Number.POSITIVE_INFINITY;
   /** Monotonic time since which all permits have been in use without a probe. */
   #fullSinceMs = 0;
   /** Number of intervals left in the current probe, or 0 if no probe is running. */
   #probeIntervalsLeft = 0;
   #limitAfterProbe = 0;
-  #mostInFlight = 0;
+  #peakInFlight = 0;
   #endsMs = Number.NEGATIVE_INFINITY;
 
   get value(): number {
@@ -357,28 +362,28 @@ export class ConcurrencyLimit {
   }
 
   /** Records the latency of a finished request that had to wait for a disk or another node. */
-  note(tookMs: number, inFlight: number, nowMs: number): void {
-    this.#usual.add(tookMs);
-    if (inFlight > this.#mostInFlight) this.#mostInFlight = inFlight;
-    const usualMs = this.#usual.ms;
-    if (usualMs !== undefined && nowMs >= this.#endsMs) this.#adapt(usualMs, nowMs);
+  recordLatency(tookMs: number, inFlight: number, nowMs: number): void {
+    this.#median.add(tookMs);
+    if (inFlight > this.#peakInFlight) this.#peakInFlight = inFlight;
+    const medianMs = this.#median.ms;
+    if (medianMs !== undefined && nowMs >= this.#endsMs) this.#adapt(medianMs, nowMs);
   }
 
-  #adapt(usualMs: number, nowMs: number): void {
-    const wasFull = this.#mostInFlight >= this.#limit;
-    const busy = Math.min(this.#limit, this.#mostInFlight);
+  #adapt(medianMs: number, nowMs: number): void {
+    const wasFull = this.#peakInFlight >= this.#limit;
+    const busy = Math.min(this.#limit, this.#peakInFlight);
     this.#endsMs = nowMs + INTERVAL_MS;
-    this.#mostInFlight = 0;
+    this.#peakInFlight = 0;
     if (this.#probeIntervalsLeft > 0) {
-      this.#probe(usualMs, nowMs);
+      this.#probe(medianMs, nowMs);
       return;
     }
-    this.#leastUsualMs = Math.min(usualMs, this.#leastUsualMs);
+    this.#minMedianMs = Math.min(medianMs, this.#minMedianMs);
     if (!wasFull) {
       this.#fullSinceMs = nowMs;
       return;
     }
-    if (usualMs <= 2 * this.#leastUsualMs + SLACK_MS) {
+    if (medianMs <= 2 * this.#minMedianMs + SLACK_MS) {
       this.#limit = Math.min(IN_FLIGHT_MAX, Math.ceil(this.#limit * GROWS_TO));
     } else {
       this.#limit = Math.max(IN_FLIGHT_MIN, Math.floor(busy * SHRINKS_TO));
@@ -392,12 +397,12 @@ export class ConcurrencyLimit {
     this.#limit = PROBE_LIMIT;
   }
 
-  #probe(usualMs: number, nowMs: number): void {
+  #probe(medianMs: number, nowMs: number): void {
     this.#probeIntervalsLeft -= 1;
     if (this.#probeIntervalsLeft === PROBE_INTERVALS - DRAIN_INTERVALS)
-      this.#usual = new LatencyQuantile(0.5);
+      this.#median = new LatencyQuantile(0.5);
     if (this.#probeIntervalsLeft > 0) return;
-    this.#leastUsualMs = usualMs;
+    this.#minMedianMs = medianMs;
     this.#limit = this.#limitAfterProbe;
     this.#fullSinceMs = nowMs;
   }
@@ -439,5 +444,5 @@ export function valueBytesOf(request: WriteRequest): number {
   const { change } = request;
   const carried = carriedBytesOf(request);
   if (change.kind !== 'edit' || !OFFSET_EDITS.includes(change.name)) return carried;
-  return Math.max(carried, edited(change, undefined).next?.length ?? 0);
+  return Math.max(carried, evaluateEdit(change, undefined).next?.length ?? 0);
 }

@@ -1,4 +1,4 @@
-// How long answers usually take: for hedged reads (quorum/answer-times.ts), and to tell queueing
+// How long answers usually take: for hedged reads (quorum/response-times.ts), and to tell queueing
 // from work (admission.ts).
 
 /** Bucket boundaries are multiples of this fraction of a millisecond. */
@@ -17,14 +17,14 @@ const COMPUTE_EVERY = 32;
  * counted, all counts are halved, so that old samples lose weight.
  */
 export class LatencyQuantile {
-  readonly #share: number;
+  readonly #quantile: number;
   readonly #counts = new Uint16Array(BUCKETS);
   #total = 0;
   #ms: number | undefined;
 
   /** `quantile` is 0.95 for the 95th percentile. */
-  constructor(share: number) {
-    this.#share = share;
+  constructor(quantile: number) {
+    this.#quantile = quantile;
   }
 
   /** The quantile in milliseconds, or undefined before the first 32 samples. */
@@ -42,7 +42,7 @@ export class LatencyQuantile {
   }
 
   #compute(): number {
-    let left = this.#total * this.#share;
+    let left = this.#total * this.#quantile;
     for (let bucket = 0; bucket < BUCKETS; bucket++) {
       left -= this.#counts[bucket] as number;
       if (left <= 0) return boundOf(bucket);

@@ -1,6 +1,6 @@
 // Counts the requests that this node coordinates, per slot, so that hot-node rebalancing moves
-// other slots away from a node rather than its hot slot (topology/relief.ts). Counting costs one
-// addition per request.
+// other slots away from a node rather than its hot slot (topology/load-shedding.ts). Counting costs
+// one addition per request.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
@@ -21,9 +21,11 @@ export class SlotTraffic {
 
   /** Returns the slots that received more than `share` of all requests, hottest first. */
   above(share: number): Slot[] {
-    const least = share * this.#sumOf(SlotSet.ALL);
-    const hot = [...this.#counts.keys()].filter((slot) => (this.#counts[slot] as number) > least);
-    return hot.sort((a, b) => this.#at(b) - this.#at(a)) as Slot[];
+    const threshold = share * this.#sumOf(SlotSet.ALL);
+    const hot = [...this.#counts.keys()].filter(
+      (slot) => (this.#counts[slot] as number) > threshold,
+    );
+    return hot.sort((a, b) => this.#countOf(b) - this.#countOf(a)) as Slot[];
   }
 
   /** Returns the fraction of all requests that went to `slots`, or 1 if there were no requests. */
@@ -35,12 +37,12 @@ export class SlotTraffic {
   #sumOf(slots: SlotSet): number {
     let sum = 0;
     for (const { fromSlot, toSlot } of slots.spans()) {
-      for (let slot = fromSlot; slot <= toSlot; slot++) sum += this.#at(slot);
+      for (let slot = fromSlot; slot <= toSlot; slot++) sum += this.#countOf(slot);
     }
     return sum;
   }
 
-  #at(slot: number): number {
+  #countOf(slot: number): number {
     return this.#counts[slot] as number;
   }
 }

@@ -1,47 +1,50 @@
-// Finds out whether the copies of this node are what a quorum of reads would return. Each write
-// whose outcome depends on the old value needs to know. Usually they are, and then nothing has to
-// be read: the keys of one turn of the event loop are compared in one question to another primary.
-// What differs, and what this cannot decide, is read on its own (quorum-reader.ts).
+// Checks whether the local copies equal what a quorum read would return. Every write that depends
+// on the old value needs this check. The copies are usually current, so no values have to be read:
+// the keys of one event-loop tick are compared with another primary in a single request. Keys that
+// differ, or that cannot be checked this way, get an individual quorum read (quorum-reader.ts).
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems } from '../../protocol/batch-items.ts';
-import { type Answer, areLocal, type Question } from '../../protocol/cluster-view.ts';
+import { areLocal, type PeerCall, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { PlainCopies } from '../replica/plain-copies.ts';
+import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { FillingBatches } from './filling-batches.ts';
 import { DISK_SLOW_MS } from './hedger.ts';
 import type { QuorumReader } from './quorum-reader.ts';
 import type { DeadlineSweep, PendingWrite } from './replicated-write.ts';
 
-interface Parts {
+interface Dependencies {
   readonly context: ReplicationContext;
   readonly reader: QuorumReader;
   readonly ownDisk: DeadlineSweep;
 }
 
 export class CopyChecks {
-  readonly #parts: Parts;
-  readonly #copies: PlainCopies;
+  readonly #dependencies: Dependencies;
+  readonly #copies: FastPathCopies;
   readonly #key = new KeySpan();
   readonly #batches: FillingBatches<CheckBatch>;
 
-  constructor(parts: Parts) {
-    this.#parts = parts;
-    this.#batches = new FillingBatches(parts.context.clock);
-    this.#copies = new PlainCopies(parts.context, parts.context.replica);
+  constructor(dependencies: Dependencies) {
+    this.#dependencies = dependencies;
+    this.#batches = new FillingBatches(dependencies.context.clock);
+    this.#copies = new FastPathCopies(dependencies.context, dependencies.context.replica);
   }
 
-  /** Undefined if the key must be read on its own. Never rejects. */
+  /**
+   * Resolves with whether the local copy is current. Returns undefined if the key needs an
+   * individual quorum read. Never rejects.
+   */
   isCurrent(keyspace: Keyspace, at: KeyAt, need: QuorumRequirement): Promise<boolean> | undefined {
-    const { rebuild, view } = this.#parts.context;
+    const { rebuild, view } = this.#dependencies.context;
     const [share] = need;
     const isUsual = need.length === 1 && share?.needed === 2 && share.among === undefined;
     if (!isUsual || rebuild.isRebuilding(at)) return undefined;
-    const member = this.#otherOf(view.primaries(keyspace, at.slot));
+    const member = this.#selectPeer(view.primaries(keyspace, at.slot));
     if (member === undefined) return undefined;
     const key = this.#key;
     key.keyspace = at.keyspace;
@@ -49,17 +52,18 @@ export class CopyChecks {
     key.pointAt(at.key);
     const peeked = this.#copies.peek(key);
     if (peeked === 'other') return undefined;
-    const make = () => new CheckBatch(this.#parts, keyspace, member);
+    const make = () => new CheckBatch(this.#dependencies, keyspace, member);
     const batch = this.#batches.next(`${keyspace.number}:${member}`, make);
     return batch.add(key, this.#copies, peeked === 'found');
   }
 
   /**
-   * One of the other primaries, if this node is one of them and all are near. If all are late, as
-   * under overload, one of them is asked all the same: single reads would add to their load.
+   * Selects another primary, provided that this node is a primary and all primaries are in the
+   * local data center. If all are late, as under overload, a late primary is still selected,
+   * because individual reads would add to the load.
    */
-  #otherOf(primaries: readonly MemberIndex[]): MemberIndex | undefined {
-    const { context, reader } = this.#parts;
+  #selectPeer(primaries: readonly MemberIndex[]): MemberIndex | undefined {
+    const { context, reader } = this.#dependencies;
     const { clock, peers, view } = context;
     const count = primaries.length;
     const self = primaries.indexOf(view.self);
@@ -68,10 +72,10 @@ export class CopyChecks {
     const rotation = reader.nextRotation();
     let late: MemberIndex | undefined;
     for (let i = 0; i < count - 1; i++) {
-      const place = (self + 1 + ((rotation + i) % (count - 1))) % count;
-      const member = primaries[place] as MemberIndex;
-      const isThere = view.isAlive(member) && peers.supports(member, 'batches');
-      if (!isThere) continue;
+      const index = (self + 1 + ((rotation + i) % (count - 1))) % count;
+      const member = primaries[index] as MemberIndex;
+      const isAvailable = view.isAlive(member) && peers.supports(member, 'batches');
+      if (!isAvailable) continue;
       if (!reader.hedger.isLate(member, nowMs)) return member;
       late ??= member;
     }
@@ -79,39 +83,44 @@ export class CopyChecks {
   }
 }
 
-/** What the other node has found: the indexes of the keys that differ, or that all may. */
+/**
+ * The result of a comparison: the indexes of the keys that differ, or `all` if any key may differ.
+ */
 type Differing = ReadonlySet<number> | 'all';
 
-/** The keys of which one other node is asked in one turn. */
-class CheckBatch implements Question, PendingWrite {
+/** The keys that are compared with one other node in one event-loop tick. */
+class CheckBatch implements PeerCall, PendingWrite {
   request: Request;
   slowAfterMs = 0;
   readonly budgetMs: number;
   readonly deadlineMs: number;
-  readonly #parts: Parts;
+  readonly #dependencies: Dependencies;
   readonly #keyspace: Keyspace;
   readonly #member: MemberIndex;
   readonly items = BatchItems.take();
-  readonly #askedMs: number;
+  readonly #requestedMs: number;
   readonly #decided = Promise.withResolvers<Differing>();
-  /** Sequence of the latest of these copies. It must be durable before clients hear of it. */
+  /**
+   * Sequence number of the newest local copy in the batch. That copy must be durable before clients
+   * see it.
+   */
   #sequence = 0;
   #isOwnDurable = true;
-  #answer: Differing | undefined;
+  #response: Differing | undefined;
 
-  constructor(parts: Parts, keyspace: Keyspace, member: MemberIndex) {
-    const { clock, requestMs } = parts.context;
-    this.#parts = parts;
+  constructor(dependencies: Dependencies, keyspace: Keyspace, member: MemberIndex) {
+    const { clock, requestMs } = dependencies.context;
+    this.#dependencies = dependencies;
     this.#keyspace = keyspace;
     this.#member = member;
-    this.#askedMs = clock.monotonicMs();
+    this.#requestedMs = clock.monotonicMs();
     this.budgetMs = requestMs;
-    this.deadlineMs = this.#askedMs + DISK_SLOW_MS;
+    this.deadlineMs = this.#requestedMs + DISK_SLOW_MS;
     this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
   }
 
   /** Adds a key with the version of the copy that was found, if any. */
-  async add(key: KeySpan, { copy, sequence }: PlainCopies, isFound: boolean): Promise<boolean> {
+  async add(key: KeySpan, { copy, sequence }: FastPathCopies, isFound: boolean): Promise<boolean> {
     const items = this.items;
     const index = items.count;
     const length = isFound ? copy.versionEnd - copy.from : 0;
@@ -123,15 +132,15 @@ class CheckBatch implements Question, PendingWrite {
     return differing !== 'all' && !differing.has(index);
   }
 
-  /** Called once, at the end of the turn. */
+  /** Sends the batch. Called once, at the end of the event-loop tick. */
   send(): void {
-    const { context, ownDisk, reader } = this.#parts;
+    const { context, ownDisk, reader } = this.#dependencies;
     const { hedger } = reader;
     const { engine, peers } = context;
     const { durability, number } = this.#keyspace;
     this.request = { kind: 'compare-many', keyspace: number, items: this.items.view() };
     this.slowAfterMs = hedger.slowAfterMs(this.#member);
-    hedger.times.asked(this.#member, this.#askedMs);
+    hedger.times.recordRequest(this.#member, this.#requestedMs);
     if (durability === 'fsync' && this.#sequence > engine.durableSequence()) {
       this.#isOwnDurable = false;
       ownDisk.add(this);
@@ -144,31 +153,34 @@ class CheckBatch implements Question, PendingWrite {
         () => this.giveUp(),
       );
     }
-    peers.ask([this.#member], this);
+    peers.sendRequest([this.#member], this);
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    const { context, reader } = this.#parts;
+  onResponse(member: MemberIndex, response: PeerResponse): void {
+    const { context, reader } = this.#dependencies;
     const { times } = reader.hedger;
-    const tookMs = context.clock.monotonicMs() - this.#askedMs;
-    if (answer.kind === 'lost') times.lost(member);
-    else times.answered(member, tookMs, false);
-    this.#answer = answer.kind === 'compared-many' ? new Set(answer.differing) : 'all';
+    const tookMs = context.clock.monotonicMs() - this.#requestedMs;
+    if (response.kind === 'lost') times.recordLoss(member);
+    else times.recordResponse(member, tookMs, false);
+    this.#response = response.kind === 'compared-many' ? new Set(response.differing) : 'all';
     this.items.release();
     this.#conclude();
   }
 
-  /** Reads on their own ask another node. */
+  /** Gives up on a slow member, because the individual reads will contact another node. */
   onSlow(): void {
     this.giveUp();
   }
 
-  /** The disk of this node is slow, and others may have durable copies. */
+  /**
+   * Falls back to individual reads. If the local disk is slow, other replicas may have durable
+   * copies.
+   */
   giveUp(): void {
     this.#decided.resolve('all');
   }
 
   #conclude(): void {
-    if (this.#answer !== undefined && this.#isOwnDurable) this.#decided.resolve(this.#answer);
+    if (this.#response !== undefined && this.#isOwnDurable) this.#decided.resolve(this.#response);
   }
 }

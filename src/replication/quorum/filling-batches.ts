@@ -25,7 +25,7 @@ export class FillingBatches<Batch extends FillingBatch> {
     const filling = this.#batches.get(name);
     if (filling !== undefined && filling.items.length < BATCH_BYTES_MAX) return filling;
     filling?.send();
-    if (this.#batches.size === 0) this.#clock.atTurnEnd(this.sendAll);
+    if (this.#batches.size === 0) this.#clock.atTickEnd(this.sendAll);
     const batch = make();
     this.#batches.set(name, batch);
     return batch;

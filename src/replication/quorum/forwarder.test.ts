@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Answer, Asking, ClusterView, Peers } from '../../protocol/cluster-view.ts';
+import type {
+  ClusterView,
+  PeerResponse,
+  Peers,
+  RequestSender,
+} from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE, type Keyspace, SIBLINGS_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
@@ -11,20 +16,20 @@ import { Forwarder } from './forwarder.ts';
 import { noHedges } from './hedger.ts';
 
 const OK = { kind: 'ok', dot: { actor: 1, counter: 1 }, context: [], previous: undefined };
-const wrote = (outcome: object) => ({ kind: 'wrote', outcome }) as unknown as Answer;
-const LOST: Answer = { kind: 'lost', wasSent: true };
-const UNSENT: Answer = { kind: 'lost', wasSent: false };
-const TURNED_DOWN = { kind: 'refused', why: 'no', fix: 'Wait.' } as const;
-const REFUSED: Answer = { ...TURNED_DOWN, code: 'NOT_ENOUGH_REPLICAS' };
-const ELSEWHERE = wrote({ kind: 'condition-failed', previous: undefined });
+const wrote = (outcome: object) => ({ kind: 'wrote', outcome }) as unknown as PeerResponse;
+const LOST: PeerResponse = { kind: 'lost', wasSent: true };
+const UNSENT: PeerResponse = { kind: 'lost', wasSent: false };
+const REJECTION = { kind: 'refused', why: 'no', fix: 'Wait.' } as const;
+const REFUSED: PeerResponse = { ...REJECTION, code: 'NOT_ENOUGH_REPLICAS' };
+const CONDITION_FAILED = wrote({ kind: 'condition-failed', previous: undefined });
 const REPLICA = { time: 7 };
-const TERMS = { keyspace: DEFAULT_KEYSPACE, need: fromAny(2) };
+const OPTIONS = { keyspace: DEFAULT_KEYSPACE, need: fromAny(2) };
 const PUT = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
 const DELETE = { kind: 'delete' } as const;
 const EXPIRE = { kind: 'expire', expiresAt: 5 } as const;
-const LONELY = wrote({ kind: 'not-applied', needed: 2, got: 1 });
+const NO_QUORUM = wrote({ kind: 'not-applied', needed: 2, got: 1 });
 const WRITTEN = wrote({ ...OK, receipt: { nodes: ['a'], durability: 'fsync', epoch: 1 } });
-const UNSURE = wrote({ kind: 'indeterminate', needed: 2, got: 1 });
+const INDETERMINATE = wrote({ kind: 'indeterminate', needed: 2, got: 1 });
 
 /** By default the peers have the capabilities of release 967a4e78. */
 function contextWith(own: Parameters<typeof testContext>[0]) {
@@ -41,25 +46,29 @@ function viewOf(parts: Partial<ClusterView> = {}): ClusterView {
 /**
  * Each case lists the response of each primary, the number of primaries contacted, and the outcome.
  */
-const WRITES: readonly (readonly [what: string, Answer[], asked: number, WriteOutcome['kind']])[] =
-  [
-    ['the first writes it', [WRITTEN, WRITTEN], 1, 'ok'],
-    ['the first never got it', [UNSENT, WRITTEN], 2, 'ok'],
-    ['the first is no primary', [REFUSED, WRITTEN], 2, 'ok'],
-    ['the first sees nobody else', [LONELY, WRITTEN], 2, 'ok'],
-    ['nobody sees enough others', [LONELY, LONELY], 2, 'not-applied'],
-    ['the first is lost with it', [LOST, WRITTEN], 1, 'indeterminate'],
-    ['the first is not sure', [UNSURE, WRITTEN], 1, 'indeterminate'],
-    ['the second is lost with it', [LONELY, LOST], 2, 'indeterminate'],
-  ];
+const WRITES: readonly (readonly [
+  what: string,
+  PeerResponse[],
+  asked: number,
+  WriteOutcome['kind'],
+])[] = [
+  ['the first node writes it', [WRITTEN, WRITTEN], 1, 'ok'],
+  ['the first node never received it', [UNSENT, WRITTEN], 2, 'ok'],
+  ['the first node is not a primary', [REFUSED, WRITTEN], 2, 'ok'],
+  ['the first node has no quorum', [NO_QUORUM, WRITTEN], 2, 'ok'],
+  ['no node has a quorum', [NO_QUORUM, NO_QUORUM], 2, 'not-applied'],
+  ['the first node is lost after receiving it', [LOST, WRITTEN], 1, 'indeterminate'],
+  ['the first node reports an indeterminate outcome', [INDETERMINATE, WRITTEN], 1, 'indeterminate'],
+  ['the second node is lost after receiving it', [NO_QUORUM, LOST], 2, 'indeterminate'],
+];
 
 for (const [what, answers, asked, kind] of WRITES) {
   test(`a write is forwarded: ${what}`, async () => {
-    const heard: MemberIndex[] = [];
-    const peers: Asking = {
-      ask: ([member = -1], { onAnswer }) => {
-        heard.push(member);
-        queueMicrotask(() => onAnswer(member, answers[member] as Answer));
+    const contacted: MemberIndex[] = [];
+    const peers: RequestSender = {
+      sendRequest: ([member = -1], { onResponse }) => {
+        contacted.push(member);
+        queueMicrotask(() => onResponse(member, answers[member] as PeerResponse));
       },
     };
     const view = viewOf();
@@ -69,9 +78,9 @@ for (const [what, answers, asked, kind] of WRITES) {
       key: Buffer.from('a'),
       change: PUT,
     };
-    const outcome = await forwarder.write(TERMS, request, [0, 1]);
+    const outcome = await forwarder.write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind, kind);
-    assert.equal(heard.length, asked);
+    assert.equal(contacted.length, asked);
   });
 }
 
@@ -83,17 +92,31 @@ const SECOND_ATTEMPTS: readonly (readonly [
   what: string,
   keyspace: Keyspace,
   request: Pick<WriteRequest, 'change' | 'returnPrevious'>,
-  second: Answer,
+  second: PeerResponse,
   kind: WriteOutcome['kind'],
   asked: number,
 ])[] = [
-  ['a delete is done now', DEFAULT_KEYSPACE, { change: DELETE }, WRITTEN, 'ok', 2],
-  ['also where siblings are kept', SIBLINGS_KEYSPACE, { change: DELETE }, WRITTEN, 'ok', 2],
-  ['an expiry is set now', DEFAULT_KEYSPACE, { change: EXPIRE }, WRITTEN, 'ok', 2],
-  ['something newer stands', DEFAULT_KEYSPACE, { change: DELETE }, ELSEWHERE, 'indeterminate', 2],
-  ['nobody takes it', DEFAULT_KEYSPACE, { change: DELETE }, LONELY, 'indeterminate', 2],
+  ['the delete is retried', DEFAULT_KEYSPACE, { change: DELETE }, WRITTEN, 'ok', 2],
+  ['it is also retried with siblings', SIBLINGS_KEYSPACE, { change: DELETE }, WRITTEN, 'ok', 2],
+  ['the expiry is retried', DEFAULT_KEYSPACE, { change: EXPIRE }, WRITTEN, 'ok', 2],
   [
-    'an expiry would be a sibling',
+    'a newer write exists',
+    DEFAULT_KEYSPACE,
+    { change: DELETE },
+    CONDITION_FAILED,
+    'indeterminate',
+    2,
+  ],
+  [
+    'no node accepts the retry',
+    DEFAULT_KEYSPACE,
+    { change: DELETE },
+    NO_QUORUM,
+    'indeterminate',
+    2,
+  ],
+  [
+    'a retry would create a sibling',
     SIBLINGS_KEYSPACE,
     { change: EXPIRE },
     WRITTEN,
@@ -101,7 +124,7 @@ const SECOND_ATTEMPTS: readonly (readonly [
     1,
   ],
   [
-    'a value would stand there twice',
+    'a retry would duplicate the value',
     SIBLINGS_KEYSPACE,
     { change: PUT },
     WRITTEN,
@@ -109,7 +132,7 @@ const SECOND_ATTEMPTS: readonly (readonly [
     1,
   ],
   [
-    'what was there before is gone',
+    'the previous value is gone',
     DEFAULT_KEYSPACE,
     { change: DELETE, returnPrevious: true },
     WRITTEN,
@@ -121,16 +144,16 @@ const SECOND_ATTEMPTS: readonly (readonly [
 for (const [what, keyspace, wanted, second, kind, asked] of SECOND_ATTEMPTS) {
   test(`the first primary fails during ${wanted.change.kind}: ${what}`, async () => {
     const sent: WriteRequest[] = [];
-    const peers: Asking = {
-      ask: ([member = -1], { request, onAnswer }) => {
+    const peers: RequestSender = {
+      sendRequest: ([member = -1], { request, onResponse }) => {
         sent.push(request as unknown as WriteRequest);
-        queueMicrotask(() => onAnswer(member, member === 0 ? LOST : second));
+        queueMicrotask(() => onResponse(member, member === 0 ? LOST : second));
       },
     };
     const view = viewOf();
     const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
     const request = { keyspace: keyspace.number, key: Buffer.from('a'), ...wanted };
-    const outcome = await forwarder.write({ ...TERMS, keyspace }, request, [0, 1]);
+    const outcome = await forwarder.write({ ...OPTIONS, keyspace }, request, [0, 1]);
     assert.equal(outcome.kind, kind);
     if (outcome.kind === 'indeterminate') assert.equal(outcome.needed, 2);
     const [first, ...again] = sent;
@@ -141,27 +164,27 @@ for (const [what, keyspace, wanted, second, kind, asked] of SECOND_ATTEMPTS) {
 }
 
 test('a write that was not applied reports the full disk', async () => {
-  const answers: Answer[] = [{ ...TURNED_DOWN, code: 'DISK_FULL' }, REFUSED];
-  const peers: Asking = {
-    ask: ([member = -1], { onAnswer }) =>
-      queueMicrotask(() => onAnswer(member, answers[member] as Answer)),
+  const answers: PeerResponse[] = [{ ...REJECTION, code: 'DISK_FULL' }, REFUSED];
+  const peers: RequestSender = {
+    sendRequest: ([member = -1], { onResponse }) =>
+      queueMicrotask(() => onResponse(member, answers[member] as PeerResponse)),
   };
   const view = viewOf();
   const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
   const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
   const why = { code: 'DISK_FULL', message: 'no (Wait.)' };
-  const outcome = await forwarder.write(TERMS, request, [0, 1]);
+  const outcome = await forwarder.write(OPTIONS, request, [0, 1]);
   assert.deepEqual(outcome, { kind: 'not-applied', needed: 2, got: 0, why });
 });
 
 test("a write that was not applied reports the last node's missing quorum", async () => {
-  const peers: Asking = {
-    ask: (_, { onAnswer }) => queueMicrotask(() => onAnswer(0, LONELY)),
+  const peers: RequestSender = {
+    sendRequest: (_, { onResponse }) => queueMicrotask(() => onResponse(0, NO_QUORUM)),
   };
   const view = viewOf();
   const forwarder = new Forwarder(contextWith({ view, peers, replica: REPLICA }), noHedges());
   const request = { change: { kind: 'delete' } } as unknown as WriteRequest;
-  assert.deepEqual(await forwarder.write(TERMS, request, [0]), {
+  assert.deepEqual(await forwarder.write(OPTIONS, request, [0]), {
     kind: 'not-applied',
     needed: 2,
     got: 1,
@@ -178,12 +201,12 @@ const ORDERS: readonly (readonly [
   request: Partial<WriteRequest>,
   asked: readonly MemberIndex[],
 ])[] = [
-  ['all are well', {}, { change: PUT }, [0, 1, 2]],
-  ['the disk of one is full', { isDiskFull: (member) => member === 0 }, { change: PUT }, [1, 2, 0]],
-  ['two are slow', { isSlow: (member) => member < 2 }, { change: PUT }, [2, 0, 1]],
-  ['one is dead', { isAlive: (member) => member !== 1 }, { change: PUT }, [0, 2]],
+  ['all nodes are healthy', {}, { change: PUT }, [0, 1, 2]],
+  ['one disk is full', { isDiskFull: (member) => member === 0 }, { change: PUT }, [1, 2, 0]],
+  ['two nodes are slow', { isSlow: (member) => member < 2 }, { change: PUT }, [2, 0, 1]],
+  ['one node is down', { isAlive: (member) => member !== 1 }, { change: PUT }, [0, 2]],
   [
-    'the first is full, and the write depends on the value',
+    'the first disk is full and the write is conditional',
     { isDiskFull: (member) => member === 0 },
     { change: PUT, condition: 'absent' },
     [0, 1, 2],
@@ -192,19 +215,19 @@ const ORDERS: readonly (readonly [
 
 for (const [what, unfit, request, asked] of ORDERS) {
   test(`a write is forwarded to ${asked.join(', ')} when ${what}`, async () => {
-    const heard: MemberIndex[] = [];
-    const peers: Asking = {
-      ask: ([member = -1], { onAnswer }) => {
-        heard.push(member);
-        queueMicrotask(() => onAnswer(member, REFUSED));
+    const contacted: MemberIndex[] = [];
+    const peers: RequestSender = {
+      sendRequest: ([member = -1], { onResponse }) => {
+        contacted.push(member);
+        queueMicrotask(() => onResponse(member, REFUSED));
       },
     };
     const forwarder = new Forwarder(
       contextWith({ view: viewOf(unfit), peers, replica: REPLICA }),
       noHedges(),
     );
-    await forwarder.write(TERMS, request as WriteRequest, [0, 1, 2]);
-    assert.deepEqual(heard, asked);
+    await forwarder.write(OPTIONS, request as WriteRequest, [0, 1, 2]);
+    assert.deepEqual(contacted, asked);
   });
 }
 
@@ -213,42 +236,42 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
     ['absent', [0]],
     [undefined, [0, 1]],
   ] as const) {
-    const heard: MemberIndex[] = [];
-    const peers: Asking = {
-      ask: ([member = -1], { onAnswer }) => {
-        heard.push(member);
-        const refused: Answer = { ...TURNED_DOWN, code: 'OVERLOADED' };
-        queueMicrotask(() => onAnswer(member, member === 0 ? refused : WRITTEN));
+    const contacted: MemberIndex[] = [];
+    const peers: RequestSender = {
+      sendRequest: ([member = -1], { onResponse }) => {
+        contacted.push(member);
+        const refused: PeerResponse = { ...REJECTION, code: 'OVERLOADED' };
+        queueMicrotask(() => onResponse(member, member === 0 ? refused : WRITTEN));
       },
     };
     const context = contextWith({ view: viewOf(), peers, replica: REPLICA });
     const request = { change: PUT, condition } as unknown as WriteRequest;
-    await new Forwarder(context, noHedges()).write(TERMS, request, [0, 1]);
-    assert.deepEqual(heard, asked);
+    await new Forwarder(context, noHedges()).write(OPTIONS, request, [0, 1]);
+    assert.deepEqual(contacted, asked);
   }
 });
 
 test('a read-modify-write is sent only to nodes that support it', async () => {
-  const heard: MemberIndex[] = [];
+  const contacted: MemberIndex[] = [];
   const peers = {
-    ask: ([member = -1], { onAnswer }) => {
-      heard.push(member);
-      queueMicrotask(() => onAnswer(member, WRITTEN));
+    sendRequest: ([member = -1], { onResponse }) => {
+      contacted.push(member);
+      queueMicrotask(() => onResponse(member, WRITTEN));
     },
     supports: (member, capability) => member === 1 && capability === 'edits',
-  } satisfies Asking & Pick<Peers, 'supports'>;
+  } satisfies RequestSender & Pick<Peers, 'supports'>;
   const forwarder = new Forwarder(
     contextWith({ view: viewOf(), peers, replica: REPLICA }),
     noHedges(),
   );
   const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
   const request = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('a'), change };
-  assert.equal((await forwarder.write(TERMS, request, [0, 1])).kind, 'ok');
-  assert.deepEqual(heard, [1]);
+  assert.equal((await forwarder.write(OPTIONS, request, [0, 1])).kind, 'ok');
+  assert.deepEqual(contacted, [1]);
 });
 
-const CLOCK: Answer = { kind: 'clock', ms: 5_000_000 };
-const LATE_BEFORE: Answer = {
+const CLOCK: PeerResponse = { kind: 'clock', ms: 5_000_000 };
+const LATE_BEFORE: PeerResponse = {
   ...{ kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', fix: 'Send it again.' },
   why: 'the write came 5001 ms late, when its sender had given up',
 };
@@ -257,27 +280,27 @@ const LATE_BEFORE: Answer = {
  * Each case lists the successive responses of a live leader, starting with the response to
  * `read-clock`, and the outcome.
  */
-const LIVE_LEADERS: readonly (readonly [what: string, Answer[], outcome: string])[] = [
+const LIVE_LEADERS: readonly (readonly [what: string, PeerResponse[], outcome: string])[] = [
   ['has restarted since its clock was read', [CLOCK, CLOCK, WRITTEN], 'ok'],
-  ['finds the write late twice', [CLOCK, CLOCK, CLOCK], 'OVERLOADED'],
-  ['finds it late, in the words of the previous release', [CLOCK, LATE_BEFORE], 'OVERLOADED'],
-  ['does not tell its clock', [LOST], 'NO_ANSWER'],
+  ['rejects the write as late twice', [CLOCK, CLOCK, CLOCK], 'OVERLOADED'],
+  ["rejects it with the previous release's message", [CLOCK, LATE_BEFORE], 'OVERLOADED'],
+  ['does not report its clock', [LOST], 'NO_ANSWER'],
 ];
 
 for (const [what, answers, expected] of LIVE_LEADERS) {
   test(`no other primary decides SET NX while the leader ${what}`, async () => {
-    const heard: MemberIndex[] = [];
+    const contacted: MemberIndex[] = [];
     const peers = {
-      ask: ([member = -1], { onAnswer }) => {
-        const answer = answers[heard.push(member) - 1] ?? WRITTEN;
-        queueMicrotask(() => onAnswer(member, answer));
+      sendRequest: ([member = -1], { onResponse }) => {
+        const response = answers[contacted.push(member) - 1] ?? WRITTEN;
+        queueMicrotask(() => onResponse(member, response));
       },
       supports: () => true,
-    } satisfies Asking & Pick<Peers, 'supports'>;
+    } satisfies RequestSender & Pick<Peers, 'supports'>;
     const context = contextWith({ view: viewOf(), peers, replica: REPLICA, requestMs: 60_000 });
     const request = { change: PUT, condition: 'absent' } as unknown as WriteRequest;
-    const outcome = await new Forwarder(context, noHedges()).write(TERMS, request, [0, 1]);
+    const outcome = await new Forwarder(context, noHedges()).write(OPTIONS, request, [0, 1]);
     assert.equal(outcome.kind === 'not-applied' ? outcome.why?.code : outcome.kind, expected);
-    assert.deepEqual(heard, Array(answers.length).fill(0));
+    assert.deepEqual(contacted, Array(answers.length).fill(0));
   });
 }

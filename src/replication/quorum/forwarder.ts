@@ -8,10 +8,10 @@
 // to the next primary only if the leader is down or cannot write at all, never because the leader
 // is busy or late: both nodes would then decide such writes, and grant one lock twice.
 
-import { type ErrorCode, KvorumError, lineOf } from '../../base/errors.ts';
+import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { tick } from '../../causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, areLocal, type Question } from '../../protocol/cluster-view.ts';
+import { areLocal, type PeerCall, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Refused, RemoteWriteOutcome, Request } from '../../protocol/messages.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
@@ -28,7 +28,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import { LeaderClocks } from './leader-clocks.ts';
 
-export interface ForwardedTerms {
+export interface ForwardedOptions {
   readonly keyspace: Keyspace;
   readonly need: QuorumRequirement;
 }
@@ -36,7 +36,7 @@ export interface ForwardedTerms {
 /** Milliseconds added to the coordinator's timeout to allow for the transit of its response. */
 export const GRACE_MS = 200;
 
-const NO_RESPONSE = {
+const NO_ANSWER = {
   code: 'NO_ANSWER',
   message: 'the node that coordinates the key did not respond',
 } as const;
@@ -74,40 +74,40 @@ export class Forwarder {
    * node that has just started may not see its peers yet. Rejects if the request itself is invalid.
    */
   async write(
-    terms: ForwardedTerms,
+    options: ForwardedOptions,
     request: WriteRequest,
     primaries: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
     const { clock, replica, requestMs, view } = this.#context;
     const deadlineMs = clock.monotonicMs() + requestMs + extraMs(request);
     const before = request.before ?? tick(replica.time, clock.wallMs());
-    let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(terms.need) };
+    let unwritten: NotApplied = { kind: 'not-applied', ...noProgress(options.need) };
     const members = this.#candidates(request, primaries);
-    for (const [place, member] of members.entries()) {
-      const answer = await this.#ask(member, request);
+    for (const [index, member] of members.entries()) {
+      const response = await this.#send(member, request);
       const isLate = clock.monotonicMs() >= deadlineMs;
-      if (answer.kind === 'lost' && answer.wasSent) {
-        const isOver = isLate || !mayRepeat(terms.keyspace, request);
-        const rest = isOver ? [] : members.slice(place + 1);
-        return this.retry(terms, { ...request, before }, rest);
+      if (response.kind === 'lost' && response.wasSent) {
+        const isFinished = isLate || !mayRepeat(options.keyspace, request);
+        const rest = isFinished ? [] : members.slice(index + 1);
+        return this.retry(options, { ...request, before }, rest);
       }
-      if (answer.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
-        return { ...unwritten, why: NO_RESPONSE };
+      if (response.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
+        return { ...unwritten, why: NO_ANSWER };
       }
-      if (answer.kind === 'refused' && answer.code !== 'NOT_ENOUGH_REPLICAS') {
-        const error = errorOf(answer);
+      if (response.kind === 'refused' && response.code !== 'NOT_ENOUGH_REPLICAS') {
+        const error = errorOf(response);
         if (isRequestError(error.code)) throw error;
-        unwritten = { ...unwritten, why: { code: error.code, message: lineOf(error) } };
+        unwritten = { ...unwritten, why: { code: error.code, message: formatErrorWithFix(error) } };
         // The leader still executes the writes that it has accepted, so no other node may decide
         // this write.
         if (error.code === 'OVERLOADED' && needsRead(request)) return unwritten;
       }
       // The next primary may not know the slot leader either, and could decide concurrently with
       // the leader.
-      if (answer.kind === 'refused' && needsRead(request) && view.isChanging) return unwritten;
-      if (answer.kind !== 'wrote') continue;
-      if (answer.outcome.kind !== 'not-applied') return this.#localOutcome(answer.outcome);
-      unwritten = answer.outcome;
+      if (response.kind === 'refused' && needsRead(request) && view.isChanging) return unwritten;
+      if (response.kind !== 'wrote') continue;
+      if (response.outcome.kind !== 'not-applied') return this.#localOutcome(response.outcome);
+      unwritten = response.outcome;
       // The leader has used up the timeout, so it is busy rather than down.
       if (isLate && needsRead(request)) return unwritten;
     }
@@ -119,13 +119,13 @@ export class Forwarder {
    * succeeds.
    */
   async retry(
-    terms: ForwardedTerms,
+    options: ForwardedOptions,
     request: WriteRequest,
     members: readonly MemberIndex[],
   ): Promise<WriteOutcome> {
-    const outcome = await this.write(terms, request, members);
+    const outcome = await this.write(options, request, members);
     if (outcome.kind === 'ok') return outcome;
-    return { kind: 'indeterminate', ...noProgress(terms.need) };
+    return { kind: 'indeterminate', ...noProgress(options.need) };
   }
 
   /**
@@ -143,7 +143,7 @@ export class Forwarder {
     return alive.toSorted((a, b) => Number(isUnfit(a)) - Number(isUnfit(b)));
   }
 
-  #ask(member: MemberIndex, request: WriteRequest): Promise<Answer> {
+  #send(member: MemberIndex, request: WriteRequest): Promise<PeerResponse> {
     const budgetMs = this.#context.requestMs + extraMs(request) + GRACE_MS;
     const build = (sentMs: number) => ({ kind: 'coordinate-write', sentMs, ...request }) as const;
     return this.#clocks.forward(member, build, budgetMs);
@@ -177,7 +177,7 @@ export interface ForwardedGetTask {
  * The next primary is tried if the first is unreachable or rejects the read, or in parallel if the
  * first takes longer than usual (hedger.ts).
  */
-export class ForwardedGet implements Question, PendingRead {
+export class ForwardedGet implements PeerCall, PendingRead {
   readonly request: Request;
   readonly budgetMs: number;
   slowAfterMs = 0;
@@ -185,11 +185,11 @@ export class ForwardedGet implements Question, PendingRead {
   readonly #context: ReplicationContext;
   readonly #hedger: Hedger;
   /** Primaries that have not been contacted yet, in order of preference. */
-  readonly #notAsked: MemberIndex[];
+  readonly #untried: MemberIndex[];
   #first: MemberIndex | undefined;
   #hedge: MemberIndex | undefined;
   #probed: MemberIndex | undefined;
-  #askedMs = 0;
+  #sentMs = 0;
   /** Number of responses that may still arrive. */
   #outstanding = 0;
   #best: GetOutcome;
@@ -201,11 +201,11 @@ export class ForwardedGet implements Question, PendingRead {
     this.#hedger = hedger;
     this.request = { kind: 'coordinate-get', ...task.request };
     this.budgetMs = task.budgetMs;
-    this.#notAsked = task.primaries.filter((member) => context.view.isAlive(member));
+    this.#untried = task.primaries.filter((member) => context.view.isAlive(member));
     this.#best = { kind: 'no-answer', ...noProgress(task.need) };
   }
 
-  get isOver(): boolean {
+  get isFinished(): boolean {
     return this.#completion === undefined;
   }
 
@@ -214,40 +214,40 @@ export class ForwardedGet implements Question, PendingRead {
     const hedger = this.#hedger;
     const completion = Promise.withResolvers<GetOutcome>();
     this.#completion = completion;
-    this.#askedMs = this.#context.clock.monotonicMs();
-    this.#first = this.#askNext();
+    this.#sentMs = this.#context.clock.monotonicMs();
+    this.#first = this.#sendToNext();
     if (this.#first === undefined) {
       this.#resolve();
     } else {
-      this.lateAtMs = this.#askedMs + hedger.times.hedgeAfterMs(this.#first);
-      hedger.times.asked(this.#first, this.#askedMs);
+      this.lateAtMs = this.#sentMs + hedger.times.hedgeAfterMs(this.#first);
+      hedger.times.recordRequest(this.#first, this.#sentMs);
       hedger.watch(this.#first, this);
       this.#probe();
     }
     return completion.promise;
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
+  onResponse(member: MemberIndex, response: PeerResponse): void {
     this.#outstanding -= 1;
-    this.#measure(member, answer);
+    this.#measure(member, response);
     if (this.#completion === undefined) return;
-    if (answer.kind === 'refused' && isRequestError(answer.code)) {
-      this.#completion.reject(errorOf(answer));
+    if (response.kind === 'refused' && isRequestError(response.code)) {
+      this.#completion.reject(errorOf(response));
       this.#completion = undefined;
       return;
     }
-    if (answer.kind === 'got') this.#best = answer.outcome;
-    if (this.#best.kind === 'no-answer') this.#askNext();
+    if (response.kind === 'got') this.#best = response.outcome;
+    if (this.#best.kind === 'no-answer') this.#sendToNext();
     else if (member === this.#hedge) this.#hedger.counters.hedgeWins += 1;
     if (this.#best.kind !== 'no-answer' || this.#outstanding === 0) this.#resolve();
   }
 
   onSlow(): void {
-    if (!this.isOver) this.#askNext();
+    if (!this.isFinished) this.#sendToNext();
   }
 
   hedge(): boolean {
-    this.#hedge = this.#askNext();
+    this.#hedge = this.#sendToNext();
     return this.#hedge !== undefined;
   }
 
@@ -257,18 +257,18 @@ export class ForwardedGet implements Question, PendingRead {
   }
 
   /** Sends the read to the next primary, preferring members that have not been late recently. */
-  #askNext(): MemberIndex | undefined {
+  #sendToNext(): MemberIndex | undefined {
     const hedger = this.#hedger;
-    const quick = this.#notAsked.findIndex((member) => !hedger.isLate(member, this.#askedMs));
-    const [member] = this.#notAsked.splice(Math.max(0, quick), 1);
-    if (member !== undefined) this.#ask(member);
+    const quick = this.#untried.findIndex((member) => !hedger.isLate(member, this.#sentMs));
+    const [member] = this.#untried.splice(Math.max(0, quick), 1);
+    if (member !== undefined) this.#send(member);
     return member;
   }
 
-  #ask(member: MemberIndex): void {
+  #send(member: MemberIndex): void {
     this.#outstanding += 1;
     this.slowAfterMs = this.#hedger.slowAfterMs(member);
-    this.#context.peers.ask([member], this);
+    this.#context.peers.sendRequest([member], this);
   }
 
   /**
@@ -278,23 +278,23 @@ export class ForwardedGet implements Question, PendingRead {
   #probe(): void {
     const hedger = this.#hedger;
     const { view } = this.#context;
-    const place = this.#notAsked.findIndex((member) => {
-      return areLocal(view, [member]) && hedger.maybeProbe(member, this.#askedMs);
+    const index = this.#untried.findIndex((member) => {
+      return areLocal(view, [member]) && hedger.maybeProbe(member, this.#sentMs);
     });
-    if (place < 0) return;
-    this.#probed = this.#notAsked.splice(place, 1)[0] as MemberIndex;
-    hedger.times.asked(this.#probed, this.#askedMs);
-    this.#ask(this.#probed);
+    if (index < 0) return;
+    this.#probed = this.#untried.splice(index, 1)[0] as MemberIndex;
+    hedger.times.recordRequest(this.#probed, this.#sentMs);
+    this.#send(this.#probed);
   }
 
-  #measure(member: MemberIndex, answer: Answer): void {
+  #measure(member: MemberIndex, response: PeerResponse): void {
     if (member !== this.#first && member !== this.#probed) return;
     const hedger = this.#hedger;
-    if (answer.kind === 'lost') {
-      hedger.times.lost(member);
+    if (response.kind === 'lost') {
+      hedger.times.recordLoss(member);
     } else {
-      const tookMs = this.#context.clock.monotonicMs() - this.#askedMs;
-      hedger.times.answered(member, tookMs, this.#hedge !== undefined);
+      const tookMs = this.#context.clock.monotonicMs() - this.#sentMs;
+      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
     }
   }
 }

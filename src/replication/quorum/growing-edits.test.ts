@@ -2,7 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { CREATED_BYTES_MAX, GrowingEdits } from './growing-edits.ts';
 
-test('large edits start in order as room becomes free, also after failures', async () => {
+test('large edits start in order as capacity frees up, even after failures', async () => {
   const edits = new GrowingEdits();
   const numbers = [...Array(20).keys()];
   const started: number[] = [];

@@ -1,17 +1,17 @@
-// A few bytes of SETBIT, SETRANGE or BITFIELD with a large offset create a value of megabytes, so
-// the number of such edits in flight must be limited by the size of their results. The others wait,
-// in the order of their arrival, and their deadlines begin when they start. They are not refused:
-// while they wait they take almost no memory, and a Bloom filter gets hundreds at once.
+// A small SETBIT, SETRANGE or BITFIELD command with a large offset creates a value of several
+// megabytes, so such edits in flight are limited by the size of their results. Excess edits wait in
+// arrival order, and their deadlines begin when they start. They are queued instead of rejected
+// because a waiting edit uses almost no memory, and a Bloom filter receives hundreds at once.
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 
 /** No further edit starts while the edits in flight create this many bytes. */
 export const CREATED_BYTES_MAX = 32 * 1024 * 1024;
-/** Admission control limits the number of requests, which is enough for smaller values. */
+/** Smaller values are exempt, because admission control already limits the number of requests. */
 const LARGE_BYTES = 16 * 1024;
 
 export class GrowingEdits {
-  /** Invariant: it is empty unless `#bytes` has reached the maximum. */
+  /** The queued edits. Invariant: the queue is empty unless `#bytes` has reached the maximum. */
   readonly #waiting: { readonly bytes: number; readonly start: () => void }[] = [];
   #bytes = 0;
 

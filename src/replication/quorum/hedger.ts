@@ -1,35 +1,37 @@
-// Hedged reads: if a replica is late with its answer, the read is sent to one more. The reads that
-// wait for the same member form a queue. Its usual answer time hardly changes from one read to the
-// next, so the first read of a queue is the first to be due, and one timer serves all queues.
+// Hedged reads: if a replica's response is late, the read is sent to an additional replica. The
+// reads that wait for the same member form a queue. A member's typical response time barely changes
+// between reads, so the first read in a queue is the first to be due, and one timer serves all
+// queues.
 //
-// Two mechanisms keep a slow, stopped or distant replica from delaying reads. A hedge helps the
-// reads that already wait for it, within a budget. Later reads avoid the replica, except for an
-// occasional probe whose answer no read waits for. answer-times.ts decides when a replica is late.
+// Two mechanisms keep a slow, stopped or distant replica from delaying reads. Hedging, within a
+// budget, helps the reads that already wait for the replica. Later reads avoid the replica, except
+// for an occasional probe whose response no read waits for. response-times.ts decides when a
+// replica is late.
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { AnswerTimes } from './answer-times.ts';
+import { ResponseTimes } from './response-times.ts';
 
-/** A read that waits for the answer of a member. */
+/** A read that is waiting for a member's response. */
 export interface PendingRead {
-  /** Monotonic time from which on the answer is late. */
+  /** Monotonic time after which the response is late. */
   readonly lateAtMs: number;
-  /** Whether the read has ended, so that it needs no more answers. */
-  readonly isOver: boolean;
-  /** Asks one more member. Returns false if there is none. */
+  /** Whether the read has finished and needs no more responses. */
+  readonly isFinished: boolean;
+  /** Sends the read to an additional member. Returns false if no member is available. */
   hedge(): boolean;
 }
 
 export interface HedgeCounters {
-  /** Reads that were sent to one more replica because an answer was late. */
+  /** Number of reads sent to an additional replica because a response was late. */
   hedges: number;
-  /** Hedged reads that were decided by the answer of the additional replica. */
+  /** Number of hedged reads that were decided by the additional replica's response. */
   hedgeWins: number;
-  /** Late answers without a hedge, because the budget was spent. */
+  /** Number of late responses that were not hedged because the budget was exhausted. */
   hedgesDenied: number;
-  /** Reads that were also sent to a member that reads avoid. */
+  /** Number of reads that were also sent to an avoided member as a probe. */
   probes: number;
 }
 
@@ -37,16 +39,21 @@ export function noHedges(): HedgeCounters {
   return { hedges: 0, hedgeWins: 0, hedgesDenied: 0, probes: 0 };
 }
 
-/** A healthy disk of this node answers and syncs within this time, in milliseconds. */
+/** Time in milliseconds within which a healthy local disk completes a read or sync. */
 export const DISK_SLOW_MS = 30;
-/** A healthy answer takes a few milliseconds at most. */
+/**
+ * Minimum wait before a member counts as slow. A healthy member responds within a few milliseconds.
+ */
 const SLOW_MS = 30;
-/** Multiple of the usual answer time: under load all are slow, and more questions do not help. */
+/**
+ * A member counts as slow only after this multiple of its typical response time, because under load
+ * all members are slow and extra requests do not help.
+ */
 const SLOW_FACTOR = 4;
 
 export class Hedger {
   readonly counters: HedgeCounters;
-  readonly times: AnswerTimes;
+  readonly times: ResponseTimes;
   readonly #view: ClusterView;
   readonly #clock: Clock;
   readonly #budget = new HedgeBudget();
@@ -58,7 +65,7 @@ export class Hedger {
     this.counters = counters;
     this.#view = view;
     this.#clock = clock;
-    this.times = new AnswerTimes([]);
+    this.times = new ResponseTimes([]);
     this.extend();
   }
 
@@ -75,7 +82,7 @@ export class Hedger {
     return this.times.isLate(member, nowMs) || this.#view.isSlow(member);
   }
 
-  /** Whether a read should also ask this late member, to notice when it has recovered. */
+  /** Whether a read should also be sent to this late member, to detect its recovery. */
   maybeProbe(member: MemberIndex, nowMs: number): boolean {
     if (!this.isLate(member, nowMs) || !this.#view.isAlive(member)) return false;
     if (!this.times.maybeProbe(member, nowMs)) return false;
@@ -83,12 +90,15 @@ export class Hedger {
     return true;
   }
 
-  /** Milliseconds without an answer after which one more member is asked, whatever the budget. */
+  /**
+   * Returns the milliseconds without a response after which an additional member is contacted,
+   * regardless of the hedge budget.
+   */
   slowAfterMs(member: MemberIndex): number {
     return Math.max(SLOW_MS, SLOW_FACTOR * this.times.hedgeAfterMs(member));
   }
 
-  /** Hedges `waiting` when the answer of `member` is late. */
+  /** Hedges the read `waiting` if the response of `member` is late. */
   watch(member: MemberIndex, waiting: PendingRead): void {
     this.#budget.earn();
     this.#queueOf(member).add(waiting);
@@ -128,12 +138,12 @@ export class Hedger {
   }
 }
 
-/** The reads that wait for one member, in the order in which they asked. Most end in time. */
+/** The reads that are waiting for one member, in request order. Most finish before they are due. */
 class ReadQueue {
   #waiting: PendingRead[] = [];
   #first = 0;
 
-  /** When the first read is due; Infinity if none waits. */
+  /** The time at which the first read is due, or Infinity if the queue is empty. */
   get firstLateAtMs(): number {
     return this.#waiting[this.#first]?.lateAtMs ?? Number.POSITIVE_INFINITY;
   }
@@ -146,7 +156,7 @@ class ReadQueue {
   takeLate(nowMs: number): PendingRead | undefined {
     for (; this.#first < this.#waiting.length; this.#first++) {
       const waiting = this.#waiting[this.#first] as PendingRead;
-      if (waiting.isOver) continue;
+      if (waiting.isFinished) continue;
       if (waiting.lateAtMs > nowMs) break;
       this.#first += 1;
       return waiting;
@@ -168,14 +178,14 @@ const HEDGE_SHARE = 0.05;
 const SAVED_MAX = 20;
 
 /**
- * Limits hedges to a fraction of all reads, so that they never become the load that they should
- * help against. Unused hedges are saved up to a maximum, so that a node with few reads can hedge
- * any of them (Dean and Barroso: "The Tail at Scale", CACM 2013).
+ * Limits hedges to a fraction of all reads, so that hedging cannot cause the overload that it is
+ * meant to mitigate. Unused hedges accumulate up to a maximum, so that a node with few reads can
+ * hedge any of them (Dean and Barroso: "The Tail at Scale", CACM 2013).
  */
 export class HedgeBudget {
   #saved = SAVED_MAX;
 
-  /** Called for each read that asks other members. */
+  /** Adds to the budget. Called for each read that contacts other members. */
   earn(): void {
     this.#saved = Math.min(SAVED_MAX, this.#saved + HEDGE_SHARE);
   }

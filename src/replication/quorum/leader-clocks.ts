@@ -10,18 +10,18 @@
 // the clock response.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Refused, Request } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Upper bound on the relative drift rate of two clocks. */
 const DRIFT = 500e-6;
 /**
- * While a clock is in use it is read again after this time, in milliseconds, and sooner by so many
- * times what the answer took.
+ * A clock that is in use is read again after this many milliseconds, minus LATENCY_FACTOR times the
+ * round-trip time of the last reading.
  */
 const READ_AGAIN_MS = 10_000;
-const SOONER = 100;
+const LATENCY_FACTOR = 100;
 
 /**
  * The message with which release 967a4e78 rejects a late write. That rejection has no error code of
@@ -46,7 +46,7 @@ interface Reading {
 export class LeaderClocks {
   readonly #context: Pick<ReplicationContext, 'clock' | 'peers' | 'requestMs'>;
   readonly #readings = new Map<MemberIndex, Reading>();
-  readonly #asking = new Map<MemberIndex, Promise<void>>();
+  readonly #pendingReads = new Map<MemberIndex, Promise<void>>();
 
   constructor(context: Pick<ReplicationContext, 'clock' | 'peers' | 'requestMs'>) {
     this.#context = context;
@@ -60,7 +60,7 @@ export class LeaderClocks {
     const known = this.#readings.get(member);
     const nowMs = this.#context.clock.monotonicMs();
     if (known === undefined || isOld(known, nowMs)) this.#read(member);
-    return known && Math.floor(after(known, ownMs));
+    return known && Math.floor(extrapolate(known, ownMs));
   }
 
   /** Like at(), but waits for the reading. Returns undefined if the member does not respond. */
@@ -77,7 +77,7 @@ export class LeaderClocks {
     member: MemberIndex,
     build: (sentMs: number) => Request,
     budgetMs: number,
-  ): Promise<Answer> {
+  ): Promise<PeerResponse> {
     const { clock, peers } = this.#context;
     const begunMs = clock.monotonicMs();
     // The first attempt may use a reading from before a restart of the member.
@@ -88,14 +88,14 @@ export class LeaderClocks {
       const usesWallClock = peers.supports(member, 'receiver-clock') === false;
       if (!usesWallClock && !this.#readings.has(member)) return { kind: 'lost', wasSent: false };
       const sentMs = usesWallClock ? clock.wallMs() : (this.at(member, begunMs) as number);
-      const askedMs = clock.monotonicMs();
-      const leftMs = begunMs + budgetMs - askedMs;
+      const requestedMs = clock.monotonicMs();
+      const leftMs = begunMs + budgetMs - requestedMs;
       if (leftMs <= 0) break;
-      const answer = await answerOf(peers, member, build(sentMs), leftMs);
-      if (answer.kind === 'refused' && LATE_IN_PREVIOUS_RELEASE.test(answer.why)) break;
-      if (answer.kind !== 'clock') return answer;
+      const response = await callPeer(peers, member, build(sentMs), leftMs);
+      if (response.kind === 'refused' && LATE_IN_PREVIOUS_RELEASE.test(response.why)) break;
+      if (response.kind !== 'clock') return response;
       const ownMs = clock.monotonicMs();
-      this.#readings.set(member, { theirMs: answer.ms, ownMs, tookMs: ownMs - askedMs });
+      this.#readings.set(member, { theirMs: response.ms, ownMs, tookMs: ownMs - requestedMs });
     }
     return TOO_LATE;
   }
@@ -109,30 +109,30 @@ export class LeaderClocks {
   }
 
   #read(member: MemberIndex): Promise<void> {
-    const asking = this.#asking.get(member);
-    if (asking !== undefined) return asking;
-    const reading = this.#ask(member).finally(() => this.#asking.delete(member));
-    this.#asking.set(member, reading);
+    const pending = this.#pendingReads.get(member);
+    if (pending !== undefined) return pending;
+    const reading = this.#requestReading(member).finally(() => this.#pendingReads.delete(member));
+    this.#pendingReads.set(member, reading);
     return reading;
   }
 
-  async #ask(member: MemberIndex): Promise<void> {
+  async #requestReading(member: MemberIndex): Promise<void> {
     const { clock, peers, requestMs } = this.#context;
-    const askedMs = clock.monotonicMs();
-    const answer = await answerOf(peers, member, { kind: 'read-clock' }, requestMs);
-    if (answer.kind !== 'clock') return;
+    const requestedMs = clock.monotonicMs();
+    const response = await callPeer(peers, member, { kind: 'read-clock' }, requestMs);
+    if (response.kind !== 'clock') return;
     const ownMs = clock.monotonicMs();
     const known = this.#readings.get(member);
     // Both estimates are lower bounds, so the later estimate is more accurate.
-    if (known !== undefined && after(known, ownMs) > answer.ms) return;
-    this.#readings.set(member, { theirMs: answer.ms, ownMs, tookMs: ownMs - askedMs });
+    if (known !== undefined && extrapolate(known, ownMs) > response.ms) return;
+    this.#readings.set(member, { theirMs: response.ms, ownMs, tookMs: ownMs - requestedMs });
   }
 }
 
-function after({ ownMs, theirMs }: Reading, nowMs: number): number {
+function extrapolate({ ownMs, theirMs }: Reading, nowMs: number): number {
   return theirMs + (nowMs - ownMs) - DRIFT * Math.abs(nowMs - ownMs);
 }
 
 function isOld({ ownMs, tookMs }: Reading, nowMs: number): boolean {
-  return nowMs - ownMs + SOONER * tookMs > READ_AGAIN_MS;
+  return nowMs - ownMs + LATENCY_FACTOR * tookMs > READ_AGAIN_MS;
 }

@@ -4,7 +4,7 @@
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { availableFallbacks, type ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { counts, type Progress, type Share } from '../../protocol/quorum-requirement.ts';
+import { countsTowardShare, type Progress, type Share } from '../../protocol/quorum-requirement.ts';
 
 /** A key with its keyspace, its primaries and all its replicas. */
 export interface LocatedKey {
@@ -32,7 +32,7 @@ export function availableFor(view: ClusterView, located: LocatedKey, share: Shar
 export function countAlive(view: ClusterView, primaries: LocatedKey['primaries'], share: Share) {
   let alive = 0;
   for (const member of primaries) {
-    if (counts(share, view, member) && view.isAlive(member)) alive += 1;
+    if (countsTowardShare(share, view, member) && view.isAlive(member)) alive += 1;
   }
   return alive;
 }
@@ -42,21 +42,21 @@ function countAvailable(view: ClusterView, located: LocatedKey, share: Share): n
   const { dataCenter } = share;
   const { copies } = keyspace;
   const alive = countAlive(view, holders, share);
-  const most = holders.filter((member) => counts(share, view, member)).length;
-  if (alive === most) return alive;
+  const maximum = holders.filter((member) => countsTowardShare(share, view, member)).length;
+  if (alive === maximum) return alive;
   if (dataCenter === undefined && copies !== undefined) {
     const each = Object.keys(copies).map((name) => ({ ...share, dataCenter: name }));
     return each.reduce((sum, there) => sum + countAvailable(view, located, there), 0);
   }
-  const own = !holders.includes(view.self) && isInPlace(share, view) ? 1 : 0;
+  const own = !holders.includes(view.self) && isInDataCenter(share, view) ? 1 : 0;
   const others = [...availableFallbacks(view, keyspace, at.slot, dataCenter)];
-  return Math.min(most, alive + own + others.length);
+  return Math.min(maximum, alive + own + others.length);
 }
 
 /**
  * Whether this node is in the data center that the share counts, so that it could act as a fallback
  * there.
  */
-function isInPlace({ dataCenter }: Share, view: ClusterView): boolean {
+function isInDataCenter({ dataCenter }: Share, view: ClusterView): boolean {
   return dataCenter === undefined || view.dataCenterOf(view.self) === dataCenter;
 }

@@ -25,13 +25,13 @@ export function mergedValues(
   siblings: readonly LiveValue[],
 ): MaybePromise<MergedValues> {
   if (rule === undefined) return { values: siblings };
-  const isLone = siblings.length === 1;
-  if (isLone && !merger.convertsSingleValue(rule)) return { values: siblings };
+  const isSingle = siblings.length === 1;
+  if (isSingle && !merger.convertsSingleValue(rule)) return { values: siblings };
   const oldestFirst = siblings.toReversed();
   const inputs = oldestFirst.map(({ value, time }) => ({ value, time }));
   const dots = oldestFirst.map(({ dot }) => dot);
   const task = { rule, inputs, dots, bytesMax: limits.objectBytesMax, keyspace: name, key };
-  if (isLone) {
+  if (isSingle) {
     return thenOrNow(merger.convertSingleValue(task), (shown) => {
       return { values: shown === undefined ? siblings : [mergedValueOf(siblings, shown)] };
     });
@@ -49,13 +49,15 @@ export function mergedValues(
  */
 function mergedValueOf(siblings: readonly LiveValue[], value: Buffer): LiveValue {
   const [{ dot, time }] = siblings as readonly [LiveValue];
-  const isForEver = siblings.some(({ expiresAt }) => expiresAt === 0);
-  const expiresAt = isForEver ? 0 : Math.max(...siblings.map((each) => each.expiresAt));
+  const neverExpires = siblings.some(({ expiresAt }) => expiresAt === 0);
+  const expiresAt = neverExpires ? 0 : Math.max(...siblings.map((each) => each.expiresAt));
   return { value, expiresAt, dot, time };
 }
 
 /** Returns the MERGE_FAILED error for a caller that needs a single value. */
 export function mergeFailed(why: string): KvorumError {
-  const fix = 'Read them all with KV.GET or over HTTP, and write one with the context of that.';
+  const fix =
+    'Read all siblings with KV.GET or over HTTP, then write one value with the context of ' +
+    'that read.';
   return new KvorumError('MERGE_FAILED', `the siblings could not be merged: ${why}`, fix);
 }

@@ -1,7 +1,7 @@
-// Decides what a blind put must do about writes that its coordinator lacked and replicas reported.
-// Any of them may have been acknowledged before the put began, so none may outlast it. But a put
-// that others have already read must not be written a second time: it would undo what they derived
-// from it.
+// Decides how a blind put handles writes that replicas reported and its coordinator was missing.
+// Any such write may have been acknowledged before the put began, so none may survive the put.
+// However, a put that other clients have already read must not be written again, because that would
+// undo the writes they derived from it.
 
 import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/bytes.ts';
@@ -12,11 +12,11 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import { outlasts } from '../../causality/successor.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Minted } from '../replica/replica.ts';
+import type { LocallyAppliedWrite } from '../replica/replica.ts';
 
 export type Repeat =
   | { readonly kind: 'none' }
-  /** The put is the newest value already, so it suffices to remove these siblings. */
+  /** The put is already the newest value, so removing these siblings is sufficient. */
   | { readonly kind: 'discard'; readonly dots: readonly Dot[] }
   | { readonly kind: 'write-again' };
 
@@ -24,16 +24,17 @@ export type Repeat =
 export function planRepeat(
   { conflictRule }: Keyspace,
   object: StoredObject,
-  { dot, object: encoded }: Pick<Minted, 'dot' | 'object'>,
+  { dot, object: encoded }: Pick<LocallyAppliedWrite, 'dot' | 'object'>,
   missed: VersionVector,
 ): Repeat {
   const written = readVersion(new ByteReader(encoded)).siblings;
   const put = written.find((sibling) => isSameDot(sibling.dot, dot));
-  assert(put !== undefined, 'the object of a put holds its sibling');
+  assert(put !== undefined, 'the object written by a put must contain the put as a sibling');
   const origin = originOf(put);
   const obsolete = object.siblings.filter((sibling) => outlasts(sibling, missed, origin));
   if (obsolete.length === 0) return { kind: 'none' };
-  // Of two puts that miss each other, only the later may discard: otherwise both would be gone.
+  // If two puts miss each other, only the later put may discard siblings, because otherwise both
+  // values would be lost.
   const isNewest = obsolete.every((sibling) => {
     return sibling.isTombstone || compareOrigins(originOf(sibling), origin) < 0;
   });

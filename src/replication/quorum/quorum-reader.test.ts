@@ -5,7 +5,7 @@ import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
-import type { Answer } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import { testContext } from '../replica/test-context.ts';
@@ -20,7 +20,10 @@ function writtenBy(node: number): StoredObject {
   return { context: [dot], siblings: [{ dot, time: 1, expiresAt: 0, isTombstone: false, value }] };
 }
 
-/** Reads what a session has seen. The other node tells its version, and then sends `sent`. */
+/**
+ * Runs a read that must cover `seen`. The other node reports `seen` as its version and then sends
+ * `sent`.
+ */
 async function readOf(seen: StoredObject, sent: StoredObject) {
   const primaries = [0, 1];
   const context = testContext({
@@ -36,12 +39,12 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
     },
     rebuild: { isRebuilding: () => false },
     peers: {
-      ask([member = 0], question) {
-        const answer: Answer =
-          question.request.kind === 'read-version'
+      sendRequest([member = 0], call) {
+        const response: PeerResponse =
+          call.request.kind === 'read-version'
             ? { kind: 'version', version: seen }
             : { kind: 'object', object: encodeObject(sent) };
-        queueMicrotask(() => question.onAnswer(member, answer));
+        queueMicrotask(() => call.onResponse(member, response));
       },
     },
   });
@@ -50,7 +53,7 @@ async function readOf(seen: StoredObject, sent: StoredObject) {
   return await new QuorumReader(context, noHedges()).read(DEFAULT_KEYSPACE, AT, terms);
 }
 
-test('a copy that lacks what its node had told of is no answer', async () => {
+test('a fetched copy that does not cover its reported version is rejected', async () => {
   const [seen, other] = [writtenBy(1), writtenBy(2)];
   const kept = await readOf(seen, seen);
   deepEqual(kept.kind === 'read' && kept.object.context, seen.context);

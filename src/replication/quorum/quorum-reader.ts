@@ -1,11 +1,11 @@
 // A quorum read with read repair:
 //
 //   local copy ──┐
-//   versions of ─┴→ quorum decided → fetch missing values → answer
+//   versions of ─┴→ quorum decided → fetch missing values → respond
 //   replicas                                              └→ repair stale replicas (not awaited)
 //
-// The replica that is asked first changes in a pseudorandom order. Clients that read the same keys
-// in the same order again and again therefore still reach every stale replica.
+// The first replica to contact is chosen in a pseudorandom order. Clients that repeatedly read the
+// same keys in the same order therefore still reach every stale replica.
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
@@ -14,20 +14,20 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { VersionVector } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import {
-  type Answer,
-  answerOf,
   availableFallbacks,
-  type Question,
+  callPeer,
+  type PeerCall,
+  type PeerResponse,
 } from '../../protocol/cluster-view.ts';
-import { type Keyspace, resolved } from '../../protocol/keyspace.ts';
+import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import {
-  counts,
+  countsTowardShare,
   mayCountRebuilding,
   type QuorumRequirement,
   type Share,
 } from '../../protocol/quorum-requirement.ts';
-import type { NoAnswer } from '../../protocol/request.ts';
+import type { NoResponse } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import { ReadQuorum } from './read-quorum.ts';
@@ -39,17 +39,17 @@ export type ReadResult =
   | {
       readonly kind: 'read';
       readonly object: StoredObject;
-      /** Whether the copy of this node has all of that. */
+      /** Whether the local copy already contains the whole object. */
       readonly isOwn: boolean;
-      /** The members whose copies the object was made of. */
+      /** The members whose copies were merged into the object. */
       readonly members: readonly MemberIndex[];
     }
-  | NoAnswer;
+  | NoResponse;
 
-export interface ReadTerms {
-  /** Number of answers to wait for. */
+export interface QuorumReadOptions {
+  /** The read quorum: the responses to wait for. */
   readonly need: QuorumRequirement;
-  /** A context that the answer must cover. If necessary, every replica is asked for it. */
+  /** A context that the result must cover. If necessary, every replica is queried. */
   readonly after?: VersionVector | undefined;
   readonly deadlineMs: number;
 }
@@ -73,83 +73,87 @@ export class QuorumReader {
     this.#rotation = context.view.self;
   }
 
-  /** This node is a primary of the key, or a fallback coordinator. Never rejects. */
-  read(keyspace: Keyspace, at: KeyAt, terms: ReadTerms): MaybePromise<ReadResult> {
-    const quorum = new ReadQuorum(terms.need, this.#context.view, terms.after);
+  /**
+   * Runs a quorum read. This node must be a primary of the key or a fallback coordinator. Never
+   * rejects.
+   */
+  read(keyspace: Keyspace, at: KeyAt, options: QuorumReadOptions): MaybePromise<ReadResult> {
+    const quorum = new ReadQuorum(options.need, this.#context.view, options.after);
     const task = {
       keyspace,
       at,
       quorum,
-      deadlineMs: terms.deadlineMs,
+      deadlineMs: options.deadlineMs,
       rotation: this.nextRotation(),
     };
-    const gathering = new Gathering(this.#context, this.hedger, task);
-    gathering.readOwn();
-    return this.#finish(gathering);
+    const collector = new ResponseCollector(this.#context, this.hedger, task);
+    collector.readLocal();
+    return this.#finish(collector);
   }
 
   /**
-   * The upper half of a linear congruential sequence (Press et al.: "Numerical Recipes", 3rd ed.,
-   * 2007, section 7.1).
+   * Returns the upper 16 bits of the next number in a linear congruential sequence (Press et al.:
+   * "Numerical Recipes", 3rd ed., 2007, section 7.1).
    */
   nextRotation(): number {
     this.#rotation = (Math.imul(this.#rotation, 1_664_525) + 1_013_904_223) >>> 0;
     return this.#rotation >>> 16;
   }
 
-  /** Collects the missing answers, completes the local copy from them, and returns the result. */
-  #finish(gathering: Gathering): MaybePromise<ReadResult> {
-    if (gathering.task.quorum.isDecided()) return this.#complete(gathering);
-    return gathering.run().then(() => this.#complete(gathering));
+  /** Collects the missing responses, merges them with the local copy, and returns the result. */
+  #finish(collector: ResponseCollector): MaybePromise<ReadResult> {
+    if (collector.task.quorum.isDecided()) return this.#complete(collector);
+    return collector.run().then(() => this.#complete(collector));
   }
 
-  #complete(gathering: Gathering): MaybePromise<ReadResult> {
-    const { quorum, keyspace } = gathering.task;
-    if (!quorum.isDecided()) return quorum.noAnswer();
-    const own = quorum.withAbsences(gathering.own);
+  #complete(collector: ResponseCollector): MaybePromise<ReadResult> {
+    const { quorum, keyspace } = collector.task;
+    if (!quorum.isDecided()) return quorum.noResponse();
+    const own = quorum.withAbsences(collector.own);
     const sources = quorum.sources(own);
-    if (sources.length > 0) return this.#fetchAll(gathering, own, sources);
-    return this.#answer(gathering, resolved(keyspace, own));
+    if (sources.length > 0) return this.#fetchAll(collector, own, sources);
+    return this.#buildResult(collector, applyConflictRule(keyspace, own));
   }
 
   /** Completes the local copy with the values of other replicas. */
   async #fetchAll(
-    gathering: Gathering,
+    collector: ResponseCollector,
     own: StoredObject,
     sources: readonly MemberIndex[],
   ): Promise<ReadResult> {
-    const { task } = gathering;
+    const { task } = collector;
     let object = own;
     for (const member of sources) {
       this.counters.valuesFetched += 1;
-      const answer = await this.#fetch(member, task);
-      const fetched = answer.kind === 'object' && answer.object && decodeObject(answer.object);
-      if (!fetched || !task.quorum.isAsTold(member, fetched)) {
-        // The member is lost, or has given up its copy: a fallback that has delivered its hint, a
-        // primary that has dropped a damaged slot. Ask another one.
+      const response = await this.#fetch(member, task);
+      const fetched =
+        response.kind === 'object' && response.object && decodeObject(response.object);
+      if (!fetched || !task.quorum.coversReportedVersion(member, fetched)) {
+        // The member is unreachable or has dropped its copy (a fallback that has delivered its
+        // hint, or a primary that has discarded a corrupt slot). Try another member.
         task.quorum.addFailure(member);
-        return this.#finish(gathering);
+        return this.#finish(collector);
       }
       object = mergeObjects(object, fetched);
     }
-    return this.#answer(gathering, resolved(task.keyspace, object));
+    return this.#buildResult(collector, applyConflictRule(task.keyspace, object));
   }
 
-  #answer({ own, task }: Gathering, object: StoredObject): ReadResult {
+  #buildResult({ own, task }: ResponseCollector, object: StoredObject): ReadResult {
     const { quorum } = task;
     if (quorum.got > 1) this.#repair(task, object);
     return { kind: 'read', object, isOwn: object === own, members: quorum.answered };
   }
 
-  #fetch(member: MemberIndex, { at, deadlineMs }: ReadTask): Promise<Answer> {
+  #fetch(member: MemberIndex, { at, deadlineMs }: ReadTask): Promise<PeerResponse> {
     const budgetMs = deadlineMs - this.#context.clock.monotonicMs();
-    return answerOf(this.#context.peers, member, { ...at, kind: 'read-object' }, budgetMs);
+    return callPeer(this.#context.peers, member, { ...at, kind: 'read-object' }, budgetMs);
   }
 
   #repair({ keyspace, at, quorum, deadlineMs }: ReadTask, object: StoredObject): void {
     const { clock, peers, view } = this.#context;
     const primaries = view.primaries(keyspace, at.slot);
-    // A fallback gets missing data with a hint, or not at all.
+    // Only primaries are repaired, because a fallback may receive data only together with a hint.
     const stale = quorum.stale(object).filter((member) => primaries.includes(member));
     if (stale.length === 0) return;
     if (this.#repairsInFlight >= REPAIRS_MAX) {
@@ -161,19 +165,22 @@ export class QuorumReader {
     this.counters.repairsSent += stale.length;
     this.#repairsInFlight += others.length;
     if (others.length > 0) {
-      peers.ask(others, {
+      peers.sendRequest(others, {
         request: { kind: 'store-copy', ...at, object: encoded },
         budgetMs: deadlineMs - clock.monotonicMs(),
-        onAnswer: () => {
+        onResponse: () => {
           this.#repairsInFlight -= 1;
         },
       });
     }
-    if (others.length < stale.length) this.#repairOwn(keyspace, at, encoded);
+    if (others.length < stale.length) this.#repairLocal(keyspace, at, encoded);
   }
 
-  /** Repairs the local copy. A disk that refuses this refuses writes too, and clients see that. */
-  async #repairOwn(keyspace: Keyspace, at: KeyAt, encoded: Buffer): Promise<void> {
+  /**
+   * Repairs the local copy. Errors are only counted, because a disk that rejects the repair also
+   * rejects client writes, which reports the problem.
+   */
+  async #repairLocal(keyspace: Keyspace, at: KeyAt, encoded: Buffer): Promise<void> {
     try {
       await this.#context.replica.merge(keyspace, at, encoded);
     } catch {
@@ -182,37 +189,40 @@ export class QuorumReader {
   }
 }
 
-/** `quick`: the member seems alive, and has not been late recently. */
+/**
+ * A filter for selecting members. `quick` means that the member appears alive and has not been late
+ * recently.
+ */
 type Fitness = 'quick' | 'alive' | 'any';
 
 const QUICK: readonly Fitness[] = ['quick'];
 const ALIVE: readonly Fitness[] = ['quick', 'alive'];
-const ANYBODY: readonly Fitness[] = ['quick', 'alive', 'any'];
+const ANY_MEMBER: readonly Fitness[] = ['quick', 'alive', 'any'];
 
 interface ReadTask {
   readonly keyspace: Keyspace;
   readonly at: KeyAt;
   readonly quorum: ReadQuorum;
   readonly deadlineMs: number;
-  /** A number that differs from read to read and determines which replica is asked first. */
+  /** A number that differs between reads and determines which replica is contacted first. */
   readonly rotation: number;
 }
 
 /**
- * Collects the answers of one quorum read: the local copy, and the versions of other replicas. At
- * first it asks only as many replicas as the quorum lacks, those of the local data center before
- * the rest, and none in a data center that the read does not need. Replicas that were late recently
- * (hedger.ts) come last.
+ * Collects the responses of one quorum read: the local copy and the versions of other replicas. It
+ * initially contacts only as many replicas as the quorum still needs, prefers the local data
+ * center, and skips data centers that the read does not need. Replicas that were late recently
+ * (hedger.ts) are contacted last.
  *
- * A replica that is lost is replaced at once. If an answer takes longer than usual, one more
- * replica is asked, within the hedge budget. If it takes longer than any healthy node needs, one
- * more is asked in any case, so that no read depends on a node that hangs. The same holds for the
- * local disk.
+ * An unreachable replica is replaced immediately. If a response takes longer than usual, an
+ * additional replica is contacted, within the hedge budget. If it takes longer than any healthy
+ * node needs, an additional replica is contacted regardless of the budget, so that no read depends
+ * on a hung node. The same rule applies to the local disk.
  *
- * Gathering implements Question itself, so that a read allocates one object instead of several
- * closures.
+ * ResponseCollector implements Question itself, so that a read allocates one object instead of
+ * several closures.
  */
-class Gathering implements Question, PendingRead {
+class ResponseCollector implements PeerCall, PendingRead {
   readonly request: Request;
   slowAfterMs = 0;
   budgetMs = 0;
@@ -223,18 +233,23 @@ class Gathering implements Question, PendingRead {
   readonly #primaries: readonly MemberIndex[];
   #own: StoredObject = EMPTY_OBJECT;
   /** Pending read of the local copy from disk. Never rejects. */
-  #pendingOwn: Promise<void> | undefined;
-  /** Primaries that were asked, as one bit for each index in #primaries. */
-  #asked = 0;
-  /** Allocated on first use, because few reads need fallbacks. */
-  #askedFallbacks: MemberIndex[] | undefined;
-  /** Those of #asked that were asked at the start. Their answer times are measured. */
+  #pendingLocal: Promise<void> | undefined;
+  /** Bit mask of the primaries that have been contacted, indexed like #primaries. */
+  #contacted = 0;
+  /**
+   * The fallbacks that have been contacted. Allocated on first use, because few reads need
+   * fallbacks.
+   */
+  #contactedFallbacks: MemberIndex[] | undefined;
+  /**
+   * Bit mask of the primaries that were contacted at the start. Their response times are measured.
+   */
   #measured = 0;
-  #askedMs = 0;
+  #requestedMs = 0;
   #hedge: MemberIndex | undefined;
-  /** Members whose answers may still arrive. */
+  /** Members whose responses may still arrive. */
   readonly #outstanding: MemberIndex[] = [];
-  /** Undefined before the read waits for anything, and after it has ended. */
+  /** Resolves run(). Undefined before the read starts waiting and after it has finished. */
   #resolve: (() => void) | undefined;
 
   constructor(context: ReplicationContext, hedger: Hedger, task: ReadTask) {
@@ -246,19 +261,24 @@ class Gathering implements Question, PendingRead {
     this.#primaries = context.view.primaries(task.keyspace, slot);
   }
 
-  /** Reads the local copy. It counts at once if in memory, otherwise when it has been read. */
-  readOwn(): void {
+  /**
+   * Reads the local copy. The copy counts toward the quorum immediately if it is in memory,
+   * otherwise after the disk read.
+   */
+  readLocal(): void {
     const { replica } = this.#context;
     try {
       const bytes = replica.read(this.task.keyspace, this.task.at);
       if (!(bytes instanceof Promise)) {
-        this.#takeOwn(bytes);
+        this.#acceptLocal(bytes);
         return;
       }
       this.#outstanding.push(this.#context.view.self);
-      this.#pendingOwn = bytes.then((found) => this.#takeOwn(found)).catch(() => this.#failOwn());
+      this.#pendingLocal = bytes
+        .then((found) => this.#acceptLocal(found))
+        .catch(() => this.#failLocal());
     } catch {
-      this.#failOwn();
+      this.#failLocal();
     }
   }
 
@@ -267,74 +287,81 @@ class Gathering implements Question, PendingRead {
     return this.#own;
   }
 
-  /** Resolves when the quorum is decided, no member is left to ask, or the deadline has passed. */
+  /**
+   * Resolves when the quorum is decided, no member is left to contact, or the deadline has passed.
+   */
   run(): Promise<void> {
     return new Promise((resolve) => {
       this.#resolve = resolve;
-      if (this.#pendingOwn !== undefined) this.#awaitOwn(this.#pendingOwn);
-      this.#askFirst();
+      if (this.#pendingLocal !== undefined) this.#awaitLocal(this.#pendingLocal);
+      this.#contactInitial();
       if (this.#outstanding.length === 0) this.#end();
     });
   }
 
-  get isOver(): boolean {
+  get isFinished(): boolean {
     return this.#resolve === undefined;
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
+  onResponse(member: MemberIndex, response: PeerResponse): void {
     const { quorum } = this.task;
-    this.#measure(member, answer);
-    if (answer.kind !== 'version') quorum.addFailure(member);
-    else if (answer.isRebuilding) quorum.addRebuilding(member, answer.version);
-    // A fallback without a copy gives no answer: it was never meant to have one.
-    else if (answer.version !== undefined || this.#primaries.includes(member)) {
-      quorum.addVersion(member, answer.version);
+    this.#measure(member, response);
+    if (response.kind !== 'version') quorum.addFailure(member);
+    else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
+    // A fallback without a copy does not count as a response, because it is not expected to have a
+    // copy.
+    else if (response.version !== undefined || this.#primaries.includes(member)) {
+      quorum.addVersion(member, response.version);
     }
-    const wasOver = this.isOver;
+    const wasFinished = this.isFinished;
     this.#conclude(member);
-    const hasDecided = this.isOver && !wasOver;
+    const hasDecided = this.isFinished && !wasFinished;
     if (hasDecided && member === this.#hedge) this.#hedger.counters.hedgeWins += 1;
   }
 
-  /** Asks one more primary. Fallbacks are asked only for members that are lost. */
+  /** Contacts an additional primary. Fallbacks only replace unreachable members. */
   onSlow(): void {
-    if (this.isOver) return;
-    const member = this.#oneMore(ALIVE);
-    if (member !== undefined) this.#askOne(member);
+    if (this.isFinished) return;
+    const member = this.#nextExtraMember(ALIVE);
+    if (member !== undefined) this.#contactMember(member);
   }
 
   hedge(): boolean {
-    const member = this.#oneMore(QUICK);
+    const member = this.#nextExtraMember(QUICK);
     if (member === undefined) return false;
     this.#hedge = member;
-    this.#askOne(member);
+    this.#contactMember(member);
     return true;
   }
 
-  #takeOwn(bytes: Buffer | undefined): void {
+  #acceptLocal(bytes: Buffer | undefined): void {
     const { keyspace, quorum, at } = this.task;
     const { rebuild, replica, view } = this.#context;
     const isPrimary = this.#primaries.includes(view.self);
-    // A fallback without a copy gives no answer.
+    // A fallback without a copy does not count as a response.
     if (bytes === undefined && !isPrimary) return;
     this.#own = replica.objectOf(at, bytes);
-    // The slot has got other primaries since the request came. If any of them lives, they count.
+    // The slot's primaries have changed since the request arrived. If any new primary is alive,
+    // only the new primaries count.
     const isFormer = !isPrimary && view.holders(keyspace, at.slot).includes(view.self);
     if (isFormer && view.leader(keyspace, at.slot) !== undefined) return;
     if (rebuild.isRebuilding(at)) quorum.addRebuilding(view.self, this.#own);
     else quorum.addVersion(view.self, this.#own);
   }
 
-  /** The local copy cannot be read: other replicas must answer, and this node counts as failed. */
-  #failOwn(): void {
+  /**
+   * Counts this node as failed because the local copy is unreadable. Other replicas must respond
+   * instead.
+   */
+  #failLocal(): void {
     this.task.quorum.addFailure(this.#context.view.self);
   }
 
-  #awaitOwn(pending: Promise<void>): void {
+  #awaitLocal(pending: Promise<void>): void {
     const { clock } = this.#context;
     const slow = clock.after(DISK_SLOW_MS, () => this.onSlow());
     const late = clock.after(this.task.deadlineMs - clock.monotonicMs(), () => this.#end());
-    this.#pendingOwn = undefined;
+    this.#pendingLocal = undefined;
     pending.then(() => {
       slow.cancel();
       late.cancel();
@@ -342,16 +369,16 @@ class Gathering implements Question, PendingRead {
     });
   }
 
-  /** Handles the end of a question: `member` has answered or is lost. */
+  /** Handles a finished request: `member` has responded or is unreachable. */
   #conclude(member: MemberIndex): void {
     const outstanding = this.#outstanding;
-    const place = outstanding.indexOf(member);
-    outstanding[place] = outstanding[outstanding.length - 1] as MemberIndex;
+    const index = outstanding.indexOf(member);
+    outstanding[index] = outstanding[outstanding.length - 1] as MemberIndex;
     outstanding.length -= 1;
-    if (this.#askMissing() || outstanding.length === 0) this.#end();
+    if (this.#contactMissing() || outstanding.length === 0) this.#end();
   }
 
-  /** Ends the read: it is decided, or no member is left to ask. */
+  /** Finishes the read, because it is decided or no member is left to contact. */
   #end(): void {
     const { quorum, keyspace } = this.task;
     if (quorum.rebuilding > 0 && !quorum.isFull()) {
@@ -363,42 +390,47 @@ class Gathering implements Question, PendingRead {
     this.#resolve = undefined;
   }
 
-  /** Asks the first members and measures them. The read is hedged when the slowest one is late. */
-  #askFirst(): void {
+  /**
+   * Contacts the initial members and measures their response times. The read is hedged when the
+   * slowest of them is late.
+   */
+  #contactInitial(): void {
     const hedger = this.#hedger;
-    this.#askedMs = this.#context.clock.monotonicMs();
-    this.#askMissing();
+    this.#requestedMs = this.#context.clock.monotonicMs();
+    this.#contactMissing();
     let slowest: MemberIndex | undefined;
-    for (let place = 0; place < this.#primaries.length; place++) {
-      if ((this.#asked & (1 << place)) === 0) continue;
-      const member = this.#primaries[place] as MemberIndex;
-      hedger.times.asked(member, this.#askedMs);
-      const lateAtMs = this.#askedMs + hedger.times.hedgeAfterMs(member);
+    for (let index = 0; index < this.#primaries.length; index++) {
+      if ((this.#contacted & (1 << index)) === 0) continue;
+      const member = this.#primaries[index] as MemberIndex;
+      hedger.times.recordRequest(member, this.#requestedMs);
+      const lateAtMs = this.#requestedMs + hedger.times.hedgeAfterMs(member);
       if (lateAtMs <= this.lateAtMs) continue;
       this.lateAtMs = lateAtMs;
       slowest = member;
     }
     if (slowest !== undefined) hedger.watch(slowest, this);
     this.#probe();
-    this.#measured = this.#asked;
+    this.#measured = this.#contacted;
   }
 
-  /** Also asks members that reads avoid, to notice their recovery, without waiting for them. */
+  /** Also sends the read to avoided members to detect their recovery, without waiting for them. */
   #probe(): void {
     const hedger = this.#hedger;
     const { view } = this.#context;
-    for (let place = 0; place < this.#primaries.length; place++) {
-      const member = this.#primaries[place] as MemberIndex;
-      if ((this.#asked & (1 << place)) !== 0 || member === view.self) continue;
-      if (!this.#isWanted(member) || !hedger.maybeProbe(member, this.#askedMs)) continue;
-      this.#asked |= 1 << place;
-      hedger.times.asked(member, this.#askedMs);
-      this.#askOne(member);
+    for (let index = 0; index < this.#primaries.length; index++) {
+      const member = this.#primaries[index] as MemberIndex;
+      if ((this.#contacted & (1 << index)) !== 0 || member === view.self) continue;
+      if (!this.#isWanted(member) || !hedger.maybeProbe(member, this.#requestedMs)) continue;
+      this.#contacted |= 1 << index;
+      hedger.times.recordRequest(member, this.#requestedMs);
+      this.#contactMember(member);
     }
   }
 
   #isInShare(member: MemberIndex): boolean {
-    return this.task.quorum.need.some((share) => counts(share, this.#context.view, member));
+    return this.task.quorum.need.some((share) =>
+      countsTowardShare(share, this.#context.view, member),
+    );
   }
 
   /** Whether the member is in a data center that the read needs. */
@@ -407,68 +439,75 @@ class Gathering implements Question, PendingRead {
     return this.task.quorum.need.some(({ dataCenter = this.#home }) => dataCenter === where);
   }
 
-  #measure(member: MemberIndex, answer: Answer): void {
+  #measure(member: MemberIndex, response: PeerResponse): void {
     if ((this.#measured & (1 << this.#primaries.indexOf(member))) === 0) return;
     const hedger = this.#hedger;
-    if (answer.kind === 'lost') {
-      hedger.times.lost(member);
+    if (response.kind === 'lost') {
+      hedger.times.recordLoss(member);
     } else {
-      const tookMs = this.#context.clock.monotonicMs() - this.#askedMs;
-      hedger.times.answered(member, tookMs, this.#hedge !== undefined);
+      const tookMs = this.#context.clock.monotonicMs() - this.#requestedMs;
+      hedger.times.recordResponse(member, tookMs, this.#hedge !== undefined);
     }
   }
 
-  /** Asks as many members as the shares lack. Returns whether the quorum is decided. */
-  #askMissing(): boolean {
+  /**
+   * Contacts as many members as each quorum share still needs. Returns whether the quorum is
+   * decided.
+   */
+  #contactMissing(): boolean {
     const { quorum } = this.task;
     for (const share of quorum.need) {
       const lacking = quorum.lacking(share);
-      if (lacking > 0) this.#ask(lacking - this.#outstandingIn(share), share.dataCenter);
+      if (lacking > 0) this.#contact(lacking - this.#outstandingIn(share), share.dataCenter);
     }
     if (!quorum.isFull()) return false;
-    // If the answers do not cover what the client has seen, another replica may.
+    // If the responses do not cover what the client has seen, another replica may have the missing
+    // writes.
     const isBehind = quorum.isBehind();
-    if (isBehind && this.#outstanding.length === 0) this.#ask(1, undefined);
+    if (isBehind && this.#outstanding.length === 0) this.#contact(1, undefined);
     return !isBehind;
   }
 
   #outstandingIn(share: Share): number {
     let count = 0;
     for (const member of this.#outstanding)
-      if (counts(share, this.#context.view, member)) count += 1;
+      if (countsTowardShare(share, this.#context.view, member)) count += 1;
     return count;
   }
 
-  #ask(count: number, dataCenter: string | undefined): void {
+  #contact(count: number, dataCenter: string | undefined): void {
     for (let i = 0; i < count; i++) {
-      const member = this.#nextPrimary(dataCenter, ANYBODY) ?? this.#nextFallback(dataCenter);
+      const member = this.#nextPrimary(dataCenter, ANY_MEMBER) ?? this.#nextFallback(dataCenter);
       if (member === undefined) return;
-      this.#askOne(member);
+      this.#contactMember(member);
     }
   }
 
-  #askOne(member: MemberIndex): void {
+  #contactMember(member: MemberIndex): void {
     const { clock, peers } = this.#context;
     this.#outstanding.push(member);
     this.budgetMs = this.task.deadlineMs - clock.monotonicMs();
     this.slowAfterMs = this.#hedger.slowAfterMs(member);
-    peers.ask([member], this);
+    peers.sendRequest([member], this);
   }
 
-  /** The next available fallback not asked yet. Used once all primaries were asked. */
+  /**
+   * Returns the next available fallback that has not been contacted. Used once all primaries have
+   * been contacted.
+   */
   #nextFallback(dataCenter: string | undefined): MemberIndex | undefined {
     const { keyspace, at } = this.task;
     for (const member of availableFallbacks(this.#context.view, keyspace, at.slot, dataCenter)) {
-      if (this.#askedFallbacks?.includes(member)) continue;
-      this.#askedFallbacks ??= [];
-      this.#askedFallbacks.push(member);
+      if (this.#contactedFallbacks?.includes(member)) continue;
+      this.#contactedFallbacks ??= [];
+      this.#contactedFallbacks.push(member);
       return member;
     }
     return undefined;
   }
 
-  /** One more member that could fill an unmet share, besides those that were asked for it. */
-  #oneMore(fitness: readonly Fitness[]): MemberIndex | undefined {
+  /** Returns an additional, uncontacted member that could fill an unmet quorum share. */
+  #nextExtraMember(fitness: readonly Fitness[]): MemberIndex | undefined {
     const { quorum } = this.task;
     for (const share of quorum.need) {
       if (quorum.lacking(share) === 0) continue;
@@ -478,7 +517,10 @@ class Gathering implements Question, PendingRead {
     return quorum.isFull() ? this.#nextPrimary(undefined, fitness) : undefined;
   }
 
-  /** The next primary not asked yet: in `dataCenter` if given, otherwise local ones first. */
+  /**
+   * Returns the next uncontacted primary: in `dataCenter` if given, otherwise preferring the local
+   * data center.
+   */
   #nextPrimary(
     dataCenter: string | undefined,
     fitness: readonly Fitness[],
@@ -496,7 +538,7 @@ class Gathering implements Question, PendingRead {
     return view.dataCenterOf(view.self);
   }
 
-  /** The next primary in the rotation that has not been asked yet, except this node. */
+  /** Returns the next uncontacted primary in the rotation, excluding this node. */
   #nextInRotation(dataCenter: string | undefined, wanted: Fitness): MemberIndex | undefined {
     const hedger = this.#hedger;
     const { view } = this.#context;
@@ -504,14 +546,14 @@ class Gathering implements Question, PendingRead {
     const self = this.#primaries.indexOf(view.self);
     const others = self < 0 ? count : count - 1;
     for (let i = 0; i < others; i++) {
-      const place = (self + 1 + ((this.task.rotation + i) % others)) % count;
-      const member = this.#primaries[place] as MemberIndex;
-      const bit = 1 << place;
-      if ((this.#asked & bit) !== 0) continue;
+      const index = (self + 1 + ((this.task.rotation + i) % others)) % count;
+      const member = this.#primaries[index] as MemberIndex;
+      const bit = 1 << index;
+      if ((this.#contacted & bit) !== 0) continue;
       if (dataCenter !== undefined && view.dataCenterOf(member) !== dataCenter) continue;
       if (wanted !== 'any' && !view.isAlive(member)) continue;
-      if (wanted === 'quick' && hedger.isLate(member, this.#askedMs)) continue;
-      this.#asked |= bit;
+      if (wanted === 'quick' && hedger.isLate(member, this.#requestedMs)) continue;
+      this.#contacted |= bit;
       return member;
     }
     return undefined;

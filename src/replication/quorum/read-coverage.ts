@@ -1,4 +1,5 @@
-// Whether the quorum read before a write is certain to see all acknowledged writes of the key.
+// Determines whether the quorum read before a write is guaranteed to see all acknowledged writes of
+// the key.
 
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
@@ -12,7 +13,10 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 
-/** Whether every read that meets `read` intersects the writes of clients in every data center. */
+/**
+ * Whether every quorum that satisfies `read` intersects the write quorums of clients in every data
+ * center.
+ */
 function intersectsAllWrites(keyspace: Keyspace, read: QuorumRequirement): boolean {
   const homes = Object.keys(keyspace.copies ?? { anywhere: keyspace.n });
   return homes.every((home) => {
@@ -31,7 +35,7 @@ export function coverageOf(
   return hasFallbacks ? 'all-but-sloppy' : 'all';
 }
 
-/** Whether the reads of a transaction, which ask a quorum, can miss an acknowledged write. */
+/** Whether the quorum reads of a transaction can miss an acknowledged write. */
 export function mayMissWrites(keyspace: Keyspace): boolean {
   if (keyspace.isLinearizable || keyspace.conflictRule !== 'latest') return false;
   return !intersectsAllWrites(keyspace, fromAny(majority(keyspace.n)));

@@ -1,61 +1,63 @@
-// Counts the answers of one read. It keeps the version of each replica that answered, decides when
-// they are sufficient, and finds the replicas that are behind. Replicas send versions without
-// values first; values are fetched only from replicas whose versions add something to the local
-// copy. A replica that is being rebuilt reports what it has, but counts only if no other replica is
-// left that could know more.
+// Tracks the responses to one read. It keeps the version of each replica that responded, decides
+// when the quorum is reached, and finds stale replicas. Replicas first send versions without
+// values; values are fetched only from replicas whose versions add something to the local copy. A
+// rebuilding replica reports what it has, but counts only if no other replica is left that could
+// have newer data.
 
 import { isBehind, mergeObjects, type ObjectVersion, subsumes } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  counts,
-  type MemberPlaces,
+  countsTowardShare,
+  type MemberLocations,
   type Progress,
   type QuorumRequirement,
   type Share,
 } from '../../protocol/quorum-requirement.ts';
-import type { NoAnswer } from '../../protocol/request.ts';
+import type { NoResponse } from '../../protocol/request.ts';
 
-const NOTHING: ObjectVersion = { context: EMPTY_VECTOR, siblings: [] };
-const NOBODY: readonly MemberIndex[] = [];
+const EMPTY_VERSION: ObjectVersion = { context: EMPTY_VECTOR, siblings: [] };
+const NO_MEMBERS: readonly MemberIndex[] = [];
 
 export class ReadQuorum {
   readonly need: QuorumRequirement;
-  readonly #places: MemberPlaces;
+  readonly #locations: MemberLocations;
   readonly #after: VersionVector;
-  /** The members that answered, in order; #versions has their versions at the same indexes. */
+  /** The members that responded, in order. #versions holds their versions at the same indexes. */
   readonly #members: MemberIndex[];
   readonly #versions: ObjectVersion[];
-  #got = 0;
-  /** Members of #members that are being rebuilt and do not count. */
-  #rebuilding: readonly MemberIndex[] = NOBODY;
-  /** Those that count although they are being rebuilt. */
-  #trusted: readonly MemberIndex[] = NOBODY;
+  #responseCount = 0;
+  /** The responding members that are being rebuilt and do not count toward the quorum. */
+  #rebuilding: readonly MemberIndex[] = NO_MEMBERS;
+  /** The responding members that count toward the quorum although they are being rebuilt. */
+  #trusted: readonly MemberIndex[] = NO_MEMBERS;
 
-  /** `after`: a context that the answers must cover together, however many there are. */
-  constructor(need: QuorumRequirement, places: MemberPlaces, after = EMPTY_VECTOR) {
+  /**
+   * `after` is a context that the merged responses must cover, however many responses that takes.
+   */
+  constructor(need: QuorumRequirement, locations: MemberLocations, after = EMPTY_VECTOR) {
     const [{ needed }] = need as [Share];
     this.need = need;
-    this.#places = places;
+    this.#locations = locations;
     this.#after = after;
     this.#members = new Array<MemberIndex>(needed);
     this.#versions = new Array<ObjectVersion>(needed);
   }
 
   get got(): number {
-    return this.#got;
+    return this.#responseCount;
   }
 
   get answered(): readonly MemberIndex[] {
-    return this.#members.slice(0, this.#got);
+    return this.#members.slice(0, this.#responseCount);
   }
 
-  /** `undefined`: the member knows nothing of the key. */
+  /** Records a member's version. `undefined` means that the member has no copy of the key. */
   addVersion(member: MemberIndex, version: ObjectVersion | undefined): void {
-    this.#members[this.#got] = member;
-    this.#versions[this.#got] = version ?? NOTHING;
-    this.#got += 1;
+    this.#members[this.#responseCount] = member;
+    this.#versions[this.#responseCount] = version ?? EMPTY_VERSION;
+    this.#responseCount += 1;
   }
 
   /** Adds the version of a member that is being rebuilt. */
@@ -68,31 +70,31 @@ export class ReadQuorum {
     return this.#rebuilding.length;
   }
 
-  /** Lets members that are being rebuilt count as well, until an answer is taken back. */
+  /** Lets rebuilding members count toward the quorum, until addFailure() withdraws a response. */
   countRebuilding(): void {
     this.#trusted = [...this.#trusted, ...this.#rebuilding];
-    this.#rebuilding = NOBODY;
+    this.#rebuilding = NO_MEMBERS;
   }
 
-  /** The member cannot answer, or can no longer: an earlier answer of it does not count. */
+  /** Records that a member has failed, and withdraws any earlier response from it. */
   addFailure(member: MemberIndex): void {
-    const place = this.#members.indexOf(member);
-    if (place < 0) return;
+    const index = this.#members.indexOf(member);
+    if (index < 0) return;
     this.#rebuilding = [...this.#rebuilding, ...this.#trusted].filter((each) => each !== member);
-    this.#trusted = NOBODY;
-    this.#members.splice(place, 1);
-    this.#versions.splice(place, 1);
-    this.#got -= 1;
+    this.#trusted = NO_MEMBERS;
+    this.#members.splice(index, 1);
+    this.#versions.splice(index, 1);
+    this.#responseCount -= 1;
   }
 
-  /** Whether every share is met and the answers cover `after`. */
+  /** Whether every share is met and the merged responses cover `after`. */
   isDecided(): boolean {
     return this.isFull() && !this.isBehind();
   }
 
-  /** Number of answers that the share still lacks. */
+  /** Returns the number of responses that the share still needs. */
   lacking(share: Share): number {
-    return Math.max(0, share.needed - this.#gotOf(share));
+    return Math.max(0, share.needed - this.#responseCountOf(share));
   }
 
   isFull(): boolean {
@@ -100,14 +102,14 @@ export class ReadQuorum {
     return true;
   }
 
-  /** Whether the answers together do not cover `after`. */
+  /** Whether the merged responses fail to cover `after`. */
   isBehind(): boolean {
     if (this.#after.length === 0) return false;
     return !descends(this.merged().context, this.#after);
   }
 
-  /** The outcome of a read that is not decided, with the reason. */
-  noAnswer(): NoAnswer {
+  /** Returns the outcome of a read that did not reach its quorum, with the reason. */
+  noResponse(): NoResponse {
     const progress = this.#progress();
     const isFull = progress.got >= progress.needed;
     if (isFull) return { kind: 'no-answer', ...progress, isBehind: true };
@@ -115,71 +117,78 @@ export class ReadQuorum {
     return { kind: 'no-answer', ...progress, isRebuilding: true };
   }
 
-  /** The merged version of all answers, without values. */
+  /** Returns the merged version of all responses, without values. */
   merged(): ObjectVersion {
-    let merged = NOTHING;
-    for (let i = 0; i < this.#got; i++) merged = mergeObjects(merged, this.#versionAt(i));
+    let merged = EMPTY_VERSION;
+    for (let i = 0; i < this.#responseCount; i++) merged = mergeObjects(merged, this.#versionAt(i));
     return merged;
   }
 
-  /** Applies the versions without siblings to `have`: no values have to be fetched for them. */
+  /**
+   * Merges the versions that have no siblings into `have`, because they need no values to be
+   * fetched.
+   */
   withAbsences(have: StoredObject): StoredObject {
     let object = have;
-    for (let i = 0; i < this.#got; i++) {
+    for (let i = 0; i < this.#responseCount; i++) {
       const version = this.#versionAt(i);
-      if (version.siblings.length > 0 || version === NOTHING) continue;
+      if (version.siblings.length > 0 || version === EMPTY_VERSION) continue;
       object = mergeObjects(object, { ...version, siblings: [] });
     }
     return object;
   }
 
-  /** Whether the object has all that the member said it had. */
-  isAsTold(member: MemberIndex, object: ObjectVersion): boolean {
-    const place = this.#members.indexOf(member);
-    return place >= 0 && !isBehind(object, this.#versionAt(place));
+  /** Whether the object is at least as new as the version that the member reported. */
+  coversReportedVersion(member: MemberIndex, object: ObjectVersion): boolean {
+    const index = this.#members.indexOf(member);
+    return index >= 0 && !isBehind(object, this.#versionAt(index));
   }
 
-  /** The fewest members whose copies complete `have` to the merged version. */
+  /**
+   * Returns the fewest members whose copies must be fetched to bring `have` up to the merged
+   * version.
+   */
   sources(have: ObjectVersion): readonly MemberIndex[] {
     let sources: MemberIndex[] | undefined;
     let known = have;
-    for (let i = 0; i < this.#got; i++) {
+    for (let i = 0; i < this.#responseCount; i++) {
       const version = this.#versionAt(i);
       if (subsumes(known, version)) continue;
       sources ??= [];
       sources.push(this.#members[i] as MemberIndex);
       known = mergeObjects(known, version);
     }
-    return sources ?? NOBODY;
+    return sources ?? NO_MEMBERS;
   }
 
-  /** Members whose versions are behind `newest`. Read repair updates them. */
+  /** Returns the members whose versions are behind `newest`. Read repair updates them. */
   stale(newest: ObjectVersion): readonly MemberIndex[] {
     let stale: MemberIndex[] | undefined;
-    for (let i = 0; i < this.#got; i++) {
+    for (let i = 0; i < this.#responseCount; i++) {
       if (!isBehind(this.#versionAt(i), newest)) continue;
       stale ??= [];
       stale.push(this.#members[i] as MemberIndex);
     }
-    return stale ?? NOBODY;
+    return stale ?? NO_MEMBERS;
   }
 
-  #versionAt(place: number): ObjectVersion {
-    return this.#versions[place] as ObjectVersion;
+  #versionAt(index: number): ObjectVersion {
+    return this.#versions[index] as ObjectVersion;
   }
 
   #progress(): Progress {
     const lacking = this.need.find((share) => this.lacking(share) > 0);
     const share = lacking ?? (this.need[0] as Share);
-    return { ...share, got: this.#gotOf(share) };
+    return { ...share, got: this.#responseCountOf(share) };
   }
 
-  #gotOf(share: Share): number {
-    if (share.dataCenter === undefined) return this.#got - this.#rebuilding.length;
+  #responseCountOf(share: Share): number {
+    if (share.dataCenter === undefined) return this.#responseCount - this.#rebuilding.length;
     let got = 0;
-    for (let i = 0; i < this.#got; i++) {
+    for (let i = 0; i < this.#responseCount; i++) {
       const member = this.#members[i] as MemberIndex;
-      if (counts(share, this.#places, member) && !this.#rebuilding.includes(member)) got += 1;
+      if (countsTowardShare(share, this.#locations, member) && !this.#rebuilding.includes(member))
+        got += 1;
     }
     return got;
   }

@@ -4,26 +4,26 @@ import { LATEST, SimCluster } from '../../../sim/cluster/cluster.ts';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { DeadlineSweep } from './replicated-write.ts';
 
-test('each write gives up at its deadline unless it was deleted', async () => {
+test('each pending write times out at its deadline unless it was removed', async () => {
   const world = new SimWorld(1);
   const { clock } = world.node('n1').boot();
   const sweep = new DeadlineSweep(clock);
-  const given: string[] = [];
-  const waiting = [300, 100, 200, 100].map((ms, place) => ({
+  const timedOut: string[] = [];
+  const waiting = [300, 100, 200, 100].map((ms, index) => ({
     deadlineMs: clock.monotonicMs() + ms,
-    giveUp: () => given.push(`${place}`),
+    giveUp: () => timedOut.push(`${index}`),
   }));
   for (const each of waiting) sweep.add(each);
   sweep.delete(waiting[2] as (typeof waiting)[0]);
   await world.runFor(99);
-  deepEqual(given, []);
+  deepEqual(timedOut, []);
   await world.runFor(50);
-  deepEqual(given, ['1', '3']);
+  deepEqual(timedOut, ['1', '3']);
   await world.runFor(200);
-  deepEqual(given, ['1', '3', '0']);
+  deepEqual(timedOut, ['1', '3', '0']);
   const events = world.eventCount();
   await world.runFor(10_000);
-  equal(world.eventCount(), events, 'nobody waits: no timer runs');
+  equal(world.eventCount(), events, 'no timer runs while no write is pending');
 });
 
 for (const nodes of [1, 3]) {

@@ -1,14 +1,14 @@
-// Replicates one write until W copies are durable. The class is the question to the other
-// primaries, the count of their answers and the outcome in one, because every write of a client
-// allocates it.
+// Replicates one write until W copies are durable. One object serves as the request to the other
+// primaries, the acknowledgement counter and the outcome, because it is allocated for every client
+// write.
 //
 // If a primary is down, a fallback stores the object with a hint and counts in its place. If there
 // is no fallback, or the keyspace is strict, the coordinator stores the hint itself, which does not
 // count. If no primary can be reached, the coordinator is itself a fallback: it counts in place of
 // one primary and stores hints for all of them.
 //
-// Reads ask primaries. So while those that are left can give W copies, the write waits for them,
-// even if a fallback was quicker.
+// Reads go to primaries only. As long as the remaining primaries can provide W copies, the write
+// therefore waits for them, even if a fallback responded sooner.
 
 import { KvorumError } from '../../base/errors.ts';
 import { hasEarlierIncarnations } from '../../causality/pruning.ts';
@@ -21,33 +21,39 @@ import {
 import type { Clock, Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import {
-  type Answer,
   areLocal,
   availableFallbacks,
   byDataCenter,
   type ClusterView,
   fallbackDataCenter,
-  type PassedQuestion,
+  type PeerResponse,
+  type RelayableCall,
 } from '../../protocol/cluster-view.ts';
 import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
 import type { StoreRequest } from '../../protocol/messages.ts';
 import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type { WriteOk, WriteOutcome, WriteReceipt } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Minted } from '../replica/replica.ts';
+import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import type { StoreBatches } from './store-batches.ts';
 import { WriteQuorum } from './write-quorum.ts';
 
-export interface WriteTerms {
+export interface ReplicatedWriteOptions {
   readonly keyspace: Keyspace;
   readonly at: KeyAt;
-  /** The members that must get the write: the primaries, on both sides while the slot moves. */
+  /**
+   * The members that must receive the write: the primaries, both old and new during a slot
+   * migration.
+   */
   readonly holders: readonly MemberIndex[];
-  /** This node, or the primary in whose place it counts. */
+  /** This node, or the primary that it replaces if it is a fallback. */
   readonly own: MemberIndex;
   readonly need: QuorumRequirement;
   readonly deadlineMs: number;
-  /** Deadlines for the local disk. For other members, Peers enforces the deadline of a question. */
+  /**
+   * Enforces deadlines for the local disk. Peers enforces the deadlines of requests to other
+   * members.
+   */
   readonly ownDisk: DeadlineSweep;
   readonly batches: StoreBatches;
   /**
@@ -58,114 +64,131 @@ export interface WriteTerms {
   readonly onMissed?: (
     written: WriteOk,
     missed: VersionVector,
-    minted: Minted,
+    localWrite: LocallyAppliedWrite,
   ) => Promise<WriteOutcome>;
 }
 
-/** How long a write that has W copies with those on fallbacks waits for primaries. */
-const PRIMARIES_MS = 250;
+/** How long a write that has reached W only with fallback copies keeps waiting for primaries. */
+const PRIMARIES_WAIT_MS = 250;
 
-export class ReplicatedWrite implements PassedQuestion, PendingWrite {
+export class ReplicatedWrite implements RelayableCall, PendingWrite {
   readonly request: StoreRequest;
   readonly budgetMs: number;
   readonly deadlineMs: number;
   readonly #context: ReplicationContext;
-  readonly #minted: Minted;
-  readonly #terms: WriteTerms;
+  readonly #localWrite: LocallyAppliedWrite;
+  readonly #options: ReplicatedWriteOptions;
   readonly #others: readonly MemberIndex[];
   readonly #isFallbackCoordinator: boolean;
   readonly #quorum: WriteQuorum;
   readonly #receipt: GrowingReceipt;
-  /** Allocated on first use, because few writes need fallbacks. */
-  #askedFallbacks: MemberIndex[] | undefined;
-  /** Ends the wait for primaries. */
-  #impatience: Timer | undefined;
-  /** Whether all answers so far confirm exactly this object, and its context could be shortened. */
+  /**
+   * The fallbacks that have been contacted. Allocated on first use, because few writes need
+   * fallbacks.
+   */
+  #contactedFallbacks: MemberIndex[] | undefined;
+  /** The timer that ends the wait for primaries. */
+  #primariesTimer: Timer | undefined;
+  /** Whether all responses so far confirm exactly this object, and its context could be pruned. */
   #isUnanimous: boolean;
-  /** Merged contexts of the replicas that know writes which this one does not cover. */
+  /** Merged contexts of the replicas that have writes which this write does not cover. */
   #missed: VersionVector = EMPTY_VECTOR;
-  /** Undefined as soon as the outcome is known, or left to `onMissed`. */
+  /**
+   * Resolves the outcome. Undefined once the outcome is known or has been delegated to `onMissed`.
+   */
   #resolve: ((outcome: WriteOutcome | Promise<WriteOutcome>) => void) | undefined;
 
-  constructor(context: ReplicationContext, minted: Minted, terms: WriteTerms) {
-    const { keyspace, slot, key } = terms.at;
-    this.request = { kind: 'store-copy', keyspace, slot, key, object: minted.object };
-    this.budgetMs = terms.deadlineMs - context.clock.monotonicMs();
-    this.deadlineMs = terms.deadlineMs;
+  constructor(
+    context: ReplicationContext,
+    localWrite: LocallyAppliedWrite,
+    options: ReplicatedWriteOptions,
+  ) {
+    const { keyspace, slot, key } = options.at;
+    this.request = { kind: 'store-copy', keyspace, slot, key, object: localWrite.object };
+    this.budgetMs = options.deadlineMs - context.clock.monotonicMs();
+    this.deadlineMs = options.deadlineMs;
     this.#context = context;
-    this.#minted = minted;
-    this.#terms = terms;
-    this.#isFallbackCoordinator = terms.own !== context.view.self;
-    this.#others = terms.holders.filter((member) => member !== terms.own);
+    this.#localWrite = localWrite;
+    this.#options = options;
+    this.#isFallbackCoordinator = options.own !== context.view.self;
+    this.#others = options.holders.filter((member) => member !== options.own);
     this.#quorum = new WriteQuorum(
-      terms.need,
-      terms.holders,
+      options.need,
+      options.holders,
       context.view,
       !this.#isFallbackCoordinator,
     );
-    this.#receipt = new GrowingReceipt(this.#quorum, terms.keyspace.durability, context.view);
-    this.#isUnanimous = hasEarlierIncarnations(minted.context) && !isMoving(context.view, terms);
+    this.#receipt = new GrowingReceipt(this.#quorum, options.keyspace.durability, context.view);
+    this.#isUnanimous =
+      hasEarlierIncarnations(localWrite.context) && !isMoving(context.view, options);
   }
 
   /** Sends the object to all other primaries. Resolves when W copies are durable. */
   run(): Promise<WriteOutcome> {
     const others = this.#others;
-    const isUsual = !this.#isFallbackCoordinator && !isMoving(this.#context.view, this.#terms);
-    if (others.length === 0) this.#terms.ownDisk.add(this);
-    else if (isUsual && areLocal(this.#context.view, others)) this.#terms.batches.ask(others, this);
-    else this.#askOthers(this);
+    const isUsual = !this.#isFallbackCoordinator && !isMoving(this.#context.view, this.#options);
+    if (others.length === 0) this.#options.ownDisk.add(this);
+    else if (isUsual && areLocal(this.#context.view, others))
+      this.#options.batches.sendRequest(others, this);
+    else this.#sendToOthers(this);
     return this.resume();
   }
 
-  /** The same for an object that was sent already. The caller passes the answers to onAnswer(). */
+  /**
+   * Like run(), for an object that was already sent. The caller passes the responses to
+   * onResponse().
+   */
   resume(): Promise<WriteOutcome> {
     return new Promise((resolve) => {
       this.#resolve = resolve;
-      this.#minted.durable.then(
-        () => this.#countOwn(true),
-        () => this.#countOwn(false),
+      this.#localWrite.durable.then(
+        () => this.#countLocalCopy(true),
+        () => this.#countLocalCopy(false),
       );
     });
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    if (answer.kind !== 'stored') {
+  onResponse(member: MemberIndex, response: PeerResponse): void {
+    if (response.kind !== 'stored') {
       this.#quorum.noteAbsent(member);
-      this.#askFallbackFor(member);
-      if (this.#impatience !== undefined && this.#resolve !== undefined) this.#maybeDecide();
+      this.#sendToFallbackFor(member);
+      if (this.#primariesTimer !== undefined && this.#resolve !== undefined) this.#maybeDecide();
       return;
     }
-    // If the copy knows dots of this node that the node itself does not, this write may reuse one
-    // of them, and the replica may have ignored it.
-    const isKept = !this.#context.replica.learnContext(answer.context);
-    const isKnown = this.#coversAll(answer.context);
+    // If the replica's copy contains dots of this node that the node itself has forgotten, this
+    // write may have reused such a dot, and the replica may have ignored the write.
+    const isKept = !this.#context.replica.learnContext(response.context);
+    const isKnown = this.#coversAll(response.context);
     this.#isUnanimous &&= isKept && isKnown;
     this.#count(member, isKept);
   }
 
-  /** Whether this write covers everything that a replica knows. If not, adds that to #missed. */
+  /**
+   * Returns whether this write covers a replica's context. If not, merges that context into
+   * #missed.
+   */
   #coversAll(context: VersionVector): boolean {
-    if (descends(this.#minted.context, context)) return true;
+    if (descends(this.#localWrite.context, context)) return true;
     this.#missed = mergeVectors(this.#missed, context);
     return false;
   }
 
-  #askOthers(question: PassedQuestion): void {
+  #sendToOthers(call: RelayableCall): void {
     const { peers, view } = this.#context;
-    if (areLocal(view, this.#others)) peers.ask(this.#others, question);
-    else askAcrossDataCenters(this.#context, this.#others, question);
+    if (areLocal(view, this.#others)) peers.sendRequest(this.#others, call);
+    else sendAcrossDataCenters(this.#context, this.#others, call);
   }
 
   giveUp(): void {
     this.#decide({ kind: 'indeterminate', ...this.#quorum.progress() });
   }
 
-  /** Asks the next fallback to store the write for `primary`, which did not store it. */
-  #askFallbackFor(primary: MemberIndex): void {
+  /** Sends the write to the next fallback for `primary`, which did not store it. */
+  #sendToFallbackFor(primary: MemberIndex): void {
     const { clock, peers, replica, requestMs, view } = this.#context;
     const fallback = this.#nextFallbackFor(primary);
     const leftMs = this.deadlineMs - clock.monotonicMs();
-    // Once the outcome is known, no client waits any more and the fallback has time.
+    // Once the outcome is known, no client is waiting, so the fallback gets a full timeout.
     const budgetMs = this.#resolve === undefined ? requestMs : leftMs;
     if (fallback === undefined || budgetMs <= 0) {
       // A fallback coordinator has stored hints for all primaries together with the object.
@@ -175,22 +198,22 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
     }
     const target = view.nodeNumber(primary);
     const request = { ...this.request, kind: 'store-hint', target } as const;
-    const onAnswer = (_: MemberIndex, answer: Answer) => {
-      if (answer.kind !== 'stored') this.#askFallbackFor(primary);
-      else this.#countFallback(primary, fallback, answer.context);
+    const onResponse = (_: MemberIndex, response: PeerResponse) => {
+      if (response.kind !== 'stored') this.#sendToFallbackFor(primary);
+      else this.#countFallback(primary, fallback, response.context);
     };
-    peers.ask([fallback], { request, budgetMs, onAnswer });
+    peers.sendRequest([fallback], { request, budgetMs, onResponse });
   }
 
-  /** The next available fallback that has not been asked yet. */
+  /** Returns the next available fallback that has not been contacted yet. */
   #nextFallbackFor(primary: MemberIndex): MemberIndex | undefined {
     const { view } = this.#context;
-    const { keyspace } = this.#terms;
+    const { keyspace } = this.#options;
     const where = fallbackDataCenter(view, keyspace, primary);
     for (const member of availableFallbacks(view, keyspace, this.request.slot, where)) {
-      if (this.#askedFallbacks?.includes(member)) continue;
-      this.#askedFallbacks ??= [];
-      this.#askedFallbacks.push(member);
+      if (this.#contactedFallbacks?.includes(member)) continue;
+      this.#contactedFallbacks ??= [];
+      this.#contactedFallbacks.push(member);
       return member;
     }
     return undefined;
@@ -203,13 +226,13 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
     this.#conclude();
   }
 
-  #countOwn(isDurable: boolean): void {
+  #countLocalCopy(isDurable: boolean): void {
     const { view } = this.#context;
-    this.#terms.ownDisk.delete(this);
+    this.#options.ownDisk.delete(this);
     if (isDurable && this.#isFallbackCoordinator)
-      this.#quorum.addFallback(this.#terms.own, view.self);
+      this.#quorum.addFallback(this.#options.own, view.self);
     else if (isDurable) this.#quorum.addAck(view.self);
-    else this.#quorum.addFailure(this.#terms.own);
+    else this.#quorum.addFailure(this.#options.own);
     this.#conclude();
   }
 
@@ -234,77 +257,87 @@ export class ReplicatedWrite implements PassedQuestion, PendingWrite {
       if (quorum.mayDoWithoutFallbacks()) this.#awaitPrimaries();
       else this.#succeed();
     } else if (state === 'impossible') this.giveUp();
-    else if (quorum.waitsOnlyFor(this.#terms.own)) this.#terms.ownDisk.add(this);
+    else if (quorum.waitsOnlyFor(this.#options.own)) this.#options.ownDisk.add(this);
   }
 
   #awaitPrimaries(): void {
     const { clock } = this.#context;
-    this.#impatience ??= awaitPrimaries(clock, this.deadlineMs, () => this.#succeed());
+    this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#succeed());
   }
 
   #succeed(): void {
-    const { dot, context, previous } = this.#minted;
+    const { dot, context, previous } = this.#localWrite;
     const written = { kind: 'ok', dot, context, previous, receipt: this.#receipt } as const;
-    const { onMissed } = this.#terms;
+    const { onMissed } = this.#options;
     if (this.#missed === EMPTY_VECTOR || onMissed === undefined) this.#decide(written);
-    else this.#decide(onMissed(written, this.#missed, this.#minted));
+    else this.#decide(onMissed(written, this.#missed, this.#localWrite));
   }
 
   #decide(outcome: WriteOutcome | Promise<WriteOutcome>): void {
-    this.#impatience?.cancel();
+    this.#primariesTimer?.cancel();
     this.#resolve?.(outcome);
     this.#resolve = undefined;
   }
 
-  /** All primaries hold the same object, so its context can drop earlier incarnations of nodes. */
+  /**
+   * Prunes earlier node incarnations from the context, which is safe because all primaries have the
+   * same object.
+   */
   async #closeIncarnations(): Promise<void> {
     const { replica, requestMs, view } = this.#context;
     const others = this.#others;
-    const { keyspace } = this.#terms;
-    const primaries = this.#terms.holders.map((member) => view.nodeNumber(member));
-    const confirmation = { confirmed: this.#minted.context, primaries };
+    const { keyspace } = this.#options;
+    const primaries = this.#options.holders.map((member) => view.nodeNumber(member));
+    const confirmation = { confirmed: this.#localWrite.context, primaries };
     try {
       const object = await replica.closeIncarnations(keyspace, this.request, confirmation);
       if (object === undefined || others.length === 0) return;
       const request = { ...this.request, object };
-      this.#askOthers({ request, budgetMs: requestMs, onAnswer: () => {} });
+      this.#sendToOthers({ request, budgetMs: requestMs, onResponse: () => {} });
     } catch (error) {
-      // A disk that refuses this also refuses writes, which report it. The next write tries again.
+      // Ignore disk errors: the same disk also fails client writes, which report the error. The
+      // next write retries the pruning.
       if (!(error instanceof KvorumError)) throw error;
     }
   }
 }
 
-/** Asks local members directly, and those of each other data center through one of them. */
-export function askAcrossDataCenters(
+/**
+ * Sends a request directly to local members, and through one delegate to the members of each other
+ * data center.
+ */
+export function sendAcrossDataCenters(
   { peers, view }: ReplicationContext,
   members: readonly MemberIndex[],
-  question: PassedQuestion,
+  call: RelayableCall,
 ): void {
   const [near = [], ...far] = byDataCenter(view, members);
-  if (near.length > 0) peers.ask(near, question);
-  for (const there of far) peers.askThrough(there, question);
+  if (near.length > 0) peers.sendRequest(near, call);
+  for (const there of far) peers.requestThrough(there, call);
 }
 
-/** Calls `succeed` when a write whose quorum needs fallbacks has waited enough for primaries. */
+/**
+ * Calls `succeed` once a write whose quorum depends on fallbacks has waited long enough for
+ * primaries.
+ */
 export function awaitPrimaries(clock: Clock, deadlineMs: number, succeed: () => void): Timer {
-  // A second attempt (Coordinator.#putOnTop) must have time as well.
+  // Leave half of the remaining time for a second attempt (see Coordinator).
   const halfMs = Math.max(0, deadlineMs - clock.monotonicMs()) / 2;
-  return clock.after(Math.min(PRIMARIES_MS, halfMs), succeed);
+  return clock.after(Math.min(PRIMARIES_WAIT_MS, halfMs), succeed);
 }
 
-function isMoving(view: ClusterView, { keyspace, at }: WriteTerms): boolean {
+function isMoving(view: ClusterView, { keyspace, at }: ReplicatedWriteOptions): boolean {
   return view.otherSide(keyspace, at.slot) !== undefined;
 }
 
-/** A receipt whose lists of nodes grow with late answers. */
+/** A receipt whose node lists grow as late acknowledgements arrive. */
 export class GrowingReceipt implements WriteReceipt {
   readonly durability: Durability;
   readonly epoch: number;
   readonly token: number | undefined;
   readonly #quorum: WriteQuorum;
   readonly #view: ClusterView;
-  /** Allocated on first use, because few callers wait for it. */
+  /** The promise behind `settled`. Allocated on first use, because few callers wait for it. */
   #settled: PromiseWithResolvers<void> | undefined;
 
   constructor(quorum: WriteQuorum, durability: Durability, view: ClusterView, token?: number) {
@@ -339,13 +372,13 @@ export interface PendingWrite {
   readonly giveUp: () => void;
 }
 
-/** Accuracy of the deadlines, which are seconds away. */
+/** Interval between deadline checks. It is precise enough because deadlines are seconds away. */
 const SWEEP_MS = 20;
 
 /**
- * Deadlines of writes that wait only for the local disk, since a disk that hangs neither succeeds
- * nor fails. One timer serves all of them: a timer for each would cost more than the write itself,
- * which usually takes a fraction of a millisecond.
+ * Enforces the deadlines of writes that wait only for the local disk, because a hung disk neither
+ * succeeds nor fails. One timer serves all writes: a timer per write would cost more than the write
+ * itself, which usually takes a fraction of a millisecond.
  */
 export class DeadlineSweep {
   readonly #clock: Clock;
@@ -356,7 +389,7 @@ export class DeadlineSweep {
     this.#clock = clock;
   }
 
-  /** Calls `waiting.giveUp` after its deadline, unless the write is deleted before. */
+  /** Calls `waiting.giveUp` after its deadline, unless the write is removed with delete() first. */
   add(waiting: PendingWrite): void {
     this.#waiting.add(waiting);
     if (!this.#isSweeping) this.#sweepLater();

@@ -54,7 +54,7 @@ export class RequestPlacement {
    * is unknown, as after a start, because it would skip live primaries and rely on its stale local
    * copy.
    */
-  takesForwarded(located: LocatedKey): boolean {
+  acceptsForwarded(located: LocatedKey): boolean {
     const { view } = this.#context;
     return this.mayCoordinate(located) && !located.holders.some((each) => view.isUnknown(each));
   }

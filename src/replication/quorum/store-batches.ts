@@ -1,21 +1,24 @@
-// Carries the objects of all writes of one turn of the event loop to the other primaries: one
-// question for those with the same primaries, and one answer, of which each write gets its part.
+// Batches the objects of all writes in one event-loop tick for the other primaries. Writes with the
+// same primaries share one request and one response, which is split among the writes.
 
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems } from '../../protocol/batch-items.ts';
-import type { Answer, Peers, Question } from '../../protocol/cluster-view.ts';
+import type { PeerCall, PeerResponse, Peers } from '../../protocol/cluster-view.ts';
 import type { Request, StoreRequest } from '../../protocol/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FillingBatches } from './filling-batches.ts';
 
-/** A question whose object may travel with others. */
-interface StoreQuestion extends Question {
+/** A store request whose object may be batched with other objects. */
+interface BatchableStore extends PeerCall {
   readonly request: StoreRequest;
 }
 
-/** Larger objects are better off alone: they fill a frame. */
+/**
+ * Maximum size of a batched object. Larger objects are sent alone, because they fill a frame
+ * anyway.
+ */
 const OBJECT_BYTES_MAX = 16 * 1024;
 
 export class StoreBatches {
@@ -28,17 +31,17 @@ export class StoreBatches {
     this.#batches = new FillingBatches(context.clock);
   }
 
-  /** As Peers.ask(), at the end of the turn. */
-  ask(members: readonly MemberIndex[], question: StoreQuestion): void {
+  /** Like Peers.ask(), but batches the request and sends it at the end of the event-loop tick. */
+  sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
     const { peers, requestMs } = this.#context;
-    const { keyspace, key, object, slot } = question.request;
-    const isUsual =
+    const { keyspace, key, object, slot } = call.request;
+    const canBatch =
       Math.max(key.length, object.length) <= OBJECT_BYTES_MAX &&
-      // A write that is almost too late must not make others hurry.
-      question.budgetMs > requestMs / 2 &&
+      // A write that is close to its deadline must not shorten the timeout of the whole batch.
+      call.budgetMs > requestMs / 2 &&
       members.every((member) => peers.supports(member, 'batches'));
-    if (!isUsual) {
-      peers.ask(members, question);
+    if (!canBatch) {
+      peers.sendRequest(members, call);
       return;
     }
     const span = this.#key;
@@ -46,24 +49,27 @@ export class StoreBatches {
     span.slot = slot;
     span.pointAt(key);
     const make = () => new StoreBatch(peers, members, keyspace);
-    this.#batches.next(`${keyspace}:${members}`, make).add(span, question);
+    this.#batches.next(`${keyspace}:${members}`, make).add(span, call);
   }
 
-  /** To be called before the topology changes: these members count for the present one. */
+  /**
+   * Sends all pending batches. Must be called before the topology changes, because their member
+   * indexes refer to the current topology.
+   */
   sendAll(): void {
     this.#batches.sendAll();
   }
 }
 
-class StoreBatch implements Question {
+class StoreBatch implements PeerCall {
   readonly items = BatchItems.take();
   budgetMs = Number.POSITIVE_INFINITY;
   readonly #peers: Peers;
   readonly #members: readonly MemberIndex[];
   readonly #keyspace: StoreRequest['keyspace'];
-  /** By index of the item. */
-  readonly #questions: StoreQuestion[] = [];
-  #answered = 0;
+  /** The batched requests, by item index. */
+  readonly #pendingRequests: BatchableStore[] = [];
+  #responseCount = 0;
 
   constructor(peers: Peers, members: readonly MemberIndex[], keyspace: StoreRequest['keyspace']) {
     this.#peers = peers;
@@ -75,31 +81,31 @@ class StoreBatch implements Question {
     return { kind: 'store-many', keyspace: this.#keyspace, items: this.items.view() };
   }
 
-  add(key: KeySpan, question: StoreQuestion): void {
-    const { object } = question.request;
+  add(key: KeySpan, call: BatchableStore): void {
+    const { object } = call.request;
     const at = this.items.begin(key, object.length);
     object.copy(this.items.buffer, at);
     this.items.end(at, at + object.length);
-    this.budgetMs = Math.min(this.budgetMs, question.budgetMs);
-    this.#questions.push(question);
+    this.budgetMs = Math.min(this.budgetMs, call.budgetMs);
+    this.#pendingRequests.push(call);
   }
 
   send(): void {
-    this.#peers.ask(this.#members, this);
+    this.#peers.sendRequest(this.#members, this);
   }
 
-  onAnswer(member: MemberIndex, answer: Answer): void {
-    this.#answered += 1;
-    if (this.#answered === this.#members.length) this.items.release();
-    if (answer.kind !== 'stored-many') {
-      for (const question of this.#questions) question.onAnswer(member, answer);
+  onResponse(member: MemberIndex, response: PeerResponse): void {
+    this.#responseCount += 1;
+    if (this.#responseCount === this.#members.length) this.items.release();
+    if (response.kind !== 'stored-many') {
+      for (const call of this.#pendingRequests) call.onResponse(member, response);
       return;
     }
-    // Of all but these, the member knows nothing more than it was sent.
-    const contexts = new Map(answer.others.map(({ index, context }) => [index, context]));
-    for (const [index, question] of this.#questions.entries()) {
+    // For every item not listed in `others`, the member has no writes beyond those it was sent.
+    const contexts = new Map(response.others.map(({ index, context }) => [index, context]));
+    for (const [index, call] of this.#pendingRequests.entries()) {
       const context = contexts.get(index) ?? EMPTY_VECTOR;
-      question.onAnswer(member, { kind: 'stored', context });
+      call.onResponse(member, { kind: 'stored', context });
     }
   }
 }

@@ -1,7 +1,8 @@
-// Counts the copies of one write. The write is always sent to N replicas, or to those of both sides
-// while its slot moves; the quorum requirement only says which answers to wait for (Dynamo, section
-// 4.5; quorum-requirement.ts). The preference list has members on distinct hosts only, so the count
-// of members is a count of hosts. A fallback counts in place of the primary that it replaces.
+// Counts the acknowledgements of one write. The write is always sent to N replicas, or to both the
+// old and the new replicas during a slot migration; the quorum requirement only defines which
+// responses to wait for (Dynamo, section 4.5; quorum-requirement.ts). The preference list contains
+// only members on distinct hosts, so counting members counts hosts. A fallback counts in place of
+// the primary that it replaces.
 //
 // Invariant: at least one of the copies that meet the requirement is on a primary, unless the
 // coordinator itself is a fallback. All primaries of a key together therefore know every
@@ -10,56 +11,59 @@
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  counts,
-  type MemberPlaces,
+  countsTowardShare,
+  type MemberLocations,
   type Progress,
   type QuorumRequirement,
   type Share,
 } from '../../protocol/quorum-requirement.ts';
 
-const NOBODY: readonly MemberIndex[] = [];
+const NO_MEMBERS: readonly MemberIndex[] = [];
 
 export class WriteQuorum {
   readonly #need: QuorumRequirement;
   readonly #primaries: readonly MemberIndex[];
-  readonly #places: MemberPlaces;
+  readonly #locations: MemberLocations;
   readonly #needsPrimary: boolean;
-  /** The bits of all primaries. */
+  /** A bitmask with the bits of all primaries set. */
   readonly #allBits: number;
   /**
-   * One bit for each index in #primaries. #held: the primary, or a fallback for it, has a durable
-   * copy. #failed: neither will have one in time.
+   * Bitmasks over the indexes of #primaries. #held: the primary, or a fallback for it, has a
+   * durable copy. #failed: neither will have a copy in time.
    */
   #held = 0;
   #failed = 0;
-  /** Those of #held that have the copy themselves. */
+  /** Bitmask of the primaries that have a durable copy themselves; a subset of #held. */
   #acked = 0;
-  /** Those that did not store the write themselves, and never will. */
+  /** Bitmask of the primaries that did not store the write themselves, and never will. */
   #absent = 0;
-  /** By index of the primary. Allocated on first use, because few writes need fallbacks. */
+  /**
+   * The fallback of each primary, by index. Allocated on first use, because few writes need
+   * fallbacks.
+   */
   #fallbacks: (MemberIndex | undefined)[] | undefined;
 
   constructor(
     need: QuorumRequirement,
     primaries: readonly MemberIndex[],
-    places: MemberPlaces,
+    places: MemberLocations,
     needsPrimary: boolean,
   ) {
     this.#need = need;
     this.#primaries = primaries;
-    this.#places = places;
+    this.#locations = places;
     this.#needsPrimary = needsPrimary;
     this.#allBits = -1 >>> (32 - primaries.length);
   }
 
   /** Members with a durable copy: primaries in order of preference, then fallbacks. */
   get acked(): readonly MemberIndex[] {
-    const held = this.#primaries.filter((_, place) => (this.#acked & (1 << place)) !== 0);
+    const held = this.#primaries.filter((_, index) => (this.#acked & (1 << index)) !== 0);
     return this.#fallbacks === undefined ? held : [...held, ...this.fallbacks];
   }
 
   get fallbacks(): readonly MemberIndex[] {
-    return this.#fallbacks?.filter((member) => member !== undefined) ?? NOBODY;
+    return this.#fallbacks?.filter((member) => member !== undefined) ?? NO_MEMBERS;
   }
 
   /** Whether every primary itself has a durable copy. */
@@ -67,14 +71,17 @@ export class WriteQuorum {
     return this.#acked === this.#allBits;
   }
 
-  /** Call exactly one of these three methods for each primary. */
+  /**
+   * Records that a primary has a durable copy. For each primary, call exactly one of addAck(),
+   * addFallback() and addFailure().
+   */
   addAck(member: MemberIndex): void {
     const bit = this.#bitOf(member);
     this.#acked |= bit;
     this.#held |= bit;
   }
 
-  /** `fallback` has a durable copy, with a hint for `primary`. */
+  /** Records that `fallback` has a durable copy, with a hint for `primary`. */
   addFallback(primary: MemberIndex, fallback: MemberIndex): void {
     this.#fallbacks ??= [];
     this.#fallbacks[this.#primaries.indexOf(primary)] = fallback;
@@ -85,12 +92,15 @@ export class WriteQuorum {
     this.#failed |= this.#bitOf(member);
   }
 
-  /** The primary did not store the write. A fallback may still do so in its place. */
+  /** Records that the primary did not store the write. A fallback may still store it instead. */
   noteAbsent(primary: MemberIndex): void {
     this.#absent |= this.#bitOf(primary);
   }
 
-  /** Whether a share lacks copies on primaries, and would have them with the answers to come. */
+  /**
+   * Whether some share has too few copies on primaries, but could get enough from the outstanding
+   * responses.
+   */
   mayDoWithoutFallbacks(): boolean {
     if (this.#fallbacks === undefined) return false;
     const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
@@ -107,19 +117,20 @@ export class WriteQuorum {
    */
   state(): 'waiting' | 'reached' | 'impossible' {
     let isReached = this.#acked !== 0 || !this.#needsPrimary;
-    let isHopeless = this.isComplete();
+    let isImpossible = this.isComplete();
     for (const share of this.#need) {
       const places = this.#bitsOf(share);
-      // While the slot moves, this holds for the primaries of each side.
+      // During a slot migration, both the old and the new primaries must include a node with a
+      // copy.
       if (share.among !== undefined && this.#needsPrimary)
         isReached &&= (this.#acked & places) !== 0;
       isReached &&= bitCount(this.#held & places) >= share.needed;
-      isHopeless ||= bitCount(places & ~this.#failed) < share.needed;
+      isImpossible ||= bitCount(places & ~this.#failed) < share.needed;
     }
-    return isReached ? 'reached' : isHopeless ? 'impossible' : 'waiting';
+    return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
 
-  /** The counts of the first unmet share. */
+  /** Returns the counts of the first unmet share. */
   progress(): Progress {
     const counts = this.#need.map((share) => {
       return { ...share, got: bitCount(this.#held & this.#bitsOf(share)) };
@@ -127,12 +138,12 @@ export class WriteQuorum {
     return counts.find(({ needed, got }) => got < needed) ?? (counts[0] as Progress);
   }
 
-  /** Whether the answer for `primary` is the only one missing. */
+  /** Whether the response for `primary` is the only response outstanding. */
   waitsOnlyFor(primary: MemberIndex): boolean {
     return (this.#allBits & ~(this.#held | this.#failed)) === this.#bitOf(primary);
   }
 
-  /** Whether there is an answer for every primary, good or bad. */
+  /** Whether every primary has an outcome, either success or failure. */
   isComplete(): boolean {
     return (this.#held | this.#failed) === this.#allBits;
   }
@@ -141,12 +152,12 @@ export class WriteQuorum {
     return 1 << this.#primaries.indexOf(member);
   }
 
-  /** The bits of the primaries that count for the share. */
+  /** Returns the bitmask of the primaries that count toward the share. */
   #bitsOf(share: Share): number {
     if (share.dataCenter === undefined && share.among === undefined) return this.#allBits;
     let places = 0;
     for (const member of this.#primaries) {
-      if (counts(share, this.#places, member)) places |= this.#bitOf(member);
+      if (countsTowardShare(share, this.#locations, member)) places |= this.#bitOf(member);
     }
     return places;
   }

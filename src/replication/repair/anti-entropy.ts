@@ -33,7 +33,7 @@ export interface AntiEntropyPace {
 }
 
 /** Interval between checks for a due comparison. */
-const LOOK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 
 /**
  * First pause between attempts to rebuild slots. It doubles after each attempt without progress.
@@ -73,7 +73,7 @@ export class AntiEntropy {
 
   start(): void {
     this.#dueMs = this.#context.clock.monotonicMs() + this.#periodMs;
-    this.#later();
+    this.#scheduleNextRound();
   }
 
   close(): void {
@@ -82,10 +82,10 @@ export class AntiEntropy {
     this.#comparison.close();
   }
 
-  #later(): void {
+  #scheduleNextRound(): void {
     const { clock, rebuild } = this.#context;
     const isUrgent = rebuild.slotsWaiting > 0 || this.#comparison.handOver.isWaiting;
-    const pauseMs = isUrgent ? this.#rebuildPauseMs : LOOK_MS;
+    const pauseMs = isUrgent ? this.#rebuildPauseMs : CHECK_INTERVAL_MS;
     this.#timer = clock.about(Math.min(pauseMs, this.#periodMs), () => this.#run());
   }
 
@@ -96,19 +96,19 @@ export class AntiEntropy {
   async #run(): Promise<void> {
     const { admission, clock, rebuild, view } = this.#context;
     const comparison = this.#comparison;
-    const isTime = clock.monotonicMs() >= this.#dueMs;
-    if (isTime) this.#dueMs = clock.monotonicMs() + this.#periodMs;
+    const isDue = clock.monotonicMs() >= this.#dueMs;
+    if (isDue) this.#dueMs = clock.monotonicMs() + this.#periodMs;
     this.#slotsRecovered = 0;
     let wasIdle = true;
     this.#copiedEpoch = -1;
-    await this.#copy();
+    await this.#copyMissingSlots();
     for (let member = 0; member < view.memberCount && !comparison.isClosed; member++) {
       if (member === view.self || !view.isAlive(member) || admission.isBusy) continue;
       const isNeeded = rebuild.needsMember(member) || comparison.handOver.needsMember(member);
-      if (!isTime && !isNeeded) continue;
+      if (!isDue && !isNeeded) continue;
       wasIdle = false;
       try {
-        await this.#copy();
+        await this.#copyMissingSlots();
         await this.#compareWith(member);
       } catch (error) {
         // The local disk failed. Client requests report the failure too, and the next round
@@ -118,14 +118,14 @@ export class AntiEntropy {
     }
     const isWorthwhile = wasIdle || this.#slotsRecovered > 0;
     this.#rebuildPauseMs = isWorthwhile ? REBUILD_PAUSE_MS : 2 * this.#rebuildPauseMs;
-    if (!comparison.isClosed) this.#later();
+    if (!comparison.isClosed) this.#scheduleNextRound();
   }
 
   /**
    * Bulk-copies the slots that are missing entirely, once per round and whenever this node is
    * assigned more slots. Otherwise the next comparison would fetch their keys one by one.
    */
-  async #copy(): Promise<void> {
+  async #copyMissingSlots(): Promise<void> {
     const { rebuild, view } = this.#context;
     while (rebuild.slotsWaiting > 0 && this.#copiedEpoch !== view.epoch) {
       this.#copiedEpoch = view.epoch;
@@ -135,7 +135,7 @@ export class AntiEntropy {
 
   async #compareWith(member: MemberIndex): Promise<void> {
     const { clock, view } = this.#context;
-    const begunMs = clock.wallMs();
+    const startedMs = clock.wallMs();
     const shared = this.#keyspacesFor(member);
     let slotsDiffering = 0;
     let isComplete = shared.length > 0;
@@ -149,7 +149,7 @@ export class AntiEntropy {
       else if (!isPlainDatabase(keyspace)) isComplete = false;
     }
     if (!isComplete) return;
-    const inSyncMs = slotsDiffering === 0 ? begunMs : (this.#states.get(member)?.inSyncMs ?? 0);
+    const inSyncMs = slotsDiffering === 0 ? startedMs : (this.#states.get(member)?.inSyncMs ?? 0);
     const oldestSlotMs = this.#comparison.syncTimes.oldestMs(shared, member);
     this.#states.set(member, { inSyncMs, slotsDiffering, oldestSlotMs });
   }

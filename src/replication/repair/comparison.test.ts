@@ -30,14 +30,14 @@ class Pair {
     two.meet(one);
   }
 
-  /** `damaged` is a slot that `two` cannot read. */
-  static async open(damaged?: Slot): Promise<Pair> {
+  /** `corruptSlot` is a slot that node `two` cannot read. */
+  static async open(corruptSlot?: Slot): Promise<Pair> {
     const world = new SimWorld(1);
     const sides: Side[] = [];
     for (const self of [0, 1]) {
       const host = world.node(`n${self}`).boot();
       const engine = await world.settle(openEngine(host, OWNER));
-      if (self === 1 && damaged !== undefined) damage(engine, damaged);
+      if (self === 1 && corruptSlot !== undefined) makeSlotUnreadable(engine, corruptSlot);
       sides.push(new Side(self, engine, host.clock));
     }
     return new Pair(world, sides[0] as Side, sides[1] as Side);
@@ -93,10 +93,11 @@ class Pair {
   }
 }
 
-function damage(engine: Engine, damaged: Slot): void {
+function makeSlotUnreadable(engine: Engine, corruptSlot: Slot): void {
   const scan = engine.scan.bind(engine);
   engine.scan = async (range, limits) => {
-    if (range.fromSlot <= damaged && range.toSlot >= damaged) throw corruption('a table', 'rot');
+    if (range.fromSlot <= corruptSlot && range.toSlot >= corruptSlot)
+      throw corruption('a table', 'rot');
     return scan(range, limits);
   };
 }
@@ -110,18 +111,18 @@ const names = fc.oneof(
   fc.nat(40).map((n) => `{tag}-${n}`),
 );
 const knowledge = fc.record({ one: fc.nat(2), two: fc.nat(2), isForked: fc.boolean() });
-const scenes = fc.dictionary(names, knowledge, { maxKeys: 40 });
+const scenarios = fc.dictionary(names, knowledge, { maxKeys: 40 });
 
 test('exactly the keys that differ are transferred, and then both sides are equal', async () => {
-  const check = fc.asyncProperty(scenes, async (scene) => {
+  const check = fc.asyncProperty(scenarios, async (scenario) => {
     const pair = await Pair.open();
     const expected = { sent: 0, fetched: 0 };
-    for (const [name, { one, two, isForked }] of Object.entries(scene)) {
+    for (const [name, { one, two, isForked }] of Object.entries(scenario)) {
       if (one > 0) await pair.put(pair.one, name, one);
       if (two > 0) await pair.put(pair.two, name, two, isForked ? 8 : 9);
-      const isApart = isForked && one > 0 && two > 0;
-      if (isApart || one > two) expected.sent += 1;
-      if (isApart || two > one) expected.fetched += 1;
+      const isConcurrent = isForked && one > 0 && two > 0;
+      if (isConcurrent || one > two) expected.sent += 1;
+      if (isConcurrent || two > one) expected.fetched += 1;
     }
     await pair.compare();
     deepEqual(pair.moved, expected);
@@ -193,12 +194,12 @@ test('ten differences cost a few kilobytes, and concurrent writes are kept', asy
 
 test('a slot that the peer cannot read does not block the repair of other slots', async () => {
   const names = Array.from({ length: 40 }, (_, n) => `key-${n}`);
-  const damaged = slotOf(Buffer.from('key-20'));
-  const pair = await Pair.open(damaged);
+  const corruptSlot = slotOf(Buffer.from('key-20'));
+  const pair = await Pair.open(corruptSlot);
   for (const name of names) await pair.put(pair.one, name);
   const { result, traffic } = await pair.compare(false);
   deepEqual(pair.moved, { sent: names.length - 1, fetched: 0 });
-  deepEqual([[...result.lacking], [...result.outOfSync]], [[damaged], [damaged]]);
+  deepEqual([[...result.lacking], [...result.outOfSync]], [[corruptSlot], [corruptSlot]]);
   // Five requests find the forty slots, which form three groups. A group with a corrupt slot needs
   // three requests.
   ok(traffic.messages <= 2 * (5 + 5 + names.length), `${traffic.messages} messages`);

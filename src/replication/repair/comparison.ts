@@ -15,10 +15,10 @@ import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
-  differingPlaces,
+  differingIndexes,
   firstChildOf,
   isLeaf,
   leafOf,
@@ -36,14 +36,14 @@ import type {
 } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';
-import { HandOver } from './hand-over.ts';
-import { answerToKeys, bucketDigests } from './key-fingerprints.ts';
+import { Handover } from './handover.ts';
+import { bucketDigests, respondToKeys } from './key-fingerprints.ts';
 import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
 import {
   type ExchangeCounters,
   type Exchanged,
-  SLOTS_TOGETHER,
+  SLOTS_PER_MESSAGE,
   SlotRepair,
 } from './slot-repair.ts';
 import { LARGE_SLOT_KEYS, SnapshotComparison } from './snapshot-comparison.ts';
@@ -54,7 +54,7 @@ export interface ComparisonCounters extends ExchangeCounters {
 }
 
 /** The scope of a comparison: the slots in this range that both nodes replicate. */
-export interface Compared extends ComparedSlots {
+export interface ComparisonScope extends ComparedSlots {
   /** Reports progress: called whenever some slots are finished. */
   readonly onSlots?: (done: SlotsDone) => void;
 }
@@ -83,7 +83,7 @@ export interface ComparisonResult {
  * A comparison result plus the number of rebuilding slots that were in sync with the member for the
  * first time.
  */
-export interface NotedResult extends ComparisonResult {
+export interface RecordedResult extends ComparisonResult {
   readonly recovered: number;
 }
 
@@ -94,13 +94,13 @@ const CONFIRM_MS = 500;
  * Number of slot groups repaired concurrently, because each group waits for several responses. A
  * `PacedWindow` bounds the number of keys in flight.
  */
-const GROUPS_AT_ONCE = 4;
+const GROUP_CONCURRENCY = 4;
 
 /**
  * Maximum number of slots covered by one request. If all of them differ, each side spends a
  * millisecond or two on the request, during which client requests wait.
  */
-const SLOTS_ASKED_MAX = 1_024;
+const SLOTS_PER_REQUEST_MAX = 1_024;
 
 /** Maps each differing slot to its two digests, in the form `ours theirs`. */
 type Differing = ReadonlyMap<Slot, string>;
@@ -117,12 +117,12 @@ const IN_SYNC: ComparisonResult = {
  * The result when the peer runs a release without this Redis database. The peer has no data in the
  * database, so a rebuild must not wait for it.
  */
-const NOT_THERE: ComparisonResult = { ...IN_SYNC, isComplete: false };
+const DATABASE_MISSING: ComparisonResult = { ...IN_SYNC, isComplete: false };
 
 export class Comparison {
   readonly sharing: SlotSharing;
   readonly syncTimes: SyncTimes;
-  readonly handOver: HandOver;
+  readonly handOver: Handover;
   readonly snapshots: DigestSnapshots;
   readonly #context: ReplicationContext;
   readonly #window = new PacedWindow();
@@ -138,7 +138,7 @@ export class Comparison {
     this.sharing = new SlotSharing(context.view);
     this.syncTimes = new SyncTimes(context.view, this.sharing);
     this.#repair = new SlotRepair(context, this.#window);
-    this.handOver = new HandOver(context);
+    this.handOver = new Handover(context);
     this.snapshots = new DigestSnapshots(context);
     context.replica.onWidened = (at) => this.snapshots.noteWidened(at);
   }
@@ -172,7 +172,7 @@ export class Comparison {
     assert(member !== undefined, 'frames are accepted from members only');
     const shared = this.sharing.with(member, view.keyspace(keyspace));
     shared.refresh(engine);
-    return { kind: 'digests', nodes: answerTo(shared, nodes) };
+    return { kind: 'digests', nodes: respondToDigests(shared, nodes) };
   }
 
   /** Reports which buckets of a slot differ. Rejects if the local disk fails. */
@@ -180,34 +180,34 @@ export class Comparison {
     const { engine, digestSeed } = this.#context;
     const ours = await bucketDigests(engine, digestSeed, keyspace, slot);
     let differing = 0;
-    for (const bucket of differingPlaces(ours, buckets)) differing |= 1 << bucket;
+    for (const bucket of differingIndexes(ours, buckets)) differing |= 1 << bucket;
     return { kind: 'buckets', differing: differing >>> 0 };
   }
 
   /** Lists the keys that differ in some hash ranges. Rejects if the local disk fails. */
   keysFor(request: KeysRequest): Promise<Reply> {
-    return answerToKeys(this.#context, request);
+    return respondToKeys(this.#context, request);
   }
 
   /**
    * Compares and repairs, and records which slots are in sync. Resolves to undefined if the peer
    * did not respond or this comparison was closed. Rejects if the local disk fails.
    */
-  async run(compared: Compared): Promise<NotedResult | undefined> {
+  async run(compared: ComparisonScope): Promise<RecordedResult | undefined> {
     const { clock, rebuild, view } = this.#context;
     const { member, keyspace, fromSlot, toSlot } = compared;
     const { epoch } = view;
     const watermarks = await this.handOver.begin(compared);
-    const [begunMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
+    const [startedMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
     const result = await this.#compare(compared);
-    if (!(await this.#takeTerms(compared))) return undefined;
+    if (!(await this.#adoptTerms(compared))) return undefined;
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
     if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
     if (watermarks !== undefined) await this.handOver.end(compared, watermarks, result.lacking);
     const inSync = { except: result.lacking, fromMs, fromSlot, toSlot };
     const recovered = rebuild.noteInSync(keyspace, member, inSync);
-    if (result !== NOT_THERE) this.syncTimes.note(compared, result.outOfSync, begunMs);
+    if (result !== DATABASE_MISSING) this.syncTimes.note(compared, result.outOfSync, startedMs);
     return { ...result, recovered };
   }
 
@@ -216,43 +216,43 @@ export class Comparison {
    * those slots. This recovers any promise that this node has lost, because the candidate that
    * requested the term also promised it.
    */
-  async #takeTerms({ keyspace, member }: Compared): Promise<boolean> {
+  async #adoptTerms({ keyspace, member }: ComparisonScope): Promise<boolean> {
     const { peers, rebuild, requestMs, terms } = this.#context;
     const { isLinearizable, number } = keyspace;
     if (!isLinearizable || !rebuild.needsMemberIn(keyspace, member)) return true;
     const slots = rebuild.slotsIn(number).toBits();
     const request = { kind: 'read-terms', keyspace: number, slots } as const;
-    const answer = await answerOf(peers, member, request, requestMs);
-    if (answer.kind !== 'promises') return false;
-    const taken = answer.terms.map(({ slot, term }) => {
+    const response = await callPeer(peers, member, request, requestMs);
+    if (response.kind !== 'promises') return false;
+    const promises = response.terms.map(({ slot, term }) => {
       return terms.promise({ keyspace: number, slot }, term);
     });
-    await Promise.all(taken);
+    await Promise.all(promises);
     return true;
   }
 
-  async #compare(compared: Compared): Promise<ComparisonResult | undefined> {
+  async #compare(compared: ComparisonScope): Promise<ComparisonResult | undefined> {
     const { clock } = this.#context;
     const { member, keyspace, fromSlot, toSlot, onSlots } = compared;
     this.#exchanges += 1;
-    const first = await this.#differing(compared, [ROOT]);
-    if (first === 'not-there') return NOT_THERE;
+    const first = await this.#findDifferingSlots(compared, [ROOT]);
+    if (first === 'not-there') return DATABASE_MISSING;
     if (first === undefined) return undefined;
     const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
     onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
     if (first.size === 0) return IN_SYNC;
     await new Promise<void>((resolve) => clock.after(CONFIRM_MS, resolve));
-    const second = await this.#differing(compared, [...first.keys()].map(leafOf));
+    const second = await this.#findDifferingSlots(compared, [...first.keys()].map(leafOf));
     if (second === undefined || second === 'not-there' || this.#isClosed) return undefined;
-    const twice = [...second].filter(([slot, digests]) => {
+    const confirmed = [...second].filter(([slot, digests]) => {
       return this.#ignoredDigests.get(nameOf(compared, slot)) !== digests;
     });
-    onSlots?.({ slots: first.size - twice.length, keys: 0, bytes: 0 });
-    const left = await this.#slotsLeftTo(compared, twice);
-    const here = twice.filter(([slot]) => !left.has(slot));
-    const agreed = await this.#agreedDespiteWrites(compared, here, first);
+    onSlots?.({ slots: first.size - confirmed.length, keys: 0, bytes: 0 });
+    const left = await this.#slotsLeftTo(compared, confirmed);
+    const toRepair = confirmed.filter(([slot]) => !left.has(slot));
+    const agreed = await this.#findInSyncDespiteWrites(compared, toRepair, first);
     if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
-    const rest = here.filter(([slot]) => !agreed.has(slot));
+    const rest = toRepair.filter(([slot]) => !agreed.has(slot));
     return await this.#repairAll(compared, rest, left);
   }
 
@@ -260,8 +260,8 @@ export class Comparison {
    * Returns the slots that differ only by writes in flight. Examines the slots written since the
    * `first` comparison, and the slots that are too large to scan unnecessarily.
    */
-  async #agreedDespiteWrites(
-    { keyspace, member }: Compared,
+  async #findInSyncDespiteWrites(
+    { keyspace, member }: ComparisonScope,
     differing: readonly [Slot, string][],
     first: Differing,
   ): Promise<ReadonlySet<Slot>> {
@@ -273,10 +273,10 @@ export class Comparison {
       return isLarge || first.get(slot) !== digests ? [slot] : [];
     });
     const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
-    for (const some of groupsOf(slots, SLOTS_ASKED_MAX)) {
+    for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
       if (this.#isClosed) break;
       const comparison = new SnapshotComparison(dependencies, keyspace, [member]);
-      for (const slot of await comparison.run(some)) agreed.add(slot);
+      for (const slot of await comparison.run(batch)) agreed.add(slot);
     }
     return agreed;
   }
@@ -287,7 +287,7 @@ export class Comparison {
    * both nodes several times as much.
    */
   async #slotsLeftTo(
-    { keyspace: { number: keyspace }, member }: Compared,
+    { keyspace: { number: keyspace }, member }: ComparisonScope,
     differing: readonly [Slot, string][],
   ): Promise<ReadonlySet<Slot>> {
     const { peers, rebuild, requestMs } = this.#context;
@@ -296,13 +296,13 @@ export class Comparison {
     // A node running an earlier release does not bulk-copy slots.
     if (complete.size === 0 || peers.supports(member, 'decrees') !== true) return NO_SLOTS;
     const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
-    const answer = await answerOf(peers, member, request, requestMs);
-    return answer.kind === 'watermarks' ? new Set(answer.rebuilding) : NO_SLOTS;
+    const response = await callPeer(peers, member, request, requestMs);
+    return response.kind === 'watermarks' ? new Set(response.rebuilding) : NO_SLOTS;
   }
 
   /** `left` contains slots that also differ but are left for the peer to repair. */
   async #repairAll(
-    compared: Compared,
+    compared: ComparisonScope,
     slots: readonly [Slot, string][],
     left: ReadonlySet<Slot>,
   ): Promise<ComparisonResult> {
@@ -310,7 +310,7 @@ export class Comparison {
     const outOfSync = new Set(left);
     let differing = left.size;
     let isComplete = true;
-    await fanOut(groupsOf(slots, SLOTS_TOGETHER), GROUPS_AT_ONCE, async (group) => {
+    await fanOut(groupsOf(slots, SLOTS_PER_MESSAGE), GROUP_CONCURRENCY, async (group) => {
       const outcomes = await this.#repairGroup(compared, group);
       for (const [slot] of group) {
         const exchanged = outcomes.get(slot);
@@ -329,7 +329,7 @@ export class Comparison {
    * empty once this comparison is closed.
    */
   async #repairGroup(
-    compared: Compared,
+    compared: ComparisonScope,
     group: readonly [Slot, string][],
   ): Promise<ReadonlyMap<Slot, Exchanged>> {
     if (this.#isClosed) return NO_OUTCOMES;
@@ -347,36 +347,36 @@ export class Comparison {
    * Returns the slots under these tree nodes whose digests differ. Returns undefined if the peer
    * did not respond, and `not-there` if the peer does not have this database.
    */
-  async #differing(
-    compared: Compared,
+  async #findDifferingSlots(
+    compared: ComparisonScope,
     nodes: readonly TreeNode[],
   ): Promise<Differing | 'not-there' | undefined> {
     const { engine, peers, view, requestMs } = this.#context;
     const { member, keyspace, fromSlot, toSlot } = compared;
     const shared = this.sharing.with(member, keyspace);
     const from = view.nodeNumber(view.self);
-    const asked = { kind: 'compare-digests', keyspace: keyspace.number, from } as const;
+    const baseRequest = { kind: 'compare-digests', keyspace: keyspace.number, from } as const;
     const all = new Map<Slot, string>();
-    let told = nodes;
-    for (let turn = 0; turn < TURNS_MAX && told.length > 0; turn++) {
+    let treeNodes = nodes;
+    for (let roundTrip = 0; roundTrip < ROUND_TRIPS_MAX && treeNodes.length > 0; roundTrip++) {
       const below: TreeNode[] = [];
-      for (const some of questionsAbout(told)) {
+      for (const batch of splitIntoRequests(treeNodes)) {
         shared.refresh(engine);
-        const request = { ...asked, nodes: some.map((node) => shared.digestsOf(node)) };
-        const answer = await answerOf(peers, member, request, requestMs);
-        const isUnknown = answer.kind === 'refused' && answer.code === 'NO_SUCH_KEYSPACE';
+        const request = { ...baseRequest, nodes: batch.map((node) => shared.digestsOf(node)) };
+        const response = await callPeer(peers, member, request, requestMs);
+        const isUnknown = response.kind === 'refused' && response.code === 'NO_SUCH_KEYSPACE';
         if (isUnknown && isPlainDatabase(keyspace)) return 'not-there';
-        if (answer.kind !== 'digests') return undefined;
+        if (response.kind !== 'digests') return undefined;
         shared.refresh(engine);
-        const { next, differing } = treeDiffOf(shared, answer.nodes);
+        const { next, differing } = treeDiffOf(shared, response.nodes);
         for (const [slot, digests] of differing) {
           if (slot >= fromSlot && slot <= toSlot) all.set(slot, digests);
         }
         below.push(...next);
       }
-      told = below;
+      treeNodes = below;
     }
-    return told.length === 0 ? all : undefined;
+    return treeNodes.length === 0 ? all : undefined;
   }
 }
 
@@ -384,8 +384,11 @@ export class Comparison {
  * Splits the tree nodes of one level (leaves, or nodes covering 64 slots each) into one batch per
  * request.
  */
-function questionsAbout(nodes: readonly TreeNode[]): TreeNode[][] {
-  return groupsOf(nodes, isLeaf(nodes[0] as TreeNode) ? SLOTS_ASKED_MAX : SLOTS_ASKED_MAX / 64);
+function splitIntoRequests(nodes: readonly TreeNode[]): TreeNode[][] {
+  return groupsOf(
+    nodes,
+    isLeaf(nodes[0] as TreeNode) ? SLOTS_PER_REQUEST_MAX : SLOTS_PER_REQUEST_MAX / 64,
+  );
 }
 
 function groupsOf<T>(items: readonly T[], size: number): T[][] {
@@ -394,7 +397,7 @@ function groupsOf<T>(items: readonly T[], size: number): T[][] {
   return groups;
 }
 
-function nameOf({ member, keyspace }: Compared, slot: Slot): string {
+function nameOf({ member, keyspace }: ComparisonScope, slot: Slot): string {
   return `${member} ${keyspace.number} ${slot}`;
 }
 
@@ -418,29 +421,29 @@ export interface TreeDiff {
 }
 
 /** Number of round trips from the root to the leaves. */
-export const TURNS_MAX = 2;
+export const ROUND_TRIPS_MAX = 2;
 
 /** Returns the responder's digests of all children that differ from the requester's digests. */
-export function answerTo(tree: HashTree, told: readonly NodeDigests[]): NodeDigests[] {
-  const answer: NodeDigests[] = [];
-  for (const { node, digests } of told) {
+export function respondToDigests(tree: HashTree, treeNodes: readonly NodeDigests[]): NodeDigests[] {
+  const response: NodeDigests[] = [];
+  for (const { node, digests } of treeNodes) {
     const ours = tree.digestsOf(node).digests;
-    for (const place of differingPlaces(ours, digests)) {
-      answer.push(tree.digestsOf(nodeAt(node, place)));
+    for (const index of differingIndexes(ours, digests)) {
+      response.push(tree.digestsOf(nodeAt(node, index)));
     }
   }
-  return answer;
+  return response;
 }
 
 /** Returns the differences between the response and the requester's own tree. */
-export function treeDiffOf(tree: HashTree, answer: readonly NodeDigests[]): TreeDiff {
+export function treeDiffOf(tree: HashTree, response: readonly NodeDigests[]): TreeDiff {
   const next: TreeNode[] = [];
   const differing = new Map<Slot, string>();
-  for (const { node, digests } of answer) {
+  for (const { node, digests } of response) {
     const ours = tree.digestsOf(node).digests;
-    for (const place of differingPlaces(ours, digests)) {
-      const each = nodeAt(node, place);
-      if (isLeaf(each)) differing.set(slotOfLeaf(each), bothAt(place, ours, digests));
+    for (const index of differingIndexes(ours, digests)) {
+      const each = nodeAt(node, index);
+      if (isLeaf(each)) differing.set(slotOfLeaf(each), formatDigestPair(index, ours, digests));
       else next.push(each);
     }
   }
@@ -448,11 +451,11 @@ export function treeDiffOf(tree: HashTree, answer: readonly NodeDigests[]): Tree
 }
 
 /** Returns the tree node whose digest is at `index` in the digests sent for `node`. */
-function nodeAt(node: TreeNode, place: number): TreeNode {
-  return isLeaf(node) ? node : firstChildOf(node) + place;
+function nodeAt(node: TreeNode, index: number): TreeNode {
+  return isLeaf(node) ? node : firstChildOf(node) + index;
 }
 
-function bothAt(place: number, ours: Buffer, theirs: Buffer): string {
-  const [from, end] = [place * DIGEST_BYTES, (place + 1) * DIGEST_BYTES];
+function formatDigestPair(index: number, ours: Buffer, theirs: Buffer): string {
+  const [from, end] = [index * DIGEST_BYTES, (index + 1) * DIGEST_BYTES];
   return `${ours.toString('hex', from, end)} ${theirs.toString('hex', from, end)}`;
 }

@@ -6,11 +6,11 @@ import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
-import { TermBook } from '../replica/term-store.ts';
+import { TermStore } from '../replica/term-store.ts';
 import { testContext } from '../replica/test-context.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
-import { DamageHealer, dropSlots } from './corruption-repair.ts';
+import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
 
@@ -28,7 +28,7 @@ async function recordsOf(engine: Engine): Promise<readonly Entry[]> {
 async function withPromise(): Promise<{ server: TestServer; record: Entry; tables: string[] }> {
   const server = new TestServer();
   const engine = await server.restart(SMALL);
-  await server.settle(Promise.resolve(new TermBook(engine).promise(AT, 9)));
+  await server.settle(Promise.resolve(new TermStore(engine).promise(AT, 9)));
   for (let n = 0; n < 10; n++) {
     await server.settle(engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
   }
@@ -43,13 +43,13 @@ async function withPromise(): Promise<{ server: TestServer; record: Entry; table
 test('a node with a nearly full disk keeps its term promises during a repair', async () => {
   const { server, record, tables } = await withPromise();
   const { directory } = server.machine;
-  for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+  for (const name of tables) directory.flipBit(name, directory.sizeOf(name) - 5);
   // With such a large reserve, only writes that free space are allowed.
   const host = server.machine.boot();
   const reserve = { kind: 'bytes', bytes: 1e15 } as const;
   const engine = await server.settle(openEngine(host, OWNER, { ...SMALL, reserve }));
   ok(engine.damagedSlots(PURGE_KEYSPACE).has(AT.slot));
-  const terms = new TermBook(engine);
+  const terms = new TermStore(engine);
   terms.load(record);
   const none = { records: () => [] };
   const context = testContext({
@@ -57,7 +57,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
     ...{ watermarks: none, dead: none, rebuild: none },
     hints: { pending: new Map(), forget: () => undefined },
   });
-  const healer = new DamageHealer(context, {} as RoundMember);
+  const healer = new CorruptionRepairer(context, {} as RoundMember);
   healer.start();
   await server.world.runUntil(() => engine.damagedSlots(PURGE_KEYSPACE).size === 0);
   await server.world.runFor(5_000);
@@ -68,7 +68,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
 
 test('startup detects unreadable term promises before the corruption is listed', async () => {
   const { server, tables } = await withPromise();
-  for (const name of tables) server.machine.directory.rot(name, 30);
+  for (const name of tables) server.machine.directory.flipBit(name, 30);
   const engine = await server.restart(SMALL);
   const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
   const { terms, unreadable } = await server.settle(loadPurgeState(context));
@@ -100,7 +100,7 @@ test('a dropped slot loses its watermark, even if that is unreadable until a res
   const { directory } = server.machine;
   const tables = directory.names().filter((name) => name.endsWith('.kvtable'));
   const flip = () => {
-    for (const name of tables) directory.rot(name, directory.sizeOf(name) - 5);
+    for (const name of tables) directory.flipBit(name, directory.sizeOf(name) - 5);
   };
   flip();
   const { engine, unreadable, watermarks } = await start();

@@ -34,7 +34,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, isBehind, type ObjectVersion } from '../../causality/siblings.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
@@ -48,18 +48,18 @@ import { readableIn } from '../replica/readable-entries.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 
 /** Interval between checks for corruption. */
-const LOOK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 /**
  * Number of slots checked concurrently. Each check makes another node read its copy of the slot.
  */
-const SLOTS_AT_ONCE = 8;
+const CHECK_CONCURRENCY = 8;
 /** Number of slots dropped together, so that one record marks them all as rebuilding. */
-const SLOTS_AT_A_TIME = 256;
+const DROP_BATCH_SLOTS = 256;
 /** Digest of a slot without data. */
 const EMPTY: Digest = { high: 0, low: 0 };
 const NO_FILES: ReadonlySet<string> = new Set();
 
-export class DamageHealer {
+export class CorruptionRepairer {
   /** Number of slots dropped in order to be rebuilt. */
   readonly counters = { slotsDropped: 0 };
   readonly #context: ReplicationContext;
@@ -79,7 +79,7 @@ export class DamageHealer {
   }
 
   start(): void {
-    this.#timer = this.#context.clock.about(LOOK_MS, () => this.#run());
+    this.#timer = this.#context.clock.about(CHECK_INTERVAL_MS, () => this.#run());
   }
 
   close(): void {
@@ -88,19 +88,19 @@ export class DamageHealer {
   }
 
   async #run(): Promise<void> {
-    if (this.#context.engine.condition().isDamaged) await this.#heal();
+    if (this.#context.engine.condition().isDamaged) await this.#repair();
     else this.#dropped.clear();
     if (!this.#isClosed) this.start();
   }
 
-  async #heal(): Promise<void> {
+  async #repair(): Promise<void> {
     try {
-      let isHealed = true;
+      let isRepaired = true;
       for (const keyspace of this.#context.keyspaces) {
-        if (!(await this.#healIn(keyspace))) isHealed = false;
+        if (!(await this.#repairKeyspace(keyspace))) isRepaired = false;
       }
-      if (isHealed && !this.#isClosed) this.#healOwnRecords();
-      if (isHealed && !this.#isClosed) await this.#healHints();
+      if (isRepaired && !this.#isClosed) this.#rewriteMetadata();
+      if (isRepaired && !this.#isClosed) await this.#repairHints();
     } catch (error) {
       // In this case the disk also rejects writes, and the writers report the failure.
       if (!(error instanceof KvorumError)) throw error;
@@ -109,29 +109,29 @@ export class DamageHealer {
   }
 
   /** Repairs a keyspace. Returns whether it is free of corruption afterwards. */
-  async #healIn(keyspace: Keyspace): Promise<boolean> {
+  async #repairKeyspace(keyspace: Keyspace): Promise<boolean> {
     const { actor, engine, log } = this.#context;
     const files = new Set(engine.stats().damaged.map(({ file }) => file));
     if (this.#unneededSlots(keyspace, files).length > 0) {
       await actor.renewed();
       const unneeded = this.#unneededSlots(keyspace, files);
       dropSlots(this.#context, this.#rounds, keyspace, unneeded);
-      this.#noteDropped(keyspace, unneeded, files);
+      this.#recordDropped(keyspace, unneeded, files);
     }
-    const damaged = this.#damagedSlots(keyspace, files);
+    const damaged = this.#corruptSlots(keyspace, files);
     const dropped = await this.#dropRestorable(keyspace, damaged, files);
     if (dropped > 0) log.info('damaged slots dropped', { keyspace: keyspace.name, dropped });
     return damaged.length === dropped;
   }
 
   /** Returns the corrupt slots, except for slots already dropped since `files` became corrupt. */
-  #damagedSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
+  #corruptSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
     return [...this.#context.engine.damagedSlots(keyspace.number)].filter((slot) => {
       return !this.#dropped.get(nameOf(keyspace, slot))?.isSupersetOf(files);
     });
   }
 
-  #noteDropped(keyspace: Keyspace, slots: readonly Slot[], files: ReadonlySet<string>): void {
+  #recordDropped(keyspace: Keyspace, slots: readonly Slot[], files: ReadonlySet<string>): void {
     for (const slot of slots) this.#dropped.set(nameOf(keyspace, slot), files);
   }
 
@@ -142,18 +142,18 @@ export class DamageHealer {
     files: ReadonlySet<string>,
   ): Promise<number> {
     let dropped = 0;
-    for (let i = 0; i < all.length && !this.#isClosed; i += SLOTS_AT_A_TIME) {
-      const some = all.slice(i, i + SLOTS_AT_A_TIME);
-      const restorable = await fanOut(some, SLOTS_AT_ONCE, (slot) => {
+    for (let i = 0; i < all.length && !this.#isClosed; i += DROP_BATCH_SLOTS) {
+      const some = all.slice(i, i + DROP_BATCH_SLOTS);
+      const restorable = await fanOut(some, CHECK_CONCURRENCY, (slot) => {
         return this.#restorableDigest({ keyspace: keyspace.number, slot });
       });
       if (restorable.every((digest) => digest === undefined)) continue;
       await this.#context.actor.renewed();
-      const slots = some.filter((slot, place) =>
-        this.#isUnchanged(keyspace, slot, restorable[place]),
+      const slots = some.filter((slot, index) =>
+        this.#isUnchanged(keyspace, slot, restorable[index]),
       );
       this.#dropToRebuild(keyspace, slots);
-      this.#noteDropped(keyspace, slots, files);
+      this.#recordDropped(keyspace, slots, files);
       dropped += slots.length;
     }
     return dropped;
@@ -165,9 +165,9 @@ export class DamageHealer {
    */
   #unneededSlots(keyspace: Keyspace, files: ReadonlySet<string>): Slot[] {
     const { hints, replica, view } = this.#context;
-    const inTurn = replica.slotsInTurn(keyspace.number);
-    return this.#damagedSlots(keyspace, files).filter((slot) => {
-      if (inTurn.has(slot)) return false;
+    const lockedSlots = replica.lockedSlots(keyspace.number);
+    return this.#corruptSlots(keyspace, files).filter((slot) => {
+      if (lockedSlots.has(slot)) return false;
       if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY)) return true;
       return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
     });
@@ -187,15 +187,15 @@ export class DamageHealer {
     const copies: SlotCopy[] = [];
     for (const member of others) {
       if (!view.isAlive(member) || this.#isClosed) continue;
-      const copy = await slotCopyAt(this.#context, member, at);
+      const copy = await fetchSlotCopy(this.#context, member, at);
       if (copy === undefined) continue;
       if (isOwner && isSame(copy.digest, this.#digestOf(at))) return copy.digest;
       if (!copy.isRebuilding) copies.push(copy);
     }
     const needed = readers.length > 0 ? readers : others;
-    const areThere = needed.every((each) => copies.some(({ member }) => member === each));
-    if (copies.length === 0 || !areThere) return undefined;
-    return (await bringReadable(this.#context, at, copies)) ? before : undefined;
+    const haveAllListed = needed.every((each) => copies.some(({ member }) => member === each));
+    if (copies.length === 0 || !haveAllListed) return undefined;
+    return (await pushReadableEntries(this.#context, at, copies)) ? before : undefined;
   }
 
   /**
@@ -203,7 +203,7 @@ export class DamageHealer {
    */
   #isUnchanged({ number: keyspace }: Keyspace, slot: Slot, copy: Digest | undefined): boolean {
     if (copy === undefined || !isSame(copy, this.#digestOf({ keyspace, slot }))) return false;
-    return !this.#context.replica.slotsInTurn(keyspace).has(slot);
+    return !this.#context.replica.lockedSlots(keyspace).has(slot);
   }
 
   #dropToRebuild(keyspace: Keyspace, slots: readonly Slot[]): void {
@@ -218,7 +218,7 @@ export class DamageHealer {
   }
 
   /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
-  #healOwnRecords(): void {
+  #rewriteMetadata(): void {
     const { dead, engine, watermarks, log, rebuild, terms } = this.#context;
     if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
     const records = [watermarks, dead, rebuild, terms].flatMap((each) => each.records());
@@ -232,7 +232,7 @@ export class DamageHealer {
    * and then all hints are dropped. Anti-entropy delivers whatever else the hint targets are
    * missing, so all targets must be alive.
    */
-  async #healHints(): Promise<void> {
+  async #repairHints(): Promise<void> {
     const { engine, hints, keyspaces, log, view } = this.#context;
     if (engine.damagedSlots(HINTS_KEYSPACE).size === 0) return;
     for (const each of keyspaces) {
@@ -240,8 +240,8 @@ export class DamageHealer {
     }
     const isKept = keyspaces.some((keyspace) => this.#keptForOthers(keyspace).length > 0);
     const targets = [...hints.pending.keys()].map((number) => view.memberNumbered(number));
-    const areAllHere = targets.every((member) => member === undefined || view.isAlive(member));
-    if (isKept || !areAllHere || this.#isClosed) return;
+    const areAllAlive = targets.every((member) => member === undefined || view.isAlive(member));
+    if (isKept || !areAllAlive || this.#isClosed) return;
     engine.drop({ keyspace: HINTS_KEYSPACE, ...ALL_SLOTS });
     hints.forget();
     log.info('damaged hints dropped');
@@ -252,12 +252,12 @@ export class DamageHealer {
    */
   #keptForOthers(keyspace: Keyspace): Slot[] {
     const { replica, view } = this.#context;
-    const inTurn = replica.slotsInTurn(keyspace.number);
+    const lockedSlots = replica.lockedSlots(keyspace.number);
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       if (view.holders(keyspace, slot).includes(view.self)) continue;
       const isEmpty = isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY);
-      if (!isEmpty || inTurn.has(slot)) slots.push(slot);
+      if (!isEmpty || lockedSlots.has(slot)) slots.push(slot);
     }
     return slots;
   }
@@ -326,7 +326,7 @@ const PAGE_KEYS = 1_000;
  * Fetches a member's listing of a slot. Returns undefined if the member did not list the whole
  * slot.
  */
-async function slotCopyAt(
+async function fetchSlotCopy(
   { digestSeed, peers, requestMs }: ReplicationContext,
   member: MemberIndex,
   { keyspace, slot }: SlotAt,
@@ -336,16 +336,16 @@ async function slotCopyAt(
   let from: KeyPosition | undefined = { slot, hash: 0 };
   while (from !== undefined) {
     const request: SlotsRequest = { kind: 'list-slots', keyspace, ...pageFrom(from, slot) };
-    const answer = await answerOf(peers, member, request, requestMs);
-    if (answer.kind !== 'listing') return undefined;
-    for (const { key, version } of answer.entries) {
+    const response = await callPeer(peers, member, request, requestMs);
+    if (response.kind !== 'listing') return undefined;
+    for (const { key, version } of response.entries) {
       const digest = digestOf(digestSeed, { keyspace, slot, key }, version.context);
       high ^= digest.high;
       low ^= digest.low;
       versions.set(textOf(key), version);
     }
-    isRebuilding ||= answer.isRebuilding === true;
-    from = answer.next;
+    isRebuilding ||= response.isRebuilding === true;
+    from = response.next;
   }
   return { member, digest: { high, low }, versions, isRebuilding };
 }
@@ -367,7 +367,7 @@ function textOf(key: Buffer): string {
  * Sends each readable entry of a slot that none of `copies` contains to the owners of these copies.
  * Returns whether all owners have stored the entries.
  */
-async function bringReadable(
+async function pushReadableEntries(
   { engine, peers, requestMs }: ReplicationContext,
   at: SlotAt,
   copies: readonly SlotCopy[],
@@ -380,8 +380,8 @@ async function bringReadable(
     if (isThere) continue;
     const request = { ...at, kind: 'store-copy', key, object: value } as const;
     for (const { member } of copies) {
-      const answer = await answerOf(peers, member, request, requestMs);
-      if (answer.kind !== 'stored') return false;
+      const response = await callPeer(peers, member, request, requestMs);
+      if (response.kind !== 'stored') return false;
     }
   }
   return true;

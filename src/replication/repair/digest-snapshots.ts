@@ -43,7 +43,7 @@ interface Snapshot {
 /** Limits a change record to about 4,000 short keys, which is more than are in flight at a time. */
 const RECORD_BYTES_MAX = 512 * 1024;
 const ENTRY_BYTES = 112;
-const READS_AT_ONCE = 16;
+const READ_CONCURRENCY = 16;
 
 export class DigestSnapshots {
   readonly #context: ReplicationContext;
@@ -58,12 +58,12 @@ export class DigestSnapshots {
   }
 
   /** Rejects if the local disk fails. */
-  answer(request: SnapshotRequest): MaybePromise<Reply> {
+  respond(request: SnapshotRequest): MaybePromise<Reply> {
     if (request.kind === 'snapshot-digests') return this.#begin(request);
     const snapshot = this.#snapshots.get(request.token);
     if (snapshot === undefined) {
-      const why = 'the snapshot has ended';
-      return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Compare again.' };
+      const why = 'the digest snapshot is no longer open';
+      return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Restart the comparison.' };
     }
     if (request.kind === 'digest-keys') return this.#digestKeys(snapshot, request);
     return this.#listChanges(snapshot, request);
@@ -78,7 +78,7 @@ export class DigestSnapshots {
   noteWidened({ keyspace, slot, key }: KeyAt): void {
     const name = `${keyspace}:${key.toString('latin1')}`;
     if (this.#widened.has(name)) return;
-    this.#widened.set(name, { keyspace, slot, key: ownCopyOf(key) });
+    this.#widened.set(name, { keyspace, slot, key: copyUnpooled(key) });
     this.#widenedBytes += ENTRY_BYTES + key.length;
     for (const [oldest, at] of this.#widened) {
       if (this.#widenedBytes <= RECORD_BYTES_MAX) break;
@@ -146,18 +146,18 @@ export class DigestSnapshots {
   ): Promise<Reply> {
     const { digestSeed, engine } = this.#context;
     const digests = Buffer.alloc(2 * DIGEST_BYTES * keys.length);
-    await fanOut([...keys.entries()], READS_AT_ONCE, async ([index, { slot, key }]) => {
+    await fanOut([...keys.entries()], READ_CONCURRENCY, async ([index, { slot, key }]) => {
       const at = { keyspace, slot, key };
       // Read the recorded change in the same event-loop tick as the stored value.
       const { high = 0, low = 0 } = changes.get(key.toString('latin1')) ?? {};
       const stored = await engine.get(at);
       const context = stored ? readVersion(new ByteReader(stored.value)).context : EMPTY_VECTOR;
-      const present = digestOf(digestSeed, at, context);
+      const current = digestOf(digestSeed, at, context);
       const offset = 2 * DIGEST_BYTES * index;
-      digests.writeInt32BE(present.high ^ high, offset);
-      digests.writeInt32BE(present.low ^ low, offset + 4);
-      digests.writeInt32BE(present.high, offset + 8);
-      digests.writeInt32BE(present.low, offset + 12);
+      digests.writeInt32BE(current.high ^ high, offset);
+      digests.writeInt32BE(current.low ^ low, offset + 4);
+      digests.writeInt32BE(current.high, offset + 8);
+      digests.writeInt32BE(current.low, offset + 12);
     });
     return { kind: 'digest-list', digests };
   }
@@ -167,7 +167,7 @@ export class DigestSnapshots {
  * Copies the key into an unpooled buffer, because a pooled buffer would keep the whole pool in
  * memory.
  */
-function ownCopyOf(key: Buffer): Buffer {
+function copyUnpooled(key: Buffer): Buffer {
   const copy = Buffer.allocUnsafeSlow(key.length);
   key.copy(copy);
   return copy;

@@ -12,7 +12,7 @@ import { readVersion } from '../../causality/object-format.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Answer } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -34,7 +34,7 @@ export class HintDelivery {
   readonly #batches: StoreBatches;
   readonly #window = new PacedWindow();
   /** Targets that failed to respond in this pass. The next pass tries them again. */
-  readonly #unwell = new Set<MemberIndex>();
+  readonly #failedTargets = new Set<MemberIndex>();
   #timer: Timer | undefined;
   #tooLarge = 0;
   /** Number of hints that were too large for their targets in the last complete pass. */
@@ -70,7 +70,7 @@ export class HintDelivery {
     const { admission, hints, log } = this.#context;
     try {
       if (hints.mayLoadMore) await hints.load();
-      if (!admission.isBusy && this.#isAnybodyBack()) await this.#pass();
+      if (!admission.isBusy && this.#isAnyTargetBack()) await this.#runPass();
     } catch (error) {
       // Client requests report a failing disk as well. The next pass tries again.
       log.warn('hints not delivered', { why: messageOf(error) });
@@ -78,15 +78,15 @@ export class HintDelivery {
     if (!this.#isClosed) this.start();
   }
 
-  #isAnybodyBack(): boolean {
+  #isAnyTargetBack(): boolean {
     const targets = [...this.#context.hints.pending.keys()];
     return targets.some((target) => this.#hasLeft(target) || this.#isBack(target));
   }
 
-  async #pass(): Promise<void> {
+  async #runPass(): Promise<void> {
     const { hints, log } = this.#context;
     const before = hints.counters.delivered;
-    this.#unwell.clear();
+    this.#failedTargets.clear();
     this.#tooLarge = 0;
     for await (const hint of hints.all()) {
       if (this.#isClosed) return;
@@ -114,7 +114,7 @@ export class HintDelivery {
   }
 
   #isReachable(member: MemberIndex): boolean {
-    return this.#context.view.isAlive(member) && !this.#unwell.has(member);
+    return this.#context.view.isAlive(member) && !this.#failedTargets.has(member);
   }
 
   /**
@@ -137,39 +137,43 @@ export class HintDelivery {
       const keyspace = view.keyspace(at.keyspace, at.slot);
       const object = await replica.read(keyspace, at);
       if (object === undefined) {
-        await replica.delivered(hint, [EMPTY_VECTOR], undefined);
+        await replica.removeDeliveredHint(hint, [EMPTY_VECTOR], undefined);
         return;
       }
       const sent = readVersion(new ByteReader(object)).context;
       const contexts: VersionVector[] = [];
       for (const member of members) {
         const fromMs = clock.monotonicMs();
-        const answer = await this.#send(hint, member, object);
-        const isKept = answer.kind === 'stored';
-        this.#window.adapt(isKept && clock.monotonicMs() - fromMs < SLOW_MS);
-        if (!isKept) {
-          if (isTooLarge(answer)) this.#tooLarge += 1;
-          else this.#unwell.add(member);
+        const response = await this.#send(hint, member, object);
+        const isStored = response.kind === 'stored';
+        this.#window.adapt(isStored && clock.monotonicMs() - fromMs < SLOW_MS);
+        if (!isStored) {
+          if (isTooLarge(response)) this.#tooLarge += 1;
+          else this.#failedTargets.add(member);
           return;
         }
         // The response to a batch lists only what the member knows beyond the copy that was sent.
-        contexts.push(mergeVectors(sent, answer.context));
+        contexts.push(mergeVectors(sent, response.context));
       }
       // This node is the only replica of the slot.
       if (members.length === 0) contexts.push(sent);
-      await replica.delivered(hint, contexts, this.#others(keyspace, hint));
+      await replica.removeDeliveredHint(hint, contexts, this.#otherReplicas(keyspace, hint));
     } catch (error) {
-      for (const member of members) this.#unwell.add(member);
+      for (const member of members) this.#failedTargets.add(member);
       log.warn('hint not delivered', { slot: at.slot, why: messageOf(error) });
     }
   }
 
   /** Sends a copy. All copies sent in one event-loop tick share one message. */
-  #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<Answer> {
+  #send({ at }: Hint, member: MemberIndex, object: Buffer): Promise<PeerResponse> {
     const request = { ...at, kind: 'store-copy', object } as const;
     const budgetMs = this.#context.requestMs;
     return new Promise((resolve) => {
-      this.#batches.ask([member], { request, budgetMs, onAnswer: (_, answer) => resolve(answer) });
+      this.#batches.sendRequest([member], {
+        request,
+        budgetMs,
+        onResponse: (_, response) => resolve(response),
+      });
     });
   }
 
@@ -177,7 +181,7 @@ export class HintDelivery {
    * Returns the node numbers of the other replicas if this node is only a fallback. Returns
    * undefined if this node is a replica, and so keeps its copy.
    */
-  #others(keyspace: Keyspace, { at, target }: Hint): readonly number[] | undefined {
+  #otherReplicas(keyspace: Keyspace, { at, target }: Hint): readonly number[] | undefined {
     const { view } = this.#context;
     const holders = view.holders(keyspace, at.slot);
     if (holders.includes(view.self)) return undefined;
@@ -185,6 +189,6 @@ export class HintDelivery {
   }
 }
 
-function isTooLarge(answer: Answer): boolean {
-  return answer.kind === 'refused' && answer.code === 'VALUE_TOO_LARGE';
+function isTooLarge(response: PeerResponse): boolean {
+  return response.kind === 'refused' && response.code === 'VALUE_TOO_LARGE';
 }

@@ -8,10 +8,10 @@ import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import { digestOf } from '../../protocol/hash-tree.ts';
 import type { KeyVersion } from '../../protocol/messages.ts';
 import {
-  answerToFingerprints,
   type DigestedKey,
-  differencesIn,
+  findDifferences,
   fingerprintsOf,
+  respondToFingerprints,
 } from './key-fingerprints.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 0 as Slot };
@@ -21,7 +21,7 @@ function digest({ key, version }: KeyVersion) {
 }
 
 /** Returns a key whose version covers `counter` writes, or no key if `counter` is 0. */
-function known(n: number, counter: number): DigestedKey[] {
+function keyWithWrites(n: number, counter: number): DigestedKey[] {
   if (counter === 0) return [];
   const key = Buffer.from(`key-${n}`);
   const dot = { actor: actorOf(1, 1), counter };
@@ -30,23 +30,25 @@ function known(n: number, counter: number): DigestedKey[] {
   return [{ key, version, hash: crc32(key), digest: digest({ key, version }) }];
 }
 
-function compared(ours: readonly DigestedKey[], theirs: readonly DigestedKey[], salt: number) {
-  const answer = answerToFingerprints(fingerprintsOf(ours, salt), salt, theirs);
-  return differencesIn({ ours, answer, digestOf: digest, absent: EMPTY_OBJECT });
+function compareKeys(ours: readonly DigestedKey[], theirs: readonly DigestedKey[], salt: number) {
+  const response = respondToFingerprints(fingerprintsOf(ours, salt), salt, theirs);
+  return findDifferences({ ours, response, digestOf: digest, absent: EMPTY_OBJECT });
 }
 
 test('all differences are found, including which side is missing the write', () => {
   const copies = fc.array(fc.tuple(fc.nat(2), fc.nat(2)), { maxLength: 80 });
   const check = fc.property(copies, fc.nat(2 ** 32 - 1), (copies, salt) => {
-    const ours = copies.flatMap(([one], n) => known(n, one));
-    const theirs = copies.flatMap(([, two], n) => known(n, two));
+    const ours = copies.flatMap(([one], n) => keyWithWrites(n, one));
+    const theirs = copies.flatMap(([, two], n) => keyWithWrites(n, two));
     const expected = copies.flatMap(([one, two], n) => {
       return one === two ? [] : [`key-${n} ${one < two} ${two < one}`];
     });
-    const { found, areAll } = compared(ours, theirs, salt);
-    const texts = found.map(({ key, weLack, theyLack }) => `${key} ${weLack} ${theyLack}`);
+    const { found, isComplete } = compareKeys(ours, theirs, salt);
+    const texts = found.map(
+      ({ key, missingLocally, missingRemotely }) => `${key} ${missingLocally} ${missingRemotely}`,
+    );
     deepEqual(texts.sort(), expected.sort());
-    equal(areAll, true);
+    equal(isComplete, true);
   });
   fc.assert(check);
 });
@@ -55,22 +57,22 @@ test('a fingerprint collision is detected, and resolved with another salt', () =
   const byPrint = new Map<string, DigestedKey>();
   let pair: [DigestedKey, DigestedKey] | undefined;
   for (let n = 0; pair === undefined; n++) {
-    const [key] = known(n, 1) as [DigestedKey];
+    const [key] = keyWithWrites(n, 1) as [DigestedKey];
     const print = fingerprintsOf([key], 1).toString('hex');
     const twin = byPrint.get(print);
     if (twin !== undefined) pair = [twin, key];
     byPrint.set(print, key);
   }
   const [mine, theirs] = pair;
-  const counts = (...scene: Parameters<typeof compared>) => {
-    const { found, areAll } = compared(...scene);
-    return [found.length, areAll];
+  const counts = (...scenario: Parameters<typeof compareKeys>) => {
+    const { found, isComplete } = compareKeys(...scenario);
+    return [found.length, isComplete];
   };
   deepEqual(counts([mine], [theirs], 1), [0, false]);
   deepEqual(counts([mine], [theirs], 2), [2, true]);
   // All other differences are still found.
-  deepEqual(counts([mine, ...known(-1, 1)], [theirs], 1), [1, false]);
+  deepEqual(counts([mine, ...keyWithWrites(-1, 1)], [theirs], 1), [1, false]);
   // If one of the colliding keys has changed, the fingerprint of the other matches its old version.
-  const [later] = known(Number(mine.key.toString().slice(4)), 2) as [DigestedKey];
+  const [later] = keyWithWrites(Number(mine.key.toString().slice(4)), 2) as [DigestedKey];
   deepEqual(counts([mine, theirs], [later, theirs], 1), [1, true]);
 });

@@ -22,7 +22,7 @@ import {
   mixed,
 } from '../../protocol/hash-tree.ts';
 import type {
-  AnsweredPart,
+  ComparedPart,
   HashRange,
   KeysReply,
   KeysRequest,
@@ -42,8 +42,8 @@ export interface DigestedKey extends KeyVersion {
 /** A key for which at least one side is missing a write. */
 export interface KeyDifference {
   readonly key: Buffer;
-  readonly weLack: boolean;
-  readonly theyLack: boolean;
+  readonly missingLocally: boolean;
+  readonly missingRemotely: boolean;
 }
 
 /** Returns the fingerprints of the keys, in order, three bytes each. */
@@ -56,11 +56,11 @@ export function fingerprintsOf(keys: readonly DigestedKey[], salt: number): Buff
 }
 
 /** Responder side: compares the requester's fingerprints with the local keys. */
-export function answerToFingerprints(
+export function respondToFingerprints(
   fingerprints: Buffer,
   salt: number,
   ours: readonly DigestedKey[],
-): Omit<AnsweredPart, 'toHash'> {
+): Omit<ComparedPart, 'toHash'> {
   const theirs = new Set<number>();
   for (let at = 0; at < fingerprints.length; at += FINGERPRINT_BYTES) {
     theirs.add(fingerprints.readUIntBE(at, FINGERPRINT_BYTES));
@@ -80,10 +80,10 @@ export function answerToFingerprints(
   return { places, keys, digest: sumOf(ours) };
 }
 
-export interface Answered {
+export interface FingerprintExchange {
   /** All local keys in the hash range of the response, in the order in which they were sent. */
   readonly ours: readonly DigestedKey[];
-  readonly answer: Omit<AnsweredPart, 'toHash'>;
+  readonly response: Omit<ComparedPart, 'toHash'>;
   readonly digestOf: (key: KeyVersion) => Digest;
   /** The version that represents a missing key on this node. It may already cover purged writes. */
   readonly absent: ObjectVersion;
@@ -92,33 +92,38 @@ export interface Answered {
 export interface Differences {
   readonly found: readonly KeyDifference[];
   /** False if fingerprints collided. Another salt then reveals the missing differences. */
-  readonly areAll: boolean;
+  readonly isComplete: boolean;
 }
 
 /** Requester side: derives the differences from a response. */
-export function differencesIn({ ours, answer, digestOf, absent }: Answered): Differences {
+export function findDifferences({
+  ours,
+  response,
+  digestOf,
+  absent,
+}: FingerprintExchange): Differences {
   const pairs = new Map<string, { mine?: DigestedKey | undefined; theirs?: KeyVersion }>();
-  for (const place of answer.places) {
-    const mine = ours[place];
+  for (const index of response.places) {
+    const mine = ours[index];
     if (mine !== undefined) pairs.set(nameOf(mine), { mine });
   }
-  const own = new Map(answer.keys.length === 0 ? [] : ours.map((each) => [nameOf(each), each]));
-  for (const theirs of answer.keys) {
+  const own = new Map(response.keys.length === 0 ? [] : ours.map((each) => [nameOf(each), each]));
+  for (const theirs of response.keys) {
     pairs.set(nameOf(theirs), { mine: own.get(nameOf(theirs)), theirs });
   }
   // The XOR of all digests of both sides. It becomes zero once every difference is accounted for.
-  let left = xor(sumOf(ours), answer.digest);
+  let left = xor(sumOf(ours), response.digest);
   const found: KeyDifference[] = [];
   for (const { mine, theirs } of pairs.values()) {
     if (mine !== undefined) left = xor(left, mine.digest);
     if (theirs !== undefined) left = xor(left, digestOf(theirs));
     const known = mine?.version ?? absent;
     const other = theirs?.version ?? EMPTY_OBJECT;
-    const [weLack, theyLack] = [isBehind(known, other), isBehind(other, known)];
+    const [missingLocally, missingRemotely] = [isBehind(known, other), isBehind(other, known)];
     const { key } = (mine ?? theirs) as KeyVersion;
-    if (weLack || theyLack) found.push({ key, weLack, theyLack });
+    if (missingLocally || missingRemotely) found.push({ key, missingLocally, missingRemotely });
   }
-  return { found, areAll: left.high === 0 && left.low === 0 };
+  return { found, isComplete: left.high === 0 && left.low === 0 };
 }
 
 function fingerprintOf({ high, low }: Digest, salt: number): number {
@@ -188,14 +193,14 @@ export const KEYS_MAX = 4_096;
 const KEY_BYTES_MAX = 1024 * 1024;
 
 /** Reads at most KEYS_MAX keys of the range. Rejects if Engine.scan does. */
-export async function slotKeys(
+export async function readSlotKeys(
   context: ReplicationContext,
   { keyspace, slot }: SlotAt,
   { fromHash, toHash }: HashRange,
 ): Promise<SlotKeys> {
   const from = { slot, hash: fromHash };
-  const asked = { keyspace, from, toSlot: slot, count: KEYS_MAX };
-  const { entries, next } = await listOwnKeys(context, { kind: 'list-slots', ...asked });
+  const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
+  const { entries, next } = await listOwnKeys(context, { kind: 'list-slots', ...requested });
   const end = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
   const keys: DigestedKey[] = [];
   for (const { hash, key, version } of entries) {
@@ -210,20 +215,23 @@ export async function slotKeys(
  * Responds to at least the first part of the request, and to further parts while the response has
  * room. Rejects if Engine.scan fails for the first part.
  */
-export async function answerToKeys(
+export async function respondToKeys(
   context: ReplicationContext,
-  { keyspace, salt, parts: asked }: KeysRequest,
+  { keyspace, salt, parts: requested }: KeysRequest,
 ): Promise<KeysReply> {
-  const answered: AnsweredPart[] = [];
+  const answered: ComparedPart[] = [];
   let [count, bytes] = [0, 0];
-  for (const { slot, fingerprints, ...hashes } of asked) {
+  for (const { slot, fingerprints, ...hashes } of requested) {
     if (count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
-    const ours = await readable(slotKeys(context, { keyspace, slot }, hashes), answered.length > 0);
+    const ours = await tryReadKeys(
+      readSlotKeys(context, { keyspace, slot }, hashes),
+      answered.length > 0,
+    );
     if (ours === undefined) break;
-    const answer = answerToFingerprints(fingerprints, salt, ours.keys);
-    answered.push({ toHash: ours.toHash, ...answer });
-    count += answer.keys.length;
-    for (const { key } of answer.keys) bytes += key.length;
+    const response = respondToFingerprints(fingerprints, salt, ours.keys);
+    answered.push({ toHash: ours.toHash, ...response });
+    count += response.keys.length;
+    for (const { key } of response.keys) bytes += key.length;
   }
   return { kind: 'keys', parts: answered };
 }
@@ -232,7 +240,10 @@ export async function answerToKeys(
  * Returns undefined if the keys cannot be read and `mayFail` is set. The response then ends before
  * this part, and the requester sees the failure when this part comes first in its next request.
  */
-async function readable(keys: Promise<SlotKeys>, mayFail: boolean): Promise<SlotKeys | undefined> {
+async function tryReadKeys(
+  keys: Promise<SlotKeys>,
+  mayFail: boolean,
+): Promise<SlotKeys | undefined> {
   try {
     return await keys;
   } catch (error) {

@@ -17,43 +17,43 @@ import { dropSlots } from './corruption-repair.ts';
  * Call this function once all nodes that hold slots have adopted the topology. Returns whether
  * nothing is left to drop. Rejects with the errors of Engine.write.
  */
-export async function dropGivenUp(
+export async function dropReleased(
   context: ReplicationContext,
   rounds: RoundMember,
 ): Promise<boolean> {
   const { log } = context;
   let isDone = true;
   for (const keyspace of context.keyspaces) {
-    const given = givenUpIn(context, keyspace);
-    if (given.length === 0) continue;
-    const dropped = await dropIn(context, rounds, keyspace, given);
-    if (dropped < given.length) isDone = false;
+    const givenUp = findReleasedSlots(context, keyspace);
+    if (givenUp.length === 0) continue;
+    const dropped = await dropInKeyspace(context, rounds, keyspace, givenUp);
+    if (dropped < givenUp.length) isDone = false;
     if (dropped > 0) log.info('given-up slots dropped', { keyspace: keyspace.name, dropped });
   }
   return isDone;
 }
 
 /** Number of slots dropped in one event-loop tick, which takes at most a few milliseconds. */
-const SLOTS_TOGETHER = 128;
+const SLOTS_PER_TICK = 128;
 
 /** Returns the number of dropped slots. */
-async function dropIn(
+async function dropInKeyspace(
   context: ReplicationContext,
   rounds: RoundMember,
   keyspace: Keyspace,
-  given: readonly Slot[],
+  givenUp: readonly Slot[],
 ): Promise<number> {
   const { actor, clock, hints, replica, view } = context;
   const record = replica.beginRecord(keyspace.number);
   try {
     await actor.renewed();
     const free: Slot[] = [];
-    for (const slot of given) if (!(await hints.isAny(slot))) free.push(slot);
+    for (const slot of givenUp) if (!(await hints.mayHaveHints(slot))) free.push(slot);
     let dropped = 0;
-    for (let from = 0; from < free.length; from += SLOTS_TOGETHER) {
+    for (let from = 0; from < free.length; from += SLOTS_PER_TICK) {
       // In the meantime, hinted copies may have arrived, and the node may have regained slots.
       const written = replica.slotsWritten(record);
-      const slots = free.slice(from, from + SLOTS_TOGETHER).filter((slot) => {
+      const slots = free.slice(from, from + SLOTS_PER_TICK).filter((slot) => {
         return !written.has(slot) && !view.holders(keyspace, slot).includes(view.self);
       });
       dropSlots(context, rounds, keyspace, slots, 'giveUp');
@@ -70,9 +70,12 @@ async function dropIn(
  * Returns the given-up slots that still have data, or that have no keys but still have a purge
  * watermark.
  */
-function givenUpIn({ engine, view, watermarks }: ReplicationContext, keyspace: Keyspace): Slot[] {
+function findReleasedSlots(
+  { engine, view, watermarks }: ReplicationContext,
+  keyspace: Keyspace,
+): Slot[] {
   const others = SlotSet.ALL.without(view.heldBy(keyspace, view.self));
-  const slots = watermarks.ownIn(keyspace.number, others).map(({ slot }) => slot);
+  const slots = watermarks.slotWatermarksIn(keyspace.number, others).map(({ slot }) => slot);
   const words = engine.digests(keyspace.number)?.words;
   if (words === undefined) return slots;
   for (const { fromSlot, toSlot } of others.spans()) {

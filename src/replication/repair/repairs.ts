@@ -7,9 +7,9 @@ import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Compared, Comparison } from './comparison.ts';
+import type { Comparison, ComparisonScope } from './comparison.ts';
 
-export interface RepairOrder {
+export interface RepairRequest {
   readonly keyspaces: readonly Keyspace[];
   readonly fromSlot: Slot;
   /** Last slot of the range (inclusive). */
@@ -67,21 +67,21 @@ export class Repairs {
   }
 
   /** Starts a repair. Throws OVERLOADED if too many repairs are running. */
-  begin(order: RepairOrder): Repair {
+  begin(request: RepairRequest): Repair {
     const running = [...this.#all.values()].filter(({ endedMs }) => endedMs === undefined);
-    if (running.length >= RUNNING_MAX) throw tooMany(running.length);
-    const progress = this.#newProgress(order);
-    this.#run(order, progress);
-    return this.#told(progress);
+    if (running.length >= RUNNING_MAX) throw tooManyRepairsError(running.length);
+    const progress = this.#newProgress(request);
+    this.#run(request, progress);
+    return this.#toStatus(progress);
   }
 
   /** Returns the repair with this id, or undefined if it never existed or has been discarded. */
   find(id: number): Repair | undefined {
     const progress = this.#all.get(id);
-    return progress === undefined ? undefined : this.#told(progress);
+    return progress === undefined ? undefined : this.#toStatus(progress);
   }
 
-  #newProgress({ fromSlot, toSlot, keyspaces }: RepairOrder): Progress {
+  #newProgress({ fromSlot, toSlot, keyspaces }: RepairRequest): Progress {
     const { clock } = this.#context;
     this.#lastId += 1;
     const progress: Progress = {
@@ -89,7 +89,7 @@ export class Repairs {
       ...{ missed: [], begunMs: clock.monotonicMs(), endedMs: undefined },
     };
     for (const compared of this.#tasks({ fromSlot, toSlot, keyspaces })) {
-      progress.slotsTotal += this.#slotsOf(compared);
+      progress.slotsTotal += this.#countSlots(compared);
     }
     this.#all.set(progress.id, progress);
     for (const [id, { endedMs }] of this.#all) {
@@ -99,9 +99,9 @@ export class Repairs {
   }
 
   /** Runs all comparisons of a repair. Never rejects. */
-  async #run(order: RepairOrder, progress: Progress): Promise<void> {
+  async #run(request: RepairRequest, progress: Progress): Promise<void> {
     const { clock, log } = this.#context;
-    for (const compared of this.#tasks(order)) {
+    for (const compared of this.#tasks(request)) {
       const { member } = compared;
       const isDone = await this.#compare(compared, progress);
       if (!isDone && !progress.missed.includes(member)) progress.missed.push(member);
@@ -111,11 +111,11 @@ export class Repairs {
     log.info('repaired', { id: progress.id, keys, bytes, slotsDone, slotsTotal });
   }
 
-  async #compare(compared: Compared, progress: Progress): Promise<boolean> {
+  async #compare(compared: ComparisonScope, progress: Progress): Promise<boolean> {
     const { view, log } = this.#context;
     const { member } = compared;
     if (!view.isAlive(member)) return false;
-    const onSlots: Compared['onSlots'] = ({ slots, keys, bytes }) => {
+    const onSlots: ComparisonScope['onSlots'] = ({ slots, keys, bytes }) => {
       progress.slotsDone += slots;
       progress.keys += keys;
       progress.bytes += bytes;
@@ -133,21 +133,21 @@ export class Repairs {
    * Yields one comparison for each member and keyspace that shares slots of the range with this
    * node.
    */
-  *#tasks({ keyspaces, fromSlot, toSlot }: RepairOrder): Generator<Compared> {
+  *#tasks({ keyspaces, fromSlot, toSlot }: RepairRequest): Generator<ComparisonScope> {
     const { view } = this.#context;
     for (let member = 0; member < view.memberCount; member++) {
       for (const keyspace of keyspaces) {
         const compared = { member, keyspace, fromSlot, toSlot };
-        if (member !== view.self && this.#slotsOf(compared) > 0) yield compared;
+        if (member !== view.self && this.#countSlots(compared) > 0) yield compared;
       }
     }
   }
 
-  #slotsOf({ member, keyspace, fromSlot, toSlot }: Compared): number {
+  #countSlots({ member, keyspace, fromSlot, toSlot }: ComparisonScope): number {
     return this.#comparison.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
   }
 
-  #told({ begunMs, endedMs, ...progress }: Progress): Repair {
+  #toStatus({ begunMs, endedMs, ...progress }: Progress): Repair {
     const { slotsDone, slotsTotal } = progress;
     const tookMs = Math.round((endedMs ?? this.#context.clock.monotonicMs()) - begunMs);
     const share = slotsTotal === 0 ? 1 : slotsDone / slotsTotal;
@@ -157,7 +157,8 @@ export class Repairs {
   }
 }
 
-function tooMany(running: number): KvorumError {
-  const fix = 'Wait for one of them to end: "kvorum repair --wait" does.';
-  return new KvorumError('OVERLOADED', `${running} repairs are running already`, fix);
+function tooManyRepairsError(running: number): KvorumError {
+  const fix =
+    'Wait for one of them to finish. "kvorum repair --wait" waits for a repair to finish.';
+  return new KvorumError('OVERLOADED', `${running} repairs are already running`, fix);
 }

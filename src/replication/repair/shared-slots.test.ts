@@ -4,14 +4,14 @@ import fc from 'fast-check';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
-import { slotsBy } from '../replica/test-context.ts';
+import { createSlotQueries } from '../replica/test-context.ts';
 import { SlotSharing, SyncTimes } from './shared-slots.ts';
 
 const LAST = SLOT_COUNT - 1;
 /** Node 0 shares all slots with node 1, and slots from 100 on with node 2 too. */
 const ONE = 1;
 const primaries = (_: unknown, slot: Slot) => (slot < 100 ? [0, 1] : [0, 1, 2]);
-const VIEW = { self: 0, epoch: 1, ...slotsBy(primaries) } as unknown as ClusterView;
+const VIEW = { self: 0, epoch: 1, ...createSlotQueries(primaries) } as unknown as ClusterView;
 const KEYSPACES = [DEFAULT_KEYSPACE];
 
 function newTimes(): SyncTimes {
@@ -24,7 +24,7 @@ const ranges = fc.oneof(fc.constant([0, LAST]), ends);
 const exceptions = fc.array(slots, { maxLength: 5 });
 const notes = fc.array(fc.tuple(fc.constantFrom(1, 2), ranges, exceptions), { maxLength: 8 });
 
-test('the sync time of a slot is that of the last comparison in which it was equal', () => {
+test("a slot's sync time is the time of the last comparison that found it equal", () => {
   const check = fc.property(notes, (notes) => {
     const times = newTimes();
     const model = [1, 2].map(() => new Float64Array(SLOT_COUNT));

@@ -22,7 +22,7 @@ interface Written {
 }
 
 /** Two nodes: one has an empty disk and must rebuild all slots, and the other has the data. */
-class Loss {
+class DiskLossScenario {
   readonly world: SimWorld;
   readonly one: Side;
   readonly two: Side;
@@ -35,7 +35,7 @@ class Loss {
     two.meet(one);
   }
 
-  static async open(): Promise<Loss> {
+  static async open(): Promise<DiskLossScenario> {
     const world = new SimWorld(1);
     const sides: Side[] = [];
     for (const self of [0, 1]) {
@@ -45,7 +45,7 @@ class Loss {
     }
     const [one, two] = sides as [Side, Side];
     await world.settle(one.context.rebuild.load());
-    return new Loss(world, one, two);
+    return new DiskLossScenario(world, one, two);
   }
 
   async put(side: Side, name: string, written: Written = {}): Promise<void> {
@@ -75,7 +75,7 @@ class Loss {
 }
 
 test("an empty node copies all of its peer's data in few messages", async () => {
-  const loss = await Loss.open();
+  const loss = await DiskLossScenario.open();
   const { one, two, world } = loss;
   for (let n = 0; n < 3_000; n++) await loss.put(two, `key-${n}`);
   // A single slot with more data than fits in one response.
@@ -92,7 +92,7 @@ test("an empty node copies all of its peer's data in few messages", async () => 
 });
 
 test('local keys are merged, and slots that are half full are left to anti-entropy', async () => {
-  const loss = await Loss.open();
+  const loss = await DiskLossScenario.open();
   const { one, two } = loss;
   for (let n = 0; n < 100; n++) await loss.put(two, `{tag}-${n}`, { counter: 2 });
   for (let n = 0; n < 40; n++) await loss.put(one, `{tag}-${n}`, { counter: n < 20 ? 1 : 3 });
@@ -106,7 +106,7 @@ test('local keys are merged, and slots that are half full are left to anti-entro
 
 test('copying pauses for client load, but less if the slots are under-replicated', async () => {
   const tookMs = async (hasClients: boolean, primaries: readonly number[]) => {
-    const loss = await Loss.open();
+    const loss = await DiskLossScenario.open();
     for (let n = 0; n < 10_000; n++) await loss.put(loss.two, `key-${n}`);
     await loss.world.runFor(1_000);
     Object.assign(loss.one.context.view, {
@@ -124,7 +124,7 @@ test('copying pauses for client load, but less if the slots are under-replicated
 });
 
 test('copying obeys its rate limit and pauses while requests are being rejected', async () => {
-  const loss = await Loss.open();
+  const loss = await DiskLossScenario.open();
   const { one, two, world } = loss;
   for (let n = 0; n < 2_000; n++) await loss.put(two, `key-${n}`, { bytes: 5_000 });
   const { admission } = one.context;

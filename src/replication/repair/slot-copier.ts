@@ -12,15 +12,15 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import type { CopiesReply, CopyRequest } from '../../protocol/messages.ts';
 import { KeySpan, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { PlainCopies } from '../replica/plain-copies.ts';
+import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** Maximum size of a response, excluding its last object. */
-const ANSWER_BYTES = 1024 * 1024;
+const RESPONSE_BYTES = 1024 * 1024;
 /** Number of entries read from the engine at a time, which takes a fraction of a millisecond. */
 const SCAN_ENTRIES = 64;
 /** The copier yields to the event loop after this many milliseconds. */
@@ -36,22 +36,22 @@ const SLOW_MS = 50;
  * While the cluster has clients, the copier pauses for this multiple of the time that it spent
  * writing. The pause is shorter if the slots are under-replicated until the copy finishes.
  */
-const REST_FOR_CLIENTS = { usual: 3, urgent: 1 };
+const PAUSE_FACTORS = { usual: 3, urgent: 1 };
 /** Length of the pause after a rejection, and while this node is rejecting client requests. */
-const REST_MS = 500;
+const PAUSE_MS = 500;
 /** Number of consecutive rejections after which the remaining keys are left to anti-entropy. */
-const REFUSALS_MAX = 20;
+const REJECTIONS_MAX = 20;
 /**
  * Response timeout as a multiple of the request timeout, because the peer may have to read from
  * disk.
  */
-const PATIENCE = 3;
+const TIMEOUT_FACTOR = 3;
 
 /** Approximate number of keys per request, which is a few milliseconds of work for each side. */
-const KEYS_TOGETHER = 1_024;
+const KEYS_PER_REQUEST = 1_024;
 
 /** Consecutive slots of one keyspace, to be copied from one node. */
-interface Order {
+interface CopyTask {
   readonly keyspace: KeyspaceNumber;
   readonly member: MemberIndex;
   readonly fromSlot: Slot;
@@ -65,7 +65,7 @@ export class SlotCopier {
   readonly counters = { slots: 0, keys: 0 };
   readonly #context: ReplicationContext;
   readonly #bytesPerSecond: number;
-  readonly #copies: PlainCopies;
+  readonly #copies: FastPathCopies;
   readonly #window = new PacedWindow(IN_FLIGHT);
   /** Earliest monotonic time at which the next request may be sent. */
   #nextMs = 0;
@@ -74,7 +74,7 @@ export class SlotCopier {
   constructor(context: ReplicationContext, bytesPerSecond = Number.POSITIVE_INFINITY) {
     this.#context = context;
     this.#bytesPerSecond = bytesPerSecond;
-    this.#copies = new PlainCopies(context, context.replica);
+    this.#copies = new FastPathCopies(context, context.replica);
   }
 
   close(): void {
@@ -89,18 +89,18 @@ export class SlotCopier {
   async run(): Promise<void> {
     const sources = this.#context.keyspaces.flatMap(({ number }) => {
       return [...this.#slotsBySource(number)].map(([member, slots]) => {
-        return this.#ordersFor(number, member, slots);
+        return this.#planTasks(number, member, slots);
       });
     });
-    const orders = await Promise.all(sources);
+    const tasks = await Promise.all(sources);
     // Go round-robin, so that all source nodes are used and no node gets all of its requests at
     // once.
-    const most = Math.max(0, ...orders.map((each) => each.length));
-    for (let turn = 0; turn < most; turn++) {
-      for (const each of orders) {
-        const order = each[turn];
-        if (order === undefined || !this.#isWanted(order)) continue;
-        await this.#window.begin(() => this.#copy(order));
+    const rounds = Math.max(0, ...tasks.map((each) => each.length));
+    for (let round = 0; round < rounds; round++) {
+      for (const each of tasks) {
+        const task = each[round];
+        if (task === undefined || !this.#isWanted(task)) continue;
+        await this.#window.begin(() => this.#copy(task));
       }
     }
     await this.#window.drained();
@@ -139,18 +139,18 @@ export class SlotCopier {
    * Returns the ranges to copy from the member, skipping ranges in which this node has at least
    * half as many keys.
    */
-  async #ordersFor(
+  async #planTasks(
     keyspace: KeyspaceNumber,
     member: MemberIndex,
     slots: SlotSet,
-  ): Promise<Order[]> {
+  ): Promise<CopyTask[]> {
     const { engine, peers, requestMs } = this.#context;
     const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
-    const answer = await answerOf(peers, member, request, requestMs);
-    if (answer.kind !== 'count' || answer.count === 0) return [];
-    const keysEach = answer.count / slots.size;
-    const slotsEach = Math.max(1, Math.floor(KEYS_TOGETHER / keysEach));
-    return piecesOf(slots, slotsEach).flatMap(({ fromSlot, toSlot }) => {
+    const response = await callPeer(peers, member, request, requestMs);
+    if (response.kind !== 'count' || response.count === 0) return [];
+    const keysEach = response.count / slots.size;
+    const slotsEach = Math.max(1, Math.floor(KEYS_PER_REQUEST / keysEach));
+    return splitIntoSpans(slots, slotsEach).flatMap(({ fromSlot, toSlot }) => {
       let own = 0;
       for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
       const isFilled = own >= (keysEach * (toSlot - fromSlot + 1)) / 2;
@@ -162,47 +162,52 @@ export class SlotCopier {
    * Whether all slots of the task are still being rebuilt. A slot that this node gives up in the
    * meantime is dropped, and must stay empty afterwards.
    */
-  #isWanted({ keyspace, member, fromSlot, toSlot }: Order): boolean {
+  #isWanted({ keyspace, member, fromSlot, toSlot }: CopyTask): boolean {
     const { rebuild, view } = this.#context;
     if (this.#isClosed || !view.isAlive(member)) return false;
     return rebuild.slotsIn(keyspace).within({ fromSlot, toSlot }).size === toSlot + 1 - fromSlot;
   }
 
   /** Copies one range of slots. Never rejects. */
-  async #copy(order: Order): Promise<void> {
+  async #copy(task: CopyTask): Promise<void> {
     const { clock, peers, requestMs, view } = this.#context;
-    const { keyspace, member, fromSlot, toSlot } = order;
+    const { keyspace, member, fromSlot, toSlot } = task;
     const request = { kind: 'copy-slots', keyspace, toSlot } as const;
     let from: CopiesReply['next'] = { slot: fromSlot, after: undefined };
-    let refusals = 0;
-    while (from !== undefined && refusals < REFUSALS_MAX) {
-      await this.#rest();
-      if (!this.#isWanted(order)) return;
-      const askedMs = clock.monotonicMs();
-      const answer = await answerOf(peers, member, { ...request, from }, PATIENCE * requestMs);
-      const heardMs = clock.monotonicMs();
-      const isFast = heardMs - askedMs < SLOW_MS;
-      const kept = answer.kind === 'copies' ? await this.#keep(answer, order) : 'not';
+    let rejections = 0;
+    while (from !== undefined && rejections < REJECTIONS_MAX) {
+      await this.#pause();
+      if (!this.#isWanted(task)) return;
+      const sentMs = clock.monotonicMs();
+      const response = await callPeer(
+        peers,
+        member,
+        { ...request, from },
+        TIMEOUT_FACTOR * requestMs,
+      );
+      const receivedMs = clock.monotonicMs();
+      const isFast = receivedMs - sentMs < SLOW_MS;
+      const kept = response.kind === 'copies' ? await this.#store(response, task) : 'not';
       const hasClients = view.hasClients();
       this.#window.adapt(kept === 'all' && isFast && !hasClients);
-      const isRefused = answer.kind === 'refused' && answer.code === 'OVERLOADED';
-      if (answer.kind === 'copies' && kept === 'all') {
-        refusals = 0;
-        from = answer.next;
+      const isRefused = response.kind === 'refused' && response.code === 'OVERLOADED';
+      if (response.kind === 'copies' && kept === 'all') {
+        rejections = 0;
+        from = response.next;
         // The pause grows with the write time, and so with a slower disk. This node was idle while
         // the source was reading, and the source is idle until the next request.
-        const writtenMs = clock.monotonicMs() - heardMs;
-        const rest = hasClients ? REST_FOR_CLIENTS[this.#isUrgent(order) ? 'urgent' : 'usual'] : 0;
-        this.#delay(rest * writtenMs, answer.items.length);
+        const writtenMs = clock.monotonicMs() - receivedMs;
+        const rest = hasClients ? PAUSE_FACTORS[this.#isUrgent(task) ? 'urgent' : 'usual'] : 0;
+        this.#delay(rest * writtenMs, response.items.length);
       } else if (isRefused || kept === 'later') {
-        refusals += 1;
-        this.#delay(REST_MS, 0);
+        rejections += 1;
+        this.#delay(PAUSE_MS, 0);
       } else return;
     }
   }
 
   /** Whether a primary of the slots is down, or is this node, which is missing their data. */
-  #isUrgent({ keyspace, fromSlot }: Order): boolean {
+  #isUrgent({ keyspace, fromSlot }: CopyTask): boolean {
     const { view } = this.#context;
     const primaries = view.primaries(view.keyspace(keyspace, fromSlot), fromSlot);
     return primaries.some((member) => member === view.self || !view.isAlive(member));
@@ -215,12 +220,12 @@ export class SlotCopier {
     this.#nextMs = Math.max(paidMs, nowMs + ms);
   }
 
-  async #rest(): Promise<void> {
+  async #pause(): Promise<void> {
     const { admission, clock } = this.#context;
     while (!this.#isClosed) {
-      const leftMs = admission.isBusy ? REST_MS : this.#nextMs - clock.monotonicMs();
+      const leftMs = admission.isBusy ? PAUSE_MS : this.#nextMs - clock.monotonicMs();
       if (leftMs <= 0) return;
-      await new Promise<void>((resolve) => clock.after(Math.min(leftMs, REST_MS), resolve));
+      await new Promise<void>((resolve) => clock.after(Math.min(leftMs, PAUSE_MS), resolve));
     }
   }
 
@@ -228,16 +233,16 @@ export class SlotCopier {
    * Merges the received objects into the local replica. Returns `later` if the engine is
    * overloaded.
    */
-  async #keep({ items }: CopiesReply, order: Order): Promise<'all' | 'later' | 'not'> {
+  async #store({ items }: CopiesReply, task: CopyTask): Promise<'all' | 'later' | 'not'> {
     const { clock, engine } = this.#context;
-    const reader = new ItemReader(order.keyspace, items);
-    const unusual: Promise<unknown>[] = [];
+    const reader = new ItemReader(task.keyspace, items);
+    const slowMerges: Promise<unknown>[] = [];
     let last = 0;
     let steppedMs = clock.monotonicMs();
     try {
       while (reader.next()) {
-        if (order.lastSlot !== reader.key.slot) this.counters.slots += 1;
-        order.lastSlot = reader.key.slot;
+        if (task.lastSlot !== reader.key.slot) this.counters.slots += 1;
+        task.lastSlot = reader.key.slot;
         const sequence = this.#copies.merge(reader.key, reader.value);
         if (sequence > 0) last = sequence;
         else {
@@ -245,16 +250,16 @@ export class SlotCopier {
           // The promise is awaited in a later tick. Until then a rejection must not count as
           // unhandled.
           merging.catch(() => undefined);
-          unusual.push(merging);
+          slowMerges.push(merging);
         }
-        const isFull = unusual.length >= SCAN_ENTRIES;
-        if (isFull) await Promise.all(unusual.splice(0));
+        const isFull = slowMerges.length >= SCAN_ENTRIES;
+        if (isFull) await Promise.all(slowMerges.splice(0));
         if (!isFull && clock.monotonicMs() - steppedMs < STEP_MS) continue;
-        await new Promise<void>((resolve) => clock.atTurnEnd(resolve));
-        if (!this.#isWanted(order)) return 'not';
+        await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+        if (!this.#isWanted(task)) return 'not';
         steppedMs = clock.monotonicMs();
       }
-      await Promise.all(unusual);
+      await Promise.all(slowMerges);
       // Waiting for durability also keeps the copier from outrunning the disk.
       await engine.whenDurable(last);
     } catch (error) {
@@ -277,7 +282,7 @@ export class SlotCopier {
 }
 
 /** Splits slots into spans of at most `slotsMax`. */
-function piecesOf(slots: SlotSet, slotsMax: number): SlotSpan[] {
+function splitIntoSpans(slots: SlotSet, slotsMax: number): SlotSpan[] {
   const pieces: SlotSpan[] = [];
   for (const span of slots.spans()) {
     for (let from: number = span.fromSlot; from <= span.toSlot; from += slotsMax) {
@@ -289,7 +294,7 @@ function piecesOf(slots: SlotSet, slotsMax: number): SlotSpan[] {
 }
 
 /** Handles a `copy-slots` request. Rejects with the errors of Engine.scan. */
-export async function copiesFor(
+export async function handleCopySlots(
   { clock, engine, view }: ReplicationContext,
   { keyspace, from, toSlot }: CopyRequest,
 ): Promise<CopiesReply> {
@@ -299,8 +304,8 @@ export async function copiesFor(
   let range: ScanRange | undefined = { keyspace, fromSlot, toSlot, ...(after && { after }) };
   let last = 0;
   let steppedMs = clock.monotonicMs();
-  while (range !== undefined && items.length < ANSWER_BYTES) {
-    const limits = { entriesMax: SCAN_ENTRIES, bytesMax: ANSWER_BYTES - items.length };
+  while (range !== undefined && items.length < RESPONSE_BYTES) {
+    const limits = { entriesMax: SCAN_ENTRIES, bytesMax: RESPONSE_BYTES - items.length };
     const page = await engine.scan(range, limits);
     for (const entry of page.entries) {
       const { length } = entry.value;
@@ -311,7 +316,7 @@ export async function copiesFor(
     }
     range = page.next;
     if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
-    await new Promise<void>((resolve) => clock.atTurnEnd(resolve));
+    await new Promise<void>((resolve) => clock.atTickEnd(resolve));
     steppedMs = clock.monotonicMs();
   }
   if (view.keyspace(keyspace).durability === 'fsync') await engine.whenDurable(last);

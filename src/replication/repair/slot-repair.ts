@@ -11,21 +11,21 @@ import type { Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { descends } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
-import { answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer } from '../../protocol/cluster-view.ts';
 import { BUCKET_COUNT, BUCKET_HASHES, digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { AnsweredPart, HashRange } from '../../protocol/messages.ts';
+import type { ComparedPart, HashRange } from '../../protocol/messages.ts';
 import type { SlotKey } from '../../protocol/purge-messages.ts';
-import { isDamage } from '../../storage/engine.ts';
+import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   bucketDigests,
   type DigestedKey,
-  differencesIn,
+  findDifferences,
   fingerprintsOf,
   KEYS_MAX,
   type KeyDifference,
-  slotKeys,
+  readSlotKeys,
 } from './key-fingerprints.ts';
 import { PacedWindow } from './paced-window.ts';
 
@@ -35,7 +35,7 @@ interface Part extends HashRange {
 }
 
 /** A part whose fingerprints were sent, up to `toHash` (inclusive). */
-interface AskedPart {
+interface SentPart {
   readonly part: Part;
   /** The keys of this node up to `toHash`. */
   readonly keys: readonly DigestedKey[];
@@ -52,10 +52,10 @@ interface Task {
 }
 
 /** Maximum number of slots compared in one message, if they have few keys. */
-export const SLOTS_TOGETHER = 16;
+export const SLOTS_PER_MESSAGE = 16;
 
 /** Number of slots whose buckets are compared concurrently. */
-const SLOTS_AT_ONCE = 4;
+const SLOT_CONCURRENCY = 4;
 
 /**
  * Up to this number of keys, sending all fingerprints is cheaper than first comparing buckets,
@@ -67,7 +67,7 @@ const KEYS_WITHOUT_BUCKETS_MAX = 256;
  * If more buckets than this differ, the whole slot is compared, because each separate bucket
  * comparison reads the slot again.
  */
-const BUCKETS_APART_MAX = 4;
+const SEPARATE_BUCKETS_MAX = 4;
 
 /**
  * Window for exchanging keys whose writes were in flight during a comparison. Slower links mean
@@ -103,10 +103,10 @@ export class SlotRepair {
     keyspace: Keyspace,
     slots: readonly Slot[],
   ): Promise<ReadonlyMap<Slot, Exchanged>> {
-    const exchanged = new Map(slots.map((slot) => [slot, nothingYet()]));
+    const exchanged = new Map(slots.map((slot) => [slot, emptyOutcome()]));
     const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue: [] };
-    await fanOut(slots, SLOTS_AT_ONCE, (slot) => this.#enqueue(task, slot));
-    while (task.queue.length > 0) await this.#askNext(task);
+    await fanOut(slots, SLOT_CONCURRENCY, (slot) => this.#enqueue(task, slot));
+    while (task.queue.length > 0) await this.#compareNext(task);
     await this.#window.drained();
     for (const slot of task.incomplete) exchanged.delete(slot);
     return this.#window.isClosed ? new Map() : exchanged;
@@ -121,12 +121,18 @@ export class SlotRepair {
     keyspace: Keyspace,
     keys: readonly SlotKey[],
   ): Promise<ReadonlyMap<Slot, Exchanged>> {
-    const exchanged = new Map(keys.map(({ slot }) => [slot, nothingYet()]));
+    const exchanged = new Map(keys.map(({ slot }) => [slot, emptyOutcome()]));
     const window = new PacedWindow(IN_FLIGHT_WINDOW);
     const exchange = new ObjectExchange(this.#context, window);
     for (const { slot, key } of keys) {
       if (this.#window.isClosed) break;
-      const difference = { keyspace: keyspace.number, slot, key, weLack: false, theyLack: true };
+      const difference = {
+        keyspace: keyspace.number,
+        slot,
+        key,
+        missingLocally: false,
+        missingRemotely: true,
+      };
       await exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
     }
     await window.drained();
@@ -141,22 +147,22 @@ export class SlotRepair {
       queue.push({ slot, ...ALL_HASHES });
       return;
     }
-    const buckets = await readable(bucketDigests(engine, digestSeed, number, slot));
+    const buckets = await unlessCorrupt(bucketDigests(engine, digestSeed, number, slot));
     if (buckets === undefined) {
       incomplete.add(slot);
       return;
     }
     const request = { kind: 'compare-buckets', keyspace: number, slot, buckets } as const;
-    const answer = await answerOf(peers, member, request, requestMs);
-    if (answer.kind !== 'buckets') incomplete.add(slot);
-    else for (const range of bucketRanges(answer.differing)) queue.push({ slot, ...range });
+    const response = await callPeer(peers, member, request, requestMs);
+    if (response.kind !== 'buckets') incomplete.add(slot);
+    else for (const range of bucketRanges(response.differing)) queue.push({ slot, ...range });
   }
 
   /**
    * Sends one message for the first parts in the queue, and repairs the differences that the
    * response reveals.
    */
-  async #askNext(task: Task): Promise<void> {
+  async #compareNext(task: Task): Promise<void> {
     const { peers, requestMs } = this.#context;
     const { member, keyspace, queue } = task;
     const asked = await this.#dequeue(task);
@@ -172,18 +178,18 @@ export class SlotRepair {
       };
     });
     const request = { kind: 'compare-keys', keyspace: keyspace.number, salt, parts } as const;
-    const answer = await answerOf(peers, member, request, requestMs);
-    if (answer.kind !== 'keys' || answer.parts.length === 0) {
+    const response = await callPeer(peers, member, request, requestMs);
+    if (response.kind !== 'keys' || response.parts.length === 0) {
       // A rejection applies only to the first part, because the peer did not examine the later
       // parts.
       const open = [...asked.map(({ part }) => part), ...queue.splice(0)];
-      const dropped = answer.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
+      const dropped = response.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
       for (const { slot } of dropped) task.incomplete.add(slot);
       queue.push(...open);
       return;
     }
-    queue.unshift(...asked.slice(answer.parts.length).map(({ part }) => part));
-    for (const [i, answered] of answer.parts.entries()) {
+    queue.unshift(...asked.slice(response.parts.length).map(({ part }) => part));
+    for (const [i, answered] of response.parts.entries()) {
       const sent = asked[i];
       if (sent !== undefined) await this.#repairPart(task, sent, answered);
     }
@@ -193,14 +199,14 @@ export class SlotRepair {
    * Removes as many parts from the queue as fit in one message, and reads their keys. The result is
    * empty only if none of the parts can be read.
    */
-  async #dequeue({ keyspace, queue, incomplete }: Task): Promise<AskedPart[]> {
-    const asked: AskedPart[] = [];
+  async #dequeue({ keyspace, queue, incomplete }: Task): Promise<SentPart[]> {
+    const asked: SentPart[] = [];
     let keys = 0;
-    while (asked.length < SLOTS_TOGETHER && keys < KEYS_MAX) {
+    while (asked.length < SLOTS_PER_MESSAGE && keys < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
       const at = { keyspace: keyspace.number, slot: part.slot };
-      const ours = await readable(slotKeys(this.#context, at, part));
+      const ours = await unlessCorrupt(readSlotKeys(this.#context, at, part));
       if (ours === undefined) incomplete.add(part.slot);
       else asked.push({ part, ...ours });
       keys += ours?.keys.length ?? 0;
@@ -210,20 +216,20 @@ export class SlotRepair {
 
   async #repairPart(
     task: Task,
-    { part, keys, toHash }: AskedPart,
-    answered: AnsweredPart,
+    { part, keys, toHash }: SentPart,
+    answered: ComparedPart,
   ): Promise<void> {
     const { digestSeed, replica } = this.#context;
     const { member, keyspace } = task;
     const at: SlotAt = { keyspace: keyspace.number, slot: part.slot };
     const end = Math.min(answered.toHash, toHash);
-    const { found, areAll } = differencesIn({
+    const { found, isComplete } = findDifferences({
       ours: keys.filter(({ hash }) => hash <= end),
-      answer: answered,
+      response: answered,
       digestOf: ({ key, version }) => digestOf(digestSeed, { ...at, key }, version.context),
       absent: replica.objectOf(at, undefined),
     });
-    if (!areAll || end < part.fromHash) task.incomplete.add(part.slot);
+    if (!isComplete || end < part.fromHash) task.incomplete.add(part.slot);
     for (const difference of found) {
       const slot = task.exchanged.get(part.slot) as Exchanged;
       await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
@@ -237,26 +243,26 @@ export class SlotRepair {
  * Resolves with undefined if the data is corrupt, because corruption in one slot must not stop the
  * repair of other slots.
  */
-async function readable<T>(reading: Promise<T>): Promise<T | undefined> {
+async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
   try {
     return await reading;
   } catch (error) {
-    if (!isDamage(error)) throw error;
+    if (!isCorruption(error)) throw error;
     return undefined;
   }
 }
 
-function nothingYet(): Exchanged {
+function emptyOutcome(): Exchanged {
   return { keys: 0, bytes: 0, hasAll: true, isInSync: true };
 }
 
 /** The hash ranges of the buckets that differ, or the whole slot if there are many of them. */
 function bucketRanges(differing: number): HashRange[] {
   const buckets = Array.from({ length: BUCKET_COUNT }, (_, bucket) => bucket);
-  const places = buckets.filter((bucket) => ((differing >>> bucket) & 1) === 1);
-  if (places.length > BUCKETS_APART_MAX) return [ALL_HASHES];
-  return places.map((place) => {
-    const fromHash = place * BUCKET_HASHES;
+  const indexes = buckets.filter((bucket) => ((differing >>> bucket) & 1) === 1);
+  if (indexes.length > SEPARATE_BUCKETS_MAX) return [ALL_HASHES];
+  return indexes.map((index) => {
+    const fromHash = index * BUCKET_HASHES;
     return { fromHash, toHash: fromHash + BUCKET_HASHES - 1 };
   });
 }
@@ -307,10 +313,10 @@ class ObjectExchange {
     slot: Exchanged,
   ): Promise<void> {
     slot.keys += 1;
-    if (difference.weLack) {
+    if (difference.missingLocally) {
       await this.#window.begin(() => this.#fetch(member, keyspace, difference, slot));
     }
-    if (difference.theyLack) {
+    if (difference.missingRemotely) {
       await this.#window.begin(() => this.#send(member, keyspace, difference, slot));
     }
   }
@@ -327,10 +333,10 @@ class ObjectExchange {
   ): Promise<void> {
     const { peers, requestMs } = this.#context;
     const at = { keyspace: keyspace.number, slot, key };
-    const answer = await answerOf(peers, member, { ...at, kind: 'read-object' }, requestMs);
-    const isThere = answer.kind === 'object' && answer.object !== undefined;
+    const response = await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
+    const isThere = response.kind === 'object' && response.object !== undefined;
     this.#window.adapt(isThere);
-    const object = isThere ? (answer.object as Buffer) : undefined;
+    const object = isThere ? (response.object as Buffer) : undefined;
     if (object !== undefined && (await this.#merge(keyspace, at, object))) {
       exchanged.bytes += object.length;
       return;
@@ -361,21 +367,21 @@ class ObjectExchange {
     exchanged: Exchanged,
   ): Promise<void> {
     const { clock, peers, replica, requestMs } = this.#context;
-    const { slot, key, weLack } = difference;
+    const { slot, key, missingLocally } = difference;
     const at = { keyspace: keyspace.number, slot, key };
     try {
       const sent = replica.objectOf(at, await replica.read(keyspace, at));
       const object = encodeObject(sent);
       const fromMs = clock.monotonicMs();
       const request = { ...at, kind: 'store-copy', object } as const;
-      const answer = await answerOf(peers, member, request, requestMs);
-      const isKept = answer.kind === 'stored';
-      this.#window.adapt(isKept && clock.monotonicMs() - fromMs < SLOW_MS);
-      if (!isKept) exchanged.isInSync = false;
+      const response = await callPeer(peers, member, request, requestMs);
+      const isStored = response.kind === 'stored';
+      this.#window.adapt(isStored && clock.monotonicMs() - fromMs < SLOW_MS);
+      if (!isStored) exchanged.isInSync = false;
       else this.counters.keysSent += 1;
       exchanged.bytes += object.length;
       // A key that the peer did not list may be absent because its tombstone was purged.
-      const isOutdated = isKept && !weLack && !descends(sent.context, answer.context);
+      const isOutdated = isStored && !missingLocally && !descends(sent.context, response.context);
       if (isOutdated) await this.#fetch(member, keyspace, at, exchanged);
     } catch {
       exchanged.isInSync = false;

@@ -17,7 +17,7 @@
 
 import type { Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey, SnapshotRequest } from '../../protocol/purge-messages.ts';
@@ -74,7 +74,7 @@ export class SnapshotComparison {
       if (areEqual(digests)) equal.add(slot);
       else differing.set(slot, digests);
     }
-    const uneven: SlotKey[] = [];
+    const differingKeys: SlotKey[] = [];
     const excluded = new Set<string>();
     const isLarge = (slot: Slot) => engine.countOf(at.keyspace, slot) > LARGE_SLOT_KEYS;
     for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
@@ -83,15 +83,15 @@ export class SnapshotComparison {
       await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
       const keys = await this.#excludeChanges(differing, excluded);
       if (keys === undefined) break;
-      uneven.push(...keys);
+      differingKeys.push(...keys);
       for (const [slot, digests] of differing) {
         if (!areEqual(digests)) continue;
         equal.add(slot);
         differing.delete(slot);
       }
     }
-    void this.#askAll({ ...at, kind: 'list-changes', slots: [] });
-    const keys = uneven.filter(({ slot }) => equal.has(slot));
+    void this.#sendToAll({ ...at, kind: 'list-changes', slots: [] });
+    const keys = differingKeys.filter(({ slot }) => equal.has(slot));
     for (const slot of await this.#exchange(keys)) equal.delete(slot);
     return equal;
   }
@@ -107,9 +107,9 @@ export class SnapshotComparison {
     const at = { keyspace: this.#keyspace.number, token: this.#token };
     const slots = [...differing.keys()];
     const keys: SlotKey[] = [];
-    for (const answer of await this.#askAll({ ...at, kind: 'list-changes', slots })) {
-      if (answer.kind !== 'changed-keys') return undefined;
-      for (const { slot, key } of answer.keys) {
+    for (const response of await this.#sendToAll({ ...at, kind: 'list-changes', slots })) {
+      if (response.kind !== 'changed-keys') return undefined;
+      for (const { slot, key } of response.keys) {
         const name = key.toString('latin1');
         if (excluded.has(name) || !differing.has(slot)) continue;
         excluded.add(name);
@@ -146,24 +146,24 @@ export class SnapshotComparison {
    * `count` digests.
    */
   async #digests(request: SnapshotRequest, count: number): Promise<Buffer[] | undefined> {
-    const lists = (await this.#askAll(request)).flatMap((answer) => {
+    const lists = (await this.#sendToAll(request)).flatMap((response) => {
       const isWhole =
-        answer.kind === 'digest-list' && answer.digests.length === count * DIGEST_BYTES;
-      return isWhole ? [answer.digests] : [];
+        response.kind === 'digest-list' && response.digests.length === count * DIGEST_BYTES;
+      return isWhole ? [response.digests] : [];
     });
     return lists.length > this.#others.length ? lists : undefined;
   }
 
-  #askAll(request: SnapshotRequest): Promise<Answer[]> {
+  #sendToAll(request: SnapshotRequest): Promise<PeerResponse[]> {
     const { context, snapshots } = this.#dependencies;
-    const own = Promise.try(() => snapshots.answer(request)).catch((): Answer => LOST);
-    const ask = (member: MemberIndex) =>
-      answerOf(context.peers, member, request, context.requestMs);
-    return Promise.all([own, ...this.#others.map(ask)]);
+    const own = Promise.try(() => snapshots.respond(request)).catch((): PeerResponse => LOST);
+    const sendRequest = (member: MemberIndex) =>
+      callPeer(context.peers, member, request, context.requestMs);
+    return Promise.all([own, ...this.#others.map(sendRequest)]);
   }
 }
 
-const LOST: Answer = { kind: 'lost', wasSent: true };
+const LOST: PeerResponse = { kind: 'lost', wasSent: true };
 
 /**
  * Syncs this node and all `others` through pairwise repairs between this node and each member.

@@ -7,7 +7,7 @@ import type { NodeId } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Asking, ClusterView, Question } from '../../protocol/cluster-view.ts';
+import type { ClusterView, PeerCall, RequestSender } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { readReply, readRequest, writeReply, writeRequest } from '../../protocol/message-codec.ts';
 import type { Reply, Request } from '../../protocol/messages.ts';
@@ -15,16 +15,16 @@ import type { Engine } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DeadSlots } from '../replica/dead-slots.ts';
 import { ExpiringKeys } from '../replica/expiring-keys.ts';
-import { HintBook } from '../replica/hint-store.ts';
+import { HintStore } from '../replica/hint-store.ts';
 import { countOwnKeys, listOwnKeys } from '../replica/local-keys.ts';
 import { OwnActor } from '../replica/own-actor.ts';
 import { PurgeWatermarks } from '../replica/purge-watermarks.ts';
 import { RebuildState } from '../replica/rebuild-state.ts';
 import { Replica } from '../replica/replica.ts';
-import { slotsBy, testContext } from '../replica/test-context.ts';
+import { createSlotQueries, testContext } from '../replica/test-context.ts';
 import { objectReply, refusal, watermarksIn } from '../responder.ts';
 import { Comparison } from './comparison.ts';
-import { copiesFor } from './slot-copier.ts';
+import { handleCopySlots } from './slot-copier.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 /** Size of the header and checksum if each message travels in its own frame. */
@@ -61,8 +61,9 @@ export class Side {
 
   constructor(self: MemberIndex, engine: Engine, clock: Clock) {
     const view = viewOf(self, clock);
-    const ask: Asking['ask'] = (members, question) => this.#ask(members, question);
-    const peers = { ask, supports: () => true };
+    const sendRequest: RequestSender['sendRequest'] = (members, call) =>
+      this.#sendRequest(members, call);
+    const peers = { sendRequest, supports: () => true };
     const base = testContext({ engine, clock, view, requestMs: REQUEST_MS, peers });
     const dead = new DeadSlots(base);
     const rebuild = new RebuildState(base);
@@ -70,7 +71,7 @@ export class Side {
       ...base,
       ...{ dead, rebuild },
       actor: new OwnActor(engine, self + 1, rebuild),
-      hints: new HintBook(base),
+      hints: new HintStore(base),
       watermarks: new PurgeWatermarks(engine, () => undefined, new Set()),
       expiring: new ExpiringKeys(base, dead),
     };
@@ -87,21 +88,21 @@ export class Side {
   }
 
   get comparison(): Comparison {
-    if (this.#comparison === undefined) throw new Error('it has not met the other side');
+    if (this.#comparison === undefined) throw new Error('meet() has not been called on this side');
     return this.#comparison;
   }
 
-  async #ask(members: readonly MemberIndex[], { request, onAnswer }: Question) {
+  async #sendRequest(members: readonly MemberIndex[], { request, onResponse }: PeerCall) {
     const other = this.#other as Side;
     const { kind } = request;
-    const heard = this.#crossed(kind, request, writeRequest, readRequest);
-    const reply = await other.#answer(heard).catch(refusal);
+    const received = this.#transmit(kind, request, writeRequest, readRequest);
+    const reply = await other.#handleRequest(received).catch(refusal);
     for (const member of members) {
-      onAnswer(member, this.#crossed(kind, reply, writeReply, readReply));
+      onResponse(member, this.#transmit(kind, reply, writeReply, readReply));
     }
   }
 
-  #crossed<T>(
+  #transmit<T>(
     kind: Request['kind'],
     value: T,
     write: (w: ByteWriter, value: T) => void,
@@ -113,7 +114,7 @@ export class Side {
     return read(new ByteReader(w.copy()));
   }
 
-  async #answer(request: Request): Promise<Reply> {
+  async #handleRequest(request: Request): Promise<Reply> {
     const { comparison, replica } = this;
     switch (request.kind) {
       case 'compare-digests':
@@ -125,7 +126,7 @@ export class Side {
       case 'snapshot-digests':
       case 'list-changes':
       case 'digest-keys':
-        return comparison.snapshots.answer(request);
+        return comparison.snapshots.respond(request);
       case 'list-slots':
         return listOwnKeys(this.context, request);
       case 'count-keys':
@@ -136,7 +137,7 @@ export class Side {
       case 'read-watermarks':
         return watermarksIn(this.context, request);
       case 'copy-slots':
-        return copiesFor(this.context, request);
+        return handleCopySlots(this.context, request);
       case 'read-object':
         return objectReply(
           await replica.read(KEYSPACE, request),
@@ -148,7 +149,7 @@ export class Side {
         return { kind: 'stored', context: merged.context };
       }
       default:
-        throw new Error(`nobody asks ${request.kind} here`);
+        throw new Error(`unexpected request kind: ${request.kind}`);
     }
   }
 }
@@ -163,12 +164,12 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
       isSettled: true,
       isChanging: false,
     },
-    isAway: () => false,
+    isUnreachable: () => false,
     isOverruled: () => false,
     refuseOverruled: () => {},
     keyspace: () => KEYSPACE,
     twinOf: (number) => number,
-    ...slotsBy(() => [0, 1]),
+    ...createSlotQueries(() => [0, 1]),
     primaries: () => [0, 1],
     fallbacks: () => [],
     isAlive: () => true,

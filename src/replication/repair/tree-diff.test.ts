@@ -7,7 +7,7 @@ import { actorOf } from '../../causality/dot.ts';
 import { digestOf, leafOf, ROOT, type TreeNode } from '../../protocol/hash-tree.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { CHANGES_SLOTS, type DigestTable, type Engine } from '../../storage/engine.ts';
-import { answerTo, TURNS_MAX, treeDiffOf } from './comparison.ts';
+import { ROUND_TRIPS_MAX, respondToDigests, treeDiffOf } from './comparison.ts';
 import { SharedSlots } from './shared-slots.ts';
 
 const KNOWN = [{ actor: actorOf(1, 1), counter: 1 }];
@@ -28,8 +28,8 @@ class Side {
     const { high, low } = digestOf(7, { ...at, key: Buffer.from(`${slot} ${key}`) }, KNOWN);
     this.words[2 * slot] = (this.words[2 * slot] as number) ^ high;
     this.words[2 * slot + 1] = (this.words[2 * slot + 1] as number) ^ low;
-    const place = Math.floor(slot / CHANGES_SLOTS);
-    this.#changes[place] = (this.#changes[place] as number) + 1;
+    const index = Math.floor(slot / CHANGES_SLOTS);
+    this.#changes[index] = (this.#changes[index] as number) + 1;
   }
 
   tree(): SharedSlots {
@@ -46,14 +46,14 @@ class Side {
 function found(one: Side, two: Side, from: readonly TreeNode[] = [ROOT], meanwhile = () => {}) {
   const all = new Map<Slot, string>();
   let turns = 0;
-  for (let told = from; told.length > 0; turns++) {
+  for (let pending = from; pending.length > 0; turns++) {
     const tree = one.tree();
-    const nodes = told.map((node) => tree.digestsOf(node));
-    const answer = answerTo(two.tree(), nodes);
+    const nodes = pending.map((node) => tree.digestsOf(node));
+    const response = respondToDigests(two.tree(), nodes);
     meanwhile();
-    const { next, differing } = treeDiffOf(one.tree(), answer);
+    const { next, differing } = treeDiffOf(one.tree(), response);
     for (const [slot, digests] of differing) all.set(slot, digests);
-    told = next;
+    pending = next;
   }
   return { all, turns };
 }
@@ -82,13 +82,13 @@ test('exactly the shared slots that differ are found, in two round trips', () =>
       if (round % 2 === 0) found(one, two);
     }
     const differs = (slot: Slot) => {
-      const places = [2 * slot, 2 * slot + 1];
-      return isShared(slot) && places.some((at) => one.words[at] !== two.words[at]);
+      const indexes = [2 * slot, 2 * slot + 1];
+      return isShared(slot) && indexes.some((at) => one.words[at] !== two.words[at]);
     };
     const expected = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot).filter(differs);
     const { all, turns } = found(one, two);
     deepEqual(ascending(all.keys()), expected);
-    equal(turns <= TURNS_MAX, true);
+    equal(turns <= ROUND_TRIPS_MAX, true);
     // A request for leaves returns those that still differ.
     const again = found(one, two, expected.map(leafOf));
     deepEqual(again.all, all);

@@ -1,11 +1,11 @@
-// What all parts of replication can use as soon as the storage engine is open.
+// The dependencies that all replication components can use as soon as the storage engine is open.
 
 import type { Clock, Log, Random } from '../../host/host.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Engine } from '../../storage/engine.ts';
 
-/** Step 1: the machine, its storage and the cluster view. */
+/** Startup step 1: the clock, log, storage engine and cluster view. */
 export interface BaseContext {
   readonly clock: Clock;
   readonly log: Log;
@@ -18,6 +18,6 @@ export interface BaseContext {
    * responses.
    */
   readonly requestMs: number;
-  /** Seed of the digests of keys, the same on all nodes of the cluster. */
+  /** Seed for key digests. It is the same on all nodes of the cluster. */
   readonly digestSeed: number;
 }

@@ -8,7 +8,7 @@ import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblin
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Change, PutExpiry, WriteRequest } from '../../protocol/request.ts';
-import { decide, needsRead, type ObjectSize, refuseGrowth } from './change.ts';
+import { checkObjectGrowth, decide, needsRead, type ObjectSize } from './change.ts';
 
 const NOW = 1_000;
 const usual: Change = { kind: 'put', value: Buffer.from('new'), expiresAt: 'default' };
@@ -18,7 +18,7 @@ function request(change: Change, more: Partial<WriteRequest> = {}): WriteRequest
   return { keyspace: 0 as KeyspaceNumber, key: Buffer.from('k'), change, ...more };
 }
 
-function holding(text: string | undefined, expiresAt = 0): StoredObject {
+function objectWith(text: string | undefined, expiresAt = 0): StoredObject {
   return writeSibling(EMPTY_OBJECT, [], {
     dot: { actor: actorOf(1, 1), counter: 1 },
     time: 1,
@@ -30,9 +30,9 @@ function holding(text: string | undefined, expiresAt = 0): StoredObject {
 
 const states = {
   none: EMPTY_OBJECT,
-  value: holding('old'),
-  tombstone: holding(undefined),
-  expired: holding('old', NOW),
+  value: objectWith('old'),
+  tombstone: objectWith(undefined),
+  expired: objectWith('old', NOW),
 };
 
 const table: [string, WriteRequest, Record<keyof typeof states, 'write' | 'condition-failed'>][] = [
@@ -51,18 +51,18 @@ function onlyValue<A, B>(value: A, others: B) {
   return { none: others, value, tombstone: others, expired: others };
 }
 
-for (const [name, asked, expected] of table) {
+for (const [name, writeRequest, expected] of table) {
   for (const [state, outcome] of Object.entries(expected)) {
     test(`${name} on ${state}: ${outcome}`, () => {
       assert.equal(
-        decide(DEFAULT_KEYSPACE, states[state as keyof typeof states], asked, NOW).kind,
+        decide(DEFAULT_KEYSPACE, states[state as keyof typeof states], writeRequest, NOW).kind,
         outcome,
       );
     });
   }
 }
 
-test('"unchanged" does not hold if the value counts what another node has added', () => {
+test('"unchanged" fails if the counter includes another node\'s increment', () => {
   const counted = (node: number, time: number, effect: bigint) => {
     const write = { dot: { actor: actorOf(node, 1), counter: 1 }, time, expiresAt: 0 };
     const counter = counterAfter(undefined, { ...write, effect, expired: undefined });
@@ -76,8 +76,8 @@ test('"unchanged" does not hold if the value counts what another node has added'
     [seen, 'condition-failed'],
     [both, 'write'],
   ] as const) {
-    const asked = request(put('6'), { condition: 'unchanged', context });
-    assert.equal(decide(DEFAULT_KEYSPACE, both, asked, NOW).kind, outcome);
+    const writeRequest = request(put('6'), { condition: 'unchanged', context });
+    assert.equal(decide(DEFAULT_KEYSPACE, both, writeRequest, NOW).kind, outcome);
   }
 });
 
@@ -97,15 +97,15 @@ test('"before" holds only if the key has no newer value or tombstone', () => {
   for (const [state, object] of Object.entries(states)) {
     const at = (before: number) =>
       decide(DEFAULT_KEYSPACE, object, request(put('new'), { before }), NOW).kind;
-    const stood = object?.siblings[0]?.time ?? 0;
-    assert.equal(at(stood), 'write', state);
-    if (stood > 0) assert.equal(at(stood - 0.5), 'condition-failed', state);
+    const siblingTime = object?.siblings[0]?.time ?? 0;
+    assert.equal(at(siblingTime), 'write', state);
+    if (siblingTime > 0) assert.equal(at(siblingTime - 0.5), 'condition-failed', state);
   }
 });
 
-test('KEEPTTL keeps the expiry of a live value, and none of an expired one', () => {
+test('KEEPTTL keeps the expiry of a live value but not of an expired value', () => {
   const keep = request({ kind: 'put', value: Buffer.from('new'), expiresAt: 'keep' });
-  assert.equal(expiryOf(decide(DEFAULT_KEYSPACE, holding('old', 5_000), keep, NOW)), 5_000);
+  assert.equal(expiryOf(decide(DEFAULT_KEYSPACE, objectWith('old', 5_000), keep, NOW)), 5_000);
   assert.equal(expiryOf(decide(DEFAULT_KEYSPACE, states.expired, keep, NOW)), 0);
 });
 
@@ -121,10 +121,10 @@ test('a write without an expiry gets the default of the keyspace', () => {
   assert.equal(expiryOf(decide(DEFAULT_KEYSPACE, EMPTY_OBJECT, request(usual), NOW)), 0);
 });
 
-test('an edit computes the value, and keeps its expiry', () => {
+test('a read-modify-write computes the new value and keeps the expiry', () => {
   const append = (text: string) =>
     request({ kind: 'edit', name: 'append', words: [Buffer.from(text)] });
-  const written = decide(DEFAULT_KEYSPACE, holding('old', 5_000), append('er'), NOW);
+  const written = decide(DEFAULT_KEYSPACE, objectWith('old', 5_000), append('er'), NOW);
   assert.equal(written.kind === 'write' && written.value.toString(), 'older');
   assert.equal(expiryOf(written), 5_000);
   const hourly = { ...DEFAULT_KEYSPACE, ttlMs: 3_600_000 };
@@ -138,14 +138,14 @@ test('an edit computes the value, and keeps its expiry', () => {
   assert.throws(() => decide(small, states.value, append('est'), NOW), refused);
 });
 
-test('an edit that writes nothing tells the value', () => {
+test('a read-modify-write that writes nothing returns the current value', () => {
   const add = request({ kind: 'edit', name: 'add', words: [Buffer.from('1')] });
   const decision = decide(DEFAULT_KEYSPACE, states.value, add, NOW);
   assert.equal(decision.kind, 'condition-failed');
   assert.equal(decision.previous?.value.toString(), 'old');
 });
 
-test('a write replaces all known siblings, or with a context those that it covers', () => {
+test('a write replaces all known siblings, or only the siblings its context covers', () => {
   const known = states.value;
   assert.deepEqual(
     seenBy(decide(DEFAULT_KEYSPACE, known, request(put('new')), NOW)),
@@ -181,17 +181,31 @@ const GROWTHS: readonly (readonly [
   code?: 'TOO_MANY_SIBLINGS' | 'VALUE_TOO_LARGE',
 ])[] = [
   ['up to the limit', { siblings: 2, bytes: 90 }, { siblings: 3, bytes: 100 }],
-  ['one more', { siblings: 3, bytes: 9 }, { siblings: 4, bytes: 12 }, 'TOO_MANY_SIBLINGS'],
-  ['a byte more', { siblings: 1, bytes: 100 }, { siblings: 1, bytes: 101 }, 'VALUE_TOO_LARGE'],
   [
-    'far beyond by merges: not more yet',
+    'one sibling over the limit',
+    { siblings: 3, bytes: 9 },
+    { siblings: 4, bytes: 12 },
+    'TOO_MANY_SIBLINGS',
+  ],
+  [
+    'one byte over the limit',
+    { siblings: 1, bytes: 100 },
+    { siblings: 1, bytes: 101 },
+    'VALUE_TOO_LARGE',
+  ],
+  [
+    'over the limit after merges: growing',
     { siblings: 9, bytes: 900 },
     { siblings: 10, bytes: 990 },
     'TOO_MANY_SIBLINGS',
   ],
-  ['far beyond by merges: one for one', { siblings: 9, bytes: 900 }, { siblings: 9, bytes: 900 }],
   [
-    'far beyond by merges: resolved in part',
+    'over the limit after merges: same size',
+    { siblings: 9, bytes: 900 },
+    { siblings: 9, bytes: 900 },
+  ],
+  [
+    'over the limit after merges: partly resolved',
     { siblings: 9, bytes: 900 },
     { siblings: 5, bytes: 500 },
   ],
@@ -199,19 +213,19 @@ const GROWTHS: readonly (readonly [
 
 for (const [what, before, after, code] of GROWTHS) {
   test(`${what}: ${code ?? 'taken'}`, () => {
-    const attempt = () => refuseGrowth(LIMITED, before, after);
+    const attempt = () => checkObjectGrowth(LIMITED, before, after);
     if (code === undefined) assert.doesNotThrow(attempt);
     else assert.throws(attempt, (error) => hasCode(error, code));
   });
 }
 
 test('a key that was deleted and purged since the read has changed', () => {
-  const read = holding('old').context;
+  const read = objectWith('old').context;
   const watermark = [{ actor: actorOf(1, 1), counter: 2, isClosed: true } as const];
   const purged: StoredObject = { context: watermark, siblings: [] };
   const outcomeWith = (context: StoredObject['context']) => {
-    const asked = request(put('new'), { condition: 'unchanged', context });
-    return decide(DEFAULT_KEYSPACE, purged, asked, NOW).kind;
+    const writeRequest = request(put('new'), { condition: 'unchanged', context });
+    return decide(DEFAULT_KEYSPACE, purged, writeRequest, NOW).kind;
   };
   assert.equal(outcomeWith(read), 'condition-failed');
   assert.equal(outcomeWith(watermark), 'write');

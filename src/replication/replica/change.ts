@@ -9,21 +9,24 @@ import { liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
-import { type Edit, edited } from '../../datatypes/edit.ts';
+import { type Edit, evaluateEdit } from '../../datatypes/edit.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { LiveValue, PutExpiry, WriteRequest } from '../../protocol/request.ts';
 
 export type Decision =
   | {
       readonly kind: 'write';
-      /** The write replaces the siblings that this vector covers. */
+      /** The version vector that covers the siblings which this write replaces. */
       readonly seen: VersionVector;
       readonly isTombstone: boolean;
       readonly value: Buffer;
-      /** Milliseconds since 1970; 0: never. */
+      /** Expiry time in Unix milliseconds; 0 means no expiry. */
       readonly expiresAt: number;
       readonly previous: LiveValue | undefined;
-      /** Undefined: it replaces the value before. */
+      /**
+       * The write's effect on the previous value. Undefined if the write simply replaces that
+       * value.
+       */
       readonly effect?: Effect | undefined;
     }
   | { readonly kind: 'condition-failed'; readonly previous: LiveValue | undefined };
@@ -38,9 +41,9 @@ export type ReadCoverage = 'all' | 'all-but-sloppy' | 'some';
 const NO_VALUE = Buffer.alloc(0);
 
 /**
- * Whether the outcome depends on the old value, so that the coordinator must read a quorum first.
- * This includes a request with a context: the coordinator must know the siblings that the context
- * covers.
+ * Whether the outcome depends on the old value, so that the coordinator must do a quorum read
+ * first. This includes a request with a context, because the coordinator must know the siblings
+ * that the context covers.
  */
 export function needsRead(request: WriteRequest): boolean {
   const { change, condition, context, returnPrevious } = request;
@@ -49,15 +52,19 @@ export function needsRead(request: WriteRequest): boolean {
 }
 
 /**
- * Whether a fallback coordinator may take the write when no primary can be reached: it depends on
- * no existing value.
+ * Whether the write is an unconditional put that depends on no existing value. A fallback may
+ * coordinate such a write when no primary is reachable.
  */
-export function isPlainPut({ change, condition, returnPrevious, before }: WriteRequest): boolean {
+export function isUnconditionalPut({
+  change,
+  condition,
+  returnPrevious,
+  before,
+}: WriteRequest): boolean {
   const isPut = change.kind === 'put' && change.expiresAt !== 'keep';
   return isPut && condition === undefined && returnPrevious !== true && before === undefined;
 }
 
-/** Whether the conditions of the request are met. */
 function isConditionMet(
   { before, condition, context = EMPTY_VECTOR }: WriteRequest,
   known: StoredObject,
@@ -77,9 +84,9 @@ function isConditionMet(
 }
 
 /**
- * Whether nobody has written the key since a read returned `context`. An absent key has the purge
- * watermark of its slot as its context. If that has grown, it may stand for a delete of the value
- * that was read, so the key counts as changed, unless the reader knew nothing of it.
+ * Whether the key is unmodified since a read returned `context`. The context of an absent key is
+ * the purge watermark of its slot. A watermark that has advanced may hide a delete of the value
+ * that was read, so the key then counts as changed, unless the reader's context was empty.
  */
 export function isUnchanged({ context: known, siblings }: StoredObject, context: VersionVector) {
   if (siblings.length === 0) return context.length === 0 || descends(context, known);
@@ -87,7 +94,7 @@ export function isUnchanged({ context: known, siblings }: StoredObject, context:
 }
 
 /**
- * Decides the write on a copy that may lack acknowledged writes. A delete that finds no value then
+ * Decides the write on a copy that may be missing acknowledged writes. A delete that finds no value
  * still writes a tombstone, because the value may arrive later.
  */
 export function decideOnStaleCopy(
@@ -102,16 +109,18 @@ export function decideOnStaleCopy(
   if (!isMiss || change.kind !== 'delete' || condition !== undefined) return decision;
   if (!isConditionMet(request, known, undefined)) return decision;
   const seen = context ?? known.context;
-  // Where siblings are kept, a tombstone replaces only what its context covers.
+  // In a keyspace that keeps siblings, a tombstone replaces only the siblings that its context
+  // covers.
   if (keyspace.conflictRule !== 'latest' && descends(known.context, seen)) return decision;
   const previous = undefined;
   return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
 }
 
 /**
- * How the write is ordered against writes that its coordinator has not seen (causality/origin.ts).
- * A write that depends on the old value yields to them. A plain delete does not, because a deleted
- * key must not come back: any client may have asked for W = 1.
+ * Returns how the write is ordered against writes that its coordinator has not seen
+ * (causality/origin.ts). A write that depends on the old value loses to them. An unconditional
+ * delete does not, because a deleted key must not reappear even if the value was written with W =
+ * 1.
  */
 export function orderOf(
   { change, condition, returnPrevious }: WriteRequest,
@@ -123,7 +132,8 @@ export function orderOf(
     return returnPrevious === true || change.expiresAt === 'keep' ? 'derived' : 'blind';
   }
   if (change.kind !== 'delete') return 'derived';
-  // Sloppy writes are rare and races are not, and the reply says that nothing was deleted.
+  // A delete that found no value is normally derived, because sloppy writes are rarer than races,
+  // and the client is told that nothing was deleted.
   if (previous === undefined) return coverage === 'some' ? 'blind' : 'derived';
   return returnPrevious === true ? 'derived' : 'blind-delete';
 }
@@ -144,7 +154,7 @@ export function decide(
     return { kind: 'write', seen, isTombstone: false, value: change.value, expiresAt, previous };
   }
   assert(change.kind !== 'put-all', 'each key of a put-all is decided as a put');
-  if (change.kind === 'edit') return editedValue(keyspace, { change, seen, previous, nowMs });
+  if (change.kind === 'edit') return decideEdit(keyspace, { change, seen, previous, nowMs });
   if (previous === undefined) return { kind: 'condition-failed', previous };
   if (change.kind === 'delete') {
     return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
@@ -155,8 +165,11 @@ export function decide(
   return { kind: 'write', seen, isTombstone: false, value, expiresAt, previous, effect };
 }
 
-/** What `change` makes of the value before. Throws VALUE_TOO_LARGE before it makes it. */
-function editedValue(
+/**
+ * Applies a read-modify-write to the previous value. Throws VALUE_TOO_LARGE before allocating an
+ * oversized result.
+ */
+function decideEdit(
   keyspace: Keyspace,
   {
     change,
@@ -170,14 +183,15 @@ function editedValue(
     readonly nowMs: number;
   },
 ): Decision {
-  const { next } = edited(change, previous);
+  const { next } = evaluateEdit(change, previous);
   if (next === undefined) return { kind: 'condition-failed', previous };
   if (next === 'deleted') {
     return { kind: 'write', seen, isTombstone: true, value: NO_VALUE, expiresAt: 0, previous };
   }
   const { objectBytesMax } = keyspace.limits;
   if (next.length > objectBytesMax && next.length > (previous?.value.length ?? 0)) {
-    const message = `the value would have ${next.length} bytes, and "${keyspace.name}" takes `;
+    const message =
+      `the value would have ${next.length} bytes, but the limit of ` + `"${keyspace.name}" is `;
     const fix = 'Split it over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', `${message}${objectBytesMax}`, fix);
   }
@@ -192,13 +206,16 @@ function defaultExpiry({ ttlMs }: Keyspace, nowMs: number): number {
   return ttlMs === 0 ? 0 : nowMs + ttlMs;
 }
 
-/** Milliseconds since 1970, 0: never. `byDefault` applies if the request names no expiry. */
+/**
+ * Returns the expiry of a put in Unix milliseconds, or 0 for no expiry. `byDefault` applies if the
+ * request specifies none.
+ */
 function putExpiry(wanted: PutExpiry, previous: LiveValue | undefined, byDefault: number): number {
   if (wanted === 'keep' && previous !== undefined) return previous.expiresAt;
   return typeof wanted === 'number' ? wanted : byDefault;
 }
 
-/** The size of an object as the limits of its keyspace count it. */
+/** The size of an object, as checked against the limits of its keyspace. */
 export interface ObjectSize {
   readonly siblings: number;
   /** Size of the encoded object. */
@@ -206,12 +223,11 @@ export interface ObjectSize {
 }
 
 /**
- * Refuses a write of a client that makes an object larger than its keyspace allows. A write that
- * reduces an object is always accepted. Merge, read repair and hinted handoff are not limited,
- * because an object that cannot be repaired stays broken. Throws TOO_MANY_SIBLINGS or
- * VALUE_TOO_LARGE.
+ * Rejects a client write that grows an object beyond the limits of its keyspace. A write that
+ * shrinks an object is always accepted. Merge, read repair and hinted handoff are exempt, because
+ * the object could otherwise never be repaired. Throws TOO_MANY_SIBLINGS or VALUE_TOO_LARGE.
  */
-export function refuseGrowth(keyspace: Keyspace, before: ObjectSize, after: ObjectSize): void {
+export function checkObjectGrowth(keyspace: Keyspace, before: ObjectSize, after: ObjectSize): void {
   const { siblingsMax, objectBytesMax } = keyspace.limits;
   if (after.siblings > siblingsMax && after.siblings > before.siblings) {
     const message = `the key has ${before.siblings} siblings, the limit of "${keyspace.name}"`;
@@ -220,8 +236,8 @@ export function refuseGrowth(keyspace: Keyspace, before: ObjectSize, after: Obje
   }
   if (after.bytes > objectBytesMax && after.bytes > before.bytes) {
     const message =
-      `the object would have ${after.bytes} bytes with all of its ${after.siblings} siblings, ` +
-      `and "${keyspace.name}" takes ${objectBytesMax}`;
+      `the object would have ${after.bytes} bytes including its ${after.siblings} siblings, ` +
+      `but the limit of "${keyspace.name}" is ${objectBytesMax}`;
     const fix = 'Resolve its siblings, or split the value over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', message, fix);
   }

@@ -1,12 +1,12 @@
-// Writes the result of a change to the engine. The copy, its hints and the mark of a slot with dead
-// data go into one batch, so that a power failure loses all of them or none. The counters of hints,
+// Writes a changed object to the storage engine. The local copy, its hints and the slot's dead-data
+// mark go into one batch, so that a power failure loses all of them or none. The counters of hints,
 // dead slots and expiring keys are updated only here.
 
 import { printable } from '../../base/byte-text.ts';
 import { compareDots } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
-import { ACTORS_WARNED } from '../../causality/pruning.ts';
+import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
@@ -23,15 +23,21 @@ import type { ReplicaContext } from './replica-context.ts';
 const NO_CHANGES: readonly Change[] = [];
 export const NO_HINTS: readonly NeededHint[] = [];
 
-/** Is told of each change of a copy, after the engine has taken it (eviction/size-limits.ts). */
+/**
+ * Is notified of each change to a local copy after the engine has accepted it
+ * (eviction/size-limits.ts).
+ */
 export interface SizeListener {
   noteObject(at: KeyAt, before: StoredObject, after: StoredObject): void;
-  /** The bytes behind `before` are no longer valid, only its numbers. */
+  /**
+   * Reports a fast-path write. Only the numeric fields of `before` are valid, because its bytes may
+   * have been overwritten.
+   */
   notePlain(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
 }
 
 export class CopyWriter {
-  /** Undefined while no keyspace has a size limit. */
+  /** The listener that enforces size limits. Undefined while no keyspace has a size limit. */
   sizes: SizeListener | undefined;
   readonly #context: ReplicaContext;
 
@@ -43,7 +49,12 @@ export class CopyWriter {
    * Writes the new object. If it has no siblings and the purge watermark covers its context, the
    * key is erased instead, because its absence means the same.
    */
-  put(at: KeyAt, step: Step, time: HybridTime, neededHints: readonly NeededHint[]): Written {
+  put(
+    at: KeyAt,
+    step: ObjectChange,
+    time: HybridTime,
+    neededHints: readonly NeededHint[],
+  ): Written {
     const { watermarks, digestSeed, expiring } = this.#context;
     const { before, after } = step;
     if (after.siblings.length === 0 && isUnder(after.context, watermarks.watermarkOf(at))) {
@@ -58,8 +69,8 @@ export class CopyWriter {
     return written;
   }
 
-  /** Writes the objects of several keys, all of them or none. */
-  putAll(steps: readonly (readonly [KeyAt, Step])[], time: HybridTime): Written {
+  /** Writes the objects of several keys atomically. */
+  putAll(steps: readonly (readonly [KeyAt, ObjectChange])[], time: HybridTime): Written {
     const changes = steps.flatMap(([at, step]) => this.#changesOf(at, step));
     const isData = steps.some(([, step]) => spaceUseOf(step) === 'data');
     const written = this.#write(changes, time, NO_HINTS, isData ? 'data' : 'upkeep');
@@ -67,14 +78,14 @@ export class CopyWriter {
     return written;
   }
 
-  #changesOf(at: KeyAt, step: Step): readonly Change[] {
+  #changesOf(at: KeyAt, step: ObjectChange): readonly Change[] {
     const { dead, digestSeed } = this.#context;
     const put = putOf(digestSeed, at, step);
-    const isLasting = deadFrom(step.after) === Number.POSITIVE_INFINITY;
-    return isLasting ? [put] : [put, ...dead.missingMark(at)];
+    const neverDies = deadFrom(step.after) === Number.POSITIVE_INFINITY;
+    return neverDies ? [put] : [put, ...dead.missingMark(at)];
   }
 
-  #note(at: KeyAt, { before, after }: Step): void {
+  #note(at: KeyAt, { before, after }: ObjectChange): void {
     const { dead, expiring } = this.#context;
     const deadFromMs = deadFrom(after);
     if (deadFromMs !== Number.POSITIVE_INFINITY) dead.note(at, deadFromMs);
@@ -96,7 +107,10 @@ export class CopyWriter {
     return written;
   }
 
-  /** Removes a hint, and with it the copy `object` if no other node needs it. */
+  /**
+   * Removes a hint. Also removes the local copy `object`, which the caller passes if no other node
+   * needs it.
+   */
   removeHint(hint: Hint, object: StoredObject | undefined, time: HybridTime): void {
     const removed = object && [removalOf(this.#context.digestSeed, hint.at, object)];
     this.#write([hintRemoval(hint), ...(removed ?? NO_CHANGES)], time, NO_HINTS);
@@ -125,17 +139,27 @@ export function isUnwritten({ sequence }: NeededHint): boolean {
   return sequence === 0;
 }
 
-/** The change of one copy. */
-export interface Step {
-  /** The stored object before the change; empty if there was none, whatever the watermark. */
+/** A change to one local copy: the object before and after. */
+export interface ObjectChange {
+  /**
+   * The stored object before the change. Empty if the key was absent, regardless of the purge
+   * watermark.
+   */
   readonly before: StoredObject;
   readonly after: StoredObject;
   /** `after` in encoded form. */
   readonly encoded: Buffer;
 }
 
-/** The change for the engine, with its effect on the live keys and the digest of the slot. */
-export function putOf(digestSeed: number, at: KeyAt, { before, after, encoded }: Step): Put {
+/**
+ * Returns the engine put for a change, including its effect on the slot's live-key count and
+ * digest.
+ */
+export function putOf(
+  digestSeed: number,
+  at: KeyAt,
+  { before, after, encoded }: ObjectChange,
+): Put {
   const { keyspace, slot, key } = at;
   const growth = (liveCount(after) - liveCount(before)) as Growth;
   const digest = digestChange(digestSeed, at, before.context, after.context);
@@ -150,10 +174,10 @@ export function removalOf(digestSeed: number, at: KeyAt, object: StoredObject): 
 }
 
 /**
- * A step that adds no value may use the space reserved for upkeep, because it allows old values to
- * be freed, as a delete does.
+ * Returns which disk space a change may use. A change that adds no value may use the reserve for
+ * maintenance (`upkeep`) because, like a delete, it allows old values to be freed.
  */
-export function spaceUseOf({ before, after }: Step): SpaceUse {
+export function spaceUseOf({ before, after }: ObjectChange): SpaceUse {
   for (const sibling of after.siblings) {
     if (!sibling.isTombstone && !isIn(before, sibling)) return 'data';
   }
@@ -164,29 +188,32 @@ function isIn({ siblings }: StoredObject, { dot }: Sibling): boolean {
   return siblings.some((each) => compareDots(each.dot, dot) === 0);
 }
 
-/** 1 if any sibling is no tombstone. An expired key counts until it is written again. */
+/**
+ * Returns 1 if any sibling is not a tombstone. An expired key counts as live until it is written
+ * again.
+ */
 function liveCount(object: StoredObject): 0 | 1 {
   for (const sibling of object.siblings) if (!sibling.isTombstone) return 1;
   return 0;
 }
 
-/** Numbers of times that an object of this node exceeded a limit. */
+/** Counts how often objects on this node exceeded each limit. */
 export interface ObjectCounters {
   manySiblings: number;
   longContexts: number;
   contextsCut: number;
-  /** Contexts that were shortened after all primaries had confirmed them. */
+  /** Number of contexts that were shortened after all primaries had confirmed them. */
   contextsClosed: number;
 }
 
 const KEY_CHARACTERS_MAX = 100;
 
 /**
- * Watches for objects that grow too large. An object that exceeds a limit is logged and counted
- * once each time. The signs are many siblings (no client merges them), long contexts (coordinators
- * crash while a primary is down) and contexts that had to be cut.
+ * Logs and counts objects that grow too large, once each time a limit is crossed. It watches for
+ * many siblings (no client merges them), long contexts (coordinators crash while a primary is down)
+ * and contexts that had to be truncated.
  */
-export class ObjectWatch {
+export class ObjectSizeMonitor {
   readonly counters: ObjectCounters = {
     manySiblings: 0,
     longContexts: 0,
@@ -207,8 +234,8 @@ export class ObjectWatch {
       const fields = { ...nameOf(keyspace, at), siblings: siblings.length };
       this.#log.warn('many siblings', { ...fields, max: keyspace.limits.siblingsMax });
     }
-    if (context.length <= ACTORS_WARNED) return;
-    if (before.context.length <= ACTORS_WARNED) {
+    if (context.length <= ACTORS_WARNING_THRESHOLD) return;
+    if (before.context.length <= ACTORS_WARNING_THRESHOLD) {
       this.counters.longContexts += 1;
       this.#log.warn('long context', { ...nameOf(keyspace, at), actors: context.length });
     }

@@ -1,13 +1,14 @@
-// The slots of this node with dead data, or with data that will die: tombstones and expiring
-// values. The engine has a mark for each slot (purge-watermarks.ts). In memory, each slot has an
-// index of these keys (dying-keys.ts), so that purging reads only what has died.
+// Tracks the slots on this node that contain tombstones or expiring values ("dead" or "dying"
+// keys). The engine stores a mark for each such slot (purge-watermarks.ts). In memory, each slot
+// has an index of these keys (dying-keys.ts), so that purging reads only dead keys.
 //
-// The index is bounded, and empty after a start. For the keys that it lacks, a slot remembers only
-// when the first of them dies. From then on the slot needs a sweep: a scan that finds its dead keys
-// and rebuilds its index.
+// The index is bounded, and empty after startup. For keys that are missing from the index, a slot
+// records only the earliest time at which one dies. After that time the slot needs a sweep: a scan
+// that finds its dead keys and rebuilds its index.
 //
-// Invariant: the index lists each dead or expiring key with a time that is not later than its
-// death, or `unindexedFromMs` is not later. It may also list keys that have been overwritten.
+// Invariant: for each dead or expiring key, either the index lists it with a time no later than its
+// death, or `unindexedFromMs` is no later than its death. The index may also list keys that have
+// been overwritten.
 
 import { ByteSpan } from '../../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -26,7 +27,7 @@ const NEVER = Number.POSITIVE_INFINITY;
 /** The keys of a slot that are dead or will die. All times are wall-clock times. */
 export class SlotIndex {
   readonly keys: DyingKeys;
-  /** When the first key dies that `keys` lacks. */
+  /** The earliest time at which a key that is missing from `keys` dies. */
   unindexedFromMs = NEVER;
 
   constructor(memory: IndexMemory) {
@@ -37,18 +38,21 @@ export class SlotIndex {
 export class DeadSlot implements SlotAt {
   readonly keyspace: KeyspaceNumber;
   readonly slot: Slot;
-  /** When the mark was written: wall clock, in milliseconds since 1970. */
+  /** The time at which the slot's mark was written, in Unix milliseconds. */
   readonly sinceMs: number;
   index: SlotIndex;
-  /** Whether dead keys are being erased. Meanwhile the index lacks them. */
+  /** Whether dead keys are being erased. Those keys are missing from the index meanwhile. */
   isErasing = false;
-  /** Monotonic time of the last purge round, or of the first dying key since the slot had none. */
+  /**
+   * Monotonic time of the last purge round, or the time at which a slot without dying keys got its
+   * first.
+   */
   triedMs = 0;
   /** Number of consecutive rounds that erased nothing and left dead keys behind. */
   tries = 0;
-  /** Number of consecutive rounds of this node that found the copies of the slot unequal. */
+  /** Number of consecutive purge rounds on this node that found the slot's replicas out of sync. */
   mismatches = 0;
-  /** The dots of nodes other than the primaries that kept dead keys from being erased. */
+  /** The dots of non-primary nodes that prevented dead keys from being erased. */
   outsiders: VersionVector = EMPTY_VECTOR;
 
   constructor({ keyspace, slot }: SlotAt, sinceMs: number, index: SlotIndex) {
@@ -58,7 +62,10 @@ export class DeadSlot implements SlotAt {
     this.index = index;
   }
 
-  /** When the first object dies, by the wall clock; 0 if it is dead, Infinity if none will die. */
+  /**
+   * The wall-clock time at which the slot's first object dies: 0 if one is already dead, Infinity
+   * if none will die.
+   */
   get deadFromMs(): number {
     return this.isErasing ? 0 : Math.min(this.index.keys.firstMs, this.index.unindexedFromMs);
   }
@@ -68,8 +75,8 @@ export class DeadSlot implements SlotAt {
 class SlotTable {
   readonly slots = new Array<DeadSlot | undefined>(SLOT_COUNT).fill(undefined);
   /**
-   * The monotonic time before which a slot needs no check; Infinity without a mark. A pass over
-   * this array takes microseconds, and a pass over the objects of all slots takes milliseconds.
+   * For each slot, the monotonic time of its next check; Infinity if it has no mark. Scanning this
+   * array takes microseconds, whereas scanning all DeadSlot objects takes milliseconds.
    */
   readonly checkMs = new Float64Array(SLOT_COUNT).fill(NEVER);
   count = 0;
@@ -87,12 +94,15 @@ export class DeadSlots {
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
-  /** By number of the keyspace. */
+  /** The slot tables, indexed by keyspace number. */
   readonly #tables: (SlotTable | undefined)[] = [];
   readonly #memory: IndexMemory;
   readonly #bytesMax: number;
   readonly #key = new ByteSpan();
-  /** The wall clock at the last tick(): reading it for each write would cost too much. */
+  /**
+   * The wall-clock time at the last tick(), cached because reading the clock for each write is too
+   * expensive.
+   */
   #nowMs = 0;
 
   constructor({ engine, clock, view }: BaseContext) {
@@ -115,12 +125,14 @@ export class DeadSlots {
     return this.#memory.bytes > CROWDED_SHARE * this.#bytesMax;
   }
 
-  /** The slots that have a mark, ascending. */
+  /** Returns the marked slots in ascending order. */
   all(): DeadSlot[] {
     return this.toCheck(Number.MAX_VALUE);
   }
 
-  /** The slots that need a check by the monotonic time `nowMs`, ascending. */
+  /**
+   * Returns the slots that are due for a check at the monotonic time `nowMs`, in ascending order.
+   */
   toCheck(nowMs: number): DeadSlot[] {
     const found: DeadSlot[] = [];
     for (const table of this.#tables) {
@@ -133,7 +145,10 @@ export class DeadSlots {
     return found;
   }
 
-  /** The slot needs no check before the monotonic time `ms`, unless a key in it dies earlier. */
+  /**
+   * Schedules the slot's next check for the monotonic time `ms`. A key that dies earlier brings the
+   * check forward.
+   */
   checkAt(slot: DeadSlot, ms: number): void {
     if (this.at(slot) === slot) (this.#tables[slot.keyspace] as SlotTable).checkMs[slot.slot] = ms;
   }
@@ -142,18 +157,26 @@ export class DeadSlots {
     return this.#tables[keyspace]?.slots[slot];
   }
 
-  /** Call this periodically. */
+  /**
+   * Refreshes the cached time and reports the index's memory usage. Must be called periodically.
+   */
   tick(): void {
     this.#nowMs = this.#view.wallMs();
     this.#engine.memory.setUsage('dying-keys', this.#memory.bytes);
   }
 
-  /** Loads a mark from before the start. The slot may already have dead data. */
+  /**
+   * Loads a mark that was written before this process started. The slot may already contain dead
+   * data.
+   */
   load(at: SlotAt, sinceMs: number): void {
     this.#add(at, sinceMs).index.unindexedFromMs = 0;
   }
 
-  /** The mark of the slot, if it has to be written together with a dead or expiring object. */
+  /**
+   * Returns the slot's mark if it is not stored yet, to be written together with a dead or expiring
+   * object.
+   */
   missingMark(at: SlotAt): readonly Put[] {
     return this.at(at) !== undefined ? NONE : [markPut(at, this.#clock.wallMs())];
   }
@@ -163,7 +186,10 @@ export class DeadSlots {
     return fromMs <= this.#view.wallMs();
   }
 
-  /** Records a write, with its mark, of an object that dies at the wall-clock time `fromMs`. */
+  /**
+   * Records that an object that dies at the wall-clock time `fromMs` was written, together with its
+   * slot's mark.
+   */
   note(at: KeyAt | KeySpan, fromMs: number): void {
     const slot = this.at(at) ?? this.#add(at, this.#clock.wallMs());
     const { deadFromMs, index } = slot;
@@ -185,8 +211,8 @@ export class DeadSlots {
   }
 
   /**
-   * Empties the index of the slot, which from then on gets only the keys that are written. Returns
-   * a second index for the keys that the sweep finds.
+   * Empties the slot's index, which then receives only newly written keys. Returns a second index
+   * for the keys that the sweep finds.
    */
   beginSweep(slot: DeadSlot): SlotIndex {
     slot.index.keys.clear();
@@ -194,7 +220,10 @@ export class DeadSlots {
     return new SlotIndex(this.#memory);
   }
 
-  /** The keys that were written meanwhile come last, because the sweep may have seen old copies. */
+  /**
+   * Installs the index that the sweep built. Keys written during the sweep are appended last,
+   * because the sweep may have seen their old copies.
+   */
   endSweep(slot: DeadSlot, found: SlotIndex): void {
     found.keys.append(slot.index.keys);
     found.unindexedFromMs = Math.min(found.unindexedFromMs, slot.index.unindexedFromMs);
@@ -202,12 +231,12 @@ export class DeadSlots {
     if (this.at(slot) !== slot) found.keys.clear();
   }
 
-  /** The records of all marks, for writing them anew. */
+  /** Returns the records of all marks, so that they can be rewritten. */
   records(): Put[] {
     return this.all().map((slot) => markPut(slot, slot.sinceMs));
   }
 
-  /** Removes the mark of a slot that has nothing to purge. Throws as Engine.write. */
+  /** Removes the mark of a slot that has nothing to purge. Throws the errors of Engine.write. */
   clear(at: SlotAt): void {
     const slot = this.at(at);
     if (slot === undefined) return;
@@ -238,9 +267,9 @@ export interface SlotRecord {
 }
 
 /**
- * Records which slots of a keyspace are written to while it is being flushed. The flush can drop
- * the other slots without reading them. Each flush has a record of its own, because another one may
- * begin while the first still waits for the disk, and they must spare different slots.
+ * Records which slots of a keyspace are written to while the keyspace is being flushed. The flush
+ * can drop the other slots without reading them. Each flush has its own record, because a second
+ * flush may begin while the first still waits for the disk, and the two must keep different slots.
  */
 export class WrittenSlots {
   readonly #records = new Set<SlotRecord>();

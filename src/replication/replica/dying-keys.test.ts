@@ -12,7 +12,7 @@ function spanOf(key: string): ByteSpan {
   return span;
 }
 
-test('each key is taken when its last entry is due, and no key before any of its entries', () => {
+test('a key is returned once its last entry is due, never before any entry is', () => {
   const key = fc.constantFrom('', 'a', 'b', 'ab', 'x'.repeat(300), 'y'.repeat(300));
   const step = fc.record({ key, ms: fc.nat(20), isTake: fc.nat(9).map((n) => n === 0) });
   fc.assert(
@@ -29,7 +29,7 @@ test('each key is taken when its last entry is due, and no key before any of its
         for (const name of taken) ok(times.get(name)?.some((each) => each <= ms));
         for (const [name, all] of times) {
           if ((all.at(-1) as number) > ms) continue;
-          // -1 says that the last entry has been taken.
+          // -1 marks that the key's last entry has already been returned.
           ok(taken.has(name) || all.at(-1) === -1);
           all.push(-1);
         }
@@ -39,7 +39,7 @@ test('each key is taken when its last entry is due, and no key before any of its
   );
 });
 
-test('renewals of the same keys take no more memory', () => {
+test('renewing the same keys uses no additional memory', () => {
   const memory = { bytes: 0, ampleBytes: 0 };
   const list = new DyingKeys(memory);
   for (let i = 0; i < 20_000; i++) list.add(spanOf(`key-${i % 100}`), i, NO_LIMIT);
@@ -48,7 +48,7 @@ test('renewals of the same keys take no more memory', () => {
   equal(memory.bytes, 0);
 });
 
-test('a list that has no room refuses keys, and keeps those that it has', () => {
+test('a full list rejects new keys and keeps its existing keys', () => {
   const memory = { bytes: 0, ampleBytes: 0 };
   const list = new DyingKeys(memory);
   const keys = Array.from({ length: 500 }, (_, i) => `key-${i}`);

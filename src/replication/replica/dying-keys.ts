@@ -1,32 +1,33 @@
-// The keys of one slot that are dead or will die, each with its time of death. The list is a buffer
-// to which writes append, so a write creates no object and searches nothing. If a key has several
-// entries, the last entry counts; the others are removed before the buffer grows.
+// The deleted and expiring keys of one slot, each with the time at which it dies. The list is an
+// append-only buffer, so a write allocates no object and does no lookup. If a key has several
+// entries, the last entry is authoritative; the earlier entries are removed before the buffer
+// grows.
 //
 //   entry   u48 time of death, in milliseconds since 1970 │ u16 key length │ key
 
 import type { ByteSpan } from '../../base/bytes.ts';
 
 const HEAD_BYTES = 8;
-/** The time of an entry that a later entry of the same key has replaced. */
+/** Sentinel time that marks an entry as superseded by a later entry for the same key. */
 const REPLACED = 2 ** 48 - 1;
 const TIME_MAX = REPLACED - 1;
 const CAPACITY_MIN = 64;
 const KEPT_BYTES_MAX = 1_024;
-/** Larger buffers grow by a quarter, smaller buffers double. */
+/** Buffers up to this size double when they grow; larger buffers grow by a quarter. */
 const DOUBLING_BYTES_MAX = 64 * 1024;
 const EMPTY = Buffer.alloc(0);
-/** Most lists are short, and share this hash table. */
+/** Scratch hash table for removing duplicates, shared by all short lists. */
 const SMALL_TABLE = new Int32Array(1_024);
 
-/** The memory of all lists of a node. */
+/** Tracks the total memory of all DyingKeys lists on a node. */
 export interface IndexMemory {
   bytes: number;
-  /** Up to this size, short lists keep their buffers for the next keys. */
+  /** While the total memory is at most this size, short lists keep their buffers for reuse. */
   readonly ampleBytes: number;
 }
 
 export class DyingKeys {
-  /** No entry has an earlier time; Infinity if there are no entries. */
+  /** A lower bound for the times of all entries; Infinity if the list is empty. */
   firstMs = Number.POSITIVE_INFINITY;
   readonly #memory: IndexMemory;
   #buffer = EMPTY;
@@ -39,7 +40,10 @@ export class DyingKeys {
     this.#memory = memory;
   }
 
-  /** Returns false, and adds nothing, if all lists would then take more than `bytesMax`. */
+  /**
+   * Adds a key. Returns false and adds nothing if the total size of all lists would exceed
+   * `bytesMax`.
+   */
   add({ bytes, from, length }: ByteSpan, deadFromMs: number, bytesMax: number): boolean {
     if (this.#memory.bytes > bytesMax) return false;
     const size = HEAD_BYTES + length;
@@ -57,7 +61,7 @@ export class DyingKeys {
     return true;
   }
 
-  /** Removes the keys that are dead at `nowMs` and returns them, some of them more than once. */
+  /** Removes and returns the keys that are dead at `nowMs`. The result may contain duplicates. */
   takeDead(nowMs: number): Iterable<Buffer> {
     if (this.firstMs > nowMs) return [];
     this.#removeDuplicates();
@@ -69,19 +73,22 @@ export class DyingKeys {
     return keys;
   }
 
-  /** The keys that die after `fromMs` and up to `toMs`, and the first time of death after that. */
+  /**
+   * Returns the keys that die in the interval (`fromMs`, `toMs`], and the earliest time of death
+   * after it.
+   */
   between(fromMs: number, toMs: number): { keys: Iterable<Buffer>; nextMs: number } {
     const buffer = this.#buffer;
-    const isMeant = (timeMs: number) => timeMs > fromMs && timeMs <= toMs;
+    const isInRange = (timeMs: number) => timeMs > fromMs && timeMs <= toMs;
     let [size, nextMs] = [0, Number.POSITIVE_INFINITY];
     for (let at = 0; at < this.#length; at = endOf(buffer, at)) {
       const timeMs = timeAt(buffer, at);
-      if (isMeant(timeMs)) size += endOf(buffer, at) - at;
+      if (isInRange(timeMs)) size += endOf(buffer, at) - at;
       else if (timeMs > toMs && timeMs < nextMs) nextMs = timeMs;
     }
     const found = Buffer.allocUnsafe(size);
     for (let at = 0, to = 0; to < size; at = endOf(buffer, at)) {
-      if (isMeant(timeAt(buffer, at))) to = copyEntry(buffer, at, found, to);
+      if (isInRange(timeAt(buffer, at))) to = copyEntry(buffer, at, found, to);
     }
     return { keys: keysIn(found), nextMs };
   }
@@ -109,7 +116,7 @@ export class DyingKeys {
   #makeRoom(size: number, bytesMax: number): boolean {
     this.#removeDuplicates();
     const capacity = this.#buffer.length;
-    // A list that stays nearly full would be searched for duplicates again and again.
+    // The buffer grows at 80 % full, because a nearly full list would be deduplicated too often.
     if (this.#length + size <= capacity * 0.8) return true;
     const growth = capacity > DOUBLING_BYTES_MAX ? capacity >> 2 : capacity;
     const larger = Math.max(CAPACITY_MIN, capacity + growth, this.#length + size);
@@ -119,14 +126,18 @@ export class DyingKeys {
 
   #resize(capacity: number): void {
     if (capacity === this.#buffer.length) return;
-    // A buffer from the shared pool would keep the whole pool in memory.
+    // Copies the key into an unpooled buffer, because a pooled buffer would keep the whole pool in
+    // memory.
     const buffer = capacity === 0 ? EMPTY : Buffer.allocUnsafeSlow(capacity);
     this.#buffer.copy(buffer, 0, 0, this.#length);
     this.#memory.bytes += capacity - this.#buffer.length;
     this.#buffer = buffer;
   }
 
-  /** Does nothing until an eighth of the entries are new, which bounds the cost for each entry. */
+  /**
+   * Removes superseded entries. Does nothing until an eighth of the entries are new, which bounds
+   * the amortized cost per entry.
+   */
   #removeDuplicates(): void {
     if (this.#count < 2 || 8 * this.#unchecked < this.#count) return;
     this.#unchecked = 0;
@@ -180,14 +191,17 @@ function endOf(buffer: Buffer, at: number): number {
   return at + HEAD_BYTES + (((buffer[at + 6] as number) << 8) | (buffer[at + 7] as number));
 }
 
-/** Returns the end of the copy. In the same buffer, `to` must not be greater than `at`. */
+/**
+ * Copies an entry and returns the end offset of the copy. Within one buffer, `to` must not be
+ * greater than `at`.
+ */
 function copyEntry(source: Buffer, at: number, target: Buffer, to: number): number {
   const size = endOf(source, at) - at;
   for (let i = 0; i < size; i++) target[to + i] = source[at + i] as number;
   return to + size;
 }
 
-/** FNV-1a of the key. */
+/** Returns the FNV-1a hash of the entry's key. */
 function hashAt(buffer: Buffer, at: number): number {
   let hash = 0x811c9dc5 | 0;
   for (let i = at + HEAD_BYTES, end = endOf(buffer, at); i < end; i++) {
@@ -197,7 +211,7 @@ function hashAt(buffer: Buffer, at: number): number {
 }
 
 function isSameKey(buffer: Buffer, one: number, other: number): boolean {
-  // The lengths are compared first.
+  // Starts at the length field, so that the key lengths are compared first.
   for (let i = 6, size = endOf(buffer, one) - one; i < size; i++) {
     if (buffer[one + i] !== buffer[other + i]) return false;
   }

@@ -31,10 +31,10 @@ const VIEW = {
   leader: (_: unknown, slot: Slot) => slot % 2,
 } as unknown as ClusterView;
 
-/** A node's keys as a map, and a clock that the test moves. */
-class Side {
+/** A fake node with its keys in a map and a manually advanced clock. */
+class FakeNode {
   nowMs = START_MS;
-  readonly held = new Map<string, StoredObject>();
+  readonly stored = new Map<string, StoredObject>();
   #later: (() => void)[] = [];
 
   expiringKeys(): ExpiringKeys {
@@ -46,9 +46,9 @@ class Side {
       },
     };
     const scan = ({ fromSlot }: { fromSlot: Slot }) => {
-      const keys = KEYS.filter((key) => slotOf(key) === fromSlot && this.held.has(String(key)));
+      const keys = KEYS.filter((key) => slotOf(key) === fromSlot && this.stored.has(String(key)));
       const entries = keys.map((key) => {
-        return { key, value: encodeObject(this.held.get(String(key)) as StoredObject) } as Entry;
+        return { key, value: encodeObject(this.stored.get(String(key)) as StoredObject) } as Entry;
       });
       return { entries, next: undefined };
     };
@@ -58,7 +58,7 @@ class Side {
     return new ExpiringKeys(testContext({ engine, clock, view }), dead as unknown as DeadSlots);
   }
 
-  /** Lets what waits for the clock happen. */
+  /** Runs all pending timers. */
   async settle(): Promise<void> {
     while (this.#later.length > 0) {
       for (const run of this.#later.splice(0)) run();
@@ -66,15 +66,15 @@ class Side {
     }
   }
 
-  /** What the keys that are held say, of those in slots that this node leads. */
-  figures() {
-    const led = KEYS.filter((key) => slotOf(key) % 2 === 0 && this.held.has(String(key)));
-    const times = led.map((key) => this.held.get(String(key))?.siblings[0]?.expiresAt ?? 0);
+  /** Returns the number of stored keys that will expire, in the slots that this node leads. */
+  countExpiring() {
+    const led = KEYS.filter((key) => slotOf(key) % 2 === 0 && this.stored.has(String(key)));
+    const times = led.map((key) => this.stored.get(String(key))?.siblings[0]?.expiresAt ?? 0);
     return times.filter((time) => time > this.nowMs).length;
   }
 
   expiredHere(): number {
-    const times = [...this.held.values()].map(({ siblings }) => siblings[0]?.expiresAt ?? 0);
+    const times = [...this.stored.values()].map(({ siblings }) => siblings[0]?.expiresAt ?? 0);
     return times.filter((time) => time > 0 && time <= this.nowMs).length;
   }
 }
@@ -85,7 +85,10 @@ function objectOf(expiresAt: number, writtenMs: number): StoredObject {
   return { context: [dot], siblings: [{ ...sibling, value: Buffer.from('v') }] };
 }
 
-/** Which key, for how long it lives (0: for ever, -1: it is removed), and how long it takes. */
+/**
+ * Each step has a key index, a TTL (0: no expiry, -1: remove the key), and the time that passes
+ * afterwards.
+ */
 const steps = fc.array(
   fc.tuple(fc.nat(KEYS.length - 1), fc.constantFrom(-1, 0, 1, 400, 511), fc.nat(300)),
   { maxLength: 60 },
@@ -93,37 +96,37 @@ const steps = fc.array(
 
 test('expiring and expired keys are counted as they are stored, also after a restart', async () => {
   const check = fc.asyncProperty(steps, async (steps) => {
-    const side = new Side();
-    const keys = side.expiringKeys();
+    const node = new FakeNode();
+    const keys = node.expiringKeys();
     equal(keys.expiringIn(keyspace).keys, 0);
-    await side.settle();
-    for (const [index, lifeMs, tookMs] of steps) {
+    await node.settle();
+    for (const [index, ttlMs, tookMs] of steps) {
       const key = KEYS[index] as Buffer;
       const at = { keyspace, slot: slotOf(key), key };
-      const before = side.held.get(String(key)) ?? EMPTY_OBJECT;
-      const expiresAt = lifeMs === 0 ? 0 : side.nowMs + lifeMs;
-      const after = lifeMs < 0 ? EMPTY_OBJECT : objectOf(expiresAt, side.nowMs);
-      if (lifeMs < 0) side.held.delete(String(key));
-      else side.held.set(String(key), after);
+      const before = node.stored.get(String(key)) ?? EMPTY_OBJECT;
+      const expiresAt = ttlMs === 0 ? 0 : node.nowMs + ttlMs;
+      const after = ttlMs < 0 ? EMPTY_OBJECT : objectOf(expiresAt, node.nowMs);
+      if (ttlMs < 0) node.stored.delete(String(key));
+      else node.stored.set(String(key), after);
       keys.note(at, before, after);
-      side.nowMs += tookMs;
-      equal(keys.expiredIn(keyspace, SlotSet.ALL), side.expiredHere());
-      equal(keys.expiringIn(keyspace).keys, side.figures());
+      node.nowMs += tookMs;
+      equal(keys.expiredIn(keyspace, SlotSet.ALL), node.expiredHere());
+      equal(keys.expiringIn(keyspace).keys, node.countExpiring());
     }
-    const later = side.expiringKeys();
+    const later = node.expiringKeys();
     later.expiringIn(keyspace);
-    await side.settle();
+    await node.settle();
     deepEqual(later.expiringIn(keyspace), keys.expiringIn(keyspace));
-    equal(later.expiredIn(keyspace, SlotSet.ALL), side.expiredHere());
+    equal(later.expiredIn(keyspace, SlotSet.ALL), node.expiredHere());
   });
   await fc.assert(check, { numRuns: 100 });
 });
 
 test('an expired key is counted once, whether it is erased or queried first', async () => {
-  const side = new Side();
-  const keys = side.expiringKeys();
+  const node = new FakeNode();
+  const keys = node.expiringKeys();
   keys.expiringIn(keyspace);
-  await side.settle();
+  await node.settle();
   const led = KEYS.filter((key) => slotOf(key) % 2 === 0);
   for (const key of KEYS) {
     keys.note(
@@ -133,7 +136,7 @@ test('an expired key is counted once, whether it is erased or queried first', as
     );
   }
   equal(keys.expired, 0);
-  side.nowMs += 10;
+  node.nowMs += 10;
   const key = led[0] as Buffer;
   const first = { keyspace, slot: slotOf(key), key };
   keys.note(first, objectOf(START_MS + 10, START_MS), EMPTY_OBJECT);

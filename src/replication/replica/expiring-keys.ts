@@ -2,14 +2,15 @@
 // are not yet erased by tombstone GC, and how many have expired since the start. DBSIZE and INFO
 // use these counts.
 //
-// The counts are in memory. All slots with the same primaries share a map from the time of expiry
-// to the number of keys that expire then. Times are rounded up by at most 1/512 of the time to
-// live, which keeps the maps small for any number of keys. Every write updates them. Keys from
-// before the start are counted slot by slot after the first query, slowly, because they must be
-// read from disk.
+// The counts are kept in memory. All slots with the same primaries share a map from expiry time to
+// the number of keys that expire then. Times are rounded up by at most 1/512 of the TTL, which
+// keeps the maps small for any number of keys. Every write updates the maps. Keys written before
+// startup must be read from disk, so they are counted in the background, slot by slot, after the
+// first query.
 //
-// A stub (causality/expired-values.ts) has lost its expiry, so a change of it is subtracted from
-// another past moment than it was added to. Only the sum over all past moments has a meaning.
+// A stub (causality/expired-values.ts) no longer has its expiry time, so a change to a stub
+// decrements a different past bucket than the key was added to. Only the sum over all past buckets
+// is meaningful.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -24,48 +25,56 @@ import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { KeySpan, ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
-import { EndedKeys } from './ended-keys.ts';
+import { ExpiryNotifier } from './expiry-notifier.ts';
 import { deadFrom } from './purge-watermarks.ts';
 
-export interface Expiring {
+export interface ExpiryStats {
   /** Number of keys that will expire. */
   readonly keys: number;
-  /** Their average remaining time to live, in milliseconds; 0 without any keys. */
+  /** The average remaining TTL of those keys in milliseconds; 0 if there are none. */
   readonly meanLeftMs: number;
 }
 
-/** The slots that have the same primaries. */
+/** The expiry counts for all slots that have the same primaries. */
 interface Group {
-  /** One of the slots. */
+  /** A representative slot of the group. */
   readonly slot: Slot;
-  /** Number of keys by time of expiry, in milliseconds since 1970; no entry is 0. */
-  readonly byMoment: Map<number, number>;
-  /** At this size of `byMoment`, its past moments are combined. */
-  momentsMax: number;
+  /**
+   * Maps an expiry time in Unix milliseconds to the number of keys. Entries with a count of 0 are
+   * removed.
+   */
+  readonly byExpiry: Map<number, number>;
+  /** When `byExpiry` reaches this size, its past buckets are combined. */
+  bucketsMax: number;
 }
 
-const MOMENTS_PER_LIFE = 512;
-const MOMENTS_MAX = 4 * MOMENTS_PER_LIFE;
+const BUCKETS_PER_TTL = 512;
+const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
 /**
- * Time in milliseconds for which keys from before the start are counted without a pause. The pause
- * then lasts SHARE times as long.
+ * Duration of one time slice for counting keys written before startup. The pause after a slice is
+ * PAUSE_FACTOR times its duration.
  */
 const STEP_MS = 5;
-const SHARE = 5;
+const PAUSE_FACTOR = 5;
 const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
-/** Attempts to count a slot between writes. The last one counts in any case. */
+/**
+ * Maximum attempts to count a slot without a concurrent write. The result of the last attempt is
+ * always used.
+ */
 const TRIES_MAX = 3;
 const NEVER = 0;
 
 export class ExpiringKeys {
-  /** Tells which keys expire, if somebody wants to know. */
-  readonly ended: EndedKeys;
+  /** Reports expired keys to listeners, if there are any. */
+  readonly ended: ExpiryNotifier;
   readonly #context: BaseContext;
-  /** Knows every slot that has keys with an expiry. */
+  /** Lists every slot that has keys with an expiry. */
   readonly #dead: DeadSlots;
-  /** By number of the keyspace, then by its lists of primaries. */
+  /** The groups, indexed by keyspace number and then by list of primaries. */
   readonly #groups: (Map<readonly MemberIndex[], Group> | undefined)[] = [];
-  /** Slots with uncounted keys from before the start, as keyspace × SLOT_COUNT + slot. */
+  /**
+   * The slots whose keys from before startup are not counted yet, as keyspace × SLOT_COUNT + slot.
+   */
   readonly #uncounted: Set<number>;
   /** The slot that is being counted, and whether it was written to since the count began. */
   #counting = { slot: -1, isTouched: false };
@@ -77,7 +86,7 @@ export class ExpiringKeys {
 
   /** `dead` must already be loaded from the data directory. */
   constructor(context: BaseContext, dead: DeadSlots) {
-    this.ended = new EndedKeys(context, dead);
+    this.ended = new ExpiryNotifier(context, dead);
     this.#context = context;
     this.#dead = dead;
     this.#uncounted = new Set([...dead.all()].map(numberOf));
@@ -93,38 +102,38 @@ export class ExpiringKeys {
   /** Counts a change from `before` to `after`, which is empty if the key was erased. */
   note(at: KeyAt | KeySpan, before: ObjectVersion, after: ObjectVersion): void {
     this.ended.note(at, before, after);
-    const was = momentOf(before);
-    const is = momentOf(after);
-    if (was === is) return;
+    const oldBucket = expiryBucketOf(before);
+    const newBucket = expiryBucketOf(after);
+    if (oldBucket === newBucket) return;
     const number = numberOf(at);
     if (number === this.#counting.slot) this.#counting.isTouched = true;
     if (this.#uncounted.has(number)) return;
     const group = this.#groupOf(at);
     if (group === undefined) return;
-    if (was !== NEVER) {
-      add(group, was, -1);
+    if (oldBucket !== NEVER) {
+      add(group, oldBucket, -1);
       const hasExpired = deadFrom(before) <= this.#context.view.wallMs();
-      const isNews = hasExpired && was > this.#expiredUntilMs;
-      if (isNews && this.#leads(at.keyspace, group)) this.#expired += 1;
+      const isUncounted = hasExpired && oldBucket > this.#expiredUntilMs;
+      if (isUncounted && this.#leads(at.keyspace, group)) this.#expired += 1;
     }
-    if (is !== NEVER) add(group, is, 1);
-    if (group.byMoment.size >= group.momentsMax) this.#combinePast(group);
+    if (newBucket !== NEVER) add(group, newBucket, 1);
+    if (group.byExpiry.size >= group.bucketsMax) this.#combinePast(group);
   }
 
   #combinePast(group: Group): void {
     this.#countExpired();
     const untilMs = Math.min(this.#expiredUntilMs, this.#context.view.erasableMs());
     let past = 0;
-    for (const [moment, count] of group.byMoment) {
+    for (const [moment, count] of group.byExpiry) {
       if (moment > untilMs) continue;
       past += count;
-      group.byMoment.delete(moment);
+      group.byExpiry.delete(moment);
     }
     if (past !== 0) add(group, STUB_EXPIRY, past);
-    group.momentsMax = Math.max(MOMENTS_MAX, 2 * group.byMoment.size);
+    group.bucketsMax = Math.max(BUCKETS_MAX, 2 * group.byExpiry.size);
   }
 
-  /** Counts the keyspace anew after some of its slots were dropped. */
+  /** Recounts the keyspace after some of its slots were dropped. */
   recount(keyspace: KeyspaceNumber): void {
     this.#groups[keyspace] = undefined;
     for (const slot of this.#dead.all()) {
@@ -132,19 +141,22 @@ export class ExpiringKeys {
     }
   }
 
-  /** Number of keys that have expired but are not yet erased, in these slots. */
+  /** Returns the number of keys in `slots` that have expired but are not yet erased. */
   expiredIn(keyspace: KeyspaceNumber, slots: SlotSet): number {
     this.#countLater(0);
     const nowMs = this.#context.view.wallMs();
     let expired = 0;
-    for (const { slot, byMoment } of this.#groups[keyspace]?.values() ?? []) {
+    for (const { slot, byExpiry } of this.#groups[keyspace]?.values() ?? []) {
       if (!slots.has(slot)) continue;
-      for (const [moment, count] of byMoment) if (moment <= nowMs) expired += count;
+      for (const [moment, count] of byExpiry) if (moment <= nowMs) expired += count;
     }
     return Math.max(0, expired);
   }
 
-  /** Keys that have expired since the start in slots of which this node was first live primary. */
+  /**
+   * Number of keys that have expired since startup in slots for which this node was the first live
+   * primary.
+   */
   get expired(): number {
     this.#countExpired();
     return this.#expired;
@@ -155,7 +167,7 @@ export class ExpiringKeys {
     for (const [keyspace, groups] of this.#groups.entries()) {
       for (const group of groups?.values() ?? []) {
         if (!this.#leads(keyspace as KeyspaceNumber, group)) continue;
-        for (const [moment, count] of group.byMoment) {
+        for (const [moment, count] of group.byExpiry) {
           if (moment > this.#expiredUntilMs && moment <= nowMs) this.#expired += count;
         }
       }
@@ -164,17 +176,17 @@ export class ExpiringKeys {
   }
 
   /**
-   * Covers the slots of which this node is the first live primary. Keys from before the start are
-   * included as soon as they are counted.
+   * Returns the count and mean TTL of expiring keys in the slots for which this node is the first
+   * live primary. Keys written before startup are included once they have been counted.
    */
-  expiringIn(keyspace: KeyspaceNumber): Expiring {
+  expiringIn(keyspace: KeyspaceNumber): ExpiryStats {
     this.#countLater(0);
     const nowMs = this.#context.view.wallMs();
     let keys = 0;
     let leftMs = 0;
     for (const group of this.#groups[keyspace]?.values() ?? []) {
       if (!this.#leads(keyspace, group)) continue;
-      for (const [moment, count] of group.byMoment) {
+      for (const [moment, count] of group.byExpiry) {
         if (moment <= nowMs) continue;
         keys += count;
         leftMs += count * (moment - nowMs);
@@ -188,7 +200,10 @@ export class ExpiringKeys {
     return view.leader(view.keyspace(number), slot) === view.self;
   }
 
-  /** Undefined if the keyspace has been removed from the configuration. */
+  /**
+   * Returns the group of a slot, or undefined if its keyspace has been removed from the
+   * configuration.
+   */
   #groupOf({ keyspace: number, slot }: SlotAt): Group | undefined {
     const { keyspaces, view } = this.#context;
     const keyspace = keyspaces.find((each) => each.number === number);
@@ -197,7 +212,7 @@ export class ExpiringKeys {
     const primaries = view.primaries(keyspace, slot);
     let group = groups.get(primaries);
     if (group === undefined) {
-      group = { slot, byMoment: new Map(), momentsMax: MOMENTS_MAX };
+      group = { slot, byMoment: new Map(), momentsMax: BUCKETS_MAX };
       groups.set(primaries, group);
     }
     return group;
@@ -215,14 +230,14 @@ export class ExpiringKeys {
       try {
         await this.#countSlot(number);
       } catch (error) {
-        // Keys that cannot be read are not counted. A repair of the damage writes them anew.
+        // Unreadable keys are not counted now. They are counted when a repair rewrites them.
         if (!(error instanceof KvorumError)) throw error;
         this.#uncounted.delete(number);
       }
       if (clock.monotonicMs() - fromMs > STEP_MS) break;
     }
     this.#timer = undefined;
-    this.#countLater((clock.monotonicMs() - fromMs) * SHARE);
+    this.#countLater((clock.monotonicMs() - fromMs) * PAUSE_FACTOR);
   }
 
   async #countSlot(number: number): Promise<void> {
@@ -233,7 +248,7 @@ export class ExpiringKeys {
     for (let tries = 1; tries <= TRIES_MAX && !this.#isClosed; tries++) {
       const counting = { slot: number, isTouched: false };
       this.#counting = counting;
-      const moments = await this.#momentsIn(at);
+      const moments = await this.#readExpiryBuckets(at);
       if (counting.isTouched && tries < TRIES_MAX) continue;
       this.#uncounted.delete(number);
       const group = moments.length === 0 ? undefined : this.#groupOf(at);
@@ -242,13 +257,13 @@ export class ExpiringKeys {
     }
   }
 
-  async #momentsIn({ keyspace, slot }: SlotAt): Promise<number[]> {
+  async #readExpiryBuckets({ keyspace, slot }: SlotAt): Promise<number[]> {
     const moments: number[] = [];
     let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
       const page = await this.#context.engine.scan(range, PAGE);
       for (const { value } of page.entries) {
-        const moment = momentOf(readVersion(new ByteReader(value)));
+        const moment = expiryBucketOf(readVersion(new ByteReader(value)));
         if (moment !== NEVER) moments.push(moment);
       }
       range = page.next;
@@ -257,20 +272,23 @@ export class ExpiringKeys {
   }
 }
 
-/** The rounded time of expiry in milliseconds since 1970; also NEVER for a deleted key. */
-function momentOf(object: ObjectVersion): number {
+/**
+ * Returns the rounded expiry time in Unix milliseconds, or NEVER for a key that is deleted or has
+ * no expiry.
+ */
+function expiryBucketOf(object: ObjectVersion): number {
   const expiresAt = deadFrom(object);
   if (expiresAt === 0 || expiresAt === Number.POSITIVE_INFINITY) return NEVER;
   const writtenMs = Math.max(...object.siblings.map(({ time }) => millisOf(time)));
-  const lifeMs = Math.max(1, expiresAt - writtenMs);
-  const grainMs = 2 ** Math.max(0, Math.floor(Math.log2(lifeMs / MOMENTS_PER_LIFE)));
+  const ttlMs = Math.max(1, expiresAt - writtenMs);
+  const grainMs = 2 ** Math.max(0, Math.floor(Math.log2(ttlMs / BUCKETS_PER_TTL)));
   return Math.ceil(expiresAt / grainMs) * grainMs;
 }
 
-function add({ byMoment }: Group, moment: number, difference: number): void {
-  const count = (byMoment.get(moment) ?? 0) + difference;
-  if (count === 0) byMoment.delete(moment);
-  else byMoment.set(moment, count);
+function add({ byExpiry }: Group, moment: number, difference: number): void {
+  const count = (byExpiry.get(moment) ?? 0) + difference;
+  if (count === 0) byExpiry.delete(moment);
+  else byExpiry.set(moment, count);
 }
 
 function numberOf({ keyspace, slot }: SlotAt): number {

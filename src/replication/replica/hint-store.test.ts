@@ -4,11 +4,18 @@ import fc from 'fast-check';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { TestServer } from '../../storage/test-engine.ts';
-import { HINTS_KEYSPACE, type Hint, HintBook, hintKeyOf, hintPut, readHint } from './hint-store.ts';
+import {
+  HINTS_KEYSPACE,
+  type Hint,
+  HintStore,
+  hintKeyOf,
+  hintPut,
+  readHint,
+} from './hint-store.ts';
 
-const places = fc.tuple(fc.nat(253), fc.nat(16_383), fc.uint8Array({ maxLength: 64 }));
+const locations = fc.tuple(fc.nat(253), fc.nat(16_383), fc.uint8Array({ maxLength: 64 }));
 const hints = fc
-  .tuple(fc.nat(2 ** 21 - 1), fc.nat(2 ** 31 - 1), places)
+  .tuple(fc.nat(2 ** 21 - 1), fc.nat(2 ** 31 - 1), locations)
   .map(([target, sinceMs, [keyspace, slot, key]]): Hint => {
     const at = { keyspace: keyspace as KeyspaceNumber, slot: slot as Slot, key: Buffer.from(key) };
     return { target, at, sinceMs };
@@ -32,13 +39,13 @@ test('two targets, keyspaces or keys never share a record', () => {
   fc.assert(check);
 });
 
-test('the hint of docs/internals/disk-format.md', () => {
+test('a hint is encoded as in docs/internals/disk-format.md', () => {
   const at = { keyspace: 1 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.from('k') };
   const put = hintPut({ target: 7, at, sinceMs: Date.UTC(2027, 0, 15, 8) });
   equal(`${put.key.toString('hex')} ${put.value.toString('hex')}`, '00000007016b 80a0f1c2b134');
 });
 
-test('hints that a start cannot read are not taken for absent, and are counted later', async () => {
+test('hints that are unreadable at startup count as present and are loaded later', async () => {
   const server = new TestServer();
   const at = { keyspace: DEFAULT_KEYSPACE.number, slot: 5 as Slot, key: Buffer.from('k') };
   const engine = await server.restart({ blockCacheBytes: 0 });
@@ -46,20 +53,20 @@ test('hints that a start cannot read are not taken for absent, and are counted l
   engine.snapshot().release();
   await server.world.runUntil(() => engine.stats().flushes === 1);
   await server.settle(engine.close());
-  const again = await server.restart({ blockCacheBytes: 0 });
+  const reopened = await server.restart({ blockCacheBytes: 0 });
   const { directory } = server.machine;
   const table = directory.names().find((name) => name.endsWith('.kvtable')) as string;
   const clock = server.world.node('other').boot().clock;
-  const book = new HintBook({ clock, engine: again, keyspaces: [DEFAULT_KEYSPACE] });
-  // A flipped bit that is flipped back stands for a disk that reads wrongly for a moment.
-  directory.rot(table, 10);
-  await server.settle(book.load());
-  directory.rot(table, 10);
-  equal(book.pending.size, 0);
-  ok(!book.isEmpty && (await book.isAny(at.slot)));
-  ok(!(await book.isAny(6 as Slot)));
-  ok(book.mayLoadMore);
-  await server.settle(book.load());
-  equal(book.pending.get(7)?.count, 1);
-  ok(!book.mayLoadMore);
+  const hintStore = new HintStore({ clock, engine: reopened, keyspaces: [DEFAULT_KEYSPACE] });
+  // Flipping a bit and flipping it back simulates a transient disk read error.
+  directory.flipBit(table, 10);
+  await server.settle(hintStore.load());
+  directory.flipBit(table, 10);
+  equal(hintStore.pending.size, 0);
+  ok(!hintStore.isEmpty && (await hintStore.mayHaveHints(at.slot)));
+  ok(!(await hintStore.mayHaveHints(6 as Slot)));
+  ok(hintStore.mayLoadMore);
+  await server.settle(hintStore.load());
+  equal(hintStore.pending.get(7)?.count, 1);
+  ok(!hintStore.mayLoadMore);
 });

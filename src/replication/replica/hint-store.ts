@@ -1,14 +1,14 @@
-// The hints of this node: which other nodes lack a copy that it has. The engine stores them; their
-// numbers for each target are also in memory.
+// Stores this node's hints for hinted handoff: records of which other nodes are missing a copy that
+// this node has. The hints are in the storage engine, and the counts per target are also in memory.
 //
-// A hint is written in one batch with its copy, or after it, and while no other writer works on the
-// key. Otherwise a power failure could leave a hint without a copy.
+// A hint is written in the same batch as its copy, or later, and under the key lock. Otherwise a
+// power failure could leave a hint without its copy.
 //
-// Hints are limited for each target, by size and by age. If a target is away for longer, or misses
-// more, anti-entropy brings it up to date, and no further hints are accepted for it.
+// Hints are limited per target, by size and by age. If a target is down for longer or misses more
+// writes, no further hints are accepted for it, and anti-entropy repairs it.
 //
-// Hints of a keyspace that was removed from the configuration rest, as its keys do: nobody could
-// take them, and they must not keep this node from leaving.
+// Hints for a keyspace that was removed from the configuration stay on disk but are ignored, like
+// its keys, because no node could accept them and they must not prevent this node from leaving.
 //
 // Source: DeCandia et al.: "Dynamo" (SOSP 2007), section 4.6.
 
@@ -26,29 +26,34 @@ import { readableEntries } from './readable-entries.ts';
 export interface HintLimits {
   /** Maximum size of the hints for one target, in bytes, without the copies that they refer to. */
   readonly bytesMax: number;
-  /** Time for which an absent target gets new hints, in milliseconds. */
+  /** Maximum time in milliseconds for which new hints are stored for an unreachable target. */
   readonly windowMs: number;
 }
 
 export const HINT_LIMITS: HintLimits = { bytesMax: 64 * 1024 ** 2, windowMs: 24 * 3_600_000 };
 
-/** The first hint of a slot nearly always answers whether there is any. */
+/**
+ * A small scan page suffices, because the first hint in a slot nearly always shows whether the slot
+ * has any.
+ */
 const PAGE = { entriesMax: 16, bytesMax: 4 * 1024 };
 
 /** The hints for one target. */
 export interface PendingHints {
   count: number;
   bytes: number;
-  /** When the oldest hint was written: wall clock, in milliseconds since 1970. */
+  /** The time at which the oldest hint was written, in Unix milliseconds. */
   sinceMs: number;
-  /** The same by the monotonic clock, which measures the window. */
+  /**
+   * The time of the oldest hint on the monotonic clock, which is used to measure the hint window.
+   */
   monotonicSinceMs: number;
 }
 
 export interface HintCounters {
   kept: number;
   delivered: number;
-  /** Hints refused because of a limit. Anti-entropy repairs these keys. */
+  /** Number of hints rejected because of a limit. Anti-entropy repairs their keys. */
   refused: number;
 }
 
@@ -59,40 +64,46 @@ export interface NeededHint {
   readonly sequence: number;
 }
 
-type HintParts = Pick<BaseContext, 'clock' | 'engine' | 'keyspaces'>;
+type HintStoreDependencies = Pick<BaseContext, 'clock' | 'engine' | 'keyspaces'>;
 
-export class HintBook {
+export class HintStore {
   readonly counters: HintCounters = { kept: 0, delivered: 0, refused: 0 };
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #keyspaces: ReadonlySet<KeyspaceNumber>;
   readonly #limits: HintLimits;
   #pending = new Map<number, PendingHints>();
-  /** Slots that could not be read when the hints were counted. Theirs may be lacking. */
+  /**
+   * The slots that were unreadable when the hints were counted. Their hints may be missing from the
+   * counts.
+   */
   #uncounted: ReadonlySet<Slot> = new Set();
-  /** How often the counts have changed. */
+  /** Number of changes to the counts, with which load() detects concurrent updates. */
   #changes = 0;
 
-  constructor({ clock, engine, keyspaces }: HintParts, limits: HintLimits = HINT_LIMITS) {
+  constructor(
+    { clock, engine, keyspaces }: HintStoreDependencies,
+    limits: HintLimits = HINT_LIMITS,
+  ) {
     this.#engine = engine;
     this.#clock = clock;
     this.#keyspaces = new Set(keyspaces.map(({ number }) => number));
     this.#limits = limits;
   }
 
-  /** By node number of the target. Targets without hints are omitted. */
+  /** Maps a target's node number to its pending hints. Targets without hints are omitted. */
   get pending(): ReadonlyMap<number, PendingHints> {
     return this.#pending;
   }
 
-  /** Whether there is certainly no hint. */
+  /** Whether the store is known to contain no hints. */
   get isEmpty(): boolean {
     return this.#pending.size === 0 && this.#uncounted.size === 0;
   }
 
   /**
-   * Counts the stored hints. Call this before anything else. If hints come or go meanwhile, the
-   * counts stay as they are.
+   * Counts the stored hints. Must be called before any other method. If hints are added or removed
+   * concurrently, the counts are left unchanged.
    */
   async load(): Promise<void> {
     const changes = this.#changes;
@@ -104,13 +115,15 @@ export class HintBook {
     this.#uncounted = unreadable;
   }
 
-  /** Whether load() may find more than it did: a read has failed, but no file is damaged. */
+  /**
+   * Whether another load() may find more hints, because a read failed although no file is corrupt.
+   */
   get mayLoadMore(): boolean {
     if (this.#uncounted.size === 0) return false;
     return !this.#engine.damagedSlots(HINTS_KEYSPACE).isSupersetOf(this.#uncounted);
   }
 
-  /** All stored hints, except those of the slots that are added to `unreadable`. */
+  /** Yields all stored hints. Slots that cannot be read are skipped and added to `unreadable`. */
   async *all(unreadable?: Set<Slot>): AsyncGenerator<Hint> {
     for await (const entry of readableEntries(this.#engine, HINTS_KEYSPACE, unreadable)) {
       const hint = readHint(entry);
@@ -126,7 +139,7 @@ export class HintBook {
   }
 
   /** Whether there may be a hint for a key of the slot. */
-  async isAny(slot: Slot): Promise<boolean> {
+  async mayHaveHints(slot: Slot): Promise<boolean> {
     if (this.#uncounted.has(slot)) return true;
     if (this.#pending.size === 0) return false;
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
@@ -140,14 +153,14 @@ export class HintBook {
   }
 
   /**
-   * The hint that `target` lacks the key. If it is not stored yet, the caller writes it and then
-   * calls kept(). Throws or rejects with HINTS_FULL. Call this only while no other writer works on
-   * the key.
+   * Returns the hint that records that `target` is missing the key. If the hint is not stored yet,
+   * the caller must write it and then call kept(). Throws or rejects with HINTS_FULL. The caller
+   * must hold the key lock.
    */
   hintFor(target: number, at: KeyAt): MaybePromise<NeededHint> {
     return thenOrNow(this.sequenceOf(target, at), (sequence) => {
       const hint = { target, at, sinceMs: this.#clock.wallMs() };
-      if (sequence === 0) this.#refuseTooMuch(hint);
+      if (sequence === 0) this.#checkLimits(hint);
       return { hint, sequence };
     });
   }
@@ -175,16 +188,22 @@ export class HintBook {
     if (pending.count === 0) this.#pending.delete(target);
   }
 
-  #refuseTooMuch({ target, at }: Hint): void {
+  #checkLimits({ target, at }: Hint): void {
     const pending = this.#pending.get(target);
     if (pending === undefined) return;
     const { bytesMax, windowMs } = this.#limits;
-    const isTooMuch = pending.bytes + hintBytes(at) > bytesMax;
-    if (!isTooMuch && this.#clock.monotonicMs() - pending.monotonicSinceMs < windowMs) return;
+    const isOverSizeLimit = pending.bytes + hintBytes(at) > bytesMax;
+    if (!isOverSizeLimit && this.#clock.monotonicMs() - pending.monotonicSinceMs < windowMs) return;
     this.counters.refused += 1;
-    const why = isTooMuch ? `hints for it take ${pending.bytes} bytes` : 'it is away for too long';
-    const fix = 'Bring the node back; anti-entropy brings it what it missed beyond its hints.';
-    throw new KvorumError('HINTS_FULL', `node number ${target} gets no more hints: ${why}`, fix);
+    const why = isOverSizeLimit
+      ? `its hints already use ${pending.bytes} bytes`
+      : 'it has been unreachable for too long';
+    const fix = 'Bring the node back up; anti-entropy will repair the writes that have no hints.';
+    throw new KvorumError(
+      'HINTS_FULL',
+      `cannot store more hints for node number ${target}: ${why}`,
+      fix,
+    );
   }
 }
 
@@ -200,21 +219,21 @@ function count(all: Map<number, PendingHints>, { target, at, sinceMs }: Hint, cl
 }
 
 /**
- * Says that the node `target` lacks a key as it is on this node. A hint has no value: on delivery,
- * the current copy is sent.
+ * Records that the node `target` is missing this node's version of a key. A hint contains no value,
+ * because the current copy is sent on delivery.
  *
  *   keyspace 254, slot of the key;  key:   u32 target | u8 keyspace | the key itself
  *                                   value: varint sinceMs
  */
 export interface Hint {
-  /** Node number, as in dots. */
+  /** The node number of the target, as used in dots. */
   readonly target: number;
   readonly at: KeyAt;
-  /** When the hint was written: wall clock of this node, in milliseconds since 1970. */
+  /** The time at which the hint was written, in Unix milliseconds on this node's clock. */
   readonly sinceMs: number;
 }
 
-/** Reserved: no configuration can use this number. */
+/** The reserved keyspace that stores hints. No configured keyspace can use this number. */
 export const HINTS_KEYSPACE = 254 as KeyspaceNumber;
 
 export function hintKeyOf(target: number, { keyspace, slot, key }: KeyAt): EngineKey {
@@ -235,7 +254,7 @@ export function hintRemoval({ target, at }: Hint): Removal {
   return { ...hintKeyOf(target, at), kind: 'removal', growth: -1 };
 }
 
-/** The key of the result is a view of the entry's key. Throws BAD_BYTES. */
+/** Decodes a stored hint. The returned key is a view of the entry's key. Throws BAD_BYTES. */
 export function readHint({ slot, key, value }: Entry): Hint {
   const r = new ByteReader(key);
   const target = r.u32();
@@ -244,7 +263,7 @@ export function readHint({ slot, key, value }: Entry): Hint {
   return { target, at, sinceMs: new ByteReader(value).varint() };
 }
 
-/** Size of a hint as it counts for the limit of its target, without the copy. */
+/** Returns the size that a hint counts towards its target's limit, excluding the copy. */
 export function hintBytes({ key }: KeyAt): number {
   return key.length + 16;
 }

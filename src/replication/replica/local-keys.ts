@@ -85,33 +85,33 @@ async function* keysBySlot(
 ): AsyncGenerator<SlotKeys> {
   const { keyspace, from, toSlot } = request;
   let range: ScanRange | undefined = { keyspace, fromSlot: from.slot, toSlot };
-  let least: LeastHashes | undefined;
+  let smallest: SmallestHashes | undefined;
   let steppedMs = clock.monotonicMs();
   while (range !== undefined) {
     const page = await engine.scan(range, PAGE);
     for (const entry of page.entries) {
-      if (least?.slot !== entry.slot) {
-        if (least !== undefined) yield least.keys();
-        least = new LeastHashes(entry.slot, limit);
+      if (smallest?.slot !== entry.slot) {
+        if (smallest !== undefined) yield smallest.keys();
+        smallest = new SmallestHashes(entry.slot, limit);
       }
       const hash = crc32(entry.key);
-      if (entry.slot !== from.slot || hash >= from.hash) least.add({ hash, entry });
+      if (entry.slot !== from.slot || hash >= from.hash) smallest.add({ hash, entry });
     }
     range = page.next;
     if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
     await new Promise<void>((resolve) => clock.after(0, resolve));
     steppedMs = clock.monotonicMs();
   }
-  if (least !== undefined) yield least.keys();
+  if (smallest !== undefined) yield smallest.keys();
 }
 
 /** Keeps the keys of a slot with the smallest hashes. Keys with equal hashes stay together. */
-class LeastHashes {
+class SmallestHashes {
   readonly slot: Entry['slot'];
   readonly #limit: number;
   #candidates: Candidate[] = [];
   /** The smallest hash that was dropped. */
-  #leastLeftOut = Number.POSITIVE_INFINITY;
+  #smallestOmitted = Number.POSITIVE_INFINITY;
 
   constructor(slot: Entry['slot'], limit: number) {
     this.slot = slot;
@@ -119,14 +119,14 @@ class LeastHashes {
   }
 
   add(candidate: Candidate): void {
-    if (candidate.hash >= this.#leastLeftOut) return;
+    if (candidate.hash >= this.#smallestOmitted) return;
     this.#candidates.push(candidate);
     if (this.#candidates.length > 4 * this.#limit) this.#trim();
   }
 
   keys(): SlotKeys {
     this.#trim();
-    const hash = this.#leastLeftOut;
+    const hash = this.#smallestOmitted;
     const next = hash === Number.POSITIVE_INFINITY ? undefined : { slot: this.slot, hash };
     return { found: this.#candidates, next };
   }
@@ -137,7 +137,7 @@ class LeastHashes {
     while (kept < sorted.length && sorted[kept]?.hash === sorted[kept - 1]?.hash) kept += 1;
     const leftOut = sorted[kept];
     if (leftOut === undefined) return;
-    this.#leastLeftOut = leftOut.hash;
+    this.#smallestOmitted = leftOut.hash;
     this.#candidates = sorted.slice(0, kept);
   }
 }
@@ -183,7 +183,7 @@ export function versionsByKey(
   end: KeyPosition | undefined,
 ): KeyVersions[] {
   const found = new Map<string, KeyVersions>();
-  for (const [place, listing] of listings.entries()) {
+  for (const [index, listing] of listings.entries()) {
     for (const entry of listing.entries) {
       if (end !== undefined && !isBefore(entry, end)) break;
       const name = entry.key.toString('latin1');
@@ -193,7 +193,7 @@ export function versionsByKey(
         known = { key: entry.key, versions };
         found.set(name, known);
       }
-      known.versions[place] = entry.version;
+      known.versions[index] = entry.version;
     }
   }
   return [...found.values()];

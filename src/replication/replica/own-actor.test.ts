@@ -11,7 +11,7 @@ import type { RebuildState } from './rebuild-state.ts';
 
 const NODE = 2;
 
-/** Counts how often the node distrusts its directory. */
+/** Creates an actor, and counts how often it marks the data directory as untrusted. */
 function ownActor(incarnationBefore: number, writes: number) {
   const rebuild = { distrusted: 0, distrust: () => (rebuild.distrusted += 1) };
   const engine = { identity: { incarnation: 5, incarnationBefore } };
@@ -42,7 +42,7 @@ const anyContext: fc.Arbitrary<VersionVector> = fc
   )
   .map((entries) => entries.sort((a, b) => a.actor - b.actor));
 
-test('an encoded object has something to learn from exactly if its context has', () => {
+test('knowsAllOf() on an encoded object agrees with learn() on its context', () => {
   let known = 0;
   const property = fc.property(anyContext, fc.nat(4), fc.nat(4), (context, before, writes) => {
     const { actor, rebuild } = ownActor(before, writes);
@@ -52,5 +52,5 @@ test('an encoded object has something to learn from exactly if its context has',
     known += knowsAll ? 1 : 0;
   });
   fc.assert(property, { numRuns: 2_000 });
-  ok(known > 200 && known < 1_800, `${known} were known`);
+  ok(known > 200 && known < 1_800, `${known} contexts were already known`);
 });

@@ -1,11 +1,11 @@
-// The actor under which this node writes, and its counter. If the data directory goes back in time,
-// for example to an old snapshot, this shows in two ways:
+// The actor under which this node writes, and its counter. If the data directory is rolled back,
+// for example to an old snapshot, the node can detect that in two ways:
 //
-// - A context has later dots of this node than the node itself remembers. This happens if the clock
-//   went back as well, and dots would be reused. The node then creates no dot before it continues
-//   as a new actor, later than all that were ever seen.
-// - A context has an incarnation between the current and the previous one that the directory does
-//   not know.
+// - A context contains later dots of this node than the node remembers. This happens if the clock
+//   was also set back, and dots would be reused. The node then creates no dots until it has become
+//   a new actor that is later than every actor seen so far.
+// - A context contains an incarnation between the previous and the current incarnation, which the
+//   data directory has no record of.
 //
 // In both cases the directory may have lost other writes too, so all slots are rebuilt.
 
@@ -28,11 +28,11 @@ export class OwnActor {
   #isStale = false;
   #isRetired = false;
   /**
-   * The previous incarnation according to the directory. Undefined if the directory was new, or if
-   * the rebuild has already been started.
+   * The actor of the previous incarnation according to the data directory. Undefined if the
+   * directory was new, or if a rebuild has already been started.
    */
-  #actorBefore: Actor | undefined;
-  /** The last incarnation of this node in any context that it has seen. */
+  #previousActor: Actor | undefined;
+  /** The highest incarnation of this node that it has seen in any context. */
   #incarnationSeen = 0;
   #renewal: Promise<void> | undefined;
 
@@ -42,7 +42,7 @@ export class OwnActor {
     this.#nodeNumber = nodeNumber;
     const { incarnation, incarnationBefore } = engine.identity;
     this.#actor = actorOf(nodeNumber, incarnation);
-    if (incarnationBefore > 0) this.#actorBefore = actorOf(nodeNumber, incarnationBefore);
+    if (incarnationBefore > 0) this.#previousActor = actorOf(nodeNumber, incarnationBefore);
   }
 
   /** The last dot that was created; counter 0 if there is none. */
@@ -51,14 +51,14 @@ export class OwnActor {
   }
 
   /**
-   * Whether this actor must create no more dots before it is renewed: another node knows later dots
-   * of it, it was retired, or the disk had no room to record the incarnation.
+   * Whether the actor must be renewed before it creates more dots, because another node knows later
+   * dots of it, it was retired, or the disk had no room to record the incarnation.
    */
   get isStale(): boolean {
     return this.#isStale || this.#isRetired || this.#engine.identity.isProvisional === true;
   }
 
-  /** From the next write on this node is a new actor. */
+  /** Retires the actor, so that the next write uses a new actor. */
   retire(): void {
     this.#isRetired = true;
   }
@@ -80,8 +80,8 @@ export class OwnActor {
   }
 
   /**
-   * Whether learn() would learn nothing from the context of `object`: all dots in it that this node
-   * has created are known here.
+   * Whether this node already knows all of its own dots in the context of `object`, so that learn()
+   * would change nothing.
    */
   knowsAllOf({ actors, counters, entryCount }: PlainObject): boolean {
     for (let i = 0; i < entryCount; i++) {
@@ -90,26 +90,29 @@ export class OwnActor {
       if (actor > this.#actor) return false;
       if (actor === this.#actor) {
         if ((counters[i] as number) > this.#counter) return false;
-      } else if (this.#actorBefore !== undefined && actor > this.#actorBefore) return false;
+      } else if (this.#previousActor !== undefined && actor > this.#previousActor) return false;
     }
     return true;
   }
 
   /**
-   * Skips two dots and returns the second one, for use in a purge watermark. The watermark is then
-   * ahead of the first dot that this node would create after its directory went back in time, even
-   * if nothing was written since. If the watermark ended at the very last dot, the loss would go
-   * unnoticed.
+   * Skips two dots and returns the second, for use in a purge watermark. The watermark is then
+   * ahead of the first dot that this node would create after a rollback of its data directory, even
+   * if nothing was written since. If the watermark ended exactly at the last dot, the rollback
+   * would go unnoticed.
    */
   skipAhead(): Dot {
     this.#counter += 2;
     return this.last;
   }
 
-  /** Returns whether `context` knows later dots of this node than the node itself does. */
+  /**
+   * Checks `context` for signs of a rollback. Returns whether it contains later dots of this node
+   * than the node has created.
+   */
   learn(context: VersionVector): boolean {
     if (this.#isIncarnationMissing(context)) {
-      this.#actorBefore = undefined;
+      this.#previousActor = undefined;
       this.#rebuild.distrust();
     }
     if (!isAheadOf(context, this.last)) return false;
@@ -120,9 +123,12 @@ export class OwnActor {
     return true;
   }
 
-  /** Whether `context` has an incarnation between the previous and the current one. */
+  /**
+   * Whether `context` contains an incarnation of this node between its previous and its current
+   * incarnation.
+   */
   #isIncarnationMissing(context: VersionVector): boolean {
-    const before = this.#actorBefore;
+    const before = this.#previousActor;
     if (before === undefined) return false;
     return context.some(({ actor }) => actor > before && actor < this.#actor);
   }
@@ -132,11 +138,14 @@ export class OwnActor {
    * has dots of the current actor, the next write of the key would claim to have seen them,
    * although this node has forgotten them. The node therefore continues as a new actor.
    */
-  async outlive(context: VersionVector): Promise<void> {
+  async renewIfInContext(context: VersionVector): Promise<void> {
     if (context.some(({ actor }) => actor === this.#actor)) await this.renewed();
   }
 
-  /** Resolves when this node writes as a new actor. Rejects if the disk could not record it. */
+  /**
+   * Resolves when this node has become a new actor. Rejects if the new incarnation could not be
+   * written to disk.
+   */
   renewed(): Promise<void> {
     this.#renewal ??= this.#renew().finally(() => {
       this.#renewal = undefined;
@@ -154,8 +163,8 @@ export class OwnActor {
     // The incarnation only had to be recorded, and the actor may have created dots since.
     if (actor === this.#actor) return;
     this.#actor = actor;
-    if (this.#actorBefore !== undefined) {
-      this.#actorBefore = actorOf(this.#nodeNumber, incarnationBefore);
+    if (this.#previousActor !== undefined) {
+      this.#previousActor = actorOf(this.#nodeNumber, incarnationBefore);
     }
     this.#counter = 0;
   }

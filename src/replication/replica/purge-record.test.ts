@@ -29,7 +29,7 @@ test('purge records are read back unchanged', () => {
   deepEqual([mark.key, mark.growth], [markRemoval(at).key, -markRemoval(at).growth]);
 });
 
-test('the records of docs/internals/disk-format.md', () => {
+test('purge records are encoded as in docs/internals/disk-format.md', () => {
   const hex = ({ keyspace, key, value }: ReturnType<typeof markPut>) => {
     equal(keyspace, PURGE_KEYSPACE);
     return `${key.toString('hex')} ${value.toString('hex')}`;
@@ -39,14 +39,14 @@ test('the records of docs/internals/disk-format.md', () => {
   equal(hex(keyspaceWatermarkPut(at.keyspace, watermark, true)), '0201 0185808001032a');
 });
 
-test('records of other parts, also of later releases, are skipped', () => {
+test('records of other components or later releases are skipped', () => {
   for (const key of ['0301', '04', '05', 'ff', 'ff0102']) {
     const entry = { ...markPut(at, 1), key: Buffer.from(key, 'hex'), sequence: 1 };
     equal(readPurgeRecord(entry), undefined);
   }
 });
 
-test('a purge record with too long a key is BAD_BYTES', () => {
+test('a purge record with an overlong key throws BAD_BYTES', () => {
   const entry = { ...markPut(at, 1), key: Buffer.from([1, 1, 1]), sequence: 1 };
   throws(
     () => readPurgeRecord(entry),

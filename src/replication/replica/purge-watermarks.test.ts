@@ -1,6 +1,6 @@
 // Random histories of one slot on three primaries: writes, deletes, late and lost copies, nodes
-// that continue as new actors, and rounds that only some of them complete. Replicas that erase dead
-// data must answer like replicas with the same history that erase nothing.
+// that restart as new actors, and purge rounds that only some nodes complete. Replicas that erase
+// dead data must return the same values as replicas with the same history that erase nothing.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -17,11 +17,14 @@ const KEYS = 2;
 type Step =
   | { readonly kind: 'write'; readonly at: number; readonly key: number; readonly dies: boolean }
   | { readonly kind: 'send'; readonly from: number; readonly at: number; readonly key: number }
-  /** A copy from many steps ago arrives only now. */
+  /** A delayed copy that was sent `age` messages ago arrives. */
   | { readonly kind: 'late'; readonly age: number; readonly at: number }
   | { readonly kind: 'crash'; readonly at: number }
   | { readonly kind: 'erase'; readonly at: number }
-  /** A round, of which `missing` does not get the end; PRIMARIES: all do. */
+  /**
+   * A purge round. The primary `missing` does not receive its result; if `missing` is PRIMARIES,
+   * all primaries do.
+   */
   | { readonly kind: 'round'; readonly missing: number };
 
 const at = fc.nat(PRIMARIES - 1);
@@ -123,7 +126,7 @@ class Slot {
     }
   }
 
-  levelAll(): void {
+  syncAll(): void {
     for (let key = 0; key < KEYS; key++) {
       const merged = this.primaries
         .map((primary) => primary.objectOf(key))
@@ -132,8 +135,8 @@ class Slot {
     }
   }
 
-  /** What lives of each key, by name. */
-  living(): string[][] {
+  /** Returns, for each primary, the names of the live siblings of all keys. */
+  liveSiblings(): string[][] {
     return this.primaries.map((primary) => {
       const names: string[] = [];
       for (let key = 0; key < KEYS; key++) {
@@ -158,15 +161,15 @@ class Slot {
 
   #round(missing: number): void {
     const reached = this.primaries.map(({ last, watermark }) => ({ last, watermark }));
-    this.levelAll();
+    this.syncAll();
     const watermark = raisedWatermark(reached);
-    this.primaries.forEach((primary, place) => {
-      if (place !== missing) primary.raise(watermark);
+    this.primaries.forEach((primary, index) => {
+      if (index !== missing) primary.raise(watermark);
     });
   }
 }
 
-test('replicas that erase under watermarks answer like replicas that never erase', () => {
+test('replicas that purge return the same values as replicas that never purge', () => {
   fc.assert(
     fc.property(anySteps, (steps) => {
       const [erasing, keeping] = [new Slot(true), new Slot(false)];
@@ -174,15 +177,15 @@ test('replicas that erase under watermarks answer like replicas that never erase
         erasing.take(step);
         keeping.take(step);
       }
-      erasing.levelAll();
-      keeping.levelAll();
-      deepEqual(erasing.living(), keeping.living());
+      erasing.syncAll();
+      keeping.syncAll();
+      deepEqual(erasing.liveSiblings(), keeping.liveSiblings());
     }),
     { numRuns: 3_000 },
   );
 });
 
-test('a completed round leaves no dead data from before its begin', () => {
+test('a completed round erases all data that was dead when it began', () => {
   fc.assert(
     fc.property(anySteps, (steps) => {
       const slot = new Slot(true);
@@ -234,7 +237,7 @@ test('an object is dead when all its siblings have expired or are tombstones', (
   equal(from(sibling(false, 5), sibling(false, 0)), Number.POSITIVE_INFINITY);
 });
 
-test('a watermark covers a cut context if it covers the nodes that are left in it', () => {
+test('a watermark covers a truncated context if it covers its remaining nodes', () => {
   const entry = { actor: actorOf(3, 9), counter: 2 };
   const cut = [{ actor: CUT, counter: 8 }, entry];
   ok(isUnder(cut, [{ ...entry, isClosed: true }]));

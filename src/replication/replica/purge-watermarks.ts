@@ -3,20 +3,20 @@
 //
 //   "I have every write of this slot that the watermark covers, or it is obsolete."
 //
-// In every merge, an absent key therefore stands for an object with the watermark as its context
-// and without siblings. If a stale replica, a late message or a hint brings an old copy of the key,
-// the copy is recognized as replaced, although no node remembers by what. A tombstone under the
-// watermark says no more than its absence would, so it may be erased. The same holds for expired
-// values.
+// In every merge, an absent key therefore represents an object that has the watermark as its
+// context and no siblings. If a stale replica, a late message or a hint delivers an old copy of the
+// key, the copy is recognized as superseded, even though no node remembers the superseding write. A
+// tombstone covered by the watermark carries no more information than an absent key, so it may be
+// erased. The same applies to expired values.
 //
-// A round (purge-round.ts) raises the watermark: each primary of the slot reports its last dot, and
-// then their copies are shown to be equal, or made equal. After that, all of them have every write
-// up to the reported dots. Earlier incarnations of a primary write no more, and at least one
-// primary has each of their acknowledged writes, so the watermark covers these incarnations as a
-// whole.
+// A purge round (purge-round.ts) raises the watermark: each primary of the slot reports its last
+// dot, and then the primaries' copies are compared and, if necessary, synchronized. After that, all
+// primaries have every write up to the reported dots. Earlier incarnations of a primary cannot
+// write again, and at least one primary has each of their acknowledged writes, so the watermark
+// covers these incarnations completely.
 //
-// After Gonçalves, Almeida, Baquero, Fonte: "DottedDB: Anti-Entropy without Merkle Trees, Deletes
-// without Tombstones" (SRDS 2017). Their clock for a whole node is used here for a slot.
+// Based on Gonçalves, Almeida, Baquero, Fonte: "DottedDB: Anti-Entropy without Merkle Trees,
+// Deletes without Tombstones" (SRDS 2017). The paper's per-node clock is applied here per slot.
 //
 // Invariants: the context of a key that exists covers every write under the watermark that any
 // primary knew when the watermark was raised. Watermarks only grow, except in lower().
@@ -45,26 +45,28 @@ import type { Engine, Entry } from '../../storage/engine.ts';
 import type { EngineKey, Put, Removal } from '../../storage/engine-key.ts';
 
 /**
- * The watermarks of this node, in memory for reads of absent keys, and in the engine. A watermark
- * takes effect only when it is durable, because what it hides must stay hidden.
+ * This node's watermarks, stored in the engine and cached in memory for reads of absent keys. A
+ * watermark takes effect only once it is durable, because data that it hides must stay hidden after
+ * a crash.
  *
- * Rounds raise the watermarks of single slots. Flushes raise that of a whole keyspace, which covers
- * all members; for a slot, the entries of its bystanders are left out.
+ * Purge rounds raise the watermarks of single slots. A flush raises the watermark of a whole
+ * keyspace, which covers all members. When that watermark is applied to a slot, the entries of the
+ * slot's bystanders (see BystandersOf) are omitted.
  */
 export class PurgeWatermarks {
   readonly #engine: Engine;
   readonly #bystandersOf: BystandersOf;
-  /** By keyspace, then by slot: the object that an absent key stands for. */
+  /** The object that an absent key represents, indexed by keyspace and then by slot. */
   readonly #objects: (StoredObject | undefined)[][] = [];
   /** The watermarks of slots and of keyspaces as written to the engine, durable or not. */
   readonly #slotWatermarks: (Map<Slot, VersionVector> | undefined)[] = [];
   readonly #keyspaceWatermarks: (VersionVector | undefined)[] = [];
-  /** Those of keyspaces that are durable. */
+  /** The durable keyspace watermarks. */
   readonly #inEffect: (VersionVector | undefined)[] = [];
   readonly #unreadable: ReadonlySet<Slot>;
-  /** The latest time of any write before the start. */
+  /** The latest timestamp of any write before this process started. */
   readonly #startTime: HybridTime;
-  /** By keyspace, then by slot: the latest time given to raise() since the start. */
+  /** The latest timestamp passed to raise() since startup, indexed by keyspace and then by slot. */
   readonly #raiseTimes: (Float64Array | undefined)[] = [];
   #lastCover = EMPTY_OBJECT;
 
@@ -76,7 +78,7 @@ export class PurgeWatermarks {
     this.#startTime = engine.newestTime();
   }
 
-  /** The object that an absent key of the slot stands for. */
+  /** Returns the object that an absent key of the slot represents. */
   objectAt({ keyspace, slot }: SlotAt): StoredObject {
     return this.#objects[keyspace]?.[slot] ?? EMPTY_OBJECT;
   }
@@ -85,7 +87,7 @@ export class PurgeWatermarks {
     return this.objectAt(at).context;
   }
 
-  /** No write that the watermark of the slot covers has a later time. */
+  /** Returns an upper bound for the timestamps of the writes that the slot's watermark covers. */
   coveredTime(at: SlotAt): HybridTime {
     if (this.objectAt(at) === EMPTY_OBJECT) return 0;
     return this.#raiseTimes[at.keyspace]?.[at.slot] ?? this.#startTime;
@@ -95,13 +97,18 @@ export class PurgeWatermarks {
     return (this.#raiseTimes[keyspace] ??= new Float64Array(SLOT_COUNT).fill(this.#startTime));
   }
 
-  /** What rounds have set for the slot, durable or not; undefined if none has. */
-  ownOf({ keyspace, slot }: SlotAt): VersionVector | undefined {
+  /**
+   * Returns the watermark that purge rounds have set for the slot, durable or not, or undefined if
+   * there is none.
+   */
+  slotWatermarkOf({ keyspace, slot }: SlotAt): VersionVector | undefined {
     return this.#slotWatermarks[keyspace]?.get(slot);
   }
 
-  /** The same for those of these slots that have any, ascending. */
-  ownIn(keyspace: KeyspaceNumber, slots: SlotSet): SlotWatermark[] {
+  /**
+   * Returns the watermarks that purge rounds have set for the given slots, in ascending slot order.
+   */
+  slotWatermarksIn(keyspace: KeyspaceNumber, slots: SlotSet): SlotWatermark[] {
     const known = this.#slotsOf(keyspace);
     const fewer = slots.size < known.size ? [...slots] : [...known.keys()].sort((a, b) => a - b);
     return fewer.flatMap((slot) => {
@@ -114,12 +121,12 @@ export class PurgeWatermarks {
     return (this.#slotWatermarks[keyspace] ??= new Map());
   }
 
-  /** What flushes have set for all slots of the keyspace, durable or not. */
-  wholeOf(keyspace: KeyspaceNumber): VersionVector {
+  /** Returns the watermark that flushes have set for the whole keyspace, durable or not. */
+  keyspaceWatermarkOf(keyspace: KeyspaceNumber): VersionVector {
     return this.#keyspaceWatermarks[keyspace] ?? EMPTY_VECTOR;
   }
 
-  /** Loads a watermark that the engine has from before the start. */
+  /** Loads a watermark that was stored in the engine before this process started. */
   load(at: SlotAt, watermark: VersionVector): void {
     this.#slotsOf(at.keyspace).set(at.slot, watermark);
     this.#cover(at, watermark);
@@ -131,9 +138,9 @@ export class PurgeWatermarks {
   }
 
   /**
-   * Resolves when each slot has a durable watermark that covers the given one. `time` must be at
-   * least that of every write that the watermarks cover. The engine keeps it, because later writes
-   * need a later time. Rejects as Engine.write.
+   * Resolves when each slot has a durable watermark that covers the given watermark. `time` must be
+   * at least the timestamp of every covered write. The engine stores `time`, because later writes
+   * need later timestamps. Rejects with the errors of Engine.write.
    */
   async raise(
     keyspace: KeyspaceNumber,
@@ -157,11 +164,11 @@ export class PurgeWatermarks {
       times[slot] = Math.max(times[slot] as number, time);
     }
     await durable;
-    // Meanwhile a watermark may have been lowered, or raised again.
+    // During the wait a watermark may have been lowered, or raised again.
     for (const at of raised) if (known.get(at.slot) === at.watermark) this.#cover(at, at.watermark);
   }
 
-  /** The same for all slots of a keyspace. */
+  /** Like raise(), but for all slots of a keyspace. */
   async raiseKeyspace(
     keyspace: KeyspaceNumber,
     by: VersionVector,
@@ -177,21 +184,23 @@ export class PurgeWatermarks {
     this.#coverKeyspace(keyspace, watermark);
   }
 
-  /** Call this for slots that this node has got: what flushes have set holds for them too. */
+  /** Applies the keyspace's flush watermark to slots that this node has gained. */
   coverGained(keyspace: KeyspaceNumber, gained: SlotSet): void {
     const watermark = this.#inEffect[keyspace];
     if (watermark !== undefined) this.#coverKeyspace(keyspace, watermark, gained);
   }
 
   /**
-   * Lowers the watermark of a slot whose data was dropped to what flushes have set. Also one that
-   * could not be loaded: if a later start can read it, it would declare all dropped keys obsolete.
+   * Resets the watermark of a slot whose data was dropped to the keyspace's flush watermark. A
+   * record that could not be loaded is also removed, because if it became readable at a later
+   * start, it would declare all dropped keys obsolete.
    */
   lower(at: SlotAt): void {
     const { keyspace, slot } = at;
-    const isKnown = this.ownOf(at) !== undefined;
+    const isKnown = this.slotWatermarkOf(at) !== undefined;
     if (!isKnown && !this.#unreadable.has(slot)) return;
-    // A count that is too low would hide the other records of the slot (readable-entries.ts).
+    // Only decrement the entry count for a known record, because a count that is too low would hide
+    // the slot's other records (readable-entries.ts).
     this.#engine.write([{ ...watermarkRemoval(at), growth: isKnown ? -1 : 0 }], 0, 'upkeep');
     if (!isKnown) return;
     this.#slotsOf(keyspace).delete(slot);
@@ -202,12 +211,12 @@ export class PurgeWatermarks {
       this.#cover(at, without(whole, bystanders));
   }
 
-  /** The records of all watermarks, for writing them anew. */
+  /** Returns the records of all watermarks, so that they can be rewritten. */
   records(): Put[] {
     const puts: Put[] = [];
     for (const number of this.#slotWatermarks.keys()) {
       const keyspace = number as KeyspaceNumber;
-      for (const { slot, watermark } of this.ownIn(keyspace, SlotSet.ALL)) {
+      for (const { slot, watermark } of this.slotWatermarksIn(keyspace, SlotSet.ALL)) {
         puts.push(watermarkPut({ keyspace, slot }, watermark, true));
       }
     }
@@ -247,9 +256,10 @@ export class PurgeWatermarks {
 }
 
 /**
- * Node numbers of the members that cannot have written to a slot: they are neither its primaries
- * nor its fallback coordinators. A member that this node does not know yet may have. Undefined if
- * this node does not hold the slot. Slots with the same nodes share one list.
+ * Returns the node numbers of a slot's bystanders: members that cannot have written to the slot
+ * because they are neither its primaries nor its fallback coordinators. Members that this node does
+ * not know yet are not bystanders. Returns undefined if this node is not a replica of the slot.
+ * Slots with the same nodes share one list.
  */
 export type BystandersOf = (at: SlotAt) => readonly number[] | undefined;
 
@@ -257,20 +267,23 @@ function without(watermark: VersionVector, bystanders: readonly number[]): Versi
   return watermark.filter(({ actor }) => !bystanders.includes(nodeNumberOf(actor)));
 }
 
-function put<T>(book: (T | undefined)[][], { keyspace, slot }: SlotAt, value: T): void {
-  const slots = (book[keyspace] ??= new Array<T | undefined>(SLOT_COUNT));
+function put<T>(table: (T | undefined)[][], { keyspace, slot }: SlotAt, value: T): void {
+  const slots = (table[keyspace] ??= new Array<T | undefined>(SLOT_COUNT));
   slots[slot] = value;
 }
 
 /** The state of a primary at the beginning of a round. */
-export interface Reached {
+export interface PrimaryPosition {
   /** A dot that is not older than the last write of this primary in any slot. */
   readonly last: Dot;
   readonly watermark: VersionVector;
 }
 
-/** The watermark of primaries that reported this state and then synchronized every key. */
-export function raisedWatermark(primaries: readonly Reached[]): VersionVector {
+/**
+ * Returns the watermark that is valid after the primaries have reported these states and then
+ * synchronized every key.
+ */
+export function raisedWatermark(primaries: readonly PrimaryPosition[]): VersionVector {
   const counted = primaries
     .map(({ last }): VectorEntry => ({ ...last, isClosed: true }))
     .sort(compareDots);
@@ -290,9 +303,9 @@ export function isErasable(
 }
 
 /**
- * Whether the watermark covers the context. If the context was cut, it lacks earlier incarnations
- * of nodes that it still has. A watermark that covers the later incarnations covers the earlier
- * ones too.
+ * Whether the watermark covers the context. A truncated context is missing earlier incarnations of
+ * nodes that it still contains. A watermark that covers the later incarnations also covers the
+ * earlier incarnations.
  */
 export function isUnder(context: VersionVector, watermark: VersionVector): boolean {
   const whole = context[0]?.actor === CUT ? context.slice(1) : context;
@@ -300,8 +313,8 @@ export function isUnder(context: VersionVector, watermark: VersionVector): boole
 }
 
 /**
- * The time from which on the object has no live sibling, in milliseconds since 1970. 0 if it has
- * only tombstones or no siblings, Infinity if a value never expires.
+ * Returns the time after which the object has no live sibling, in milliseconds since 1970. Returns
+ * 0 if it has only tombstones or no siblings, and Infinity if a value never expires.
  */
 export function deadFrom({ siblings }: ObjectVersion): number {
   let fromMs = 0;
@@ -319,13 +332,13 @@ export function deadFrom({ siblings }: ObjectVersion): number {
 //                         key: 01 | u8 keyspace   value: varint sinceMs  the slot has dead data
 //   keyspace 255, slot 0; key: 02 | u8 keyspace   value: vector          watermark of all slots
 //
-// The second one, the mark, is written in one batch with the first tombstone or expiring value of a
-// slot that had none. After a start, the node therefore knows where to look without reading any
-// key. The mark is removed when the slot has had no such data for a while.
+// The second record type, the mark, is written in the same batch as a slot's first tombstone or
+// expiring value. After a restart, the node therefore knows which slots to examine without reading
+// any key. The mark is removed when the slot has had no such data for a while.
 const WATERMARK = 0;
 const MARK = 1;
 const KEYSPACE_WATERMARK = 2;
-/** The records of rebuild-state.ts, which share the keyspace; as do those of consensus/. */
+/** The record type used by rebuild-state.ts, which shares this keyspace, as does consensus/. */
 export const REBUILT = 3;
 
 export type PurgeRecord =
@@ -337,7 +350,10 @@ export function watermarkPut(at: SlotAt, watermark: VersionVector, isFirst: bool
   return vectorPut(keyOf(WATERMARK, at), watermark, isFirst);
 }
 
-/** For all members, `watermark` claims what the watermark of a slot claims for its primaries. */
+/**
+ * Builds the record of a keyspace watermark, which makes the same claim for all members that a slot
+ * watermark makes for the slot's primaries.
+ */
 export function keyspaceWatermarkPut(
   keyspace: KeyspaceNumber,
   watermark: VersionVector,
@@ -358,7 +374,7 @@ function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): P
   return { kind: 'put', keyspace, slot, key: at.key, value, growth: isFirst ? 1 : 0 };
 }
 
-/** The slots of a round share their watermark, which is encoded once. */
+/** Caches encoded watermarks, because the slots of a round share one watermark. */
 const encodedVectors = new WeakMap<VersionVector, Buffer>();
 
 export function watermarkRemoval(at: SlotAt): Removal {
@@ -376,7 +392,7 @@ export function markRemoval(at: SlotAt): Removal {
   return { ...keyOf(MARK, at), kind: 'removal', growth: -1 };
 }
 
-/** Undefined if the record does not concern purging. Throws BAD_BYTES. */
+/** Decodes a purge record. Returns undefined for other record types. Throws BAD_BYTES. */
 export function readPurgeRecord({ slot, key, value }: Entry): PurgeRecord | undefined {
   const r = new ByteReader(key);
   const kind = r.u8();

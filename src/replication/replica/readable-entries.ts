@@ -1,13 +1,13 @@
-// Reads what is still readable on a damaged disk. Hints, marks and watermarks are small and
-// dispensable: damage among them must not keep a node from starting, or the remaining hints from
-// their targets.
+// Reads the entries that are still readable on a corrupt disk. Hints, marks and watermarks are
+// small and dispensable, so their corruption must not prevent a node from starting or the remaining
+// hints from being delivered.
 
 import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../../base/ids.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import {
   type Engine,
   type Entry,
-  isDamage,
+  isCorruption,
   type ScanLimits,
   type ScanPage,
   type ScanRange,
@@ -16,8 +16,8 @@ import {
 const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
 /**
- * All entries of the keyspace, except those of slots with damaged entries, which are added to
- * `unreadable`. The engine may not list them as damaged yet.
+ * Yields all entries of the keyspace, except for slots with corrupt entries, which are added to
+ * `unreadable`. The engine may not have marked these slots as corrupt yet.
  */
 export function readableEntries(
   engine: Engine,
@@ -27,21 +27,24 @@ export function readableEntries(
   return entriesIn(engine, { keyspace, ...ALL_SLOTS }, unreadable);
 }
 
-/** If a page cannot be read, each remaining slot is read by itself. */
+/**
+ * Yields the entries of a range. If a page is unreadable, the remaining slots are read one at a
+ * time.
+ */
 async function* entriesIn(
   engine: Engine,
   range: ScanRange,
   unreadable: Set<Slot>,
 ): AsyncGenerator<Entry, void> {
-  let left: ScanRange | undefined = range;
-  while (left !== undefined) {
-    const page: ScanPage | undefined = await pageOf(engine, left);
+  let remaining: ScanRange | undefined = range;
+  while (remaining !== undefined) {
+    const page: ScanPage | undefined = await readPage(engine, remaining);
     if (page === undefined) {
-      yield* entriesBySlot(engine, left, unreadable);
+      yield* entriesBySlot(engine, remaining, unreadable);
       return;
     }
     yield* page.entries;
-    left = page.next;
+    remaining = page.next;
   }
 }
 
@@ -62,8 +65,8 @@ async function* entriesBySlot(
   }
 }
 
-/** Undefined if the page has damaged entries. */
-async function pageOf(
+/** Reads one page. Returns undefined if the page has corrupt entries. */
+async function readPage(
   engine: Engine,
   range: ScanRange,
   limits: ScanLimits = PAGE,
@@ -71,25 +74,25 @@ async function pageOf(
   try {
     return await engine.scan(range, limits);
   } catch (error) {
-    // Damage that was unknown before this read is known at the next attempt.
-    if (!isDamage(error) || limits.isSoundOnly) throw error;
+    // Corruption that this read has discovered is known to the engine at the next attempt.
+    if (!isCorruption(error) || limits.skipsCorrupt) throw error;
     return undefined;
   }
 }
 
-/** The entries before the first damaged place, and all entries of undamaged files. */
+/** Yields a slot's entries up to the first corruption, and then all its entries in intact files. */
 export async function* readableIn(
   engine: Engine,
   { keyspace, slot }: SlotAt,
 ): AsyncGenerator<Entry, void> {
-  let left: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
+  let remaining: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
   let limits: ScanLimits = PAGE;
-  while (left !== undefined) {
-    const page: ScanPage | undefined = await pageOf(engine, left, limits);
-    if (page === undefined) limits = { ...PAGE, isSoundOnly: true };
+  while (remaining !== undefined) {
+    const page: ScanPage | undefined = await readPage(engine, remaining, limits);
+    if (page === undefined) limits = { ...PAGE, skipsCorrupt: true };
     else {
       yield* page.entries;
-      left = page.next;
+      remaining = page.next;
     }
   }
 }

@@ -9,7 +9,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine } from '../../storage/engine.ts';
 import type { Change, EngineKey, Put } from '../../storage/engine-key.ts';
 import { RebuildState, readRebuilt, rebuiltPut } from './rebuild-state.ts';
-import { slotsBy, testContext } from './test-context.ts';
+import { createSlotQueries, testContext } from './test-context.ts';
 
 const LAST = (SLOT_COUNT - 1) as Slot;
 const { number } = DEFAULT_KEYSPACE;
@@ -24,23 +24,26 @@ const VIEW = {
   epoch: 2,
   self: 0,
   isPresent: () => true,
-  ...slotsBy(primaries),
+  ...createSlotQueries(primaries),
   keyspace: () => DEFAULT_KEYSPACE,
   memberCount: 4,
 } as unknown as ClusterView;
 
 const REQUEST_MS = 3_000;
 
-/** An engine that keeps what is written about rebuilding, and a book of a life on it. */
+/**
+ * A fake engine that stores the rebuild record, and a factory that loads a RebuildState from it as
+ * at process start.
+ */
 class Disk {
   value: Buffer | undefined;
-  /** It takes no writes now. */
+  /** Whether the engine currently rejects writes. */
   isBusy = false;
   nowMs = 0;
   isNewCluster = false;
   holders: Holders = primaries;
 
-  async book(): Promise<RebuildState> {
+  async rebuildState(): Promise<RebuildState> {
     const write = ([change]: readonly Change[]) => {
       if (this.isBusy) throw new Error('not now');
       this.value = change?.kind === 'put' ? change.value : undefined;
@@ -51,11 +54,13 @@ class Disk {
     const clock = { monotonicMs: () => this.nowMs };
     const holders: Holders = (keyspace, slot) => this.holders(keyspace, slot);
     const startedTogether = () => this.isNewCluster;
-    const view = { ...VIEW, startedTogether, ...slotsBy(holders) };
-    const book = new RebuildState(testContext({ engine, clock, view, requestMs: REQUEST_MS }));
-    await book.load();
+    const view = { ...VIEW, startedTogether, ...createSlotQueries(holders) };
+    const rebuildState = new RebuildState(
+      testContext({ engine, clock, view, requestMs: REQUEST_MS }),
+    );
+    await rebuildState.load();
     this.nowMs += REQUEST_MS;
-    return book;
+    return rebuildState;
   }
 }
 
@@ -74,10 +79,10 @@ const steps = fc.array(
   { maxLength: 10 },
 );
 
-test('a slot is rebuilt after it was in sync with each other primary', async () => {
+test('a slot is complete once it has been in sync with every other primary', async () => {
   const check = fc.asyncProperty(steps, async (steps) => {
     const disk = new Disk();
-    const book = await disk.book();
+    const rebuildState = await disk.rebuildState();
     const waiting = new Map<Slot, Set<number>>();
     const expect = (slot: Slot) => {
       if (slot % 2 === 0) waiting.set(slot, new Set(slot < 100 ? [1] : [1, 2]));
@@ -85,7 +90,7 @@ test('a slot is rebuilt after it was in sync with each other primary', async () 
     for (let slot = 0; slot < SLOT_COUNT; slot++) expect(slot as Slot);
     for (const step of steps) {
       if (step[0] === 'begin') {
-        book.begin(DEFAULT_KEYSPACE, step[1] as Slot[]);
+        rebuildState.begin(DEFAULT_KEYSPACE, step[1] as Slot[]);
         for (const slot of step[1]) expect(slot as Slot);
         disk.nowMs += REQUEST_MS;
         continue;
@@ -98,34 +103,34 @@ test('a slot is rebuilt after it was in sync with each other primary', async () 
         if (members.delete(member)) news += 1;
         if (members.size === 0) waiting.delete(slot);
       }
-      const level = { except: new Set(except as Slot[]), ...range };
-      equal(book.noteInSync(DEFAULT_KEYSPACE, member, level), news);
+      const comparison = { except: new Set(except as Slot[]), ...range };
+      equal(rebuildState.noteInSync(DEFAULT_KEYSPACE, member, comparison), news);
     }
-    equal(book.slotsWaiting, waiting.size);
+    equal(rebuildState.slotsWaiting, waiting.size);
     const members = [1, 2];
     const isWaited = (member: number) => [...waiting.values()].some((each) => each.has(member));
     deepEqual(
-      members.map((member) => book.needsMember(member)),
+      members.map((member) => rebuildState.needsMember(member)),
       members.map(isWaited),
     );
     // After a restart, an incomplete slot must get in sync with all other primaries again.
-    const later = await disk.book();
+    const later = await disk.rebuildState();
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       const at = { keyspace: number, slot };
-      equal(book.isRebuilding(at), waiting.has(slot));
+      equal(rebuildState.isRebuilding(at), waiting.has(slot));
       equal(later.isRebuilding(at), waiting.has(slot));
     }
   });
   await fc.assert(check, { numRuns: 30 });
 });
 
-test('a database of a new version is complete in an old directory, not in a new one', async () => {
+test('a newly added database is complete in an old directory, not in a new one', async () => {
   const database = { ...DEFAULT_KEYSPACE, number: 2 as KeyspaceNumber, name: '2' };
   const view = { ...VIEW, keyspace: () => database, startedTogether: () => false };
   const kept = new Map<string, Buffer>();
-  const slotsWaitingIn = async (life: 'first' | 'later') => {
+  const slotsWaitingIn = async (run: 'first' | 'later') => {
     const engine = {
-      identity: { incarnationBefore: life === 'first' ? 0 : 7 },
+      identity: { incarnationBefore: run === 'first' ? 0 : 7 },
       write: (changes: readonly Put[]) => {
         for (const { key, value } of changes) kept.set(key.toString('hex'), value);
         return { sequence: 1, durable: Promise.resolve() };
@@ -136,21 +141,23 @@ test('a database of a new version is complete in an old directory, not in a new 
       },
     } as unknown as Engine;
     const clock = { monotonicMs: () => 0 };
-    const book = new RebuildState(testContext({ engine, clock, view, keyspaces: [database] }));
-    await book.load();
-    return book.slotsWaiting;
+    const rebuildState = new RebuildState(
+      testContext({ engine, clock, view, keyspaces: [database] }),
+    );
+    await rebuildState.load();
+    return rebuildState.slotsWaiting;
   };
   equal(await slotsWaitingIn('later'), 0);
   kept.clear();
   equal(await slotsWaitingIn('first'), SLOT_COUNT / 2);
-  equal(await slotsWaitingIn('later'), SLOT_COUNT / 2, 'nothing was level in the first life');
+  equal(await slotsWaitingIn('later'), SLOT_COUNT / 2, 'no slot was in sync during the first run');
 });
 
-test('with other holders, what is new here is rebuilt, and the rest goes on', async () => {
-  // In the epoch before, or in one from long ago.
+test('after a replica change, gained slots are rebuilt and other rebuilds continue', async () => {
+  // The old topology is either from the previous epoch or from a much older epoch.
   const check = fc.asyncProperty(steps, fc.nat(4), fc.nat(1), async (steps, shift, epoch) => {
     const disk = new Disk();
-    const book = await disk.book();
+    const rebuildState = await disk.rebuildState();
     const waiting = Array.from({ length: SLOT_COUNT }, (_, slot) => {
       return new Set(slot % 2 === 1 ? [] : slot < 100 ? [1] : [1, 2]);
     });
@@ -158,8 +165,8 @@ test('with other holders, what is new here is rebuilt, and the rest goes on', as
       if (step[0] === 'begin') continue;
       const [, member, ...ends] = step;
       const [fromSlot, toSlot] = ends as unknown as [Slot, Slot];
-      const level = { except: new Set<Slot>(), fromSlot, toSlot, fromMs: disk.nowMs };
-      book.noteInSync(DEFAULT_KEYSPACE, member, level);
+      const comparison = { except: new Set<Slot>(), fromSlot, toSlot, fromMs: disk.nowMs };
+      rebuildState.noteInSync(DEFAULT_KEYSPACE, member, comparison);
       for (let slot = fromSlot; slot <= toSlot; slot++) waiting[slot]?.delete(member);
     }
     const later: Holders = (_, slot) =>
@@ -169,55 +176,56 @@ test('with other holders, what is new here is rebuilt, and the rest goes on', as
         [2, 0, 3, 1],
       ][(slot + shift) % 3] as number[];
     disk.holders = later;
-    book.follow({ epoch, ...slotsBy(primaries) });
+    rebuildState.follow({ epoch, ...createSlotQueries(primaries) });
     disk.nowMs += REQUEST_MS;
     const awaited = waiting.map((missing, at) => {
       const [was, is] = [primaries(0, at as Slot), later(DEFAULT_KEYSPACE, at as Slot)];
       if (!is.includes(0)) return [];
-      const isAnew = !was.includes(0) || (epoch === 0 && missing.size > 0);
-      return is.filter((member) => member !== 0 && (isAnew || missing.has(member)));
+      const isRestarted = !was.includes(0) || (epoch === 0 && missing.size > 0);
+      return is.filter((member) => member !== 0 && (isRestarted || missing.has(member)));
     });
-    equal(book.slotsWaiting, awaited.filter((members) => members.length > 0).length);
+    equal(rebuildState.slotsWaiting, awaited.filter((members) => members.length > 0).length);
     for (const member of [1, 2, 3]) {
-      const level = { except: new Set<Slot>(), fromMs: disk.nowMs };
+      const comparison = { except: new Set<Slot>(), fromMs: disk.nowMs };
       const expected = awaited.filter((members) => members.includes(member)).length;
-      equal(book.noteInSync(DEFAULT_KEYSPACE, member, level), expected);
+      equal(rebuildState.noteInSync(DEFAULT_KEYSPACE, member, comparison), expected);
     }
-    equal(book.slotsWaiting, 0);
+    equal(rebuildState.slotsWaiting, 0);
   });
   await fc.assert(check, { numRuns: 30 });
 });
 
 test('slots whose record could not be written are compared again', async () => {
   const disk = new Disk();
-  const book = await disk.book();
-  const level = { except: new Set<Slot>(), fromMs: disk.nowMs };
-  book.noteInSync(DEFAULT_KEYSPACE, 1, level);
+  const rebuildState = await disk.rebuildState();
+  const comparison = { except: new Set<Slot>(), fromMs: disk.nowMs };
+  rebuildState.noteInSync(DEFAULT_KEYSPACE, 1, comparison);
   disk.isBusy = true;
-  throws(() => book.noteInSync(DEFAULT_KEYSPACE, 2, level), /not now/);
-  equal(book.slotsWaiting, 8_142);
-  equal((await disk.book()).slotsWaiting, 8_142);
+  throws(() => rebuildState.noteInSync(DEFAULT_KEYSPACE, 2, comparison), /not now/);
+  equal(rebuildState.slotsWaiting, 8_142);
+  equal((await disk.rebuildState()).slotsWaiting, 8_142);
   disk.isBusy = false;
-  equal(book.noteInSync(DEFAULT_KEYSPACE, 2, level), 8_142);
-  equal(book.slotsWaiting, 0);
-  equal((await disk.book()).slotsWaiting, 0);
+  equal(rebuildState.noteInSync(DEFAULT_KEYSPACE, 2, comparison), 8_142);
+  equal(rebuildState.slotsWaiting, 0);
+  equal((await disk.rebuildState()).slotsWaiting, 0);
 });
 
 test('a comparison does not count if it began before the last old request ended', async () => {
   const disk = new Disk();
-  const book = await disk.book();
+  const rebuildState = await disk.rebuildState();
   const except = new Set<Slot>();
   const isFilledBy = (fromMs: number) => {
-    for (const member of [1, 2]) book.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs });
-    return book.slotsWaiting === 0;
+    for (const member of [1, 2])
+      rebuildState.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs });
+    return rebuildState.slotsWaiting === 0;
   };
   equal(isFilledBy(disk.nowMs - 1), false);
   equal(isFilledBy(disk.nowMs), true);
-  book.begin(DEFAULT_KEYSPACE, [0 as Slot]);
-  equal(isFilledBy(disk.nowMs), false, 'it may have seen what was there before');
-  equal(book.needsMember(1), false, 'to compare is of no use yet');
+  rebuildState.begin(DEFAULT_KEYSPACE, [0 as Slot]);
+  equal(isFilledBy(disk.nowMs), false, 'the comparison may have seen the dropped data');
+  equal(rebuildState.needsMember(1), false, 'a comparison would not count yet');
   disk.nowMs += REQUEST_MS;
-  equal(book.needsMember(1), true);
+  equal(rebuildState.needsMember(1), true);
   equal(isFilledBy(disk.nowMs), true);
 });
 
@@ -231,23 +239,24 @@ test('complete slots are stored as in docs/internals/disk-format.md', () => {
   deepEqual([...readRebuilt(value)], [1, 16_383]);
 });
 
-test('other bytes are BAD_BYTES', () => {
+test('a record of the wrong length throws BAD_BYTES', () => {
   throws(
     () => readRebuilt(Buffer.alloc(2_047)),
     (error) => hasCode(error, 'BAD_BYTES'),
   );
 });
 
-test('a new cluster is complete after one comparison, a loss since then is not', async () => {
+test('a new cluster is complete after one comparison, but a later loss needs a delay', async () => {
   const disk = new Disk();
   disk.isNewCluster = true;
-  const book = await disk.book();
+  const rebuildState = await disk.rebuildState();
   const except = new Set<Slot>();
-  for (const member of [1, 2]) book.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs: 0 });
-  equal(book.slotsWaiting, 0);
-  book.begin(DEFAULT_KEYSPACE, [0 as Slot]);
+  for (const member of [1, 2])
+    rebuildState.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs: 0 });
+  equal(rebuildState.slotsWaiting, 0);
+  rebuildState.begin(DEFAULT_KEYSPACE, [0 as Slot]);
   for (const member of [1, 2]) {
-    book.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs: disk.nowMs });
+    rebuildState.noteInSync(DEFAULT_KEYSPACE, member, { except, fromMs: disk.nowMs });
   }
-  equal(book.slotsWaiting, 1);
+  equal(rebuildState.slotsWaiting, 1);
 });

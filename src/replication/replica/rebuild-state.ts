@@ -1,19 +1,19 @@
-// Knows which slots of this node are being rebuilt. After a disk was lost or went back in time,
-// this node has forgotten writes that it had confirmed, so R + W > N no longer guarantees that a
-// read sees them. Until such a slot has been in sync with each other primary once, the node still
-// reports what it has, but its answers do not count for reads. Its confirmations of writes count
-// all the while.
+// Tracks which slots of this node are being rebuilt. After a disk is lost or rolled back, this node
+// has lost writes that it acknowledged, so R + W > N no longer guarantees that a read sees them.
+// Until such a slot has been in sync with every other primary once, the node still reports its
+// data, but its responses do not count toward read quorums. Its write acknowledgements count
+// throughout.
 //
-// A request from before the loss may still count a confirmation that this node has forgotten, until
-// its time limit has passed. Everything that the request wrote to other replicas is there by then.
-// Therefore only comparisons that begin later complete a slot.
+// Until its timeout, a request from before the loss may still count an acknowledgement for a write
+// that this node has lost. By that timeout, everything that the request wrote has reached the other
+// replicas. Therefore only comparisons that begin after the timeout complete a slot.
 //
-// The engine stores which slots are complete, so that an empty directory means that none is. The
-// nodes of a new cluster are rebuilt from each other, which takes one comparison.
+// The engine stores which slots are complete, so an empty directory has no complete slots. The
+// nodes of a new cluster rebuild from each other, which takes one comparison.
 //
 // Redis databases without a configuration are recorded when a directory is first used. If an older
-// directory has no record of one, the database came with a new version of Kvorum. This node has
-// then confirmed no write in it, so its slots are complete.
+// directory has no record of a database, a newer version of Kvorum introduced that database. This
+// node cannot have acknowledged any write in it, so its slots are complete.
 //
 // Invariant: a complete slot stays complete, also after a restart, until distrust() or begin().
 
@@ -24,16 +24,16 @@ import { SlotSet } from '../../base/slot-set.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { isPlainDatabase, type Keyspace, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
-import { type Engine, isDamage } from '../../storage/engine.ts';
+import { type Engine, isCorruption } from '../../storage/engine.ts';
 import type { EngineKey, Put, Stored } from '../../storage/engine-key.ts';
 import type { BaseContext } from './base-context.ts';
 import { REBUILT } from './purge-watermarks.ts';
 
 /** The progress of rebuilding one keyspace. */
 interface RebuildProgress {
-  /** For each other holder, the slots that have not been in sync with it yet. */
+  /** Maps each other replica to the slots that have not been in sync with it yet. */
   readonly byMember: Map<MemberIndex, SlotSet>;
-  /** All of these together. */
+  /** The union of all slot sets in `byMember`. */
   slots: SlotSet;
   /** Whether the engine has the current state. */
   isSaved: boolean;
@@ -41,8 +41,8 @@ interface RebuildProgress {
   isFirst: boolean;
 }
 
-/** The topology that was followed until now. */
-type Before = Pick<ClusterView, 'epoch' | 'heldBy'>;
+/** The previous topology. */
+type PreviousTopology = Pick<ClusterView, 'epoch' | 'heldBy'>;
 
 /** The slots that a comparison found to be in sync: all, or those of a range, except `except`. */
 interface SyncedSlots {
@@ -55,13 +55,13 @@ interface SyncedSlots {
 
 export class RebuildState {
   readonly #context: BaseContext;
-  /** By number of the keyspace. */
+  /** Rebuild progress, indexed by keyspace number. */
   readonly #progress: (RebuildProgress | undefined)[] = [];
   /** Comparisons that began before this monotonic time do not count. */
   #countsFromMs: number;
   /** Sequence number of the last write of a record. */
   #savedSequence = 0;
-  /** Whether data was lost since the start, not only before it. */
+  /** Whether data has been lost since this process started. */
   #hasLostSince = false;
 
   constructor(context: BaseContext) {
@@ -69,7 +69,10 @@ export class RebuildState {
     this.#countsFromMs = context.clock.monotonicMs() + context.requestMs;
   }
 
-  /** Call this once, before anything is read. Rejects as Engine.get, except for damaged records. */
+  /**
+   * Loads the stored state. Call it once, before any read. Rejects with the errors of Engine.get,
+   * except for corrupt records.
+   */
   async load(): Promise<void> {
     const { engine, keyspaces } = this.#context;
     for (const keyspace of keyspaces) {
@@ -80,23 +83,24 @@ export class RebuildState {
       const isFirst = stored === undefined || stored === 'damaged';
       const progress = { byMember: new Map(), slots: SlotSet.NONE, isSaved: !isNew, isFirst };
       this.#progress[number] = progress;
-      this.#expect(keyspace, progress, SlotSet.ALL.without(complete));
+      this.#requireSync(keyspace, progress, SlotSet.ALL.without(complete));
     }
     try {
       for (const { number } of keyspaces)
         this.#save(number, this.#progress[number] as RebuildProgress);
     } catch (error) {
-      // A disk that refuses this also refuses writes. The record is written with the next change.
+      // The error can be ignored, because a disk that rejects this record also rejects client
+      // writes. The record is written with the next change.
       if (!(error instanceof KvorumError)) throw error;
     }
   }
 
-  /** Whether this node's answers for the slot do not count. */
+  /** Whether the slot is being rebuilt, so that this node's read responses for it do not count. */
   isRebuilding({ keyspace, slot }: SlotAt): boolean {
     return this.slotsIn(keyspace).has(slot);
   }
 
-  /** All slots of the keyspace for which they do not. */
+  /** Returns the slots of the keyspace that are being rebuilt. */
   slotsIn(keyspace: KeyspaceNumber): SlotSet {
     return this.#progress[keyspace]?.slots ?? SlotSet.NONE;
   }
@@ -112,7 +116,10 @@ export class RebuildState {
     return this.#progress.some((progress) => (progress?.byMember.get(member)?.size ?? 0) > 0);
   }
 
-  /** A new cluster need not wait: all its copies count as soon as they were compared. */
+  /**
+   * Whether a comparison that began at `fromMs` is too early to count. A new cluster need not wait:
+   * its copies count as soon as they have been compared.
+   */
   #isTooEarly(fromMs: number): boolean {
     if (fromMs >= this.#countsFromMs) return false;
     return this.#hasLostSince || !this.#context.view.startedTogether();
@@ -125,8 +132,9 @@ export class RebuildState {
 
   /**
    * Records that the slots shared with `member` were in sync. The record becomes durable together
-   * with the data that the slots were filled with. Returns the number of slots for which this was
-   * the first time. Throws as Engine.write; they must then be compared again.
+   * with the data that filled the slots. Returns the number of slots that were in sync with
+   * `member` for the first time. Throws the errors of Engine.write, in which case the slots must be
+   * compared again.
    */
   noteInSync(keyspace: Keyspace, member: MemberIndex, comparison: SyncedSlots): number {
     const progress = this.#progress[keyspace.number];
@@ -148,34 +156,35 @@ export class RebuildState {
     return synced.size;
   }
 
-  /** Starts to rebuild slots whose data was dropped. Throws as Engine.write. */
+  /** Starts rebuilding slots whose data was dropped. Throws the errors of Engine.write. */
   begin(keyspace: Keyspace, slots: readonly Slot[]): void {
     const { clock, requestMs } = this.#context;
     this.#countsFromMs = clock.monotonicMs() + requestMs;
     this.#hasLostSince = true;
     const progress = this.#progress[keyspace.number];
     if (progress === undefined) return;
-    this.#expect(keyspace, progress, SlotSet.of(slots));
+    this.#requireSync(keyspace, progress, SlotSet.of(slots));
     progress.isSaved = false;
     this.#save(keyspace.number, progress);
   }
 
   /**
-   * Call this when the topology has changed from `before`. Slots that this node holds from now on
-   * are rebuilt: its copies are empty, and the record says that they are complete. record() makes
-   * that durable.
+   * Handles a topology change from `before`. Slots that this node has gained must be rebuilt,
+   * because its copies are empty although the stored record lists them as complete. record() makes
+   * the new state durable.
    *
-   * Whoever gets a slot with the next topology has no more of it than its present holders. But a
-   * node that lost its disk may start by the configured members, and hear then that the slot has
-   * long moved: what it lacks, any of the holders may have.
+   * A node that gains a slot in the next topology has no more of its data than the current
+   * replicas. However, a node that lost its disk may start with the configured members and only
+   * then learn that the slot migrated long ago. In that case any current replica may have the
+   * missing data.
    */
-  follow(before: Before): void {
+  follow(before: PreviousTopology): void {
     const { clock, keyspaces, requestMs, view } = this.#context;
     const isNext = view.epoch === before.epoch + 1;
     for (const keyspace of keyspaces) {
       const progress = this.#progress[keyspace.number] as RebuildProgress;
       const gained = view.heldBy(keyspace, view.self).without(before.heldBy(keyspace, view.self));
-      this.#expect(keyspace, progress, isNext ? gained : gained.union(progress.slots));
+      this.#requireSync(keyspace, progress, isNext ? gained : gained.union(progress.slots));
       if (gained.size === 0) continue;
       progress.isSaved = false;
       this.#hasLostSince = true;
@@ -184,10 +193,10 @@ export class RebuildState {
   }
 
   /**
-   * Requires that these slots get in sync with each other holder, too. Nothing is awaited for slots
-   * that either node does not hold, nor from members that were declared lost.
+   * Adds these slots to the slots that must get in sync with every other replica. Excludes slots
+   * that the two nodes do not share, and members that were declared lost.
    */
-  #expect(keyspace: Keyspace, progress: RebuildProgress, slots: SlotSet): void {
+  #requireSync(keyspace: Keyspace, progress: RebuildProgress, slots: SlotSet): void {
     if (slots.size === 0 && progress.slots.size === 0) return;
     const { view } = this.#context;
     const { byMember } = progress;
@@ -200,7 +209,9 @@ export class RebuildState {
     progress.slots = unionOf(byMember);
   }
 
-  /** Resolves when the engine durably has the current state. Throws or rejects as Engine.write. */
+  /**
+   * Resolves when the current state is durable. Throws or rejects with the errors of Engine.write.
+   */
   async record(): Promise<void> {
     for (const { number } of this.#context.keyspaces) {
       this.#save(number, this.#progress[number] as RebuildProgress);
@@ -208,19 +219,22 @@ export class RebuildState {
     await this.#context.engine.whenDurable(this.#savedSequence);
   }
 
-  /** The current records, for writing them anew. */
+  /** Returns the current records, so that they can be rewritten. */
   records(): Put[] {
     return this.#context.keyspaces.map(({ number }) =>
       rebuiltPut(number, this.#completeIn(number), true),
     );
   }
 
-  /** Rebuilds all slots, because the directory went back in time. Throws as Engine.write. */
+  /**
+   * Marks all slots for rebuilding, because the data directory was rolled back. Throws the errors
+   * of Engine.write.
+   */
   distrust(): void {
     const { keyspaces } = this.#context;
     for (const keyspace of keyspaces) {
       const progress = this.#progress[keyspace.number] as RebuildProgress;
-      this.#expect(keyspace, progress, SlotSet.ALL);
+      this.#requireSync(keyspace, progress, SlotSet.ALL);
       progress.isSaved = false;
     }
     for (const { number } of keyspaces)
@@ -248,7 +262,7 @@ async function readRecord(engine: Engine, key: EngineKey): Promise<Stored | 'dam
   try {
     return await engine.get(key);
   } catch (error) {
-    if (!isDamage(error)) throw error;
+    if (!isCorruption(error)) throw error;
     return 'damaged';
   }
 }
@@ -283,6 +297,7 @@ export function rebuiltPut(keyspace: KeyspaceNumber, complete: SlotSet, isFirst:
 
 /** Throws BAD_BYTES. */
 export function readRebuilt(value: Buffer): SlotSet {
-  if (value.length !== BYTES) throw badBytes(`${value.length} bytes are no set of slots`);
+  if (value.length !== BYTES)
+    throw badBytes(`a slot set record has an invalid length of ${value.length} bytes`);
   return SlotSet.ofBits(value);
 }

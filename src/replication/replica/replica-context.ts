@@ -3,19 +3,19 @@
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import type { ExpiringKeys } from './expiring-keys.ts';
-import type { HintBook } from './hint-store.ts';
+import type { HintStore } from './hint-store.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './rebuild-state.ts';
-import type { TermBook } from './term-store.ts';
+import type { TermStore } from './term-store.ts';
 
 /** Step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
-  readonly hints: HintBook;
+  readonly hints: HintStore;
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
   readonly rebuild: RebuildState;
-  readonly terms: TermBook;
+  readonly terms: TermStore;
   readonly actor: OwnActor;
 }

@@ -1,15 +1,15 @@
-// The copies of keys on this node. The coordinator reads and writes them, and merges what other
-// nodes send. Only one writer at a time works on a key: it reads the old object, decides and
-// writes. It is done as soon as the engine has taken the bytes, before they are durable, so that a
-// frequently written key does not cost one fdatasync per write.
+// The local copies of keys. The coordinator reads and writes them, and merges copies that other
+// nodes send. Only one writer at a time holds a key's lock, under which it reads the old object,
+// decides and writes. The lock is released as soon as the engine has accepted the bytes, before
+// they are durable, so that a frequently written key does not cost one fdatasync per write.
 //
 // Invariants:
 //
-// - A dot is created while no other writer works on the key, from a counter that this incarnation
-//   never reuses. Within one key, this actor has therefore seen all its own earlier dots.
-// - A read returns only what is as durable as the keyspace requires. With `fsync`, it never shows
-//   data that a power failure could take back.
-// - A copy never loses knowledge: a new object covers everything that the old one did.
+// - A dot is created under the key lock, from a counter that this incarnation never reuses. Within
+//   one key, this actor has therefore seen all its own earlier dots.
+// - A read returns only data that is as durable as the keyspace requires. With `fsync`, it never
+//   returns data that a power failure could undo.
+// - A copy never loses causal history: a new object covers everything that the old object covered.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -39,53 +39,58 @@ import {
 import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
-import { type Keyspace, resolved } from '../../protocol/keyspace.ts';
+import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import {
+  checkObjectGrowth,
   type Decision,
   decide,
   decideOnStaleCopy,
   orderOf,
   type ReadCoverage,
-  refuseGrowth,
 } from './change.ts';
 import {
   CopyWriter,
   isUnwritten,
   NO_HINTS,
+  type ObjectChange,
   type ObjectCounters,
-  ObjectWatch,
+  ObjectSizeMonitor,
   type SizeListener,
-  type Step,
 } from './copy-writer.ts';
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
-import type { Hint, HintBook, NeededHint } from './hint-store.ts';
-import { type FoundCopy, JointTurn, type JointTurnParts, type Kept } from './joint-turn.ts';
+import type { Hint, HintStore, NeededHint } from './hint-store.ts';
+import {
+  type FoundCopy,
+  type Kept,
+  MultiKeyLock,
+  type MultiKeyLockDependencies,
+} from './multi-key-lock.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
-/** A write that this node coordinated and applied to its own copy. */
-export interface Minted {
+/** A write that this node coordinated and applied to its local copy. */
+export interface LocallyAppliedWrite {
   readonly kind: 'minted';
   readonly dot: Dot;
   readonly context: VersionVector;
-  /** The whole encoded object after the write, as the other primaries get it. */
+  /** The whole encoded object after the write, as sent to the other primaries. */
   readonly object: Buffer;
   readonly previous: LiveValue | undefined;
   /** Resolves when the write is as durable as the keyspace requires; see Written.durable. */
   readonly durable: Promise<void>;
 }
 
-/** A write that is decided, with the object that it makes. */
-interface Ready {
+/** A write that has been decided but not stored yet, with its resulting object. */
+interface PreparedWrite {
   readonly kind: 'ready';
   readonly dot: Dot;
   readonly previous: LiveValue | undefined;
-  readonly step: Step;
+  readonly step: ObjectChange;
 }
 
 type NewExpiry = Pick<Extract<Decision, { kind: 'write' }>, 'seen' | 'expiresAt'>;
@@ -97,20 +102,20 @@ export interface TooLate {
   readonly kind: 'too-late';
 }
 
-/** Says that all `primaries` hold exactly the object with the context `confirmed`. */
+/** Confirms that all `primaries` hold exactly the object with the context `confirmed`. */
 export interface Confirmation {
   readonly confirmed: VersionVector;
-  /** Node numbers. */
+  /** The node numbers of the primaries. */
   readonly primaries: readonly number[];
 }
 
-/** What a write may use and rely on. */
+/** The features that a write may use, and the read guarantees that it may rely on. */
 export interface VersionOptions {
-  /** Whether all nodes know values with counters. */
+  /** Whether all nodes support counter values. */
   readonly mayCount?: boolean;
   /** Whether the write may get an origin (causality/origin.ts). Otherwise it is ordered by time. */
   readonly mayDerive?: boolean;
-  /** Of the read before the write; `all` by default. */
+  /** The coverage of the read that preceded the write. Defaults to `all`. */
   readonly coverage?: ReadCoverage;
 }
 
@@ -119,8 +124,8 @@ interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
   readonly options: VersionOptions;
 }
 
-export interface TurnTerms extends VersionOptions {
-  /** From this monotonic time on, nothing is written any more. */
+export interface ReplicaWriteOptions extends VersionOptions {
+  /** Monotonic time after which the write is not applied. */
   readonly deadlineMs: number;
   /** Node numbers for which hints are stored together with the object. */
   readonly targets: readonly number[];
@@ -131,12 +136,15 @@ export interface Merged extends Kept {
   readonly context: VersionVector;
 }
 
-/** A copy of this node is another one from now on. */
+/** Describes a change to a local copy. */
 export interface CopyChange {
   readonly keyspace: KeyspaceNumber;
-  /** Valid during the call. */
+  /** The changed key. Valid only during the callback. */
   readonly key: Buffer;
-  /** The dot of the write that made it; both are 0 if it was none alone. */
+  /**
+   * `actor` and `counter` are the dot of the write that produced the copy. Both are 0 if no single
+   * write produced it.
+   */
   readonly actor: number;
   readonly counter: number;
 }
@@ -145,23 +153,29 @@ const TOO_LATE: TooLate = { kind: 'too-late' };
 
 export class Replica {
   /**
-   * Hears at once of each change of a copy, whatever brought it about;
-   * `undefined` stands for all keys (a flush). Not set as long as nobody wants to know.
+   * Called synchronously for every change to a local copy, whatever its cause. An `undefined`
+   * argument means all keys (a flush). Unset while there are no listeners.
    */
   onChange: ((change: CopyChange | undefined) => void) | undefined;
-  /** Is told of each copy that arrives for an absent key and lacks the purge watermark. */
+  /**
+   * Called for each incoming copy of an absent key whose context does not include the purge
+   * watermark.
+   */
   onWidened: ((at: KeyAt) => void) | undefined;
-  /** Whether an object with origins has passed since the start, so all members can read them. */
+  /**
+   * Whether this node has stored an object with origins since startup, which proves that all
+   * members can read origins.
+   */
   hasSeenOrigins = false;
   readonly #engine: Engine;
   readonly #clock: Clock;
   readonly #view: ClusterView;
   readonly #actor: OwnActor;
-  readonly #hints: HintBook;
+  readonly #hints: HintStore;
   readonly #watermarks: PurgeWatermarks;
   readonly #writer: CopyWriter;
-  readonly #turns = new KeyTurns();
-  readonly #watch: ObjectWatch;
+  readonly #keyLocks = new KeyLocks();
+  readonly #watch: ObjectSizeMonitor;
   readonly #writtenSlots = new WrittenSlots();
   #time: HybridTime = 0;
 
@@ -173,7 +187,7 @@ export class Replica {
     this.#hints = context.hints;
     this.#watermarks = context.watermarks;
     this.#writer = new CopyWriter(context);
-    this.#watch = new ObjectWatch(context.log);
+    this.#watch = new ObjectSizeMonitor(context.log);
     this.observeTime(context.engine.newestTime());
   }
 
@@ -191,22 +205,23 @@ export class Replica {
   }
 
   /**
-   * The same for a copy that was written at `time`. In a linearizable keyspace that names a term,
-   * and terms that follow each other quickly are far ahead of all clocks (term-store.ts).
+   * Like observeTime(), for a copy written at `time`. Ignores linearizable keyspaces, whose
+   * timestamps encode a term: after rapid leader changes, terms run far ahead of all clocks
+   * (term-store.ts).
    */
   observeCopy({ isLinearizable }: Keyspace, time: HybridTime): void {
     if (!isLinearizable) this.observeTime(time);
   }
 
-  /** The time of a new write of this node. */
+  /** Returns the timestamp for a new write by this node. */
   nextTime(): HybridTime {
     this.#time = tick(this.#time, this.#clock.wallMs());
     return this.#time;
   }
 
-  /** Whether no other writer works on the key. */
+  /** Whether no writer holds the key's lock. */
   isFree(key: KeySpan): boolean {
-    return this.#turns.isFree(key);
+    return this.#keyLocks.isFree(key);
   }
 
   reportSizesTo(listener: SizeListener | undefined): void {
@@ -222,7 +237,10 @@ export class Replica {
     this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
   }
 
-  /** The encoded copy, once it is as durable as the keyspace requires. Rejects if it cannot be. */
+  /**
+   * Returns the encoded copy once it is as durable as the keyspace requires. Rejects if it cannot
+   * become durable.
+   */
   read(keyspace: Keyspace, at: KeyAt): MaybePromise<Buffer | undefined> {
     const stored = this.#engine.get(at);
     if (keyspace.durability === 'interval') return thenOrNow(stored, bytesOf);
@@ -231,41 +249,42 @@ export class Replica {
   }
 
   /**
-   * Applies a write to this copy as its coordinator. If the deadline passes first, the write is not
-   * applied and never will be. Throws or rejects as Engine.write and refuseGrowth do, and with
-   * HINTS_FULL.
+   * Applies a write to the local copy as its coordinator. If the deadline passes first, the write
+   * is never applied. Throws or rejects with HINTS_FULL and the errors of Engine.write and
+   * checkObjectGrowth.
    */
   write(
     keyspace: Keyspace,
     at: KeyAt,
     request: WriteRequest,
-    terms: TurnTerms,
-  ): MaybePromise<Minted | Refusal | TooLate> {
+    writeOptions: ReplicaWriteOptions,
+  ): MaybePromise<LocallyAppliedWrite | Refusal | TooLate> {
     if (request.context !== undefined) this.learnContext(request.context);
-    if (this.#actor.isStale) return this.#writeRenewed(keyspace, at, request, terms);
-    const taken = this.#turnFor(terms.targets, at, (before, neededHints) => {
+    if (this.#actor.isStale) return this.#writeRenewed(keyspace, at, request, writeOptions);
+    const result = this.#withKeyLockAndHints(writeOptions.targets, at, (before, neededHints) => {
       // While the old value was read, another node may have shown that this actor is stale.
       if (this.#actor.isStale) return undefined;
-      if (this.#clock.monotonicMs() >= terms.deadlineMs) return TOO_LATE;
-      return this.#mint(keyspace, at, request, before, neededHints, terms);
+      if (this.#clock.monotonicMs() >= writeOptions.deadlineMs) return TOO_LATE;
+      return this.#applyWrite(keyspace, at, request, before, neededHints, writeOptions);
     });
-    const renewed = () => this.#writeRenewed(keyspace, at, request, terms);
-    if (!(taken instanceof Promise)) return taken ?? renewed();
-    return taken.then((each) => each ?? renewed());
+    const renewed = () => this.#writeRenewed(keyspace, at, request, writeOptions);
+    if (!(result instanceof Promise)) return result ?? renewed();
+    return result.then((each) => each ?? renewed());
   }
 
   /**
    * Applies a write synchronously over `stored`, which the caller has just read while the key was
-   * free. Undefined if it could not be decided; write() then waits or reports the reason.
+   * unlocked. Returns undefined if the write could not be decided; write() then waits or reports
+   * the reason.
    */
   tryWrite(
     keyspace: Keyspace,
     at: KeyAt,
     { change, stored, options }: ImmediateWrite,
-  ): Minted | Refusal | undefined {
+  ): LocallyAppliedWrite | Refusal | undefined {
     try {
       const request = { keyspace: at.keyspace, key: at.key, change };
-      return this.#mint(keyspace, at, request, stored, NO_HINTS, options);
+      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, options);
     } catch (error) {
       if (error instanceof KvorumError) return undefined;
       throw error;
@@ -273,53 +292,58 @@ export class Replica {
   }
 
   /**
-   * Applies writes of different keys of one slot, all of them or none: if a condition fails,
-   * nothing is written. Undefined if this actor must be replaced first. Otherwise as write().
+   * Atomically applies writes to distinct keys of one slot: if any condition fails, nothing is
+   * written. Returns undefined if this actor must be replaced first. Otherwise behaves like
+   * write().
    */
   async writeAll(
     keyspace: Keyspace,
     writes: readonly (readonly [KeyAt, WriteRequest])[],
-    terms: TurnTerms,
-  ): Promise<readonly Minted[] | Refusal | TooLate | undefined> {
-    const { deadlineMs } = terms;
+    writeOptions: ReplicaWriteOptions,
+  ): Promise<readonly LocallyAppliedWrite[] | Refusal | TooLate | undefined> {
+    const { deadlineMs } = writeOptions;
     if (this.#actor.isStale) await this.#actor.renewed();
     const act = async () => {
       const stored = await Promise.all(writes.map(([at]) => this.#engine.get(at)));
       if (this.#actor.isStale) return undefined;
       if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
-      return this.#mintAll(keyspace, writes, stored, terms);
+      return this.#applyAll(keyspace, writes, stored, writeOptions);
     };
-    return await this.#turns.takeAll(
+    return await this.#keyLocks.takeAll(
       writes.map(([at]) => at),
       act,
     );
   }
 
-  #mintAll(
+  #applyAll(
     keyspace: Keyspace,
     writes: readonly (readonly [KeyAt, WriteRequest])[],
     stored: readonly (Stored | undefined)[],
     options: VersionOptions,
-  ): readonly Minted[] | Refusal | undefined {
-    const all: Ready[] = [];
-    for (const [place, [at, request]] of writes.entries()) {
-      const ready = this.#prepare(keyspace, at, request, stored[place], options);
+  ): readonly LocallyAppliedWrite[] | Refusal | undefined {
+    const all: PreparedWrite[] = [];
+    for (const [index, [at, request]] of writes.entries()) {
+      const ready = this.#prepare(keyspace, at, request, stored[index], options);
       if (ready === undefined || ready.kind === 'condition-failed') return ready;
       all.push(ready);
     }
-    const steps = writes.map(([at], place) => [at, all[place]!.step] as const);
+    const steps = writes.map(([at], index) => [at, all[index]!.step] as const);
     for (const [at, step] of steps) this.#noteStep(keyspace, at, step);
     const written = this.#writer.putAll(steps, this.#time);
-    return all.map((ready) => this.#minted(keyspace, ready, written));
+    return all.map((ready) => this.#toAppliedWrite(keyspace, ready, written));
   }
 
   /**
-   * Replaces the siblings with these dots by nothing: the write has a dot, but no sibling.
-   * Undefined if no other sibling would be left, or this actor must be replaced first. Throws as
-   * Engine.write.
+   * Removes the siblings with the given dots, by a write that has a dot but adds no sibling.
+   * Returns undefined if no sibling would remain or this actor must be replaced first. Throws the
+   * errors of Engine.write.
    */
-  discard(keyspace: Keyspace, at: KeyAt, dots: readonly Dot[]): MaybePromise<Minted | undefined> {
-    return this.#turn(at, (stored) => {
+  discard(
+    keyspace: Keyspace,
+    at: KeyAt,
+    dots: readonly Dot[],
+  ): MaybePromise<LocallyAppliedWrite | undefined> {
+    return this.#withKeyLock(at, (stored) => {
       const before = this.objectOf(at, stored?.value);
       const siblings = before.siblings.filter(({ dot }) => !dots.some((d) => isSameDot(d, dot)));
       if (siblings.length === 0 || this.#actor.isStale) return undefined;
@@ -327,44 +351,47 @@ export class Replica {
       const after = { context: trimmed(withDot(before.context, dot), siblings), siblings };
       const step = { before, after, encoded: encodeObject(after) };
       const ready = { kind: 'ready', dot, previous: undefined, step } as const;
-      return this.#minted(keyspace, ready, this.#put(keyspace, at, step));
+      return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, step));
     });
   }
 
-  /** Merges `incoming` into this copy. It is visible at once, and durable as whenKept() tells. */
+  /**
+   * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
+   * wait for durability.
+   */
   merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
-    return this.#turn(at, (before) => this.#mergeInto(keyspace, at, incoming, before));
+    return this.#withKeyLock(at, (before) => this.#mergeInto(keyspace, at, incoming, before));
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */
   mergeFor(target: number, keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
-    return this.#turnFor([target], at, (before, neededHints) => {
+    return this.#withKeyLockAndHints([target], at, (before, neededHints) => {
       return this.#mergeInto(keyspace, at, incoming, before, neededHints);
     });
   }
 
   /**
-   * Reads the copies of distinct keys of one slot, and runs `act` on them while no other writer
-   * works on any of these keys. Throws as Engine.write.
+   * Locks distinct keys of one slot, reads their copies, and runs `act` on them. Throws the errors
+   * of Engine.write.
    */
   together<T>(
     { keyspace, slot }: { readonly keyspace: Keyspace; readonly slot: Slot },
     keys: readonly Buffer[],
-    act: (turn: JointTurn) => MaybePromise<T>,
+    act: (operation: MultiKeyLock) => MaybePromise<T>,
   ): MaybePromise<T> {
     const ats = keys.map((key) => ({ keyspace: keyspace.number, slot, key }));
-    return this.#turns.takeAll(ats, () => {
+    return this.#keyLocks.takeAll(ats, () => {
       return thenOrNow(allOf(ats.map((at) => this.#engine.get(at))), (found) => {
-        const copies = ats.map((at, place) => {
-          const stored = found[place];
+        const copies = ats.map((at, index) => {
+          const stored = found[index];
           return { at, stored, object: this.objectOf(at, stored?.value) };
         });
-        return act(new JointTurn(this.#partsFor(keyspace, copies)));
+        return act(new MultiKeyLock(this.#dependenciesFor(keyspace, copies)));
       });
     });
   }
 
-  #partsFor(keyspace: Keyspace, copies: FoundCopy[]): JointTurnParts {
+  #dependenciesFor(keyspace: Keyspace, copies: FoundCopy[]): MultiKeyLockDependencies {
     return {
       ...{ keyspace, copies },
       ready: async () => {
@@ -390,8 +417,8 @@ export class Replica {
   }
 
   /**
-   * Stores hints that the node numbered `target` lacks these copies. They do not count for W, so
-   * what the engine refuses is left to comparisons of replicas.
+   * Stores hints that node number `target` is missing these copies. The hints do not count toward
+   * W, so any hint that the engine rejects is left to anti-entropy.
    */
   async addHints(target: number, copies: Iterable<KeyAt>): Promise<void> {
     try {
@@ -402,7 +429,7 @@ export class Replica {
   }
 
   #addHint(target: number, at: KeyAt): MaybePromise<void> {
-    return this.#turns.take(at, () => {
+    return this.#keyLocks.take(at, () => {
       return thenOrNow(this.#hints.hintFor(target, at), (needed) => {
         if (isUnwritten(needed)) this.#writer.putHints(this.#time, [needed]);
       });
@@ -410,24 +437,25 @@ export class Replica {
   }
 
   /**
-   * Removes `hint` after its recipients have confirmed copies with `contexts`, unless the local one
-   * knows more than any of them. Returns whether it was removed. `others` are the other nodes for
-   * which this one may have hints of the key. If it has none, the copy is removed as well. If
-   * `others` is undefined, this node is a primary of the key and keeps its copy.
+   * Removes `hint` after its recipients have acknowledged copies with `contexts`, unless the local
+   * copy has writes that a recipient is missing. Returns whether the hint was removed. `others`
+   * lists the other nodes for which this node may have hints for the key; if it has no such hints,
+   * the local copy is removed too. If `others` is undefined, this node is a primary of the key and
+   * keeps its copy.
    */
-  delivered(
+  removeDeliveredHint(
     hint: Hint,
     contexts: readonly VersionVector[],
     others: readonly number[] | undefined,
   ): MaybePromise<boolean> {
     const { at } = hint;
-    return this.#turns.take(at, async () => {
+    return this.#keyLocks.take(at, async () => {
       const stored = await this.#engine.get(at);
       const object = stored && decodeObject(stored.value);
       const own = object?.context ?? EMPTY_VECTOR;
       if (!contexts.every((context) => descends(context, own))) return false;
       const isKept = others === undefined || (await this.#hasHints(others, at));
-      if (!isKept && object !== undefined) await this.#actor.outlive(object.context);
+      if (!isKept && object !== undefined) await this.#actor.renewIfInContext(object.context);
       this.#writer.removeHint(hint, isKept ? undefined : object, this.#time);
       return true;
     });
@@ -444,12 +472,12 @@ export class Replica {
   }
 
   /**
-   * Erases the key if it has no live value at the wall-clock time `nowMs` and the purge watermark
-   * of the slot covers its context. Returns whether it was erased. `onKept` gets a copy that stays,
-   * before any other writer works on the key. Throws or rejects as Engine.write.
+   * Erases the key if it has no live value at the wall-clock time `nowMs` and the slot's purge
+   * watermark covers its context. Returns whether the key was erased. If the copy is kept, `onKept`
+   * receives it under the key lock. Throws or rejects with the errors of Engine.write.
    */
   erase(at: KeyAt, nowMs: number, onKept: (object: StoredObject) => void): MaybePromise<boolean> {
-    return this.#turn(at, (stored) => {
+    return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) return false;
       const object = decodeObject(stored.value);
       const mayErase = isErasable(object, this.#watermarks.watermarkOf(at), nowMs);
@@ -464,26 +492,31 @@ export class Replica {
     return this.#writtenSlots.begin(keyspace);
   }
 
-  /** The recorded slots and those with a write in progress. */
+  /** Returns the recorded slots plus the slots with a write in progress. */
   slotsWritten({ keyspace, slots }: SlotRecord): ReadonlySet<Slot> {
-    return slots.union(this.slotsInTurn(keyspace));
+    return slots.union(this.lockedSlots(keyspace));
   }
 
   endRecord(record: SlotRecord): void {
     this.#writtenSlots.end(record);
   }
 
-  /** Slots with a write in progress, which relies on the state that it has read. */
-  slotsInTurn(keyspace: KeyspaceNumber): ReadonlySet<Slot> {
-    return new Set([...this.#turns.inFlight(keyspace)].map(slotOf));
+  /**
+   * Returns the slots with a write in progress. Such a write relies on the state that it has read.
+   */
+  lockedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot> {
+    return new Set([...this.#keyLocks.inFlight(keyspace)].map(slotOf));
   }
 
-  /** Resolves when the writes of the slot that are in progress have come to an end here. */
+  /** Resolves when the slot's writes that are now in progress have finished locally. */
   whenWritten(at: SlotAt): Promise<unknown> {
-    return this.#turns.whenOver(at);
+    return this.#keyLocks.whenFinished(at);
   }
 
-  /** Resolves when a copy is as durable as the keyspace requires; undefined if it is already. */
+  /**
+   * Resolves when a copy is as durable as the keyspace requires. Returns undefined if it is already
+   * durable.
+   */
   whenKept(
     { durability }: Keyspace,
     { durable, sequence }: Partial<Kept> & Pick<Kept, 'sequence'>,
@@ -494,9 +527,10 @@ export class Replica {
   }
 
   /**
-   * Returns whether `context` has later dots of this node than the node itself remembers. In that
-   * case its disk or its clock went back in time. Its next writes must neither cover the forgotten
-   * ones nor count as covered by them, so the node continues as a new actor, later than all others.
+   * Returns whether `context` has later dots of this node than the node itself remembers, which
+   * means that its disk or clock was rolled back. New writes must neither cover the forgotten
+   * writes nor be covered by them, so the node continues as a new actor that is later than all its
+   * earlier actors.
    */
   learnContext(context: VersionVector): boolean {
     return this.#actor.learn(context);
@@ -512,7 +546,7 @@ export class Replica {
     at: KeyAt,
     { confirmed, primaries }: Confirmation,
   ): MaybePromise<Buffer | undefined> {
-    return this.#turn(at, (stored) => {
+    return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) return undefined;
       const before = decodeObject(stored.value);
       const { context, siblings } = before;
@@ -534,54 +568,63 @@ export class Replica {
     return this.#engine.whenDurable(stored.sequence).then(() => stored.value);
   }
 
-  /** Reads the stored object and runs `act` on it while no other writer works on the key. */
-  #turn<T>(at: KeyAt, act: (before: Stored | undefined) => T): MaybePromise<T> {
-    return this.#turns.take(at, () => thenOrNow(this.#engine.get(at), act));
+  /** Reads the stored object and runs `act` on it under the key lock. */
+  #withKeyLock<T>(at: KeyAt, act: (before: Stored | undefined) => T): MaybePromise<T> {
+    return this.#keyLocks.take(at, () => thenOrNow(this.#engine.get(at), act));
   }
 
-  /** Like #turn(), with the hints for `targets`. Throws or rejects with HINTS_FULL. */
-  #turnFor<T>(
+  /**
+   * Like #withKeyLock(), but also looks up the hints for `targets`. Throws or rejects with
+   * HINTS_FULL.
+   */
+  #withKeyLockAndHints<T>(
     targets: readonly number[],
     at: KeyAt,
     act: (before: Stored | undefined, neededHints: readonly NeededHint[]) => T,
   ): MaybePromise<T> {
-    if (targets.length === 0) return this.#turn(at, (before) => act(before, NO_HINTS));
+    if (targets.length === 0) return this.#withKeyLock(at, (before) => act(before, NO_HINTS));
     this.#writtenSlots.note(at);
-    return this.#turns.take(at, async () => {
+    return this.#keyLocks.take(at, async () => {
       const neededHints: NeededHint[] = [];
       for (const target of targets) neededHints.push(await this.#hints.hintFor(target, at));
       return act(await this.#engine.get(at), neededHints);
     });
   }
 
-  /** Undefined if this actor must be replaced first. */
-  #mint(
+  /**
+   * Decides a write and applies it locally. Returns undefined if this actor must be replaced first.
+   */
+  #applyWrite(
     keyspace: Keyspace,
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
     neededHints: readonly NeededHint[],
     options: VersionOptions,
-  ): Minted | Refusal | undefined {
+  ): LocallyAppliedWrite | Refusal | undefined {
     const ready = this.#prepare(keyspace, at, request, stored, options);
     if (ready === undefined || ready.kind === 'condition-failed') return ready;
-    return this.#minted(keyspace, ready, this.#put(keyspace, at, ready.step, neededHints));
+    return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, ready.step, neededHints));
   }
 
-  #minted({ durability }: Keyspace, { dot, step, previous }: Ready, written: Written): Minted {
+  #toAppliedWrite(
+    { durability }: Keyspace,
+    { dot, step, previous }: PreparedWrite,
+    written: Written,
+  ): LocallyAppliedWrite {
     const durable = durability === 'interval' ? IN_MEMORY : written.durable;
     const { context } = step.after;
     return { kind: 'minted', dot, context, object: step.encoded, previous, durable };
   }
 
-  /** Decides the write and makes the object, which is not written yet. */
+  /** Decides a write and builds the resulting object without storing it. */
   #prepare(
     keyspace: Keyspace,
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
     { mayCount = false, mayDerive = false, coverage = 'all' }: VersionOptions,
-  ): Ready | Refusal | undefined {
+  ): PreparedWrite | Refusal | undefined {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
     const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;
@@ -590,29 +633,31 @@ export class Replica {
 
     const { effect, expiresAt, isTombstone, previous, value } = decision;
     const hasOrder = keyspace.conflictRule !== 'merge' && (mayDerive || hasOrigins(known));
-    const kept = effect === 'expire' ? this.#othersExpiring(known, decision, hasOrder) : known;
+    const kept =
+      effect === 'expire' ? this.#rewriteOlderSiblings(known, decision, hasOrder) : known;
     const dot = this.#actor.nextDot();
     const plain: Sibling = { dot, time: this.nextTime(), expiresAt, isTombstone, value };
-    // The client has read a version that this copy lacks, and a derived write would yield to it.
-    const lacksInput = effect === undefined && lacksVersion(known, request.context);
-    const order = hasOrder && !lacksInput ? orderOf(request, previous, coverage) : 'blind';
+    // The client has read a version that this copy is missing, and a derived write would lose to
+    // that version.
+    const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
+    const order = hasOrder && !isInputMissing ? orderOf(request, previous, coverage) : 'blind';
     const sibling = this.#successor(keyspace, at, known, plain, { order, effect, mayCount });
     // With `latest`, the writer counts as having seen only this copy: keepLatest explains why.
     const seen = keyspace.conflictRule === 'latest' ? known.context : decision.seen;
-    const object = resolved(keyspace, writeSibling(kept, seen, sibling));
+    const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
     const encoded = encodeObject(object);
     const sizeBefore = { siblings: known.siblings.length, bytes: stored?.value.length ?? 0 };
     const sizeAfter = { siblings: object.siblings.length, bytes: encoded.length };
-    refuseGrowth(keyspace, sizeBefore, sizeAfter);
+    checkObjectGrowth(keyspace, sizeBefore, sizeAfter);
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
   }
 
   /**
-   * The object with all its values but the newest written once more, with the new expiry. So they
-   * stay when the newest one is written, which replaces all that stood there before.
+   * Returns the object with every value except the newest rewritten with the new expiry. These
+   * values then survive the rewrite of the newest value, which supersedes all previous siblings.
    */
-  #othersExpiring(
+  #rewriteOlderSiblings(
     known: StoredObject,
     { seen, expiresAt }: NewExpiry,
     keepsOrigins: boolean,
@@ -651,7 +696,7 @@ export class Replica {
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
     this.learnContext(theirs.context);
     const ours = this.objectOf(at, stored?.value);
-    const merged = resolved(keyspace, mergeObjects(ours, theirs));
+    const merged = applyConflictRule(keyspace, mergeObjects(ours, theirs));
     const { context } = merged;
     // An absent key needs no stored object, even if its context has grown.
     const isNew = stored === undefined ? merged.siblings.length > 0 : merged !== ours;
@@ -670,12 +715,12 @@ export class Replica {
     return { context, sequence, durable };
   }
 
-  #put(keyspace: Keyspace, at: KeyAt, step: Step, neededHints = NO_HINTS): Written {
+  #put(keyspace: Keyspace, at: KeyAt, step: ObjectChange, neededHints = NO_HINTS): Written {
     this.#noteStep(keyspace, at, step);
     return this.#writer.put(at, step, this.#time, neededHints);
   }
 
-  #noteStep(keyspace: Keyspace, at: KeyAt, { before, after }: Step): void {
+  #noteStep(keyspace: Keyspace, at: KeyAt, { before, after }: ObjectChange): void {
     this.#writtenSlots.note(at);
     this.#watch.note(keyspace, at, before, after);
     this.hasSeenOrigins ||= hasOrigins(after);
@@ -685,14 +730,19 @@ export class Replica {
     this.onChange({ keyspace: at.keyspace, key: at.key, actor, counter });
   }
 
-  #writeRenewed(keyspace: Keyspace, at: KeyAt, request: WriteRequest, terms: TurnTerms) {
-    return this.#actor.renewed().then(() => this.write(keyspace, at, request, terms));
+  #writeRenewed(
+    keyspace: Keyspace,
+    at: KeyAt,
+    request: WriteRequest,
+    writeOptions: ReplicaWriteOptions,
+  ) {
+    return this.#actor.renewed().then(() => this.write(keyspace, at, request, writeOptions));
   }
 }
 
 const IN_MEMORY: Promise<void> = Promise.resolve();
 
-function lacksVersion(known: StoredObject, read: VersionVector = EMPTY_VECTOR): boolean {
+function isVersionMissing(known: StoredObject, read: VersionVector = EMPTY_VECTOR): boolean {
   return known.siblings.length > 0 && !descends(known.context, read);
 }
 
@@ -711,57 +761,57 @@ function bytesOf(stored: Stored | undefined): Buffer | undefined {
  * read-modify-write finishes synchronously and never waits. Only a writer that must read from disk
  * creates a queue for its key, which later writers join. Without a queue this class costs nothing.
  */
-export class KeyTurns {
-  readonly #lastInLine = new Map<string, Promise<unknown>>();
+export class KeyLocks {
+  readonly #queueTails = new Map<string, Promise<unknown>>();
 
-  /** Whether no turn of the key is unfinished. */
+  /** Whether the key has no running or queued operation. */
   isFree(key: KeySpan): boolean {
-    if (this.#lastInLine.size === 0) return true;
-    return !this.#lastInLine.has(
+    if (this.#queueTails.size === 0) return true;
+    return !this.#queueTails.has(
       nameOf({ keyspace: key.keyspace, slot: key.slot, key: key.view() }),
     );
   }
 
-  /** Runs `turn` after all earlier unfinished turns of the same key. */
-  take<T>(at: KeyAt, turn: () => MaybePromise<T>): MaybePromise<T> {
-    const before = this.#lastInLine.size === 0 ? undefined : this.#lastInLine.get(nameOf(at));
-    const result = before === undefined ? turn() : before.then(turn, turn);
+  /** Runs `operation` after all earlier operations on the same key have finished. */
+  take<T>(at: KeyAt, operation: () => MaybePromise<T>): MaybePromise<T> {
+    const before = this.#queueTails.size === 0 ? undefined : this.#queueTails.get(nameOf(at));
+    const result = before === undefined ? operation() : before.then(operation, operation);
     if (result instanceof Promise) this.#queue(nameOf(at), result);
     return result;
   }
 
-  /** Runs `turn` after all earlier unfinished turns of any of these keys. */
-  takeAll<T>(ats: readonly KeyAt[], turn: () => MaybePromise<T>): MaybePromise<T> {
-    const before = ats.flatMap((at) => this.#lastInLine.get(nameOf(at)) ?? []);
-    const result = before.length === 0 ? turn() : Promise.all(before).then(turn);
+  /** Runs `operation` after all earlier operations on any of these keys have finished. */
+  takeAll<T>(ats: readonly KeyAt[], operation: () => MaybePromise<T>): MaybePromise<T> {
+    const before = ats.flatMap((at) => this.#queueTails.get(nameOf(at)) ?? []);
+    const result = before.length === 0 ? operation() : Promise.all(before).then(operation);
     if (result instanceof Promise) for (const at of ats) this.#queue(nameOf(at), result);
     return result;
   }
 
-  /** Keys of the keyspace with unfinished turns. */
+  /** Yields the keys of the keyspace that have unfinished operations. */
   *inFlight(keyspace: KeyspaceNumber): Iterable<Buffer> {
     const prefix = `${keyspace}:`;
-    for (const name of this.#lastInLine.keys()) {
+    for (const name of this.#queueTails.keys()) {
       if (name.startsWith(prefix)) yield Buffer.from(name.slice(prefix.length), 'latin1');
     }
   }
 
-  /** Resolves when all turns of keys of the slot that have begun are over. */
-  whenOver({ keyspace, slot }: SlotAt): Promise<unknown> {
+  /** Resolves when all operations that have started on keys of the slot have finished. */
+  whenFinished({ keyspace, slot }: SlotAt): Promise<unknown> {
     const keys = [...this.inFlight(keyspace)].filter((key) => slotOf(key) === slot);
-    return Promise.all(keys.map((key) => this.#lastInLine.get(nameOf({ keyspace, slot, key }))));
+    return Promise.all(keys.map((key) => this.#queueTails.get(nameOf({ keyspace, slot, key }))));
   }
 
-  #queue(name: string, turn: Promise<unknown>): void {
-    const finished: Promise<void> = turn.then(
+  #queue(name: string, operation: Promise<unknown>): void {
+    const finished: Promise<void> = operation.then(
       () => this.#leave(name, finished),
       () => this.#leave(name, finished),
     );
-    this.#lastInLine.set(name, finished);
+    this.#queueTails.set(name, finished);
   }
 
   #leave(name: string, finished: Promise<unknown>): void {
-    if (this.#lastInLine.get(name) === finished) this.#lastInLine.delete(name);
+    if (this.#queueTails.get(name) === finished) this.#queueTails.delete(name);
   }
 }
 

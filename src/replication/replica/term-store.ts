@@ -49,7 +49,7 @@ interface Promised extends SlotAt {
   sequence: number;
 }
 
-export class TermBook {
+export class TermStore {
   readonly #engine: Engine;
   /** The promises, indexed by keyspace and then by slot. */
   readonly #promised: Map<number, Promised>[] = [];

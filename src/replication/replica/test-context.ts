@@ -16,23 +16,23 @@ import type { ReplicationContext } from './context.ts';
  * must not use them.
  */
 export function testContext(
-  own: {
+  overrides: {
     readonly [Name in keyof ReplicationContext]?: Partial<ReplicationContext[Name]>;
   },
 ): ReplicationContext {
-  const clock = (own.clock ?? nodeClock()) as Clock;
+  const clock = (overrides.clock ?? nodeClock()) as Clock;
   const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
   const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
   const settings = { keyspaces: [DEFAULT_KEYSPACE], requestMs: 1_000, digestSeed: 7 };
-  return { ...machine, ...settings, ...own } as ReplicationContext;
+  return { ...machine, ...settings, ...overrides } as ReplicationContext;
 }
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */
-export function slotsBy(
+export function createSlotQueries(
   holders: ClusterView['holders'],
 ): Pick<ClusterView, 'holders' | 'heldBy' | 'slotsWhere'> {
-  const slotsWhere: ClusterView['slotsWhere'] = (isMeant) =>
-    SlotSet.of([...SlotSet.ALL].filter(isMeant));
+  const slotsWhere: ClusterView['slotsWhere'] = (predicate) =>
+    SlotSet.of([...SlotSet.ALL].filter(predicate));
   return {
     holders,
     slotsWhere,

@@ -17,7 +17,7 @@ function version(context: [typeof A, number][], ...siblings: SiblingFacts[]): Ob
   return { context: context.map(([actor, counter]) => ({ actor, counter })), siblings };
 }
 
-function shown(versions: ObjectVersion[], rule: 'latest' | 'siblings'): string[] {
+function formatVerdicts(versions: ObjectVersion[], rule: 'latest' | 'siblings'): string[] {
   return verdicts(versions, rule, NOW).map(({ sibling: { dot }, fate }) => {
     return `${dot.actor === A ? 'a' : 'b'}${dot.counter} ${fate}`;
   });
@@ -26,22 +26,22 @@ function shown(versions: ObjectVersion[], rule: 'latest' | 'siblings'): string[]
 test('a read returns all concurrent writes, or only the newest under `latest`', () => {
   const one = version([[A, 1]], facts(A, 1));
   const two = version([[B, 2]], facts(B, 2));
-  deepEqual(shown([one, two], 'siblings'), ['a1 answered', 'b2 answered']);
-  deepEqual(shown([one, two], 'latest'), ['a1 older', 'b2 answered']);
+  deepEqual(formatVerdicts([one, two], 'siblings'), ['a1 answered', 'b2 answered']);
+  deepEqual(formatVerdicts([one, two], 'latest'), ['a1 older', 'b2 answered']);
 });
 
 test('a write that one replica knows as replaced is replaced everywhere', () => {
   const stale = version([[A, 1]], facts(A, 1));
   const fresh = version([[A, 1], [B, 1]], facts(B, 1)); // biome-ignore format: a drawing
   for (const rule of ['latest', 'siblings'] as const) {
-    deepEqual(shown([stale, fresh], rule), ['a1 replaced', 'b1 answered']);
+    deepEqual(formatVerdicts([stale, fresh], rule), ['a1 replaced', 'b1 answered']);
   }
 });
 
 test('tombstones and expired values are reported without a live value', () => {
   const deleted = version([[A, 3]], facts(A, 3, { isTombstone: true }));
-  deepEqual(shown([deleted], 'latest'), ['a3 deleted']);
+  deepEqual(formatVerdicts([deleted], 'latest'), ['a3 deleted']);
   const expired = version([[A, 3]], facts(A, 3, { expiresAt: NOW }));
-  deepEqual(shown([expired], 'latest'), ['a3 expired']);
-  deepEqual(shown([], 'latest'), []);
+  deepEqual(formatVerdicts([expired], 'latest'), ['a3 expired']);
+  deepEqual(formatVerdicts([], 'latest'), []);
 });

@@ -8,7 +8,7 @@ import { isLive, keepLatest, mergeObjects, type ObjectVersion } from '../../caus
 import type { SiblingFacts } from '../../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, answerOf } from '../../protocol/cluster-view.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { ConflictRule, Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
@@ -47,19 +47,19 @@ export async function explainKey(
 ): Promise<KeyExplanation> {
   const { view } = context;
   const primaries = view.primaries(keyspace, at.slot);
-  const asked = (members: readonly MemberIndex[]) => {
+  const collectReports = (members: readonly MemberIndex[]) => {
     return Promise.all(
       members.map((member) => {
         return member === view.self
-          ? ownReport(context, keyspace, at)
-          : reportOf(context, member, at);
+          ? readLocalReport(context, keyspace, at)
+          : fetchReport(context, member, at);
       }),
     );
   };
   const [reports, others, hinted] = await Promise.all([
-    asked(primaries),
-    asked(view.fallbacks(keyspace, at.slot).filter((member) => view.isAlive(member))),
-    hintedFrom(context, primaries, at),
+    collectReports(primaries),
+    collectReports(view.fallbacks(keyspace, at.slot).filter((member) => view.isAlive(member))),
+    findHintedPrimaries(context, primaries, at),
   ]);
   const fallbacks = others.filter(({ state }) => state === 'has');
   const versions = [...reports, ...fallbacks].flatMap(({ version }) => version ?? []);
@@ -67,7 +67,7 @@ export async function explainKey(
   return { reports, fallbacks, hinted, verdicts: fates };
 }
 
-async function hintedFrom(
+async function findHintedPrimaries(
   { hints, view }: ReplicationContext,
   primaries: readonly MemberIndex[],
   at: KeyAt,
@@ -84,7 +84,7 @@ async function hintedFrom(
   return hinted;
 }
 
-async function ownReport(
+async function readLocalReport(
   { view, replica }: ReplicationContext,
   keyspace: Keyspace,
   at: KeyAt,
@@ -98,20 +98,20 @@ async function ownReport(
   }
 }
 
-async function reportOf(
+async function fetchReport(
   { peers, requestMs }: ReplicationContext,
   member: MemberIndex,
   at: KeyAt,
 ): Promise<ReplicaReport> {
-  return reportFromAnswer(
+  return reportFromResponse(
     member,
-    await answerOf(peers, member, { ...at, kind: 'read-version' }, requestMs),
+    await callPeer(peers, member, { ...at, kind: 'read-version' }, requestMs),
   );
 }
 
-function reportFromAnswer(member: MemberIndex, answer: Answer): ReplicaReport {
-  if (answer.kind === 'version') return report(member, answer.version);
-  const why = answer.kind === 'refused' ? answer.why : undefined;
+function reportFromResponse(member: MemberIndex, response: PeerResponse): ReplicaReport {
+  if (response.kind === 'version') return report(member, response.version);
+  const why = response.kind === 'refused' ? response.why : undefined;
   return { member, state: why === undefined ? 'silent' : 'refuses', version: undefined, why };
 }
 

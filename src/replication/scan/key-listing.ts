@@ -12,11 +12,11 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { isLive, mergeObjects } from '../../causality/siblings.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { type Answer, type ClusterView, localFirst } from '../../protocol/cluster-view.ts';
+import { type ClusterView, localFirst, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { CountRequest, Listing, SlotsRequest } from '../../protocol/messages.ts';
 import {
-  counts,
+  countsTowardShare,
   mayCountRebuilding,
   type QuorumRequirement,
   requirementOf,
@@ -26,10 +26,10 @@ import type {
   KeyPage,
   KeyPosition,
   ListRequest,
-  NoAnswer,
+  NoResponse,
 } from '../../protocol/request.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Expiring } from '../replica/expiring-keys.ts';
+import type { ExpiryStats } from '../replica/expiring-keys.ts';
 import {
   commonEnd,
   countOwnKeys,
@@ -43,13 +43,13 @@ import {
 const RANGES_MAX = 32;
 
 /** Returns whether a read finds the key, or true if the read fails. */
-type IsThere = (request: GetRequest) => Promise<boolean>;
+type KeyExistsCheck = (request: GetRequest) => Promise<boolean>;
 
 /** Lists one page of keys. Returns the keys found so far if the timeout expires. */
 export async function listKeys(
   context: ReplicationContext,
   request: ListRequest,
-  isThere: IsThere,
+  keyExists: KeyExistsCheck,
 ): Promise<KeyPage> {
   const { view } = context;
   const deadlineMs = context.clock.monotonicMs() + context.requestMs;
@@ -60,12 +60,15 @@ export async function listKeys(
     const count = request.count - keys.length;
     // While the number of nodes changes, R may differ between slots.
     const keyspace = view.keyspace(request.keyspace, from.slot);
-    const range = await listRange(context, keyspace, { from, count, deadlineMs, isThere });
+    const range = await listRange(context, keyspace, { from, count, deadlineMs, keyExists });
     if (range.kind === 'no-answer') {
       if (tries === 0) return range;
       break;
     }
-    assert(range.next === undefined || isBefore(from, range.next), 'a page makes progress');
+    assert(
+      range.next === undefined || isBefore(from, range.next),
+      'a page must advance the position',
+    );
     keys.push(...range.keys);
     from = range.next;
   }
@@ -79,17 +82,17 @@ export async function countKeys(
 ): Promise<number> {
   const { view } = context;
   let total = 0;
-  const asked: ReturnType<typeof askEach>[] = [];
+  const pending: ReturnType<typeof sendToEach>[] = [];
   for (const [leader, slots] of slotsByLeader(context, keyspace)) {
     if (leader === view.self) total += countOwnKeys(context, keyspace, slots);
     else {
       const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
-      asked.push(askEach(context, [leader], request));
+      pending.push(sendToEach(context, [leader], request));
     }
   }
-  for (const answer of (await Promise.all(asked)).flatMap((each) => [...each.values()])) {
-    if (answer.kind !== 'count') throw noCount('a node that seems alive did not answer');
-    total += answer.count;
+  for (const response of (await Promise.all(pending)).flatMap((each) => [...each.values()])) {
+    if (response.kind !== 'count') throw countError('a node that seems alive did not respond');
+    total += response.count;
   }
   return total;
 }
@@ -101,7 +104,7 @@ export async function countKeys(
 export interface OwnFigures {
   readonly number: KeyspaceNumber;
   readonly keys: number;
-  readonly expiring: Expiring;
+  readonly expiring: ExpiryStats;
 }
 
 /** The key counts of this node for INFO. Each key counts on one node only. */
@@ -136,8 +139,8 @@ function slotsByLeader(
   const led = new Map<MemberIndex, SlotSet>();
   const ledBy = (member?: MemberIndex) =>
     view.slotsWhere((slot) => view.leader(keyspace, slot) === member);
-  const [unled] = ledBy(undefined);
-  if (unled !== undefined) throw noCount(`no node that holds slot ${unled} is alive`);
+  const [leaderless] = ledBy(undefined);
+  if (leaderless !== undefined) throw countError(`no node that holds slot ${leaderless} is alive`);
   for (let member = 0; member < view.memberCount; member++) {
     const slots = ledBy(member);
     if (slots.size > 0) led.set(member, slots);
@@ -149,13 +152,13 @@ interface PageRange {
   readonly from: KeyPosition;
   readonly count: number;
   readonly deadlineMs: number;
-  readonly isThere: IsThere;
+  readonly keyExists: KeyExistsCheck;
 }
 
 async function listRange(
   context: ReplicationContext,
   keyspace: Keyspace,
-  { from, count, deadlineMs, isThere }: PageRange,
+  { from, count, deadlineMs, keyExists }: PageRange,
 ): Promise<KeyPage> {
   const { view } = context;
   const { number, r: level } = keyspace;
@@ -163,12 +166,12 @@ async function listRange(
   const primaries = view.primaries(keyspace, from.slot);
   const toSlot = rangeEnd(view, keyspace, from.slot, primaries);
   const request: SlotsRequest = { kind: 'list-slots', keyspace: number, from, toSlot, count };
-  const listings = await ownAndOthers(context, primaries, { need, request, deadlineMs });
+  const listings = await collectListings(context, primaries, { need, request, deadlineMs });
   if ('kind' in listings) return listings;
   const end = commonEnd(listings);
   const nowMs = view.wallMs();
   const keys = await liveKeys(versionsByKey(listings, end), nowMs, (key) => {
-    return isThere({ keyspace: number, key });
+    return keyExists({ keyspace: number, key });
   });
   const after = toSlot + 1 < SLOT_COUNT ? { slot: (toSlot + 1) as Slot, hash: 0 } : undefined;
   return { kind: 'page', keys, next: end ?? after };
@@ -198,7 +201,7 @@ function areSame(some: readonly MemberIndex[], others: readonly MemberIndex[]): 
   return some.length === others.length && some.every((member) => others.includes(member));
 }
 
-interface Wanted {
+interface ListingOptions {
   readonly need: QuorumRequirement;
   readonly request: SlotsRequest;
   readonly deadlineMs: number;
@@ -208,28 +211,28 @@ interface Wanted {
  * Collects the local listing and then the listings of other members, same data center first, until
  * every part of the quorum requirement is met.
  */
-async function ownAndOthers(
+async function collectListings(
   context: ReplicationContext,
   primaries: readonly MemberIndex[],
-  { need, request, deadlineMs }: Wanted,
-): Promise<Listing[] | NoAnswer> {
+  { need, request, deadlineMs }: ListingOptions,
+): Promise<Listing[] | NoResponse> {
   const { view } = context;
   const held = new Map<MemberIndex, Listing>();
   if (primaries.includes(view.self)) {
-    const own = await ownListing(context, request);
+    const own = await localListing(context, request);
     if (own !== undefined) held.set(view.self, own);
   }
   const inOrder = localFirst(view, primaries);
   const isCounted = (member: MemberIndex) => held.get(member)?.isRebuilding === undefined;
   for (const share of need) {
-    const there = inOrder.filter((member) => counts(share, view, member));
-    const waiting = there.filter((member) => member !== view.self && view.isAlive(member));
-    const got = () => there.filter((member) => held.has(member) && isCounted(member)).length;
+    const eligible = inOrder.filter((member) => countsTowardShare(share, view, member));
+    const waiting = eligible.filter((member) => member !== view.self && view.isAlive(member));
+    const got = () => eligible.filter((member) => held.has(member) && isCounted(member)).length;
     while (got() < share.needed && waiting.length > 0) {
       const members = waiting.splice(0, share.needed - got());
       const budgetMs = deadlineMs - context.clock.monotonicMs();
-      for (const [member, answer] of await askEach(context, members, request, budgetMs)) {
-        if (answer.kind === 'listing') held.set(member, answer);
+      for (const [member, response] of await sendToEach(context, members, request, budgetMs)) {
+        if (response.kind === 'listing') held.set(member, response);
       }
     }
     if (got() >= share.needed) continue;
@@ -237,10 +240,10 @@ async function ownAndOthers(
     const keyspace = view.keyspace(request.keyspace, request.from.slot);
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
-    const areAllHere = there.every((member) => held.has(member));
-    if (areAllHere || mayCountRebuilding(rebuilding, keyspace)) continue;
-    const noAnswer = { kind: 'no-answer', ...share, got: got() } as const;
-    return rebuilding > 0 ? { ...noAnswer, isRebuilding: true } : noAnswer;
+    const haveAllResponded = eligible.every((member) => held.has(member));
+    if (haveAllResponded || mayCountRebuilding(rebuilding, keyspace)) continue;
+    const noResponse = { kind: 'no-answer', ...share, got: got() } as const;
+    return rebuilding > 0 ? { ...noResponse, isRebuilding: true } : noResponse;
   }
   return [...held.values()];
 }
@@ -249,7 +252,7 @@ async function ownAndOthers(
  * Returns the local listing, or undefined if the disk cannot be read. Other replicas must then
  * respond.
  */
-async function ownListing(
+async function localListing(
   context: ReplicationContext,
   request: SlotsRequest,
 ): Promise<Listing | undefined> {
@@ -261,19 +264,19 @@ async function ownListing(
   }
 }
 
-function askEach(
+function sendToEach(
   context: ReplicationContext,
   members: readonly MemberIndex[],
   request: SlotsRequest | CountRequest,
   budgetMs = context.requestMs,
-): Promise<ReadonlyMap<MemberIndex, Answer>> {
-  const answers = new Map<MemberIndex, Answer>();
+): Promise<ReadonlyMap<MemberIndex, PeerResponse>> {
+  const responses = new Map<MemberIndex, PeerResponse>();
   return new Promise((resolve) => {
-    const onAnswer = (member: MemberIndex, answer: Answer) => {
-      answers.set(member, answer);
-      if (answers.size === members.length) resolve(answers);
+    const onResponse = (member: MemberIndex, response: PeerResponse) => {
+      responses.set(member, response);
+      if (responses.size === members.length) resolve(responses);
     };
-    context.peers.ask(members, { request, budgetMs, onAnswer });
+    context.peers.sendRequest(members, { request, budgetMs, onResponse });
   });
 }
 
@@ -285,21 +288,21 @@ function askEach(
 async function liveKeys(
   found: readonly KeyVersions[],
   nowMs: number,
-  isThere: (key: Buffer) => Promise<boolean>,
+  keyExists: (key: Buffer) => Promise<boolean>,
 ): Promise<Buffer[]> {
-  const are = await Promise.all(
+  const liveFlags = await Promise.all(
     found.map(({ key, versions }) => {
       const known = versions.filter((version) => version !== undefined);
       const merged = known.reduce((one, other) => mergeObjects(one, other));
       const isAlive = merged.siblings.some((sibling) => isLive(sibling, nowMs));
       if (!isAlive || known.length === versions.length) return isAlive;
-      return isThere(key);
+      return keyExists(key);
     }),
   );
-  return found.filter((_, place) => are[place]).map(({ key }) => key);
+  return found.filter((_, index) => liveFlags[index]).map(({ key }) => key);
 }
 
-function noCount(why: string): KvorumError {
+function countError(why: string): KvorumError {
   const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
   return new KvorumError('NO_ANSWER', `the keys cannot be counted: ${why}`, fix);
 }

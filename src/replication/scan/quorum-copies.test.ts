@@ -11,7 +11,7 @@ import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { OWNER } from '../../storage/test-engine.ts';
 import { Side } from '../repair/test-sides.ts';
-import type { Ask } from '../tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../tombstone-gc/purge-round.ts';
 import { QuorumCopies } from './quorum-copies.ts';
 import { readPart } from './slot-part.ts';
 
@@ -43,17 +43,17 @@ test('a stale replica with megabytes of purged keys does not resurrect them', as
   clean.context.watermarks.load({ keyspace, slot }, [{ actor: actorOf(9, 1), counter: 60 }]);
 
   // Each request is routed through the opposite side.
-  let asked = 0;
-  const ask: Ask = (member, request) => {
-    asked += 1;
-    ok(asked < 1_000, 'it comes to an end');
-    const asker = member === 0 ? stale : clean;
-    return new Promise((onAnswer) => {
-      const question = { request, onAnswer: (_: number, answer: never) => onAnswer(answer) };
-      void asker.context.peers.ask([member], question as never);
+  let requestCount = 0;
+  const sendRequest: SendRequest = (member, request) => {
+    requestCount += 1;
+    ok(requestCount < 1_000, 'paging must terminate');
+    const sender = member === 0 ? stale : clean;
+    return new Promise((onResponse) => {
+      const call = { request, onResponse: (_: number, response: never) => onResponse(response) };
+      void sender.context.peers.sendRequest([member], call as never);
     });
   };
-  const copies = new QuorumCopies(clean.context, ask);
+  const copies = new QuorumCopies(clean.context, sendRequest);
   const found: string[] = [];
   const ends: boolean[] = [];
   let from: CopyPosition | undefined;

@@ -20,11 +20,11 @@ import type { StoredObject } from '../../causality/stored-object.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { DIGEST_BYTES, DigestSum } from '../../protocol/hash-tree.ts';
-import { resolved } from '../../protocol/keyspace.ts';
+import { applyConflictRule } from '../../protocol/keyspace.ts';
 import type { CopiesReply, CopyPosition } from '../../protocol/messages.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Ask } from '../tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../tombstone-gc/purge-round.ts';
 import { writePart } from './slot-part.ts';
 import { SlotSurvey, type SlotVerdict } from './slot-survey.ts';
 
@@ -44,7 +44,7 @@ export interface CopiesRequest {
 }
 
 /** Consecutive slots that are read from the same members. */
-interface Stretch extends SlotVerdict {
+interface SourceRange extends SlotVerdict {
   readonly keyspace: KeyspaceNumber;
   readonly start: CopyPosition;
   /** Last slot of the range (inclusive). */
@@ -58,20 +58,20 @@ const PAGE_BYTES = 1024 * 1024;
 /** Number of slots whose digests are requested at a time. */
 const SURVEY_SLOTS = 256;
 /** Number of keys that are merged concurrently. */
-const KEYS_AT_ONCE = 64;
+const MERGE_CONCURRENCY = 64;
 /** Digest value that marks a slot whose replicas differ. */
 const DIFFERENT = 2n ** 64n - 1n;
 const NOTHING: Copies = { items: Buffer.alloc(0), next: undefined };
 
 export class QuorumCopies {
   readonly #context: ReplicationContext;
-  readonly #ask: Ask;
+  readonly #sendRequest: SendRequest;
   readonly #sum = new DigestSum();
   readonly #plain = new PlainObject();
 
-  constructor(context: ReplicationContext, ask: Ask) {
+  constructor(context: ReplicationContext, sendRequest: SendRequest) {
     this.#context = context;
-    this.#ask = ask;
+    this.#sendRequest = sendRequest;
   }
 
   /**
@@ -94,15 +94,15 @@ export class QuorumCopies {
     const w = new ByteWriter(PAGE_BYTES);
     const wanted = from === undefined ? slots : slots.filter((slot) => slot >= from.slot);
     let next = from !== undefined && from.slot === wanted[0] ? from : startOf(wanted[0]);
-    let place = 0;
+    let index = 0;
     while (next !== undefined && w.length < PAGE_BYTES) {
       const first = next.slot;
       const end = wanted.findIndex((slot) => slot >= first + SURVEY_SLOTS);
-      const near = wanted.slice(place, end === -1 ? undefined : end);
+      const near = wanted.slice(index, end === -1 ? undefined : end);
       next = await this.#addSlots(w, keyspace, near, next);
       if (next !== undefined) break;
-      place += near.length;
-      next = startOf(wanted[place]);
+      index += near.length;
+      next = startOf(wanted[index]);
     }
     return { parts: w.view(), next };
   }
@@ -117,7 +117,7 @@ export class QuorumCopies {
   }
 
   #survey(slots: Parameters<typeof SlotSurvey.of>[2]): Promise<SlotSurvey> {
-    return SlotSurvey.of(this.#context.view, this.#ask, slots);
+    return SlotSurvey.of(this.#context.view, this.#sendRequest, slots);
   }
 
   /**
@@ -134,33 +134,33 @@ export class QuorumCopies {
     const { epoch } = view;
     const [fromSlot, toSlot] = [slots[0] as Slot, slots.at(-1) as Slot];
     const survey = await this.#survey({ keyspace, fromSlot, toSlot });
-    let place = 0;
+    let index = 0;
     let start: CopyPosition | undefined = from;
     while (start !== undefined && w.length < PAGE_BYTES) {
-      const end = lastAlike(survey, slots, place);
+      const end = lastWithSameSource(survey, slots, index);
       const verdict = verdictOf(survey, start.slot);
-      const stretch = { ...verdict, keyspace, start, toSlot: slots[end] as Slot };
-      const copies = await this.#read(stretch);
-      if (view.epoch !== epoch) throw unsettled();
-      const stopped = this.#addParts(w, stretch, copies);
-      if (stopped === undefined) place = end + 1;
-      else place = slots.indexOf(stopped.slot);
-      start = stopped ?? startOf(slots[place]);
+      const range = { ...verdict, keyspace, start, toSlot: slots[end] as Slot };
+      const copies = await this.#read(range);
+      if (view.epoch !== epoch) throw migratingError();
+      const stopped = this.#addParts(w, range, copies);
+      if (stopped === undefined) index = end + 1;
+      else index = slots.indexOf(stopped.slot);
+      start = stopped ?? startOf(slots[index]);
     }
     return start;
   }
 
-  #read(stretch: Stretch): Promise<Copies> | Copies {
-    if (stretch.digest === undefined) return this.#mergedCopies(stretch);
-    return stretch.digest === 0n ? NOTHING : this.#copyOfOne(stretch);
+  #read(range: SourceRange): Promise<Copies> | Copies {
+    if (range.digest === undefined) return this.#mergedCopies(range);
+    return range.digest === 0n ? NOTHING : this.#copyOfOne(range);
   }
 
   /** Reads the slots from the first member that can serve them. */
-  async #copyOfOne(stretch: Stretch): Promise<Copies> {
-    let failure = lost();
-    for (const member of stretch.members) {
+  async #copyOfOne(range: SourceRange): Promise<Copies> {
+    let failure = noResponseError();
+    for (const member of range.members) {
       try {
-        return await this.#copyOf(member, stretch);
+        return await this.#copyOf(member, range);
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;
         failure = error;
@@ -170,12 +170,16 @@ export class QuorumCopies {
     throw failure;
   }
 
-  async #copyOf(member: MemberIndex, { keyspace, start, toSlot }: Stretch): Promise<CopiesReply> {
+  async #copyOf(
+    member: MemberIndex,
+    { keyspace, start, toSlot }: SourceRange,
+  ): Promise<CopiesReply> {
     const request = { kind: 'copy-slots', keyspace, from: start, toSlot } as const;
-    const answer = await this.#ask(member, request);
-    if (answer.kind === 'copies') return answer;
-    if (answer.kind === 'refused') throw new KvorumError(answer.code, answer.why, answer.fix);
-    throw lost();
+    const response = await this.#sendRequest(member, request);
+    if (response.kind === 'copies') return response;
+    if (response.kind === 'refused')
+      throw new KvorumError(response.code, response.why, response.fix);
+    throw noResponseError();
   }
 
   /**
@@ -183,19 +187,19 @@ export class QuorumCopies {
    * unless the slot ends first, because a page continues after its last key, so an empty page would
    * be requested forever.
    */
-  async #mergedCopies(stretch: Stretch): Promise<Copies> {
-    for (let { start } = stretch; ; ) {
-      const copies = await this.#mergedPage({ ...stretch, start });
+  async #mergedCopies(range: SourceRange): Promise<Copies> {
+    for (let { start } = range; ; ) {
+      const copies = await this.#mergedPage({ ...range, start });
       if (copies.items.length > 0 || copies.next === undefined) return copies;
       start = copies.next;
     }
   }
 
-  async #mergedPage(stretch: Stretch): Promise<Copies> {
-    const { keyspace, members, start } = stretch;
+  async #mergedPage(range: SourceRange): Promise<Copies> {
+    const { keyspace, members, start } = range;
     const { slot } = start;
-    const replies = await Promise.all(members.map((member) => this.#copyOf(member, stretch)));
-    const end = leastEnd(replies);
+    const replies = await Promise.all(members.map((member) => this.#copyOf(member, range)));
+    const end = commonEnd(replies);
     const found = new Map<string, { readonly at: KeyAt; readonly copies: Buffer[] }>();
     for (const { items } of replies) {
       const reader = new ItemReader(keyspace, items);
@@ -209,7 +213,7 @@ export class QuorumCopies {
       }
     }
     const inOrder = [...found.values()].sort((a, b) => Buffer.compare(a.at.key, b.at.key));
-    const objects = await fanOut(inOrder, KEYS_AT_ONCE, async ({ at, copies }) => {
+    const objects = await fanOut(inOrder, MERGE_CONCURRENCY, async ({ at, copies }) => {
       if (areSame(copies, members.length)) return copies[0];
       const object = await this.#merged(at, members);
       return object.siblings.length === 0 ? undefined : encodeObject(object);
@@ -232,20 +236,23 @@ export class QuorumCopies {
    */
   async #merged(at: KeyAt, members: readonly MemberIndex[]): Promise<StoredObject> {
     const request = { ...at, kind: 'read-object' } as const;
-    const answers = await Promise.all(members.map((member) => this.#ask(member, request)));
+    const responses = await Promise.all(
+      members.map((member) => this.#sendRequest(member, request)),
+    );
     let merged = EMPTY_OBJECT;
-    for (const answer of answers) {
-      if (answer.kind !== 'object') throw lost();
-      if (answer.object !== undefined) merged = mergeObjects(merged, decodeObject(answer.object));
+    for (const response of responses) {
+      if (response.kind !== 'object') throw noResponseError();
+      if (response.object !== undefined)
+        merged = mergeObjects(merged, decodeObject(response.object));
     }
-    return resolved(this.#context.view.keyspace(at.keyspace, at.slot), merged);
+    return applyConflictRule(this.#context.view.keyspace(at.keyspace, at.slot), merged);
   }
 
   /**
    * Adds a part for each slot that was read. Returns the position at which to continue if the range
    * is not complete.
    */
-  #addParts(w: ByteWriter, { keyspace, start, toSlot }: Stretch, { items, next }: Copies) {
+  #addParts(w: ByteWriter, { keyspace, start, toSlot }: SourceRange, { items, next }: Copies) {
     const reader = new ItemReader(keyspace, items);
     let hasItem = reader.next();
     let after = start.after;
@@ -299,9 +306,9 @@ function verdictOf(survey: SlotSurvey, slot: Slot): SlotVerdict {
  * Returns the index of the last slot in the consecutive run from `slots[from]` that can be read
  * together, because all come from one member or all are empty.
  */
-function lastAlike(survey: SlotSurvey, slots: readonly Slot[], from: number): number {
-  const sourceOf = (place: number) => {
-    const verdict = survey.verdictOn(slots[place] as Slot);
+function lastWithSameSource(survey: SlotSurvey, slots: readonly Slot[], from: number): number {
+  const sourceOf = (index: number) => {
+    const verdict = survey.verdictOn(slots[index] as Slot);
     if (verdict instanceof KvorumError || verdict.digest === undefined) return undefined;
     return verdict.digest === 0n ? 'nobody' : verdict.members[0];
   };
@@ -316,7 +323,7 @@ function lastAlike(survey: SlotSurvey, slots: readonly Slot[], from: number): nu
  * Returns the key up to which all responses are complete, or undefined if they all reach the end of
  * the slot.
  */
-function leastEnd(replies: readonly CopiesReply[]): Buffer | undefined {
+function commonEnd(replies: readonly CopiesReply[]): Buffer | undefined {
   let end: Buffer | undefined;
   for (const { next } of replies) {
     const after = next?.after;
@@ -330,12 +337,12 @@ function areSame(copies: readonly Buffer[], count: number): boolean {
   return copies.length === count && others.every((each) => each.equals(first));
 }
 
-function lost(): KvorumError {
+function noResponseError(): KvorumError {
   const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
-  return new KvorumError('NO_ANSWER', 'a replica did not answer in time', fix);
+  return new KvorumError('NO_ANSWER', 'a replica did not respond in time', fix);
 }
 
-function unsettled(): KvorumError {
-  const fix = 'Try again: nothing is wrong.';
-  return new KvorumError('NO_ANSWER', 'the slots were moving to other nodes', fix);
+function migratingError(): KvorumError {
+  const fix = 'Try again. This is temporary and not a failure.';
+  return new KvorumError('NO_ANSWER', 'the slots were migrating to other nodes', fix);
 }

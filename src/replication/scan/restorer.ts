@@ -41,7 +41,7 @@ export const RESTORE_EXTENTS = ['missing', 'all'] as const;
 
 export type RestoreExtent = (typeof RESTORE_EXTENTS)[number];
 
-export interface RestoreOrder {
+export interface RestoreRequest {
   readonly keyspace: KeyspaceNumber;
   readonly extent: RestoreExtent;
   /** The time at which the restore started. */
@@ -69,7 +69,7 @@ type Result = 'written' | 'deleted' | 'left';
 export type Write = (request: WriteRequest) => MaybePromise<WriteOutcome>;
 
 /** Maximum number of concurrent writes. */
-const KEYS_AT_ONCE = 128;
+const WRITE_CONCURRENCY = 128;
 
 /** The encoded objects of one key in the backup and in the cluster. */
 interface KeyPair {
@@ -93,21 +93,22 @@ export class Restorer {
    * Idempotent. Rejects with BAD_BYTES if the parts are malformed. If a key could not be written,
    * rejects with NO_ANSWER, NOT_ENOUGH_REPLICAS, or the error of Coordinator.write.
    */
-  async restore(order: RestoreOrder): Promise<Restored> {
+  async restore(request: RestoreRequest): Promise<Restored> {
     const restored: Restored = { written: 0, deleted: 0, left: 0 };
-    for (const parts of stretchesOf(order.parts)) await this.#restoreParts(order, parts, restored);
+    for (const parts of groupIntoRanges(request.parts))
+      await this.#restoreParts(request, parts, restored);
     return restored;
   }
 
   /** Iterates over the backup's keys and the cluster's keys in the same key range. */
   async #restoreParts(
-    order: RestoreOrder,
+    request: RestoreRequest,
     parts: readonly SlotPart[],
     restored: Restored,
   ): Promise<void> {
-    const { keyspace } = order;
+    const { keyspace } = request;
     const saved = new Map<string, KeyPair>();
-    for (const { at, object } of parts.flatMap((part) => keysIn(keyspace, part))) {
+    for (const { at, object } of parts.flatMap((part) => decodeKeys(keyspace, part))) {
       saved.set(nameOf(at), { at, saved: object, present: undefined });
     }
     const slots = parts.map(({ slot }) => slot);
@@ -115,58 +116,59 @@ export class Restorer {
     let from: CopyPosition | undefined = startOf(parts);
     while (from !== undefined && !isReached(end, from)) {
       const page = await this.#copies.page({ keyspace, slots, from });
-      const present = partsIn(page.parts).flatMap((part) => keysIn(keyspace, part));
+      const present = decodeParts(page.parts).flatMap((part) => decodeKeys(keyspace, part));
       const within = present.filter(({ at }) => !isBeyond(end, at));
       const pairs = within.map(({ at, object }): KeyPair => {
         return { at, saved: saved.get(nameOf(at))?.saved, present: object };
       });
       for (const { at } of within) saved.delete(nameOf(at));
-      await this.#restoreKeys(order, pairs, restored);
+      await this.#restoreKeys(request, pairs, restored);
       from = page.next;
     }
-    await this.#restoreKeys(order, [...saved.values()], restored);
+    await this.#restoreKeys(request, [...saved.values()], restored);
   }
 
-  async #restoreKeys(order: RestoreOrder, pairs: readonly KeyPair[], restored: Restored) {
-    await fanOut(pairs, KEYS_AT_ONCE, async (pair) => {
-      const result = await this.#restoreKey(order, pair);
+  async #restoreKeys(request: RestoreRequest, pairs: readonly KeyPair[], restored: Restored) {
+    await fanOut(pairs, WRITE_CONCURRENCY, async (pair) => {
+      const result = await this.#restoreKey(request, pair);
       restored[result] += 1;
       if (result === 'left' && this.#hasExpired(pair))
         restored.expired = (restored.expired ?? 0) + 1;
     });
   }
 
-  async #restoreKey({ extent, time }: RestoreOrder, pair: KeyPair): Promise<Result> {
+  async #restoreKey({ extent, time }: RestoreRequest, pair: KeyPair): Promise<Result> {
     const { at } = pair;
     const present = pair.present === undefined ? EMPTY_OBJECT : decodeObject(pair.present);
-    const there = liveSiblings(present, this.#view.wallMs());
+    const liveValues = liveSiblings(present, this.#view.wallMs());
     const wanted = this.#valuesIn(pair);
-    const lacking = wanted.filter((value) => !there.some((each) => isSame(each, value)));
-    const isAlike = lacking.length === 0 && there.length === wanted.length;
+    const missingValues = wanted.filter((value) => !liveValues.some((each) => isSame(each, value)));
+    const isIdentical = missingValues.length === 0 && liveValues.length === wanted.length;
     const { context } = present;
     const { isLinearizable } = this.#view.keyspace(at.keyspace);
     const unchanged = { context, condition: 'unchanged' } as const;
     if (!isLinearizable && present.siblings.some((sibling) => sibling.time > time)) {
-      const isOurs = there.length > 0 && there.every((each) => wanted.some((v) => isSame(v, each)));
+      const isOurs =
+        liveValues.length > 0 && liveValues.every((each) => wanted.some((v) => isSame(v, each)));
       if (!isOurs) return 'left';
       // An earlier attempt stopped before enough replicas had the value, or before all siblings
       // were written.
       if (wanted.length === 1) await this.#put(at, wanted[0] as Sibling, unchanged);
-      for (const value of lacking) await this.#put(at, value, { context: EMPTY_VECTOR });
+      for (const value of missingValues) await this.#put(at, value, { context: EMPTY_VECTOR });
       return 'written';
     }
-    if (isAlike || (extent === 'missing' && (there.length > 0 || wanted.length === 0))) {
+    if (isIdentical || (extent === 'missing' && (liveValues.length > 0 || wanted.length === 0))) {
       return 'left';
     }
-    const how = isLinearizable ? unchanged : { before: time };
+    const writeOptions = isLinearizable ? unchanged : { before: time };
     if (wanted.length === 0) {
       const { keyspace, key } = at;
       const change = { kind: 'delete' } as const;
-      const outcome = await this.#write({ keyspace, key, change, ...how });
+      const outcome = await this.#write({ keyspace, key, change, ...writeOptions });
       return isDone(outcome) ? 'deleted' : 'left';
     }
     if (wanted.length === 1) {
-      return (await this.#put(at, wanted[0] as Sibling, how)) ? 'written' : 'left';
+      return (await this.#put(at, wanted[0] as Sibling, writeOptions)) ? 'written' : 'left';
     }
     // Each sibling uses the same context, so it replaces the previous values but not the other
     // restored siblings.
@@ -188,9 +190,11 @@ export class Restorer {
   }
 
   /** Returns whether the value was written; a client may have written the key first. */
-  async #put(at: KeyAt, { value, expiresAt }: Sibling, how: Partial<WriteRequest>) {
+  async #put(at: KeyAt, { value, expiresAt }: Sibling, writeOptions: Partial<WriteRequest>) {
     const change = { kind: 'put', value, expiresAt } as const;
-    return isDone(await this.#write({ keyspace: at.keyspace, key: at.key, change, ...how }));
+    return isDone(
+      await this.#write({ keyspace: at.keyspace, key: at.key, change, ...writeOptions }),
+    );
   }
 }
 
@@ -201,7 +205,7 @@ export class Restorer {
 function isDone(outcome: WriteOutcome): boolean {
   if (outcome.kind === 'ok') return true;
   if (outcome.kind === 'condition-failed') return false;
-  const fix = 'Repeat the restore: what is written already is left as it is.';
+  const fix = 'Run the restore again; keys that were already restored are left unchanged.';
   if (outcome.kind === 'indeterminate') {
     throw new KvorumError(
       'NO_ANSWER',
@@ -223,19 +227,19 @@ function isDone(outcome: WriteOutcome): boolean {
  * Groups the parts into ranges in which only the first part may continue a slot and only the last
  * part may leave a slot incomplete. Throws BAD_BYTES.
  */
-function stretchesOf(bytes: Buffer): SlotPart[][] {
-  const stretches: SlotPart[][] = [];
-  for (const part of partsIn(bytes)) {
-    const stretch = stretches.at(-1);
-    const before = stretch?.at(-1);
+function groupIntoRanges(bytes: Buffer): SlotPart[][] {
+  const ranges: SlotPart[][] = [];
+  for (const part of decodeParts(bytes)) {
+    const range = ranges.at(-1);
+    const before = range?.at(-1);
     const isNext = before?.isLast && part.after === undefined && part.slot > before.slot;
-    if (stretch !== undefined && isNext) stretch.push(part);
-    else stretches.push([part]);
+    if (range !== undefined && isNext) range.push(part);
+    else ranges.push([part]);
   }
-  return stretches;
+  return ranges;
 }
 
-function partsIn(bytes: Buffer): SlotPart[] {
+function decodeParts(bytes: Buffer): SlotPart[] {
   const reader = new ByteReader(bytes);
   const parts: SlotPart[] = [];
   while (reader.left > 0) parts.push(readPart(reader));
@@ -247,7 +251,7 @@ interface FoundKey {
   readonly object: Buffer;
 }
 
-function keysIn(keyspace: KeyspaceNumber, { items }: SlotPart): FoundKey[] {
+function decodeKeys(keyspace: KeyspaceNumber, { items }: SlotPart): FoundKey[] {
   const found: FoundKey[] = [];
   const reader = new ItemReader(keyspace, items);
   while (reader.next()) {
@@ -266,7 +270,7 @@ function startOf([first]: readonly SlotPart[]): CopyPosition | undefined {
  */
 function endOf(keyspace: KeyspaceNumber, parts: readonly SlotPart[]): KeyAt | undefined {
   const last = parts.at(-1);
-  return last === undefined || last.isLast ? undefined : keysIn(keyspace, last).at(-1)?.at;
+  return last === undefined || last.isLast ? undefined : decodeKeys(keyspace, last).at(-1)?.at;
 }
 
 function isBeyond(end: KeyAt | undefined, { slot, key }: KeyAt): boolean {

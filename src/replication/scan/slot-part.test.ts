@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
-import { answerOf, mutants } from '../../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { readPart, type SlotPart, writePart } from './slot-part.ts';
 
 const WHOLE: SlotPart = {
@@ -34,7 +34,7 @@ test('corrupt bytes are rejected or decode to another valid part', () => {
   const samples = [encoded(WHOLE), encoded(CONTINUED)];
   fc.assert(
     fc.property(mutants(samples), (bytes) => {
-      const part = answerOf(() => readPart(new ByteReader(bytes)), ['BAD_BYTES']);
+      const part = readOrExpectedError(() => readPart(new ByteReader(bytes)), ['BAD_BYTES']);
       if (part !== undefined) deepEqual(readPart(new ByteReader(encoded(part))), part);
     }),
   );

@@ -45,7 +45,7 @@ export function readPart(r: ByteReader): SlotPart {
   const slot = r.u16();
   const flags = r.u8();
   if (slot >= SLOT_COUNT || flags > (CONTINUES | ENDS)) {
-    throw badBytes(`a backup has no slot ${slot} with flags ${flags}`);
+    throw badBytes(`invalid backup part: slot ${slot} or flags ${flags} out of range`);
   }
   return {
     slot: slot as Slot,

@@ -18,16 +18,16 @@ import {
 } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  counts,
+  countsTowardShare,
   intersects,
   mayCountRebuilding,
   type QuorumRequirement,
   requirementOf,
 } from '../../protocol/quorum-requirement.ts';
-import type { Ask } from '../tombstone-gc/purge-round.ts';
+import type { SendRequest } from '../tombstone-gc/purge-round.ts';
 
 /** A member's report on its replicas. */
-interface Told {
+interface MemberReport {
   /** The slot digests: 8 bytes per surveyed slot. */
   readonly digests: Buffer;
   readonly rebuilding: ReadonlySet<Slot>;
@@ -56,7 +56,7 @@ const SLOTS_OF_64 = 64;
 export class SlotSurvey {
   readonly #view: ClusterView;
   readonly #slots: SurveyedSlots;
-  readonly #told: ReadonlyMap<MemberIndex, Told>;
+  readonly #reports: ReadonlyMap<MemberIndex, MemberReport>;
   readonly #isRebuilding: boolean;
   /** Maps a slot's list of primaries to the members whose copies count. */
   readonly #membersOf = new Map<readonly MemberIndex[], readonly MemberIndex[] | KvorumError>();
@@ -64,28 +64,32 @@ export class SlotSurvey {
   private constructor(
     view: ClusterView,
     slots: SurveyedSlots,
-    told: ReadonlyMap<MemberIndex, Told>,
+    reports: ReadonlyMap<MemberIndex, MemberReport>,
   ) {
     this.#view = view;
     this.#slots = slots;
-    this.#told = told;
-    this.#isRebuilding = told.values().some(({ rebuilding }) => rebuilding.size > 0);
+    this.#reports = reports;
+    this.#isRebuilding = reports.values().some(({ rebuilding }) => rebuilding.size > 0);
   }
 
   /** Queries all live primaries of the slots. Never rejects. */
-  static async of(view: ClusterView, ask: Ask, slots: SurveyedSlots): Promise<SlotSurvey> {
+  static async of(
+    view: ClusterView,
+    sendRequest: SendRequest,
+    slots: SurveyedSlots,
+  ): Promise<SlotSurvey> {
     const { keyspace, fromSlot, toSlot } = slots;
     const members = new Set<MemberIndex>();
     for (let slot = fromSlot; slot <= toSlot; slot++) {
       for (const member of view.primaries(view.keyspace(keyspace, slot), slot)) members.add(member);
     }
-    const told = new Map<MemberIndex, Told>();
+    const reports = new Map<MemberIndex, MemberReport>();
     const live = [...members].filter((member) => member === view.self || view.isAlive(member));
     await fanOut(live, live.length, async (member) => {
-      const answer = await askMember(ask, member, view.nodeNumber(member), slots);
-      if (answer !== undefined) told.set(member, answer);
+      const report = await queryMember(sendRequest, member, view.nodeNumber(member), slots);
+      if (report !== undefined) reports.set(member, report);
     });
-    return new SlotSurvey(view, slots, told);
+    return new SlotSurvey(view, slots, reports);
   }
 
   /**
@@ -97,31 +101,36 @@ export class SlotSurvey {
     // The result is cached because nearly all slots share a few lists of primaries, and usually no
     // slot is being rebuilt.
     const known = this.#isRebuilding ? undefined : this.#membersOf.get(primaries);
-    const members = known ?? this.#judge(slot, primaries);
+    const members = known ?? this.#selectMembers(slot, primaries);
     this.#membersOf.set(primaries, members);
     if (members instanceof KvorumError) return members;
     const [first, ...others] = members;
-    assert(first !== undefined, 'somebody has answered for the slot');
+    assert(first !== undefined, 'at least one member has responded for the slot');
     const digest = this.#digestOf(first, slot);
     const areEqual = others.every((member) => this.#digestOf(member, slot) === digest);
     return { members, digest: areEqual ? digest : undefined };
   }
 
-  #judge(slot: Slot, primaries: readonly MemberIndex[]): readonly MemberIndex[] | KvorumError {
+  #selectMembers(
+    slot: Slot,
+    primaries: readonly MemberIndex[],
+  ): readonly MemberIndex[] | KvorumError {
     const view = this.#view;
     const keyspace = this.#keyspaceOf(slot);
-    const there = localFirst(view, primaries).filter((member) => this.#told.has(member));
-    const sound = there.filter((member) => !this.#told.get(member)?.rebuilding.has(slot));
-    const isEnough = needOf(view, keyspace).every((share) => {
-      return sound.filter((member) => counts(share, view, member)).length >= share.needed;
+    const responders = localFirst(view, primaries).filter((member) => this.#reports.has(member));
+    const intact = responders.filter((member) => !this.#reports.get(member)?.rebuilding.has(slot));
+    const isEnough = requiredQuorum(view, keyspace).every((share) => {
+      return (
+        intact.filter((member) => countsTowardShare(share, view, member)).length >= share.needed
+      );
     });
     // Replicas that are being rebuilt count under the same conditions as in
     // quorum/quorum-reader.ts.
     const mayCountAll =
-      there.length === primaries.length ||
-      mayCountRebuilding(there.length - sound.length, keyspace);
-    if (!isEnough && !mayCountAll) return tooFew(keyspace, slot, sound.length);
-    return selfFirst(isEnough ? sound : there, view.self);
+      responders.length === primaries.length ||
+      mayCountRebuilding(responders.length - intact.length, keyspace);
+    if (!isEnough && !mayCountAll) return tooFewReplicasError(keyspace, slot, intact.length);
+    return selfFirst(isEnough ? intact : responders, view.self);
   }
 
   #keyspaceOf(slot: Slot): Keyspace {
@@ -129,18 +138,18 @@ export class SlotSurvey {
   }
 
   #digestOf(member: MemberIndex, slot: Slot): bigint {
-    const { digests } = this.#told.get(member) as Told;
+    const { digests } = this.#reports.get(member) as MemberReport;
     return digests.readBigUInt64BE((slot - this.#slots.fromSlot) * DIGEST_BYTES);
   }
 }
 
 /** Requests the member's report. Returns undefined if the member does not respond. */
-async function askMember(
-  ask: Ask,
+async function queryMember(
+  sendRequest: SendRequest,
   member: MemberIndex,
   number: number,
   { keyspace, fromSlot, toSlot }: SurveyedSlots,
-): Promise<Told | undefined> {
+): Promise<MemberReport | undefined> {
   const count = toSlot - fromSlot + 1;
   const slots = SlotSet.ofSpans([{ fromSlot, toSlot }]).toBits();
   const first = Math.floor(fromSlot / SLOTS_OF_64);
@@ -151,8 +160,8 @@ async function askMember(
   // When compared with itself, a member shares all of its slots, and it reports every non-empty
   // slot because its digest differs from 0.
   const [compared, watermarks] = await Promise.all([
-    ask(member, { kind: 'compare-digests', keyspace, from: number, nodes }),
-    ask(member, { kind: 'read-watermarks', keyspace, slots }),
+    sendRequest(member, { kind: 'compare-digests', keyspace, from: number, nodes }),
+    sendRequest(member, { kind: 'read-watermarks', keyspace, slots }),
   ]);
   if (compared.kind !== 'digests' || watermarks.kind !== 'watermarks') return undefined;
   const digests = Buffer.alloc(count * DIGEST_BYTES);
@@ -169,7 +178,7 @@ async function askMember(
  * Returns the quorum needed to see every acknowledged write. If the keyspace's read and write
  * quorums need not intersect, returns the write quorum, because such a keyspace guarantees no more.
  */
-function needOf(view: ClusterView, keyspace: Keyspace): QuorumRequirement {
+function requiredQuorum(view: ClusterView, keyspace: Keyspace): QuorumRequirement {
   const home = view.dataCenterOf(view.self);
   // With `local-quorum`, each data center acknowledges writes independently.
   const isLocal = keyspace.copies !== undefined && keyspace.w === 'local-quorum';
@@ -184,8 +193,8 @@ function selfFirst(members: readonly MemberIndex[], self: MemberIndex): readonly
   return [self, ...members.filter((member) => member !== self)];
 }
 
-function tooFew({ name, n }: Keyspace, slot: Slot, got: number): KvorumError {
-  const message = `${got} of the ${n} replicas of slot ${slot} in "${name}" answered: too few`;
+function tooFewReplicasError({ name, n }: Keyspace, slot: Slot, got: number): KvorumError {
+  const message = `too few replicas responded: ${got} of ${n} for slot ${slot} in "${name}"`;
   const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
   return new KvorumError('NO_ANSWER', message, fix);
 }

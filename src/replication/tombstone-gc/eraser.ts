@@ -17,25 +17,25 @@ import { deadFrom } from '../replica/purge-watermarks.ts';
 import type { SweepPace } from './sweep-pace.ts';
 
 export interface PurgeCounters {
-  /** Counted for each slot of a round. */
+  /** Number of watermarks raised, counted once per slot and round. */
   watermarksRaised: number;
-  /** Tombstones and expired values that were erased. */
+  /** Number of tombstones and expired values erased. */
   erased: number;
-  /** Keys that were read in search of them. */
+  /** Number of keys read while searching for dead data. */
   keysRead: number;
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
 const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
-/** After so many keys, which take about two milliseconds, other work runs. */
+/** Number of keys to process (about two milliseconds of work) before yielding to the event loop. */
 const STEP_KEYS = 500;
 const DISK_READS_AT_ONCE = 32;
 
 /** The work for one round. */
 interface Pass {
-  /** What expires by this wall-clock time is dead. */
+  /** Values that expire by this wall-clock time count as dead. */
   readonly nowMs: number;
-  /** Keys since the last pause. */
+  /** Number of keys processed since the last pause. */
   keys: number;
   /** Keys that are being read from disk. These promises never reject. */
   pending: Promise<void>[];
@@ -56,7 +56,10 @@ export class Eraser {
     this.#pace = pace;
   }
 
-  /** Dead data that was written since the round began is left to the next round. Never rejects. */
+  /**
+   * Erases the dead keys of the slots. Dead data written since the round began is left to the next
+   * round. Never rejects.
+   */
   async erase(slots: readonly SlotAt[], swept: ReadonlySet<Slot>, nowMs: number): Promise<void> {
     const { dead, log } = this.#context;
     const sets = { progressed: new Set<DeadSlot>(), blocked: new Set<DeadSlot>() };
@@ -83,7 +86,8 @@ export class Eraser {
       dead.checkAt(slot, 0);
       slot.tries = pass.blocked.has(slot) && !pass.progressed.has(slot) ? slot.tries + 1 : 0;
     }
-    // A disk that refuses this refuses writes, and says so there.
+    // A warning is enough, because a disk that rejects these writes also rejects client writes,
+    // which reports the problem.
     if (pass.failure !== undefined) {
       log.warn('deleted keys not erased', { why: messageOf(pass.failure) });
     }
@@ -138,7 +142,7 @@ export class Eraser {
   #eraseKey(pass: Pass, slot: DeadSlot, key: Buffer): boolean {
     const { dead, replica } = this.#context;
     const at = { keyspace: slot.keyspace, slot: slot.slot, key };
-    // The mark of a slot that was dropped meanwhile is gone, and so is the key.
+    // If the slot was dropped meanwhile, its mark and the key are both gone.
     const keep = (fromMs: number) => dead.at(slot) === slot && dead.note(at, fromMs);
     const count = (isErased: boolean) => {
       if (!isErased) return;
@@ -165,7 +169,10 @@ export class Eraser {
     return pass.keys >= STEP_KEYS || pass.pending.length >= DISK_READS_AT_ONCE;
   }
 
-  /** Records the dots of outsiders in a dead object that the watermark does not cover. */
+  /**
+   * Records the dots in a dead object that the watermark does not cover and that come from
+   * outsiders (nodes that are not primaries of the slot).
+   */
   #noteBlocked(pass: Pass, slot: DeadSlot, { context }: ObjectVersion): void {
     const { view, watermarks } = this.#context;
     const watermark = watermarks.watermarkOf(slot);

@@ -1,15 +1,15 @@
-// Flushes a keyspace: empties it at once, by purge watermarks (purge-watermarks.ts) instead of a
-// tombstone for each key. Every write that existed when the flush began is declared obsolete, so a
-// watermark that covers it needs no synchronization first. All members must be alive and answer.
+// Flushes a keyspace: empties it in one step with purge watermarks (purge-watermarks.ts) instead of
+// one tombstone per key. Every write that existed when the flush began is declared obsolete, so the
+// watermark can be raised without synchronizing first. All members must be alive and respond.
 // Otherwise the flush fails, and the keys are deleted one by one.
 //
 //   1. begin   every member starts to record the slots that are written to
-//   2. again   every member reports its last dot; whoever receives a later write records its slot,
-//              because all members were recording before any of them reported
+//   2. again   every member reports its last dot; a member that receives a later write records its
+//              slot, because all members were recording before any member reported
 //   3. flush   every member raises the watermarks of all slots and drops the slots, except the
-//              recorded ones, in which it keeps the later writes
+//              recorded slots, in which it keeps the later writes
 //
-// A write that runs beside the flush comes before or after it, as a whole.
+// A write that is concurrent with the flush takes effect entirely before or entirely after it.
 //
 // Invariants: nothing is dropped under watermarks that are not durable. A slot is dropped only if
 // nothing was written to it since the flush began and no write is in progress: a writer that has
@@ -30,7 +30,7 @@ import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { SlotRecord } from '../replica/dead-slots.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
-import type { Ask } from './purge-round.ts';
+import type { SendRequest } from './purge-round.ts';
 
 const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of possible tokens: 32 bits without 0, which begins a flush. */
@@ -64,7 +64,10 @@ export class FlushMember {
     return { kind: 'position', token: begun.token, last: actor.skipAhead() };
   }
 
-  /** Resolves when everything is durable. Rejects as Engine.write. */
+  /**
+   * Runs the third step of a flush. Resolves when all changes are durable. Rejects with the errors
+   * of Engine.write.
+   */
   async flush({ keyspace, token, watermark }: FlushRequest): Promise<Reply> {
     const { engine, watermarks, replica } = this.#context;
     const begun = this.#begun.get(keyspace);
@@ -89,8 +92,8 @@ export class FlushMember {
     let from = 0;
     for (const end of [...touched, SLOT_COUNT].sort((a, b) => a - b)) {
       if (from < end) {
-        const stretch = { keyspace, fromSlot: from as Slot, toSlot: (end - 1) as Slot };
-        sequence = engine.drop(stretch).sequence;
+        const slotRange = { keyspace, fromSlot: from as Slot, toSlot: (end - 1) as Slot };
+        sequence = engine.drop(slotRange).sequence;
       }
       from = end + 1;
     }
@@ -102,7 +105,7 @@ export class FlushMember {
     return sequence;
   }
 
-  /** Erases the keys of a slot one by one, so that later writes stay. */
+  /** Erases the keys of a slot one by one, so that later writes are preserved. */
   async #flushKeys(number: KeyspaceNumber, slot: Slot): Promise<void> {
     const { engine, replica, view } = this.#context;
     const keyspace = view.keyspace(number);
@@ -120,44 +123,50 @@ export class FlushMember {
 }
 
 function refused(): Reply {
-  const why = 'another flush has begun, or this node has started again';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Flush again.' };
+  const why = 'another flush has started, or this node has restarted';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the flush.' };
 }
 
 /**
- * Runs the flush. `former` covers all writes of members that have left for good. Returns whether
- * everything that was written before is durably gone on all members. Never rejects.
+ * Runs a flush. `former` covers all writes of members that have left permanently. Returns whether
+ * all earlier writes have been durably removed on all members. Never rejects.
  */
 export async function flushKeyspace(
-  ask: Ask,
+  sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
   former: VersionVector,
 ): Promise<boolean> {
-  const begun = await positions(ask, members, () => ({ kind: 'begin-flush', keyspace, token: 0 }));
+  const begun = await collectPositions(sendRequest, members, () => ({
+    kind: 'begin-flush',
+    keyspace,
+    token: 0,
+  }));
   if (begun === undefined) return false;
-  const token = (place: number) => (begun[place] as Position).token;
-  const reached = await positions(ask, members, (place) => {
-    return { kind: 'begin-flush', keyspace, token: token(place) };
+  const token = (index: number) => (begun[index] as Position).token;
+  const reached = await collectPositions(sendRequest, members, (index) => {
+    return { kind: 'begin-flush', keyspace, token: token(index) };
   });
   if (reached === undefined) return false;
   const positioned = reached.map(({ last }) => ({ last, watermark: EMPTY_VECTOR }));
   const watermark = mergeVectors(raisedWatermark(positioned), former);
   const answers = await Promise.all(
-    members.map((member, place) => {
-      return ask(member, { kind: 'flush', keyspace, token: token(place), watermark });
+    members.map((member, index) => {
+      return sendRequest(member, { kind: 'flush', keyspace, token: token(index), watermark });
     }),
   );
-  return answers.every((answer) => answer.kind === 'flushed');
+  return answers.every((response) => response.kind === 'flushed');
 }
 
-/** The last dot of each member; undefined if one of them does not answer. */
-async function positions(
-  ask: Ask,
+/** Returns the last dot of each member, or undefined if any member does not respond. */
+async function collectPositions(
+  sendRequest: SendRequest,
   members: readonly MemberIndex[],
-  requestOf: (place: number) => Request,
+  requestOf: (index: number) => Request,
 ): Promise<readonly Position[] | undefined> {
-  const answers = await Promise.all(members.map((member, place) => ask(member, requestOf(place))));
-  const found = answers.filter((answer) => answer.kind === 'position');
+  const answers = await Promise.all(
+    members.map((member, index) => sendRequest(member, requestOf(index))),
+  );
+  const found = answers.filter((response) => response.kind === 'position');
   return found.length < answers.length ? undefined : found;
 }

@@ -1,7 +1,7 @@
 // A purge round raises the purge watermarks (purge-watermarks.ts) of many slots that have the same
-// primaries, with a constant number of messages and one sync. Any primary may lead it, and all of
-// them must be alive. An unfinished round does no harm: a watermark only says what its own node
-// has, whether the others have raised theirs or not.
+// primaries, with a constant number of messages and one sync. Any primary may lead the round, and
+// all primaries must be alive. An unfinished round is harmless, because a watermark only describes
+// the data of its own node, whether or not the other nodes have raised theirs.
 //
 //   1. open     every primary reports its last dot, its clock and its watermarks
 //   2. compare  equal digests show that the copies of a slot agree (snapshot-comparison.ts); a slot
@@ -9,17 +9,19 @@
 //   3. raise    in the slots that agree, every primary gets a watermark that covers the dots of 1,
 //               and erases the dead keys under it (round-member.ts)
 //
-// If dead keys have dots of outsiders (fallback coordinators or former primaries), these nodes and
-// all fallbacks are opened after 2. The watermark covers their dots too if none of them keeps
-// hinted copies of the slot: all primaries have then confirmed every write up to those dots.
+// If dead keys have dots of outsiders (fallback coordinators or former primaries), the round also
+// opens on those nodes and on all fallbacks after step 2. The watermark also covers their dots if
+// none of them holds hinted copies of the slot, because all primaries have then confirmed every
+// write up to those dots.
 //
-// Invariant: a watermark is raised only in a slot whose copies were shown to agree by a comparison
-// that began after all primaries had answered in 1.
+// Invariant: a slot's watermark is raised only if its replicas were found equal by a comparison
+// that began after all primaries had responded in step 1.
 //
-// Why this suffices: a write with a dot from before 1 was in the copy of its coordinator when 2
-// began, and an acknowledged write of an earlier incarnation was in the copy of some primary. So
-// all primaries have it after 2. If a copy no longer had the key, the watermark that this primary
-// reported covers the write, because a slot is in one round at a time.
+// This is sufficient because a write with a dot from before step 1 was in its coordinator's copy
+// when step 2 began, and an acknowledged write of an earlier incarnation was in some primary's
+// copy. So all primaries have the write after step 2. If a copy no longer had the key, the
+// watermark that its primary reported covers the write, because a slot is in only one round at a
+// time.
 
 import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
@@ -34,13 +36,13 @@ import {
   type VersionVector,
 } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Answer } from '../../protocol/cluster-view.ts';
+import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { PurgeOpened, SlotWatermark } from '../../protocol/purge-messages.ts';
 import { intentKeyOf } from '../leader/intent.ts';
-import { leadersOf } from '../leader/reign.ts';
-import { SLOTS_TOGETHER } from '../repair/slot-repair.ts';
+import { leadersOf } from '../leader/leadership.ts';
+import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import {
   SnapshotComparison,
   type SnapshotDependencies,
@@ -58,25 +60,28 @@ export interface RoundTask {
 }
 
 /** Sends a request to any member, including this node. */
-export type Ask = (member: MemberIndex, request: Request) => Promise<Answer>;
+export type SendRequest = (member: MemberIndex, request: Request) => Promise<PeerResponse>;
 
 export interface RoundDependencies extends SnapshotDependencies {
-  readonly ask: Ask;
+  readonly sendRequest: SendRequest;
   readonly member: RoundMember;
 }
 
-/** Slots with more keys are left to anti-entropy for LARGE_SLOT_MISMATCHES rounds. */
+/** Slots with more keys than this are left to anti-entropy for LARGE_SLOT_MISMATCHES rounds. */
 const SMALL_SLOT_KEYS_MAX = 10_000;
 const LARGE_SLOT_MISMATCHES = 12;
-/** After this time a round repairs no further slots, because the equal slots wait for it. */
+/**
+ * Time limit for repairs within a round, because the slots that are already in sync wait for the
+ * repairs.
+ */
 const REPAIR_MS_MAX = 1_000;
 
-const TERM_READS_AT_ONCE = 64;
+const TERM_READ_CONCURRENCY = 64;
 
 export class PurgeRound {
   readonly #dependencies: RoundDependencies;
   readonly #task: RoundTask;
-  /** The replies of the primaries to the latest opening, in their order. */
+  /** The responses to the latest open-purge request, in the order of the primaries. */
   #opened: readonly (PurgeOpened | undefined)[] = [];
 
   constructor(dependencies: RoundDependencies, task: RoundTask) {
@@ -96,15 +101,15 @@ export class PurgeRound {
 
   async #decide(): Promise<Decision> {
     const { context, member } = this.#dependencies;
-    const termsBefore = await this.#terms(this.#task.slots);
+    const termsBefore = await this.#readAgreedTerms(this.#task.slots);
     const opened = await this.#open([...termsBefore.keys()]);
     if (opened === undefined) return NOTHING;
-    // The reported dots are not later than this, and step 2 brings this node every earlier write.
+    // No reported dot is later than this time, and step 2 gives this node every earlier write.
     const openedTime = context.replica.time;
     const watermarks = watermarksAfter(opened);
-    const termsAfter = await this.#terms([...watermarks.keys()]);
-    // All primaries erase the same keys, or else their digests would differ. So a slot that one of
-    // them has to scan waits until all of them scan it.
+    const termsAfter = await this.#readAgreedTerms([...watermarks.keys()]);
+    // All primaries must erase the same keys, or their digests would differ. So if any primary has
+    // to scan a slot, the slot waits until all primaries scan it.
     const unindexed = new Set(opened.flatMap((each) => each.unindexed));
     const open = [...termsAfter.keys()].filter((at) => termsAfter.get(at) === termsBefore.get(at));
     const { number } = this.#task.keyspace;
@@ -113,7 +118,7 @@ export class PurgeRound {
     const outsiders = await this.#confirmOutsiders(opened, agreed, unionOf(watermarks.values()));
     const slots = [...agreed].map((slot): SlotWatermark => {
       const watermark = watermarks.get(slot);
-      assert(watermark !== undefined, 'all primaries have opened a slot before it is compared');
+      assert(watermark !== undefined, 'all primaries must open a slot before it is compared');
       return { slot, watermark: mergeVectors(watermark, outsiders.get(slot) ?? EMPTY_VECTOR) };
     });
     const nowMs = Math.min(...opened.map(({ erasableMs }) => erasableMs));
@@ -126,35 +131,44 @@ export class PurgeRound {
     };
   }
 
-  /** Also releases the slots whose watermarks stay as they are. */
+  /**
+   * Sends the new watermarks to the primaries. This also releases the slots whose watermarks are
+   * unchanged.
+   */
   async #raise(decision: Decision): Promise<void> {
-    const { ask, member } = this.#dependencies;
+    const { sendRequest, member } = this.#dependencies;
     const { keyspace, primaries } = this.#task;
     const request = { ...decision, kind: 'raise-watermarks', keyspace: keyspace.number } as const;
     await Promise.all(
       this.#opened.map((opened, index) => {
-        return opened && ask(primaries[index] as MemberIndex, { ...request, token: opened.token });
+        return (
+          opened &&
+          sendRequest(primaries[index] as MemberIndex, { ...request, token: opened.token })
+        );
       }),
     );
     await member.whenErased(keyspace.number, decision.slots);
   }
 
   /**
-   * The slots in which all primaries of a linearizable keyspace have promised the same term, with
-   * that term. From then on nobody names a write of an earlier term. Otherwise the round could miss
-   * such a write, and a late copy of it would undo a delete that the round has erased.
+   * Returns the slots for which all primaries of a linearizable keyspace have promised the same
+   * term, mapped to that term. After that promise, no node can create a write in an earlier term.
+   * Otherwise the round could miss such a write, and a late copy of it would undo a delete that the
+   * round has erased.
    */
-  async #terms(slots: readonly Slot[]): Promise<Map<Slot, number>> {
-    const { ask, context } = this.#dependencies;
+  async #readAgreedTerms(slots: readonly Slot[]): Promise<Map<Slot, number>> {
+    const { sendRequest, context } = this.#dependencies;
     const { keyspace, primaries } = this.#task;
     const terms = new Map(slots.map((slot) => [slot, 0]));
     if (!keyspace.isLinearizable || slots.length === 0) return terms;
     const bits = SlotSet.of(slots).toBits();
     const request = { kind: 'read-terms', keyspace: keyspace.number, slots: bits } as const;
     const promised: Map<Slot, number>[] = [];
-    for (const answer of await Promise.all(primaries.map((member) => ask(member, request)))) {
-      if (answer.kind !== 'promises') return new Map();
-      promised.push(new Map(answer.terms.map(({ slot, term }) => [slot, term])));
+    for (const response of await Promise.all(
+      primaries.map((member) => sendRequest(member, request)),
+    )) {
+      if (response.kind !== 'promises') return new Map();
+      promised.push(new Map(response.terms.map(({ slot, term }) => [slot, term])));
     }
     const unequal: Slot[] = [];
     for (const slot of slots) {
@@ -163,19 +177,19 @@ export class PurgeRound {
       if (others.some((term) => term !== first)) unequal.push(slot);
     }
     for (const slot of unequal) terms.delete(slot);
-    // A read brings the term of the leader to all that have missed it.
-    await fanOut(unequal, TERM_READS_AT_ONCE, (slot) => {
+    // A read propagates the leader's term to all primaries that have missed it.
+    await fanOut(unequal, TERM_READ_CONCURRENCY, (slot) => {
       const [leader] = leadersOf(context.view, keyspace, slot) as [MemberIndex];
       const key = intentKeyOf(slot);
-      return ask(leader, { kind: 'coordinate-get', keyspace: keyspace.number, key });
+      return sendRequest(leader, { kind: 'coordinate-get', keyspace: keyspace.number, key });
     });
     return terms;
   }
 
   /**
-   * A primary whose directory went back in time may be behind a watermark that only another primary
-   * has. A second opening shows it that watermark, so that it continues as a new actor, later than
-   * all watermarks.
+   * Opens the round on all primaries. A primary whose data directory was rolled back may be behind
+   * a watermark that only another primary has. A second open-purge request shows it that watermark,
+   * so that it continues as a new actor that is later than all watermarks.
    */
   async #open(slots: readonly Slot[]): Promise<readonly PurgeOpened[] | undefined> {
     const { watermarks } = this.#dependencies.context;
@@ -196,23 +210,24 @@ export class PurgeRound {
     slots: readonly Slot[],
     watermark: VersionVector,
   ): Promise<(PurgeOpened | undefined)[]> {
-    const { ask, context } = this.#dependencies;
+    const { sendRequest, context } = this.#dependencies;
     const { epoch, keyspace } = this.#task;
     const leader = context.view.nodeNumber(context.view.self);
     const round = { keyspace: keyspace.number, leader, epoch };
     const request = { ...round, kind: 'open-purge', slots, watermark } as const;
-    const answers = await Promise.all(members.map((member) => ask(member, request)));
-    return answers.map((answer) => (answer.kind === 'purge-opened' ? answer : undefined));
+    const responses = await Promise.all(members.map((member) => sendRequest(member, request)));
+    return responses.map((response) => (response.kind === 'purge-opened' ? response : undefined));
   }
 
-  /** The slots whose copies agree. */
+  /** Compares the replicas, repairing some slots, and returns the slots that are in sync. */
   async #compare(slots: readonly Slot[]): Promise<Set<Slot>> {
     const { context, repair } = this.#dependencies;
     const { clock, dead, engine, view } = context;
     const { keyspace, primaries } = this.#task;
     const others = primaries.filter((member) => member !== view.self);
     const agreed = await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);
-    // The first time, hints may still be on their way, and deliver the difference at less cost.
+    // A first mismatch is not repaired, because hints may still be in flight and deliver the
+    // difference more cheaply.
     const differing = slots.filter((slot) => {
       const state = dead.at({ keyspace: keyspace.number, slot });
       if (state === undefined) return false;
@@ -222,18 +237,22 @@ export class PurgeRound {
     });
     const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
     while (differing.length > 0 && clock.monotonicMs() < untilMs) {
-      const synced = await syncAll(others, differing.splice(0, SLOTS_TOGETHER), (member, some) => {
-        return repair.run(member, keyspace, some);
-      });
+      const synced = await syncAll(
+        others,
+        differing.splice(0, SLOTS_PER_MESSAGE),
+        (member, some) => {
+          return repair.run(member, keyspace, some);
+        },
+      );
       for (const slot of synced) agreed.add(slot);
     }
     return agreed;
   }
 
   /**
-   * The dots of outsiders that the watermarks may cover, by slot. A slot has none if any fallback
-   * or outsider is away or still keeps hinted copies of it. An outsider that has left for good
-   * writes no more, and the primaries have taken over what it had.
+   * Returns, by slot, the dots of non-primaries that the watermarks may cover. A slot is omitted if
+   * any of its fallbacks or outsiders is down or still holds hinted copies of it. An outsider that
+   * has left the cluster writes nothing more, and the primaries have taken over its data.
    */
   async #confirmOutsiders(
     opened: readonly PurgeOpened[],
@@ -245,13 +264,13 @@ export class PurgeRound {
     for (const { slot, watermark: dots } of opened.flatMap(({ outsiders }) => outsiders)) {
       if (agreed.has(slot)) seen.set(slot, mergeVectors(seen.get(slot) ?? EMPTY_VECTOR, dots));
     }
-    const asked = new Map<Slot, readonly MemberIndex[]>();
+    const membersBySlot = new Map<Slot, readonly MemberIndex[]>();
     for (const [slot, dots] of seen) {
       const writers = dots.flatMap(({ actor }) => view.memberNumbered(nodeNumberOf(actor)) ?? []);
       const present = writers.filter((member) => view.isPresent(member));
-      asked.set(slot, [...view.fallbacks(this.#task.keyspace, slot), ...present]);
+      membersBySlot.set(slot, [...view.fallbacks(this.#task.keyspace, slot), ...present]);
     }
-    const members = [...new Set([...asked.values()].flat())].filter((member) => {
+    const members = [...new Set([...membersBySlot.values()].flat())].filter((member) => {
       const isOutsider = !this.#task.primaries.includes(member);
       return isOutsider && view.isAlive(member) && peers.supports(member, 'group-purge') === true;
     });
@@ -264,7 +283,8 @@ export class PurgeRound {
     }
     const covered = new Map<Slot, VersionVector>();
     for (const [slot, dots] of seen) {
-      if (!asked.get(slot)?.every((member) => confirmed.get(member)?.slots.has(slot))) continue;
+      if (!membersBySlot.get(slot)?.every((member) => confirmed.get(member)?.slots.has(slot)))
+        continue;
       const closed = dots.flatMap((dot) => {
         const member = view.memberNumbered(nodeNumberOf(dot.actor));
         if (member === undefined) return [];
@@ -277,12 +297,12 @@ export class PurgeRound {
   }
 }
 
-/** What the primaries are told at the end of a round. */
+/** The result of a round, which is sent to the primaries. */
 type Decision = Pick<LocalRaiseRequest, 'slots' | 'swept' | 'nowMs' | 'coveredTime'>;
 
 const NOTHING: Decision = { slots: [], swept: [], nowMs: 0 };
 
-/** The next watermarks of the slots that all primaries have opened. */
+/** Returns the new watermarks of the slots that all primaries have opened. */
 function watermarksAfter(opened: readonly PurgeOpened[]): Map<Slot, VersionVector> {
   const dots = raisedWatermark(opened.map(({ last }) => ({ last, watermark: EMPTY_VECTOR })));
   let watermarks: Map<Slot, VersionVector> | undefined;
@@ -301,7 +321,10 @@ function unionOf(vectors: Iterable<VersionVector>): VersionVector {
   return [...new Set(vectors)].reduce(mergeVectors, EMPTY_VECTOR);
 }
 
-/** Makes equal watermarks the same object, which is sent, encoded and kept in memory once. */
+/**
+ * Deduplicates equal watermarks into one object, so that each is sent, encoded and kept in memory
+ * only once.
+ */
 function shareVectors(slots: readonly SlotWatermark[]): SlotWatermark[] {
   const distinct: VersionVector[] = [];
   return slots.map(({ slot, watermark }) => {

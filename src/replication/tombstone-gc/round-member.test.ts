@@ -29,7 +29,10 @@ async function startMember() {
     ok(reply.kind === 'purge-opened');
     return reply;
   };
-  /** Tries to raise both slots, and returns the slots that have a watermark afterwards. */
+  /**
+   * Tries to raise the watermarks of both slots, and returns the slots that have a watermark
+   * afterwards.
+   */
   const raise = async ({ last, token }: PurgeOpened) => {
     const slots = SLOTS.map((slot) => ({ slot, watermark: [last] }));
     const rest = { keyspace, token, nowMs: 0, swept: [] };
@@ -46,7 +49,7 @@ test('a slot that was dropped during a round gets no watermark', async () => {
   deepEqual(await raise(opened), [8]);
 });
 
-test('a round does not reach across a change of the topology', async () => {
+test('a round does not survive a topology change', async () => {
   const { member, open, raise, tryOpen } = await startMember();
   equal((await tryOpen({ epoch: 2 })).kind, 'refused');
   const opened = await open();
@@ -60,7 +63,7 @@ test('a slot that is being rebuilt takes no part in a round', async () => {
   deepEqual(await raise(await open()), [7]);
 });
 
-test('a slot is in one round at a time, and a round that stalls loses it', async () => {
+test('a slot is in one round at a time, and a stalled round loses the slot', async () => {
   const { context, open, raise, world } = await startMember();
   const stalled = await open();
   deepEqual((await open({ leader: 2 })).slots, []);

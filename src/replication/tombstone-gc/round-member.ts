@@ -1,4 +1,4 @@
-// The part of a node in purge rounds (purge-round.ts), whoever leads them.
+// The participant side of purge rounds (purge-round.ts), regardless of which node leads them.
 //
 //   open-purge        The node reports its last dot. Until the watermarks are raised, this process
 //                     must go on running and the slots must be in no other round. A token proves
@@ -8,9 +8,9 @@
 //                     know, because a tombstone under the watermark and an absent key mean the
 //                     same.
 //
-// Invariants: a watermark is accepted only with a token of this process, so that a directory that
-// was emptied or went back in time gets no watermark that it did not earn. Nothing is erased under
-// a watermark that is not durable.
+// Invariants: a watermark is accepted only with a token issued by this process, so that an emptied
+// or rolled-back data directory never gets a watermark for writes that it is missing. Nothing is
+// erased under a watermark that is not durable.
 
 import { assert } from '../../base/assert.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -28,9 +28,15 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { Eraser, type PurgeCounters } from './eraser.ts';
 import { SweepPace } from './sweep-pace.ts';
 
-/** The request as the leader of a round passes it to itself. The wire has no further field. */
+/**
+ * The raise request that the leader of a round passes to itself. Its extra field is not sent over
+ * the network.
+ */
 export interface LocalRaiseRequest extends RaiseWatermarksRequest {
-  /** No write that the watermarks cover is later. A close bound matters for origin.ts. */
+  /**
+   * An upper bound for the timestamps of all writes that the watermarks cover. origin.ts benefits
+   * from a tight bound.
+   */
   readonly coveredTime?: HybridTime | undefined;
 }
 
@@ -45,14 +51,14 @@ interface OpenRound {
 }
 
 /** How long a round keeps its slots from other leaders, as a multiple of the request timeout. */
-const ROUND_REQUESTS = 5;
+const ROUND_TIMEOUT_FACTOR = 5;
 
 export class RoundMember {
   readonly counters: PurgeCounters = { watermarksRaised: 0, erased: 0, keysRead: 0 };
   readonly sweeps: SweepPace;
   readonly #context: ReplicationContext;
   readonly #eraser: Eraser;
-  /** The round that each slot is in, by keyspace × SLOT_COUNT + slot. */
+  /** Maps keyspace × SLOT_COUNT + slot to the round that the slot is in. */
   readonly #rounds = new Map<number, OpenRound>();
   readonly #byToken = new Map<number, OpenRound>();
   /** The slots whose watermarks are being raised or whose keys are being erased. */
@@ -65,8 +71,9 @@ export class RoundMember {
   }
 
   /**
-   * A node that is no primary thereby confirms that it keeps no hinted copies of the slots in its
-   * reply. Rejects if this node must continue as a new actor and its disk cannot record that.
+   * Handles an open-purge request. For a slot in the response of which this node is not a primary,
+   * the response confirms that the node holds no hinted copies. Rejects if this node must become a
+   * new actor and cannot record that on disk.
    */
   async open(request: OpenPurgeRequest): Promise<Reply> {
     const { actor, clock, dead, hints, random, replica, requestMs, view, watermarks } =
@@ -75,19 +82,19 @@ export class RoundMember {
     replica.learnContext(request.watermark);
     if (actor.isStale) await actor.renewed();
     const last = actor.skipAhead();
-    // A transaction whose intent has an earlier dot may still have to write its keys. The round
-    // must find them, because it erases the intent.
-    const inTurn = replica.slotsInTurn(keyspace).intersection(new Set(request.slots));
-    await Promise.all([...inTurn].map((slot) => replica.whenWritten({ keyspace, slot })));
+    // A transaction whose intent has an earlier dot may not have written its keys yet. The round
+    // must see those writes, because it erases the intent.
+    const lockedSlots = replica.lockedSlots(keyspace).intersection(new Set(request.slots));
+    await Promise.all([...lockedSlots].map((slot) => replica.whenWritten({ keyspace, slot })));
     const own: SlotAt[] = [];
     const confirmed: SlotAt[] = [];
     for (const slot of request.slots) {
       const configured = view.keyspace(keyspace, slot);
       if (view.otherSide(configured, slot) !== undefined) continue;
       if (view.primaries(configured, slot).includes(view.self)) own.push({ keyspace, slot });
-      else if (!(await hints.isAny(slot))) confirmed.push({ keyspace, slot });
+      else if (!(await hints.mayHaveHints(slot))) confirmed.push({ keyspace, slot });
     }
-    if (view.epoch !== request.epoch) return refused('it routes by another topology');
+    if (view.epoch !== request.epoch) return refused('the node uses a different topology');
     const nowMs = clock.monotonicMs();
     const slots = this.#available(request, own, nowMs);
     const round = {
@@ -95,7 +102,7 @@ export class RoundMember {
       leader,
       slots,
       last,
-      untilMs: nowMs + ROUND_REQUESTS * requestMs,
+      untilMs: nowMs + ROUND_TIMEOUT_FACTOR * requestMs,
     };
     this.#enter(round);
     const erasableMs = view.erasableMs();
@@ -115,7 +122,10 @@ export class RoundMember {
     return { ...opened, slots: reported, unindexed, outsiders };
   }
 
-  /** The digest of a damaged slot says nothing of what can be read, and a rebuild comes first. */
+  /**
+   * Returns the slots that may join a round. Corrupt slots are excluded because their digests do
+   * not reflect what is readable, and slots that are being rebuilt must finish first.
+   */
   #available({ keyspace, leader }: OpenPurgeRequest, slots: readonly SlotAt[], nowMs: number) {
     const { engine, rebuild } = this.#context;
     const damaged = engine.condition().isDamaged ? engine.damagedSlots(keyspace) : undefined;
@@ -137,7 +147,7 @@ export class RoundMember {
     if (round.slots.length > 0) this.#byToken.set(round.token, round);
   }
 
-  /** Returns the slots that were still in the round. */
+  /** Ends a round, and returns the slots that were still in it. */
   #end(round: OpenRound): Set<Slot> {
     this.#byToken.delete(round.token);
     const held = round.slots.filter((at) => this.#rounds.get(numberOf(at)) === round);
@@ -145,23 +155,26 @@ export class RoundMember {
     return new Set(held.map(({ slot }) => slot));
   }
 
-  /** Whether the last round of the slot is still at work on this node. */
+  /** Whether this node is still raising the watermark or erasing keys for the slot's last round. */
   isBusy(at: SlotAt): boolean {
     return this.#busy.has(numberOf(at));
   }
 
-  /** Whether the slot is in a round that has not stalled. A new round would only end that round. */
+  /**
+   * Whether the slot is in a round that has not stalled. Starting a new round would only abort that
+   * round.
+   */
   isInRound(at: SlotAt, nowMs: number): boolean {
     return (this.#rounds.get(numberOf(at))?.untilMs ?? 0) > nowMs;
   }
 
-  /** Resolves when this node has erased what the last rounds of these slots allowed. */
+  /** Resolves when this node has finished erasing keys for the last rounds of these slots. */
   whenErased(keyspace: KeyspaceNumber, slots: readonly SlotWatermark[]): Promise<unknown> {
     const work = slots.map(({ slot }) => this.#busy.get(numberOf({ keyspace, slot })));
     return Promise.all(new Set(work));
   }
 
-  /** Ends all rounds, because the slots may have other primaries from here on. */
+  /** Ends all rounds, because the slots may have different primaries after a topology change. */
   leaveAll(): void {
     this.#rounds.clear();
     this.#byToken.clear();
@@ -172,25 +185,30 @@ export class RoundMember {
     this.#rounds.delete(numberOf(at));
   }
 
-  /** Resolves when the watermarks are durable, and erases afterwards. Rejects as Engine.write. */
+  /**
+   * Raises the watermarks and resolves when they are durable; dead keys are erased afterwards.
+   * Rejects with the errors of Engine.write.
+   */
   async raise(request: LocalRaiseRequest): Promise<Reply> {
     const { replica, watermarks } = this.#context;
     const { keyspace, nowMs } = request;
     const round = this.#byToken.get(request.token);
-    if (round === undefined) return refused('it is in no such round');
+    if (round === undefined) return refused('the node is not part of this purge round');
     const held = this.#end(round);
     const slots = request.slots.filter(({ slot }) => held.has(slot));
     for (const watermark of new Set(slots.map((each) => each.watermark))) {
-      if (replica.learnContext(watermark)) return refused('its directory went back in time');
+      if (replica.learnContext(watermark))
+        return refused("the node's data directory was rolled back");
       assert(
         covers(watermark, round.last),
-        'a watermark covers the dot that its round opened with',
+        'a watermark must cover the dot that its round opened with',
       );
     }
     const raising = watermarks.raise(keyspace, slots, request.coveredTime ?? replica.time);
     const raised = slots.map(({ slot }) => ({ keyspace, slot }));
     const erase = () => this.#eraser.erase(raised, new Set(request.swept), nowMs);
-    // The caller learns of a failure to raise the watermarks.
+    // A failure to raise the watermarks is ignored here, because it is reported to the caller
+    // below.
     const work = raising
       .then(erase, () => undefined)
       .finally(() => {
@@ -203,13 +221,13 @@ export class RoundMember {
   }
 }
 
-/** The reply to the rounds of release 967a4e78, which concern a single slot. */
+/** Returns the rejection for the single-slot purge rounds of release 967a4e78. */
 export function refuseSingleSlotRound(): Reply {
-  return refused('it purges when all primaries run its release');
+  return refused('the node purges only when all primaries run the same release');
 }
 
 function refused(why: string): Reply {
-  const fix = 'Nothing: another round will follow.';
+  const fix = 'No action is needed: another purge round will follow.';
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
 }
 

@@ -1,7 +1,8 @@
-// Paces sweeps: the scans of slots whose dead keys are not all in the index (dead-slots.ts). A
-// sweep in which at least a quarter of the keys are dead costs in proportion to what died, and the
-// next sweep follows at once. The time that a sweep spends on further live keys is followed by a
-// pause. So sweeps speed up as dead keys accumulate, and keep up with any rate of deaths.
+// Rate-limits sweeps: the scans of slots whose dead keys are not all in the index (dead-slots.ts).
+// If at least a quarter of the scanned keys are dead, the cost of a sweep is proportional to the
+// dead keys, and the next sweep follows immediately. Time spent on additional live keys is followed
+// by a pause. So sweeps speed up as dead keys accumulate, and keep up with any rate of deletes and
+// expiries.
 
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { BaseContext } from '../replica/base-context.ts';
@@ -11,7 +12,7 @@ const KEYS_PER_DEAD_KEY = 4;
 const PAUSE_FACTOR = 20;
 const IDLE_PAUSE_FACTOR = 1;
 const PAUSE_MS_MAX = 60_000;
-/** The sweep of one round takes no further slots when it has this many keys. */
+/** A round adds no more slots to its sweep once the sweep has this many keys. */
 export const SWEEP_KEYS_MAX = 20_000;
 
 export interface SweepCost {
@@ -22,20 +23,23 @@ export interface SweepCost {
 
 export class SweepPace {
   readonly #context: BaseContext;
-  /** Monotonic time. */
+  /** The monotonic time until which sweeps are paused. */
   #pausedUntilMs = 0;
 
   constructor(context: BaseContext) {
     this.#context = context;
   }
 
-  /** While the disk is full, writes wait for room, and nothing pauses. */
+  /**
+   * Whether sweeps are paused. They never pause while the disk is full, because writes are waiting
+   * for space.
+   */
   get isPaused(): boolean {
     const { clock, engine } = this.#context;
     return clock.monotonicMs() < this.#pausedUntilMs && engine.condition().state !== 'disk-full';
   }
 
-  /** The first of these slots, as many as one round may sweep at the moment. */
+  /** Returns as many of the first `slots` as one round may currently sweep. */
   choose(keyspace: KeyspaceNumber, slots: Iterable<Slot>): Set<Slot> {
     const chosen = new Set<Slot>();
     let keys = this.isPaused ? SWEEP_KEYS_MAX : 0;

@@ -1,7 +1,7 @@
 // Leads purge rounds (purge-round.ts) for slots with deleted or expired keys. It collects the slots
-// that are due, and starts one round for all that have the same primaries. If a primary is away,
-// the slot waits for it, however long. The first primary of a slot leads; the others do so only if
-// it does not.
+// that are due, and starts one round for each group with the same primaries. If a primary is down,
+// the slot waits for it indefinitely. The first primary of a slot leads the round; the other
+// primaries lead only if the first does not.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
@@ -23,52 +23,74 @@ import {
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
-import { TermBook } from '../replica/term-store.ts';
-import { type Ask, PurgeRound, type RoundDependencies, type RoundTask } from './purge-round.ts';
+import { TermStore } from '../replica/term-store.ts';
+import {
+  PurgeRound,
+  type RoundDependencies,
+  type RoundTask,
+  type SendRequest,
+} from './purge-round.ts';
 import type { RoundMember } from './round-member.ts';
 import { SWEEP_KEYS_MAX } from './sweep-pace.ts';
 
-/** Number of checks for due slots in the time that a slot rests. */
-const CHECKS_PER_REST = 10;
-/** Most of a round is waiting, and a slow round must not hold up the others. */
-const ROUNDS_AT_ONCE = 4;
-/** Each step of a round this large keeps a node busy for a millisecond or two. */
+/** Number of checks for due slots per purge interval (`restMs`). */
+const CHECKS_PER_INTERVAL = 10;
+/**
+ * Maximum number of concurrent rounds. A round mostly waits, and a slow round must not delay the
+ * others.
+ */
+const CONCURRENT_ROUNDS_MAX = 4;
+/**
+ * Maximum number of slots in a round. At this size, each step keeps a node busy for one or two
+ * milliseconds.
+ */
 const ROUND_SLOTS_MAX = 1_024;
-/** The same while the disk is full, and has little room for the watermarks. */
+/** Maximum number of slots in a round while the disk is full and has little room for watermarks. */
 const FULL_ROUND_SLOTS_MAX = 64;
-/** While the index of dead keys is nearly full, slots rest for this part of the usual time. */
-const CROWDED_REST_SHARE = 1 / 5;
-/** Each round that leaves only blocked keys behind doubles the rest of the slot, up to 16 times. */
+/**
+ * While the index of dead keys is nearly full, the purge interval is shortened to this fraction.
+ */
+const CROWDED_INTERVAL_SHARE = 1 / 5;
+/**
+ * Each round that leaves only blocked keys behind doubles the slot's purge interval, up to a factor
+ * of 16.
+ */
 const DOUBLINGS_MAX = 4;
 /**
- * A slot keeps its mark for so many rests after its last dead key, because the write that needs a
- * new mark is slower than other writes.
+ * A slot keeps its mark for this many purge intervals after its last dead key, because a write that
+ * needs a new mark is slower than other writes.
  */
-const MARK_RESTS = 12;
-/** Number of marks that one check removes. */
+const MARK_INTERVALS = 12;
+/** Maximum number of marks that one check removes. */
 const MARK_REMOVALS_MAX = 1_024;
-/** Rests until the next check of a slot that cannot be purged at the moment, and of any slot. */
-const RETRY_RESTS = 1;
-const CHECK_RESTS_MAX = 4;
-const SAY_MS = 60_000;
+/**
+ * Number of purge intervals until the next check of a slot that cannot be purged yet, and the
+ * maximum for any slot.
+ */
+const RETRY_INTERVALS = 1;
+const CHECK_INTERVALS_MAX = 4;
+const LOG_INTERVAL_MS = 60_000;
 
 interface CollectorOptions {
-  readonly ask: Ask;
+  readonly sendRequest: SendRequest;
   readonly member: RoundMember;
   readonly snapshots: DigestSnapshots;
-  /** Milliseconds between the rounds of a slot, so that a round serves many deletes. */
+  /**
+   * The purge interval: milliseconds between the rounds of a slot, so that one round covers many
+   * deletes.
+   */
   readonly restMs: number;
 }
 
-/** The slots that are due, and have the same primaries. */
+/** The due slots that have the same primaries. */
 interface Group extends RoundTask {
   readonly slots: Slot[];
   readonly isSweep: boolean;
 }
 
 /** The clocks and the state of the disk at one check. */
-interface Moment {
-  /** Monotonic time. */
+interface CheckState {
+  /** The monotonic time of the check. */
   readonly nowMs: number;
   readonly wallMs: number;
   readonly erasableMs: number;
@@ -80,18 +102,18 @@ export class TombstoneCollector {
   readonly #options: CollectorOptions;
   readonly #window = new PacedWindow();
   readonly #dependencies: RoundDependencies;
-  /** The rounds that wait for their turn. */
+  /** The rounds that are waiting to start. */
   #queue: Group[] = [];
   readonly #running = new Set<Group>();
   #timer: Timer | undefined;
   #isClosed = false;
-  /** Whether slots were due that no sweep has taken yet. */
+  /** Whether some slots are due for a sweep that has not been scheduled yet. */
   #hasWaitingSweeps = false;
   #wasCrowded = false;
-  #saidMs = 0;
-  #saidErased = 0;
-  /** Members for which the log already says that slots wait. */
-  #missed = new Set<MemberIndex>();
+  #loggedAtMs = 0;
+  #loggedErasedCount = 0;
+  /** The members that have already been logged as blocking the purge. */
+  #loggedMembers = new Set<MemberIndex>();
 
   constructor(context: ReplicationContext, options: CollectorOptions) {
     this.#context = context;
@@ -100,7 +122,7 @@ export class TombstoneCollector {
   }
 
   start(): void {
-    this.#checkLater(this.#options.restMs / CHECKS_PER_REST);
+    this.#checkLater(this.#options.restMs / CHECKS_PER_INTERVAL);
   }
 
   close(): void {
@@ -109,13 +131,16 @@ export class TombstoneCollector {
     this.#window.close();
   }
 
-  /** Number of slots that wait for each member that is away, or runs an earlier release. */
+  /**
+   * Returns the number of slots that are waiting for each member that is down or runs an earlier
+   * release.
+   */
   waiting(): Map<MemberIndex, number> {
     const { dead, view } = this.#context;
     const waiting = new Map<MemberIndex, number>();
     let isAnyMissing = false;
     for (let member = 0; member < view.memberCount; member++) {
-      if (view.isPresent(member) && !this.#takesPart(member)) isAnyMissing = true;
+      if (view.isPresent(member) && !this.#canParticipate(member)) isAnyMissing = true;
     }
     if (!isAnyMissing) return waiting;
     const erasableMs = view.erasableMs();
@@ -123,13 +148,13 @@ export class TombstoneCollector {
       const keyspace = slot.deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
       if (keyspace === undefined) continue;
       for (const member of view.primaries(keyspace, slot.slot)) {
-        if (!this.#takesPart(member)) waiting.set(member, (waiting.get(member) ?? 0) + 1);
+        if (!this.#canParticipate(member)) waiting.set(member, (waiting.get(member) ?? 0) + 1);
       }
     }
     return waiting;
   }
 
-  #takesPart(member: MemberIndex): boolean {
+  #canParticipate(member: MemberIndex): boolean {
     const { peers, view } = this.#context;
     if (member === view.self) return true;
     return view.isAlive(member) && peers.supports(member, 'group-purge') === true;
@@ -142,7 +167,7 @@ export class TombstoneCollector {
 
   #check(): void {
     const { clock, dead } = this.#context;
-    this.#say(clock.monotonicMs());
+    this.#logProgress(clock.monotonicMs());
     dead.tick();
     try {
       if (this.#queue.length === 0) this.#queue = this.#dueRounds();
@@ -154,7 +179,7 @@ export class TombstoneCollector {
   }
 
   #startRounds(): void {
-    while (this.#running.size < ROUNDS_AT_ONCE && !this.#isClosed) {
+    while (this.#running.size < CONCURRENT_ROUNDS_MAX && !this.#isClosed) {
       const group = this.#queue.shift();
       if (group === undefined) return;
       void this.#lead(group);
@@ -173,7 +198,7 @@ export class TombstoneCollector {
     if (group.isSweep && this.#hasWaitingSweeps && this.#maySweep) this.#checkLater(0);
   }
 
-  /** A disk that refuses this also refuses writes, which report it. */
+  /** A disk that fails here also fails writes, which report the problem. */
   #warn(error: unknown): void {
     if (this.#isClosed) return;
     this.#context.log.warn('deleted keys not forgotten', { why: messageOf(error) });
@@ -184,7 +209,9 @@ export class TombstoneCollector {
     return ![...this.#running].some(({ isSweep }) => isSweep);
   }
 
-  /** Marks the due slots as tried. Throws as Engine.write. */
+  /**
+   * Groups the due slots into rounds and marks them as tried. Throws the errors of Engine.write.
+   */
   #dueRounds(): Group[] {
     const { clock, engine, view } = this.#context;
     const isFull = engine.condition().state === 'disk-full';
@@ -217,7 +244,7 @@ export class TombstoneCollector {
     return rounds;
   }
 
-  /** The slots that have waited longest, as many as one sweep takes. */
+  /** Returns the slots that have waited longest, as many as fit into one sweep. */
   #nextToSweep(unindexed: readonly DeadSlot[]): DeadSlot[] {
     const { engine } = this.#context;
     const chosen: DeadSlot[] = [];
@@ -230,12 +257,15 @@ export class TombstoneCollector {
     return chosen;
   }
 
-  /** Also removes the marks that are not needed any more. Throws as Engine.write. */
-  #dueSlots(moment: Moment): DeadSlot[] {
+  /**
+   * Returns the slots that are due, and removes marks that are no longer needed. Throws the errors
+   * of Engine.write.
+   */
+  #dueSlots(state: CheckState): DeadSlot[] {
     const { dead } = this.#context;
-    const { nowMs } = moment;
+    const { nowMs } = state;
     const { isCrowded } = dead;
-    const restMs = this.#options.restMs * (isCrowded ? CROWDED_REST_SHARE : 1);
+    const restMs = this.#options.restMs * (isCrowded ? CROWDED_INTERVAL_SHARE : 1);
     const checksAll =
       (isCrowded && !this.#wasCrowded) || (this.#hasWaitingSweeps && this.#maySweep);
     this.#wasCrowded = isCrowded;
@@ -243,89 +273,98 @@ export class TombstoneCollector {
     let removals = 0;
     for (const slot of checksAll ? dead.all() : dead.toCheck(nowMs)) {
       if (slot.deadFromMs !== Number.POSITIVE_INFINITY) {
-        const rests = this.#restsLeft(slot, moment, restMs);
-        if (rests <= 0) due.push(slot);
-        // The clocks may step, and the topology may change.
-        dead.checkAt(slot, nowMs + restMs * (rests <= 0 ? 1 : Math.min(rests, CHECK_RESTS_MAX)));
+        const intervals = this.#intervalsLeft(slot, state, restMs);
+        if (intervals <= 0) due.push(slot);
+        // The delay is capped because the clocks may jump and the topology may change.
+        dead.checkAt(
+          slot,
+          nowMs + restMs * (intervals <= 0 ? 1 : Math.min(intervals, CHECK_INTERVALS_MAX)),
+        );
         continue;
       }
-      const unusedMs = slot.triedMs + MARK_RESTS * this.#options.restMs;
+      const unusedMs = slot.triedMs + MARK_INTERVALS * this.#options.restMs;
       if (nowMs < unusedMs) dead.checkAt(slot, unusedMs);
       else if (removals++ < MARK_REMOVALS_MAX) dead.clear(slot);
     }
     return due;
   }
 
-  /** The number of rests before this node may lead a round of the slot. Throws as Engine.write. */
-  #restsLeft(
+  /**
+   * Returns the number of purge intervals before this node may lead a round for the slot. Throws
+   * the errors of Engine.write.
+   */
+  #intervalsLeft(
     slot: DeadSlot,
-    { erasableMs, isFull, nowMs, wallMs }: Moment,
+    { erasableMs, isFull, nowMs, wallMs }: CheckState,
     restMs: number,
   ): number {
     const { dead, view } = this.#context;
     const { deadFromMs } = slot;
-    // Expired keys may have been written long ago, so their rest begins when they expire. Otherwise
-    // all primaries would lead at once.
-    const rests = Math.min(nowMs - slot.triedMs, wallMs - deadFromMs) / restMs;
-    if (rests < 1) return 1 - rests;
+    // Expired keys may have been written long ago, so their interval starts when they expire.
+    // Otherwise all primaries would lead a round at the same time.
+    const intervals = Math.min(nowMs - slot.triedMs, wallMs - deadFromMs) / restMs;
+    if (intervals < 1) return 1 - intervals;
     const keyspace = deadFromMs <= erasableMs ? this.#keyspaceOf(slot) : undefined;
-    if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_RESTS;
-    if (this.#options.member.isInRound(slot, nowMs)) return RETRY_RESTS;
+    if (keyspace === undefined || this.#options.member.isBusy(slot)) return RETRY_INTERVALS;
+    if (this.#options.member.isInRound(slot, nowMs)) return RETRY_INTERVALS;
     // A fallback removes its copies when their owners have them, so it purges nothing.
     if (!view.holders(keyspace, slot.slot).includes(view.self)) dead.clear(slot);
     const primaries = view.primaries(keyspace, slot.slot);
     const rank = primaries.indexOf(view.self);
-    if (rank < 0 || view.otherSide(keyspace, slot.slot) !== undefined) return RETRY_RESTS;
-    if (!primaries.every((each) => this.#takesPart(each))) return RETRY_RESTS;
+    if (rank < 0 || view.otherSide(keyspace, slot.slot) !== undefined) return RETRY_INTERVALS;
+    if (!primaries.every((each) => this.#canParticipate(each))) return RETRY_INTERVALS;
     const doublings = isFull ? 0 : Math.min(Math.max(0, slot.tries - 1), DOUBLINGS_MAX);
-    return (1 + 2 * rank) * 2 ** doublings - rests;
+    return (1 + 2 * rank) * 2 ** doublings - intervals;
   }
 
-  /** Undefined if the keyspace has been removed from the configuration. */
+  /** Returns the slot's keyspace, or undefined if it has been removed from the configuration. */
   #keyspaceOf({ keyspace: number, slot }: SlotAt): Keyspace | undefined {
     const { keyspaces, view } = this.#context;
     const isConfigured = keyspaces.some((keyspace) => keyspace.number === number);
     return isConfigured ? view.keyspace(number, slot) : undefined;
   }
 
-  /** Logs the number of erased keys, and once each member for which slots wait. */
-  #say(nowMs: number): void {
-    if (nowMs - this.#saidMs < SAY_MS) return;
-    this.#saidMs = nowMs;
+  /** Logs the number of erased keys, and warns once about each member that blocks the purge. */
+  #logProgress(nowMs: number): void {
+    if (nowMs - this.#loggedAtMs < LOG_INTERVAL_MS) return;
+    this.#loggedAtMs = nowMs;
     const { view, log } = this.#context;
     const { counters } = this.#options.member;
-    const count = counters.erased - this.#saidErased;
+    const count = counters.erased - this.#loggedErasedCount;
     if (count > 0) log.info('deleted keys forgotten', { count });
-    this.#saidErased = counters.erased;
+    this.#loggedErasedCount = counters.erased;
     const waiting = this.waiting();
     for (const [member, slots] of waiting) {
-      if (this.#missed.has(member)) continue;
+      if (this.#loggedMembers.has(member)) continue;
       log.warn('deleted keys cannot be forgotten', { slots, 'waiting for': view.nodeId(member) });
     }
-    this.#missed = new Set(waiting.keys());
+    this.#loggedMembers = new Set(waiting.keys());
   }
 }
 
-/** What a node knows of purging when it starts: its watermarks, and the slots with dead data. */
+/** The purge state that a node loads at startup: its watermarks and the slots with dead data. */
 export interface PurgeState {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
-  /** Their records lie beside those of purging. */
-  readonly terms: TermBook;
-  /** Slots of which some of this cannot be read. */
+  /** The promised terms, which are stored in the same keyspace as the purge records. */
+  readonly terms: TermStore;
+  /** The slots for which some of this state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
 }
 
-const NOBODY: readonly number[] = [];
+const NO_MEMBERS: readonly number[] = [];
 
-/** Call this once, before anything is read or written. Rejects as Engine.scan. */
+/**
+ * Loads the purge state. Must be called once, before anything is read or written. Rejects with the
+ * errors of Engine.scan.
+ */
 export async function loadPurgeState(context: BaseContext): Promise<PurgeState> {
   const { engine } = context;
   const unreadable = new Set<Slot>();
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
-  const terms = new TermBook(engine);
+  const terms = new TermStore(engine);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
     if (record === undefined) terms.load(entry);
@@ -336,9 +375,12 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   return { watermarks, dead, expiring: new ExpiringKeys(context, dead), terms, unreadable };
 }
 
-/** The result is undefined for keyspaces that have been removed from the configuration. */
+/**
+ * Returns a function that lists the nodes that never create dots in a slot. That function returns
+ * undefined for keyspaces that have been removed from the configuration.
+ */
 function bystandersOf({ view, keyspaces }: BaseContext): BystandersOf {
-  // The slots of one preference list share the array of its holders.
+  // The cache is keyed by the array of replicas, which all slots of one preference list share.
   const known = new Map(keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]));
   return ({ keyspace, slot }: SlotAt) => {
     const configured = keyspaces.find(({ number }) => number === keyspace);
@@ -346,7 +388,7 @@ function bystandersOf({ view, keyspaces }: BaseContext): BystandersOf {
     const holders = view.holders(configured, slot);
     if (!holders.includes(view.self)) return undefined;
     // After slots have moved, former primaries may have created dots too.
-    if (view.epoch > 1) return NOBODY;
+    if (view.epoch > 1) return NO_MEMBERS;
     let numbers = known.get(configured)?.get(holders);
     if (numbers === undefined) {
       const writers = [...holders, ...fallbackCoordinators(view, configured, slot)];

@@ -10,7 +10,7 @@
 import { Rights } from '../../access/rights.ts';
 import { DEFAULT_USER, newUser, rulesOf, type User, type UserRecord } from '../../access/user.ts';
 import { effectiveUsers, overwriteRecords, toRecord } from '../../access/user-precedence.ts';
-import { type CommandCatalog, changedUser } from '../../access/user-rules.ts';
+import { applyAclRules, type CommandCatalog } from '../../access/user-rules.ts';
 import { printable } from '../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
@@ -39,7 +39,7 @@ export interface Credentials {
 }
 
 /** The source of a login attempt or an administrative action. */
-export interface Visitor {
+export interface LoginSource {
   /** The client's address without the port. */
   readonly host: string;
   /** The client's address with the port. */
@@ -61,7 +61,7 @@ export type ChangeUsers = (
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
 ) => Promise<ChangeOutcome>;
 
-export interface AccessParts {
+export interface AccessDependencies {
   readonly catalog: CommandCatalog;
   readonly passwords: Passwords;
   /** If these settings define no user `default`, every client has full access. */
@@ -80,12 +80,12 @@ const RETRY_MS = 1_000;
 
 export class AccessControl {
   /** The account of unauthenticated clients while the user `default` requires a password. */
-  readonly nobody: Account;
+  readonly anonymous: Account;
   readonly denials: AccessLog;
   readonly passwords: Passwords;
   /** Called when users may have changed. */
   onChange: () => void = () => undefined;
-  readonly #parts: AccessParts;
+  readonly #dependencies: AccessDependencies;
   readonly #accounts = new Map<string, Writable<Account>>();
   readonly #failed = new FailedLogins();
   #failedLogins = 0;
@@ -97,13 +97,13 @@ export class AccessControl {
   /** The last logged reason why the settings could not be published to the cluster. */
   #publishError: string | undefined;
 
-  constructor(parts: AccessParts) {
-    this.#parts = parts;
-    this.#settings = parts.settings;
-    this.passwords = parts.passwords;
-    this.denials = new AccessLog(parts.clock);
-    const rights = new Rights(newUser(''), parts.catalog);
-    this.nobody = { name: '', user: undefined, rights, mayAll: false };
+  constructor(dependencies: AccessDependencies) {
+    this.#dependencies = dependencies;
+    this.#settings = dependencies.settings;
+    this.passwords = dependencies.passwords;
+    this.denials = new AccessLog(dependencies.clock);
+    const rights = new Rights(newUser(''), dependencies.catalog);
+    this.anonymous = { name: '', user: undefined, rights, mayAll: false };
     this.follow([]);
   }
 
@@ -113,17 +113,17 @@ export class AccessControl {
     const users = usersOf(this.#settings, decided);
     for (const [name, account] of this.#accounts) {
       if (users.has(name)) continue;
-      Object.assign(account, { ...this.nobody, name });
+      Object.assign(account, { ...this.anonymous, name });
       this.#accounts.delete(name);
     }
-    for (const [name, user] of users) this.#give(name, user);
+    for (const [name, user] of users) this.#updateAccount(name, user);
     this.onChange();
   }
 
-  #give(name: string, user: User): void {
+  #updateAccount(name: string, user: User): void {
     const known = this.#accounts.get(name);
     if (known?.user !== undefined && rulesOf(known.user) === rulesOf(user)) return;
-    const rights = new Rights(user, this.#parts.catalog);
+    const rights = new Rights(user, this.#dependencies.catalog);
     const account = { name, user, rights, mayAll: rights.mayAll };
     if (known === undefined) this.#accounts.set(name, account);
     else Object.assign(known, account);
@@ -142,7 +142,7 @@ export class AccessControl {
   }
 
   get hasFiles(): boolean {
-    return this.#parts.source.hasFiles;
+    return this.#dependencies.source.hasFiles;
   }
 
   /**
@@ -150,7 +150,7 @@ export class AccessControl {
    * Rejects with BAD_OPTION, in which case nothing has changed.
    */
   async reload(): Promise<ChangeOutcome> {
-    const { source, catalog } = this.#parts;
+    const { source, catalog } = this.#dependencies;
     const users = await source.read([...this.#settings.users.map(toRecord), ...this.#decided]);
     const settings = reloadedSettings(users, this.#settings);
     const user = usersOf(settings, this.#decided).get(DEFAULT_USER);
@@ -173,13 +173,13 @@ export class AccessControl {
     try {
       if (this.#settings.changes.length === 0) return await this.#saveSettings(this.#settings);
       const outcome = await this.#changeUsers((records) => records);
-      if (outcome.kind === 'no-majority') why = 'no majority of the voters answers';
+      if (outcome.kind === 'no-majority') why = 'no majority of the voters is responding';
       if (outcome.kind === 'unknown-to') why = `${outcome.members.join(', ')} must be upgraded`;
     } catch (error) {
       why = messageOf(error);
     }
     if (why !== undefined && why !== this.#publishError) {
-      this.#parts.log.warn('changed users apply on this node only, so far', { why });
+      this.#dependencies.log.warn('user changes apply only on this node so far', { why });
     }
     this.#publishError = why;
     this.#publishLater();
@@ -188,7 +188,7 @@ export class AccessControl {
   #publishLater(): void {
     this.#retry?.cancel();
     if (this.#settings.changes.length === 0) return;
-    this.#retry = this.#parts.clock.after(RETRY_MS, () => void this.publishSettings());
+    this.#retry = this.#dependencies.clock.after(RETRY_MS, () => void this.publishSettings());
   }
 
   /** Pending settings changes are proposed first, so that they cannot overwrite `change` later. */
@@ -206,8 +206,8 @@ export class AccessControl {
 
   async #propose(change: Parameters<ChangeUsers>[0]): Promise<ChangeOutcome> {
     const settings = this.#settings;
-    const outcome = await this.#parts.changeUsers((records) => {
-      return withinLimit(change(overwriteRecords(records, this.#settings.changes)));
+    const outcome = await this.#dependencies.changeUsers((records) => {
+      return checkSizeLimit(change(overwriteRecords(records, this.#settings.changes)));
     });
     if (outcome.kind === 'decided' && settings === this.#settings) {
       await this.#saveSettings(settings);
@@ -221,8 +221,10 @@ export class AccessControl {
     this.#settings = { users, saved: records, changes: [] };
     this.follow(this.#decided);
     // If saving fails, the next start treats the same changes as new and applies them again.
-    await this.#parts.source.save(records).catch((error) => {
-      this.#parts.log.warn('users of the settings not saved', { why: messageOf(error) });
+    await this.#dependencies.source.save(records).catch((error) => {
+      this.#dependencies.log.warn('could not save the users from the settings', {
+        why: messageOf(error),
+      });
     });
   }
 
@@ -232,7 +234,7 @@ export class AccessControl {
     return names.flatMap((name) => this.#accounts.get(name)?.user ?? []);
   }
 
-  userCalled(name: string): User | undefined {
+  findUser(name: string): User | undefined {
     return this.#accounts.get(name)?.user;
   }
 
@@ -249,9 +251,9 @@ export class AccessControl {
   }
 
   /** The account of a connection that has not logged in. */
-  get newcomer(): Account {
+  get initialAccount(): Account {
     const account = this.#accounts.get(DEFAULT_USER);
-    return account?.user?.isOn && account.user.isOpen ? account : this.nobody;
+    return account?.user?.isOn && account.user.isOpen ? account : this.anonymous;
   }
 
   /** Number of logins rejected since startup, for any reason. */
@@ -272,7 +274,7 @@ export class AccessControl {
    */
   login(
     candidates: readonly [Credentials, ...Credentials[]],
-    visitor: Visitor,
+    loginSource: LoginSource,
   ): Account | Promise<Account | undefined> {
     for (const { name, password } of candidates) {
       const account = this.#accounts.get(name);
@@ -280,36 +282,45 @@ export class AccessControl {
       if (account === undefined || !user?.isOn) continue;
       if (user.isOpen || this.passwords.isKnown(password, user.secrets)) return account;
     }
-    return this.#loginSlowly(candidates, visitor);
+    return this.#loginSlowly(candidates, loginSource);
   }
 
   async #loginSlowly(
     candidates: readonly [Credentials, ...Credentials[]],
-    visitor: Visitor,
+    loginSource: LoginSource,
   ): Promise<Account | undefined> {
-    const { clock, log } = this.#parts;
-    const waitMs = this.#failed.turnOf(visitor.host, clock.monotonicMs());
+    const { clock, log } = this.#dependencies;
+    const waitMs = this.#failed.reserveCheck(loginSource.host, clock.monotonicMs());
     if (waitMs === undefined) {
       this.#failedLogins += 1;
-      const why = `too many logins from ${visitor.host} have failed`;
+      const why = `too many failed logins from ${loginSource.host}`;
       throw new KvorumError('OVERLOADED', why, 'Try again in a few seconds.');
     }
     if (waitMs > 0) await new Promise<void>((resolve) => clock.after(waitMs, resolve));
     for (const { name, password } of candidates) {
-      const secret = await this.passwords.matching(password, this.userCalled(name)?.secrets ?? []);
+      const secret = await this.passwords.findMatchingSecret(
+        password,
+        this.findUser(name)?.secrets ?? [],
+      );
       // The user may have changed during the password check.
       const account = this.#accounts.get(name);
       const { isOn = false, secrets = [] } = account?.user ?? {};
       if (isOn && secret !== undefined && secrets.includes(secret)) return account;
     }
     this.#failedLogins += 1;
-    const failures = this.#failed.add(visitor.host, clock.monotonicMs());
+    const failures = this.#failed.add(loginSource.host, clock.monotonicMs());
     const [{ name }] = candidates;
-    const client = visitor.describe();
-    this.denials.add({ reason: 'auth', context: 'toplevel', object: visitor.way, name, client });
+    const client = loginSource.describe();
+    this.denials.add({
+      reason: 'auth',
+      context: 'toplevel',
+      object: loginSource.way,
+      name,
+      client,
+    });
     // An unknown user name is not logged, because it may be a password typed into the wrong field.
     const user = this.#accounts.has(name) ? printable(name) : undefined;
-    log.warn('login failed', { user, from: visitor.client, way: visitor.way, failures });
+    log.warn('login failed', { user, from: loginSource.client, way: loginSource.way, failures });
     return undefined;
   }
 
@@ -318,14 +329,14 @@ export class AccessControl {
    * RuleError or OVERLOADED.
    */
   async setUser(name: string, words: readonly string[]): Promise<ChangeOutcome> {
-    const { catalog } = this.#parts;
-    const { secrets = [] } = this.userCalled(name) ?? {};
+    const { catalog } = this.#dependencies;
+    const { secrets = [] } = this.findUser(name) ?? {};
     const secretWords = await hashPasswordRules(words, secrets, this.passwords);
-    changedUser(this.userCalled(name) ?? newUser(name), secretWords, catalog);
+    applyAclRules(this.findUser(name) ?? newUser(name), secretWords, catalog);
     return await this.#changeUsers((records) => {
       const own = records.filter((each) => each.name === name);
       const before = effectiveUsers(this.#settings.users, own).get(name) ?? newUser(name);
-      return withRecord(records, toRecord(changedUser(before, secretWords, catalog)));
+      return withRecord(records, toRecord(applyAclRules(before, secretWords, catalog)));
     });
   }
 
@@ -349,9 +360,9 @@ export class AccessControl {
   }
 
   /** Logs an administrative action with the user and the client address. */
-  noteAct({ account, remoteAddress }: Actor, what: string): void {
+  logAdminAction({ account, remoteAddress }: Actor, what: string): void {
     const user = printable(account.name);
-    this.#parts.log.info('admin act', { user, from: remoteAddress, what: printable(what) });
+    this.#dependencies.log.info('admin act', { user, from: remoteAddress, what: printable(what) });
   }
 }
 
@@ -365,9 +376,13 @@ function withRecord(records: readonly UserRecord[], record: UserRecord): readonl
 }
 
 /** Returns `records` if they fit the size limit; otherwise throws BAD_OPTION. */
-function withinLimit(records: readonly UserRecord[]): readonly UserRecord[] {
+function checkSizeLimit(records: readonly UserRecord[]): readonly UserRecord[] {
   const bytes = records.reduce((sum, { name, rules = '' }) => sum + name.length + rules.length, 0);
   if (bytes <= RULES_BYTES_MAX) return records;
-  const fix = 'Delete users that nobody needs, or give several programs one user.';
-  throw new KvorumError('BAD_OPTION', `all users together take ${bytes} bytes`, fix);
+  const fix = 'Delete unused users, or let several applications share one user.';
+  throw new KvorumError(
+    'BAD_OPTION',
+    `the user definitions are too large: ${bytes} bytes in total`,
+    fix,
+  );
 }

@@ -35,10 +35,10 @@ interface Entry extends Omit<AccessLogEntry, 'ageSeconds'> {
 /** Maximum number of entries; the Redis default for acllog-max-len. */
 const ENTRIES_MAX = 128;
 /** As in Redis, repeated denials within this interval are counted in one entry. */
-const SAME_MS = 60_000;
+const GROUPING_MS = 60_000;
 /** Maximum number of bytes of a key, channel or user name that an entry stores. */
 const NAME_BYTES_MAX = 1_024;
-const SAME_FIELDS = ['reason', 'context', 'object', 'name'] as const;
+const GROUPING_FIELDS = ['reason', 'context', 'object', 'name'] as const;
 
 export class AccessLog {
   readonly #clock: Pick<Clock, 'monotonicMs' | 'wallMs'>;
@@ -54,8 +54,8 @@ export class AccessLog {
     const denied = { ...whole, object: shorten(whole.object), name: shorten(whole.name) };
     const nowMs = this.#clock.monotonicMs();
     const same = this.#entries.find((each) => {
-      const isSame = SAME_FIELDS.every((field) => each[field] === denied[field]);
-      return isSame && nowMs - each.latestMs < SAME_MS;
+      const isSame = GROUPING_FIELDS.every((field) => each[field] === denied[field]);
+      return isSame && nowMs - each.latestMs < GROUPING_MS;
     });
     const updatedAtMs = this.#clock.wallMs();
     const first = same ?? { id: this.#nextId++, count: 0, createdAtMs: updatedAtMs };

@@ -6,19 +6,19 @@ it('an address that guesses passwords waits ever longer; other addresses do not 
   const failed = new FailedLogins();
   let nowMs = 0;
   for (let tries = 0; tries < 100; tries++) {
-    nowMs += failed.turnOf('10.0.0.1', nowMs) ?? 0;
+    nowMs += failed.reserveCheck('10.0.0.1', nowMs) ?? 0;
     failed.add('10.0.0.1', nowMs);
   }
   ok(nowMs > 150_000, `100 passwords in ${nowMs} ms`);
-  equal(failed.turnOf('10.0.0.2', nowMs), 0);
+  equal(failed.reserveCheck('10.0.0.2', nowMs), 0);
 });
 
 it('concurrent logins from one address are queued until the queue is too long', () => {
   const failed = new FailedLogins();
   for (let tries = 0; tries < 20; tries++) failed.add('10.0.0.1', 0);
-  const waits = Array.from({ length: 8 }, () => failed.turnOf('10.0.0.1', 0));
+  const waits = Array.from({ length: 8 }, () => failed.reserveCheck('10.0.0.1', 0));
   equal(waits[0], 0);
   for (let place = 1; place < 4; place++) ok((waits[place] ?? 0) > (waits[place - 1] ?? 0));
   equal(waits.at(-1), undefined);
-  equal(failed.turnOf('10.0.0.1', 61_000), 0, 'a minute later');
+  equal(failed.reserveCheck('10.0.0.1', 61_000), 0, 'a minute later');
 });

@@ -26,7 +26,7 @@ export class FailedLogins {
    * Reserves the next password check for this address and returns how long to wait for it. Returns
    * undefined if too many checks are already queued.
    */
-  turnOf(address: string, nowMs: number): number | undefined {
+  reserveCheck(address: string, nowMs: number): number | undefined {
     const failures = this.#byAddress.get(address);
     if (failures === undefined || failures.count < FREE_FAILURES) return 0;
     if (nowMs - failures.latestMs > FORGET_MS) {

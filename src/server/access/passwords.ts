@@ -18,7 +18,7 @@ const HASH_BYTES = 32;
 /**
  * Maximum number of concurrent hashes. Each occupies one of the four threads that also do file I/O.
  */
-const AT_ONCE_MAX = 2;
+const CONCURRENT_HASHES_MAX = 2;
 /** Maximum number of queued hashes. At 0.2 s each, a longer queue would make logins time out. */
 const WAITING_MAX = 50;
 const REMEMBERED_MAX = 10_000;
@@ -35,13 +35,13 @@ export class Passwords {
   /**
    * A dummy secret that is checked for unknown users, so that timing does not reveal which exist.
    */
-  readonly #nobody = secretText(COST, randomBytes(SALT_BYTES), randomBytes(HASH_BYTES));
+  readonly #dummySecret = formatSecret(COST, randomBytes(SALT_BYTES), randomBytes(HASH_BYTES));
 
   /** Hashes a password into a secret that can be stored. Rejects with OVERLOADED. */
-  async secretFor(password: string): Promise<string> {
+  async hashPassword(password: string): Promise<string> {
     const salt = randomBytes(SALT_BYTES);
-    const hash = await this.#inTurn(() => derived(password, salt, COST));
-    const secret = secretText(COST, salt, hash);
+    const hash = await this.#withPermit(() => deriveHash(password, salt, COST));
+    const secret = formatSecret(COST, salt, hash);
     this.#remember(this.#digest(password, secret));
     return secret;
   }
@@ -55,8 +55,11 @@ export class Passwords {
   }
 
   /** Returns the secret that the password matches, or undefined. Rejects with OVERLOADED. */
-  async matching(password: string, secrets: readonly string[]): Promise<string | undefined> {
-    for (const secret of secrets.length === 0 ? [this.#nobody] : secrets) {
+  async findMatchingSecret(
+    password: string,
+    secrets: readonly string[],
+  ): Promise<string | undefined> {
+    for (const secret of secrets.length === 0 ? [this.#dummySecret] : secrets) {
       if (this.isKnown(password, [secret])) return secret;
       if (secret.startsWith('scrypt:') && (await this.#check(password, secret))) return secret;
     }
@@ -82,8 +85,8 @@ export class Passwords {
     const [, log2N, r, p, salt = '', hash = ''] = secret.split(':');
     const cost = { log2N: Number(log2N), r: Number(r), p: Number(p) };
     const expected = Buffer.from(hash, 'base64url');
-    const found = await this.#inTurn(() => {
-      return derived(password, Buffer.from(salt, 'base64url'), cost);
+    const found = await this.#withPermit(() => {
+      return deriveHash(password, Buffer.from(salt, 'base64url'), cost);
     });
     return found.length === expected.length && timingSafeEqual(found, expected);
   }
@@ -97,8 +100,8 @@ export class Passwords {
     return createHmac('sha256', this.#key).update(`${secret} ${password}`, 'latin1').digest('hex');
   }
 
-  async #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
-    if (this.#running >= AT_ONCE_MAX) {
+  async #withPermit<Result>(work: () => Promise<Result>): Promise<Result> {
+    if (this.#running >= CONCURRENT_HASHES_MAX) {
       if (this.#waiting.length >= WAITING_MAX) throw tooManyLogins();
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     } else this.#running += 1;
@@ -137,15 +140,16 @@ export async function hashPasswordRules(
     const password = word.slice(1);
     const isRepeated = hashes.has(password);
     let hash = hashes.get(password);
-    if (secrets.length > 0) hash ??= await passwords.matching(password, secrets);
+    if (secrets.length > 0) hash ??= await passwords.findMatchingSecret(password, secrets);
     if (hash === undefined && word.startsWith('<')) throw noSuchPassword(word);
-    hash ??= await passwords.secretFor(password);
+    hash ??= await passwords.hashPassword(password);
     hashes.set(password, hash);
     hashed.push(`${word.startsWith('>') ? '#' : '!'}${hash}`);
     if (word.startsWith('>') || isRepeated) continue;
     // A password can have several hashes (with different salts, or as a token). Remove them all.
     for (const other of secrets.filter((secret) => secret !== hash)) {
-      if ((await passwords.matching(password, [other])) !== undefined) hashed.push(`!${other}`);
+      if ((await passwords.findMatchingSecret(password, [other])) !== undefined)
+        hashed.push(`!${other}`);
     }
   }
   return hashed;
@@ -156,7 +160,7 @@ export function tokenHash(token: string): string {
   return createHash('sha256').update(token, 'latin1').digest('hex');
 }
 
-function derived(password: string, salt: Buffer, cost: typeof COST): Promise<Buffer> {
+function deriveHash(password: string, salt: Buffer, cost: typeof COST): Promise<Buffer> {
   const options = { N: 2 ** cost.log2N, r: cost.r, p: cost.p };
   return new Promise((resolve, reject) => {
     scrypt(Buffer.from(password, 'latin1'), salt, HASH_BYTES, options, (error, hash) => {
@@ -166,12 +170,12 @@ function derived(password: string, salt: Buffer, cost: typeof COST): Promise<Buf
   });
 }
 
-function secretText({ log2N, r, p }: typeof COST, salt: Buffer, hash: Buffer): string {
+function formatSecret({ log2N, r, p }: typeof COST, salt: Buffer, hash: Buffer): string {
   const words = ['scrypt', log2N, r, p, salt.toString('base64url'), hash.toString('base64url')];
   return words.join(':');
 }
 
 function tooManyLogins(): KvorumError {
   const fix = 'Try again in a few seconds.';
-  return new KvorumError('OVERLOADED', 'too many passwords wait to be checked', fix);
+  return new KvorumError('OVERLOADED', 'too many password checks are queued', fix);
 }

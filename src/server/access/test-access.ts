@@ -8,13 +8,17 @@ import { AccessControl } from './access-control.ts';
 import { Passwords } from './passwords.ts';
 import { fixedSettings } from './user-settings.ts';
 
-interface TestParts {
+interface TestDependencies {
   readonly clock: Clock;
   readonly configured?: readonly User[];
   readonly log?: Log;
 }
 
-export function testAccess({ clock, configured = [], log = silentLog }: TestParts): AccessControl {
+export function testAccess({
+  clock,
+  configured = [],
+  log = silentLog,
+}: TestDependencies): AccessControl {
   let users: readonly UserRecord[] = [];
   const access: AccessControl = new AccessControl({
     ...{ catalog: CATALOG, passwords: new Passwords(), clock, log },

@@ -6,29 +6,30 @@
 import swagger from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
 import { KVORUM_VERSION } from '../resp/protocol/versions.ts';
-import { ProblemAnswer } from './answer-schemas.ts';
+import { ProblemResponse } from './response-schemas.ts';
 
 const ABOUT =
-  'Every key belongs to a keyspace. Reads answer with a context, as the header X-Kvorum-Context ' +
-  'and as the ETag; a write that hands it back replaces exactly what was read. Errors are JSON: ' +
-  '{ code, message, fix, docs }. 503 means that nothing was written, 504 that nobody knows.';
+  'Every key belongs to a keyspace. Reads return a context, in the X-Kvorum-Context header and ' +
+  'as the ETag; a write that sends it back replaces exactly what was read. Errors are JSON: { ' +
+  'code, message, fix, docs }. 503 means that nothing was written, 504 that the outcome is ' +
+  'unknown.';
 
 const PAGE_POLICY = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'";
 
 /** The route groups, in the order in which the page shows them. */
 const TAGS = [
-  { name: 'keys', description: 'Values, and what is known of them.' },
-  { name: 'keyspaces', description: 'What is promised of the keys in each.' },
-  { name: 'redis', description: 'Redis commands, in the form of @upstash/redis.' },
+  { name: 'keys', description: 'Values and their metadata.' },
+  { name: 'keyspaces', description: 'Keyspaces and the guarantees that each provides.' },
+  { name: 'redis', description: 'Redis commands, in the format of @upstash/redis.' },
   { name: 'cluster', description: 'For probes, dashboards and operators.' },
-  { name: 'members', description: 'Nodes that join and leave.' },
-  { name: 'repair', description: 'Copies that differ, made the same.' },
-  { name: 'backup', description: 'What `kvorum backup` and `kvorum restore` ask for.' },
+  { name: 'members', description: 'Adding and removing nodes.' },
+  { name: 'repair', description: 'Repair of replicas that differ.' },
+  { name: 'backup', description: 'Routes used by `kvorum backup` and `kvorum restore`.' },
 ];
 
 /** Starts collecting routes for the OpenAPI document. Call it before the routes are added. */
 export async function collectRoutes(app: FastifyInstance): Promise<void> {
-  app.addSchema(ProblemAnswer);
+  app.addSchema(ProblemResponse);
   await app.register(swagger, {
     refResolver: { buildLocalReference: (schema, _base, _part, i) => String(schema.$id ?? i) },
     openapi: {
@@ -71,7 +72,7 @@ interface Operation {
   readonly tags?: readonly string[];
   readonly parameters?: readonly Parameter[];
   readonly requestBody?: { readonly content: Content };
-  readonly responses: Readonly<Record<string, Answer>>;
+  readonly responses: Readonly<Record<string, ApiResponse>>;
 }
 
 interface Parameter {
@@ -82,7 +83,7 @@ interface Parameter {
   readonly schema: Schema;
 }
 
-interface Answer {
+interface ApiResponse {
   readonly description: string;
   readonly headers?: Readonly<Record<string, { readonly description?: string }>>;
   readonly content?: Content;
@@ -129,10 +130,10 @@ function apiPage({ info, tags, paths, components }: ApiDocument): string {
   });
   const sections = groups.map((group) => {
     const operations = group.places.map(operationHtml).join('\n');
-    return `<h2>${text(group.name)}</h2>\n<p>${prose(group.description)}</p>\n${operations}`;
+    return `<h2>${escapeHtml(group.name)}</h2>\n<p>${proseHtml(group.description)}</p>\n${operations}`;
   });
   const schemas = Object.entries(components.schemas).map(([name, schema]) => {
-    return `<h3 id="${text(name)}">${text(name)}</h3>${schemaHtml(schema)}`;
+    return `<h3 id="${escapeHtml(name)}">${escapeHtml(name)}</h3>${schemaHtml(schema)}`;
   });
   const links = groups
     .flatMap((group) => group.places)
@@ -143,10 +144,10 @@ function apiPage({ info, tags, paths, components }: ApiDocument): string {
 <html lang="en">
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
-<title>${text(info.title)} HTTP API</title>
+<title>${escapeHtml(info.title)} HTTP API</title>
 <style>${STYLE}</style>
-<h1>${text(info.title)} HTTP API <small>${text(info.version)}</small></h1>
-<p>${prose(info.description ?? '')}</p>
+<h1>${escapeHtml(info.title)} HTTP API <small>${escapeHtml(info.version)}</small></h1>
+<p>${proseHtml(info.description ?? '')}</p>
 <p>For programs: <a href="/v1/openapi.json">/v1/openapi.json</a></p>
 <nav>${links.join('\n')}</nav>
 ${sections.join('\n')}
@@ -156,57 +157,57 @@ ${schemas.join('\n')}
 `;
 }
 
-interface Place {
+interface Endpoint {
   readonly path: string;
   readonly method: string;
   readonly operation: Operation;
 }
 
-function isTagged({ operation }: Place, tag: string): boolean {
+function isTagged({ operation }: Endpoint, tag: string): boolean {
   return operation.tags?.includes(tag) ?? false;
 }
 
-function nameHtml({ method, path }: Place): string {
-  return `<b>${method.toUpperCase()}</b> ${text(path)}`;
+function nameHtml({ method, path }: Endpoint): string {
+  return `<b>${method.toUpperCase()}</b> ${escapeHtml(path)}`;
 }
 
-function anchorOf({ path, method, operation }: Place): string {
-  return text(operation.operationId ?? `${method}${path}`);
+function anchorOf({ path, method, operation }: Endpoint): string {
+  return escapeHtml(operation.operationId ?? `${method}${path}`);
 }
 
-function operationHtml(place: Place): string {
+function operationHtml(place: Endpoint): string {
   const { operation } = place;
   const { summary = '', description = '', parameters = [], requestBody, responses } = operation;
   const rows = [
     ...parameters.map(parameterHtml),
     ...(requestBody === undefined ? [] : [row('body', contentHtml(requestBody.content))]),
-    ...Object.entries(responses).map(([status, answer]) => row(status, answerHtml(answer))),
+    ...Object.entries(responses).map(([status, response]) => row(status, responseHtml(response))),
   ];
   return `<h3 id="${anchorOf(place)}">${nameHtml(place)}</h3>
-<p>${prose(summary)}. ${prose(description)}</p>
+<p>${proseHtml(summary)}. ${proseHtml(description)}</p>
 <table>${rows.join('\n')}</table>`;
 }
 
 function parameterHtml({ name, in: place, description = '', required, schema }: Parameter): string {
-  const usual = schema.default === undefined ? '' : `, ${String(schema.default)} without it`;
-  const note = `${place}${required ? ', required' : ''}${usual}`;
-  return row(name, `${prose(description)} <small>${text(note)}</small>`);
+  const defaultNote = schema.default === undefined ? '' : `, default ${String(schema.default)}`;
+  const note = `${place}${required ? ', required' : ''}${defaultNote}`;
+  return row(name, `${proseHtml(description)} <small>${escapeHtml(note)}</small>`);
 }
 
-function answerHtml({ description, headers = {}, content = {} }: Answer): string {
+function responseHtml({ description, headers = {}, content = {} }: ApiResponse): string {
   const lines = Object.entries(headers).map(([name, header]) => {
-    return `<li><code>${text(name)}</code> ${prose(header.description ?? '')}</li>`;
+    return `<li><code>${escapeHtml(name)}</code> ${proseHtml(header.description ?? '')}</li>`;
   });
   const list = lines.length === 0 ? '' : `<ul>${lines.join('')}</ul>`;
-  return `${prose(description)} ${contentHtml(content)}${list}`;
+  return `${proseHtml(description)} ${contentHtml(content)}${list}`;
 }
 
 function contentHtml(content: Content): string {
   const types = Object.entries(content).map(([type, { schema }]) => {
     const name = schema.$ref?.split('/').at(-1);
-    if (name !== undefined) return `<a href="#${text(name)}">${text(name)}</a>`;
+    if (name !== undefined) return `<a href="#${escapeHtml(name)}">${escapeHtml(name)}</a>`;
     const fields = schemaHtml(schema);
-    const label = `<small>${text(type)}</small>`;
+    const label = `<small>${escapeHtml(type)}</small>`;
     return fields === '' ? label : `<details><summary>${label}</summary>${fields}</details>`;
   });
   return types.join('');
@@ -218,9 +219,9 @@ function schemaHtml(schema: Schema): string {
   const inner = items ?? Object.values(patternProperties)[0];
   if (properties === undefined) return inner === undefined ? '' : schemaHtml(inner);
   const fields = Object.entries(properties).map(([name, field]) => {
-    const note = `${typeOf(field)}${required.includes(name) ? '' : ', if known'}`;
-    const about = `<code>${text(name)}</code> <small>${text(note)}</small>`;
-    return `<li>${about} ${prose(field.description ?? '')}${schemaHtml(field)}</li>`;
+    const note = `${typeOf(field)}${required.includes(name) ? '' : ', optional'}`;
+    const about = `<code>${escapeHtml(name)}</code> <small>${escapeHtml(note)}</small>`;
+    return `<li>${about} ${proseHtml(field.description ?? '')}${schemaHtml(field)}</li>`;
   });
   return `<ul>${fields.join('')}</ul>`;
 }
@@ -232,13 +233,13 @@ function typeOf({ type, enum: choices, anyOf, items }: Schema): string {
 }
 
 function row(name: string, html: string): string {
-  return `<tr><td>${text(name)}</td><td>${html}</td></tr>`;
+  return `<tr><td>${escapeHtml(name)}</td><td>${html}</td></tr>`;
 }
 
-function prose(raw: string): string {
-  return text(raw).replace(/`([^`]+)`/g, '<code>$1</code>');
+function proseHtml(raw: string): string {
+  return escapeHtml(raw).replace(/`([^`]+)`/g, '<code>$1</code>');
 }
 
-function text(raw: string): string {
+function escapeHtml(raw: string): string {
   return raw.replace(/[&<>"]/g, (each) => `&#${each.charCodeAt(0)};`);
 }

@@ -6,12 +6,12 @@
 import type { FastifyInstance } from 'fastify';
 import Type, { type Static } from 'typebox';
 import type { Slot } from '../../base/ids.ts';
-import { type CopyPosition, keyspaceCalled, RESTORE_EXTENTS } from '../../node/store.ts';
-import { problems } from './answer-schemas.ts';
+import { type CopyPosition, findKeyspace, RESTORE_EXTENTS } from '../../node/store.ts';
 import { addDefinitionRoutes } from './definition-routes.ts';
 import { KeyspaceParams, ValueBody } from './keys/key-schemas.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { badRequest, notReady, ProblemError } from './problem.ts';
+import { problems } from './response-schemas.ts';
 
 const SLOT_MAX = 16_383;
 const TAGS = ['backup'];
@@ -22,16 +22,18 @@ const BODY_BYTES_MAX = 64 * 1024 * 1024;
 const FAILURES = { 404: 'There is no such keyspace.' };
 
 const TIME_HEADER = {
-  'X-Kvorum-Time': Type.String({ description: 'For a restore that begins here.' }),
+  'X-Kvorum-Time': Type.String({ description: 'The `time` for a restore that starts now.' }),
 };
 const NEXT_HEADER = {
-  'X-Kvorum-Next': Type.String({ description: '`from` of the next page; absent: all is said.' }),
+  'X-Kvorum-Next': Type.String({
+    description: '`from` of the next page; absent on the last page.',
+  }),
 };
 
 const CopiesQuery = Type.Object(
   {
     slots: Type.String({ description: 'Ascending: `0-99,105`.' }),
-    from: Type.Optional(Type.String({ description: 'X-Kvorum-Next of the page before.' })),
+    from: Type.Optional(Type.String({ description: 'X-Kvorum-Next of the previous page.' })),
   },
   { additionalProperties: false },
 );
@@ -39,18 +41,22 @@ const CopiesQuery = Type.Object(
 const RestoreQuery = Type.Object(
   {
     extent: Type.Enum([...RESTORE_EXTENTS], {
-      description: '`missing`: keys that exist stay. `all`: every key becomes as it was.',
+      description:
+        '`missing`: existing keys are kept. `all`: every key is reset to its state in ' +
+        'the backup.',
     }),
-    time: Type.Integer({ minimum: 1, description: 'X-Kvorum-Time: what is newer stays.' }),
+    time: Type.Integer({ minimum: 1, description: 'X-Kvorum-Time; newer writes are kept.' }),
   },
   { additionalProperties: false },
 );
 
-const RestoreAnswer = Type.Object({
-  written: Type.Integer({ description: 'Keys that got their values back.' }),
+const RestoreResponse = Type.Object({
+  written: Type.Integer({ description: 'Keys whose values were restored.' }),
   deleted: Type.Integer(),
-  left: Type.Integer({ description: 'Keys that were alike, or were to stay.' }),
-  expired: Type.Optional(Type.Integer({ description: 'How many of those have expired.' })),
+  left: Type.Integer({ description: 'Keys that were identical or had to be kept.' }),
+  expired: Type.Optional(
+    Type.Integer({ description: 'How many of the keys in `left` have expired.' }),
+  ),
 });
 
 interface KeyspaceRoute {
@@ -66,7 +72,7 @@ export function addBackupRoutes(app: FastifyInstance, view: NodeView): void {
 function addReads(app: FastifyInstance, view: NodeView): void {
   const digests = {
     operationId: 'getSlotDigests',
-    summary: 'What tells whether a slot has changed',
+    summary: 'Get slot digests, which show whether a slot has changed',
     description: '8 bytes for each slot: 0 if it is empty, all ones if its replicas differ.',
     tags: TAGS,
     params: KeyspaceParams,
@@ -77,8 +83,8 @@ function addReads(app: FastifyInstance, view: NodeView): void {
   };
   const path = '/v1/keyspaces/:keyspace';
   app.get<KeyspaceRoute>(`${path}/digests`, { schema: digests }, async ({ params }, reply) => {
-    const { backup } = runningIn(view);
-    const { number } = keyspaceCalled(view.store.keyspaces, params.keyspace);
+    const { backup } = requireRunningNode(view);
+    const { number } = findKeyspace(view.store.keyspaces, params.keyspace);
     const { digests, time } = await backup.survey(number);
     reply.header('x-kvorum-time', String(time));
     return reply.type('application/octet-stream').send(digests);
@@ -86,7 +92,7 @@ function addReads(app: FastifyInstance, view: NodeView): void {
 
   const copies = {
     operationId: 'getCopies',
-    summary: 'All keys of some slots with their siblings, a page at a time',
+    summary: 'Get all keys of the given slots with their siblings, one page at a time',
     tags: TAGS,
     params: KeyspaceParams,
     querystring: CopiesQuery,
@@ -99,11 +105,11 @@ function addReads(app: FastifyInstance, view: NodeView): void {
     `${path}/copies`,
     { schema: copies, config: { isLogged: true } },
     async ({ params, query }, reply) => {
-      const { backup } = runningIn(view);
-      const { number } = keyspaceCalled(view.store.keyspaces, params.keyspace);
-      const from = query.from === undefined ? undefined : positionIn(query.from);
-      const page = await backup.copies({ keyspace: number, slots: slotsIn(query.slots), from });
-      if (page.next !== undefined) reply.header('x-kvorum-next', positionText(page.next));
+      const { backup } = requireRunningNode(view);
+      const { number } = findKeyspace(view.store.keyspaces, params.keyspace);
+      const from = query.from === undefined ? undefined : parsePosition(query.from);
+      const page = await backup.copies({ keyspace: number, slots: parseSlots(query.slots), from });
+      if (page.next !== undefined) reply.header('x-kvorum-next', formatPosition(page.next));
       return reply.type('application/octet-stream').send(page.parts);
     },
   );
@@ -112,43 +118,46 @@ function addReads(app: FastifyInstance, view: NodeView): void {
 function addRestore(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'restoreCopies',
-    summary: 'Write keys as a backup has them',
-    description: 'The body is a page of copies. It is safe to send it again.',
+    summary: 'Restore keys from a backup',
+    description: 'The body is one page of a backup. The request is safe to retry.',
     tags: TAGS,
     params: KeyspaceParams,
     querystring: RestoreQuery,
     body: ValueBody,
     response: {
-      200: { description: 'Numbers of keys.', ...RestoreAnswer },
-      ...problems({ ...FAILURES, 403: 'A web page asked for it.' }),
+      200: { description: 'Key counts.', ...RestoreResponse },
+      ...problems({ ...FAILURES, 403: 'The request came from a web page.' }),
     },
   };
   app.post<KeyspaceRoute & { Querystring: Static<typeof RestoreQuery> }>(
     '/v1/keyspaces/:keyspace/copies',
     { schema, bodyLimit: BODY_BYTES_MAX },
     async ({ params, query, body }) => {
-      const { backup } = runningIn(view);
-      const { number } = keyspaceCalled(view.store.keyspaces, params.keyspace);
+      const { backup } = requireRunningNode(view);
+      const { number } = findKeyspace(view.store.keyspaces, params.keyspace);
       const parts = Buffer.isBuffer(body) ? body : Buffer.alloc(0);
       return await backup.restore({ keyspace: number, ...query, parts });
     },
   );
 }
 
-function runningIn(view: NodeView): RunningNode {
+function requireRunningNode(view: NodeView): RunningNode {
   const node = view.running();
   if (node === undefined) throw new ProblemError(notReady(view.stage()));
   return node;
 }
 
 /** Parses `0-99,105`. Throws BAD_REQUEST. */
-function slotsIn(text: string): Slot[] {
+function parseSlots(text: string): Slot[] {
   const slots: Slot[] = [];
-  for (const stretch of text.split(',')) {
-    const [, from = '', to = from] = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(stretch) ?? [];
+  for (const range of text.split(',')) {
+    const [, from = '', to = from] = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(range) ?? [];
     const isInOrder = Number(from) > (slots.at(-1) ?? -1) && Number(from) <= Number(to);
     if (from === '' || !isInOrder || Number(to) > SLOT_MAX) {
-      throw badRequest(`"${text}" does not name slots`, 'Write them in order: 0-99,105.');
+      throw badRequest(
+        `"${text}" is not a valid slot list`,
+        'List the slots in ascending order: 0-99,105.',
+      );
     }
     for (let slot = Number(from); slot <= Number(to); slot++) slots.push(slot as Slot);
   }
@@ -156,14 +165,17 @@ function slotsIn(text: string): Slot[] {
 }
 
 /** Formats a position as the slot, a dot, and the slot's last returned key in base64url. */
-function positionText({ slot, after }: CopyPosition): string {
+function formatPosition({ slot, after }: CopyPosition): string {
   return after === undefined ? String(slot) : `${slot}.${after.toString('base64url')}`;
 }
 
-function positionIn(text: string): CopyPosition {
+function parsePosition(text: string): CopyPosition {
   const [, slot = '', after] = /^(\d{1,5})(?:\.([A-Za-z0-9_-]*))?$/.exec(text) ?? [];
   if (slot === '' || Number(slot) > SLOT_MAX) {
-    throw badRequest(`"${text}" is no position`, 'Send X-Kvorum-Next of the page before, or none.');
+    throw badRequest(
+      `"${text}" is not a valid position`,
+      'Send X-Kvorum-Next of the previous page, or omit it.',
+    );
   }
   const key = after === undefined ? undefined : Buffer.from(after, 'base64url');
   return { slot: Number(slot) as Slot, after: key };

@@ -46,13 +46,13 @@ export function addConsole(app: FastifyInstance, view: NodeView): void {
     return send(request, reply, 'text/css', await readFile(STYLE, 'utf8'));
   });
   app.get<{ Params: { name: string } }>(SCRIPT_ROUTE, hidden, async (request, reply) => {
-    const text = await scriptNamed(request.params.name);
+    const text = await loadScript(request.params.name);
     if (text === undefined) throw new ProblemError(noSuchPath('GET', request.url));
     return send(request, reply, 'text/javascript', text);
   });
 }
 
-async function scriptNamed(name: string): Promise<string | undefined> {
+async function loadScript(name: string): Promise<string | undefined> {
   const isBuilt = SCRIPT.pathname.endsWith('.js');
   if (!FILE_NAME.test(name)) return undefined;
   if (isBuilt) return name === 'console.js' ? await readFile(SCRIPT, 'utf8') : undefined;
@@ -63,7 +63,7 @@ async function scriptNamed(name: string): Promise<string | undefined> {
   const source = await readFile(new URL(name.replace(/js$/, 'ts'), SCRIPT), 'utf8').catch(
     () => undefined,
   );
-  return source && asBrowserModule(withoutTypes(source));
+  return source && asBrowserModule(stripTypes(source));
 }
 
 function asBrowserModule(code: string): string {
@@ -74,7 +74,7 @@ function asBrowserModule(code: string): string {
 }
 
 /** Strips types and suppresses Node's experimental-feature warning, which would clutter the log. */
-function withoutTypes(source: string): string {
+function stripTypes(source: string): string {
   const { emitWarning } = process;
   process.emitWarning = () => {};
   try {

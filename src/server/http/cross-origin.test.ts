@@ -10,8 +10,8 @@ const FIREFOX = 'Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefo
 const POWERSHELL = 'Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0; en-US) PowerShell/7.4';
 
 /** Returns the verdicts for a key read, a status read and a POST. */
-function verdicts(sent: IncomingHttpHeaders): string[] {
-  const headers = { host: 'db:8001', ...sent };
+function verdicts(extraHeaders: IncomingHttpHeaders): string[] {
+  const headers = { host: 'db:8001', ...extraHeaders };
   const requests = [
     { method: 'GET', route: KEY },
     { method: 'GET', route: '/v1/status' },

@@ -5,17 +5,17 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import Type, { type Static } from 'typebox';
 import { Value } from 'typebox/value';
 import { DEFAULT_USER, OPEN_USER, rulesOf, type User } from '../../access/user.ts';
-import { hasSpace, RuleError, userFrom } from '../../access/user-rules.ts';
+import { hasSpace, parseUserRules, RuleError } from '../../access/user-rules.ts';
 import { messageOf } from '../../base/errors.ts';
 import { dumpOfLibraries } from '../../rdb/dump.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { changeReply, replyOf } from '../resp/protocol/error-replies.ts';
 import { isError, type Reply } from '../resp/protocol/reply.ts';
 import { libraryName } from '../resp/scripts/library-name.ts';
-import { AS_IT_IS, problems } from './answer-schemas.ts';
 import type { NodeView } from './node-view.ts';
 import { badRequest, notReady, ProblemError } from './problem.ts';
-import { accountOf, clientOf } from './route-rights.ts';
+import { problems, SERIALIZE_UNCHANGED } from './response-schemas.ts';
+import { authenticate, clientOf } from './route-rights.ts';
 
 const PATH = '/v1/definitions';
 const TAGS = ['backup'];
@@ -25,9 +25,10 @@ const BODY_BYTES_MAX = 4 * 1024 * 1024;
 const Bytes = Type.String({ pattern: '^[\\u0000-\\u00ff]*$' });
 const Definitions = Type.Object({
   users: Type.Array(Type.Object({ name: Bytes, rules: Bytes }), {
-    description: 'With rules as ACL LIST shows them. The built-in open user is left out.',
+    description:
+      'Users with their rules, as in ACL LIST. The built-in passwordless user is ' + 'omitted.',
   }),
-  libraries: Type.Array(Bytes, { description: 'The code of each library of functions.' }),
+  libraries: Type.Array(Bytes, { description: 'The code of each function library.' }),
 });
 
 const RestoreQuery = Type.Object(
@@ -42,7 +43,7 @@ const RestoreQuery = Type.Object(
 const Outcome = Type.Object({
   name: Type.String(),
   result: Type.Enum(['written', 'identical', 'kept', 'refused']),
-  why: Type.Optional(Type.String({ description: 'Why it was kept or refused.' })),
+  why: Type.Optional(Type.String({ description: 'Why the definition was kept or refused.' })),
 });
 const Outcomes = Type.Object({ users: Type.Array(Outcome), libraries: Type.Array(Outcome) });
 
@@ -57,12 +58,15 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
   const { access } = view.resp.info;
   const read = {
     operationId: 'getDefinitions',
-    summary: 'The users and the libraries of functions, for a backup',
+    summary: 'Get the users and function libraries for a backup',
     tags: TAGS,
-    response: { 200: { description: 'With password hashes.', ...Definitions }, ...problems({}) },
+    response: {
+      200: { description: 'The definitions, with password hashes.', ...Definitions },
+      ...problems({}),
+    },
   };
   app.get(PATH, { schema: read, config: { isLogged: true } }, async (): Promise<Definitions> => {
-    refuseWhileStarting(view);
+    rejectWhileStarting(view);
     const users = access.users.filter((user) => !isBuiltIn(user));
     return {
       users: users.map((user) => ({ name: user.name, rules: rulesOf(user) })),
@@ -72,40 +76,40 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
 
   const write = {
     operationId: 'restoreDefinitions',
-    summary: 'Define users and libraries of functions as a backup has them',
-    description: 'Nothing is deleted. It is safe to send it again.',
+    summary: 'Restore users and function libraries from a backup',
+    description: 'Nothing is deleted. The request is safe to retry.',
     tags: TAGS,
     querystring: RestoreQuery,
     body: { content: { 'application/json': { schema: Definitions } } },
     response: {
-      200: { description: 'What became of each.', ...Outcomes },
-      ...problems({ 403: 'A web page asked for it.' }),
+      200: { description: 'The outcome for each definition.', ...Outcomes },
+      ...problems({ 403: 'The request came from a web page.' }),
     },
   };
-  const options = { schema: write, bodyLimit: BODY_BYTES_MAX, ...AS_IT_IS };
+  const options = { schema: write, bodyLimit: BODY_BYTES_MAX, ...SERIALIZE_UNCHANGED };
   app.post<{ Querystring: Static<typeof RestoreQuery> }>(
     PATH,
     options,
     async (request): Promise<DefinitionOutcomes> => {
-      refuseWhileStarting(view);
+      rejectWhileStarting(view);
       const { query } = request;
       const wanted = parseDefinitions(request.body);
       const run = (words: readonly Buffer[]) => runCommand(request, view, words);
-      const present = view.store.libraries;
+      const current = view.store.libraries;
       // Users are restored last, because that may revoke the caller's permissions.
-      const libraries = await restoreLibraries(wanted.libraries, present, query.existing, run);
+      const libraries = await restoreLibraries(wanted.libraries, current, query.existing, run);
       return { libraries, users: await restoreUsers(wanted.users, access, query.existing) };
     },
   );
 }
 
-function refuseWhileStarting(view: NodeView): void {
+function rejectWhileStarting(view: NodeView): void {
   if (view.running() === undefined) throw new ProblemError(notReady(view.stage()));
 }
 
 /** Parses the request body. Throws BAD_REQUEST if it is invalid. */
 function parseDefinitions(body: unknown): Definitions {
-  const fix = `Send what GET ${PATH} has answered.`;
+  const fix = `Send the response body of GET ${PATH}.`;
   let parsed: unknown;
   try {
     parsed = JSON.parse(String(body));
@@ -113,7 +117,7 @@ function parseDefinitions(body: unknown): Definitions {
     throw badRequest(`the body is not JSON: ${messageOf(error)}`, fix);
   }
   if (Value.Check(Definitions, parsed)) return parsed;
-  throw badRequest('the body is not a list of users and a list of libraries', fix);
+  throw badRequest('the body must contain a list of users and a list of libraries', fix);
 }
 
 /** Whether this is the built-in user `default`, which nobody has redefined. */
@@ -124,12 +128,12 @@ function isBuiltIn(user: User): boolean {
 /** Returns the verdict for a name that the cluster defines differently. */
 function judgeConflict(policy: ExistingPolicy): Verdict {
   if (policy === 'replace') return { result: 'written' };
-  const why = 'the cluster has another definition';
+  const why = 'the cluster has a different definition';
   return { result: policy === 'keep' ? 'kept' : 'refused', why };
 }
 
 /** Changes `written` outcomes to `refused` if the cluster-wide change failed. */
-function settle(outcomes: DefinitionOutcome[], reply: Reply): DefinitionOutcome[] {
+function finalizeOutcomes(outcomes: DefinitionOutcome[], reply: Reply): DefinitionOutcome[] {
   if (!isError(reply)) return outcomes;
   return outcomes.map((each) => {
     return each.result === 'written' ? { ...each, result: 'refused', why: reply.text } : each;
@@ -144,8 +148,8 @@ async function restoreUsers(
   const written: User[] = [];
   const outcomes = wanted.map(({ name, rules }): DefinitionOutcome => {
     try {
-      if (hasSpace(name) || name.includes('\0')) throw new RuleError('its name has a space');
-      const user = userFrom(name, rules);
+      if (hasSpace(name) || name.includes('\0')) throw new RuleError('its name contains a space');
+      const user = parseUserRules(name, rules);
       const verdict = judgeUser(user, access, policy);
       if (verdict.result === 'written') written.push(user);
       return { name, ...verdict };
@@ -155,22 +159,25 @@ async function restoreUsers(
     }
   });
   if (written.length === 0) return outcomes;
-  return settle(outcomes, changeReply(await access.replaceUsers(written), 'users'));
+  return finalizeOutcomes(outcomes, changeReply(await access.replaceUsers(written), 'users'));
 }
 
 function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): Verdict {
-  const present = access.userCalled(user.name);
-  if (present === undefined || isBuiltIn(present)) return { result: 'written' };
-  if (rulesOf(present) === rulesOf(user)) return { result: 'identical' };
+  const current = access.findUser(user.name);
+  if (current === undefined || isBuiltIn(current)) return { result: 'written' };
+  if (rulesOf(current) === rulesOf(user)) return { result: 'identical' };
   const unwritten = policy === 'keep' ? 'kept' : 'refused';
   if (access.isConfigured(user.name)) {
     // Passwords are salted, so the same file gives other hashes in another cluster.
-    if (rulesOf(present) === rulesOf({ ...user, secrets: present.secrets })) {
+    if (rulesOf(current) === rulesOf({ ...user, secrets: current.secrets })) {
       return { result: 'kept', why: 'its password comes from the password-file or acl-file' };
     }
-    return { result: unwritten, why: 'the password-file or acl-file gives it other rights' };
+    return {
+      result: unwritten,
+      why: 'the password-file or acl-file gives it different permissions',
+    };
   }
-  if (user.name === DEFAULT_USER && user.isOn && user.isOpen && !access.newcomer.user) {
+  if (user.name === DEFAULT_USER && user.isOn && user.isOpen && !access.initialAccount.user) {
     return { result: unwritten, why: 'it would open the cluster to clients without a password' };
   }
   return judgeConflict(policy);
@@ -178,15 +185,15 @@ function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): V
 
 async function restoreLibraries(
   wanted: readonly string[],
-  present: readonly string[],
+  current: readonly string[],
   policy: ExistingPolicy,
   run: (words: readonly Buffer[]) => Promise<Reply>,
 ): Promise<DefinitionOutcome[]> {
-  const presentByName = new Map(present.map((code) => [libraryName(code), code]));
+  const currentByName = new Map(current.map((code) => [libraryName(code), code]));
   const written: Buffer[] = [];
   const outcomes = wanted.map((code): DefinitionOutcome => {
     const name = libraryName(code);
-    const known = presentByName.get(name);
+    const known = currentByName.get(name);
     if (known === code) return { name, result: 'identical' };
     const verdict: Verdict = known === undefined ? { result: 'written' } : judgeConflict(policy);
     if (verdict.result === 'written') written.push(Buffer.from(code, 'latin1'));
@@ -194,7 +201,7 @@ async function restoreLibraries(
   });
   if (written.length === 0) return outcomes;
   const words = ['FUNCTION', 'RESTORE', dumpOfLibraries(written), 'REPLACE'];
-  return settle(outcomes, await run(words.map((word) => Buffer.from(word))));
+  return finalizeOutcomes(outcomes, await run(words.map((word) => Buffer.from(word))));
 }
 
 /** Runs a Redis command with the rights of the caller. */
@@ -204,15 +211,15 @@ async function runCommand(
   words: readonly Buffer[],
 ): Promise<Reply> {
   const { localAddress, localPort } = request.socket;
-  const visit = view.resp.visit({
-    account: await accountOf(request, view.resp.info.access),
+  const session = view.resp.visit({
+    account: await authenticate(request, view.resp.info.access),
     remoteAddress: clientOf(request),
     localAddress: `${localAddress}:${localPort}`,
   });
   try {
-    const [reply] = await visit.run([words]);
+    const [reply] = await session.run([words]);
     return reply ?? replyOf('CLOSED', 'the command was not run');
   } finally {
-    visit.end();
+    session.end();
   }
 }

@@ -11,8 +11,8 @@ import {
   labelled,
   type MetricRow,
   ofNode,
-  plain,
   type Sample,
+  unlabelled,
 } from './metric-row.ts';
 
 type EngineMetrics = NodeMetrics['engine'];
@@ -23,7 +23,7 @@ const ofEngine = (value: (engine: EngineMetrics) => number): MetricRow['read'] =
   return ofNode(({ engine }) => value(engine));
 };
 
-const partsOf = (
+const labelledCounts = (
   label: string,
   counts: (engine: EngineMetrics) => Readonly<Record<string, number>>,
 ): MetricRow['read'] => {
@@ -36,41 +36,44 @@ function byLevel({ tablesPerLevel }: EngineMetrics): Sample[] {
 }
 
 const STATE_ROWS: readonly MetricRow[] = [
-  gauge('kvorum_engine_state', 'State of the storage engine: the current one is 1.', (_, node) =>
-    node === undefined
-      ? []
-      : ENGINE_STATES.map((state) => {
-          return { labels: { state }, value: node.engine.state === state ? 1 : 0 };
-        }),
+  gauge(
+    'kvorum_engine_state',
+    'State of the storage engine; 1 for the current state.',
+    (_, node) =>
+      node === undefined
+        ? []
+        : ENGINE_STATES.map((state) => {
+            return { labels: { state }, value: node.engine.state === state ? 1 : 0 };
+          }),
   ),
   gauge(
     'kvorum_engine_damaged_files',
-    'Files that cannot be read, as a whole or in part: reads of what is lost fail here.',
-    partsOf('extent', ({ damaged }) => {
+    'Files that are wholly or partly unreadable. Reads of the lost data fail on this node.',
+    labelledCounts('extent', ({ damaged }) => {
       const count = (extent: string) => damaged.filter((each) => each.extent === extent).length;
       return { whole: count('whole'), part: count('part') };
     }),
   ),
   gauge(
     'kvorum_engine_live_drops',
-    'Stretches of slots that were dropped and whose bytes are not all gone yet.',
+    'Dropped slot ranges whose disk space has not been fully reclaimed yet.',
     ofEngine(({ liveDrops }) => liveDrops),
   ),
   counter(
     'kvorum_engine_corrupt_reads_total',
-    'Reads that found bytes which are not what was written.',
+    'Reads that found corrupt data.',
     ofEngine(({ corruptReads }) => corruptReads),
   ),
   counter(
     'kvorum_engine_stalls_total',
-    'Writes that had to wait, or were refused, because the disk could not keep up.',
-    partsOf('result', ({ writesDelayed, writesRefused }) => {
+    'Writes that were delayed or rejected because the disk could not keep up.',
+    labelledCounts('result', ({ writesDelayed, writesRefused }) => {
       return { delayed: writesDelayed, refused: writesRefused };
     }),
   ),
   counter(
     'kvorum_engine_background_failures_total',
-    'Flushes and compactions that failed, and were or will be tried again.',
+    'Flushes and compactions that failed and were or will be retried.',
     ofEngine(({ backgroundFailures }) => backgroundFailures),
   ),
 ];
@@ -78,7 +81,7 @@ const STATE_ROWS: readonly MetricRow[] = [
 const MEMORY_ROWS: readonly MetricRow[] = [
   gauge(
     'kvorum_engine_entries',
-    'Entries of the storage engine, tombstones included; a key counts in each table that has it.',
+    'Storage engine entries, including tombstones. A key counts once per table that contains it.',
     ofEngine(({ entries }) => entries),
   ),
   gauge(
@@ -91,61 +94,61 @@ const MEMORY_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_engine_memory_bytes',
-    'Memory that the memtables of the storage engine take.',
+    'Memory used by memtables.',
     ofEngine(({ memoryBytes }) => memoryBytes),
   ),
   gauge(
     'kvorum_engine_table_memory_bytes',
-    'Memory that the filters and indexes of tables take.',
+    'Memory used by table filters and indexes.',
     ofEngine(({ tableMemoryBytes }) => tableMemoryBytes),
   ),
   gauge(
     'kvorum_engine_sealed_memtables',
-    'Full memtables that wait for the disk, the one in flush included.',
+    'Full memtables waiting to be flushed, including the one being flushed.',
     ofEngine(({ sealedMemtables }) => sealedMemtables),
   ),
   gauge(
     'kvorum_engine_block_cache_bytes',
-    'Memory that cached blocks of tables take.',
+    'Memory used by the block cache.',
     ofEngine(({ blockCacheBytes }) => blockCacheBytes),
   ),
   counter(
     'kvorum_engine_block_cache_lookups_total',
-    'Blocks that reads asked for, in the cache or not.',
-    partsOf('result', ({ blockCacheHits, blockCacheMisses }) => {
+    'Block cache lookups, by result.',
+    labelledCounts('result', ({ blockCacheHits, blockCacheMisses }) => {
       return { hit: blockCacheHits, miss: blockCacheMisses };
     }),
   ),
   counter(
     'kvorum_engine_filter_checks_total',
-    'Questions to the filters of tables.',
+    'Lookups in table filters.',
     ofEngine(({ filterChecks }) => filterChecks),
   ),
   counter(
     'kvorum_engine_filter_false_positives_total',
-    'Filters that said "perhaps" for a key that was not in the table.',
+    'Table filter matches for keys that were not in the table.',
     ofEngine(({ filterFalsePositives }) => filterFalsePositives),
   ),
 ];
 
 const ofDisk = (value: (disk: NonNullable<EngineMetrics['disk']>) => number): MetricRow['read'] => {
-  return (_, node) => (node?.engine.disk === undefined ? [] : plain(value(node.engine.disk)));
+  return (_, node) => (node?.engine.disk === undefined ? [] : unlabelled(value(node.engine.disk)));
 };
 
 const SPACE_ROWS: readonly MetricRow[] = [
   gauge(
     'kvorum_disk_free_bytes',
-    'What the node may still fill of the disk under its data directory.',
+    'Space available to the node on the disk that holds its data directory.',
     ofDisk(({ freeBytes }) => freeBytes),
   ),
   gauge(
     'kvorum_disk_bytes',
-    'Size of the disk under the data directory, whoever uses it.',
+    'Total size of the disk that holds the data directory.',
     ofDisk(({ totalBytes }) => totalBytes),
   ),
   gauge(
     'kvorum_disk_reserved_bytes',
-    'Free space below which the node takes no writes but deletes.',
+    'Free space below which the node rejects all writes except deletes.',
     ofEngine(({ diskReservedBytes }) => diskReservedBytes),
   ),
 ];
@@ -153,22 +156,22 @@ const SPACE_ROWS: readonly MetricRow[] = [
 const SCRUB_ROWS: readonly MetricRow[] = [
   gauge(
     'kvorum_scrub_checked_timestamp_seconds',
-    'What was on the disk at this time was read and checked since; 0: not yet.',
+    'All data that was on disk at this time has since been verified; 0 before the first pass.',
     ofEngine(({ scrub }) => scrub.checkedAsOfMs / 1000),
   ),
   counter(
     'kvorum_scrub_read_bytes_total',
-    'Bytes read from the disk to check them.',
+    'Bytes read from disk by the scrubber.',
     ofEngine(({ scrub }) => scrub.bytesRead),
   ),
   counter(
     'kvorum_scrub_passes_total',
-    'Times that everything on the disk was checked.',
+    'Completed scrub passes over all data on disk.',
     ofEngine(({ scrub }) => scrub.passes),
   ),
   counter(
     'kvorum_scrub_damage_found_total',
-    'Files in which a check found damage.',
+    'Files in which the scrubber found corruption.',
     ofEngine(({ scrub }) => scrub.damageFound),
   ),
 ];
@@ -181,7 +184,7 @@ const DISK_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_engine_log_segments',
-    'Files of the commit log.',
+    'Number of commit log segments.',
     ofEngine(({ logSegments }) => logSegments),
   ),
   gauge('kvorum_engine_tables', 'Tables on disk, by level.', (_, node) =>
@@ -194,12 +197,12 @@ const DISK_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_engine_live_bytes',
-    'What the tables would take if each key stood in one only: an estimate.',
+    'Estimated size of the tables if each key were stored only once.',
     ofEngine(({ liveBytes }) => liveBytes),
   ),
   gauge(
     'kvorum_engine_value_files',
-    'Files of large values on disk.',
+    'Number of value files (which hold large values) on disk.',
     ofEngine(({ valueFiles }) => valueFiles),
   ),
   gauge(
@@ -209,12 +212,12 @@ const DISK_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_engine_value_live_bytes',
-    'What of the value files tables refer to.',
+    'Bytes in value files that tables still reference.',
     ofEngine(({ valueLiveBytes }) => valueLiveBytes),
   ),
   counter(
     'kvorum_engine_moved_value_bytes_total',
-    'Bytes of large values that compactions wrote again to be rid of garbage.',
+    'Bytes of large values that compactions rewrote to reclaim garbage.',
     ofEngine(({ valueBytesMoved }) => valueBytesMoved),
   ),
   gauge(
@@ -234,44 +237,44 @@ const DISK_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_engine_written_bytes_total',
-    'Bytes written to disk, by why.',
-    partsOf('by', ({ logBytesWritten, flushBytesWritten, compactionBytesWritten }) => {
+    'Bytes written to disk, by source.',
+    labelledCounts('by', ({ logBytesWritten, flushBytesWritten, compactionBytesWritten }) => {
       return { log: logBytesWritten, flush: flushBytesWritten, compaction: compactionBytesWritten };
     }),
   ),
   counter(
     'kvorum_engine_compaction_read_bytes_total',
-    'Bytes of tables that compactions merged.',
+    'Table bytes read by compactions.',
     ofEngine(({ compactionBytesRead }) => compactionBytesRead),
   ),
   counter(
     'kvorum_engine_syncs_total',
-    'Times that the commit log was synced to disk.',
+    'Syncs of the commit log to disk.',
     ofEngine(({ syncs }) => syncs),
   ),
   counter(
     'kvorum_engine_flushes_total',
-    'Memtables that became tables.',
+    'Memtables flushed to tables.',
     ofEngine(({ flushes }) => flushes),
   ),
   counter(
     'kvorum_engine_compactions_total',
-    'Compactions that were done.',
+    'Completed compactions.',
     ofEngine(({ compactions }) => compactions),
   ),
   gauge(
     'kvorum_engine_compactions_running',
-    'Compactions under way now: 0 or 1.',
+    'Compactions currently running: 0 or 1.',
     ofEngine(({ compactionsRunning }) => compactionsRunning),
   ),
   gauge(
     'kvorum_engine_recovered_batches',
-    'Batches of the commit log that were read back at the start.',
+    'Commit log batches replayed at startup.',
     ofEngine(({ batchesRecovered }) => batchesRecovered),
   ),
   gauge(
     'kvorum_engine_cut_bytes',
-    'Bytes of a torn end of the commit log that were cut at the start.',
+    'Bytes truncated from a torn commit log tail at startup.',
     ofEngine(({ bytesCut }) => bytesCut),
   ),
 ];

@@ -1,8 +1,13 @@
 import { equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
-import { foreignHost, OwnNames } from './http-app.ts';
+import { AllowedHostNames, checkHost } from './http-app.ts';
 
-const OWN = new OwnNames(['db1.shop.example', 'Bücher.example.', '*.kvorum.shop.svc', '10.0.0.7']);
+const ALLOWED_NAMES = new AllowedHostNames([
+  'db1.shop.example',
+  'Bücher.example.',
+  '*.kvorum.shop.svc',
+  '10.0.0.7',
+]);
 
 test('IP addresses, configured names and names without a dot are accepted', () => {
   const hosts = [
@@ -19,9 +24,9 @@ test('IP addresses, configured names and names without a dot are accepted', () =
     'xn--bcher-kva.example',
     'my_service',
   ];
-  const below = ['kvorum-0.kvorum.shop.svc:8001', 'a.b.kvorum.shop.svc'];
-  for (const host of [...hosts, ...names, ...below, '', undefined]) {
-    equal(foreignHost(host, OWN), undefined, String(host));
+  const subdomains = ['kvorum-0.kvorum.shop.svc:8001', 'a.b.kvorum.shop.svc'];
+  for (const host of [...hosts, ...names, ...subdomains, '', undefined]) {
+    equal(checkHost(host, ALLOWED_NAMES), undefined, String(host));
   }
 });
 
@@ -39,9 +44,9 @@ test('names that others could register are rejected, and the error says what to 
     '*.kvorum.shop.svc@evil.example',
     'evil.example,localhost',
   ]) {
-    equal(foreignHost(host, OWN)?.problem.status, 421, host);
+    equal(checkHost(host, ALLOWED_NAMES)?.problem.status, 421, host);
   }
-  equal(foreignHost('a.'.repeat(30_000), OWN)?.problem.status, 400);
-  const fix = foreignHost('shop.example:8001', OWN)?.problem.fix;
+  equal(checkHost('a.'.repeat(30_000), ALLOWED_NAMES)?.problem.status, 400);
+  const fix = checkHost('shop.example:8001', ALLOWED_NAMES)?.problem.fix;
   match(fix ?? '', /--http-names shop\.example,/);
 });

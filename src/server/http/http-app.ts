@@ -24,18 +24,11 @@ import { messageOf } from '../../base/errors.ts';
 import type { Log } from '../../host/host.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { SharedTimeSlice } from '../shared-time-slice.ts';
-import {
-  AS_IT_IS,
-  HealthAnswer,
-  problems,
-  ReadinessAnswer,
-  StatusAnswer,
-} from './answer-schemas.ts';
 import { addDocument, collectRoutes } from './api-document.ts';
 import { addBackupRoutes } from './backup-routes.ts';
 import { addConsole } from './console-routes.ts';
 import { guardOrigins } from './cross-origin.ts';
-import { refuseUnheeded } from './keys/key-request.ts';
+import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { addKeyRoutes } from './keys/key-routes.ts';
 import { addListRoutes } from './keys/list-routes.ts';
 import { addMemberRoutes } from './member-routes.ts';
@@ -44,8 +37,8 @@ import type { NodeView } from './node-view.ts';
 import { limitPipelining } from './pipelined-requests.ts';
 import {
   badRequest,
+  malformedPath,
   methodNotAllowed,
-  misfitting,
   noSuchPath,
   notReady,
   type Problem,
@@ -53,14 +46,21 @@ import {
   problemBody,
   problemOf,
   unknownMethod,
-  unreadablePath,
+  validationProblem,
 } from './problem.ts';
 import { REQUEST_KINDS, type RequestKind, readinessOf, statusPage } from './readiness.ts';
 import { addRedisRoutes, isRedisUrl, redisProblemBody, routableUrl } from './redis/redis-routes.ts';
 import { addRepairRoutes } from './repair-routes.ts';
 import { RequestMemory } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
-import { guardRoutes, READING } from './route-rights.ts';
+import {
+  HealthResponse,
+  problems,
+  ReadinessResponse,
+  SERIALIZE_UNCHANGED,
+  StatusResponse,
+} from './response-schemas.ts';
+import { guardRoutes, READ_METHODS } from './route-rights.ts';
 import { addTraffic } from './traffic.ts';
 
 /** Maximum body size for requests that need no body. Writes have their own limit. */
@@ -89,7 +89,7 @@ export interface HttpAppOptions {
 
 export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstance> {
   const { view, log, metricsPage, times, onUnreadable } = options;
-  const ownNames = new OwnNames(options.names);
+  const allowedNames = new AllowedHostNames(options.names);
   const app = fastify({
     bodyLimit: BODY_BYTES_MAX,
     requestTimeout: times.requestMs,
@@ -103,26 +103,26 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
     // Reject misspelled parameters instead of dropping them.
     ajv: { customOptions: { removeAdditional: false, verbose: true } },
     rewriteUrl: ({ url = '' }) => routableUrl(url),
-    schemaErrorFormatter: misfitting,
-    frameworkErrors: (error, _, reply) => answer(reply, unreadablePath(error.message)),
+    schemaErrorFormatter: validationProblem,
+    frameworkErrors: (error, _, reply) => sendProblem(reply, malformedPath(error.message)),
     return503OnClosing: false,
     clientErrorHandler: (error, socket) => onUnreadable(error.code, socket),
   });
   const shared = { memory: new RequestMemory(), slice: new SharedTimeSlice(view.resp.info.clock) };
   limitPipelining(app, shared);
-  answerErrors(app, log);
+  handleErrors(app, log);
   const methods = methodsByPath(app);
   app.addHook('onRequest', async (request, reply) => {
     // Every response may change, so caches must revalidate it.
     reply.header('cache-control', 'no-cache');
-    const refused = foreignHost(request.headers.host, ownNames);
-    if (refused !== undefined) throw refused;
-    const late = READING.includes(request.method) ? undefined : view.store.gate.afterStop;
-    if (late !== undefined) throw late;
+    const hostError = checkHost(request.headers.host, allowedNames);
+    if (hostError !== undefined) throw hostError;
+    const stopError = READ_METHODS.includes(request.method) ? undefined : view.store.gate.afterStop;
+    if (stopError !== undefined) throw stopError;
   });
   guardOrigins(app, view);
   guardRoutes(app, options.access, view.store);
-  takeAnyBody(app, shared.memory);
+  acceptAnyBody(app, shared.memory);
   await collectRoutes(app);
   addConsole(app, view);
   addHealth(app, view);
@@ -131,17 +131,17 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   addRedisRoutes(app, { view, access: options.access, shared });
   await app.register(async (api) => addApi(api, view, shared));
   addDocument(app);
-  answerOtherMethods(app, methods);
+  handleOtherMethods(app, methods);
   return app;
 }
 
 /** Accepts any Content-Type, or none, because values are opaque bytes. */
-function takeAnyBody(app: FastifyInstance, memory: RequestMemory): void {
+function acceptAnyBody(app: FastifyInstance, memory: RequestMemory): void {
   // fastify gives a parser only the request, but the body keeps its memory until the reply is sent.
   const replies = new WeakMap<FastifyRequest, FastifyReply>();
   app.addHook('onRequest', async (request, reply) => {
     request.headers['content-type'] = undefined;
-    if (!READING.includes(request.method)) replies.set(request, reply);
+    if (!READ_METHODS.includes(request.method)) replies.set(request, reply);
   });
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', (request: FastifyRequest) => {
@@ -154,7 +154,7 @@ function methodsByPath(app: FastifyInstance): Map<string, string[]> {
   const methods = new Map<string, string[]>();
   app.addHook('onRoute', ({ url, method, schema }) => {
     const isDescribed = schema?.operationId !== undefined && schema.response !== undefined;
-    assert(isDescribed || schema?.hide === true, `a route that the API document has: ${url}`);
+    assert(isDescribed || schema?.hide === true, `route ${url} is in the API document or hidden`);
     methods.set(url, (methods.get(url) ?? []).concat(method));
   });
   return methods;
@@ -164,11 +164,11 @@ function methodsByPath(app: FastifyInstance): Map<string, string[]> {
  * Adds routes for all other methods of each path: OPTIONS lists the allowed ones, the rest get 405.
  * Call it after all other routes are added.
  */
-function answerOtherMethods(app: FastifyInstance, methods: ReadonlyMap<string, string[]>): void {
-  for (const [url, taken] of [...methods]) {
-    const allowed = taken.join(', ');
+function handleOtherMethods(app: FastifyInstance, methods: ReadonlyMap<string, string[]>): void {
+  for (const [url, routeMethods] of [...methods]) {
+    const allowed = routeMethods.join(', ');
     app.route({
-      method: app.supportedMethods.filter((method) => !taken.includes(method)),
+      method: app.supportedMethods.filter((method) => !routeMethods.includes(method)),
       url,
       exposeHeadRoute: false,
       schema: { hide: true },
@@ -176,7 +176,7 @@ function answerOtherMethods(app: FastifyInstance, methods: ReadonlyMap<string, s
       async handler(request, reply) {
         reply.header('allow', allowed);
         if (request.method === 'OPTIONS') return reply.code(204).send();
-        return answer(reply, methodNotAllowed(request.method, pathOf(request), allowed));
+        return sendProblem(reply, methodNotAllowed(request.method, pathOf(request), allowed));
       },
     });
   }
@@ -186,7 +186,7 @@ function pathOf({ url }: FastifyRequest): string {
   return url.split('?', 1)[0] as string;
 }
 
-function answerErrors(app: FastifyInstance, log: Log): void {
+function handleErrors(app: FastifyInstance, log: Log): void {
   app.setErrorHandler((error, request, reply) => {
     const problem = problemOf(error);
     // fastify closes the connection after a parser error. A client that is still sending would then
@@ -197,30 +197,32 @@ function answerErrors(app: FastifyInstance, log: Log): void {
       const path = isRedisUrl(request.url) ? request.routeOptions.url : request.url;
       log.error('request failed', { path, why: messageOf(error) });
     }
-    return answer(reply, problem);
+    return sendProblem(reply, problem);
   });
   app.setNotFoundHandler((request, reply) => {
     const { method } = request;
-    if (!app.supportedMethods.includes(method)) return answer(reply, unknownMethod(method));
+    if (!app.supportedMethods.includes(method)) return sendProblem(reply, unknownMethod(method));
     // `OPTIONS *` only checks that the server responds.
     if (method === 'OPTIONS' && request.url === '*') return reply.code(204).send();
-    return answer(reply, noSuchPath(method, pathOf(request)));
+    return sendProblem(reply, noSuchPath(method, pathOf(request)));
   });
 }
 
-function answer(reply: FastifyReply, problem: Problem): FastifyReply {
+function sendProblem(reply: FastifyReply, problem: Problem): FastifyReply {
   if (problem.status === 503) reply.header('retry-after', '1');
-  const isOfRedis = isRedisUrl(reply.request.url);
-  return reply.code(problem.status).send((isOfRedis ? redisProblemBody : problemBody)(problem));
+  const isRedisRequest = isRedisUrl(reply.request.url);
+  return reply
+    .code(problem.status)
+    .send((isRedisRequest ? redisProblemBody : problemBody)(problem));
 }
 
 function addHealth(app: FastifyInstance, view: NodeView): void {
   const tags = ['cluster'];
   const health = {
     operationId: 'getHealth',
-    summary: 'Whether the process is there and its event loop turns',
+    summary: 'Check that the process is alive and its event loop is running',
     tags,
-    response: { 200: { description: 'It is.', ...HealthAnswer } },
+    response: { 200: { description: 'The process is alive.', ...HealthResponse } },
   };
   app.get('/healthz', { schema: health, ...OPEN }, async () => ({
     isAlive: true,
@@ -228,21 +230,23 @@ function addHealth(app: FastifyInstance, view: NodeView): void {
   }));
   const ready = {
     operationId: 'getReadiness',
-    summary: 'Whether requests of clients are served',
+    summary: 'Check whether the node serves client requests',
     tags,
     querystring: Type.Object(
-      { for: Type.Optional(Type.Enum([...REQUEST_KINDS], { description: 'Only these.' })) },
+      {
+        for: Type.Optional(Type.Enum([...REQUEST_KINDS], { description: 'Check only this kind.' })),
+      },
       { additionalProperties: false },
     ),
     response: {
       ...problems(),
-      200: { description: 'They are.', ...ReadinessAnswer },
-      503: { description: 'They are not; `reason` says why.', ...ReadinessAnswer },
+      200: { description: 'The node is ready.', ...ReadinessResponse },
+      503: { description: 'The node is not ready; `reason` says why.', ...ReadinessResponse },
     },
   };
   app.get<{ Querystring: { for?: RequestKind } }>(
     '/readyz',
-    { schema: ready, ...OPEN, ...AS_IT_IS },
+    { schema: ready, ...OPEN, ...SERIALIZE_UNCHANGED },
     async ({ query }, reply) => {
       const readiness = readinessOf(view, query.for && [query.for]);
       return reply.code(readiness.isReady ? 200 : 503).send(readiness);
@@ -254,9 +258,9 @@ function addMetrics(app: FastifyInstance, metricsPage: HttpAppOptions['metricsPa
   const text = { 'text/plain': { schema: { type: 'string' } } };
   const schema = {
     operationId: 'getMetrics',
-    summary: 'Figures of this node, for Prometheus',
+    summary: 'Get the metrics of this node, for Prometheus',
     tags: ['cluster'],
-    response: { 200: { description: 'In its text format.', content: text } },
+    response: { 200: { description: 'Prometheus text format.', content: text } },
   };
   app.get('/metrics', { schema, config: { right: 'info' } }, async (_, reply) => {
     const page = await metricsPage();
@@ -268,45 +272,51 @@ function addMetrics(app: FastifyInstance, metricsPage: HttpAppOptions['metricsPa
 function addApi(api: FastifyInstance, view: NodeView, shared: SharedResources): void {
   const schema = {
     operationId: 'getStatus',
-    summary: 'The cluster as this node sees it',
+    summary: 'Get the cluster status as this node sees it',
     tags: ['cluster'],
     response: {
-      200: { description: 'All members, this one too.', ...StatusAnswer },
+      200: { description: 'All members, including this node.', ...StatusResponse },
       ...problems(),
     },
   };
-  api.get('/v1/status', { schema, config: { right: 'info' }, ...AS_IT_IS }, (_, reply) => {
-    const node = view.running();
-    if (node !== undefined) return reply.send(statusPage(node, view));
-    return answer(reply, notReady(view.stage()));
-  });
+  api.get(
+    '/v1/status',
+    { schema, config: { right: 'info' }, ...SERIALIZE_UNCHANGED },
+    (_, reply) => {
+      const node = view.running();
+      if (node !== undefined) return reply.send(statusPage(node, view));
+      return sendProblem(reply, notReady(view.stage()));
+    },
+  );
   addMemberRoutes(api, view);
   addRepairRoutes(api, view);
   addBackupRoutes(api, view);
   api.register(async (keys) => {
     keys.addHook('onRequest', async (_, reply) => {
       if (view.stage() !== 'starting') return;
-      await answer(reply, notReady('starting'));
+      await sendProblem(reply, notReady('starting'));
     });
-    keys.addHook('onRequest', async ({ headers }) => refuseUnheeded(headers));
+    keys.addHook('onRequest', async ({ headers }) => rejectUnsupportedHeaders(headers));
     addKeyRoutes(keys, { store: view.store, events: view.resp.info.events }, shared);
     addListRoutes(keys, view.store, shared);
   });
 }
 
 /** The host names with dots that this node accepts. */
-export class OwnNames {
+export class AllowedHostNames {
   readonly #names: ReadonlySet<string>;
 
   /** `*.example.org` accepts every subdomain of example.org. */
   constructor(names: Iterable<string>) {
-    this.#names = new Set(Array.from(names, plain));
+    this.#names = new Set(Array.from(names, normalizeHostName));
   }
 
   has(name: string): boolean {
     if (this.#names.has(name)) return true;
-    const above = name.split('.').map((_, index, labels) => labels.slice(index + 1).join('.'));
-    return above.some((domain) => domain !== '' && this.#names.has(`*.${domain}`));
+    const parentDomains = name
+      .split('.')
+      .map((_, index, labels) => labels.slice(index + 1).join('.'));
+    return parentDomains.some((domain) => domain !== '' && this.#names.has(`*.${domain}`));
   }
 }
 
@@ -320,9 +330,9 @@ export class OwnNames {
  * resolve one in the visitor's network could also resolve the names of nodes. Browsers always send
  * a Host.
  */
-export function foreignHost(
+export function checkHost(
   header: string | undefined,
-  ownNames: OwnNames,
+  allowedNames: AllowedHostNames,
 ): ProblemError | undefined {
   if (header === undefined || header === '') return undefined;
   if (header.length > HOST_CHARACTERS_MAX) {
@@ -330,15 +340,15 @@ export function foreignHost(
   }
   const host = header.replace(/:\d*$/, '').replace(/^\[(.*)\]$/, '$1');
   if (isIP(host) !== 0) return undefined;
-  const name = plain(host);
-  if (name !== '' && (!name.includes('.') || ownNames.has(name))) return undefined;
+  const name = normalizeHostName(host);
+  if (name !== '' && (!name.includes('.') || allowedNames.has(name))) return undefined;
   return new ProblemError({
     status: 421,
     code: 'FOREIGN_HOST',
-    message: `"${header}" is not how this node is called`,
+    message: `"${header}" is not a known host name of this node`,
     fix:
-      'Call it by its address or as the list of members does; or allow the name at each node: ' +
-      `--http-names ${name || 'NAME'}, http-names in the file.`,
+      "Use the node's IP address or its name in the member list, or allow the name on each " +
+      `node: --http-names ${name || 'NAME'}, or http-names in the configuration file.`,
   });
 }
 
@@ -346,6 +356,6 @@ export function foreignHost(
  * Normalizes a host name as browsers do: lower case, with non-ASCII characters in Punycode. Returns
  * an empty string for an invalid name.
  */
-function plain(name: string): string {
+function normalizeHostName(name: string): string {
   return domainToASCII(name.replace(/\.$/, ''));
 }

@@ -53,7 +53,7 @@ function request(path: string, body?: unknown, init: RequestInit = {}): Promise<
 }
 
 /** Sends a request and returns the response's status and body. */
-async function ask(...args: Parameters<typeof request>): Promise<string> {
+async function fetchText(...args: Parameters<typeof request>): Promise<string> {
   const response = await request(...args);
   return `${response.status} ${await response.text()}`;
 }
@@ -70,66 +70,70 @@ async function sendRaw(text: string): Promise<Socket> {
 
 test('PUT is POST, and HEAD is GET without a body', async () => {
   const put = { method: 'PUT' };
-  equal(await ask('/set/a?EX=60', 'one', put), '200 {"result":"OK"}');
-  equal(await ask('', ['GET', 'a'], put), '200 {"result":"one"}');
-  equal(await ask('/pipeline', [['GET', 'a']], put), '200 [{"result":"one"}]');
-  equal(await ask('/multi-exec', [['TTL', 'none']], put), '200 [{"result":-2}]');
-  equal(await ask('/get/a', undefined, { method: 'HEAD' }), '200 ');
-  match(await ask('/get/a', undefined, { method: 'DELETE' }), /^405 \{"error":/);
+  equal(await fetchText('/set/a?EX=60', 'one', put), '200 {"result":"OK"}');
+  equal(await fetchText('', ['GET', 'a'], put), '200 {"result":"one"}');
+  equal(await fetchText('/pipeline', [['GET', 'a']], put), '200 [{"result":"one"}]');
+  equal(await fetchText('/multi-exec', [['TTL', 'none']], put), '200 [{"result":-2}]');
+  equal(await fetchText('/get/a', undefined, { method: 'HEAD' }), '200 ');
+  match(await fetchText('/get/a', undefined, { method: 'DELETE' }), /^405 \{"error":/);
 });
 
 test('an empty body counts as an empty value if the command needs a value', async () => {
-  equal(await ask('/set/empty?NX', ''), '200 {"result":"OK"}');
-  equal(await ask('/get/empty', ''), '200 {"result":""}');
-  match(await ask('', ''), /^400 \{"error":"ERR expected a command at byte 0/);
-  equal(await ask('/pipeline', []), '200 []');
+  equal(await fetchText('/set/empty?NX', ''), '200 {"result":"OK"}');
+  equal(await fetchText('/get/empty', ''), '200 {"result":""}');
+  match(await fetchText('', ''), /^400 \{"error":"ERR expected a command at byte 0/);
+  equal(await fetchText('/pipeline', []), '200 []');
 });
 
 test('path segments and the query token are treated as bytes', async () => {
-  equal(await ask('/set/%ff%C3%A9/%FE'), '200 {"result":"OK"}');
+  equal(await fetchText('/set/%ff%C3%A9/%FE'), '200 {"result":"OK"}');
   const headers = { 'upstash-encoding': 'base64' };
-  equal(await ask('/get/%FF%c3%a9', undefined, { headers }), '200 {"result":"/g=="}');
-  equal(await ask('/keys/%ff*', undefined, { headers }), '200 {"result":["/8Op"]}');
+  equal(await fetchText('/get/%FF%c3%a9', undefined, { headers }), '200 {"result":"/g=="}');
+  equal(await fetchText('/keys/%ff*', undefined, { headers }), '200 {"result":["/8Op"]}');
   const token = 'voilà+1';
   const digest = hash('sha256', token);
-  await ask('', ['ACL', 'SETUSER', 'ann', 'on', `#${digest}`, '+@all']);
+  await fetchText('', ['ACL', 'SETUSER', 'ann', 'on', `#${digest}`, '+@all']);
   const response = await fetch(`http://${http.address}/redis/acl/whoami?_token=${token}`);
   deepEqual(await response.json(), { result: 'ann' });
 });
 
 test('Upstash-Response-Format: resp2 returns raw RESP2 replies', async () => {
   const bytes = Buffer.from([0, 255, 13, 10]);
-  equal(await ask('/set/bytes', bytes, { headers: RESP2 }), '200 +OK\r\n');
+  equal(await fetchText('/set/bytes', bytes, { headers: RESP2 }), '200 +OK\r\n');
   const read = await request('/get/bytes', undefined, { headers: RESP2 });
   equal(read.headers.get('content-type'), 'application/octet-stream');
   equal(Buffer.from(await read.arrayBuffer()).toString('latin1'), '$4\r\n\x00\xff\r\n\r\n');
   const list = [['PING'], ['INCR', 'bytes'], ['MGET', 'none']];
-  const piped = await ask('/pipeline', list, { headers: RESP2 });
+  const piped = await fetchText('/pipeline', list, { headers: RESP2 });
   equal(piped, '200 +PONG\r\n-ERR value is not an integer or out of range\r\n*1\r\n$-1\r\n');
-  equal(await ask('/multi-exec', [['PING']], { headers: RESP2 }), '200 [{"result":"PONG"}]');
-  match(await ask('/incr/bytes', undefined, { headers: RESP2 }), /^400 -ERR value is not/);
+  equal(await fetchText('/multi-exec', [['PING']], { headers: RESP2 }), '200 [{"result":"PONG"}]');
+  match(await fetchText('/incr/bytes', undefined, { headers: RESP2 }), /^400 -ERR value is not/);
   const wrong = [{ 'upstash-response-format': 'xml' }, { ...RESP2, 'upstash-encoding': 'base64' }];
-  for (const headers of wrong) match(await ask('/set/unset/1', '', { headers }), /^400 \{"error":/);
-  equal(await ask('/exists/unset'), '200 {"result":0}');
+  for (const headers of wrong)
+    match(await fetchText('/set/unset/1', '', { headers }), /^400 \{"error":/);
+  equal(await fetchText('/exists/unset'), '200 {"result":0}');
 });
 
 test('doubles and booleans of scripts are shown as in RESP2', async () => {
   const script = 'redis.setresp(3); return {{double=3.5}, true, false, {map={a=1}}}';
-  equal(await ask('', ['EVAL', script, 0]), '200 {"result":["3.5",1,0,["a",1]]}');
+  equal(await fetchText('', ['EVAL', script, 0]), '200 {"result":["3.5",1,0,["a",1]]}');
 });
 
 test('a malformed pipeline and a discarded transaction run no command', async () => {
   const set = ['SET', 'never', 1];
-  match(await ask('/pipeline', [set, ['GET', null]]), /^400 /);
-  match(await ask('/multi-exec', [set, ['NOSUCH']]), /^400 \{"error":"EXECABORT .*NOSUCH/);
+  match(await fetchText('/pipeline', [set, ['GET', null]]), /^400 /);
+  match(await fetchText('/multi-exec', [set, ['NOSUCH']]), /^400 \{"error":"EXECABORT .*NOSUCH/);
   for (const name of ['EXEC', 'DISCARD', 'RESET']) {
-    match(await ask('/multi-exec', [set, [name], set]), /^400 .*does not belong in a transaction/);
+    match(
+      await fetchText('/multi-exec', [set, [name], set]),
+      /^400 .*does not belong in a transaction/,
+    );
   }
   const rules = ['on', '>secret', '~*', '+set'];
-  equal(await ask('', ['ACL', 'SETUSER', 'plain', ...rules]), '200 {"result":"OK"}');
+  equal(await fetchText('', ['ACL', 'SETUSER', 'plain', ...rules]), '200 {"result":"OK"}');
   const headers = { authorization: `Bearer ${btoa('plain:secret')}` };
-  match(await ask('/multi-exec', [set], { headers }), /^403 \{"error":"NOPERM/);
-  equal(await ask('/exists/never'), '200 {"result":0}');
+  match(await fetchText('/multi-exec', [set], { headers }), /^403 \{"error":"NOPERM/);
+  equal(await fetchText('/exists/never'), '200 {"result":0}');
 });
 
 test('long pipelines share one time slice per tick and finish before the response', async () => {
@@ -140,14 +144,14 @@ test('long pipelines share one time slice per tick and finish before the respons
   const responses = Promise.all([1, 2, 3].map(() => request('/pipeline', body))).finally(() => {
     isDone = true;
   });
-  let most = 0;
+  let maximum = 0;
   while (!isDone) {
     const earlier = counters.commands;
     await new Promise(setImmediate);
-    most = Math.max(most, counters.commands - earlier);
+    maximum = Math.max(maximum, counters.commands - earlier);
   }
   equal(counters.commands - first, 60_000);
-  ok(most <= 1_000, `${most} commands in one turn`);
+  ok(maximum <= 1_000, `${maximum} commands in one tick`);
   for (const each of await responses) {
     deepEqual(await each.json(), Array(20_000).fill({ result: 'PONG' }));
   }
@@ -155,28 +159,28 @@ test('long pipelines share one time slice per tick and finish before the respons
 
 test('commands have the same limits as on the Redis port', async () => {
   const { argumentsMax, bulkBytesMax } = resp.info.limits;
-  match(await ask('', `["DEL"${',1'.repeat(argumentsMax)}]`), /^413 .*VALUE_TOO_LARGE/);
-  match(await ask('/echo', Buffer.alloc(bulkBytesMax + 1)), /^413 .*VALUE_TOO_LARGE/);
-  match(await ask('/pipeline', '['.repeat(MIB)), /^400 .*at byte 2 of the body/);
+  match(await fetchText('', `["DEL"${',1'.repeat(argumentsMax)}]`), /^413 .*VALUE_TOO_LARGE/);
+  match(await fetchText('/echo', Buffer.alloc(bulkBytesMax + 1)), /^413 .*VALUE_TOO_LARGE/);
+  match(await fetchText('/pipeline', '['.repeat(MIB)), /^400 .*at byte 2 of the body/);
 });
 
 test('a reply of any size is produced only as fast as the client reads it', async () => {
-  await ask('/set/large', Buffer.alloc(MIB, 'x'));
+  await fetchText('/set/large', Buffer.alloc(MIB, 'x'));
   const count = 100;
   const commands = [...Array(count).fill(['GET', 'large']), ['SET', 'last', 1]];
   const response = await request('/pipeline', commands);
-  equal(await ask('/exists/last'), '200 {"result":0}');
+  equal(await fetchText('/exists/last'), '200 {"result":0}');
   let length = 0;
   for await (const chunk of response.body ?? []) length += chunk.length;
   equal(length, count * (MIB + '{"result":""},'.length) + '[{"result":"OK"}]'.length);
-  equal(await ask('/exists/last'), '200 {"result":1}');
+  equal(await fetchText('/exists/last'), '200 {"result":1}');
 });
 
 test('bodies that are announced and never sent hold no memory', async () => {
   const head = 'POST /redis HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\n';
   const announce = () => sendRaw(`${head}Content-Length: ${64 * MIB}\r\n\r\n[`);
   const sockets = await Promise.all(Array.from({ length: 20 }, announce));
-  equal(await ask('/set/fits', Buffer.alloc(MIB)), '200 {"result":"OK"}');
+  equal(await fetchText('/set/fits', Buffer.alloc(MIB)), '200 {"result":"OK"}');
   for (const socket of sockets) socket.destroy();
 });
 
@@ -189,15 +193,15 @@ test('a short body may arrive byte by byte, but a long body may not', async () =
   };
   await send(1_000);
   await send(2 * FREE_CHUNKS);
-  equal(await ask('/strlen/bytewise'), '200 {"result":1000}');
+  equal(await fetchText('/strlen/bytewise'), '200 {"result":1000}');
 });
 
 test('pipelined HTTP requests are answered, and a flood of them is cut off', async () => {
   const head = 'HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer any\r\n';
   const ping = `GET /redis/ping ${head}\r\n`;
   const last = `GET /redis/ping ${head}Connection: close\r\n\r\n`;
-  const answers = await text(await sendRaw(ping.repeat(200) + last));
-  equal(answers.match(/PONG/g)?.length, 201);
+  const responses = await text(await sendRaw(ping.repeat(200) + last));
+  equal(responses.match(/PONG/g)?.length, 201);
   // The response to the first request never ends, so all later requests wait.
   const { counters } = resp.info;
   const before = counters.commands;
@@ -239,6 +243,6 @@ test('the log line of a failed request contains neither its token nor its argume
     throw new Error('a bug');
   });
   loggedErrors.length = 0;
-  match(await ask('/auth/secret?_token=secret', ''), /^500 /);
+  match(await fetchText('/auth/secret?_token=secret', ''), /^500 /);
   deepEqual(loggedErrors, [['request failed', { path: '/redis/*', why: 'a bug' }]]);
 });

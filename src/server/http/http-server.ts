@@ -15,7 +15,7 @@ import {
 } from './http-connections.ts';
 import type { MetricsPage } from './metric-table.ts';
 import type { NodeView } from './node-view.ts';
-import { ProblemError, problemBody, unreadable } from './problem.ts';
+import { malformedRequest, ProblemError, problemBody } from './problem.ts';
 
 const HEADERS_MS = 5_000;
 /** Request timeout: enough for a 16 MiB value at 300 KB/s. */
@@ -49,12 +49,12 @@ export interface HttpServer {
 
 /** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
 export async function startHttpServer(options: HttpServerOptions): Promise<HttpServer> {
-  const metrics = new LateMetrics(options.view);
+  const metrics = new LazyMetrics(options.view);
   const app = await newHttpApp({
     ...options,
     metricsPage: () => metrics.page(),
     times: { requestMs: REQUEST_MS, headersMs: HEADERS_MS, checkMs: CHECK_MS },
-    onUnreadable: refuseUnreadable,
+    onUnreadable: rejectMalformedRequest,
   });
   limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
   options.guard?.(app.server);
@@ -87,7 +87,7 @@ export function limitConnections(app: FastifyInstance, limits: HttpConnectionLim
     reply.header('connection', 'close');
     if (PROBES.includes(request.routeOptions.url ?? '')) return done();
     const message = `${limits.activeMax} HTTP connections have a request in progress on this node`;
-    const fix = 'Nothing was done. Send the request again, or to another node.';
+    const fix = 'The request was not executed. Retry it, or send it to another node.';
     done(new ProblemError({ status: 503, code: 'OVERLOADED', message, fix }));
   });
 }
@@ -95,7 +95,7 @@ export function limitConnections(app: FastifyInstance, limits: HttpConnectionLim
 /**
  * Loads the metrics library when it is first needed, because it would delay the start of the node.
  */
-class LateMetrics {
+class LazyMetrics {
   readonly #view: NodeView;
   #page: Promise<MetricsPage> | undefined;
 
@@ -109,12 +109,12 @@ class LateMetrics {
   }
 }
 
-function refuseUnreadable(code: string | undefined, socket: Socket): void {
+function rejectMalformedRequest(code: string | undefined, socket: Socket): void {
   if (code === 'ECONNRESET' || !socket.writable) {
     socket.destroy();
     return;
   }
-  const problem = unreadable(code);
+  const problem = malformedRequest(code);
   const body = JSON.stringify(problemBody(problem));
   const head = [
     `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}`,
@@ -131,9 +131,14 @@ function refuseUnreadable(code: string | undefined, socket: Socket): void {
 function listenError(address: Address, cause: unknown): KvorumError {
   const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
   if (code === 'EADDRINUSE') {
-    const fix = 'Stop the process that has it, or choose another with --http.';
-    return new KvorumError('PORT_IN_USE', `something already listens on ${address}`, fix, cause);
+    const fix = 'Stop the process that uses the port, or choose another port with --http.';
+    return new KvorumError(
+      'PORT_IN_USE',
+      `another process already listens on ${address}`,
+      fix,
+      cause,
+    );
   }
-  const fix = 'Choose an address of this machine and a port that you may bind with --http.';
+  const fix = 'Set --http to an address of this machine and a port that you are allowed to bind.';
   return new KvorumError('BAD_OPTION', `cannot listen on ${address}: ${code}`, fix, cause);
 }

@@ -5,24 +5,17 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import Type, { type Static } from 'typebox';
 import { asAddress, asClusterId, asClusterUuid, asNodeId } from '../../base/ids.ts';
 import {
-  type ChangeIdea,
   type ChangeOutcome,
+  type JoiningNode,
   type KeyspaceCopies,
   type MemberReport,
   type MovePreview,
-  type Newcomer,
+  type ProposedChange,
   type ScaleReport,
   STANDINGS,
   type StopAdvice,
   type TopologyReport,
 } from '../../node/store.ts';
-import {
-  AS_IT_IS,
-  ClusterUuidAnswer,
-  type Described,
-  MovesAnswer,
-  problems,
-} from './answer-schemas.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import {
   badRequest,
@@ -31,6 +24,13 @@ import {
   olderRelease,
   ProblemError,
 } from './problem.ts';
+import {
+  ClusterUuidResponse,
+  type Described,
+  MovesResponse,
+  problems,
+  SERIALIZE_UNCHANGED,
+} from './response-schemas.ts';
 
 const TAGS = ['members'];
 
@@ -40,37 +40,45 @@ const Member = {
   host: Type.String({ minLength: 1 }),
   rack: Type.String({ minLength: 1 }),
   dataCenter: Type.String({ minLength: 1 }),
-  capacity: Type.Number({ exclusiveMinimum: 0, description: 'Its share of the keys.' }),
+  capacity: Type.Number({ exclusiveMinimum: 0, description: 'Relative share of the keys.' }),
   clientAddress: Type.String(),
   httpAddress: Type.String(),
   peerAddress: Type.String(),
 };
 
-const TopologyAnswer = Type.Object({
+const TopologyResponse = Type.Object({
   clusterId: Type.String(),
-  clusterUuid: ClusterUuidAnswer,
-  epoch: Type.Integer({ description: 'Number of the topology.' }),
+  clusterUuid: ClusterUuidResponse,
+  epoch: Type.Integer({ description: 'Version number of the topology.' }),
   members: Type.Array(
     Type.Object({
       ...Member,
       state: Type.Enum([...STANDINGS]),
-      slots: Type.Integer({ description: 'Of which it is the first replica.' }),
+      slots: Type.Integer({
+        description: 'Number of slots for which the node is the first replica.',
+      }),
     } satisfies Described<MemberReport>),
   ),
-  voters: Type.Array(Type.String(), { description: 'They decide the next topology.' }),
-  moves: Type.Optional(MovesAnswer),
+  voters: Type.Array(Type.String(), { description: 'The members that decide the next topology.' }),
+  moves: Type.Optional(MovesResponse),
 } satisfies Described<TopologyReport>);
 
-const ScaleAnswer = Type.Object({
-  nodes: Type.Integer({ description: 'That belong to the cluster and do not leave.' }),
-  wanted: Type.Integer({ description: 'As many, unless it follows its traffic.' }),
-  why: Type.Optional(Type.String({ description: 'Only the node that decides says it.' })),
-  problem: Type.Optional(Type.String({ description: 'Why machines do not start or stop.' })),
+const ScaleResponse = Type.Object({
+  nodes: Type.Integer({ description: 'Number of members that are not leaving.' }),
+  wanted: Type.Integer({
+    description: 'Target number of nodes; equals `nodes` without autoscaling.',
+  }),
+  why: Type.Optional(
+    Type.String({ description: 'Reason for the target; only from the deciding node.' }),
+  ),
+  problem: Type.Optional(
+    Type.String({ description: 'Why machines are failing to start or stop.' }),
+  ),
 } satisfies Described<ScaleReport>);
 
-const StopAnswer = Type.Object({
+const StopResponse = Type.Object({
   isSafe: Type.Boolean(),
-  why: Type.Optional(Type.String({ description: 'Why it should go on.' })),
+  why: Type.Optional(Type.String({ description: 'Why the node should keep running.' })),
 } satisfies Described<StopAdvice>);
 
 const Copies = Type.Union([Type.Integer(), Type.Record(Type.String(), Type.Integer())]);
@@ -79,7 +87,9 @@ const JoinBody = Type.Object(
   {
     ...Member,
     clusterId: Type.Optional(
-      Type.String({ description: 'To which its data directory belongs; missing if it is empty.' }),
+      Type.String({
+        description: 'The cluster that the data directory belongs to; absent if it is empty.',
+      }),
     ),
     keyspaces: Type.Array(
       Type.Object({
@@ -87,14 +97,16 @@ const JoinBody = Type.Object(
         name: Type.String(),
         copies: Copies,
       } satisfies Described<KeyspaceCopies>),
-      { description: 'As configured there: copies must stand on the same nodes.' },
+      {
+        description: 'As configured on the joining node; replica placement must match the cluster.',
+      },
     ),
     replace: Type.Optional(
       Type.String({
-        description: 'The member whose slots it gets: it leaves, or is lost if it is down.',
+        description: 'The member to replace. It leaves, or is declared lost if it is down.',
       }),
     ),
-  } satisfies Described<Omit<Newcomer, 'clusterUuid'>>,
+  } satisfies Described<Omit<JoiningNode, 'clusterUuid'>>,
   { additionalProperties: false },
 );
 
@@ -102,30 +114,30 @@ const JoinBody = Type.Object(
  * The cluster UUID is a query parameter because the previous release rejects unknown body fields.
  */
 const JoinQuery = Type.Object({
-  clusterUuid: Type.Optional(Type.String({ description: 'As its data directory records it.' })),
+  clusterUuid: Type.Optional(Type.String({ description: 'As recorded in the data directory.' })),
 });
 
-const JoinAnswer = Type.Object({
-  clusterUuid: ClusterUuidAnswer,
+const JoinResponse = Type.Object({
+  clusterUuid: ClusterUuidResponse,
   epoch: Type.Integer(),
   topology: Type.Record(Type.String(), Type.Unknown(), {
-    description: 'By which the node starts, in the form that nodes exchange.',
+    description: 'The topology with which the node starts, in the format that nodes exchange.',
   }),
 });
 
 const force = Type.Optional(
-  Type.Boolean({ description: 'Confirms a change that gives up copies of keys.' }),
+  Type.Boolean({ description: 'Confirms a change that discards replicas of keys.' }),
 );
 
 const StopQuery = Type.Object({
-  dryRun: Type.Optional(Type.Boolean({ description: 'Only look, and reserve nothing.' })),
+  dryRun: Type.Optional(Type.Boolean({ description: 'Check only; do not reserve the stop.' })),
 });
 
 const LeaveQuery = Type.Object(
   {
     force,
     lost: Type.Optional(
-      Type.Boolean({ description: 'It is dead for good: nobody waits for it any more.' }),
+      Type.Boolean({ description: 'The node is permanently dead; stop waiting for it.' }),
     ),
   },
   { additionalProperties: false },
@@ -150,23 +162,29 @@ const PlanBody = Type.Object(
     add: Type.Optional(Type.Object({ name, host, rack, dataCenter })),
     remove: Type.Optional(Type.String({ description: 'Name of a node.' })),
     capacity: Type.Optional(
-      Type.Record(Type.String(), capacity, { description: 'By the name of the node.' }),
+      Type.Record(Type.String(), capacity, { description: 'New capacities, by node name.' }),
     ),
-  } satisfies Described<ChangeIdea>,
+  } satisfies Described<ProposedChange>,
   { additionalProperties: false, minProperties: 1 },
 );
 
-const PlanAnswer = Type.Object({
-  slots: Type.Integer({ description: 'That would move.' }),
-  bytes: Type.Optional(Type.Integer({ description: 'Estimated by this node.' })),
-  durationMs: Type.Optional(
-    Type.Integer({ description: 'A rough estimate; missing if slots would wait.' }),
+const PlanResponse = Type.Object({
+  slots: Type.Integer({ description: 'Number of slots that would migrate.' }),
+  bytes: Type.Optional(
+    Type.Integer({ description: 'Bytes to transfer, as estimated by this node.' }),
   ),
-  slotsWaiting: Type.Integer({ description: 'That could not go on without nodes that are down.' }),
-  waitsFor: Type.Array(Type.String(), { description: 'The names of these nodes.' }),
-  warnings: Type.Array(Type.String(), { description: 'What would be wrong afterwards.' }),
+  durationMs: Type.Optional(
+    Type.Integer({ description: 'A rough estimate; absent if slots would be blocked.' }),
+  ),
+  slotsWaiting: Type.Integer({
+    description: 'Slots that would be blocked by nodes that are down.',
+  }),
+  waitsFor: Type.Array(Type.String(), {
+    description: 'Names of the nodes that would block the migration.',
+  }),
+  warnings: Type.Array(Type.String(), { description: 'Problems that the change would cause.' }),
   copyLoss: Type.Array(Type.String(), {
-    description: 'Which copies would be given up. If there are any, the change needs force=true.',
+    description: 'Replicas that would be discarded. If there are any, the change needs force=true.',
   }),
 } satisfies Described<MovePreview>);
 
@@ -177,11 +195,13 @@ type Named = { Params: Static<typeof NameParams> };
 const UNKNOWN = 'The cluster has no such node.';
 
 const FAILURES = {
-  403: 'The user has no right to it, or a web page asked for it.',
+  403: 'The user does not have permission, or the request came from a web page.',
   409:
-    'The change gives up copies and was not confirmed, or a node runs a release whose nodes ' +
-    'cannot join or leave. Nothing was changed.',
-  504: 'Too few voters agreed in time: the change may still happen. It is safe to ask again.',
+    'The change discards replicas and was not confirmed, or a node runs a release that does ' +
+    'not support membership changes. Nothing was changed.',
+  504:
+    'Too few voters agreed in time; the change may still take effect. The request is safe ' +
+    'to retry.',
 };
 
 export function addMemberRoutes(app: FastifyInstance, view: NodeView): void {
@@ -189,7 +209,7 @@ export function addMemberRoutes(app: FastifyInstance, view: NodeView): void {
   addScale(app, view);
   addSafeToStop(app, view);
   app.register(async (api) => {
-    takeJson(api);
+    acceptJson(api);
     addJoin(api, view);
     addLeave(api, view);
     addCapacity(api, view);
@@ -202,43 +222,53 @@ export function addMemberRoutes(app: FastifyInstance, view: NodeView): void {
 function addTopology(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'getTopology',
-    summary: 'Who belongs to the cluster, and which slots are on their way',
+    summary: 'Get the cluster members and the progress of slot migration',
     tags: TAGS,
-    response: { 200: { description: 'As this node knows it.', ...TopologyAnswer }, ...problems() },
+    response: {
+      200: { description: 'The topology as this node knows it.', ...TopologyResponse },
+      ...problems(),
+    },
   };
   app.get('/v1/topology', { schema, config: { right: 'info' } }, async () =>
-    runningIn(view).members.report(),
+    requireRunningNode(view).members.report(),
   );
 }
 
 function addScale(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'getScale',
-    summary: 'How many nodes the cluster has and wants',
+    summary: 'Get the current and target number of nodes',
     tags: TAGS,
-    response: { 200: { description: 'As this node knows it.', ...ScaleAnswer }, ...problems() },
+    response: {
+      200: { description: 'The node counts as this node knows them.', ...ScaleResponse },
+      ...problems(),
+    },
   };
-  app.get('/v1/scale', { schema }, async () => runningIn(view).scale);
+  app.get('/v1/scale', { schema }, async () => requireRunningNode(view).scale);
 }
 
 function addSafeToStop(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'getSafeToStop',
-    summary: 'Whether a node may stop for a while, as for an upgrade',
+    summary: 'Check whether a node can be stopped temporarily, for example for an upgrade',
     description:
-      'Keys are served without it, no copies are being rebuilt, and no slots move. After a yes ' +
-      'the node counts as down for other such requests, until it restarts or for 60 seconds.',
+      'It is safe if all keys are served without the node, no replicas are being rebuilt, and ' +
+      'no slots are migrating. After a positive response, the node counts as down for other ' +
+      'such requests until it restarts or for 60 seconds.',
     tags: TAGS,
     params: NameParams,
     querystring: StopQuery,
     response: {
-      200: { description: 'As this node sees the cluster.', ...StopAnswer },
+      200: {
+        description: 'The verdict, based on how this node sees the cluster.',
+        ...StopResponse,
+      },
       ...problems({ 404: UNKNOWN }),
     },
   };
   type Route = Named & { Querystring: Static<typeof StopQuery> };
   app.get<Route>('/v1/members/:name/safe-to-stop', { schema }, async ({ params, query }) => {
-    const { members } = memberIn(view, params.name);
+    const { members } = requireMember(view, params.name);
     return query.dryRun ? members.adviceToStop(params.name) : members.reserveStop(params.name);
   });
 }
@@ -246,22 +276,22 @@ function addSafeToStop(app: FastifyInstance, view: NodeView): void {
 function addJoin(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'joinCluster',
-    summary: 'Make a node a member; kvorum start --join does it',
+    summary: 'Add a node to the cluster; used by kvorum start --join',
     tags: TAGS,
     body: JoinBody,
     querystring: JoinQuery,
     response: {
-      200: { description: 'It is a member. Asked again, it still is.', ...JoinAnswer },
+      200: { description: 'The node is a member. The request is idempotent.', ...JoinResponse },
       ...problems(FAILURES),
     },
   };
   type Route = { Body: Static<typeof JoinBody>; Querystring: Static<typeof JoinQuery> };
-  app.post<Route>('/v1/members', { schema, ...AS_IT_IS }, async ({ body, query }) => {
+  app.post<Route>('/v1/members', { schema, ...SERIALIZE_UNCHANGED }, async ({ body, query }) => {
     if (view.stage() === 'suspended') throw new ProblemError(notReady('suspended'));
-    const node = runningIn(view);
+    const node = requireRunningNode(view);
     const uuid = query.clusterUuid === undefined ? undefined : asClusterUuid(query.clusterUuid);
-    const outcome = await node.members.join({ ...newcomerIn(body), clusterUuid: uuid });
-    const topology = JSON.parse(decidedIn(outcome).toString());
+    const outcome = await node.members.join({ ...parseJoinRequest(body), clusterUuid: uuid });
+    const topology = JSON.parse(requireDecidedTopology(outcome).toString());
     return { clusterUuid: node.cluster.status().clusterUuid, epoch: topology.epoch, topology };
   });
 }
@@ -269,105 +299,109 @@ function addJoin(app: FastifyInstance, view: NodeView): void {
 function addLeave(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'leaveCluster',
-    summary: 'Let a node leave: its slots move to the others',
+    summary: 'Remove a node; its slots migrate to the other nodes',
     tags: TAGS,
     params: NameParams,
     querystring: LeaveQuery,
-    response: changeAnswers('It leaves, and is gone when its slots have moved.'),
+    response: changeResponses('The node is leaving, and is removed once its slots have migrated.'),
   };
   type Route = Named & { Querystring: Static<typeof LeaveQuery> };
   app.delete<Route>('/v1/members/:name', { schema }, ({ params, query }, reply) => {
-    const { members } = memberIn(view, params.name);
+    const { members } = requireMember(view, params.name);
     const options = { isLost: query.lost === true, isConfirmed: query.force === true };
-    return answerChange(view, reply, members.leave(params.name, options));
+    return respondToChange(view, reply, members.leave(params.name, options));
   });
 }
 
 function addCapacity(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'changeMember',
-    summary: 'Give a node another share of the keys',
+    summary: 'Change the capacity of a node (its share of the keys)',
     tags: TAGS,
     params: NameParams,
     body: ChangeBody,
-    response: changeAnswers('Slots move until it has that share.'),
+    response: changeResponses('Slots migrate until the node has its new share.'),
   };
   type Route = Named & { Body: Static<typeof ChangeBody> };
   app.patch<Route>('/v1/members/:name', { schema }, ({ params, body }, reply) => {
-    const { members } = memberIn(view, params.name);
-    return answerChange(view, reply, members.setCapacity(params.name, body.capacity));
+    const { members } = requireMember(view, params.name);
+    return respondToChange(view, reply, members.setCapacity(params.name, body.capacity));
   });
 }
 
 function addPreview(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'previewPlan',
-    summary: 'How much would move if a node joined, left or had another share',
-    description: 'Nothing is changed. What the change itself would be refused for is refused here.',
+    summary: 'Preview the migration caused by adding or removing a node or changing its capacity',
+    description:
+      'Nothing is changed. The preview is rejected for the same reasons as the ' + 'change itself.',
     tags: TAGS,
     body: PlanBody,
     response: {
-      200: { description: 'So much would move.', ...PlanAnswer },
+      200: { description: 'The estimated migration.', ...PlanResponse },
       ...problems({ 403: FAILURES[403], 404: UNKNOWN }),
     },
   };
   app.post<{ Body: Static<typeof PlanBody> }>('/v1/plan', { schema }, async ({ body }) => {
     const named = [body.remove ?? [], Object.keys(body.capacity ?? {})].flat();
-    for (const each of named) memberIn(view, each);
-    return runningIn(view).members.preview(body);
+    for (const each of named) requireMember(view, each);
+    return requireRunningNode(view).members.preview(body);
   });
 }
 
 function addCancel(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'cancelPlan',
-    summary: 'Bring the slots that move back to where they came from',
-    description: 'Nodes that were to leave stay, and nodes that had no slots yet leave.',
+    summary: 'Cancel the migration and return the slots to their previous owners',
+    description: 'Leaving nodes stay, and joining nodes that had no slots yet leave.',
     tags: TAGS,
-    response: changeAnswers('They go back.'),
+    response: changeResponses('The slots are migrating back.'),
   };
   app.delete('/v1/plan', { schema }, (_, reply) => {
-    return answerChange(view, reply, runningIn(view).members.cancelPlan());
+    return respondToChange(view, reply, requireRunningNode(view).members.cancelPlan());
   });
 }
 
 function addRecovery(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'recoverCluster',
-    summary: 'Name new voters, because most are dead or have lost their disks',
+    summary: 'Appoint new voters after a majority has died or lost its disks',
     description:
-      'Refused while enough of them can vote. If lost ones come back, nobody hears them.',
+      'Rejected while enough voters can still vote. Lost voters are ignored if they return.',
     tags: TAGS,
     querystring: RecoveryQuery,
-    response: changeAnswers('The cluster has new voters, and the named members are lost.'),
+    response: changeResponses('The cluster has new voters, and the named members are lost.'),
   };
   type Route = { Querystring: Static<typeof RecoveryQuery> };
   app.post<Route>('/v1/recovery', { schema }, async ({ query }, reply) => {
     const names = query.lost?.split(',').map((name) => name.trim()) ?? [];
-    for (const name of names) memberIn(view, name);
-    await runningIn(view).members.recover(names, { isConfirmed: query.force === true });
-    return reply.code(202).send(runningIn(view).members.report());
+    for (const name of names) requireMember(view, name);
+    await requireRunningNode(view).members.recover(names, { isConfirmed: query.force === true });
+    return reply.code(202).send(requireRunningNode(view).members.report());
   });
 }
 
-function changeAnswers(description: string) {
-  return { 202: { description, ...TopologyAnswer }, ...problems({ ...FAILURES, 404: UNKNOWN }) };
+function changeResponses(description: string) {
+  return { 202: { description, ...TopologyResponse }, ...problems({ ...FAILURES, 404: UNKNOWN }) };
 }
 
 /** Parses the bodies of these routes as JSON, regardless of their Content-Type. */
-function takeJson(app: FastifyInstance): void {
+function acceptJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', { parseAs: 'string' }, async (_: FastifyRequest, body: string) => {
     try {
       return body === '' ? undefined : JSON.parse(body);
     } catch (error) {
-      throw badRequest(`the body is no JSON: ${error}`, 'GET /v1/docs shows what it may have.');
+      throw badRequest(
+        `the body is not valid JSON: ${error}`,
+        'See GET /v1/docs for the expected body.',
+      );
     }
   });
 }
 
 /** Parses a join request. Throws BAD_OPTION for malformed addresses and ids. */
-function newcomerIn(body: Static<typeof JoinBody>): Newcomer {
+function parseJoinRequest(body: Static<typeof JoinBody>): JoiningNode {
   return {
     ...body,
     id: asNodeId(body.id),
@@ -378,31 +412,31 @@ function newcomerIn(body: Static<typeof JoinBody>): Newcomer {
   };
 }
 
-async function answerChange(
+async function respondToChange(
   view: NodeView,
   reply: FastifyReply,
   change: Promise<ChangeOutcome>,
 ): Promise<FastifyReply> {
-  decidedIn(await change);
-  return reply.code(202).send(runningIn(view).members.report());
+  requireDecidedTopology(await change);
+  return reply.code(202).send(requireRunningNode(view).members.report());
 }
 
 /** Returns the topology that was decided; throws if there is none. */
-function decidedIn(outcome: ChangeOutcome): Buffer {
+function requireDecidedTopology(outcome: ChangeOutcome): Buffer {
   if (outcome.kind === 'decided') return outcome.topology;
   if (outcome.kind === 'unknown-to') throw new ProblemError(olderRelease(outcome.members));
   throw new ProblemError(indeterminateChange(outcome));
 }
 
-function memberIn(view: NodeView, name: string): RunningNode {
-  const node = runningIn(view);
+function requireMember(view: NodeView, name: string): RunningNode {
+  const node = requireRunningNode(view);
   if (node.members.isKnown(name)) return node;
   const message = `the cluster has no node "${name}"`;
   const fix = 'GET /v1/topology lists its members.';
   throw new ProblemError({ status: 404, code: 'NO_SUCH_MEMBER', message, fix });
 }
 
-function runningIn(view: NodeView): RunningNode {
+function requireRunningNode(view: NodeView): RunningNode {
   const node = view.running();
   if (node === undefined) throw new ProblemError(notReady(view.stage()));
   return node;

@@ -38,11 +38,11 @@ export const gauge = (name: string, help: string, read: MetricRow['read']): Metr
 
 /** Returns a reader for a single node value. It yields no sample while the node is starting. */
 export const ofNode = (value: (node: NodeMetrics) => number): MetricRow['read'] => {
-  return (_, node) => (node === undefined ? [] : plain(value(node)));
+  return (_, node) => (node === undefined ? [] : unlabelled(value(node)));
 };
 
 export const ofResp = (value: (resp: NodeView['resp']) => number): MetricRow['read'] => {
-  return (view) => plain(value(view.resp));
+  return (view) => unlabelled(value(view.resp));
 };
 
 /** Defines a gauge with one sample for each peer that has a value. */
@@ -59,7 +59,7 @@ export function gaugeByNode<T>(
   return { ...gauge(name, help, read), label: 'node' };
 }
 
-export function plain(value: number): Sample[] {
+export function unlabelled(value: number): Sample[] {
   return [{ labels: {}, value }];
 }
 

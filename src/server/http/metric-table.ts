@@ -15,8 +15,8 @@ import {
   type MetricRow,
   ofNode,
   ofResp,
-  plain,
   type Sample,
+  unlabelled,
 } from './metric-row.ts';
 import type { NodeView } from './node-view.ts';
 import { collectProcessMetrics } from './process-metrics.ts';
@@ -34,55 +34,55 @@ const GOSSIP_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_gossip_exchanges_lost_total',
-    'Exchanges of gossip that this node began and nobody answered in time.',
+    'Gossip exchanges started by this node that got no response in time.',
     ofNode((node) => node.gossipExchangesLost),
   ),
   counter(
     'kvorum_member_downs_total',
-    'How often a member went down in the eyes of this node.',
+    'Times that this node marked a member as down.',
     ofNode((node) => node.memberDowns),
   ),
-  gauge('kvorum_members_by_state', 'Members by what this node thinks of them.', (_, node) =>
+  gauge('kvorum_members_by_state', 'Members by state, as seen by this node.', (_, node) =>
     node === undefined ? [] : labelled('state', countsOf(node)),
   ),
   gauge(
     'kvorum_members_slow',
-    'Members whose answers take too long or are not given in time.',
+    'Members that respond slowly or time out.',
     ofNode((node) => [...node.health.values()].filter(({ isSlow }) => isSlow).length),
   ),
   gauge(
     'kvorum_members_disk_full',
-    'Members that take no writes for want of space.',
+    'Members that reject writes because their disk is full.',
     ofNode((node) => [...node.health.values()].filter(({ isDiskFull }) => isDiskFull).length),
   ),
   gauge(
     'kvorum_member_phi',
-    'How suspicious the silence of a member is: 4 is suspect, 8 is down.',
+    'Failure detector suspicion level of a member: 4 is suspect, 8 is down.',
     ofMembers(({ phi }) => phi),
   ),
   gauge(
     'kvorum_member_requests_per_second',
-    'Reads and writes that a member says it coordinates.',
+    'Reads and writes that a member coordinates per second, as reported by that member.',
     ofMembers(({ load }) => load.requestsPerSecond),
   ),
   gauge(
     'kvorum_member_requests_refused_per_second',
-    'Reads and writes that a member says it refuses.',
+    'Reads and writes that a member rejects per second, as reported by that member.',
     ofMembers(({ load }) => load.refusedPerSecond),
   ),
   gauge(
     'kvorum_member_busy_ratio',
-    'Share of the time in which the event loop of a member works, as it says: 1 is all it can.',
+    'Event loop utilization reported by a member; 1 means saturated.',
     ofMembers(({ load }) => load.busyPercent && load.busyPercent / 100),
   ),
   gauge(
     'kvorum_member_late_seconds',
-    'How late the timers of a member run, as it says.',
+    'Timer lag reported by a member.',
     ofMembers(({ load }) => load.lateMs / 1_000),
   ),
   gauge(
     'kvorum_member_clock_ahead_seconds',
-    'By how much the clock of a member is ahead of most others; less than 0: behind.',
+    'Offset of the clock of a member from most other clocks; negative if it is behind.',
     ofMembers(({ clockAheadMs }) => clockAheadMs && clockAheadMs / 1_000),
   ),
   gauge(
@@ -111,27 +111,29 @@ function countsOf({ health }: NodeMetrics): Record<string, number> {
 const SECURITY_ROWS: readonly MetricRow[] = [
   gauge(
     'kvorum_certificate_ends_timestamp_seconds',
-    'When the certificate of TLS ends.',
+    'Expiry time of the TLS certificate.',
     (view) => {
       const { certificateEndsMs } = view.security;
-      return certificateEndsMs === undefined ? [] : plain(certificateEndsMs / 1_000);
+      return certificateEndsMs === undefined ? [] : unlabelled(certificateEndsMs / 1_000);
     },
   ),
   counter(
     'kvorum_client_connections_total',
-    'Connections of clients to a node with a certificate: with TLS, without, or refused.',
+    'Client connections to a node that has a certificate: TLS, plaintext or refused.',
     (view) => labelled('how', view.security.connections),
   ),
 ];
 
 const NODE_ROWS: readonly MetricRow[] = [
-  gauge('kvorum_serving', 'Whether requests of clients are served: what /readyz says.', (view) =>
-    plain(readinessOf(view).isReady ? 1 : 0),
+  gauge(
+    'kvorum_serving',
+    'Whether the node serves client requests, as reported by /readyz.',
+    (view) => unlabelled(readinessOf(view).isReady ? 1 : 0),
   ),
   ...REQUEST_KINDS.map((kind) =>
     gauge(
       `kvorum_${kind}_served`,
-      `Of how many keys ${kind} are served now: that one is 1.`,
+      `Extent of the keys for which ${kind} are served; 1 for the current extent.`,
       (view) =>
         EXTENTS.map((extent) => {
           return { labels: { keys: extent }, value: readinessOf(view)[kind] === extent ? 1 : 0 };
@@ -140,8 +142,8 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_quorum',
-    'Whether every slot has as many primaries alive as reads and writes wait for.',
-    (view) => plain(readinessOf(view).hasQuorum ? 1 : 0),
+    'Whether every slot has enough live primaries for its read and write quorums.',
+    (view) => unlabelled(readinessOf(view).hasQuorum ? 1 : 0),
   ),
   gauge(
     'kvorum_members',
@@ -150,12 +152,12 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_keyspace_copies_missing',
-    'Copies that each key of a keyspace lacks because there are too few hosts.',
+    'Replicas missing for each key of a keyspace because there are too few hosts.',
     (_, node) => labelled('keyspace', Object.fromEntries(node?.copiesMissing ?? [])),
   ),
   gauge(
     'kvorum_members_alive',
-    'Members that seem alive to this node, itself included.',
+    'Members that this node considers alive, including itself.',
     ofNode((node) => node.membersAlive),
   ),
   counter('kvorum_reads_total', 'Reads that this node coordinated, by outcome.', (_, node) =>
@@ -166,7 +168,7 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_read_repairs_total',
-    'Stale replicas that a read repaired, or left to a later one because too much was under way.',
+    'Read repairs of stale replicas: sent, or skipped because too many were in flight.',
     (_, node) =>
       node === undefined
         ? []
@@ -179,32 +181,32 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_requests_under_way',
-    'Requests of clients that this node works on.',
+    'Client requests in flight on this node.',
     ofNode(({ admission }) => admission.inFlight),
   ),
   gauge(
     'kvorum_requests_under_way_limit',
-    'How many keep it busy: beyond, requests wait on their connections.',
+    'Limit on in-flight requests; further requests wait on their connections.',
     ofNode(({ admission }) => admission.limit),
   ),
   counter(
     'kvorum_requests_refused_total',
-    'Requests refused with OVERLOADED: they had waited for too long, or could not wait.',
+    'Requests rejected with OVERLOADED because they waited too long or could not be queued.',
     (_, node) => (node === undefined ? [] : labelled('class', node.admission.refused)),
   ),
   counter(
     'kvorum_batched_requests_total',
-    'Plain reads and writes that joined a batch of this node, or were forwarded in a batch.',
+    'Fast-path reads and writes that joined a local batch or were forwarded in a batch.',
     (_, node) => (node === undefined ? [] : labelled('route', node.fastPath.batched)),
   ),
   counter(
     'kvorum_unbatched_requests_total',
-    'Plain reads and writes that a batch declined or gave up, and that ran alone.',
+    'Fast-path reads and writes that ran alone because a batch declined or abandoned them.',
     (_, node) => (node === undefined ? [] : labelled('reason', node.fastPath.unbatched)),
   ),
   counter(
     'kvorum_read_hedges_total',
-    'Reads of which one more replica was asked, was not for want of budget, or decided; probes.',
+    'Hedged reads: sent to an extra replica, won by it, denied by the budget, or sent as probes.',
     (_, node) =>
       node === undefined
         ? []
@@ -217,7 +219,7 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_antientropy_total',
-    'Comparisons with other replicas, and slots and keys that they brought level.',
+    'Anti-entropy exchanges with other replicas, and the slots and keys that they repaired.',
     (_, node) =>
       node === undefined
         ? []
@@ -230,52 +232,52 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   gaugeByNode(
     'kvorum_antientropy_in_sync_timestamp_seconds',
-    'When all that is shared with the node was last found to be the same; 0: not yet.',
+    'When all slots shared with the node were last found to be in sync; 0 if never.',
     ({ sync }) => sync,
     ({ inSyncMs }) => inSyncMs / 1_000,
   ),
   gaugeByNode(
     'kvorum_antientropy_oldest_slot_timestamp_seconds',
-    'When the slot shared with the node that lags behind most was last the same; 0: not yet.',
+    'When the stalest slot shared with the node was last found to be in sync; 0 if never.',
     ({ sync }) => sync,
     ({ oldestSlotMs }) => oldestSlotMs / 1_000,
   ),
   gaugeByNode(
     'kvorum_antientropy_slots_differing',
-    'Slots shared with the node that were not the same when they were compared last.',
+    'Slots shared with the node that differed at the last comparison.',
     ({ sync }) => sync,
     ({ slotsDiffering }) => slotsDiffering,
   ),
   gauge(
     'kvorum_refilling_slots',
-    'Slots of keyspaces that count for no read before they are rebuilt: the disk was lost.',
+    'Keyspace slots that are excluded from reads until they are rebuilt after a disk loss.',
     ofNode((node) => node.slotsRebuilding),
   ),
   counter(
     'kvorum_damaged_slots_dropped_total',
-    'Slots of which something could not be read, and that other nodes rebuild.',
+    'Slots dropped because of unreadable data, to be rebuilt from other nodes.',
     ofNode((node) => node.damagedSlotsDropped),
   ),
   counter(
     'kvorum_hints_total',
-    'Writes kept for a node that was away: kept, brought to it, or refused for want of room.',
+    'Hints for unreachable nodes: stored, delivered, or rejected for lack of space.',
     (_, node) => (node === undefined ? [] : labelled('result', { ...node.hints })),
   ),
   gaugeByNode(
     'kvorum_hints_pending',
-    'Keys that a node lacks and that this one keeps for it, by the node that lacks them.',
+    'Keys with a pending hint on this node, by target node.',
     ({ hintsPending }) => hintsPending,
     ({ count }) => count,
   ),
   gaugeByNode(
     'kvorum_hints_pending_bytes',
-    'What those hints take, by the node that lacks them; the values come on top.',
+    'Size of the pending hints, excluding their values, by target node.',
     ({ hintsPending }) => hintsPending,
     ({ bytes }) => bytes,
   ),
   counter(
     'kvorum_reaped_total',
-    'Deleted and expired keys that this node has forgotten.',
+    'Deleted and expired keys that this node has purged.',
     ofNode((node) => node.purging.erased),
   ),
   counter(
@@ -285,23 +287,23 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_floors_raised_total',
-    'Watermarks of slots that purge rounds have raised on this node.',
+    'Slot watermarks that purge rounds have raised on this node.',
     ofNode((node) => node.purging.watermarksRaised),
   ),
   gauge(
     'kvorum_reaping_slots',
-    'Slots of keyspaces in which something is deleted, or will expire.',
+    'Keyspace slots that contain deleted or expiring keys.',
     ofNode((node) => node.purging.slots),
   ),
   gaugeByNode(
     'kvorum_reaping_waits',
-    'Those that cannot be purged because a node is away or not upgraded, by the node.',
+    'Keyspace slots that cannot be purged because a node is down or not upgraded, by node.',
     ({ purgeWaits }) => purgeWaits,
     (slots) => slots,
   ),
   counter(
     'kvorum_objects_grown_total',
-    'Objects that grew beyond what is healthy: siblings, length of the context, or its cut.',
+    'Objects that grew too large: many siblings, a long context, or a truncated context.',
     (_, node) =>
       node === undefined
         ? []
@@ -313,15 +315,15 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_merges_total',
-    'Reads that met siblings in a keyspace with a merge function, by what became of the merge.',
+    'Reads that found siblings in a keyspace with a merge function, by merge result.',
     (_, node) => (node === undefined ? [] : labelled('result', { ...node.merges })),
   ),
   counter(
     'kvorum_contexts_closed_total',
-    'Contexts freed of earlier lives of nodes, because all primaries had confirmed them.',
+    'Contexts from which earlier node incarnations were pruned after all primaries confirmed them.',
     ofNode((node) => node.objects.contextsClosed),
   ),
-  counter('kvorum_peer_frames_total', 'Frames between nodes, by what became of them.', (_, node) =>
+  counter('kvorum_peer_frames_total', 'Frames exchanged with other nodes, by result.', (_, node) =>
     node === undefined
       ? []
       : labelled('result', {
@@ -332,17 +334,17 @@ const NODE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_peer_batches_total',
-    'Batches of plain reads and writes to other nodes; none to those of an older release.',
+    'Batches of fast-path reads and writes sent to other nodes; older releases receive none.',
     ofNode((node) => node.peers.batchesSent),
   ),
   counter(
     'kvorum_peer_questions_lost_total',
-    'Questions to other nodes that were not answered in time or at all.',
-    ofNode((node) => node.peers.questionsLost),
+    'Requests to other nodes that timed out or got no response.',
+    ofNode((node) => node.peers.requestsLost),
   ),
   counter(
     'kvorum_relays_repeated_total',
-    'Copies that a node of another data center was to pass on, and were sent directly after all.',
+    'Writes sent directly after a node in another data center failed to relay them.',
     ofNode((node) => node.peers.relaysRepeated),
   ),
 ];
@@ -350,7 +352,7 @@ const NODE_ROWS: readonly MetricRow[] = [
 const PROCESS_ROWS: readonly MetricRow[] = [
   counter(
     'kvorum_log_lines_total',
-    'Lines of the log: written, dropped because they could not be, or counted as repeated.',
+    'Log lines: written, dropped because they could not be written, or suppressed as repeats.',
     (view) => {
       const { waiting: _, ...counts } = view.logLines();
       return labelled('result', counts);
@@ -358,55 +360,57 @@ const PROCESS_ROWS: readonly MetricRow[] = [
   ),
   gauge(
     'kvorum_log_lines_waiting',
-    'Lines of the log that could not be written yet: nobody reads them, or the disk is full.',
-    (view) => plain(view.logLines().waiting),
+    'Log lines waiting to be written because the reader is stalled or the disk is full.',
+    (view) => unlabelled(view.logLines().waiting),
   ),
 ];
 
 const RESP_ROWS: readonly MetricRow[] = [
   gauge(
     'kvorum_resp_connections',
-    'Open connections of Redis clients.',
+    'Open Redis client connections.',
     ofResp((resp) => resp.info.connectionCount()),
   ),
   gauge(
     'kvorum_resp_connections_waiting',
-    'Of these, those whose next request waits until the node has a place for it.',
+    'Redis client connections whose next request is waiting for admission.',
     ofResp((resp) => resp.waiting),
   ),
   counter(
     'kvorum_logins_failed_total',
-    'Logins of Redis and HTTP clients that were refused.',
+    'Rejected logins of Redis and HTTP clients.',
     ofResp((resp) => resp.info.access.failedLogins),
   ),
-  counter('kvorum_resp_connections_total', 'Connections of Redis clients.', ({ resp }) =>
+  counter('kvorum_resp_connections_total', 'Redis client connections, by result.', ({ resp }) =>
     labelled('result', {
       accepted: resp.info.counters.connectionsAccepted,
       refused: resp.info.counters.connectionsRefused,
     }),
   ),
-  counter('kvorum_resp_connections_dropped_total', 'Redis clients cut off, by why.', ({ resp }) =>
-    labelled('why', { ...resp.drops }),
+  counter(
+    'kvorum_resp_connections_dropped_total',
+    'Redis client connections closed by the node, by reason.',
+    ({ resp }) => labelled('why', { ...resp.drops }),
   ),
   counter(
     'kvorum_resp_commands_total',
-    'Commands of Redis clients.',
+    'Commands received from Redis clients.',
     ofResp((resp) => resp.info.counters.commands),
   ),
   counter(
     'kvorum_resp_error_replies_total',
-    'Commands of Redis clients that were answered with an error.',
+    'Redis commands that received an error reply.',
     ofResp((resp) => resp.info.counters.errorReplies),
   ),
   counter(
     'kvorum_resp_moved_total',
-    'Redis Cluster clients sent to another node.',
+    'Redirects of Redis Cluster clients to another node.',
     ofResp((resp) => resp.info.counters.moved),
   ),
-  counter('kvorum_resp_bytes_total', 'Bytes from and to Redis clients.', ({ resp }) =>
+  counter('kvorum_resp_bytes_total', 'Bytes received from and sent to Redis clients.', ({ resp }) =>
     labelled('direction', { in: resp.info.counters.bytesIn, out: resp.info.counters.bytesOut }),
   ),
-  counter('kvorum_resp_lookups_total', 'Keys that commands read, found or not.', ({ resp }) =>
+  counter('kvorum_resp_lookups_total', 'Key lookups by commands: hits and misses.', ({ resp }) =>
     labelled('result', {
       hit: resp.info.counters.keyspaceHits,
       miss: resp.info.counters.keyspaceMisses,
@@ -427,12 +431,12 @@ export const METRIC_ROWS: readonly MetricRow[] = [
 export const HISTOGRAM_ROWS: readonly HistogramRow[] = [
   {
     name: 'kvorum_read_duration_seconds',
-    help: 'How long reads took that this node coordinated.',
+    help: 'Duration of reads coordinated by this node.',
     read: (node) => node.getLatency,
   },
   {
     name: 'kvorum_write_duration_seconds',
-    help: 'How long writes took that this node coordinated.',
+    help: 'Duration of writes coordinated by this node.',
     read: (node) => node.writeLatency,
   },
 ];
@@ -449,13 +453,13 @@ export interface MetricsPage {
 export function metricsPage(view: NodeView): MetricsPage {
   const registry = new Registry();
   // Node metrics are collected once per scrape, because collecting them can be expensive.
-  const take = () => view.running()?.metrics();
-  let node = take();
+  const collectNodeMetrics = () => view.running()?.metrics();
+  let node = collectNodeMetrics();
   collectProcessMetrics(registry);
   for (const row of METRIC_ROWS) register(registry, row, () => row.read(view, node));
   for (const row of HISTOGRAM_ROWS) registry.registerMetric(filledHistogram(row, () => node));
   const text = () => {
-    node = take();
+    node = collectNodeMetrics();
     return registry.metrics();
   };
   return { contentType: registry.contentType, text };

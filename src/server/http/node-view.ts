@@ -6,8 +6,8 @@ import type {
   Backup,
   ClusterInfo,
   ClusterWarning,
-  Healing,
   MemberChanges,
+  RepairScheduler,
   ScaleReport,
   ServedRequests,
   Store,
@@ -39,7 +39,7 @@ export interface NodeView {
   running(): RunningNode | undefined;
   /** The store. Its operations reject with UNREACHABLE while the node is opening. */
   readonly store: Store;
-  readonly resp: Pick<RespServer, 'info' | 'drops' | 'waiting' | 'visit' | 'takeMemory'>;
+  readonly resp: Pick<RespServer, 'info' | 'drops' | 'waiting' | 'visit' | 'reserveMemory'>;
   /** Number of log lines since the start, by result. */
   logLines(): Readonly<Record<'written' | 'dropped' | 'repeated' | 'waiting', number>>;
 }
@@ -64,5 +64,5 @@ export interface RunningNode {
     | 'preview'
   >;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'restore'>;
-  readonly healing: Pick<Healing, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
+  readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

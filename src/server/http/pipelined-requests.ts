@@ -4,7 +4,7 @@
 
 import type { Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
-import { whenOver } from './request-memory.ts';
+import { onResponseFinished } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
 
 /** Maximum number of requests that run behind the request whose response is being sent. */
@@ -31,7 +31,7 @@ export function limitPipelining(app: FastifyInstance, { memory, slice }: SharedR
     backlogs.set(socket, backlog);
     const start = () => {
       if (socket.destroyed) return;
-      whenOver(reply, () => {
+      onResponseFinished(reply, () => {
         const next = backlog.waiting.shift();
         if (next === undefined) backlog.running -= 1;
         else void Promise.resolve(slice.pause()).then(next);

@@ -18,7 +18,7 @@ export function collectProcessMetrics(registry: Registry): void {
   // Node.js before release 26 ignores the option and measures with a timer.
   const lag = monitorEventLoopDelay({ samplePerIteration: true });
   lag.enable();
-  const figures = {
+  const statistics = {
     min: () => lag.min,
     max: () => lag.max,
     mean: () => lag.mean,
@@ -27,12 +27,12 @@ export function collectProcessMetrics(registry: Registry): void {
     p90: () => lag.percentile(90),
     p99: () => lag.percentile(99),
   };
-  for (const [figure, read] of Object.entries(figures)) {
+  for (const [figure, read] of Object.entries(statistics)) {
     const name = `nodejs_eventloop_lag_${figure}_seconds`;
     registry.removeSingleMetric(name);
     const gauge = new Gauge({
       name,
-      help: `Delay that a turn of the event loop adds to what waits for it: ${figure}.`,
+      help: `Delay that an event-loop tick adds to pending work: ${figure}.`,
       registers: [registry],
       collect() {
         gauge.set(read() / NANOSECONDS);

@@ -30,11 +30,11 @@ const NOTHING = { reads: 'none', writes: 'none', hasQuorum: false } as const;
  */
 export function readinessOf(
   view: NodeView,
-  asked: readonly RequestKind[] = REQUEST_KINDS,
+  kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): Readiness {
   const stage = view.stage();
   const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING;
-  const refused = asked.filter((kind) => ({ reads, writes })[kind] === 'none');
+  const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
   const isReady = stage === 'serving' && refused.length === 0;
   const why = hasQuorum ? 'the disks of too many nodes are full' : 'too few nodes are alive';
   const reason = stage === 'serving' ? `${refused.join(' and ')} are refused: ${why}` : undefined;

@@ -5,27 +5,27 @@
 import type { FastifyInstance } from 'fastify';
 import Type, { type Static } from 'typebox';
 import type { Slot } from '../../base/ids.ts';
-import { keyspaceCalled } from '../../node/store.ts';
-import { problems } from './answer-schemas.ts';
+import { findKeyspace } from '../../node/store.ts';
 import { KeyspaceParams } from './keys/key-schemas.ts';
 import type { NodeView, RunningNode } from './node-view.ts';
 import { badRequest, notReady, ProblemError } from './problem.ts';
+import { problems } from './response-schemas.ts';
 
 const SLOT_MAX = 16_383;
 const TAGS = ['repair'];
-const LOCATION = { Location: Type.String({ description: 'Where to ask how far it is.' }) };
+const LOCATION = { Location: Type.String({ description: 'URL that reports the progress.' }) };
 
 const BeginQuery = Type.Object(
   {
-    slots: Type.Optional(
-      Type.String({ description: 'One slot, or the first and the last: 0-16383.' }),
+    slots: Type.Optional(Type.String({ description: 'A slot, or an inclusive range: 0-16383.' })),
+    keyspace: Type.Optional(
+      Type.String({ description: 'Name or number; all keyspaces by default.' }),
     ),
-    keyspace: Type.Optional(Type.String({ description: 'Name or number; all, without it.' })),
   },
   { additionalProperties: false },
 );
 
-const RepairAnswer = Type.Object({
+const RepairResponse = Type.Object({
   id: Type.Integer(),
   isRunning: Type.Boolean(),
   fromSlot: Type.Integer(),
@@ -33,21 +33,22 @@ const RepairAnswer = Type.Object({
   slotsTotal: Type.Integer({ description: 'Each slot counts once for each other replica.' }),
   slotsDone: Type.Integer(),
   keys: Type.Integer({ description: 'Keys that differed.' }),
-  bytes: Type.Integer({ description: 'Of the objects that were sent for them, both ways.' }),
+  bytes: Type.Integer({ description: 'Size of the objects transferred, in both directions.' }),
   tookMs: Type.Integer(),
-  leftMs: Type.Optional(Type.Integer({ description: 'Until it ends, if it goes on like this.' })),
+  leftMs: Type.Optional(Type.Integer({ description: 'Time remaining at the current rate.' })),
   missed: Type.Array(Type.String(), {
-    description: 'Nodes that could not be compared, or not wholly.',
+    description: 'Nodes that could not be compared completely.',
   }),
 });
 
-const SyncAnswer = Type.Object({
+const SyncResponse = Type.Object({
   slots: Type.Array(
     Type.Object({
       fromSlot: Type.Integer(),
       toSlot: Type.Integer(),
       inSyncMs: Type.Integer({
-        description: 'When they were the same on all replicas, since 1970; 0: not yet.',
+        description:
+          'When the slots were last in sync on all replicas (Unix milliseconds); 0 ' + 'if never.',
       }),
     }),
   ),
@@ -66,20 +67,21 @@ export function addRepairRoutes(app: FastifyInstance, view: NodeView): void {
 function addBegin(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'beginRepair',
-    summary: 'Compare slots with all other replicas now, and level what differs',
+    summary: 'Compare slots with all other replicas now and repair the differences',
     tags: TAGS,
     querystring: BeginQuery,
     response: {
-      202: { description: 'It has begun.', headers: LOCATION, ...RepairAnswer },
-      ...problems({ 403: 'A web page asked for it.', 404: 'There is no such keyspace.' }),
+      202: { description: 'The repair has started.', headers: LOCATION, ...RepairResponse },
+      ...problems({ 403: 'The request came from a web page.', 404: 'There is no such keyspace.' }),
     },
   };
   app.post<BeginRoute>('/v1/repairs', { schema }, async ({ query }, reply) => {
-    const { healing } = runningIn(view);
+    const { repairScheduler } = requireRunningNode(view);
     const { keyspaces } = view.store;
-    const called = query.keyspace;
-    const keyspace = called === undefined ? undefined : keyspaceCalled(keyspaces, called).number;
-    const repair = healing.beginRepair({ keyspace, ...slotsIn(query.slots) });
+    const keyspaceName = query.keyspace;
+    const keyspace =
+      keyspaceName === undefined ? undefined : findKeyspace(keyspaces, keyspaceName).number;
+    const repair = repairScheduler.beginRepair({ keyspace, ...parseSlotRange(query.slots) });
     return reply.code(202).header('location', `/v1/repairs/${repair.id}`).send(repair);
   });
 }
@@ -87,19 +89,19 @@ function addBegin(app: FastifyInstance, view: NodeView): void {
 function addProgress(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'getRepair',
-    summary: 'How far a repair is',
+    summary: 'Get the progress of a repair',
     tags: TAGS,
     params: Type.Object({ id: Type.Integer({ minimum: 1 }) }),
     response: {
-      200: { description: 'So far it is.', ...RepairAnswer },
-      ...problems({ 404: 'This node knows of no such repair.' }),
+      200: { description: 'The progress so far.', ...RepairResponse },
+      ...problems({ 404: 'This node has no such repair.' }),
     },
   };
   app.get<{ Params: { id: number } }>('/v1/repairs/:id', { schema }, async ({ params }) => {
-    const found = runningIn(view).healing.findRepair(params.id);
+    const found = requireRunningNode(view).repairScheduler.findRepair(params.id);
     if (found !== undefined) return found;
-    const message = `this node knows of no repair ${params.id}`;
-    const fix = 'A node that started again has forgotten its repairs: begin another one.';
+    const message = `this node has no repair ${params.id}`;
+    const fix = 'A node forgets its repairs when it restarts. Start a new repair.';
     throw new ProblemError({ status: 404, code: 'NO_SUCH_REPAIR', message, fix });
   });
 }
@@ -107,33 +109,33 @@ function addProgress(app: FastifyInstance, view: NodeView): void {
 function addSync(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'getSync',
-    summary: 'Since when the slots of this node are known to be the same on all replicas',
+    summary: 'Get the time at which the slots of this node were last in sync on all replicas',
     tags: TAGS,
     params: KeyspaceParams,
     response: {
-      200: { description: 'Every slot of this node.', ...SyncAnswer },
+      200: { description: 'Every slot of this node.', ...SyncResponse },
       ...problems({ 404: 'There is no such keyspace.' }),
     },
   };
   const path = '/v1/keyspaces/:keyspace/sync';
   app.get<{ Params: { keyspace: string } }>(path, { schema }, async ({ params }) => {
-    const { number } = keyspaceCalled(view.store.keyspaces, params.keyspace);
-    return { slots: runningIn(view).healing.syncedSlots(number) };
+    const { number } = findKeyspace(view.store.keyspaces, params.keyspace);
+    return { slots: requireRunningNode(view).repairScheduler.syncedSlots(number) };
   });
 }
 
-function runningIn(view: NodeView): RunningNode {
+function requireRunningNode(view: NodeView): RunningNode {
   const node = view.running();
   if (node === undefined) throw new ProblemError(notReady(view.stage()));
   return node;
 }
 
 /** Parses `7` or `7-20`. */
-function slotsIn(text: string | undefined): { fromSlot?: Slot; toSlot?: Slot } {
+function parseSlotRange(text: string | undefined): { fromSlot?: Slot; toSlot?: Slot } {
   if (text === undefined) return {};
   const [, from = '', to = from] = /^(\d{1,5})(?:-(\d{1,5}))?$/.exec(text) ?? [];
   if (from === '' || Number(from) > Number(to) || Number(to) > SLOT_MAX) {
-    throw badRequest(`"${text}" is no slot and no stretch of slots`, 'Write 7, or 0-16383.');
+    throw badRequest(`"${text}" is not a valid slot or slot range`, 'Write 7, or 0-16383.');
   }
   return { fromSlot: Number(from) as Slot, toSlot: Number(to) as Slot };
 }

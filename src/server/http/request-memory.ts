@@ -33,13 +33,13 @@ export class RequestMemory {
    * Reserves `bytes` until the response has finished. Throws OVERLOADED if the budget is exhausted.
    */
   reserve(reply: FastifyReply, bytes: number): void {
-    if (bytes > FREE_BYTES && !this.tryReserve(reply, bytes)) throw memorySpent();
+    if (bytes > FREE_BYTES && !this.tryReserve(reply, bytes)) throw memoryExhausted();
   }
 
   /** Like reserve(), for any size; returns false instead of throwing. */
   tryReserve(reply: FastifyReply, bytes: number): boolean {
     if (!this.budget.take(bytes)) return false;
-    whenOver(reply, () => this.budget.take(-bytes));
+    onResponseFinished(reply, () => this.budget.take(-bytes));
     return true;
   }
 
@@ -75,26 +75,29 @@ export class RequestMemory {
       const capacity = Math.min(Math.max(needed, 2 * body.length), declared || bodyLimit);
       if (needed > bodyLimit) refusal = bodyTooLarge(bodyLimit);
       else if (needed > body.length && !resize(capacity)) {
-        refusal = memorySpent();
+        refusal = memoryExhausted();
         overload.reject(refusal);
       }
       if (refusal === undefined) length += chunk.copy(body, length);
       else resize(0);
     });
     const arrival = finished(request.raw).catch(() => {
-      throw badRequest('the connection was closed within the body', 'Send the request again.');
+      throw badRequest(
+        'the connection was closed before the end of the body',
+        'Send the request again.',
+      );
     });
     try {
       await Promise.race([arrival, overload.promise]);
     } finally {
-      if (reserved > 0) whenOver(reply, () => this.budget.take(-reserved));
+      if (reserved > 0) onResponseFinished(reply, () => this.budget.take(-reserved));
     }
     if (refusal !== undefined) throw refusal;
     return body.subarray(0, length);
   }
 }
 
-/** The callbacks of whenOver() that wait on each connection. */
+/** Maps each connection to its pending onResponseFinished() callbacks. */
 const waitingBySocket = new WeakMap<Socket, Set<() => void>>();
 
 /**
@@ -102,7 +105,7 @@ const waitingBySocket = new WeakMap<Socket, Set<() => void>>();
  * if that has already happened. The `close` event is not enough, because a response that is queued
  * behind another one on the same connection never emits it.
  */
-export function whenOver({ raw, request }: FastifyReply, run: () => void): void {
+export function onResponseFinished({ raw, request }: FastifyReply, run: () => void): void {
   const { socket } = request.raw;
   if (raw.closed || socket.destroyed) {
     run();
@@ -122,14 +125,14 @@ export function whenOver({ raw, request }: FastifyReply, run: () => void): void 
   raw.setMaxListeners(0).once('close', finish);
 }
 
-export function memorySpent(): ProblemError {
-  const message = 'large requests and responses take all the memory that this node has for them';
-  const fix = 'Send it again in a second, or to another node; nothing was written.';
+export function memoryExhausted(): ProblemError {
+  const message = "this node's memory budget for large requests and responses is exhausted";
+  const fix = 'Retry in a second, or use another node; nothing was written.';
   return new ProblemError({ status: 503, code: 'OVERLOADED', message, fix });
 }
 
 function bodyTooLarge(bytesMax: number): ProblemError {
   const message = `the body is larger than ${bytesMax} bytes`;
-  const fix = 'Divide it among several requests; nothing was done.';
+  const fix = 'Split it into several requests; nothing was executed.';
   return new ProblemError({ status: 413, code: 'BODY_TOO_LARGE', message, fix });
 }

@@ -6,17 +6,17 @@ import { nodeClock } from '../../host/node-clock.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { tokenHash } from '../access/passwords.ts';
 import { testAccess } from '../access/test-access.ts';
-import { accountOf } from './route-rights.ts';
+import { authenticate } from './route-rights.ts';
 
 async function userOf(access: AccessControl, authorization: string): Promise<string | undefined> {
   const request = { headers: { authorization }, ip: '127.0.0.1', socket: {} } as FastifyRequest;
-  return (await accountOf(request, access)).user?.name;
+  return (await authenticate(request, access)).user?.name;
 }
 
 test('a valid bearer value is accepted even if it could be parsed in another way', async () => {
   const access = testAccess({ clock: nodeClock() });
   await access.setUser('alice', ['on', `#${tokenHash(toByteString('voilà'))}`]);
-  equal(await userOf(access, `Bearer ${btoa('alice:wrong')}`), undefined, 'default is no fallback');
+  equal(await userOf(access, `Bearer ${btoa('alice:wrong')}`), undefined, 'no fallback to default');
   // Decoded as base64, "Og…" is ":…", and the second password is a known user with a wrong
   // password.
   for (const password of ['Ogre-on-the-bridge', btoa('alice:wrong'), toByteString('et voilà')]) {
@@ -29,7 +29,7 @@ test('a valid bearer value is accepted even if it could be parsed in another way
     equal(await userOf(access, `Basic ${btoa(`alice:${password}`)}`), 'alice');
   }
   equal(await userOf(access, `Bearer ${btoa('alice:wrong')}`), undefined);
-  equal(access.failedLogins, 2, 'the readings of one header are one attempt');
+  equal(access.failedLogins, 2, 'all parses of one header count as one attempt');
 });
 
 test('a password that default shares with another user logs in as default', async () => {

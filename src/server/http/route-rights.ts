@@ -10,12 +10,12 @@ import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { DEFAULT_USER } from '../../access/user.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
-import { keyspaceCalled, type Store } from '../../node/store.ts';
+import { findKeyspace, type Store } from '../../node/store.ts';
 import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
 import type { Denied } from '../access/access-log.ts';
 import { clientLine } from '../resp/session/client-line.ts';
 import { newSession } from '../resp/session/session.ts';
-import { keyIn } from './keys/key-request.ts';
+import { parseKey } from './keys/key-request.ts';
 import { ProblemError } from './problem.ts';
 
 declare module 'fastify' {
@@ -30,7 +30,7 @@ declare module 'fastify' {
 const SCHEME = /^(basic|bearer) +([^ ].*)$/is;
 const WRITING_RIGHTS = ['kv.put', 'kv.del'];
 /** Methods that change nothing. */
-export const READING = ['GET', 'HEAD'];
+export const READ_METHODS = ['GET', 'HEAD'];
 
 /** Authorizes all requests to routes that are added after this call. */
 export function guardRoutes(
@@ -40,21 +40,29 @@ export function guardRoutes(
 ): void {
   const accounts = new WeakMap<FastifyRequest, Account>();
   app.addHook('onRequest', async (request, reply) => {
-    const { right, isLogged = !READING.includes(request.method) } = request.routeOptions.config;
+    const { right, isLogged = !READ_METHODS.includes(request.method) } =
+      request.routeOptions.config;
     if (request.is404 || right === 'open') return;
-    const account = await accountOf(request, access);
+    const account = await authenticate(request, access);
     if (account.user === undefined) {
       reply.header('www-authenticate', 'Basic realm="kvorum", charset="UTF-8"');
       throw loginRefused(request.headers.authorization !== undefined);
     }
     const { rights } = account;
     if (!(right === undefined ? rights.isAdmin : rights.allows(right))) {
-      throw denied(request, access, { account, reason: 'command', object: right ?? '@admin' });
+      throw recordDenial(request, access, {
+        account,
+        reason: 'command',
+        object: right ?? '@admin',
+      });
     }
     accounts.set(request, account);
     if (right !== undefined || !isLogged) return;
     const path = request.url.split('?', 1)[0];
-    access.noteAct({ account, remoteAddress: clientOf(request) }, `${request.method} ${path}`);
+    access.logAdminAction(
+      { account, remoteAddress: clientOf(request) },
+      `${request.method} ${path}`,
+    );
   });
   // Key permissions are checked here, because the key is certain only after parameter validation.
   app.addHook('preHandler', async (request) => {
@@ -63,32 +71,35 @@ export function guardRoutes(
     if (account === undefined || account.mayAll || right === undefined || right === 'info') return;
     const params = request.params as { readonly keyspace?: string; readonly key?: string };
     if (params.keyspace === undefined) return;
-    const { number } = keyspaceCalled(store.keyspaces, params.keyspace);
+    const { number } = findKeyspace(store.keyspaces, params.keyspace);
     if (!account.rights.maySelect(number)) {
-      throw denied(request, access, { account, reason: 'database', object: String(number) });
+      throw recordDenial(request, access, { account, reason: 'database', object: String(number) });
     }
     const { encoding } = request.query as { readonly encoding?: 'utf8' | 'base64url' };
     const writes = WRITING_RIGHTS.includes(right);
     const keys =
       params.key === undefined
         ? []
-        : [{ key: keyIn(params.key, encoding), reads: !writes, writes }];
+        : [{ key: parseKey(params.key, encoding), reads: !writes, writes }];
     const denial = account.rights.denial({ command: right, keys, keyspaces: [number] });
     if (denial === undefined) return;
     const object = denial.kind === 'command' ? right : denial.name.toString('latin1');
-    throw denied(request, access, { account, reason: denial.kind, object });
+    throw recordDenial(request, access, { account, reason: denial.kind, object });
   });
 }
 
 /** Authenticates the `authorization` header. Returns an account without a user if that fails. */
-export async function accountOf(request: FastifyRequest, access: AccessControl): Promise<Account> {
+export async function authenticate(
+  request: FastifyRequest,
+  access: AccessControl,
+): Promise<Account> {
   const { authorization } = request.headers;
-  if (authorization === undefined) return access.newcomer;
+  if (authorization === undefined) return access.initialAccount;
   const [first, ...others] = parseAuthorization(authorization, access);
-  if (first === undefined) return access.nobody;
-  const describe = () => describeClient(request, access.nobody);
-  const visitor = { host: request.ip, client: clientOf(request), way: 'HTTP', describe };
-  return (await access.login([first, ...others], visitor)) ?? access.nobody;
+  if (first === undefined) return access.anonymous;
+  const describe = () => describeClient(request, access.anonymous);
+  const loginSource = { host: request.ip, client: clientOf(request), way: 'HTTP', describe };
+  return (await access.login([first, ...others], loginSource)) ?? access.anonymous;
 }
 
 /**
@@ -100,29 +111,29 @@ export async function accountOf(request: FastifyRequest, access: AccessControl):
 function parseAuthorization(header: string, access: AccessControl): Credentials[] {
   const [, scheme, value] = SCHEME.exec(header) ?? [];
   if (scheme === undefined || value === undefined) return [];
-  const pairs = spellingsOf(Buffer.from(value, 'base64').toString('latin1')).flatMap((decoded) => {
+  const pairs = encodingsOf(Buffer.from(value, 'base64').toString('latin1')).flatMap((decoded) => {
     const colon = decoded.indexOf(':');
     if (colon < 0) return [];
     return { name: decoded.slice(0, colon) || DEFAULT_USER, password: decoded.slice(colon + 1) };
   });
   if (/^basic$/i.test(scheme)) return pairs;
-  const passwords = spellingsOf(value);
+  const passwords = encodingsOf(value);
   const tokens = passwords.flatMap((password) => {
     return access.ownersOf(password).map((name) => ({ name, password }));
   });
   if (tokens.length > 0) return tokens;
-  const ofUsers = pairs.filter(({ name }) => access.userCalled(name) !== undefined);
+  const knownUserPairs = pairs.filter(({ name }) => access.findUser(name) !== undefined);
   // A known user with a wrong password is rejected instead of logged in as a passwordless
   // `default`.
-  if (ofUsers.length > 0 && access.isOpen) return ofUsers;
-  return [...ofUsers, ...passwords.map((password) => ({ name: DEFAULT_USER, password }))];
+  if (knownUserPairs.length > 0 && access.isOpen) return knownUserPairs;
+  return [...knownUserPairs, ...passwords.map((password) => ({ name: DEFAULT_USER, password }))];
 }
 
 /**
  * Returns the possible encodings of a credential. fetch() and Python send an "à" in a header as one
  * byte, whereas files and shells use UTF-8.
  */
-function spellingsOf(bytes: string): string[] {
+function encodingsOf(bytes: string): string[] {
   return isUtf8(Buffer.from(bytes, 'latin1')) ? [bytes] : [bytes, toByteString(bytes)];
 }
 
@@ -142,12 +153,15 @@ export function clientOf({ ip, socket }: FastifyRequest): string {
 }
 
 function loginRefused(hasTried: boolean): ProblemError {
-  const message = hasTried ? 'the user or the password is wrong' : 'this needs a password';
-  const fix = 'Send user and password (Authorization: Basic …), as docs/operating/access.md shows.';
+  const message = hasTried
+    ? 'the user or the password is wrong'
+    : 'this request requires a password';
+  const fix =
+    'Send a user name and password (Authorization: Basic …); see docs/operating/access.md.';
   return new ProblemError({ status: 401, code: 'LOGIN_REFUSED', message, fix });
 }
 
-function denied(
+function recordDenial(
   request: FastifyRequest,
   access: AccessControl,
   { account, reason, object }: Pick<Denied, 'reason' | 'object'> & { readonly account: Account },
@@ -155,8 +169,8 @@ function denied(
   const { name } = account;
   const client = describeClient(request, account);
   access.denials.add({ reason, context: 'toplevel', object, name, client });
-  const lacking = { key: 'this key', database: 'this keyspace' }[reason as string] ?? object;
-  const message = `the user "${printable(name)}" has no right to ${lacking}`;
-  const fix = 'Ask who administers the cluster for it (ACL SETUSER).';
+  const deniedObject = { key: 'this key', database: 'this keyspace' }[reason as string] ?? object;
+  const message = `the user "${printable(name)}" has no permission for ${deniedObject}`;
+  const fix = 'Ask the cluster administrator to grant the permission (ACL SETUSER).';
   return new ProblemError({ status: 403, code: 'NOT_PERMITTED', message, fix });
 }

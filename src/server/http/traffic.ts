@@ -5,11 +5,11 @@ import Type from 'typebox';
 import { type Histogram, LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
 import { CALLS_PER_TIMED, type CallCounts } from '../resp/session/counters.ts';
 import type { HotKey } from '../resp/session/hot-keys.ts';
-import { type Described, problems } from './answer-schemas.ts';
 import { jsonTextOf } from './keys/key-schemas.ts';
 import type { NodeView } from './node-view.ts';
+import { type Described, problems } from './response-schemas.ts';
 
-const EVERY_MS = 10_000;
+const INTERVAL_MS = 10_000;
 const POINTS_MAX = 360;
 const HOT_KEYS = 20;
 /** Number of recent points from which hot keys are computed: one minute. */
@@ -27,29 +27,29 @@ export interface TrafficPoint {
   readonly commands: Readonly<Record<string, readonly [calls: number, failed: number]>>;
 }
 
-const Latency = (what: string) => Type.Number({ description: `${what}; 0 without any.` });
+const Latency = (what: string) => Type.Number({ description: `${what}; 0 without requests.` });
 
-const TrafficAnswer = Type.Object({
-  node: Type.String({ description: 'The name of the node that answers.' }),
-  everyMs: Type.Integer({ description: 'Between two points.' }),
+const TrafficResponse = Type.Object({
+  node: Type.String({ description: 'The name of the responding node.' }),
+  everyMs: Type.Integer({ description: 'Interval between points.' }),
   points: Type.Array(
     Type.Object({
-      atMs: Type.Integer({ description: 'Its end, since 1970.' }),
-      reads: Type.Integer({ description: 'That this node coordinated since the point before.' }),
+      atMs: Type.Integer({ description: 'End of the interval (Unix milliseconds).' }),
+      reads: Type.Integer({ description: 'Reads that this node coordinated in the interval.' }),
       writes: Type.Integer(),
-      failed: Type.Integer({ description: 'Of both: refused, unanswered or unknown.' }),
-      readP50Ms: Latency('Half of the reads took less'),
-      readP99Ms: Latency('99 % of the reads took less'),
-      writeP50Ms: Latency('Half of the writes took less'),
-      writeP99Ms: Latency('99 % of the writes took less'),
+      failed: Type.Integer({ description: 'Reads and writes that failed or were indeterminate.' }),
+      readP50Ms: Latency('Median read latency'),
+      readP99Ms: Latency('99th percentile of read latency'),
+      writeP50Ms: Latency('Median write latency'),
+      writeP99Ms: Latency('99th percentile of write latency'),
       commands: Type.Record(Type.String(), Type.Array(Type.Integer()), {
-        description: 'Of Redis clients, by name: calls, and how many of them failed.',
+        description: 'Redis commands by name: [calls, failed calls].',
       }),
     } satisfies Described<TrafficPoint>),
   ),
 });
 
-const HotKeysAnswer = Type.Object({
+const HotKeysResponse = Type.Object({
   keys: Type.Array(
     Type.Object({
       keyspace: Type.String(),
@@ -102,7 +102,7 @@ export class TrafficHistory {
     const named = Map.groupBy(this.#hot.flat(), ({ keyspace, key }) => {
       return `${keyspace}:${key.toString('latin1')}`;
     });
-    const seconds = (this.#hot.length * EVERY_MS) / 1_000;
+    const seconds = (this.#hot.length * INTERVAL_MS) / 1_000;
     const keys = [...named.values()].map((each) => {
       const [{ keyspace, key }] = each as [HotKey];
       const { text, encoding } = jsonTextOf(key);
@@ -122,8 +122,8 @@ function totalsOf(
     return [name, [calls, failed + rejected]] as const;
   });
   return {
-    reads: countsIn(getLatency),
-    writes: countsIn(writeLatency),
+    reads: totalCount(getLatency),
+    writes: totalCount(writeLatency),
     failed:
       gets['no-answer'] + gets.error + writes['not-applied'] + writes.indeterminate + writes.error,
     readCounts: getLatency.counts.slice(),
@@ -132,7 +132,7 @@ function totalsOf(
   };
 }
 
-function countsIn({ counts }: Histogram): number {
+function totalCount({ counts }: Histogram): number {
   return counts.reduce((sum, count) => sum + count, 0);
 }
 
@@ -177,24 +177,31 @@ export function quantileOf(counts: Float64Array, quantile: number): number {
 /** Adds the traffic routes and records the history until the server closes. */
 export function addTraffic(app: FastifyInstance, view: NodeView): void {
   const history = new TrafficHistory(view);
-  const timer = setInterval(() => history.add(Date.now()), EVERY_MS).unref();
+  const timer = setInterval(() => history.add(Date.now()), INTERVAL_MS).unref();
   app.addHook('onClose', async () => clearInterval(timer));
   const schema = {
     operationId: 'getTraffic',
-    summary: 'Requests, failures and latencies of this node in the last hour',
+    summary: 'Get the requests, failures and latencies of this node in the last hour',
     tags: ['cluster'],
-    response: { 200: { description: 'The oldest point first.', ...TrafficAnswer }, ...problems() },
+    response: {
+      200: { description: 'The points, oldest first.', ...TrafficResponse },
+      ...problems(),
+    },
   };
   app.get('/v1/traffic', { schema, config: { right: 'info' } }, async () => ({
     node: view.name,
-    everyMs: EVERY_MS,
+    everyMs: INTERVAL_MS,
     points: history.points,
   }));
   const hot = {
     operationId: 'getHotKeys',
-    summary: 'The keys that Redis clients asked this node for most in the last minute',
+    summary:
+      'Get the keys that Redis clients requested most often from this node in the ' + 'last minute',
     tags: ['cluster'],
-    response: { 200: { description: 'The hottest first.', ...HotKeysAnswer }, ...problems() },
+    response: {
+      200: { description: 'The keys, hottest first.', ...HotKeysResponse },
+      ...problems(),
+    },
   };
   app.get('/v1/hot-keys', { schema: hot }, async () => history.hotKeys());
 }

@@ -21,7 +21,7 @@ const every = (commands: readonly CommandEntry[]): readonly CommandEntry[] =>
 const wordsOf = (line: string) => line.split(' ').map((word) => Buffer.from(word));
 
 /** Parses a RESP2 reply into nested arrays. */
-function parsed(bytes: Buffer): unknown {
+function parseReply(bytes: Buffer): unknown {
   let at = 0;
   const line = (): string => {
     const end = bytes.indexOf('\r\n', at);
@@ -64,12 +64,12 @@ function asSets(info: unknown): unknown {
   ];
 }
 
-async function ours(line: string): Promise<unknown> {
+async function runOnKvorum(line: string): Promise<unknown> {
   const writer = new RespWriter();
   const client = new TestConnection(new NodeStore());
   client.server.redirect = 'moved';
   writer.write(await client.runWords(wordsOf(line)));
-  return parsed(writer.take());
+  return parseReply(writer.take());
 }
 
 it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (test) => {
@@ -80,9 +80,9 @@ it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (t
       .filter((name) => !NEWER.includes(name) && !name.startsWith('kv.'));
     for (const name of names) {
       const line = `COMMAND INFO ${name}`;
-      const [theirs] = parsed(await redis.ask(wordsOf(line))) as unknown[];
-      const [own] = (await ours(line)) as unknown[];
-      assert.deepEqual(asSets(own), asSets(theirs), name);
+      const [redisInfo] = parseReply(await redis.send(wordsOf(line))) as unknown[];
+      const [kvorumInfo] = (await runOnKvorum(line)) as unknown[];
+      assert.deepEqual(asSets(kvorumInfo), asSets(redisInfo), name);
     }
     test.diagnostic(`${names.length} commands and subcommands`);
   } finally {
@@ -133,13 +133,13 @@ it('every command has complete COMMAND DOCS and can be called', () => {
 
 it('COMMAND, COUNT, LIST and DOCS report the same commands', async () => {
   const names = COMMANDS.map(({ name }) => name);
-  assert.equal(await ours('COMMAND COUNT'), `:${names.length}`);
-  assert.deepEqual(await ours('COMMAND LIST'), names);
+  assert.equal(await runOnKvorum('COMMAND COUNT'), `:${names.length}`);
+  assert.deepEqual(await runOnKvorum('COMMAND LIST'), names);
   assert.deepEqual(
-    ((await ours('COMMAND')) as unknown[][]).map(([name]) => name),
+    ((await runOnKvorum('COMMAND')) as unknown[][]).map(([name]) => name),
     names,
   );
-  const docs = (await ours('COMMAND DOCS')) as string[];
+  const docs = (await runOnKvorum('COMMAND DOCS')) as string[];
   assert.deepEqual(
     docs.filter((_, at) => at % 2 === 0),
     names,
@@ -147,7 +147,7 @@ it('COMMAND, COUNT, LIST and DOCS report the same commands', async () => {
 });
 
 it('COMMAND DOCS returns the arguments from which redis-cli builds its hints', async () => {
-  const [, docs] = (await ours('COMMAND DOCS set')) as [string, unknown[]];
+  const [, docs] = (await runOnKvorum('COMMAND DOCS set')) as [string, unknown[]];
   const parts = docs[docs.indexOf('arguments') + 1] as string[][];
   assert.deepEqual(
     parts.map((part) => part[1]),

@@ -68,7 +68,7 @@ describe('CLIENT REPLY, as in redis-server', () => {
 
 describe('a rejected SELECT', () => {
   const refused =
-    /^-ERR .* was not carried out, for SELECT \S+ before it was refused.* \[NO_SUCH_KEYSPACE\]$/;
+    /^-ERR .* was not executed because the earlier SELECT \S+ failed.* \[NO_SUCH_KEYSPACE\]$/;
 
   async function talk(...lines: string[]): Promise<string[]> {
     return await replies(kvorum.info.port, ['SELECT 0', 'SET k default', ...lines]).then((all) =>
@@ -103,7 +103,7 @@ describe('a rejected SELECT', () => {
     const [, reply] = await talk(`SELECT "a\\r\\n+OK${'x'.repeat(1000)}"`, 'GET k');
     assert.match(
       reply as string,
-      /^-ERR GET was not carried out, for SELECT a\\x0d\\x0a\+OKx{10,60} before/,
+      /^-ERR GET was not executed because the earlier SELECT a\\x0d\\x0a\+OKx{10,60} failed/,
     );
   });
 });
@@ -128,7 +128,7 @@ describe('a transaction', () => {
     const [set, multi, ...inside] = all;
     assert.deepEqual([set, multi], ['+OK', '+OK']);
     const notInside = (name: string) =>
-      `-ERR ${name} is not possible between MULTI and EXEC: send it before`;
+      `-ERR ${name} is not allowed between MULTI and EXEC: send it before MULTI`;
     assert.deepEqual(inside.slice(0, 3), [
       '+QUEUED',
       notInside('SELECT'),

@@ -188,24 +188,28 @@ describe('RespServer replies', () => {
    */
   const rows: readonly (readonly [string, string, string])[] = [
     ['inline', 'PING\r\n\r\nping\n', '+PONG\r\n+PONG\r\n'],
-    ['its own write in a pipeline', 'SET a 1\r\nGET a\r\nDBSIZE\r\n', '+OK\r\n$1\r\n1\r\n:1\r\n'],
-    ['in order of arrival', 'SET a 1\r\nPING\r\nGET b\r\n', '+OK\r\n+PONG\r\n$-1\r\n'],
     [
-      'in the protocol of the moment',
+      'a pipeline reads its own write',
+      'SET a 1\r\nGET a\r\nDBSIZE\r\n',
+      '+OK\r\n$1\r\n1\r\n:1\r\n',
+    ],
+    ['replies come in order of arrival', 'SET a 1\r\nPING\r\nGET b\r\n', '+OK\r\n+PONG\r\n$-1\r\n'],
+    [
+      'replies use the current protocol',
       'GET x\r\nHELLO 3\r\nGET x\r\n',
       '$-1\r\n%1\r\n$5\r\nproto\r\n:3\r\n_\r\n',
     ],
     [
-      'late replies in the protocol that they were asked in',
+      'late replies use the protocol that was active for their command',
       'SET a 1\r\nGET a\r\nGET x\r\nHELLO 3\r\n',
       '+OK\r\n$1\r\n1\r\n$-1\r\n%1\r\n$5\r\nproto\r\n:3\r\n',
     ],
     [
-      'nothing while replies are off',
+      'nothing is sent while replies are off',
       'REPLY off\r\nSET a 1\r\nPING\r\nREPLY on\r\nPING\r\n',
       '+OK\r\n+PONG\r\n',
     ],
-    ['all but the skipped', 'REPLY skip-next\r\nPING\r\nGET x\r\n', '$-1\r\n'],
+    ['a skipped reply is not sent', 'REPLY skip-next\r\nPING\r\nGET x\r\n', '$-1\r\n'],
     ['QUIT, and nothing after it', 'SET a 1\r\nQUIT\r\n', '+OK\r\n+OK\r\n'],
     ['a bug in a handler', 'BUG\r\nPING\r\n', '-ERR internal error\r\n+PONG\r\n'],
     [
@@ -231,19 +235,23 @@ describe('RespServer replies', () => {
         '(Kvorum has no modules: docs/reference/redis.md)\r\n',
     ],
     [
-      'a command that has another one in its place',
+      'a command that has an alternative in Kvorum',
       'SAVE\r\n',
       "-ERR unknown command 'SAVE', with args beginning with: " +
-        '(writes go to the disk by themselves; for a copy: docs/operating/backup.md)\r\n',
+        '(writes are persisted automatically; for backups, see docs/operating/backup.md)\r\n',
     ],
     [
       'an unknown subcommand',
       'client foo\r\n',
       "-ERR unknown subcommand 'foo'. Try CLIENT HELP.\r\n",
     ],
-    ['a wrong count', 'GET\r\n', "-ERR wrong number of arguments for 'get' command\r\n"],
     [
-      'a broken protocol after what was right',
+      'a wrong number of arguments',
+      'GET\r\n',
+      "-ERR wrong number of arguments for 'get' command\r\n",
+    ],
+    [
+      'a protocol error after a valid command',
       'SET a 1\r\n*1\r\nfoo\r\nPING\r\n',
       "+OK\r\n-ERR Protocol error: expected '$', got 'f'\r\n",
     ],
@@ -305,7 +313,7 @@ describe('RespServer replies', () => {
 
 describe('RespServer on an overloaded node', () => {
   /** Waits until earlier input has been read, by sending a PING on another connection. */
-  async function isHeard(server: RespServer): Promise<void> {
+  async function waitForInputRead(server: RespServer): Promise<void> {
     await new RawClient(server).send('PING\r\n').expect('+PONG\r\n');
   }
 
@@ -315,24 +323,24 @@ describe('RespServer on an overloaded node', () => {
     const server = await start({ store: { ...NO_STORE, gate } });
     const raw = new RawClient(server).send('PING\r\nSET a 1\r\nGET a\r\nPING\r\n');
     await raw.expect('+PONG\r\n');
-    await isHeard(server);
+    await waitForInputRead(server);
     assert.ok(!data.has('a'));
     raw.send('GET a\r\n');
-    await isHeard(server);
+    await waitForInputRead(server);
     gate.open();
     await raw.expect('+OK\r\n$1\r\n1\r\n+PONG\r\n$1\r\n1\r\n');
   });
 
-  const impatient = { waitMsMax: 0, silentWaitMsMax: 0 };
+  const noWaitLimits = { waitMsMax: 0, silentWaitMsMax: 0 };
 
   test('rejects overdue commands and the commands that arrived with them', async () => {
     const gate = new TestGate();
     gate.isShut = true;
-    const server = await start({ store: { ...NO_STORE, gate }, limits: impatient });
+    const server = await start({ store: { ...NO_STORE, gate }, limits: noWaitLimits });
     const raw = new RawClient(server).send('SET a 1\r\nPING\r\nGET a\r\n');
-    const no = (kind: string) =>
+    const rejection = (kind: string) =>
       `-TRYAGAIN The node cannot keep up. no ${kind} now (Later.) [OVERLOADED]\r\n`;
-    await raw.expect(`${no('write')}+PONG\r\n${no('read')}`);
+    await raw.expect(`${rejection('write')}+PONG\r\n${rejection('read')}`);
     gate.open();
     raw.send('SET a 2\r\n');
     await raw.expect('+OK\r\n');
@@ -346,7 +354,7 @@ describe('RespServer on an overloaded node', () => {
     const busy = new RawClient(server).send('SET a 1\r\n');
     while (server.info.counters.errorReplies === 0) {
       busy.send('PING\r\n');
-      await isHeard(server);
+      await waitForInputRead(server);
     }
     await busy.expect('-TRYAGAIN The node cannot keep up. no write now (Later.) [OVERLOADED]\r\n');
     gate.open();
@@ -355,15 +363,15 @@ describe('RespServer on an overloaded node', () => {
 
   test('does not send a rejection before the replies to in-flight commands', async () => {
     const gate = new TestGate();
-    const server = await start({ store: { ...NO_STORE, gate }, limits: impatient });
+    const server = await start({ store: { ...NO_STORE, gate }, limits: noWaitLimits });
     const raw = new RawClient(server).send('HOLD a\r\n');
     await until(() => held.size === 1);
     gate.isShut = true;
     raw.send('GET a\r\nGET b\r\nREPLY off\r\nGET a\r\nREPLY on\r\n');
-    await isHeard(server);
+    await waitForInputRead(server);
     held.get('a')?.(7);
-    const no = '-TRYAGAIN The node cannot keep up. no read now (Later.) [OVERLOADED]\r\n';
-    await raw.expect(`:7\r\n${no}${no}+OK\r\n`);
+    const rejection = '-TRYAGAIN The node cannot keep up. no read now (Later.) [OVERLOADED]\r\n';
+    await raw.expect(`:7\r\n${rejection}${rejection}+OK\r\n`);
     assert.equal(server.info.counters.errorReplies, 3);
   });
 
@@ -378,7 +386,7 @@ describe('RespServer on an overloaded node', () => {
     await until(() => server.info.connectionCount() === 0);
     assert.equal(server.waiting, 0);
     gate.open();
-    await isHeard(server);
+    await waitForInputRead(server);
     assert.ok(!data.has('a'));
   });
 });
@@ -389,7 +397,7 @@ describe('RespServer protects itself', () => {
     const idle = new RawClient(server);
     const raw = new RawClient(server).send('PING\r\n*2\r\n$3\r\nGET\r\n$5\r\nhe');
     await raw.expectClose(
-      '+PONG\r\n-ERR Protocol error: unfinished command (no more than 60 ms)\r\n',
+      '+PONG\r\n-ERR Protocol error: unfinished command (not completed within 60 ms)\r\n',
     );
     assert.equal(server.drops.halfCommands, 1);
     idle.send('PING\r\n');
@@ -399,12 +407,12 @@ describe('RespServer protects itself', () => {
   test('from oversized commands, without closing the connection', async () => {
     const server = await start({ limits: { argumentsMax: 3, bulkBytesMax: 100_000 } });
     const raw = new RawClient(server).send(`${array('SET', 'a', 'b'.repeat(200_000))}PING\r\n`);
-    const hint = 'it has 200000; compress it, or split it over several keys';
+    const hint = 'it has 200000 bytes; compress it, or split it over several keys';
     await raw.expect(
       `-ERR value is larger than 100000 bytes (${hint}) [VALUE_TOO_LARGE]\r\n+PONG\r\n`,
     );
     raw.send(`${array('MGET', 'a', 'b', 'c')}PING\r\n`);
-    const why = 'the command has 4 words, and 3 are the most; send it in parts';
+    const why = 'the command has 4 words, but the maximum is 3; send it in parts';
     await raw.expect(`-ERR ${why} [VALUE_TOO_LARGE]\r\n+PONG\r\n`);
   });
 
@@ -416,7 +424,7 @@ describe('RespServer protects itself', () => {
     await until(() => server.info.counters.bytesIn >= half.length);
     const second = new RawClient(server).send(`${array('SET', 'b', value)}PING\r\n`);
     await second.expectMatch(
-      /^-TRYAGAIN .* of 1000000; nothing was done.*\[OVERLOADED\]\r\n\+PONG\r\n$/,
+      /^-TRYAGAIN .* 1000000 bytes .*; nothing was executed.*\[OVERLOADED\]\r\n\+PONG\r\n$/,
     );
     first.send(array('SET', 'a', value).slice(-10));
     await first.expect('+OK\r\n');
@@ -464,8 +472,8 @@ describe('RespServer protects itself', () => {
     raw.send(array('PIECES', '1000'));
     await until(() => server.drops.slowReaders === 1);
     assert.ok(piecesMade < 100, `${piecesMade} pieces were made`);
-    const patient = new RawClient(await start()).send(array('PIECES', '20') + array('PING'));
-    await patient.expect(`*20\r\n${`$1048576\r\n${PIECE}\r\n`.repeat(20)}+PONG\r\n`);
+    const reader = new RawClient(await start()).send(array('PIECES', '20') + array('PING'));
+    await reader.expect(`*20\r\n${`$1048576\r\n${PIECE}\r\n`.repeat(20)}+PONG\r\n`);
   });
 
   test('from too many clients', async () => {

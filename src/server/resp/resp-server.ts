@@ -7,20 +7,20 @@
 import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
 import { type Address, splitAddress } from '../../base/ids.ts';
-import { TurnEnd } from '../../base/turn-end.ts';
+import { TickEndQueue } from '../../base/tick-end-queue.ts';
 import type { Clock, Log, Random, Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { findCommand } from './command-table.ts';
-import { answerAboutClients } from './commands/client-filter.ts';
+import { handleClientRequest } from './commands/client-filter.ts';
 import { AdmissionQueue } from './connection/admission-queue.ts';
 import {
   Connection,
-  type ConnectionParts,
+  type ConnectionDependencies,
   closeGracefully,
   type Drops,
 } from './connection/connection.ts';
-import { Visit, type VisitOptions } from './connection/http-session.ts';
+import { HttpSession, type HttpSessionOptions } from './connection/http-session.ts';
 import { ReceiptEncoder } from './connection/kv-replies.ts';
 import type { CommandSet } from './connection/pipeline.ts';
 import { runCommand } from './connection/run-command.ts';
@@ -28,7 +28,7 @@ import { SlotNotices } from './connection/slot-notices.ts';
 import { type Listen, type Listening, tcpListener } from './connection/tcp-listener.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
-import { answerQuestion } from './notify/server-questions.ts';
+import { handleServerRequest } from './notify/server-requests.ts';
 import { Tracking } from './notify/tracking.ts';
 import { DEFAULT_RESP_LIMITS, type RespLimits, SharedBudget } from './protocol/limits.ts';
 import type { Reply } from './protocol/reply.ts';
@@ -37,13 +37,13 @@ import { handleScriptRequest } from './scripts/script-requests.ts';
 import { Scripts } from './scripts/scripts.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
-import { hearsTooMuch } from './session/denials.ts';
+import { hasForbiddenSubscription } from './session/denials.ts';
 import { Diagnostics } from './session/diagnostics.ts';
 import { SAMPLE_MS } from './session/rate-meter.ts';
 import type { Redirect, RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
-import { TransactionLines } from './session/transaction-lines.ts';
+import { TransactionQueues } from './session/transaction-queues.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */
@@ -73,11 +73,11 @@ export interface RespServer {
   /** Number of connections whose next command waits for admission. */
   readonly waiting: number;
   /** Opens a session for the commands of an HTTP request, which has no Redis connection. */
-  visit(from: VisitOptions): Visit;
+  visit(from: HttpSessionOptions): HttpSession;
   /**
    * Reserves memory for an HTTP request; returns false if none is left. Negative values release it.
    */
-  takeMemory(bytes: number): boolean;
+  reserveMemory(bytes: number): boolean;
   /** Stops accepting, finishes in-flight commands and closes, after two seconds at the latest. */
   close(): Promise<void>;
 }
@@ -88,7 +88,7 @@ const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n';
  * Maximum number of rejected clients that get time to read the error. Others are closed
  * immediately.
  */
-const REFUSED_AT_ONCE_MAX = 128;
+const LINGERING_REJECTIONS_MAX = 128;
 const DRAIN_MS = 2_000;
 /** A client that does not act on a maintenance notice is disconnected after this time. */
 const LEAVE_MS_MAX = 1_000;
@@ -101,7 +101,7 @@ const LEAVE_POLL_MS = 10;
 const SILENCE_MS = { 'asks-others': 250, reconnects: 50 } as const;
 const SWEEPS_PER_HALF_COMMAND = 4;
 /** Interval between checks for dead nodes; doubled while there are no clients. */
-const DEATHS_MS = 250;
+const DEAD_NODE_POLL_MS = 250;
 
 /** Starts the server. Rejects with PORT_IN_USE, or with BAD_OPTION if the address is not local. */
 export async function startRespServer(options: RespServerOptions): Promise<RespServer> {
@@ -124,21 +124,21 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
   readonly settings: SharedSettings;
-  readonly transactions = new TransactionLines();
+  readonly transactions = new TransactionQueues();
   readonly scripts: Scripts;
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
-  readonly #parts: ConnectionParts;
+  readonly #dependencies: ConnectionDependencies;
   readonly #connections = new Map<number, Connection>();
   /** Maps connections that may not have sent a command yet to their accept time, oldest first. */
   readonly #unused = new Map<Connection, number>();
   #nextId: number;
-  #refusedNow = 0;
+  #lingeringRejections = 0;
   #listening: Listening | undefined;
   #sweepTimer: Timer | undefined;
   readonly #notices: SlotNotices;
   #ratesTimer: Timer | undefined;
   #noticesTimer: Timer | undefined;
-  #deathsTimer: Timer | undefined;
+  #deadNodeTimer: Timer | undefined;
   #isClosing = false;
 
   constructor(options: RespServerOptions) {
@@ -156,25 +156,25 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.events.classes = options.notifyKeyspaceEvents ?? '';
     servers.onEvicted = (keyspace, key) => {
       this.counters.evictedKeys += 1;
-      this.events.tell('evicted', keyspace, key);
+      this.events.publish('evicted', keyspace, key);
     };
     this.tracking = new Tracking(options.store, options, (id) => {
       return this.#connections.get(id)?.session;
     });
     this.settings = new SharedSettings(this, options.store, options.clock);
-    servers.answerWith((question) => {
+    servers.setRequestHandler((request) => {
       return (
-        handleScriptRequest(this.scripts, question) ??
-        this.settings.answer(question) ??
-        answerAboutClients(this, options.store, question) ??
-        answerQuestion(this, question)
+        handleScriptRequest(this.scripts, request) ??
+        this.settings.respond(request) ??
+        handleClientRequest(this, options.store, request) ??
+        handleServerRequest(this, request)
       );
     });
     this.#notices = new SlotNotices(options.store);
     this.ownSlots = new OwnSlots(options.store);
-    this.access.onChange = () => this.#cutOffListeners();
-    const turnEnd = new TurnEnd<Connection>(options.clock, (connection) => connection.flush());
-    this.#parts = {
+    this.access.onChange = () => this.#disconnectForbiddenSubscribers();
+    const tickEnd = new TickEndQueue<Connection>(options.clock, (connection) => connection.flush());
+    this.#dependencies = {
       store: options.store,
       server: this,
       commands: options.commands ?? ALL_COMMANDS,
@@ -191,7 +191,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       foundByName: new WeakMap(),
       hashSeed: options.random.u32(),
       isReady: () => options.isReady?.() ?? true,
-      flushLater: (connection) => turnEnd.add(connection),
+      flushLater: (connection) => tickEnd.add(connection),
       onClosed: (connection) => {
         this.#connections.delete(connection.session.id);
         this.#unused.delete(connection);
@@ -214,19 +214,19 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   get waiting(): number {
-    return this.#parts.admissionQueue.size;
+    return this.#dependencies.admissionQueue.size;
   }
 
   isReady(): boolean {
-    return this.#parts.isReady();
+    return this.#dependencies.isReady();
   }
 
-  visit(from: VisitOptions): Visit {
-    return new Visit(this.#nextId++, from, this.#parts);
+  visit(from: HttpSessionOptions): HttpSession {
+    return new HttpSession(this.#nextId++, from, this.#dependencies);
   }
 
-  takeMemory(bytes: number): boolean {
-    return this.#parts.commandMemory.take(bytes);
+  reserveMemory(bytes: number): boolean {
+    return this.#dependencies.commandMemory.take(bytes);
   }
 
   *sessions(): Iterable<Session> {
@@ -242,17 +242,17 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   tell(session: Session, reply: Reply): void {
-    this.#connectionOf(session)?.tell(reply);
+    this.#connectionOf(session)?.sendUnsolicited(reply);
   }
 
   /**
    * Disconnects subscribers whose user has lost the permission for their subscription, as Redis
    * does.
    */
-  #cutOffListeners(): void {
+  #disconnectForbiddenSubscribers(): void {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
-      if (!hearsTooMuch(session, this.diagnostics.isWatching(session))) continue;
+      if (!hasForbiddenSubscription(session, this.diagnostics.isWatching(session))) continue;
       // Unsubscribe explicitly, because an HTTP session has no connection here that could be
       // closed.
       this.channels.leaveAll(session);
@@ -269,7 +269,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#sweepLater();
     this.#sampleRates();
     this.#noticeLater();
-    this.#lookForDeaths();
+    this.#checkForDeadNodes();
     this.settings.start();
   }
 
@@ -279,15 +279,15 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#sweepTimer?.cancel();
     this.#ratesTimer?.cancel();
     this.#noticesTimer?.cancel();
-    this.#deathsTimer?.cancel();
+    this.#deadNodeTimer?.cancel();
     this.settings.close();
     // Other nodes see this node as alive until it has closed everything, so it keeps listening
     // meanwhile.
     if (this.#notices.leave()) {
-      await this.#sendAway('asks-others', (session) => this.#notices.tellOfMove(session));
+      await this.#drainClients('asks-others', (session) => this.#notices.notifyOfMove(session));
     }
     const closed = this.#listening?.close();
-    await this.#sendAway('reconnects', (session) => this.#notices.tellToReconnect(session));
+    await this.#drainClients('reconnects', (session) => this.#notices.notifyToReconnect(session));
     for (const connection of this.#connections.values()) connection.end();
     const deadline = this.clock.after(DRAIN_MS, () => {
       for (const connection of this.#connections.values()) connection.destroy();
@@ -301,20 +301,20 @@ class ListeningServer implements RespServer, RespServerInfo {
    * Sends a notice to the clients that asked for notices, and waits until they have left or gone
    * silent. Commands sent to a closing connection are lost, and not every client retries them.
    */
-  async #sendAway(how: Notices['how'], notice: (session: Session) => void): Promise<void> {
+  async #drainClients(how: Notices['how'], notice: (session: Session) => void): Promise<void> {
     const endMs = this.clock.monotonicMs() + LEAVE_MS_MAX;
-    const heard = new Map<Session, { readonly bytesIn: number; readonly atMs: number }>();
+    const lastActivity = new Map<Session, { readonly bytesIn: number; readonly atMs: number }>();
     for (;;) {
       const nowMs = this.clock.monotonicMs();
       let isAnyoneBusy = false;
       for (const session of this.sessions()) {
         if (session.notices?.how !== how) continue;
-        const last = heard.get(session);
+        const last = lastActivity.get(session);
         if (last === undefined) notice(session);
         if (last?.bytesIn !== session.bytesIn) {
-          heard.set(session, { bytesIn: session.bytesIn, atMs: nowMs });
+          lastActivity.set(session, { bytesIn: session.bytesIn, atMs: nowMs });
         }
-        isAnyoneBusy ||= nowMs - (heard.get(session)?.atMs ?? 0) < SILENCE_MS[how];
+        isAnyoneBusy ||= nowMs - (lastActivity.get(session)?.atMs ?? 0) < SILENCE_MS[how];
       }
       if (!isAnyoneBusy || nowMs >= endMs) return;
       await new Promise<void>((resolve) => this.clock.after(LEAVE_POLL_MS, resolve));
@@ -323,23 +323,23 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   #noticeLater(): void {
     this.#noticesTimer = this.clock.after(this.#notices.untilTurnMs(), () => {
-      if (this.#notices.follow()) {
+      if (this.#notices.detectMovedSlots()) {
         for (const session of this.sessions()) {
-          this.#notices.tellOfMove(session);
-          session.habit.afterMove();
+          this.#notices.notifyOfMove(session);
+          session.clientDetector.afterMove();
         }
       }
       this.#noticeLater();
     });
   }
 
-  #lookForDeaths(): void {
-    for (const dead of this.#notices.followDeaths()) {
-      if (!this.#notices.bury(dead)) continue;
-      for (const session of this.sessions()) this.#notices.tellOfMove(session);
+  #checkForDeadNodes(): void {
+    for (const dead of this.#notices.detectDeadNodes()) {
+      if (!this.#notices.giveUpSlotsOf(dead)) continue;
+      for (const session of this.sessions()) this.#notices.notifyOfMove(session);
     }
-    const pauseMs = this.#connections.size > 0 ? DEATHS_MS : 2 * DEATHS_MS;
-    this.#deathsTimer = this.clock.about(pauseMs, () => this.#lookForDeaths());
+    const pauseMs = this.#connections.size > 0 ? DEAD_NODE_POLL_MS : 2 * DEAD_NODE_POLL_MS;
+    this.#deadNodeTimer = this.clock.about(pauseMs, () => this.#checkForDeadNodes());
   }
 
   #accept(socket: Socket): void {
@@ -349,7 +349,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     }
     this.counters.connectionsAccepted++;
     const id = this.#nextId++;
-    const connection = new Connection(id, socket, this.#parts);
+    const connection = new Connection(id, socket, this.#dependencies);
     this.#connections.set(id, connection);
     this.#unused.set(connection, this.clock.monotonicMs());
   }
@@ -373,12 +373,12 @@ class ListeningServer implements RespServer, RespServerInfo {
   #refuse(socket: Socket): void {
     this.counters.connectionsRefused++;
     socket.on('error', () => socket.destroy());
-    if (this.#isClosing || this.#refusedNow >= REFUSED_AT_ONCE_MAX) {
+    if (this.#isClosing || this.#lingeringRejections >= LINGERING_REJECTIONS_MAX) {
       socket.destroy();
       return;
     }
-    this.#refusedNow++;
-    socket.on('close', () => this.#refusedNow--);
+    this.#lingeringRejections++;
+    socket.on('close', () => this.#lingeringRejections--);
     closeGracefully(socket, TOO_MANY_CLIENTS, this.clock);
   }
 

@@ -41,33 +41,33 @@ async function talk(lines: string, options: Partial<RespServerOptions> = {}): Pr
 const SET = `EVAL "return redis.call('SET', KEYS[1], ARGV[1])" 1`;
 const ROWS: readonly (readonly [title: string, lines: string, expected: string])[] = [
   [
-    'a script works in the keyspace of its time',
+    'a script uses the keyspace that was selected when it was sent',
     `${SET} k v; SELECT 1; GET k; SELECT 0; GET k`,
     '+OK +OK $-1 +OK $1 v',
   ],
   [
-    'a write that CLIENT PAUSE holds up does too',
+    'a write delayed by CLIENT PAUSE keeps its keyspace',
     'CLIENT PAUSE 30 WRITE; SET k v; SELECT 1; GET k; SELECT 0; GET k',
     '+OK +OK +OK $-1 +OK $1 v',
   ],
   [
-    'it does not become a part of the transaction after it',
+    'a paused write does not become part of a later transaction',
     'CLIENT PAUSE 30 WRITE; SET k v; MULTI; GET k; EXEC',
     '+OK +OK +OK +QUEUED *1 $1 v',
   ],
   [
-    'CLIENT PAUSE WRITE leaves the order in a transaction as it is',
+    'CLIENT PAUSE WRITE keeps the order within a transaction',
     'CLIENT PAUSE 30 WRITE; MULTI; SET k v; ECHO x; GET k; EXEC',
     '+OK +OK +QUEUED +QUEUED +QUEUED *3 +OK $1 x $1 v',
   ],
   [
-    'a long reply that nobody wants does not hold up the next one',
+    'a long skipped reply does not delay the next reply',
     `SET k v; CLIENT REPLY SKIP; MGET${' k'.repeat(8)}; PING`,
     '+OK +PONG',
   ],
   ['RESET ends MULTI', 'MULTI; RESET; SET k v; GET k', '+OK +RESET +OK $1 v'],
   [
-    'UNWATCH forgets what WATCH is just reading',
+    'UNWATCH cancels a WATCH that is still reading its key',
     'WATCH k; UNWATCH; SET k 1; MULTI; SET k 2; EXEC',
     '+OK +OK +OK +OK +QUEUED *1 +OK',
   ],
@@ -142,27 +142,27 @@ function sluggish(): Partial<RespServerOptions> {
 const UNCONFIRMED = { kind: 'indeterminate', needed: 2, got: 1 } as WriteOutcome;
 const SLUGGISH_ROWS: typeof ROWS = [
   [
-    'a slow pipeline is carried out whole',
+    'a slow pipeline is executed completely',
     'SET k 1; SET k 2; SET k 3; SET k 4; GET k',
     '+OK +OK +OK +OK $1 4',
   ],
   [
-    'also behind a command that the client got wrong',
+    'a slow pipeline continues after a client error',
     'SET k a; SET k b; INCR k; GET k',
     '+OK +OK -ERR value is not an integer or out of range $1 b',
   ],
   [
-    'commands that have waited long for a key that is not served are refused, and no others',
+    'only commands that waited long for an unavailable key are rejected',
     'SET lost 1; SET lost 2; SET lost 3; GET lost; SET k 1; SET k 2; SET k 3; GET k',
     'INDETERMINATE INDETERMINATE OVERLOADED OVERLOADED +OK +OK +OK $1 3',
   ],
   [
-    'SELECT is not refused then',
+    'SELECT is not rejected after a long wait',
     'SET lost 1; SET lost 2; SELECT 1; GET k',
     'INDETERMINATE INDETERMINATE +OK OVERLOADED',
   ],
   [
-    'a transaction is refused as a whole then, and is over',
+    'a transaction that waited too long is rejected as a whole and ends',
     'SET lost 1; SET lost 2; MULTI; SET k 1; EXEC; ECHO x',
     'INDETERMINATE INDETERMINATE +OK OVERLOADED ' +
       '-EXECABORT Transaction discarded because of previous errors. $1 x',
@@ -180,9 +180,9 @@ test('messages arrive neither before the reply to SUBSCRIBE nor inside a reply',
   const server = await startTestServer({ store: new SlowStore() });
   const listener = connect(server.info.port, '127.0.0.1');
   listener.write('HELLO 3\r\nSET k v\r\nSUBSCRIBE news\r\nPUBLISH news hello\r\nECHO end\r\n');
-  let heard = '';
-  while (!heard.endsWith('end\r\n')) heard += (await once(listener, 'data'))[0];
-  const [, afterSet] = heard.replaceAll('\r\n', ' ').split('+OK ');
+  let output = '';
+  while (!output.endsWith('end\r\n')) output += (await once(listener, 'data'))[0];
+  const [, afterSet] = output.replaceAll('\r\n', ' ').split('+OK ');
   assert.match(afterSet ?? '', /^>3 \$9 subscribe \$4 news :1 >3 \$7 message .* :1 \$3 end $/);
   listener.destroy();
 
@@ -192,41 +192,41 @@ test('messages arrive neither before the reply to SUBSCRIBE nor inside a reply',
   await once(socket, 'data');
   socket.end(`MGET${' k'.repeat(8)}\r\n`);
   const received = text(socket);
-  while (server.info.connectionCount() > 0) await other.ask('GET k');
+  while (server.info.connectionCount() > 0) await other.sendRequest('GET k');
   assert.ok((await received).includes(`*8\r\n${'$1\r\nv\r\n'.repeat(8)}`));
   await server.close();
 });
 
 /** Opens a separate client session. */
 function client(server: RespServer) {
-  const visit = server.visit({
-    account: server.info.access.newcomer,
+  const httpSession = server.visit({
+    account: server.info.access.initialAccount,
     ...{ remoteAddress: '127.0.0.1:1', localAddress: '127.0.0.1:2', onMessage: () => undefined },
   });
-  const ask = async (line: string): Promise<Reply | undefined> => {
-    return (await visit.run([splitInlineWords(Buffer.from(line)) ?? []]))[0];
+  const sendRequest = async (line: string): Promise<Reply | undefined> => {
+    return (await httpSession.run([splitInlineWords(Buffer.from(line)) ?? []]))[0];
   };
-  return { ask, leave: () => visit.end() };
+  return { sendRequest, leave: () => httpSession.end() };
 }
 
 test('CLIENT PAUSE WRITE delays scripts and drops commands of departed clients', async () => {
   const server = await startTestServer();
   const [operator, writer, leaver] = [client(server), client(server), client(server)];
-  await operator.ask('CLIENT PAUSE 60000 WRITE');
-  const written = writer.ask(`${SET} k v`);
-  void leaver.ask('SET gone v');
-  assert.equal(await operator.ask('GET k'), null);
+  await operator.sendRequest('CLIENT PAUSE 60000 WRITE');
+  const written = writer.sendRequest(`${SET} k v`);
+  void leaver.sendRequest('SET gone v');
+  assert.equal(await operator.sendRequest('GET k'), null);
   leaver.leave();
-  await operator.ask('CLIENT UNPAUSE');
+  await operator.sendRequest('CLIENT UNPAUSE');
   await written;
-  assert.deepEqual(await operator.ask('GET k'), Buffer.from('v'));
-  assert.equal(await operator.ask('GET gone'), null);
-  await operator.ask('CLIENT PAUSE 60000');
+  assert.deepEqual(await operator.sendRequest('GET k'), Buffer.from('v'));
+  assert.equal(await operator.sendRequest('GET gone'), null);
+  await operator.sendRequest('CLIENT PAUSE 60000');
   const listener = client(server);
-  void listener.ask('SUBSCRIBE news');
+  void listener.sendRequest('SUBSCRIBE news');
   listener.leave();
-  await operator.ask('CLIENT UNPAUSE');
-  assert.deepEqual(await operator.ask('PUBSUB NUMSUB news'), [Buffer.from('news'), 0]);
+  await operator.sendRequest('CLIENT UNPAUSE');
+  assert.deepEqual(await operator.sendRequest('PUBSUB NUMSUB news'), [Buffer.from('news'), 0]);
   await server.close();
 });
 

@@ -8,24 +8,24 @@ import { nodeRandom } from '../../host/node-random.ts';
 import type { Store } from '../../node/store.ts';
 import { testAccess } from '../access/test-access.ts';
 import { findCommand } from './command-table.ts';
-import { refusal } from './connection/refusal.ts';
+import { findRejection } from './connection/refusal.ts';
 import { runCommand } from './connection/run-command.ts';
 import { Channels } from './notify/channels.ts';
 import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { Tracking } from './notify/tracking.ts';
 import { replyOfThrown } from './protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from './protocol/limits.ts';
-import { type Reply, wholeReply } from './protocol/reply.ts';
+import { collectReply, type Reply } from './protocol/reply.ts';
 import { splitInlineWords } from './protocol/resp-parser.ts';
 import { Scripts } from './scripts/scripts.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters } from './session/counters.ts';
 import { Diagnostics } from './session/diagnostics.ts';
-import { noteRefusal } from './session/open-transaction.ts';
+import { recordRejection } from './session/open-transaction.ts';
 import type { RespServerInfo } from './session/server-state.ts';
 import { newSession, type Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
-import { TransactionLines } from './session/transaction-lines.ts';
+import { TransactionQueues } from './session/transaction-queues.ts';
 import { NodeStore } from './test-node-store.ts';
 import { TestStore } from './test-store.ts';
 
@@ -55,7 +55,7 @@ export function testServer(
     limits: DEFAULT_RESP_LIMITS,
     channels,
     counters: { ...freshCounters(), connectionsAccepted: 1 },
-    transactions: new TransactionLines(),
+    transactions: new TransactionQueues(),
     ownSlots: new OwnSlots(store),
     scripts: new Scripts(nodeClock(), silentLog),
     isReady: () => true,
@@ -70,7 +70,7 @@ export class TestConnection {
   readonly store: Store;
   readonly access = testAccess({ clock: nodeClock() });
   readonly session = newSession({
-    account: this.access.newcomer,
+    account: this.access.initialAccount,
     id: 1,
     remoteAddress: '127.0.0.1:50001',
     localAddress: '127.0.0.1:7001',
@@ -92,14 +92,14 @@ export class TestConnection {
   async runWords(args: readonly Buffer[]): Promise<Reply> {
     if (this.store instanceof NodeStore) await this.store.open();
     const found = findCommand(args);
-    const refused = refusal(found, args, true);
+    const refused = findRejection(found, args, true);
     const { session, store, server } = this;
     if (refused !== undefined || found.kind !== 'command') {
-      noteRefusal(session, refused);
+      recordRejection(session, refused);
       return refused ?? null;
     }
     try {
-      return await wholeReply(await runCommand(found.command, { args, session, store, server }));
+      return await collectReply(await runCommand(found.command, { args, session, store, server }));
     } catch (thrown) {
       const reply = replyOfThrown(thrown);
       if (reply === undefined) throw thrown;

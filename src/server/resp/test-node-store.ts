@@ -14,8 +14,8 @@ import {
   type GetOutcome,
   type GetRequest,
   type ListRequest,
+  NO_FAST_PATH,
   NO_LIMITS,
-  NO_PLAIN_REQUESTS,
   type Store,
   type TransactionRequest,
   type WriteOutcome,
@@ -55,7 +55,7 @@ export class NodeStore extends StartingStore {
 
   /** The fast path is disabled because nothing would run the simulation for it. sim/ tests it. */
   override get plain() {
-    return NO_PLAIN_REQUESTS;
+    return NO_FAST_PATH;
   }
 
   /**
@@ -137,6 +137,6 @@ function withWallTime(clock: Clock, wallMs: () => number): Clock {
     busyMs: () => clock.busyMs(),
     after: (ms, run) => clock.after(ms, run),
     about: (ms, run) => clock.about(ms, run),
-    atTurnEnd: (run) => clock.atTurnEnd(run),
+    atTickEnd: (run) => clock.atTickEnd(run),
   };
 }

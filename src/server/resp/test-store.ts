@@ -14,9 +14,10 @@ import {
   type ChangeOutcome,
   type ClusterInfo,
   type ClusterStatus,
-  type ExpectedAnswers,
   type Explanation,
-  edited,
+  evaluateEdit,
+  type FastPathRequests,
+  type FastPathValue,
   type Gate,
   type GetOutcome,
   type GetRequest,
@@ -26,11 +27,10 @@ import {
   type ListRequest,
   type LiveValue,
   type MemberStatus,
+  NO_FAST_PATH,
   NO_LIMITS,
-  NO_PLAIN_REQUESTS,
   type OwnedRange,
-  type PlainRequests,
-  type PlainValue,
+  type PreparedReplies,
   type PutAll,
   type Route,
   type Store,
@@ -68,7 +68,7 @@ const THIRDS: readonly OwnedRange[] = [
   { from: 10_923 as Slot, to: 16_383 as Slot, owner: TEST_MEMBERS[2]!.id },
 ];
 
-interface Held {
+interface StoredEntry {
   readonly key: Buffer;
   readonly live: LiveValue;
 }
@@ -101,7 +101,7 @@ export class TestStore implements Store, ClusterInfo {
   readonly cluster: ClusterInfo = this;
   /** The token of all receipts, as in a linearizable keyspace. */
   token: number | undefined;
-  plain: PlainRequests = NO_PLAIN_REQUESTS;
+  plain: FastPathRequests = NO_FAST_PATH;
   readonly keyspaces = [DEFAULT_KEYSPACE, SECOND];
   /** Injected outcomes that the next requests return instead of accessing the data. */
   nextRead: GetOutcome | undefined;
@@ -118,29 +118,29 @@ export class TestStore implements Store, ClusterInfo {
   isServing = true;
   nowMs = 1_700_000_000_000;
   #writes = 0;
-  #held = this.keyspaces.map(() => new Map<string, Held>());
+  #entries = this.keyspaces.map(() => new Map<string, StoredEntry>());
 
   async get({ keyspace, key }: GetRequest): Promise<GetOutcome> {
     if (this.nextRead) return this.nextRead;
-    const live = this.#living(keyspace, key);
+    const live = this.#liveValue(keyspace, key);
     const known = { context: [], receipt: this.receipt() };
     return live ? { kind: 'found', values: [live], ...known } : { kind: 'missing', ...known };
   }
 
   async write(request: WriteRequest): Promise<WriteOutcome> {
-    const ordered = this.nextWrites.shift();
-    if (ordered) return ordered;
+    const injected = this.nextWrites.shift();
+    if (injected) return injected;
     const { keyspace, key, condition } = request;
     if (request.change.kind === 'put-all') return this.#putAll(request, request.change);
-    const previous = this.#living(keyspace, key);
+    const previous = this.#liveValue(keyspace, key);
     const change = plainChange(request.change, previous);
     if (change === undefined) return { kind: 'condition-failed', previous };
-    const asked = condition === 'unchanged' ? undefined : condition;
-    const wanted = change.kind === 'put' ? asked : 'present';
+    const requested = condition === 'unchanged' ? undefined : condition;
+    const wanted = change.kind === 'put' ? requested : 'present';
     if (wanted && (wanted === 'present') !== (previous !== undefined)) {
       return { kind: 'condition-failed', previous };
     }
-    const held = this.#held[keyspace]!;
+    const held = this.#entries[keyspace]!;
     const name = key.toString('latin1');
     const dot = { actor: 1, counter: ++this.#writes } as unknown as WriteOk['dot'];
     if (change.kind === 'delete') held.delete(name);
@@ -157,8 +157,8 @@ export class TestStore implements Store, ClusterInfo {
   async #putAll(request: WriteRequest, { value, others }: PutAll): Promise<WriteOutcome> {
     const { keyspace, key } = request;
     const all = [{ key, value }, ...others];
-    const held = all.find((each) => this.#living(keyspace, each.key) !== undefined);
-    if (held) return { kind: 'condition-failed', previous: this.#living(keyspace, held.key) };
+    const held = all.find((each) => this.#liveValue(keyspace, each.key) !== undefined);
+    if (held) return { kind: 'condition-failed', previous: this.#liveValue(keyspace, held.key) };
     const written = all.map((each) => {
       const change = { kind: 'put', value: each.value, expiresAt: 'default' } as const;
       return this.write({ keyspace, key: each.key, change });
@@ -171,8 +171,8 @@ export class TestStore implements Store, ClusterInfo {
    * read.
    */
   async transact({ keyspace, items }: TransactionRequest): Promise<WriteOutcome> {
-    const ordered = this.nextWrites.shift();
-    if (ordered) return ordered;
+    const injected = this.nextWrites.shift();
+    if (injected) return injected;
     for (const { key, change } of items) {
       if (change !== undefined) await this.write({ keyspace, key, change });
     }
@@ -186,16 +186,16 @@ export class TestStore implements Store, ClusterInfo {
   }
 
   valueOf(keyspace: KeyspaceNumber, key: Buffer): Buffer | undefined {
-    return this.#living(keyspace, key)?.value;
+    return this.#liveValue(keyspace, key)?.value;
   }
 
   expiryOf(keyspace: KeyspaceNumber, key: Buffer): number {
-    return this.#living(keyspace, key)?.expiresAt ?? 0;
+    return this.#liveValue(keyspace, key)?.expiresAt ?? 0;
   }
 
   async listKeys({ keyspace, from, count }: ListRequest): Promise<KeyPage> {
-    const sorted = [...this.#held[keyspace]!.values()]
-      .filter(({ key }) => this.#living(keyspace, key))
+    const sorted = [...this.#entries[keyspace]!.values()]
+      .filter(({ key }) => this.#liveValue(keyspace, key))
       .map(({ key }) => ({ key, slot: slotOf(key), hash: crc32(key) }))
       .sort((a, b) => a.slot - b.slot || a.hash - b.hash)
       .filter(({ slot, hash }) => slot > from.slot || (slot === from.slot && hash >= from.hash));
@@ -204,30 +204,32 @@ export class TestStore implements Store, ClusterInfo {
   }
 
   async countKeys(keyspace: KeyspaceNumber): Promise<number> {
-    return this.#held[keyspace]!.size;
+    return this.#entries[keyspace]!.size;
   }
 
   async flush(keyspace: KeyspaceNumber): Promise<boolean> {
     if (!this.isWhole) return false;
-    this.#held[keyspace]!.clear();
+    this.#entries[keyspace]!.clear();
     return true;
   }
 
   keyFigures(): KeyFigures {
     const keyspaces = this.keyspaces.map(({ number }) => {
-      const lives = [...this.#held[number]!.values()].flatMap(({ key }) => {
-        const live = this.route(number, slotOf(key)).isLocal && this.#living(number, key);
+      const liveValues = [...this.#entries[number]!.values()].flatMap(({ key }) => {
+        const live = this.route(number, slotOf(key)).isLocal && this.#liveValue(number, key);
         return live ? [live] : [];
       });
-      const leftMs = lives.flatMap(({ expiresAt }) => (expiresAt ? [expiresAt - this.nowMs] : []));
+      const leftMs = liveValues.flatMap(({ expiresAt }) =>
+        expiresAt ? [expiresAt - this.nowMs] : [],
+      );
       const meanLeftMs = leftMs.reduce((sum, ms) => sum + ms, 0) / Math.max(1, leftMs.length);
-      return { number, keys: lives.length, expiring: { keys: leftMs.length, meanLeftMs } };
+      return { number, keys: liveValues.length, expiring: { keys: leftMs.length, meanLeftMs } };
     });
     return { keyspaces, expired: 0 };
   }
 
   countKeysInSlot(keyspace: KeyspaceNumber, slot: Slot): number {
-    return [...this.#held[keyspace]!.values()].filter(({ key }) => slotOf(key) === slot).length;
+    return [...this.#entries[keyspace]!.values()].filter(({ key }) => slotOf(key) === slot).length;
   }
 
   async explain(keyspace: KeyspaceNumber, key: Buffer): Promise<Explanation> {
@@ -279,8 +281,8 @@ export class TestStore implements Store, ClusterInfo {
     return this.nowMs;
   }
 
-  #living(keyspace: KeyspaceNumber, key: Buffer): LiveValue | undefined {
-    const live = this.#held[keyspace]!.get(key.toString('latin1'))?.live;
+  #liveValue(keyspace: KeyspaceNumber, key: Buffer): LiveValue | undefined {
+    const live = this.#entries[keyspace]!.get(key.toString('latin1'))?.live;
     return live && (live.expiresAt === 0 || live.expiresAt > this.nowMs) ? live : undefined;
   }
 
@@ -295,20 +297,20 @@ export class TestStore implements Store, ClusterInfo {
 /** Resolves an edit to the resulting put or delete; undefined if it writes nothing. */
 function plainChange(change: Exclude<Change, PutAll>, previous: LiveValue | undefined) {
   if (change.kind !== 'edit') return change;
-  const { next } = edited(change, previous);
+  const { next } = evaluateEdit(change, previous);
   if (next === undefined) return undefined;
   if (next === 'deleted') return { kind: 'delete' } as const;
   const expiresAt = next.expiresAt ?? previous?.expiresAt ?? 'default';
   return { kind: 'put', value: next.make(), expiresAt } as const;
 }
 
-type Corrected = Parameters<ExpectedAnswers['correct']>[1];
+type Corrected = Parameters<PreparedReplies['correct']>[1];
 
 /**
  * Serves fast-path requests from a TestStore. The test decides which requests are accepted, which
  * expected replies are wrong, and when each is confirmed or corrected.
  */
-export class TestPlainRequests implements PlainRequests {
+export class TestPlainRequests implements FastPathRequests {
   /** Callbacks that each confirm or correct one reply, in request order. */
   readonly unanswered: ((outcome?: Corrected) => Promise<void>)[] = [];
   takes: () => boolean = () => true;
@@ -321,7 +323,7 @@ export class TestPlainRequests implements PlainRequests {
     this.#store = store;
   }
 
-  get(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
+  get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     if (!this.takes()) return false;
     const key = Buffer.from(span.view());
     const value = this.#store.valueOf(keyspace, key);
@@ -333,13 +335,13 @@ export class TestPlainRequests implements PlainRequests {
     const live = { dot: { actor: 1 as Actor, counter: 1 }, time: 1, expiresAt };
     const found = { ...live, value: spanOf(expected ?? Buffer.alloc(0)), context: NO_CONTEXT };
     const answer = expected
-      ? answers.expectValue(found, receipt, isFinal)
-      : answers.expectMissing([], receipt, isFinal);
+      ? replies.expectValue(found, receipt, isFinal)
+      : replies.expectMissing([], receipt, isFinal);
     if (isFinal) return true;
     this.unanswered.push(async (outcome) => {
-      if (outcome !== undefined) answers.correct(answer, outcome);
-      else if (isWrong) answers.correct(answer, await this.#store.get({ keyspace, key }));
-      else answers.confirm(answer);
+      if (outcome !== undefined) replies.correct(answer, outcome);
+      else if (isWrong) replies.correct(answer, await this.#store.get({ keyspace, key }));
+      else replies.confirm(answer);
     });
     return true;
   }
@@ -347,8 +349,8 @@ export class TestPlainRequests implements PlainRequests {
   put(
     keyspace: KeyspaceNumber,
     span: ByteSpan,
-    valueSpan: PlainValue,
-    answers: ExpectedAnswers,
+    valueSpan: FastPathValue,
+    replies: PreparedReplies,
   ): boolean {
     if (!this.takes()) return false;
     const key = Buffer.from(span.view());
@@ -360,17 +362,17 @@ export class TestPlainRequests implements PlainRequests {
     });
     const isWrong = this.isWrong();
     const dot = { actor: 1 as Actor, counter: 1 };
-    const answer = answers.expectWritten(this.#store.receipt(), dot, NO_CONTEXT);
+    const answer = replies.expectWritten(this.#store.receipt(), dot, NO_CONTEXT);
     this.unanswered.push(async (outcome) => {
-      if (outcome !== undefined) answers.correct(answer, outcome);
-      else if (isWrong) answers.correct(answer, await written);
-      else answers.confirm(answer);
+      if (outcome !== undefined) replies.correct(answer, outcome);
+      else if (isWrong) replies.correct(answer, await written);
+      else replies.confirm(answer);
     });
     return true;
   }
 
   /** As on a real node, the delete takes effect only when its reply is resolved. */
-  delete(keyspace: KeyspaceNumber, span: ByteSpan, answers: ExpectedAnswers): boolean {
+  delete(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     if (!this.takes()) return false;
     const request = {
       keyspace,
@@ -378,9 +380,9 @@ export class TestPlainRequests implements PlainRequests {
       change: { kind: 'delete' },
     } as const;
     const dot = { actor: 1 as Actor, counter: 1 };
-    const answer = answers.expectWritten(this.#store.receipt(), dot, NO_CONTEXT);
+    const answer = replies.expectWritten(this.#store.receipt(), dot, NO_CONTEXT);
     this.unanswered.push(async (outcome) => {
-      answers.correct(answer, outcome ?? (await this.#store.write(request)));
+      replies.correct(answer, outcome ?? (await this.#store.write(request)));
     });
     return true;
   }

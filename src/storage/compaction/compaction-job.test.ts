@@ -9,13 +9,13 @@ import { openTable } from '../sstable/table-reader.ts';
 import { TableWriter } from '../sstable/table-writer.ts';
 import { type EntryKind, REMOVAL, type TableInfo, tableName, VALUE } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
-import { pointing } from '../values/value-pointer.ts';
+import { toPointerEntry } from '../values/value-pointer.ts';
 import { ValueFileWriter } from '../values/value-writer.ts';
 import { type CompactionDone, type CompactionJob, runCompaction } from './compaction-job.ts';
 import { type Compaction, startCompaction } from './compactor.ts';
 import { keyAt } from './key-region.ts';
 
-const FREE: JobPace = { spend: () => Promise.resolve(), isCancelled: false };
+const UNTHROTTLED: JobPace = { spend: () => Promise.resolve(), isCancelled: false };
 
 /** Key n is in slot n, so a cut between slots is a cut between keys. */
 function keyOf(number: number): Buffer {
@@ -111,7 +111,7 @@ function onDisk(body: (host: Host) => Promise<void>): Promise<void> {
 test("outputs hold each key's newest entry and are split as planned or when full", () =>
   onDisk(async ({ disk }) => {
     const inputs = await fill(disk);
-    const result = (await runCompaction(disk, jobOf(inputs), FREE)) as CompactionDone;
+    const result = (await runCompaction(disk, jobOf(inputs), UNTHROTTLED)) as CompactionDone;
     equal(await generations(disk, result.tables), NEWEST);
     deepEqual(
       result.tables.map(({ number, level, firstKey }) => [number, level, firstKey]),
@@ -134,7 +134,7 @@ test('a full output table is closed as long as file numbers remain', () =>
     const inputs = await fill(disk);
     const outputs = [{ from: keyAt(0), level: 1, isBottom: false }];
     const job = { ...jobOf(inputs), outputs, tableBytesMax: 30_000, compressedFromLevel: 20 };
-    const result = (await runCompaction(disk, job, FREE)) as CompactionDone;
+    const result = (await runCompaction(disk, job, UNTHROTTLED)) as CompactionDone;
     equal(result.tables.length, job.numbersCount);
     equal(await generations(disk, result.tables), NEWEST);
   }));
@@ -148,7 +148,11 @@ test('a removal deletes older entries, and is itself dropped at the bottom level
     ];
     const outputs = jobOf(inputs).outputs.map((output, n) => ({ ...output, isBottom: n !== 1 }));
     const job = { ...jobOf(inputs), outputs };
-    const { tables, entriesDropped } = (await runCompaction(disk, job, FREE)) as CompactionDone;
+    const { tables, entriesDropped } = (await runCompaction(
+      disk,
+      job,
+      UNTHROTTLED,
+    )) as CompactionDone;
     const expected = [...NEWEST].map((newest, key) => {
       if (key === 500) return 'gone';
       if (key === 501) return 5;
@@ -181,7 +185,7 @@ test('no table is written if no entry remains', () =>
       await write(disk, { number: 2, level: 0 }, keys, 2, REMOVAL),
     ];
     const before = await disk.list();
-    const result = (await runCompaction(disk, jobOf(inputs), FREE)) as CompactionDone;
+    const result = (await runCompaction(disk, jobOf(inputs), UNTHROTTLED)) as CompactionDone;
     deepEqual(result.tables, []);
     equal(result.entriesDropped, 6);
     deepEqual(await disk.list(), before);
@@ -218,7 +222,7 @@ test("the outputs omit a mask's entries and the entries that it replaces", () =>
     const [first, , ...masks] = (await fill(disk)) as [TableInfo, ...TableInfo[]];
     const outputs = [{ from: first.firstKey, level: 20, isBottom: false }];
     const job = { ...jobOf([first]), masks, outputs };
-    const result = (await runCompaction(disk, job, FREE)) as CompactionDone;
+    const result = (await runCompaction(disk, job, UNTHROTTLED)) as CompactionDone;
     equal(await generations(disk, result.tables), NEWEST.slice(0, 1000).replaceAll(/[23]/g, ''));
   }));
 
@@ -228,8 +232,8 @@ test('a corrupt input fails with CORRUPTION and leaves nothing behind', async ()
   const { disk } = machine.boot();
   const inputs = await world.settle(fill(disk));
   const before = machine.directory.names();
-  machine.directory.rot(tableName(3), 2000, 3);
-  const compaction = world.settle(runCompaction(disk, jobOf(inputs), FREE));
+  machine.directory.flipBit(tableName(3), 2000, 3);
+  const compaction = world.settle(runCompaction(disk, jobOf(inputs), UNTHROTTLED));
   await rejects(compaction, (error) => hasCode(error, 'CORRUPTION'));
   deepEqual(machine.directory.names(), before);
 });
@@ -242,7 +246,7 @@ test('a full disk fails with DISK_FULL and leaves nothing behind', async () => {
   const before = machine.directory.names();
   machine.directory.setCapacity(machine.directory.usedBytes() + 50_000);
   const job = { ...jobOf(inputs), compressedFromLevel: 21 };
-  await rejects(world.settle(runCompaction(disk, job, FREE)), (error) =>
+  await rejects(world.settle(runCompaction(disk, job, UNTHROTTLED)), (error) =>
     hasCode(error, 'DISK_FULL'),
   );
   deepEqual(machine.directory.names(), before);
@@ -257,11 +261,11 @@ async function fillWithPointers(disk: Disk): Promise<TableInfo> {
   const writer = new TableWriter(file, 1, { compression: false, expectedEntries: 3 });
   await writer.add({ key: keyOf(0), kind: VALUE, sequence: 1, value: Buffer.from('small') });
   for (const number of [3, 4]) {
-    const outlet = new ValueFileWriter(disk, { takeNumber: () => number });
-    const pointer = await outlet.put(Buffer.alloc(1000, `value ${number}, `));
-    await outlet.finish();
+    const valueWriter = new ValueFileWriter(disk, { takeNumber: () => number });
+    const pointer = await valueWriter.put(Buffer.alloc(1000, `value ${number}, `));
+    await valueWriter.finish();
     const entry = { key: keyOf(number), kind: VALUE, sequence: 1, value: Buffer.alloc(0) } as const;
-    await writer.add(pointing(entry, pointer));
+    await writer.add(toPointerEntry(entry, pointer));
   }
   const info = { ...(await writer.finish()), level: 20, droppedUpTo: 0 };
   await file.close();
@@ -273,7 +277,7 @@ test('large values are relocated only out of the value files selected for it', (
     const input = await fillWithPointers(disk);
     const job = jobOf([input]);
     const moves = { ...job.moves, from: [3] };
-    const result = (await runCompaction(disk, { ...job, moves }, FREE)) as CompactionDone;
+    const result = (await runCompaction(disk, { ...job, moves }, UNTHROTTLED)) as CompactionDone;
     const { bytesMoved, bytesWritten, files } = result.moved;
     deepEqual(files, [15]);
     ok(bytesMoved > 0 && bytesMoved < 100, 'it was compressed');
@@ -284,7 +288,7 @@ test('large values are relocated only out of the value files selected for it', (
     equal(result.bytesRead, input.bytes + bytesMoved);
     const tableBytes = result.tables.reduce((sum, { bytes }) => sum + bytes, 0);
     equal(result.bytesWritten, tableBytes + bytesWritten);
-    ok((await disk.list()).includes(valuesName(3)), 'nothing is removed here');
+    ok((await disk.list()).includes(valuesName(3)), 'the job does not delete the old value file');
   }));
 
 test('a failed compaction deletes the value files that it wrote', () =>
@@ -295,7 +299,7 @@ test('a failed compaction deletes the value files that it wrote', () =>
     const moves = { ...job.moves, from: [3, 4] };
     const pace = {
       isCancelled: false,
-      spend: () => Promise.reject(new Error('a fault while it is verified')),
+      spend: () => Promise.reject(new Error('a fault during verification')),
     };
     await rejects(runCompaction(disk, { ...job, moves }, pace), /a fault/);
     deepEqual(await disk.list(), before);

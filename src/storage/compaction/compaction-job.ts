@@ -21,7 +21,7 @@ import { corruption } from '../storage-errors.ts';
 import {
   asBuffer,
   REMOVAL,
-  restored,
+  restoreTableInfo,
   TABLE_KEY_PREFIX_BYTES,
   type TableEntry,
   type TableInfo,
@@ -30,10 +30,10 @@ import {
 } from '../table-entry.ts';
 import { openValueFile } from '../values/value-file.ts';
 import { bytesOf } from './compaction-plan.ts';
-import { type OutputOrder, type Outputs, OutputTables } from './output-tables.ts';
+import { type OutputRequest, type Outputs, OutputTables } from './output-tables.ts';
 import { PACE_BYTES } from './paced-job.ts';
 
-export interface CompactionJob extends OutputOrder {
+export interface CompactionJob extends OutputRequest {
   /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */
   readonly masks: readonly TableInfo[];
   readonly verifies: 'sample' | 'all';
@@ -139,7 +139,9 @@ function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): Entry
   return [...levels].flatMap(([level, each]) => {
     each.sort((a, b) => a.info.firstKey.compare(b.info.firstKey));
     const inOrder = each.map(({ table }) => table);
-    return level === 0 ? inOrder.map((table) => new TableRow([table])) : [new TableRow(inOrder)];
+    return level === 0
+      ? inOrder.map((table) => new ConcatenatedTables([table]))
+      : [new ConcatenatedTables(inOrder)];
   });
 }
 
@@ -161,7 +163,7 @@ function maskSourceOf(mask: Table, inputs: readonly TableInfo[]): EntryBlocks {
 }
 
 /** Concatenates the entries of non-overlapping tables. */
-class TableRow implements EntryBlocks {
+class ConcatenatedTables implements EntryBlocks {
   readonly #tables: readonly Table[];
   #next = 0;
   #current: EntryBlocks | undefined;
@@ -200,16 +202,16 @@ async function verify(
   { verifies }: CompactionJob,
   pace: JobPace,
 ): Promise<void> {
-  const isWhole = (number: number) => verifies === 'all' || number % SAMPLE_EVERY === 0;
+  const readsFully = (number: number) => verifies === 'all' || number % SAMPLE_EVERY === 0;
   for (const info of tables) {
     if (pace.isCancelled) return;
-    await verifyTable(disk, info, isWhole(info.number), pace);
+    await verifyTable(disk, info, readsFully(info.number), pace);
   }
   for (const number of moved.files) {
     if (pace.isCancelled) return;
     const file = await openValueFile(disk, number);
     try {
-      if (isWhole(number)) await file.verify((bytes) => pace.spend(bytes));
+      if (readsFully(number)) await file.verify((bytes) => pace.spend(bytes));
     } finally {
       await file.close();
     }
@@ -219,16 +221,16 @@ async function verify(
 async function verifyTable(
   disk: Disk,
   info: TableInfo,
-  isWhole: boolean,
+  readsFully: boolean,
   pace: JobPace,
 ): Promise<void> {
   const table = await openTable(disk, info.number, NO_CACHE());
   try {
-    if (isWhole) await table.verify((bytes) => pace.spend(bytes));
+    if (readsFully) await table.verify((bytes) => pace.spend(bytes));
     const { entries, firstKey, lastKey } = table.info;
     const isSame = firstKey.equals(info.firstKey) && lastKey.equals(info.lastKey);
     if (isSame && entries === info.entries) return;
-    throw corruption(tableName(info.number), 'it was just written, and reads differently');
+    throw corruption(tableName(info.number), 'the table does not read back as it was just written');
   } finally {
     await table.close();
   }
@@ -246,7 +248,12 @@ export async function runJob(
 ): Promise<unknown> {
   const job = order as CompactionJob;
   const outputs = job.outputs.map((each) => ({ ...each, from: asBuffer(each.from) }));
-  return runCompaction(disk, { ...job, inputs: job.inputs.map(restored), outputs }, pace, filter);
+  return runCompaction(
+    disk,
+    { ...job, inputs: job.inputs.map(restoreTableInfo), outputs },
+    pace,
+    filter,
+  );
 }
 
 /** A source of entry blocks in ascending key order. nextBlock() returns undefined at the end. */
@@ -325,7 +332,7 @@ export class MergeCursor implements EntryBlocks {
   #addRun(source: EntryBlocks, block: readonly TableEntry[] | undefined): void {
     const head = block?.[0];
     if (block === undefined || head === undefined) return;
-    this.#runs.push({ source, block, at: 0, head, number: numberOf(head.key) });
+    this.#runs.push({ source, block, at: 0, head, number: keyPrefixOf(head.key) });
     this.#siftUp(this.#runs.length - 1);
   }
 
@@ -360,7 +367,7 @@ export class MergeCursor implements EntryBlocks {
     const next = run.block[run.at];
     if (next !== undefined) {
       run.head = next;
-      run.number = numberOf(next.key);
+      run.number = keyPrefixOf(next.key);
       this.#siftDown();
       return true;
     }
@@ -411,7 +418,7 @@ function isBefore(one: Run, other: Run): boolean {
 }
 
 /** Returns the first bytes of a key as a number that sorts in the same order as the keys. */
-function numberOf(key: TableKey): number {
+function keyPrefixOf(key: TableKey): number {
   if (key.length >= NUMBER_BYTES) return key.readUIntBE(0, NUMBER_BYTES);
   const padded = Buffer.alloc(NUMBER_BYTES);
   key.copy(padded, 0, 0, Math.max(TABLE_KEY_PREFIX_BYTES, key.length));

@@ -24,7 +24,7 @@ const EIGHTH = 16_384 / 8;
  * Parses a drawing into tables. For example, `0 aaaaaaaa` is a level-0 table over all slots. Each
  * table has 10 bytes unless `bytes` says otherwise.
  */
-function drawn(drawing: string, bytes: Readonly<Record<string, number>> = {}): TableInfo[] {
+function parseTables(drawing: string, bytes: Readonly<Record<string, number>> = {}): TableInfo[] {
   const tables: TableInfo[] = [];
   for (const line of drawing.trim().split('\n')) {
     const [level, row = ''] = line.trim().split(' ');
@@ -78,9 +78,9 @@ interface Case {
 }
 
 const CASES: readonly Case[] = [
-  { name: 'one flushed table may stay', levels: '0 aaaaaaaa', kind: 'nothing' },
+  { name: 'a single flushed table is not compacted', levels: '0 aaaaaaaa', kind: 'nothing' },
   {
-    name: 'two make the last level',
+    name: 'two flushed tables form the last level',
     levels: `0 aaaaaaaa
              0 bbbbbbbb`,
     kind: 'bottom',
@@ -88,13 +88,13 @@ const CASES: readonly Case[] = [
     outputs: '5:0 5:4',
   },
   {
-    name: 'little above much may stay',
+    name: 'a small table above a large last level is not compacted',
     levels: `0 aaaaaaaa
              5 ABCDEFGH`,
     kind: 'nothing',
   },
   {
-    name: 'four flushed tables become a run, cut like the data below, just above it',
+    name: 'four flushed tables become a run just above the last level, split to match it',
     levels: `0 aaaaaaaa
              0 bbbbbbbb
              0 cccccccc
@@ -106,7 +106,7 @@ const CASES: readonly Case[] = [
     outputs: '4:0 4:2 4:4 4:6',
   },
   {
-    name: 'a run over another one stands a level higher, elsewhere as deep as it can',
+    name: 'an output goes one level above an overlapping run, elsewhere as deep as possible',
     levels: `0 aaaaaaaa
              0 bbbbbbbb
              0 cccccccc
@@ -119,7 +119,7 @@ const CASES: readonly Case[] = [
     outputs: '4:0 3:2 4:4 4:6',
   },
   {
-    name: 'four like runs over a region become one there, and only there',
+    name: 'four similar runs are merged only in the region where they overlap',
     levels: `1 aabbccdd
              2 eeffgghh
              3 iijjkkll
@@ -131,7 +131,7 @@ const CASES: readonly Case[] = [
     outputs: '4:0 4:0.5 4:1 4:1.5',
   },
   {
-    name: 'a quarter is above: where most of it lies over least, it sinks',
+    name: "at a quarter of the last level's size, the most top-heavy region is merged down",
     levels: `3 aabb....
              4 ccddeeff
              5 ABCDEFGH`,
@@ -141,7 +141,7 @@ const CASES: readonly Case[] = [
     outputs: '5:0 5:0.5 5:1 5:1.5',
   },
   {
-    name: 'what lies above a step and reaches beyond it stays above',
+    name: "an upper table that extends beyond the step's region is not merged",
     levels: `3 aaaabbbb
              4 ccddeeff
              5 ABCDEFGH`,
@@ -154,7 +154,7 @@ const CASES: readonly Case[] = [
 
 for (const { name, levels, bytes, kind, inputs = '', outputs = '' } of CASES) {
   test(name, () => {
-    const plan = planOf(drawn(levels, bytes));
+    const plan = planOf(parseTables(levels, bytes));
     equal(plan?.kind ?? 'nothing', kind);
     equal(inputsOf(plan), inputs);
     equal(outputsOf(plan), outputs);
@@ -169,7 +169,7 @@ test('when levels run out, everything above the last level becomes one run', () 
                   1 eeeeeeee
                   5 ABCDEFGH`;
   const bytes = bytesOfEach('ABCDEFGH', 70);
-  const plan = planOf(drawn(levels, bytes));
+  const plan = planOf(parseTables(levels, bytes));
   equal(inputsOf(plan), 'abcde');
   ok(plan?.outputs.every(({ level }) => level === 4));
 });
@@ -178,7 +178,7 @@ test('removals count towards the bottom step with the size of the data they free
   const levels = `4 aaaaaaaa
                   5 ABCDEFGH`;
   const tables = (removals: number) =>
-    drawn(levels, { a: 3 }).map((table) => {
+    parseTables(levels, { a: 3 }).map((table) => {
       return table.level === 4 ? { ...table, removals } : { ...table, entries: 10 };
     });
   equal(planOf(tables(16)), undefined);
@@ -186,7 +186,7 @@ test('removals count towards the bottom step with the size of the data they free
 });
 
 test('removals are dropped at the bottom level unless a suspect table overlaps', () => {
-  const sound = drawn(
+  const sound = parseTables(
     `0 aaaaaaaa
      0 bbbbbbbb
      0 cccccccc
@@ -199,8 +199,8 @@ test('removals are dropped at the bottom level unless a suspect table overlaps',
       return isBottom ? placeOf(from) / EIGHTH : '-';
     });
   deepEqual(bottoms([]), [0, '-', '-', 6]);
-  deepEqual(bottoms(drawn('3 ......s.')), [0, '-', '-', '-']);
-  deepEqual(bottoms(drawn('5 s.......')), ['-', '-', '-', 6]);
+  deepEqual(bottoms(parseTables('3 ......s.')), [0, '-', '-', '-']);
+  deepEqual(bottoms(parseTables('5 s.......')), ['-', '-', '-', 6]);
 });
 
 /**
@@ -209,7 +209,7 @@ test('removals are dropped at the bottom level unless a suspect table overlaps',
  */
 class Model {
   readonly #options: PlanOptions;
-  readonly #truth = new Map<number, number>();
+  readonly #expected = new Map<number, number>();
   /** File numbers of the corrupt tables. */
   readonly #suspects = new Set<number>();
   #drops = NO_DROPS;
@@ -237,7 +237,7 @@ class Model {
     for (const place of places) {
       const sequence = this.#sequence++;
       entries.set(place, isRemoved(place) ? -sequence : sequence);
-      this.#truth.set(place, entries.get(place) as number);
+      this.#expected.set(place, entries.get(place) as number);
     }
     this.#add(entries, 0);
     this.bytesFlushed += entries.size;
@@ -290,7 +290,7 @@ class Model {
     const [fromSlot, toSlot] = [from as Slot, to as Slot];
     const keyspace = 0 as KeyspaceNumber;
     this.#drops = this.#drops.with([{ keyspace, fromSlot, toSlot, sequence: this.#sequence++ }]);
-    for (let place = from; place <= to; place++) this.#truth.delete(place);
+    for (let place = from; place <= to; place++) this.#expected.delete(place);
     for (const info of this.infos) {
       if (this.#drops.hidesTable(info)) this.#tables.delete(info.number);
     }
@@ -301,7 +301,7 @@ class Model {
     return !this.#drops.isEmpty;
   }
 
-  setAside(number: number): void {
+  markSuspect(number: number): void {
     this.#suspects.add(number);
   }
 
@@ -327,10 +327,10 @@ class Model {
         if (Math.abs(sequence) > Math.abs(found)) newest.set(place, { level: -1, sequence });
       }
     }
-    for (const place of new Set([...this.#truth.keys(), ...newest.keys()])) {
+    for (const place of new Set([...this.#expected.keys(), ...newest.keys()])) {
       const sequence = newest.get(place)?.sequence ?? 0;
       const found = this.#drops.hides(keyAt(place), Math.abs(sequence)) ? 0 : sequence;
-      equal(Math.max(0, found), Math.max(0, this.#truth.get(place) ?? 0), `place ${place}`);
+      equal(Math.max(0, found), Math.max(0, this.#expected.get(place) ?? 0), `place ${place}`);
     }
   }
 
@@ -372,7 +372,7 @@ interface Load {
   readonly keys: number;
   readonly flushes: number;
   /** Selects the next key to write, 0 <= key < keys. */
-  readonly draw: (random: SimRandom, written: number) => number;
+  readonly nextKey: (random: SimRandom, written: number) => number;
   /** Size of the largest step, in tables of full size. */
   readonly stepMax: number;
 }
@@ -392,24 +392,25 @@ const DEPTH_MAX = 12;
 const FLUSH = 128;
 const LOADS: readonly Load[] = [
   {
-    name: 'uniform overwrites of much',
+    name: 'uniform overwrites of many keys',
     keys: 20_000,
     flushes: 900,
-    draw: (random, written) => (written < 20_000 ? written : random.between(0, 19_999)),
+    nextKey: (random, written) => (written < 20_000 ? written : random.between(0, 19_999)),
     stepMax: 16,
   },
   {
-    name: 'uniform overwrites of little',
+    name: 'uniform overwrites of few keys',
     keys: 1_000,
     flushes: 400,
-    draw: (random) => random.between(0, 999),
+    nextKey: (random) => random.between(0, 999),
     stepMax: 16,
   },
   {
     name: 'a tenth of the slots gets nearly all writes',
     keys: 20_000,
     flushes: 700,
-    draw: (random) => (random.chance(0.9) ? random.between(0, 1_999) : random.between(0, 19_999)),
+    nextKey: (random) =>
+      random.chance(0.9) ? random.between(0, 1_999) : random.between(0, 19_999),
     // Output splits are planned as if a table's bytes were spread evenly, which is not the case
     // here.
     stepMax: 40,
@@ -426,10 +427,10 @@ for (const load of LOADS) {
     let depth = 0;
     for (let flush = 0; flush < load.flushes; flush++) {
       const places = new Set<number>();
-      while (places.size < FLUSH) places.add(load.draw(random, written++));
+      while (places.size < FLUSH) places.add(load.nextKey(random, written++));
       for (const place of places) live.add(place);
       model.flush(places);
-      for (let steps = 0; model.step(); steps++) ok(steps < 200, 'it comes to rest');
+      for (let steps = 0; model.step(); steps++) ok(steps < 200, 'compaction terminates');
       depth = Math.max(depth, model.depth());
       if (flush % 50 === 0) model.check();
     }
@@ -456,7 +457,7 @@ test('removed keys never reappear despite suspect tables, and their space is fre
       while (places.size < FLUSH) places.add(random.between(0, 2_999));
       const removedOf = flush < 150 ? 3 : 1;
       model.flush(places, () => random.between(1, removedOf) === 1);
-      if (seed % 2 === 1 && random.chance(0.02)) model.setAside(random.pick(model.infos).number);
+      if (seed % 2 === 1 && random.chance(0.02)) model.markSuspect(random.pick(model.infos).number);
       while (model.step());
       if (flush % 10 === 0) model.check();
     }
@@ -465,7 +466,7 @@ test('removed keys never reappear despite suspect tables, and their space is fre
     model.flush(new Set(Array.from({ length: 3_000 }, (_, place) => place)), () => true);
     while (model.step());
     model.check();
-    equal(model.bytes, 0, 'when all is removed, nothing is left');
+    equal(model.bytes, 0, 'nothing is left after all keys are removed');
   }
 });
 
@@ -488,7 +489,7 @@ test('when space is low, small steps reclaim the space of removed keys', () => {
     while (removed.size < keys / 10) removed.add(random.between(0, keys - 1));
     model.flush(removed, () => true);
     model.stepBytesMax = 0;
-    for (let steps = 0; model.step(roomBytes); steps++) ok(steps < 500, 'it comes to rest');
+    for (let steps = 0; model.step(roomBytes); steps++) ok(steps < 500, 'compaction terminates');
     model.check();
     ok(model.stepBytesMax <= roomBytes, `${model.stepBytesMax} bytes in a step`);
     ok(model.bytes < 0.93 * before, `${before} bytes, then ${model.bytes}`);
@@ -505,21 +506,21 @@ test('a largely dropped table is rewritten, at level 0 together with the whole l
         sequence: 9,
       },
     ]);
-  const deep = drawn(`4 aaaabbbb
+  const deep = parseTables(`4 aaaabbbb
                       5 ABCDEFGH`);
-  equal(planOf(deep, { drops: NO_DROPS })?.kind, 'bottom', 'without drops something else is due');
-  const runs = drawn('5 AAAABBBB');
+  equal(planOf(deep, { drops: NO_DROPS })?.kind, 'bottom', 'without drops, a bottom step is due');
+  const runs = parseTables('5 AAAABBBB');
   equal(planOf(runs, { drops: dropped(0.9) }), undefined);
   const plan = planOf(runs, { drops: dropped(1) });
   equal(plan?.kind, 'dropped');
   equal(inputsOf(plan), 'A');
-  const heeded = runs.map((info) => ({ ...info, droppedUpTo: 9 }));
+  const rewritten = runs.map((info) => ({ ...info, droppedUpTo: 9 }));
   equal(
-    planOf(heeded, { drops: dropped(3) }),
+    planOf(rewritten, { drops: dropped(3) }),
     undefined,
-    'what was written since has nothing of it',
+    'tables written after the drop have no dropped entries',
   );
-  const flushed = drawn(
+  const flushed = parseTables(
     `0 aaaaaaaa
      0 bbbbbbbb
      5 ABCDEFGH`,
@@ -541,19 +542,19 @@ test('dropped keys never reappear despite suspect tables, and drops are forgotte
         const from = random.between(0, 2_900);
         model.drop(from, from + random.pick([0, 10, 99]));
       }
-      if (seed % 2 === 1 && random.chance(0.02)) model.setAside(random.pick(model.infos).number);
+      if (seed % 2 === 1 && random.chance(0.02)) model.markSuspect(random.pick(model.infos).number);
       while (model.step());
       if (flush % 10 === 0) model.check();
     }
     model.check();
     model.drop(0, 3_000);
     model.check();
-    equal(model.bytes, 0, 'when all is dropped, nothing is left');
+    equal(model.bytes, 0, 'nothing is left after all slots are dropped');
     ok(!model.hasDrops);
   }
 });
 
 test('no compaction is planned for zero tables or a single table', () => {
   equal(planOf([]), undefined);
-  equal(planOf(drawn('5 aaaaaaaa')), undefined);
+  equal(planOf(parseTables('5 aaaaaaaa')), undefined);
 });

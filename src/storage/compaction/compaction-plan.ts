@@ -44,8 +44,8 @@ import { bytesOfUses } from '../values/value-pointer.ts';
 import {
   bytesWithin,
   contains,
+  intersects,
   keyAt,
-  meets,
   type Region,
   regionOf,
   type Span,
@@ -142,17 +142,17 @@ export function planCompaction(
     bottomStep(stacks, options),
     droppedStep(stacks, drops, options),
   ];
-  let most: Step | undefined;
+  let maximum: Step | undefined;
   for (const step of steps) {
-    if (step !== undefined && step.urgency > (most?.urgency ?? 0)) most = step;
+    if (step !== undefined && step.urgency > (maximum?.urgency ?? 0)) maximum = step;
   }
-  if (most === undefined) return undefined;
-  const plan = planned(most, stacks, options);
+  if (maximum === undefined) return undefined;
+  const plan = planOutputs(maximum, stacks, options);
   if (plan.outputs.every(({ level }) => level > 0)) return plan;
   // No level is free for the output. Merging everything above the last level into one run frees
   // levels.
   const inputs = sound.filter(({ level }) => level < options.lastLevel);
-  return planned({ ...most, inputs }, stacks, options);
+  return planOutputs({ ...maximum, inputs }, stacks, options);
 }
 
 function flushedStep({ flushed }: TableStacks, { fanOut }: PlanOptions): Step | undefined {
@@ -169,7 +169,7 @@ function flushedStep({ flushed }: TableStacks, { fanOut }: PlanOptions): Step | 
 function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   let best: Step | undefined;
   for (const region of stacks.upperRegions) {
-    for (const runs of likeRuns(stacks.columnOf(region), region, fanOut)) {
+    for (const runs of groupSimilarRuns(stacks.columnOf(region), region, fanOut)) {
       const inputs = runs.flat();
       const step: Step = { kind: 'tier', inputs, urgency: stacks.heightOf(inputs) / fanOut };
       if (step.urgency >= 1 && isBetter(step, best)) best = step;
@@ -187,7 +187,7 @@ function isBetter(step: Step, other: Step | undefined): boolean {
  * Groups consecutive runs whose sizes round to the same power of `fanOut`. A column of 2 × `fanOut`
  * runs forms one group regardless of their sizes.
  */
-function likeRuns(
+function groupSimilarRuns(
   column: readonly (readonly TableInfo[])[],
   region: Region,
   fanOut: number,
@@ -266,7 +266,7 @@ function droppedStep(
  * Plans the outputs of a step. `regions` are the output ranges, which by default yield tables of
  * the target size.
  */
-export function planned(
+export function planOutputs(
   { kind, inputs, urgency }: Step,
   stacks: TableStacks,
   { tableBytesTarget, lastLevel }: PlanOptions,
@@ -339,7 +339,7 @@ export class TableStacks {
     this.last = this.#levels.find(({ level }) => level === lastLevel)?.tables ?? [];
     this.lastBytes = bytesOf(this.last);
     const lastEntries = this.last.reduce((sum, { entries }) => sum + entries, 0);
-    this.#lastEntryBytes = wholeBytesOf(this.last) / Math.max(1, lastEntries);
+    this.#lastEntryBytes = bytesWithValuesOf(this.last) / Math.max(1, lastEntries);
     this.above = tables.filter(({ level }) => level < lastLevel);
     this.aboveBytes = bytesOf(this.above);
     const upper = deeper.filter(({ level }) => level < lastLevel).map(regionOf);
@@ -381,7 +381,7 @@ export class TableStacks {
   }
 
   hasSuspectOver(span: Span): boolean {
-    return this.#suspectSpans.some((suspect) => meets(suspect, span));
+    return this.#suspectSpans.some((suspect) => intersects(suspect, span));
   }
 
   /**
@@ -390,7 +390,7 @@ export class TableStacks {
    */
   weightOf(tables: readonly TableInfo[]): number {
     const removals = tables.reduce((sum, table) => sum + table.removals, 0);
-    return wholeBytesOf(tables) + removals * this.#lastEntryBytes;
+    return bytesWithValuesOf(tables) + removals * this.#lastEntryBytes;
   }
 
   /**
@@ -401,13 +401,13 @@ export class TableStacks {
     const spans = tables.map((table) => this.#spanOf(table));
     const starts = spans.map(({ from }) => from).sort((a, b) => a - b);
     const ends = spans.map(({ to }) => to).sort((a, b) => a - b);
-    let most = 0;
+    let maximum = 0;
     let ended = 0;
     starts.forEach((start, begun) => {
       while ((ends[ended] as number) <= start) ended += 1;
-      most = Math.max(most, begun + 1 - ended);
+      maximum = Math.max(maximum, begun + 1 - ended);
     });
-    return most;
+    return maximum;
   }
 
   #within(tables: readonly TableInfo[], { from, to }: Span): readonly TableInfo[] {
@@ -420,12 +420,12 @@ export class TableStacks {
    * Binary-searches for the first table that satisfies `predicate`, which must be false for all
    * earlier tables and true for all later tables.
    */
-  #firstWhere(tables: readonly TableInfo[], isSo: (span: Span) => boolean): number {
+  #firstWhere(tables: readonly TableInfo[], predicate: (span: Span) => boolean): number {
     let low = 0;
     let high = tables.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      if (isSo(this.#spanOf(tables[middle] as TableInfo))) high = middle;
+      if (predicate(this.#spanOf(tables[middle] as TableInfo))) high = middle;
       else low = middle + 1;
     }
     return low;
@@ -441,6 +441,6 @@ export function bytesOf(tables: readonly TableInfo[]): number {
 }
 
 /** Returns the size of the tables plus the large values that they refer to. */
-export function wholeBytesOf(tables: readonly TableInfo[]): number {
+export function bytesWithValuesOf(tables: readonly TableInfo[]): number {
   return tables.reduce((sum, { values }) => sum + bytesOfUses(values), bytesOf(tables));
 }

@@ -16,18 +16,18 @@
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
 import { BackgroundLoop } from '../background-loop.ts';
-import type { ScrubOrder, ScrubVerdict } from '../scrub/scrub-job.ts';
+import type { ScrubRequest, ScrubVerdict } from '../scrub/scrub-job.ts';
 import { fileOf } from '../storage-errors.ts';
-import { restored, type TableInfo, tableName } from '../table-entry.ts';
+import { restoreTableInfo, type TableInfo, tableName } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { CompactionDone, CompactionJob, CompactionResult } from './compaction-job.ts';
 import {
   bytesOf,
+  bytesWithValuesOf,
   type CompactionPlan,
   type PlanOptions,
   planCompaction,
-  wholeBytesOf,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
 import { startPacedJob } from './paced-job.ts';
@@ -40,7 +40,7 @@ import {
   stepsOf,
 } from './relocation.ts';
 
-export interface CompactorParts {
+export interface CompactorDependencies {
   readonly host: Pick<Host, 'clock' | 'log' | 'jobs'>;
   readonly tables: TableStore;
   readonly options: CompactorOptions;
@@ -53,7 +53,7 @@ export interface CompactorParts {
   readonly bytesMax: () => number;
   /** Whether freeing space has priority. */
   readonly isSpaceLow: () => boolean;
-  /** See PacedOrder. */
+  /** Returns the minimum rate of the compaction job, in bytes per second (see PacedJobRequest). */
   readonly leastPace: () => number;
   /** Called in the same event-loop tick in which the outputs replace the inputs. */
   readonly onCompacted: () => void;
@@ -66,7 +66,7 @@ export interface CompactorOptions extends PlanOptions {
 
 const SPACE_RETRY_MS = 1_000;
 
-interface Finished {
+interface FinishedCompaction {
   readonly plan: CompactionPlan;
   readonly result: CompactionDone;
   /** The sequence up to which all writes were in tables when the step was planned. */
@@ -78,12 +78,12 @@ const VALUE_FILE_TABLES = 4;
 
 export class Compactor {
   readonly loop: BackgroundLoop;
-  readonly #parts: CompactorParts;
+  readonly #dependencies: CompactorDependencies;
   #current: { readonly compaction: Compaction; readonly plan: CompactionPlan } | undefined;
   /** The running job that verifies an input of a failed compaction. */
   #check: Job | undefined;
   /** A compaction whose outputs are durable but not installed yet. */
-  #finished: Finished | undefined;
+  #finished: FinishedCompaction | undefined;
   #isWaitingForSpace = false;
   #compactions = 0;
   #bytesRead = 0;
@@ -92,8 +92,8 @@ export class Compactor {
   #bytesStripped = 0;
   #bytesFreed = 0;
 
-  constructor(parts: CompactorParts) {
-    this.#parts = parts;
+  constructor(parts: CompactorDependencies) {
+    this.#dependencies = parts;
     this.loop = new BackgroundLoop(parts.host, 'compaction', () => this.#compactOnce());
   }
 
@@ -122,7 +122,7 @@ export class Compactor {
    * compaction if one of its inputs has been dropped completely.
    */
   poke(): void {
-    const { settled } = this.#parts.tables.drops;
+    const { settled } = this.#dependencies.tables.drops;
     if (this.#current?.plan.inputs.some((table) => settled.hidesTable(table))) {
       this.#current.compaction.cancel();
     }
@@ -132,9 +132,10 @@ export class Compactor {
   async #compactOnce(): Promise<boolean> {
     if (this.#finished === undefined) {
       if (await this.#removeDropped()) return true;
-      const steps = this.#steps();
+      const steps = this.#dueSteps();
       const step = this.#stepWithRoom(steps);
-      if (step === undefined && steps.length === 0 && !this.#parts.isSpaceLow()) return false;
+      if (step === undefined && steps.length === 0 && !this.#dependencies.isSpaceLow())
+        return false;
       this.#logMissingSpace(step === undefined ? steps.at(-1) : undefined);
       if (step === undefined) {
         await this.loop.sleep(SPACE_RETRY_MS);
@@ -151,7 +152,7 @@ export class Compactor {
    * Returns whether any table was deleted.
    */
   async #removeDropped(): Promise<boolean> {
-    const { host, onCompacted, tables } = this.#parts;
+    const { host, onCompacted, tables } = this.#dependencies;
     const { settled } = tables.drops;
     const { summary } = tables.manifest;
     const hidden = tables.set.all.filter(({ info }) => {
@@ -168,8 +169,8 @@ export class Compactor {
    * Returns the steps that are due, best first. The remaining steps are alternatives that need less
    * space.
    */
-  #steps(): CompactionStep[] {
-    const { isSpaceLow, options, reclaimer, tables } = this.#parts;
+  #dueSteps(): CompactionStep[] {
+    const { isSpaceLow, options, reclaimer, tables } = this.#dependencies;
     // Intact tables and suspects must come from the same table set. A removal is omitted where no
     // suspect overlaps it, so no suspect may be missing from the list.
     const sound = tables.set.sound.map(({ info }) => info);
@@ -186,20 +187,20 @@ export class Compactor {
    * preferred; otherwise it is used only if none of `steps` fits.
    */
   #stepWithRoom(steps: readonly CompactionStep[]): CompactionStep | undefined {
-    const { bytesMax, isSpaceLow, options, tables } = this.#parts;
+    const { bytesMax, isSpaceLow, options, tables } = this.#dependencies;
     const usual = steps.find((each) => this.#hasRoomFor(each));
     if (!isSpaceLow() && (usual !== undefined || steps.length === 0)) return usual;
     if (usual?.plan.kind === 'reclaim') return usual;
     const sound = tables.set.sound.map(({ info }) => info);
     const suspects = tables.set.suspects.map(({ info }) => info);
     const plan = planFreeing({ sound, suspects }, options, bytesMax());
-    return plan === undefined ? usual : { plan, givenUp: new Set() };
+    return plan === undefined ? usual : { plan, filesToEvacuate: new Set() };
   }
 
   /** Whether the step fits on the disk. Its outputs are never larger than its inputs. */
-  #hasRoomFor({ plan, givenUp }: CompactionStep): boolean {
+  #hasRoomFor({ plan, filesToEvacuate }: CompactionStep): boolean {
     const { inputs, neededBytes = bytesOf(inputs) } = plan;
-    return neededBytes + bytesToMove(inputs, givenUp) <= this.#parts.bytesMax();
+    return neededBytes + bytesToMove(inputs, filesToEvacuate) <= this.#dependencies.bytesMax();
   }
 
   /**
@@ -209,7 +210,7 @@ export class Compactor {
   #logMissingSpace(waiting: CompactionStep | undefined): void {
     if (waiting !== undefined && !this.#isWaitingForSpace) {
       const neededBytes = bytesOf(waiting.plan.inputs);
-      this.#parts.host.log.warn('compaction-waits-for-space', { neededBytes });
+      this.#dependencies.host.log.warn('compaction-waits-for-space', { neededBytes });
     }
     this.#isWaitingForSpace = waiting !== undefined;
   }
@@ -218,22 +219,22 @@ export class Compactor {
    * Runs the step's job. Resolves with undefined if the job was cancelled or an input was corrupt,
    * in which case a new plan is needed.
    */
-  async #run({ plan, givenUp }: CompactionStep): Promise<Finished | undefined> {
-    const { host, leastPace, tables } = this.#parts;
-    const job = this.#jobOf(plan, givenUp);
+  async #run({ plan, filesToEvacuate }: CompactionStep): Promise<FinishedCompaction | undefined> {
+    const { host, leastPace, tables } = this.#dependencies;
+    const job = this.#jobOf(plan, filesToEvacuate);
     const { flushedSequence } = tables.manifest;
     const compaction = startCompaction(host, job, leastPace);
     this.#current = { compaction, plan };
     try {
       const result = await compaction.done;
-      this.loop.checkGoesOn();
+      this.loop.throwIfStopped();
       return result.kind === 'done' ? { plan, result, flushedSequence } : undefined;
     } catch (error) {
       if (hasCode(error, 'JOB_FAILED')) {
         const { numbersFrom, moves } = job;
         await tables.removeUnfinished(numbersFrom, moves.numbersFrom + moves.numbersCount);
       }
-      if (!isOfInput(error, plan) || !(await this.#markSuspects(plan))) throw error;
+      if (!isInputError(error, plan) || !(await this.#markSuspects(plan))) throw error;
       return undefined;
     } finally {
       this.#current = undefined;
@@ -241,7 +242,7 @@ export class Compactor {
   }
 
   #jobOf(plan: CompactionPlan, givenUp: ReadonlySet<number>): CompactionJob {
-    const { horizonMs, largeValueBytes, options, tables } = this.#parts;
+    const { horizonMs, largeValueBytes, options, tables } = this.#dependencies;
     const { inputs, masks = [], numbersCount, outputs, tableBytesMax } = plan;
     const moves = movesOf(inputs, givenUp, VALUE_FILE_TABLES * options.tableBytesTarget);
     return {
@@ -260,8 +261,8 @@ export class Compactor {
     };
   }
 
-  async #install({ plan, result, flushedSequence }: Finished): Promise<void> {
-    const { host, onCompacted, reclaimer, tables } = this.#parts;
+  async #install({ plan, result, flushedSequence }: FinishedCompaction): Promise<void> {
+    const { host, onCompacted, reclaimer, tables } = this.#dependencies;
     const removed = plan.inputs.map(({ number }) => number);
     const installed = () => {
       this.#finished = undefined;
@@ -277,14 +278,14 @@ export class Compactor {
       throw error;
     }
     const { bytesRead, bytesStripped, bytesWritten, entriesDropped, moved } = result;
-    tables.values.setAside(moved.unreadable);
+    tables.values.quarantine(moved.unreadable);
     this.#compactions += 1;
     this.#valueBytesMoved += moved.bytesMoved;
     this.#bytesRead += bytesRead;
     this.#bytesWritten += bytesWritten;
     const { kind, inputs } = plan;
     this.#bytesStripped += bytesStripped;
-    this.#bytesFreed += Math.max(0, wholeBytesOf(inputs) - wholeBytesOf(result.tables));
+    this.#bytesFreed += Math.max(0, bytesWithValuesOf(inputs) - bytesWithValuesOf(result.tables));
     const counts = { inputs: inputs.length, outputs: result.tables.length, entriesDropped };
     const bytes = { bytesRead, bytesWritten, bytesStripped, valueBytesMoved: moved.bytesMoved };
     host.log.info('compacted', { kind, ...counts, ...bytes });
@@ -295,24 +296,24 @@ export class Compactor {
    * corrupt.
    */
   async #markSuspects(plan: CompactionPlan): Promise<boolean> {
-    const { host, tables } = this.#parts;
+    const { host, tables } = this.#dependencies;
     const numbers = new Set(tablesReadBy(plan).map(({ number }) => number));
     const suspects: number[] = [];
     for (const table of tables.set.all) {
-      if (!numbers.has(table.info.number) || (await this.#isSound(table))) continue;
+      if (!numbers.has(table.info.number) || (await this.#isIntact(table))) continue;
       suspects.push(table.info.number);
       host.log.error('table-suspect', { table: table.info.number, level: table.info.level });
     }
     if (suspects.length === 0) return false;
-    await tables.install({ added: [], removed: [], suspects }, this.#parts.onCompacted);
+    await tables.install({ added: [], removed: [], suspects }, this.#dependencies.onCompacted);
     return true;
   }
 
-  async #isSound({ content, info }: LiveTable): Promise<boolean> {
-    this.loop.checkGoesOn();
+  async #isIntact({ content, info }: LiveTable): Promise<boolean> {
+    this.loop.throwIfStopped();
     if (content instanceof Error) return false;
-    const order: ScrubOrder = { kind: 'table', number: info.number };
-    this.#check = this.#parts.host.jobs.start('scrub', order);
+    const order: ScrubRequest = { kind: 'table', number: info.number };
+    this.#check = this.#dependencies.host.jobs.start('scrub', order);
     const verdict = (await this.#check.done) as ScrubVerdict;
     return verdict.kind === 'sound';
   }
@@ -321,7 +322,7 @@ export class Compactor {
 /**
  * Whether the job failed because it could not read an input, rather than because of its outputs.
  */
-function isOfInput(error: unknown, plan: CompactionPlan): boolean {
+function isInputError(error: unknown, plan: CompactionPlan): boolean {
   if (hasCode(error, 'CORRUPTION')) return true;
   if (!hasCode(error, 'IO_ERROR')) return false;
   return tablesReadBy(plan).some(({ number }) => tableName(number) === fileOf(error));
@@ -355,5 +356,7 @@ export function startCompaction(
 
 function resultOf(answer: unknown): CompactionResult {
   const result = answer as CompactionResult;
-  return result.kind === 'done' ? { ...result, tables: result.tables.map(restored) } : result;
+  return result.kind === 'done'
+    ? { ...result, tables: result.tables.map(restoreTableInfo) }
+    : result;
 }

@@ -17,7 +17,7 @@ import { decodeSample } from '../sstable/table-sample.ts';
 import { engineKeyOf, StoredSpan, type TableInfo } from '../table-entry.ts';
 import type { LiveTable } from '../tables/table-set.ts';
 import type { TableStore } from '../tables/table-store.ts';
-import { type DeadBytes, newerOver } from './reclaim-plan.ts';
+import { type DeadBytes, findNewerOverlapping } from './reclaim-plan.ts';
 
 interface Estimate extends DeadBytes {
   readonly unflushed: number;
@@ -96,7 +96,7 @@ export class DeadBytesEstimator {
     for (const [info, table] of sound) {
       if (!numbers.includes(info.number)) continue;
       const maskedUpTo = this.#maskedUpTo.get(info.number) ?? 0;
-      const newer = newerOver(info, infos)
+      const newer = findNewerOverlapping(info, infos)
         .filter(({ sequenceMax }) => sequenceMax > maskedUpTo)
         .map((each) => sound.get(each) as LiveTable);
       const { sample } = table.content as Table;

@@ -19,12 +19,12 @@ import {
   bytesOf,
   type CompactionPlan,
   type PlanOptions,
-  planned,
+  planOutputs,
   type Step,
   TableStacks,
   type TablesToPlan,
 } from './compaction-plan.ts';
-import { meets, type Region, regionOf, spanOf, splitIntoRegions } from './key-region.ts';
+import { intersects, type Region, regionOf, spanOf, splitIntoRegions } from './key-region.ts';
 
 /**
  * Maximum ratio of last-level entries to entries above them at which a merge is due. At this ratio,
@@ -37,7 +37,7 @@ const ENTRIES_BELOW_MAX = 32;
  */
 const RUNS_MAX = 4;
 /** Size of a grid region, as a multiple of the target table size. */
-const TABLES_OF_GRID = 2;
+const TABLES_PER_GRID_REGION = 2;
 
 /**
  * Plans the next step that needs at most `roomBytes` and frees space, either directly or by
@@ -50,11 +50,11 @@ export function planFreeing(
 ): CompactionPlan | undefined {
   const stacks = new TableStacks(sound, suspects, options.lastLevel);
   const merge = mergeStep(stacks, roomBytes);
-  if (merge !== undefined) return planned(merge, stacks, options);
-  const grid = splitIntoRegions(sound, TABLES_OF_GRID * options.tableBytesTarget);
+  if (merge !== undefined) return planOutputs(merge, stacks, options);
+  const grid = splitIntoRegions(sound, TABLES_PER_GRID_REGION * options.tableBytesTarget);
   for (const step of [flushedStep(stacks, roomBytes), splitStep(stacks, roomBytes, grid)]) {
     if (step === undefined) continue;
-    const plan = planned(step, stacks, options, within(grid, step.inputs));
+    const plan = planOutputs(step, stacks, options, overlappedRegions(grid, step.inputs));
     // An output at level 0 means that no level is free, so other tables must be merged first.
     if (plan.outputs.every(({ level }) => level > 0)) return plan;
   }
@@ -99,15 +99,17 @@ function splitStep(
   grid: readonly Region[],
 ): Step | undefined {
   const coarse = above.find((table) => {
-    return table.level > 0 && table.bytes <= roomBytes && within(grid, [table]).length > 1;
+    return (
+      table.level > 0 && table.bytes <= roomBytes && overlappedRegions(grid, [table]).length > 1
+    );
   });
   return coarse && { kind: 'tier', inputs: [coarse], urgency: 1 };
 }
 
 /** Returns the grid regions that any of the tables overlaps. */
-function within(grid: readonly Region[], tables: readonly TableInfo[]): Region[] {
+function overlappedRegions(grid: readonly Region[], tables: readonly TableInfo[]): Region[] {
   const spans = tables.map(spanOf);
-  return grid.filter((region) => spans.some((span) => meets(span, region)));
+  return grid.filter((region) => spans.some((span) => intersects(span, region)));
 }
 
 function mayFree(above: readonly TableInfo[], below: readonly TableInfo[]): boolean {

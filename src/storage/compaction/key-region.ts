@@ -55,21 +55,21 @@ export function contains(outer: Span, inner: Span): boolean {
   return outer.from <= inner.from && inner.to <= outer.to;
 }
 
-export function meets(one: Span, other: Span): boolean {
+export function intersects(one: Span, other: Span): boolean {
   return one.from < other.to && other.from < one.to;
 }
 
 /** Returns the estimated size of the part of the table that lies in the span. */
 export function bytesWithin(table: TableInfo, { from, to }: Span): number {
   const own = spanOf(table);
-  const both = common(own, { from, to });
+  const both = intersection(own, { from, to });
   const shared = both.to - both.from;
   return shared <= 0 ? 0 : (table.bytes * shared) / (own.to - own.from);
 }
 
 /** Returns the smallest span that contains the parts of these tables within the region. */
 export function spanWithin(tables: readonly TableInfo[], region: Region): Span {
-  const spans = tables.map(spanOf).filter((span) => meets(span, region));
+  const spans = tables.map(spanOf).filter((span) => intersects(span, region));
   const from = Math.min(...spans.map((span) => span.from));
   const to = Math.max(...spans.map((span) => span.to));
   return { from: Math.max(from, region.from), to: Math.min(to, region.to) };
@@ -85,7 +85,7 @@ export function spanOfSlots({ keyspace, fromSlot, toSlot }: SlotRange): Span {
 }
 
 /** Returns the intersection of two spans. If they are disjoint, `from` is not less than `to`. */
-export function common(one: Span, other: Span): Span {
+export function intersection(one: Span, other: Span): Span {
   return { from: Math.max(one.from, other.from), to: Math.min(one.to, other.to) };
 }
 
@@ -97,16 +97,16 @@ export function splitIntoRegions(tables: readonly TableInfo[], bytesTarget: numb
   // A region of up to 1.5 times the target size is not split, because its halves would be further
   // from the target.
   const bytesMax = 1.5 * bytesTarget;
-  const halved = (region: Region): Region[] => {
+  const splitRegion = (region: Region): Region[] => {
     const bytes = tables.reduce((sum, table) => sum + bytesWithin(table, region), 0);
     if (bytes === 0) return [];
     const size = region.to - region.from;
     if (bytes <= bytesMax || size === 1) return [region];
     const middle = region.from + size / 2;
     return [
-      ...halved({ from: region.from, to: middle }),
-      ...halved({ from: middle, to: region.to }),
+      ...splitRegion({ from: region.from, to: middle }),
+      ...splitRegion({ from: middle, to: region.to }),
     ];
   };
-  return halved(EVERYWHERE);
+  return splitRegion(EVERYWHERE);
 }

@@ -17,7 +17,7 @@ import { type MovedValues, ValueMover, type ValueMoves } from '../values/value-m
 import type { PlannedOutput } from './compaction-plan.ts';
 
 /** The part of a compaction job that determines its outputs. */
-export interface OutputOrder {
+export interface OutputRequest {
   readonly inputs: readonly TableInfo[];
   /** The key ranges of the output tables, in ascending order, with their levels. */
   readonly outputs: readonly PlannedOutput[];
@@ -49,7 +49,7 @@ export interface Outputs {
 
 export class OutputTables {
   readonly #disk: Disk;
-  readonly #job: OutputOrder;
+  readonly #job: OutputRequest;
   readonly #drops: DropMap;
   readonly #mover: ValueMover;
   readonly #stripper: ExpiryStripper;
@@ -65,7 +65,7 @@ export class OutputTables {
   /** Number of entries that were filtered out. */
   dropped = 0;
 
-  constructor(disk: Disk, job: OutputOrder, stripper: ExpiryStripper) {
+  constructor(disk: Disk, job: OutputRequest, stripper: ExpiryStripper) {
     this.#disk = disk;
     this.#job = job;
     this.#drops = NO_DROPS.with(job.drops);
@@ -92,7 +92,7 @@ export class OutputTables {
       this.dropped += 1;
       return;
     }
-    if (this.#mover.concerns(entry)) return this.#move(entry);
+    if (this.#mover.needsRewrite(entry)) return this.#move(entry);
     return this.#keep(this.#stripper.strip(entry));
   }
 
@@ -123,7 +123,7 @@ export class OutputTables {
   }
 
   async #addToItsRange(entry: TableEntry): Promise<void> {
-    await this.#end();
+    await this.#finishTable();
     while (this.#isBeyondRange(entry)) {
       this.#range += 1;
       this.#nextFrom = this.#job.outputs[this.#range + 1]?.from;
@@ -132,14 +132,14 @@ export class OutputTables {
   }
 
   async #addToNewTable(entry: TableEntry): Promise<void> {
-    await this.#end();
-    await (await this.#begin()).add(entry);
+    await this.#finishTable();
+    await (await this.#startTable()).add(entry);
   }
 
   /** Finishes all outputs, which are durable when the promise resolves. */
   async finish(): Promise<Outputs> {
     const moved = await this.#mover.finish();
-    await this.#end();
+    await this.#finishTable();
     await this.#disk.syncDirectory();
     return { tables: this.#infos, moved };
   }
@@ -147,16 +147,16 @@ export class OutputTables {
   /** Deletes all outputs on a best-effort basis. */
   async remove(): Promise<void> {
     await this.#mover.remove();
-    const unremoved = (): undefined => undefined;
-    await this.#file?.close().catch(unremoved);
-    for (const name of this.#names) await this.#disk.remove(name).catch(unremoved);
+    const ignoreError = (): undefined => undefined;
+    await this.#file?.close().catch(ignoreError);
+    for (const name of this.#names) await this.#disk.remove(name).catch(ignoreError);
   }
 
   get #output(): PlannedOutput {
     return this.#job.outputs[this.#range] as PlannedOutput;
   }
 
-  async #begin(): Promise<TableWriter> {
+  async #startTable(): Promise<TableWriter> {
     const { numbersFrom, compressedFromLevel } = this.#job;
     const number = numbersFrom + this.#names.length;
     this.#names.push(tableName(number));
@@ -171,7 +171,7 @@ export class OutputTables {
     return this.#writer;
   }
 
-  async #end(): Promise<void> {
+  async #finishTable(): Promise<void> {
     if (this.#writer === undefined) return;
     const { level } = this.#output;
     const { droppedUpTo } = this.#job;

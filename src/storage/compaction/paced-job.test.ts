@@ -34,11 +34,11 @@ class LateClock implements Clock {
     return this.after(ms, run);
   }
 
-  atTurnEnd(run: () => void): void {
+  atTickEnd(run: () => void): void {
     run();
   }
 
-  get isAwaited(): boolean {
+  get hasPendingTimer(): boolean {
     return this.#timer !== undefined;
   }
 
@@ -46,7 +46,7 @@ class LateClock implements Clock {
   pass(windows: number, latenessMs: number): void {
     for (const endMs = this.#nowMs + windows * PACE_WINDOW_MS; this.#nowMs < endMs; ) {
       const timer = this.#timer;
-      ok(timer !== undefined, 'somebody looks at the clock');
+      ok(timer !== undefined, 'a timer is pending');
       this.#nowMs = timer.dueMs + latenessMs;
       timer.run();
     }
@@ -54,7 +54,7 @@ class LateClock implements Clock {
 }
 
 /** Returns fake jobs that record their pace and run until the test cancels them. */
-function recorded() {
+function recordingJobs() {
   const paces: number[] = [];
   const { promise, resolve } = Promise.withResolvers<unknown>();
   const jobs: Jobs = {
@@ -71,7 +71,7 @@ function recorded() {
 
 test("in each window, late timers halve a job's pace and punctual timers raise it", async () => {
   const clock = new LateClock();
-  const { jobs, paces } = recorded();
+  const { jobs, paces } = recordingJobs();
   const job = startPacedJob({ jobs, clock }, { name: 'scrub', order: {} });
   deepEqual(paces, [PACE_START]);
   clock.pass(1, 30);
@@ -82,7 +82,7 @@ test("in each window, late timers halve a job's pace and punctual timers raise i
   ok(raised > PACE_START / 2);
   job.cancel();
   equal(await job.done, 'cancelled');
-  equal(clock.isAwaited, false, 'nobody looks at the clock any more');
+  equal(clock.hasPendingTimer, false, 'no timer is pending');
 });
 
 const CALM_MS = 1;
@@ -97,17 +97,17 @@ function after(windows: number, latenessMs: number, from = PACE_START): number {
 test('the pace rises to its maximum without lag and falls to its minimum with lag', () => {
   ok(nextPace(PACE_START, CALM_MS) > PACE_START);
   equal(nextPace(PACE_START, LATE_MS), PACE_START / 2);
-  const most = after(100, CALM_MS);
-  const least = after(100, LATE_MS);
-  equal(nextPace(most, CALM_MS), most);
-  equal(nextPace(least, LATE_MS), least);
-  ok(least > 0 && after(6, LATE_MS, most) <= least, 'six late windows are enough');
-  ok(after(45, CALM_MS, least) === most, 'and four and a half calm seconds lead back');
+  const maximum = after(100, CALM_MS);
+  const minimum = after(100, LATE_MS);
+  equal(nextPace(maximum, CALM_MS), maximum);
+  equal(nextPace(minimum, LATE_MS), minimum);
+  ok(minimum > 0 && after(6, LATE_MS, maximum) <= minimum, 'six late windows reach the minimum');
+  ok(after(45, CALM_MS, minimum) === maximum, '4.5 seconds without lag reach the maximum');
 });
 
 test('a job keeps up with writes from its start, however late timers are', () => {
   const clock = new LateClock();
-  const { jobs, paces } = recorded();
+  const { jobs, paces } = recordingJobs();
   let bytesPerMs = 100_000;
   let [bytes, atMs] = [0, clock.monotonicMs()];
   const leastPace = paceOfWrites(clock, () => {

@@ -11,7 +11,7 @@ export interface PacedJob {
   cancel(): void;
 }
 
-export interface PacedOrder {
+export interface PacedJobRequest {
   /** Name of the job. */
   readonly name: string;
   readonly order: unknown;
@@ -23,7 +23,7 @@ const PROBE_MS = 10;
 
 export function startPacedJob(
   { jobs, clock }: { readonly jobs: Jobs; readonly clock: Clock },
-  { name, order, leastPace = () => 0 }: PacedOrder,
+  { name, order, leastPace = () => 0 }: PacedJobRequest,
 ): PacedJob {
   const job = jobs.start(name, order);
   let pace = PACE_START;
@@ -39,17 +39,17 @@ export function startPacedJob(
  * Calls `report` with the maximum timer lateness of each window. Returns a function that stops the
  * measurement.
  */
-function watchLateness(clock: Clock, tell: (latenessMs: number) => void): () => void {
+function watchLateness(clock: Clock, report: (latenessMs: number) => void): () => void {
   let latestMs = 0;
   let windowFromMs = clock.monotonicMs();
   let timer: Timer;
   const probe = () => {
-    const askedMs = clock.monotonicMs();
+    const scheduledAtMs = clock.monotonicMs();
     timer = clock.after(PROBE_MS, () => {
       const nowMs = clock.monotonicMs();
-      latestMs = Math.max(latestMs, nowMs - askedMs - PROBE_MS);
+      latestMs = Math.max(latestMs, nowMs - scheduledAtMs - PROBE_MS);
       if (nowMs - windowFromMs >= PACE_WINDOW_MS) {
-        tell(latestMs);
+        report(latestMs);
         latestMs = 0;
         windowFromMs = nowMs;
       }

@@ -2,7 +2,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TableInfo } from '../table-entry.ts';
 import { keyAt } from './key-region.ts';
-import { type DeadBytes, newerOver, planReclaim } from './reclaim-plan.ts';
+import { type DeadBytes, findNewerOverlapping, planReclaim } from './reclaim-plan.ts';
 
 const OPTIONS = { tableBytesTarget: 6_400 };
 
@@ -44,6 +44,8 @@ test('newer tables are read only for obsolete entries, and only if it is worthwh
 test('the masks of a table are the newer tables that overlap it', () => {
   const beside = tableOf(3, 19, { firstKey: keyAt(100), lastKey: keyAt(199) });
   const sound = [tableOf(1, 20), tableOf(2, 19), beside, tableOf(4, 0), tableOf(5, 0)];
-  const masks = sound.map((table) => newerOver(table, sound).map(({ number }) => number));
+  const masks = sound.map((table) =>
+    findNewerOverlapping(table, sound).map(({ number }) => number),
+  );
   deepEqual(masks, [[2, 4, 5], [4, 5], [], [5], []]);
 });

@@ -1,5 +1,5 @@
-// The engine frees dead bytes on its own. The simulated machine runs the jobs of a node, so the
-// values are objects.
+// Tests that the engine reclaims dead bytes automatically. The simulated machine runs a node's real
+// jobs, so the stored values must be encoded objects.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -36,7 +36,7 @@ const [SMALL, LARGE] = [1_000, 5_000];
 const DATA_BYTES = 400 * KIB;
 const NEVER = 0;
 
-/** Incompressible bytes that depend only on `seed`. */
+/** Returns incompressible bytes that depend only on `seed`. */
 function noise(seed: number, length: number): Buffer {
   const words = new Int32Array(length / 4);
   for (let i = 0, x = seed + 1; i < words.length; i++) {
@@ -46,7 +46,7 @@ function noise(seed: number, length: number): Buffer {
   return Buffer.from(words.buffer);
 }
 
-/** An engine whose horizon is the time of the simulation. */
+/** An engine whose expiry horizon is the simulated time. */
 class Store {
   readonly server = new TestServer();
   engine!: Engine;
@@ -81,11 +81,16 @@ class Store {
         value: noise(key, bytes),
       });
     }, EMPTY_OBJECT);
-    const put = { ...placeOf(key), kind: 'put', value: encodeObject(object), growth: 0 } as const;
+    const put = {
+      ...engineKeyOf(key),
+      kind: 'put',
+      value: encodeObject(object),
+      growth: 0,
+    } as const;
     await this.server.settle(this.engine.write([put]).durable);
   }
 
-  /** Returns the keys. Every twentieth value does not expire. */
+  /** Fills the engine and returns the keys written. Every twentieth value never expires. */
   async fill(bytes: number, expiresAt: number): Promise<number[]> {
     const keys = Array.from({ length: DATA_BYTES / bytes }, (_, key) => key);
     for (const key of keys) await this.write(key, bytes, isKept(key) ? NEVER : expiresAt);
@@ -93,61 +98,61 @@ class Store {
   }
 
   async valuesOf(key: number, reader: Reader = this.engine): Promise<Buffer[]> {
-    const stored = await this.server.settle(Promise.resolve(reader.get(placeOf(key))));
-    ok(stored !== undefined, 'the context of a key stays');
+    const stored = await this.server.settle(Promise.resolve(reader.get(engineKeyOf(key))));
+    ok(stored !== undefined, 'the context of a key is kept');
     return decodeObject(stored.value).siblings.map(({ value }) => value);
   }
 
   async expectOnlyKept(keys: readonly number[], bytes: number): Promise<void> {
-    ok(this.diskBytes < DATA_BYTES / 5, `${this.diskBytes} bytes are left`);
+    ok(this.diskBytes < DATA_BYTES / 5, `${this.diskBytes} bytes remain on disk`);
     for (const key of keys.filter(isKept)) deepEqual(await this.valuesOf(key), [noise(key, bytes)]);
   }
 
-  rest(ms: number): Promise<void> {
+  runFor(ms: number): Promise<void> {
     return this.server.world.runFor(ms);
   }
 }
 
 const isKept = (key: number) => key % 20 === 0;
-const placeOf = (key: number) => at(`key:${key}`, (key * 7_919) % 16_384);
+const engineKeyOf = (key: number) => at(`key:${key}`, (key * 7_919) % 16_384);
 
 for (const bytes of [SMALL, LARGE]) {
   test(`values of ${bytes} bytes expire on an idle engine after a restart`, async () => {
     const store = await Store.opened();
     const keys = await store.fill(bytes, store.nowMs + 60_000);
-    await store.rest(30_000);
+    await store.runFor(30_000);
     await store.restart();
-    await store.rest(20_000);
+    await store.runFor(20_000);
     ok(store.diskBytes > DATA_BYTES);
     deepEqual(await store.valuesOf(1), [noise(1, bytes)]);
-    await store.rest(20_000);
+    await store.runFor(20_000);
     await store.expectOnlyKept(keys, bytes);
     deepEqual(await store.valuesOf(1), [Buffer.alloc(0)]);
     ok(store.engine.stats().expiredBytesStripped > 0.9 * DATA_BYTES);
   });
 
-  test(`tombstones free values of ${bytes} bytes, but not under a snapshot`, async () => {
+  test(`tombstones free ${bytes}-byte values once no snapshot needs them`, async () => {
     const store = await Store.opened();
     const keys = await store.fill(bytes, NEVER);
     const snapshot = store.engine.snapshot();
     for (const key of keys) if (!isKept(key)) await store.write(key, 0, NEVER);
-    await store.rest(40_000);
+    await store.runFor(40_000);
     deepEqual(await store.valuesOf(1, snapshot), [noise(1, bytes)]);
     snapshot.release();
-    await store.rest(1_000);
+    await store.runFor(1_000);
     await store.restart();
     await store.expectOnlyKept(keys, bytes);
     for (const key of keys) if (!isKept(key)) equal((await store.valuesOf(key))[0]?.length, 0);
   });
 
-  test(`sessions of ${bytes} bytes take at most three times their live data`, async () => {
+  test(`${bytes}-byte sessions use at most three times their live size`, async () => {
     const store = await Store.opened();
     const [ttlMs, liveBytes] = [30_000, 200 * KIB];
     const pauseMs = (ttlMs * bytes) / liveBytes;
     let key = 0;
     for (const endMs = store.nowMs + 5 * ttlMs; store.nowMs < endMs; key++) {
       await store.write(key, bytes, store.nowMs + ttlMs);
-      await store.rest(pauseMs);
+      await store.runFor(pauseMs);
       const { tableBytes, valueFileBytes } = store.engine.stats();
       ok(tableBytes + valueFileBytes <= 3 * liveBytes, `${tableBytes} + ${valueFileBytes} bytes`);
     }
@@ -156,13 +161,13 @@ for (const bytes of [SMALL, LARGE]) {
   });
 }
 
-test('nothing expires while the horizon is unknown, and live data is left alone', async () => {
+test('nothing expires or is rewritten while the expiry horizon is unknown', async () => {
   const store = await Store.opened();
   store.isClockKnown = false;
   await store.fill(SMALL, store.nowMs);
-  await store.rest(40_000);
+  await store.runFor(40_000);
   const { compactions, flushes } = store.engine.stats();
-  await store.rest(600_000);
+  await store.runFor(600_000);
   deepEqual(
     [store.engine.stats().compactions, store.engine.stats().flushes],
     [compactions, flushes],
@@ -170,7 +175,7 @@ test('nothing expires while the horizon is unknown, and live data is left alone'
   deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
 });
 
-test('the log of an idle engine is freed, however large its memtable may be', async () => {
+test('an idle engine frees its log, regardless of the memtable size limit', async () => {
   const store = new Store();
   await store.restart({
     ...OPTIONS,
@@ -178,46 +183,46 @@ test('the log of an idle engine is freed, however large its memtable may be', as
     segmentBytesMax: 2 * DATA_BYTES,
   });
   const keys = await store.fill(LARGE, store.nowMs + 2_000);
-  await store.rest(30_000);
+  await store.runFor(30_000);
   const { logBytes, logSegments } = store.engine.stats();
   ok(logBytes < 100 && logSegments === 1, `${logBytes} bytes in ${logSegments} segments`);
   await store.restart();
   for (const key of keys.filter(isKept)) deepEqual(await store.valuesOf(key), [noise(key, LARGE)]);
 });
 
-test('siblings of a large object go one by one', async () => {
+test('the siblings of a large object expire one at a time', async () => {
   const store = await Store.opened();
   const startMs = store.nowMs;
   for (let key = 0; key < 10; key++) {
     await store.write(key, LARGE, startMs + 40_000, startMs + 80_000, NEVER);
   }
   const lengths = async () => (await store.valuesOf(0)).map(({ length }) => length);
-  await store.rest(30_000);
+  await store.runFor(30_000);
   await store.restart();
-  await store.rest(30_000);
+  await store.runFor(30_000);
   deepEqual(await lengths(), [0, LARGE, LARGE]);
-  await store.rest(40_000);
+  await store.runFor(40_000);
   deepEqual(await lengths(), [0, 0, LARGE]);
 });
 
-test('a small disk takes many times its size in values that expire', async () => {
+test('a small disk accepts many times its capacity in expiring values', async () => {
   const store = new Store();
   store.server.machine.directory.setCapacity(1_024 * KIB);
   await store.restart({});
   for (let key = 0; key < 600; key++) {
     await store.write(key, LARGE, store.nowMs + 2_000);
-    await store.rest(250);
+    await store.runFor(250);
   }
 });
 
-test('tables of format 3 are read, and their dead bytes go too', async () => {
+test('format 3 tables are readable, and their dead bytes are reclaimed', async () => {
   const store = new Store();
   const { server } = store;
-  // Without the filter of a node, samples and pointers know of no expiry.
+  // Without the node's filter, samples and pointers contain no expiry times.
   const jobs = { flush, compaction };
   store.engine = await server.settle(openEngine(server.machine.boot(jobs), OWNER, OPTIONS));
   const keys = await store.fill(SMALL, store.nowMs + 1_000);
-  await store.rest(40_000);
+  await store.runFor(40_000);
   await server.settle(store.engine.close());
   const manifest = decodeManifest(server.bytesOf(MANIFEST_NAME));
   const tables = [];
@@ -229,11 +234,13 @@ test('tables of format 3 are read, and their dead bytes go too', async () => {
   await server.replace(MANIFEST_NAME, encodeManifest({ ...manifest, tables }));
   await store.restart();
   deepEqual(await store.valuesOf(1), [noise(1, SMALL)]);
-  await store.rest(10_000);
+  await store.runFor(10_000);
   await store.expectOnlyKept(keys, SMALL);
 });
 
-/** The same table without its sample. It has no pointers. */
+/**
+ * Returns the table re-encoded in format 3, without its sample. The table must contain no pointers.
+ */
 function asFormat3(table: Buffer, number: number): Buffer {
   const layout = decodeFooter(table.subarray(-FOOTER_BYTES), number, table.length);
   const offset = table.length - FOOTER_BYTES - layout.propertiesBytes;

@@ -1,9 +1,9 @@
-// Watches for dead data that no write would make the engine free. About once a second it updates
-// the estimates of dead bytes, wakes the compactor if a table is worth rewriting, and has the
-// memtable flushed early in two cases:
+// Watches for dead data that write-driven compaction would not free. About once a second the
+// reclaimer updates the dead-byte estimates and wakes the compactor if a table is worth rewriting.
+// It also flushes the memtable early in two cases:
 //
 // - Writes have nearly stopped. The log keeps every expired and overwritten value until a flush.
-// - A small memtable replaces much data in tables, as deletes of large values do.
+// - A small memtable supersedes a lot of table data, as deletes of large values do.
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { MemtableStack } from '../memtable/memtable-stack.ts';
@@ -12,65 +12,84 @@ import type { CompactionPlan, PlanOptions } from './compaction-plan.ts';
 import { DeadBytesEstimator } from './dead-bytes.ts';
 import { planReclaim } from './reclaim-plan.ts';
 
-export interface ReclaimerParts {
+export interface ReclaimerDependencies {
   readonly clock: Clock;
   readonly tables: TableStore;
   readonly memtables: MemtableStack;
   readonly options: PlanOptions;
-  /** The current size of the log, and all that it has written. */
+  /** Returns the current size of the commit log and the total bytes written to it. */
   readonly logStats: () => { readonly logBytes: number; readonly logBytesWritten: number };
   /** See Engine.setExpiryHorizon. */
   readonly horizonMs: () => number;
   /** Flushes the active memtable and frees the log. */
   readonly flush: () => void;
-  /** Called when plan() has a step. */
+  /** Called when plan() would return a step. */
   readonly onDue: () => void;
 }
 
 const PASS_MS = 1_000;
-/** A table takes about 0.1 ms. These bound a stall to 1 ms, and the passes to 1 % of the time. */
+/**
+ * Estimating one table takes about 0.1 ms. These limits keep an event-loop stall under 1 ms, and
+ * estimation under 1 % of the total time.
+ */
 const TABLES_PER_SLICE = 8;
 const SLICE_PAUSE_MS = 2;
 const PAUSE_MS_PER_TABLE = 10;
-/** The rate of writes is measured over this time, which also limits the rate of early flushes. */
+/**
+ * Length of the window over which the write rate is measured. At most one early flush happens per
+ * window.
+ */
 const WINDOW_MS = 10_000;
-/** A node is idle if it writes less than this share of a full table in a window: 100 KB/s. */
+/** A node is idle if it writes less than this fraction of a full table per window (100 KB/s). */
 const IDLE_SHARE = 1 / 64;
-/** An early flush must free this share of a full table, or it would make many tiny tables. */
+/**
+ * An early flush must free at least this fraction of a full table, to avoid creating many tiny
+ * tables.
+ */
 const FLUSHED_SHARE_MIN = 1 / 8;
-/** Writes have nearly stopped if the log is so many times as large as those of a window. */
+/**
+ * Writes count as nearly stopped if the log is this many times larger than the bytes written in one
+ * window.
+ */
 const WINDOWS_IN_LOG = 8;
-/** Overwrites replace about as much as they log, and the size of a memtable bounds that. */
+/**
+ * An early flush requires this many superseded bytes per logged byte. Ordinary overwrites supersede
+ * about as much as they log, which the memtable size already bounds.
+ */
 const REPLACED_PER_LOGGED_BYTE = 2;
-/** Less than this share of all data would hardly make a table worth rewriting. */
+/**
+ * Superseding less than this fraction of all data is unlikely to make any table worth rewriting.
+ */
 const REPLACED_SHARE_MIN = 1 / 8;
-/** Compaction is at least fast enough to free the dead bytes in this time, up to PACE_MAX. */
+/**
+ * Compaction runs at least fast enough to free the dead bytes in this many seconds, up to PACE_MAX.
+ */
 const RECLAIM_SECONDS = 10;
 const PACE_MAX = 32 * 1024 * 1024;
 
 export class Reclaimer {
   readonly estimator: DeadBytesEstimator;
-  readonly #parts: ReclaimerParts;
+  readonly #dependencies: ReclaimerDependencies;
   #timer: Timer;
   #window: { readonly startMs: number; readonly logBytesWritten: number };
   #isIdle = false;
   #leastPace = 0;
 
-  constructor(parts: ReclaimerParts) {
-    this.#parts = parts;
+  constructor(parts: ReclaimerDependencies) {
+    this.#dependencies = parts;
     this.estimator = new DeadBytesEstimator(parts.tables, parts.memtables);
     this.#window = { startMs: parts.clock.monotonicMs(), logBytesWritten: 0 };
     this.#timer = parts.clock.about(PASS_MS, () => this.#beginPass());
   }
 
-  /** Bytes a second that compaction must not fall below, however busy the processors are. */
+  /** Minimum compaction rate in bytes per second, regardless of CPU load. */
   get leastPace(): number {
     return this.#leastPace;
   }
 
-  /** The step that is due according to the last estimates. */
+  /** Returns the step that is due according to the latest estimates. */
   plan(): CompactionPlan | undefined {
-    const { options, tables } = this.#parts;
+    const { options, tables } = this.#dependencies;
     const sound = tables.set.sound.map(({ info }) => info);
     return planReclaim({ sound, dead: this.estimator.estimates, isIdle: this.#isIdle }, options);
   }
@@ -80,12 +99,12 @@ export class Reclaimer {
   }
 
   #beginPass(): void {
-    const outdated = this.estimator.outdated(this.#parts.horizonMs());
+    const outdated = this.estimator.outdated(this.#dependencies.horizonMs());
     this.#continuePass(outdated, Math.max(PASS_MS, PAUSE_MS_PER_TABLE * outdated.length));
   }
 
   #continuePass(outdated: number[], pauseMs: number): void {
-    const { clock, horizonMs, onDue } = this.#parts;
+    const { clock, horizonMs, onDue } = this.#dependencies;
     const slice = outdated.splice(0, TABLES_PER_SLICE);
     if (slice.length > 0) this.estimator.update(slice, horizonMs());
     if (outdated.length > 0) {
@@ -102,7 +121,7 @@ export class Reclaimer {
 
   /** `replaced` is the number of bytes in tables that memtables make obsolete. */
   #endWindow(replaced: number): void {
-    const { clock, flush, logStats, memtables, options, tables } = this.#parts;
+    const { clock, flush, logStats, memtables, options, tables } = this.#dependencies;
     const { logBytes, logBytesWritten } = logStats();
     const startMs = clock.monotonicMs();
     const windows = (startMs - this.#window.startMs) / WINDOW_MS;

@@ -18,7 +18,7 @@ function table(number: number, uses: string, about: Partial<TableInfo> = {}): Ta
   };
 }
 
-/** `7: 100` is file 7 with 100 bytes. */
+/** Parses a list of value files: `7: 100` means file 7 with 100 bytes. */
 function files(drawing: string): ValueFileInfo[] {
   return table(0, drawing).values.map(({ file, bytes }) => ({ number: file, bytes }));
 }
@@ -28,20 +28,25 @@ interface Case {
   readonly sound: readonly TableInfo[];
   readonly suspects?: readonly TableInfo[];
   readonly files: string;
-  /** The files that are given up, and the table that is rewritten to move their values. */
-  readonly expected: readonly [givenUp: string, rewritten: string] | undefined;
+  /** The files to evacuate, and the table that is rewritten to move their values. */
+  readonly expected: readonly [filesToEvacuate: string, rewritten: string] | undefined;
 }
 
 const CASES: readonly Case[] = [
-  { name: 'no large values', sound: [table(1, '')], files: '', expected: undefined },
   {
-    name: 'a little garbage may stay',
+    name: 'nothing moves without large values',
+    sound: [table(1, '')],
+    files: '',
+    expected: undefined,
+  },
+  {
+    name: 'a little garbage is tolerated',
     sound: [table(1, '7: 60')],
     files: '7: 100',
     expected: undefined,
   },
   {
-    name: 'a file of which less lives is given up',
+    name: 'a file with little live data is evacuated',
     sound: [table(1, '7: 40')],
     files: '7: 100',
     expected: ['7', '1'],
@@ -53,38 +58,38 @@ const CASES: readonly Case[] = [
     expected: undefined,
   },
   {
-    name: 'of many files, those of which the least lives, as far as there is room',
+    name: 'the files with the least live data are chosen, within the space limit',
     sound: [table(1, '6: 10 7: 9 8: 30 9: 90')],
     files: '6: 100 7: 100 8: 100 9: 100',
     expected: ['7', '1'],
   },
   {
-    name: 'the table that moves most for its size comes first',
+    name: 'the table that moves the most bytes for its size is rewritten first',
     sound: [table(1, '7: 10', { bytes: 2 }), table(2, '7: 20', { bytes: 1 }), table(3, '')],
     files: '7: 100',
     expected: ['7', '2'],
   },
   {
-    name: 'what costs more than it frees is left to compactions that pass by',
+    name: 'a move that costs more than it frees is left to regular compaction',
     sound: [table(1, '7: 10', { bytes: 81 })],
     files: '7: 100',
     expected: ['7', ''],
   },
   {
-    name: 'what a suspect refers to stays',
+    name: 'a file that a suspect table refers to is kept',
     sound: [table(1, '7: 10')],
     suspects: [table(2, '7: 5')],
     files: '7: 100',
     expected: undefined,
   },
   {
-    name: 'a file that cannot be read stays, whatever the others do',
+    name: 'an unreadable file is kept while other files are evacuated',
     sound: [table(1, '7: 10 8: 10')],
     files: '8: 100',
     expected: ['8', '1'],
   },
   {
-    name: 'a file that no table refers to any more is gone already',
+    name: 'a file that no table refers to is ignored',
     sound: [table(1, '8: 90')],
     files: '7: 100 8: 100',
     expected: undefined,
@@ -99,7 +104,7 @@ for (const { name, sound, suspects = [], files: drawing, expected } of CASES) {
   });
 }
 
-test('a table is rewritten where it stands', () => {
+test('a rewritten table stays at its level', () => {
   const one = table(1, '7: 10', { level: 3 });
   const relocation = planRelocation([one], [], files('7: 100'));
   const { plan } = relocation ?? {};
@@ -107,7 +112,7 @@ test('a table is rewritten where it stands', () => {
   equal(plan?.numbersCount, 1);
 });
 
-test('the more garbage, the more urgent', () => {
+test('urgency increases with the amount of garbage', () => {
   const urgencies = [40, 20, 5].map((live) => {
     return planRelocation([table(1, `7: ${live}`)], [], files('7: 100'))?.plan?.urgency ?? 0;
   });
@@ -117,7 +122,7 @@ test('the more garbage, the more urgent', () => {
   );
 });
 
-test('there are numbers for all that moves', () => {
+test('enough file numbers are reserved for all moved values', () => {
   const sound = [table(1, '7: 30 8: 50'), table(2, '7: 25')];
   const moves = movesOf(sound, new Set([7]), 10);
   deepEqual(moves, { from: [7], numbersCount: 7, fileBytesMax: 10 });
@@ -169,7 +174,7 @@ class Model {
     return table(1, '', { values });
   }
 
-  /** The files to which the table refers; all others are deleted. */
+  /** Returns the files that the table refers to. All other files count as deleted. */
   #files(): ValueFileInfo[] {
     const live = new Set(this.#fileOf.values());
     return [...this.#bytes]
@@ -181,33 +186,36 @@ class Model {
 const KEYS = 2_000;
 const LOADS = [
   {
-    name: 'overwritten evenly',
+    name: 'uniform overwrites',
     keyOf: (random: SimRandom) => random.between(0, KEYS - 1),
     ...{ movedMax: 0.6, spaceMax: 1.7 },
   },
   {
-    name: 'a tenth overwritten nine times of ten',
+    name: '90 % of overwrites go to 10 % of the keys',
     keyOf: (random: SimRandom) => random.between(0, random.chance(0.9) ? KEYS / 10 : KEYS - 1),
     ...{ movedMax: 0.6, spaceMax: 1.7 },
   },
   {
-    name: 'a tenth overwritten always',
+    name: 'all overwrites go to 10 % of the keys',
     keyOf: (random: SimRandom) => random.between(0, KEYS / 10),
     ...{ movedMax: 0.1, spaceMax: 1.7 },
   },
 ];
 
 for (const { name, keyOf, movedMax, spaceMax } of LOADS) {
-  test(`a model: ${name}`, () => {
+  test(`relocation cost is bounded: ${name}`, () => {
     const model = new Model();
     let next = 0;
     for (let n = 0; n < 40; n++) model.write(KEYS / 40, () => next++);
-    let most = 0;
+    let peakSpace = 0;
     for (let n = 0; n < 600; n++) {
       model.write(KEYS / 40, keyOf);
-      most = Math.max(most, model.space);
+      peakSpace = Math.max(peakSpace, model.space);
     }
     const moved = model.moved / model.written;
-    ok(moved < movedMax && most < spaceMax, `${moved} moved a byte written, space ${most}`);
+    ok(
+      moved < movedMax && peakSpace < spaceMax,
+      `${moved} bytes moved per byte written, space amplification ${peakSpace}`,
+    );
   });
 }

@@ -1,21 +1,22 @@
-// Decides when to move large values. A value file is never changed: values that are overwritten or
-// removed become garbage in it until the file is deleted, which is possible when no table refers to
-// it. So compactions copy its live values into another file and update the pointers to them.
+// Decides when to relocate large values. Value files are immutable: overwritten or removed values
+// remain as garbage until the file is deleted, which is possible only when no table refers to it.
+// Compactions therefore copy a file's live values into another file and update the pointers to
+// them.
 //
 //   values-7   live ▒▒▒▒ ▒▒▒▒ live ▒▒▒▒   ──►   values-12   live live
 //                                               table 4, rewritten in its place, points there
 //
-// Relocation is due when more than GARBAGE_SHARE_MAX of all value files is garbage. Then the files
-// with the smallest live share are given up (the greedy cleaning of log-structured file systems:
-// Rosenblum & Ousterhout, TOCS 1992). Every compaction whose inputs refer to these files moves the
-// values. In addition, a step of its own rewrites one table at a time, if moving the values and
-// rewriting the tables writes less than it frees: many small values are not rewritten for a few
-// large ones before the garbage is as large as the tables.
+// Relocation is due when garbage exceeds GARBAGE_SHARE_MAX of all value files. The files with the
+// smallest live fraction are then evacuated (the greedy cleaning of log-structured file systems:
+// Rosenblum & Ousterhout, TOCS 1992). Every compaction whose inputs refer to these files moves
+// their values. In addition, a dedicated step rewrites one table at a time, provided that moving
+// the values and rewriting the tables writes less than it frees. This avoids rewriting many small
+// values for the sake of a few large ones until the garbage is as large as the tables.
 //
-// The cost, if values are overwritten uniformly: in a queue of files whose average live share is u,
-// the oldest file has the live share u', with u = (u' - 1) / ln u'. For u = 0.6, u' is 0.32, and u'
-// / (1 - u'), about half a byte, is moved for each byte written. For u = 0.5 it is a quarter of a
-// byte, but the files take more space.
+// Cost with uniform overwrites: in a queue of files whose average live fraction is u, the oldest
+// file has the live fraction u', with u = (u' - 1) / ln u'. For u = 0.6, u' is 0.32, so u' / (1 -
+// u'), about half a byte, is moved per byte written. For u = 0.5 the cost is a quarter of a byte,
+// but the files use more space.
 
 import type { TableInfo, ValueUse } from '../table-entry.ts';
 import type { ValueMoves } from '../values/value-mover.ts';
@@ -25,24 +26,24 @@ import { bytesOf, type CompactionPlan } from './compaction-plan.ts';
 /** A value file that tables refer to. */
 export interface ValueFileInfo {
   readonly number: number;
-  /** Size of all its records, garbage included. */
+  /** Total size of the file's records, including garbage. */
   readonly bytes: number;
 }
 
 export interface Relocation {
-  /** Numbers of the value files that are given up. */
+  /** Numbers of the value files to evacuate. */
   readonly files: ReadonlySet<number>;
-  /** A step only for relocation; undefined if it would write more than it frees. */
+  /** A dedicated relocation step, or undefined if the step would write more than it frees. */
   readonly plan: CompactionPlan | undefined;
 }
 
 export interface CompactionStep {
   readonly plan: CompactionPlan;
   /**
-   * Numbers of the value files that are given up. The compaction moves those of their values to
-   * which the inputs refer.
+   * Numbers of the value files to evacuate. The compaction moves the values in these files that its
+   * input tables refer to.
    */
-  readonly givenUp: ReadonlySet<number>;
+  readonly filesToEvacuate: ReadonlySet<number>;
 }
 
 interface Candidate extends ValueFileInfo {
@@ -51,14 +52,14 @@ interface Candidate extends ValueFileInfo {
 
 const GARBAGE_SHARE_MAX = 0.4;
 /**
- * Limit of the values that are moved at a time, as a share of all data: they take space twice until
- * the old files are deleted.
+ * Maximum size of the values moved at a time, as a fraction of all data. Moved values occupy space
+ * twice until the old files are deleted.
  */
 const ROOM_SHARE = 1 / 8;
 
 /**
- * Returns undefined if relocation is not due. `files` are the readable value files. Files to which
- * a suspect refers are kept, because a suspect is never rewritten.
+ * Returns undefined if relocation is not due. `files` are the readable value files. Files that a
+ * suspect table refers to are kept, because suspect tables are never rewritten.
  */
 export function planRelocation(
   sound: readonly TableInfo[],
@@ -73,28 +74,32 @@ export function planRelocation(
   const liveBytes = liveBytesOf(candidates);
   const garbageBytes = garbageBytesOf(candidates);
   if (garbageBytes <= GARBAGE_SHARE_MAX * (liveBytes + garbageBytes)) return undefined;
-  const givenUp = smallestLiveShare(candidates, ROOM_SHARE * (liveBytes + bytesOf(sound)));
-  const numbers = new Set(givenUp.map(({ number }) => number));
+  const filesToEvacuate = smallestLiveShare(candidates, ROOM_SHARE * (liveBytes + bytesOf(sound)));
+  const numbers = new Set(filesToEvacuate.map(({ number }) => number));
   const users = sound.filter((table) => bytesToMove([table], numbers) > 0);
-  const isWorthIt = garbageBytesOf(givenUp) >= liveBytesOf(givenUp) + bytesOf(users);
+  const isWorthIt =
+    garbageBytesOf(filesToEvacuate) >= liveBytesOf(filesToEvacuate) + bytesOf(users);
   const urgency = garbageBytes / liveBytes / (GARBAGE_SHARE_MAX / (1 - GARBAGE_SHARE_MAX));
   return { files: numbers, plan: isWorthIt ? planOf(users, numbers, urgency) : undefined };
 }
 
-/** The steps that are due, the best one first; the others need less space. */
+/**
+ * Returns the steps that are due, best first. The remaining steps are alternatives that need less
+ * space.
+ */
 export function stepsOf(
   plan: CompactionPlan | undefined,
   relocation: Relocation | undefined,
 ): CompactionStep[] {
   const nothing: ReadonlySet<number> = new Set();
-  const alone = plan === undefined ? [] : [{ plan, givenUp: nothing }];
+  const alone = plan === undefined ? [] : [{ plan, filesToEvacuate: nothing }];
   if (relocation === undefined) return alone;
   const { files, plan: own } = relocation;
   const best = (own?.urgency ?? 0) > (plan?.urgency ?? 0) ? own : plan;
-  return best === undefined ? alone : [{ plan: best, givenUp: files }, ...alone];
+  return best === undefined ? alone : [{ plan: best, filesToEvacuate: files }, ...alone];
 }
 
-/** The values that a compaction of `inputs` has to move out of `files`, which are given up. */
+/** Describes the values that a compaction of `inputs` must move out of the evacuated `files`. */
 export function movesOf(
   inputs: readonly TableInfo[],
   files: ReadonlySet<number>,
@@ -104,12 +109,15 @@ export function movesOf(
   return { from: [...files], numbersCount, fileBytesMax };
 }
 
-/** Size of the values in `files` to which the tables refer. */
+/** Returns the total size of the values in `files` that the tables refer to. */
 export function bytesToMove(tables: readonly TableInfo[], files: ReadonlySet<number>): number {
   return bytesOfUses(usesOf(tables).filter(({ file }) => files.has(file)));
 }
 
-/** The files with the smallest live share: as many as `roomBytes` allows, but at least one. */
+/**
+ * Returns the files with the smallest live fraction: as many as fit in `roomBytes`, but at least
+ * one.
+ */
 function smallestLiveShare(candidates: readonly Candidate[], roomBytes: number): Candidate[] {
   const share = ({ bytes, liveBytes }: Candidate) => liveBytes / bytes;
   const sorted = candidates
@@ -124,8 +132,8 @@ function smallestLiveShare(candidates: readonly Candidate[], roomBytes: number):
 }
 
 /**
- * A step that rewrites one table at its level: the one that moves the most bytes of values per byte
- * of its own.
+ * Plans a step that rewrites one table at its current level, choosing the table that moves the most
+ * value bytes per table byte.
  */
 function planOf(
   users: readonly TableInfo[],

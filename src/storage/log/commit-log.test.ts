@@ -8,15 +8,15 @@ const poisoned = (error: unknown) => hasCode(error, 'LOG_POISONED');
 const full = (error: unknown) => hasCode(error, 'DISK_FULL');
 const closed = (error: unknown) => hasCode(error, 'CLOSED');
 
-test('writes of one turn share a sync, and those during a sync share the next', async () => {
+test('writes in one tick share a sync, and writes during a sync share the next', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const some = (name: string) =>
     Array.from({ length: 250 }, (_, n) => engine.write([put(`${name}${n}`, 'x')]).durable);
   const first = some('a');
-  // A turn of the event loop goes on after the promises of its first callback.
+  // An event-loop tick continues after the promises of its first callback have settled.
   await Promise.resolve().then(() => first.push(...some('b')));
-  // The turn ends after a microsecond, and the sync takes longer.
+  // The tick ends after a microsecond, and the sync takes longer.
   await server.world.runFor(0.002);
   equal(engine.durableSequence(), 0);
   const second = [...some('c'), ...some('d')];
@@ -25,7 +25,7 @@ test('writes of one turn share a sync, and those during a sync share the next', 
   equal(engine.durableSequence(), 1000);
 });
 
-test('writers that wait for each of their writes travel together', async () => {
+test('writers that await each write are batched together', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const writer = async (name: string) => {
@@ -36,7 +36,7 @@ test('writers that wait for each of their writes travel together', async () => {
   ok(engine.stats().syncs <= 21, `${engine.stats().syncs} syncs for 20 rounds`);
 });
 
-test('a batch ends at its target size, and segments follow each other', async () => {
+test('a batch closes at its target size, and segments rotate when full', async () => {
   const server = new TestServer();
   const limits = { batchBytesTarget: 1000, segmentBytesMax: 3000 };
   const engine = await server.restart(limits);
@@ -70,7 +70,7 @@ test('a write is visible at once and durable later; whenDurable waits for it', a
   await engine.whenDurable(sequence);
 });
 
-test('a failed sync poisons: waiting and later writes are refused, reads go on', async () => {
+test('a failed sync rejects pending and later writes, but reads continue', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a']);
@@ -86,7 +86,7 @@ test('a failed sync poisons: waiting and later writes are refused, reads go on',
   await rejects(server.settle(engine.close()), poisoned);
 });
 
-test('a rejected write that nobody waits for ends no process', async () => {
+test('a rejected write that is not awaited causes no unhandled rejection', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   server.machine.directory.failNextSync(segmentName(1));
@@ -103,7 +103,7 @@ test('a rejected write that nobody waits for ends no process', async () => {
   equal(unhandled, 0);
 });
 
-test('a full disk refuses writes, keeps what it took, and heals by itself', async () => {
+test('a full disk rejects writes, keeps accepted ones, and recovers by itself', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   await server.fill(engine, ['a']);
@@ -126,7 +126,7 @@ test('a full disk refuses writes, keeps what it took, and heals by itself', asyn
   equal(again.stats().bytesCut, 0);
 });
 
-test('a disk that is full when a segment is due heals too', async () => {
+test('the log recovers if the disk is full when a new segment is due', async () => {
   const server = new TestServer();
   const engine = await server.restart({ segmentBytesMax: 40 });
   await server.fill(engine, ['a']);
@@ -141,7 +141,7 @@ test('a disk that is full when a segment is due heals too', async () => {
   equal((await scanAll(again)).map(({ key }) => String(key)).join(''), 'ab');
 });
 
-test('close waits for what was written, refuses the rest, says what it lost', async () => {
+test('close awaits pending writes, rejects new ones, and reports lost ones', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const written = engine.write([put('a', 'x')]);
@@ -166,11 +166,11 @@ test('close reports a sync that fails while it waits', async () => {
   await rejects(server.settle(engine.close()), poisoned);
 });
 
-test('the messages say what, why and what to do', async () => {
+test('the error of a poisoned log states the problem, the cause and the fix', async () => {
   const server = new TestServer();
   const engine = await server.restart();
   server.machine.directory.failNextSync(segmentName(1));
   const error = await server.settle(engine.write([put('a', 'x')]).durable.catch((e) => e));
-  match(error.message, /could not be written or synced.*takes no more writes/);
+  match(error.message, /could not be written or synced.*accepts no more writes/);
   match(error.fix, /restart the node/);
 });

@@ -1,13 +1,13 @@
 // The commit log makes writes durable. It uses group commit without a timer: one batch at a time is
-// appended and synced, and the next batch fills meanwhile. So the slower the disk, the larger the
-// batches (PostgreSQL and FoundationDB do the same). A batch is sent to the disk at the end of a
-// turn of the event loop: what a node appends while it handles the input of one turn shares a sync.
+// appended and synced while the next batch fills, so a slower disk produces larger batches (as in
+// PostgreSQL and FoundationDB). A batch is submitted to the disk at the end of an event-loop tick,
+// so all writes appended during one tick share a sync.
 //
 // A failed sync is never retried, because the kernel may have dropped the unwritten pages and
-// marked them as clean. The log is poisoned instead and takes no more writes (Rebello et al.: "Can
-// Applications Recover from fsync Failures?", USENIX ATC 2020). A full disk is different: the
-// append itself has failed, so the batches stay in memory and are written again, to the same
-// offset, every second.
+// marked them as clean. Instead the log is poisoned and rejects all further writes (Rebello et al.:
+// "Can Applications Recover from fsync Failures?", USENIX ATC 2020). A full disk is different
+// because the append itself failed: the batches stay in memory and are retried at the same offset
+// every second.
 //
 // Invariant: unless the log is poisoned, every sequence that append() returned is durable or in the
 // queue.
@@ -27,11 +27,11 @@ import { SegmentPreallocator } from './log-segment.ts';
 export interface CommitLogOptions {
   /** The log begins a new segment when the current one has reached this size. */
   readonly segmentBytesMax: number;
-  /** A batch that has reached this size takes no more writes. */
+  /** A batch that has reached this size accepts no more writes. */
   readonly batchBytesTarget: number;
 }
 
-export interface CommitLogParts {
+export interface CommitLogDependencies {
   readonly host: Pick<Host, 'disk' | 'clock' | 'log'>;
   readonly options: CommitLogOptions;
   /** The end of the log that recovery found. */
@@ -44,11 +44,11 @@ export interface CommitLogParts {
 export interface LogTail {
   readonly segment: LogSegment;
   readonly lastSequence: number;
-  /** The segments before `segment`, oldest first. */
+  /** The segments that precede `segment`, oldest first. */
   readonly closed: readonly ClosedSegment[];
 }
 
-/** A segment that takes no more batches. */
+/** A segment that accepts no more batches. */
 export interface ClosedSegment {
   readonly number: number;
   readonly bytes: number;
@@ -61,19 +61,28 @@ type LogStats = Pick<
 >;
 
 const RETRY_DISK_FULL_MS = 1000;
-/** Segments are preallocated only after one has reached this size: a quiet log does not need it. */
+/**
+ * Preallocation starts only after a segment has reached this size, because a low-traffic log does
+ * not benefit from it.
+ */
 const PREALLOCATE_AFTER_BYTES = 256 * 1024;
-/** With a larger mean batch, writing zeros ahead costs the disk more than it saves. */
+/** Above this mean batch size, preallocating with zeros costs more disk time than it saves. */
 const SMALL_BATCH_BYTES = 32 * 1024;
 /**
- * A preallocated segment is so many times larger than the one before: 1 MiB after 256 KiB, then 4,
- * then 16 MiB. What a flush leaves unused is then little compared with a memtable.
+ * Each preallocated segment is this many times larger than the previous one: 1 MiB after 256 KiB,
+ * then 4 MiB, then 16 MiB. The space left unused by a flush is then small compared with a memtable.
  */
 const GROWTH_FACTOR = 4;
 const PREALLOCATED_BYTES_MAX = 16 * 1024 * 1024;
-/** Enough for a quiet node. On a busy node the buffer grows once and is then reused. */
+/**
+ * Initial size of a batch buffer, enough for a lightly loaded node. On a busy node the buffer grows
+ * once and is then reused.
+ */
 const BATCH_BYTES_INITIAL = 64 * 1024;
-/** With large values several batches wait at a time, and their buffers would become old garbage. */
+/**
+ * Maximum number of batch buffers kept for reuse. With large values several batches are pending at
+ * a time, and discarded buffers would become old-generation garbage.
+ */
 const SPARE_WRITERS_MAX = 6;
 const DONE = Promise.resolve();
 
@@ -82,15 +91,18 @@ export class CommitLog {
   readonly #options: CommitLogOptions;
   /** Batches that are not durable yet, oldest first. The first one may be in flight. */
   readonly #queue: LogBatch[] = [];
-  /** The last batch of the queue, as long as it takes writes. */
+  /** The last batch in the queue, while it still accepts writes. */
   #filling: LogBatch | undefined;
   readonly #spareWriters: ByteWriter[] = [];
-  readonly #hasRoomFor: CommitLogParts['hasRoomFor'];
+  readonly #hasRoomFor: CommitLogDependencies['hasRoomFor'];
   readonly #preallocator: SegmentPreallocator;
   #segment: LogSegment;
   /** Resolves when all earlier segments are closed; never rejects. */
   #finishing: Promise<void> = Promise.resolve();
-  /** Number of the segment during which the next one was preallocated: once is enough. */
+  /**
+   * Number of the segment that was current at the last preallocation. Preallocation is attempted
+   * only once per segment.
+   */
   #preallocatedDuring: number | undefined;
   /** Segments before the current one, oldest first. */
   #closed: ClosedSegment[];
@@ -101,12 +113,12 @@ export class CommitLog {
   #durableSequence: number;
   #syncs = 0;
   #state: EngineStats['state'] = 'open';
-  /** The error for all writes while the log takes none. */
+  /** The error returned for every write while the log rejects writes. */
   #rejection: KvorumError | undefined;
   #draining: Promise<void> | undefined;
   #retry: Timer | undefined;
 
-  constructor({ host, options, tail, hasRoomFor }: CommitLogParts) {
+  constructor({ host, options, tail, hasRoomFor }: CommitLogDependencies) {
     this.#host = host;
     this.#options = options;
     this.#hasRoomFor = hasRoomFor;
@@ -155,14 +167,15 @@ export class CommitLog {
   }
 
   /**
-   * The first segment that contains, or may yet receive, a write with a sequence above `sequence`.
+   * Returns the first segment that contains, or may still receive, a write with a sequence number
+   * above `sequence`.
    */
   firstSegmentAfter(sequence: number): number {
     const needed = this.#closed.find(({ lastSequence }) => lastSequence > sequence);
     return needed?.number ?? this.#segment.number;
   }
 
-  /** Removes the segments before `number`. If it rejects, the next call tries again. */
+  /** Removes the segments before `number`. If a removal fails, the next call retries it. */
   async dropBefore(number: number): Promise<void> {
     for (const segment of this.#closed.filter((each) => each.number < number)) {
       await this.#host.disk.remove(segmentName(segment.number));
@@ -170,11 +183,11 @@ export class CommitLog {
     }
   }
 
-  /** Throws LOG_POISONED, DISK_FULL or CLOSED; then nothing has changed. */
+  /** Appends a write. Throws LOG_POISONED, DISK_FULL or CLOSED without changing anything. */
   append(changes: readonly Change[], time: number): Written {
     const batch = this.#openBatch();
     batch.add(changes, time);
-    return this.#written(batch);
+    return this.#finishWrite(batch);
   }
 
   /** Appends a write with one change and returns its sequence. Throws as append() does. */
@@ -188,31 +201,31 @@ export class CommitLog {
   appendDrop(range: SlotRange): Written {
     const batch = this.#openBatch();
     batch.addDrop(range);
-    return this.#written(batch);
+    return this.#finishWrite(batch);
   }
 
   /**
-   * Appends a drop and a write with these changes, which are in the same batch. Returns the write;
-   * the sequence of the drop is the one before. Throws the same errors as append().
+   * Appends a drop of `range` and a write of `changes` to the same batch. Returns the write; the
+   * drop has the preceding sequence number. Throws the same errors as append().
    */
   appendReplacement(range: SlotRange, changes: readonly Change[]): Written {
     const batch = this.#openBatch();
     batch.addDrop(range);
     this.#nextSequence(batch);
     batch.add(changes, 0);
-    return this.#written(batch);
+    return this.#finishWrite(batch);
   }
 
   #openBatch(): LogBatch {
-    if (this.#state !== 'open') throw this.#refusal();
+    if (this.#state !== 'open') throw this.#rejectionError();
     return this.#filling ?? this.#startBatch();
   }
 
-  #written(batch: LogBatch): Written {
+  #finishWrite(batch: LogBatch): Written {
     return { sequence: this.#nextSequence(batch), durable: batch.durable };
   }
 
-  /** The sequence of the write that was just added to the batch. */
+  /** Assigns and returns the sequence number of the write that was just added to the batch. */
   #nextSequence(batch: LogBatch): number {
     if (batch.bytes.length >= this.#options.batchBytesTarget) this.#filling = undefined;
     this.#startDraining();
@@ -221,19 +234,20 @@ export class CommitLog {
   }
 
   whenDurable(sequence: number): Promise<void> {
-    assert(sequence <= this.#lastSequence, 'a sequence that was given out');
+    assert(sequence <= this.#lastSequence, 'the sequence number has been assigned');
     if (sequence <= this.#durableSequence) return DONE;
     const batch = this.#queue.find((batch) => sequence <= batch.lastSequence);
     if (batch !== undefined) return batch.durable;
-    const refused = Promise.reject(this.#refusal());
-    // As with a batch, it ends no process if the caller fails before it waits for this.
+    const refused = Promise.reject(this.#rejectionError());
+    // As with a batch's promise, this avoids an unhandled rejection if the caller fails before
+    // awaiting it.
     refused.catch((reason) => reason);
     return refused;
   }
 
   /**
-   * Closes the log in any case. Rejects with LOG_POISONED or DISK_FULL if some writes did not
-   * become durable.
+   * Always closes the log. Rejects with LOG_POISONED or DISK_FULL if some writes did not become
+   * durable.
    */
   async close(): Promise<void> {
     const before = this.#state;
@@ -257,11 +271,11 @@ export class CommitLog {
   }
 
   #startDraining(): void {
-    this.#draining ??= this.#turnEnd().then(() => this.#drain());
+    this.#draining ??= this.#waitForTickEnd().then(() => this.#drain());
   }
 
-  #turnEnd(): Promise<void> {
-    return new Promise((resolve) => this.#host.clock.atTurnEnd(resolve));
+  #waitForTickEnd(): Promise<void> {
+    return new Promise((resolve) => this.#host.clock.atTickEnd(resolve));
   }
 
   /** Writes all batches of the queue to the disk, one after the other; never rejects. */
@@ -272,17 +286,18 @@ export class CommitLog {
       this.#durableSequence = batch.lastSequence;
       this.#recycleWriter(batch.bytes);
       batch.resolve();
-      // Callers that waited for this batch run first, so that their next writes join the next
-      // batch. A batch that takes no more writes need not wait for them.
-      if (this.#queue[0] === this.#filling) await this.#turnEnd();
+      // Lets the callers that awaited this batch run first, so that their next writes join the next
+      // batch. The wait is skipped if the next batch accepts no more writes.
+      if (this.#queue[0] === this.#filling) await this.#waitForTickEnd();
       batch = this.#queue[0];
     }
-    if (batch === undefined && this.#state === 'disk-full') this.#heal();
+    if (batch === undefined && this.#state === 'disk-full') this.#resumeWrites();
     this.#draining = undefined;
   }
 
   /**
-   * Writes one batch. Resolves with whether it is durable; if not, the state of the log says why.
+   * Writes one batch and resolves to whether it is durable. On failure, the log's state records the
+   * reason.
    */
   async #writeBatch(batch: LogBatch): Promise<boolean> {
     if (batch === this.#filling) this.#filling = undefined;
@@ -308,7 +323,7 @@ export class CommitLog {
     return this.#preallocator.isReady && size + bytes.length > fileBytes;
   }
 
-  /** Begins the next segment; `lastSequence` is the last sequence in the full one. */
+  /** Starts the next segment. `lastSequence` is the last sequence number in the full segment. */
   async #rotate(lastSequence: number): Promise<void> {
     const full = this.#segment;
     this.#segment = await this.#preallocator.take();
@@ -318,7 +333,10 @@ export class CommitLog {
       .catch((error) => this.#host.log.warn('segment-not-cut', { why: messageOf(error) }));
   }
 
-  /** Preallocates the next segment if the log is busy enough, each time a larger one. */
+  /**
+   * Preallocates the next segment if the log is busy enough. Each preallocated segment is larger
+   * than the last.
+   */
   #maybePreallocateNext(): void {
     const { segmentBytesMax } = this.#options;
     const { batchBytesMean, fileBytes, number, size } = this.#segment;
@@ -349,7 +367,7 @@ export class CommitLog {
     this.#retry = this.#host.clock.after(RETRY_DISK_FULL_MS, () => this.#startDraining());
   }
 
-  #heal(): void {
+  #resumeWrites(): void {
     this.#state = 'open';
     this.#rejection = undefined;
     this.#host.log.info('disk-full-healed', { durableSequence: this.#durableSequence });
@@ -364,7 +382,7 @@ export class CommitLog {
     for (const batch of this.#queue.splice(0)) batch.reject(rejection);
   }
 
-  #refusal(): KvorumError {
+  #rejectionError(): KvorumError {
     if (this.#state === 'closed') return engineClosed();
     return this.#rejection ?? engineClosed();
   }

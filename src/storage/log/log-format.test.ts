@@ -9,7 +9,7 @@ import { VALUE } from '../table-entry.ts';
 import { EVERYTHING, put, removal } from '../test-engine.ts';
 import { BATCH_HEADER_BYTES, LogBatch, replayBatch } from './log-format.ts';
 
-/** Needs more than 32 bits. */
+/** A timestamp that needs more than 32 bits. */
 const TIME = 2 ** 41 + 1 + 2 ** 39;
 const bad = (error: unknown) => hasCode(error, 'BAD_BYTES');
 
@@ -25,7 +25,7 @@ function textOf({ bytes, from, length }: ByteSpan): string {
   return bytes.toString('latin1', from, from + length);
 }
 
-/** The replayed changes as text. */
+/** Replays the payload and returns the changes as text. */
 function replayed(payload: Buffer, after: number): string[] {
   const lines: string[] = [];
   replayBatch(payload, after, {
@@ -41,7 +41,7 @@ function replayed(payload: Buffer, after: number): string[] {
   return lines;
 }
 
-test('what was added is handed over in order, but for what tables hold already', () => {
+test('replay delivers changes in order and skips those already in tables', () => {
   const payload = payloadOf(5, [
     [put('a', 'x', 1, 1), removal('b', 16_383)],
     [],
@@ -54,12 +54,12 @@ test('what was added is handed over in order, but for what tables hold already',
   deepEqual(replayed(payload, 7), [newest]);
 });
 
-test('the head of an entry is one of those that mean something', () => {
+test("replay accepts only the defined values of an entry's head byte", () => {
   const payload = payloadOf(1, [[removal('a')]]);
   const headAt = payload.length - 6;
   equal(payload[headAt], 1);
   const meanings: Readonly<Record<number, string>> = {
-    // A removal in a slot that stays as large as it is, grows, or shrinks.
+    // A removal that leaves the slot's key count unchanged, increments it, or decrements it.
     1: '1: 7/a removed, 0',
     5: '1: 7/a removed, 1',
     9: '1: 7/a removed, -1',
@@ -74,7 +74,7 @@ test('the head of an entry is one of those that mean something', () => {
   }
 });
 
-test('a drop names slots that there are', () => {
+test('replay rejects a drop with an invalid slot range', () => {
   const range = (fromSlot: number, toSlot: number) => {
     return { ...EVERYTHING, fromSlot: fromSlot as Slot, toSlot: toSlot as Slot };
   };
@@ -89,7 +89,7 @@ test('a drop names slots that there are', () => {
   throws(() => replay(0, 16_384), bad);
 });
 
-test('random payloads end, and throw BAD_BYTES only', () => {
+test('replay of a random payload terminates and throws only BAD_BYTES', () => {
   const bytes = fc.array(fc.constantFrom(0, 1, 2, 3, 4, 5, 127, 128, 255), { maxLength: 40 });
   const property = fc.property(bytes, (random) => {
     try {

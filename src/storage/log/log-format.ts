@@ -1,4 +1,4 @@
-// The bytes of the commit log. It consists of segment files: log-0000000001.kvlog,
+// The on-disk format of the commit log, which consists of segment files: log-0000000001.kvlog,
 // log-0000000002.kvlog, and so on.
 //
 //   segment   header batch* zeros
@@ -19,15 +19,15 @@
 //
 // The checksum of a batch covers its length and payload. It is seeded with the position of the
 // batch (crc32 of segment number u32 · offset u32), so that a batch in the wrong file or at the
-// wrong offset fails the check. Every later format must keep the 16 bytes of the header and their
-// meaning, so that a damaged format number is not mistaken for a newer format.
+// wrong offset fails the check. Every future format must keep the 16 header bytes and their
+// meaning, so that a corrupt format number is not mistaken for a newer format.
 //
 // A preallocated segment (log-segment.ts) has zeros where batches will be written. No batch begins
 // with a zero.
 //
-// Invariant: a batch is the unit of syncing. A batch is written only when the batch before it is
-// durable. So a crash can tear only the last batch, and a bad batch that is followed by a good one
-// means that acknowledged data is damaged.
+// Invariant: a batch is the unit of syncing, and is written only when the previous batch is
+// durable. A crash can therefore tear only the last batch, and an invalid batch followed by a valid
+// one means that acknowledged data is corrupt.
 
 import {
   ByteReader,
@@ -61,19 +61,19 @@ const GROWTH_SHIFT = 2;
 const GROWTH_MASK = 3;
 const SHRINKS = 2;
 const HAS_DIGEST = 16;
-/** The growth for each value of bits 2-3. */
+/** Maps bits 2-3 of an entry's head to the change in the slot's key count. */
 const GROWTHS: readonly Growth[] = [0, 1, -1];
 
-/** The most that an entry takes beside its key and value. */
+/** Maximum size of an entry, excluding its key and value. */
 const ENTRY_BYTES_MAX = 12 + 2 * VARINT_BYTES_MAX;
 
-const seedPlace = Buffer.alloc(8);
+const seedBuffer = Buffer.alloc(8);
 
 export function segmentName(number: number): string {
   return `log-${String(number).padStart(10, '0')}.kvlog`;
 }
 
-/** The segment number in a file name; undefined if the file is not a segment. */
+/** Returns the segment number in a file name, or undefined if the file is not a segment. */
 export function segmentNumberOf(name: string): number | undefined {
   const match = /^log-(\d{10})\.kvlog$/.exec(name);
   return match === null ? undefined : Number(match[1]);
@@ -88,7 +88,10 @@ export function encodeSegmentHeader(number: number): Buffer {
   return header;
 }
 
-/** Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT unless `header` begins segment `number`. */
+/**
+ * Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT unless `header` is a valid header for segment
+ * `number`.
+ */
 export function checkSegmentHeader(header: Buffer, number: number): void {
   const file = segmentName(number);
   if (!isSegmentHeaderWhole(header))
@@ -107,20 +110,26 @@ export function isSegmentHeaderWhole(header: Buffer): boolean {
   );
 }
 
-/** Checksum of a whole batch (with its magic) at `offset` of segment `segmentNumber`. */
+/**
+ * Returns the checksum of a whole batch (including its magic) at `offset` of segment
+ * `segmentNumber`.
+ */
 export function batchChecksum(batch: Buffer, segmentNumber: number, offset: number): number {
-  seedPlace.writeUInt32BE(segmentNumber, 0);
-  seedPlace.writeUInt32BE(offset, 4);
-  return crc32(batch.subarray(8), crc32(seedPlace));
+  seedBuffer.writeUInt32BE(segmentNumber, 0);
+  seedBuffer.writeUInt32BE(offset, 4);
+  return crc32(batch.subarray(8), crc32(seedBuffer));
 }
 
 /**
- * A batch of the commit log while it fills and waits for its sync. It holds the encoded writes of
- * many callers in one buffer, and the one promise that all these callers wait for.
+ * A commit log batch that is being filled or is waiting for its sync. It holds the encoded writes
+ * of many callers in one buffer, and a single promise that all of them await.
  */
 export class LogBatch {
   readonly firstSequence: number;
-  /** Settles once. If nobody awaits it, a rejection does not count as unhandled. */
+  /**
+   * Settles when the batch is durable or has failed. A rejection that nobody awaits does not count
+   * as unhandled.
+   */
   readonly durable: Promise<void>;
   readonly resolve: () => void;
   readonly reject: (reason: Error) => void;
@@ -177,7 +186,10 @@ export class LogBatch {
     this.#writes += 1;
   }
 
-  /** Stores an entry with one check of the room: every put of a client comes along here. */
+  /**
+   * Encodes an entry with a single capacity check, because every client put goes through this
+   * method.
+   */
   #addEntry(change: ChangeView): void {
     const { key, value, kind, digestHigh, digestLow } = change;
     const { keyspace, slot } = key;
@@ -272,13 +284,13 @@ function readChange(reader: ByteReader, head: number, change: ChangeView): void 
   const kind = head & KIND_MASK;
   const growth = GROWTHS[(head >>> GROWTH_SHIFT) & GROWTH_MASK];
   if (kind > REMOVAL || growth === undefined || head >= 2 * HAS_DIGEST) {
-    throw badBytes(`an entry's head is ${head}`);
+    throw badBytes(`invalid entry head byte ${head}`);
   }
   change.kind = kind as EntryKind;
   change.growth = growth;
   key.keyspace = reader.u8() as KeyspaceNumber;
   key.slot = reader.u16() as Slot;
-  if (key.slot >= SLOT_COUNT) throw badBytes(`there is no slot ${key.slot}`);
+  if (key.slot >= SLOT_COUNT) throw badBytes(`slot ${key.slot} is out of range`);
   const hasDigest = (head & HAS_DIGEST) !== 0;
   change.digestHigh = hasDigest ? reader.u32() | 0 : 0;
   change.digestLow = hasDigest ? reader.u32() | 0 : 0;

@@ -15,7 +15,7 @@ const SMALL_SEGMENTS: EngineOptions = {
   reserve: { kind: 'share', share: 0.9 },
 };
 
-/** Three segments with two batches each, all acknowledged. */
+/** Returns a server whose log has three segments of two batches each, all acknowledged. */
 async function filledServer({ closes = false } = {}): Promise<TestServer> {
   const server = new TestServer();
   const engine = await server.restart(SMALL_SEGMENTS);
@@ -26,13 +26,14 @@ async function filledServer({ closes = false } = {}): Promise<TestServer> {
   return server;
 }
 
-/** Offset of the second batch of a segment; both batches have the same length. */
+/** Returns the offset of a segment's second batch. Both batches have the same length. */
 function secondBatch(segment: Buffer): number {
   return 16 + (segment.length - 16) / 2;
 }
 
 /**
- * A copy of the first batch of segment 3, with a checksum that is right for the second position.
+ * Returns a copy of the first batch of segment 3, with a checksum that is valid at the second
+ * position.
  */
 function secondCopyOfFirst(segment: Buffer): Buffer {
   const batch = Buffer.from(segment.subarray(16, secondBatch(segment)));
@@ -45,13 +46,13 @@ interface Case {
   readonly file?: string;
   readonly closes?: boolean;
   readonly spoil: ((bytes: Buffer) => Buffer) | 'remove';
-  /** Content of one more file, named like the segment after the last one. */
+  /** Content of an additional file, named as the segment after the last one. */
   readonly next?: Buffer;
-  /** The keys that are recovered, or the error. */
+  /** The keys expected after recovery, or the expected error. */
   readonly expect: string | { readonly code: string; readonly message: RegExp };
 }
 
-const rotten = (message: RegExp) => ({ code: 'CORRUPTION', message });
+const corruptionError = (message: RegExp) => ({ code: 'CORRUPTION', message });
 
 function flipped(bytes: Buffer, offset: number): Buffer {
   const copy = Buffer.from(bytes);
@@ -67,88 +68,98 @@ function withFormat(header: Buffer, format: number): Buffer {
 }
 
 const NEXT = segmentName(4);
-/** A preallocated segment, possibly with a first batch. */
-function readySegment(...batch: number[]): Buffer {
+/** Returns a preallocated segment, optionally with the start of a first batch. */
+function preallocatedSegment(...batch: number[]): Buffer {
   return Buffer.concat([encodeSegmentHeader(4), Buffer.from(batch), Buffer.alloc(5000)]);
 }
-const zerosBehind = (b: Buffer) => Buffer.concat([b, Buffer.alloc(5000)]);
+const appendZeros = (b: Buffer) => Buffer.concat([b, Buffer.alloc(5000)]);
 
 const CASES: readonly Case[] = [
-  { name: 'nothing wrong', spoil: (b) => b, expect: 'abcdef' },
+  { name: 'an intact log', spoil: (b) => b, expect: 'abcdef' },
   {
     name: 'zeros after the end',
     spoil: (b) => Buffer.concat([b, Buffer.alloc(9000)]),
     expect: 'abcdef',
   },
-  { name: 'zeros for the last batch', spoil: (b) => b.fill(0, secondBatch(b)), expect: 'abcde' },
+  { name: 'a zeroed last batch', spoil: (b) => b.fill(0, secondBatch(b)), expect: 'abcde' },
   {
-    name: 'a batch that stands in the place of another',
+    name: 'a batch at the wrong offset',
     spoil: (b) => Buffer.concat([b.subarray(0, secondBatch(b)), b.subarray(16, secondBatch(b))]),
     expect: 'abcde',
   },
-  { name: 'rot in the last batch', spoil: (b) => flipped(b, b.length - 3), expect: 'abcde' },
+  { name: 'a corrupt last batch', spoil: (b) => flipped(b, b.length - 3), expect: 'abcde' },
   {
-    name: 'the same after a clean close',
+    name: 'a corrupt last batch after a clean close',
     closes: true,
     spoil: (b) => flipped(b, b.length - 3),
-    expect: rotten(/closed cleanly/),
+    expect: corruptionError(/closed cleanly/),
   },
   {
-    name: 'a shorter last segment after a clean close',
+    name: 'a truncated last segment after a clean close',
     closes: true,
     spoil: (b) => b.subarray(0, -1),
-    expect: rotten(/closed cleanly/),
+    expect: corruptionError(/closed cleanly/),
   },
   {
-    name: 'an end between two batches after a clean close',
+    name: 'a log truncated between batches after a clean close',
     closes: true,
     spoil: (b) => b.subarray(0, secondBatch(b)),
-    expect: rotten(/log-0000000003.kvlog: the log ends with write 5, but was closed at write 6/),
+    expect: corruptionError(
+      /log-0000000003.kvlog: the log ends with write 5, but was closed at write 6/,
+    ),
   },
   {
-    name: 'the same writes twice, each in its place',
+    name: 'a duplicated batch with a valid checksum',
     spoil: (b) => Buffer.concat([b.subarray(0, secondBatch(b)), secondCopyOfFirst(b)]),
-    expect: rotten(/log-0000000003.kvlog: .*begins with write 5 instead of 6/),
+    expect: corruptionError(/log-0000000003.kvlog: .*begins with write 5 instead of 6/),
   },
   {
-    name: 'rot with a whole batch after it',
+    name: 'a corrupt batch followed by a valid batch',
     spoil: (b) => flipped(b, 40),
-    expect: rotten(/log-0000000003.kvlog: bytes 16 to \d+ are damaged, and a whole batch follows/),
+    expect: corruptionError(
+      /log-0000000003.kvlog: bytes 16 to \d+ are damaged, and a whole batch follows/,
+    ),
   },
   {
-    name: 'a wild length with a whole batch after it',
+    name: 'a corrupt length followed by a valid batch',
     spoil: (b) => flipped(b, 24),
-    expect: rotten(/a whole batch follows/),
+    expect: corruptionError(/a whole batch follows/),
   },
   {
-    name: 'a bad tail of an earlier segment',
+    name: 'a truncated tail in an earlier segment',
     file: segmentName(1),
     spoil: (b) => b.subarray(0, -1),
-    expect: rotten(/log-0000000001.kvlog: bytes \d+ to \d+ are damaged, and log-0000000002/),
+    expect: corruptionError(
+      /log-0000000001.kvlog: bytes \d+ to \d+ are damaged, and log-0000000002/,
+    ),
   },
   {
     name: 'a missing middle segment',
     file: segmentName(2),
     spoil: 'remove',
-    expect: rotten(/log-0000000002.kvlog: missing, though log-0000000003.kvlog exists/),
+    expect: corruptionError(/log-0000000002.kvlog: missing, though log-0000000003.kvlog exists/),
   },
   {
     name: 'a missing first segment',
     file: segmentName(1),
     spoil: 'remove',
-    expect: rotten(/log-0000000001.kvlog: missing/),
+    expect: corruptionError(/log-0000000001.kvlog: missing/),
   },
   {
-    name: 'an earlier segment cut between batches',
+    name: 'an earlier segment truncated between batches',
     file: segmentName(2),
     spoil: (b) => b.subarray(0, secondBatch(b)),
-    expect: rotten(/log-0000000003.kvlog: .*begins with write 5 instead of 4/),
+    expect: corruptionError(/log-0000000003.kvlog: .*begins with write 5 instead of 4/),
   },
   { name: 'an empty last segment', spoil: (b) => b.subarray(0, 0), expect: 'abcd' },
   { name: 'half a header in the last segment', spoil: (b) => b.subarray(0, 9), expect: 'abcd' },
   { name: 'a header of zeros', spoil: () => Buffer.alloc(16), expect: 'abcd' },
   { name: 'a header and nothing else', spoil: (b) => b.subarray(0, 16), expect: 'abcd' },
-  { name: 'a bad header before batches', spoil: (b) => flipped(b, 5), expect: rotten(/header/) },
+  {
+    name: 'a bad header before batches',
+    spoil: (b) => flipped(b, 5),
+    expect: corruptionError(/header/),
+  },
   {
     name: 'a newer format',
     spoil: (b) => withFormat(b, LOG_FORMAT + 1),
@@ -160,77 +171,88 @@ const CASES: readonly Case[] = [
     expect: { code: 'OLDER_FORMAT', message: /log-0000000003.kvlog has format 1/ },
   },
   {
-    name: 'zeros behind the batches of an earlier segment',
+    name: 'zeros after the batches of an earlier segment',
     file: segmentName(2),
-    spoil: zerosBehind,
+    spoil: appendZeros,
     expect: 'abcdef',
   },
   {
-    name: 'zeros for the last batch of an earlier segment',
+    name: 'a zeroed last batch in an earlier segment',
     file: segmentName(2),
     spoil: (b) => b.fill(0, secondBatch(b)),
-    expect: rotten(/log-0000000003.kvlog: .*begins with write 5 instead of 4/),
+    expect: corruptionError(/log-0000000003.kvlog: .*begins with write 5 instead of 4/),
   },
   {
-    name: 'zeros in the place of a batch before the last',
+    name: 'a zeroed batch before the last batch',
     spoil: (b) => b.fill(0, 16, secondBatch(b)),
-    expect: rotten(/bytes 16 to \d+ are damaged, and a whole batch follows/),
+    expect: corruptionError(/bytes 16 to \d+ are damaged, and a whole batch follows/),
   },
   {
-    name: 'zeros behind the end after a clean close',
+    name: 'trailing zeros after a clean close',
     closes: true,
-    spoil: zerosBehind,
+    spoil: appendZeros,
     expect: 'abcdef',
   },
-  { name: 'a segment made ready', spoil: zerosBehind, next: readySegment(), expect: 'abcdef' },
   {
-    name: 'a segment made ready that a clean close could not remove',
+    name: 'a preallocated segment',
+    spoil: appendZeros,
+    next: preallocatedSegment(),
+    expect: 'abcdef',
+  },
+  {
+    name: 'a preallocated segment that a clean close could not remove',
     closes: true,
     spoil: (b) => b,
-    next: readySegment(),
+    next: preallocatedSegment(),
     expect: 'abcdef',
   },
   {
-    name: 'a torn batch before a segment made ready',
-    spoil: (b) => zerosBehind(b.subarray(0, -1)),
-    next: readySegment(),
+    name: 'a torn batch before a preallocated segment',
+    spoil: (b) => appendZeros(b.subarray(0, -1)),
+    next: preallocatedSegment(),
     expect: 'abcde',
   },
   {
-    name: 'a torn batch in a segment made ready',
-    spoil: zerosBehind,
-    next: readySegment(0xf5, 0x4b),
+    name: 'a torn batch in a preallocated segment',
+    spoil: appendZeros,
+    next: preallocatedSegment(0xf5, 0x4b),
     expect: 'abcdef',
   },
   {
-    name: 'rot in the last batch before a segment that was begun',
+    name: 'a corrupt last batch before a segment that is in use',
     spoil: (b) => flipped(b, b.length - 3),
-    next: readySegment(0xf5, 0x4b),
-    expect: rotten(/log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/),
+    next: preallocatedSegment(0xf5, 0x4b),
+    expect: corruptionError(
+      /log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/,
+    ),
   },
   {
-    name: 'rot in the last batch before a segment that was made on the spot',
+    name: 'a corrupt last batch before a segment that was not preallocated',
     spoil: (b) => flipped(b, b.length - 3),
     next: encodeSegmentHeader(4),
-    expect: rotten(/log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/),
+    expect: corruptionError(
+      /log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/,
+    ),
   },
   {
-    name: 'rot in the last batch before half a segment',
+    name: 'a corrupt last batch before a partially created segment',
     spoil: (b) => flipped(b, b.length - 3),
     next: Buffer.alloc(7),
-    expect: rotten(/log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/),
+    expect: corruptionError(
+      /log-0000000003.kvlog: .*damaged, and log-0000000004.kvlog was begun after it/,
+    ),
   },
   {
-    name: 'a missing identity',
+    name: 'a missing identity file',
     file: 'identity',
     spoil: 'remove',
-    expect: rotten(/identity: missing, though log-0000000001.kvlog exists/),
+    expect: corruptionError(/identity: missing, though log-0000000001.kvlog exists/),
   },
   {
-    name: 'rot in the identity',
+    name: 'a corrupt identity file',
     file: 'identity',
     spoil: (b) => flipped(b, 30),
-    expect: rotten(/identity: its checksum/),
+    expect: corruptionError(/identity: its checksum/),
   },
 ];
 
@@ -246,26 +268,26 @@ for (const { name, file = LAST, closes = false, spoil, next, expect } of CASES) 
       ok(!(outcome instanceof Error), String(outcome));
       equal((await scanAll(outcome)).map(({ key }) => String(key)).join(''), expect);
       equal(outcome.durableSequence(), expect.length);
-      ok(!server.machine.directory.names().includes(NEXT), 'nothing is kept for later');
+      ok(!server.machine.directory.names().includes(NEXT), 'the unused segment is removed');
       await server.fill(outcome, ['x', 'y', 'z']);
       const again = await server.restart(SMALL_SEGMENTS);
       equal((await scanAll(again)).map(({ key }) => String(key)).join(''), `${expect}xyz`);
       return;
     }
-    ok(outcome instanceof KvorumError, 'it refuses');
+    ok(outcome instanceof KvorumError, 'recovery fails');
     equal(outcome.code, expect.code);
     match(outcome.message, expect.message);
-    if (spoiled !== undefined) deepEqual(server.bytesOf(file), spoiled, 'left as it was');
+    if (spoiled !== undefined) deepEqual(server.bytesOf(file), spoiled, 'the file is unchanged');
   });
 }
 
-test('a tail that is torn at any byte is cut, and the log goes on behind it', async () => {
+test('a tail torn at any byte is truncated, and the log accepts new writes', async () => {
   const whole = (await filledServer()).bytesOf(LAST);
   for (let length = secondBatch(whole); length < whole.length; length++) {
     const server = await filledServer();
     await server.replace(LAST, whole.subarray(0, length));
     const engine = await server.restart();
-    // A zero that is written at the end may have been there before.
+    // Trailing zeros cannot be told apart from preallocated space, so they are not counted.
     let bytesCut = length - secondBatch(whole);
     while (bytesCut > 0 && whole[secondBatch(whole) + bytesCut - 1] === 0) bytesCut -= 1;
     equal(engine.stats().bytesCut, bytesCut);
@@ -282,7 +304,7 @@ test('a tail that is torn at any byte is cut, and the log goes on behind it', as
   }
 });
 
-test('a batch larger than the window of the reader is recovered', async () => {
+test("a batch larger than the reader's window is recovered", async () => {
   const server = new TestServer();
   const engine = await server.restart();
   const large = 'x'.repeat(9 * 1024 * 1024);
@@ -296,7 +318,7 @@ test('a batch larger than the window of the reader is recovered', async () => {
   equal(await textAt(again, 'z'), 'value of z');
 });
 
-test('a bug that a replay meets is no rot', async () => {
+test('a bug during replay is not reported as corruption', async () => {
   const server = await filledServer();
   const bug = new Error('assertion failed: there is room');
   const target = {
@@ -311,7 +333,7 @@ test('a bug that a replay meets is no rot', async () => {
   await rejects(server.settle(recovering), (error) => error === bug);
 });
 
-test('a write whose sync failed does not poison the log of the next start', async () => {
+test('a write whose sync failed does not poison the log after a restart', async () => {
   const server = new TestServer();
   const host = server.machine.boot();
   const engine = await server.settle(openEngine(host, OWNER));

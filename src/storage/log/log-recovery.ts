@@ -1,42 +1,43 @@
-// Recovery of the commit log after any kind of stop. It must tell a torn tail, which is normal
-// after a crash, from damage to acknowledged data.
+// Recovers the commit log after any kind of shutdown. Recovery must distinguish a torn tail, which
+// is normal after a crash, from corruption of acknowledged data.
 //
-//   what is found                                          what it means, and what is done
+//   finding                                                meaning and action
 //   zeros after the last batch of a segment                preallocated and not used
 //   bad batch, followed only by zeros, also in
 //     preallocated segments after it                       torn, never acknowledged: cut off
-//   the same, after a clean shutdown                       damage, since all was durable: refused
+//   the same, after a clean shutdown                       corrupt (all was durable): refused
 //   last write differs from that of the clean shutdown     loss: refused
 //   bad batch, followed by a good one or by a later
-//     segment that was in use                              damage: refused
+//     segment that was in use                              corrupt: refused
 //   last segment shorter than its header, or with a bad
 //     header and nothing after it                          torn during its creation: removed
 //   segments without batches after the last segment
 //     that has any                                         preallocated or just begun: removed
-//   any other bad header, gap in segments or sequences     damage or loss: refused
+//   any other bad header, gap in segments or sequences     corrupt or lost: refused
 //   segment before the first one that is needed            obsolete: removed
 //   gap in sequences that are all in tables                lost, but not needed
 //   log.new                                                unfinished: removed
 //
-// The manifest names the first segment that is needed and the last sequence that is in tables; the
-// replay skips writes up to that sequence. The manifest names a segment only after the segment is
-// durable, so the first one that is needed cannot have been torn during its creation.
+// The manifest records the first required segment and the last sequence number that is in tables.
+// Replay skips writes up to that sequence number. The manifest names a segment only after the
+// segment is durable, so the first required segment cannot have been torn during its creation.
 //
-// A refused log is left unchanged: recovery never cuts acknowledged data. One case cannot be told
-// from a torn tail: damage to the very last batch. This replica then loses that batch. Cutting the
-// tail also renews the incarnation (identity-file.ts), so peers are not misled, and repair restores
-// the data.
+// If recovery fails, the log is left unchanged: recovery never truncates acknowledged data. The one
+// exception is corruption of the very last batch, which is indistinguishable from a torn tail, so
+// this replica loses that batch. Truncating the tail also renews the incarnation
+// (identity-file.ts), so peers are not misled, and repair restores the data.
 //
 // After a killed process or a failed sync, the bytes that were read may exist only in the page
 // cache. So unless the shutdown was clean, the last segment is made durable before its contents are
 // used.
 //
-// The replay may flush memtables to tables on the way (see open-engine.ts), but never the last
-// batch.
+// Replay may flush memtables to tables as it proceeds (see open-engine.ts), but it never flushes
+// the last batch.
 //
-// The log continues in the last segment that has a batch instead of a new one. This is safe because
-// a checksum depends on the position of its batch, so stale bytes cannot pass for a batch. It also
-// keeps a node that restarts often from collecting many small files.
+// After recovery, the log appends to the last segment that has a batch instead of starting a new
+// segment. This is safe because a batch's checksum depends on its position, so stale bytes cannot
+// be mistaken for a batch. It also prevents a node that restarts often from accumulating many small
+// files.
 
 import { hasCode } from '../../base/errors.ts';
 import type { Disk, Log } from '../../host/host.ts';
@@ -67,9 +68,12 @@ export interface LogFindings {
   readonly bytesCut: number;
 }
 
-/** What the identity file and the manifest say about the log before it is read. */
+/**
+ * The state of the log according to the identity file and the manifest, known before the log is
+ * read.
+ */
 export interface LogExpectation {
-  /** The last sequence at a clean shutdown; undefined after any other stop. */
+  /** The last sequence number at a clean shutdown; undefined after an unclean shutdown. */
   readonly closedAt: number | undefined;
   readonly firstSegment: number;
   /** All writes up to this sequence are in tables. */
@@ -82,16 +86,16 @@ export interface LogExpectation {
 export interface ReplayTarget {
   readonly target: ChangeTarget;
   /**
-   * Called between two batches. The next batch proves that everything before it, up to
-   * `durableSequence`, is durable; nothing later has been replayed yet. If a promise is returned,
-   * the replay waits for it.
+   * Called between two batches. The next batch proves that all writes up to `durableSequence` are
+   * durable; no later write has been replayed yet. If the callback returns a promise, replay waits
+   * for it.
    */
   readonly makeRoom?: (durableSequence: number) => Promise<void> | undefined;
 }
 
 /**
- * Replays the segments that are needed, in order. Rejects with CORRUPTION, NEWER_FORMAT,
- * OLDER_FORMAT or an error of the disk.
+ * Replays the required segments in order. Rejects with CORRUPTION, NEWER_FORMAT, OLDER_FORMAT or a
+ * disk error.
  */
 export async function recoverLog(
   host: { readonly disk: Disk; readonly log: Log },
@@ -147,8 +151,8 @@ class LogRecovery {
   }
 
   /**
-   * Reads and checks the log without changing it. `tail` is the last segment with a batch, and
-   * `size` the length of its good part.
+   * Reads and verifies the log without changing it. `tail` is the last segment that has a batch,
+   * and `size` is the length of its valid prefix.
    */
   async replay(): Promise<LogFindings & { readonly tail: number; readonly size: number }> {
     const { firstSegment, closedAt, isNamed, flushedSequence } = this.#expected;
@@ -183,7 +187,10 @@ class LogRecovery {
     return numbers.filter((number) => number !== undefined).sort((a, b) => a - b);
   }
 
-  /** Resolves with the size of the good part; 0 if the segment was torn during its creation. */
+  /**
+   * Replays a segment and resolves to the size of its valid prefix, or to 0 if the segment was torn
+   * during its creation.
+   */
   async #replaySegment(number: number, isLast: boolean): Promise<number> {
     const file = await this.#disk.open(segmentName(number));
     try {
@@ -191,12 +198,12 @@ class LogRecovery {
       const header = await reader.header();
       const isHeaderTorn = !isSegmentHeaderWhole(header) && reader.size <= SEGMENT_HEADER_BYTES;
       if (isLast && isHeaderTorn && this.#mayBeTornAtCreation(number)) {
-        this.#noteTear(reader, 0, reader.size);
+        this.#recordTear(reader, 0, reader.size);
         return 0;
       }
       checkSegmentHeader(header, number);
       const end = await this.#replayBatches(reader);
-      await this.#checkRest(reader, end);
+      await this.#checkRemainder(reader, end);
       return end;
     } finally {
       await file.close();
@@ -221,7 +228,10 @@ class LogRecovery {
     return LogSegment.create(this.#disk, number);
   }
 
-  /** Resolves with the offset of the first bad batch, or with the size of the file. */
+  /**
+   * Replays the batches of a segment. Resolves to the offset of the first invalid batch, or to the
+   * file size.
+   */
   async #replayBatches(reader: SegmentReader): Promise<number> {
     let offset = SEGMENT_HEADER_BYTES;
     for (;;) {
@@ -235,7 +245,7 @@ class LogRecovery {
   }
 
   #replayPayload(reader: SegmentReader, offset: number, payload: Buffer): void {
-    if (this.#torn !== undefined) throw damageBefore(this.#torn, reader.name);
+    if (this.#torn !== undefined) throw corruptionBeforeSegment(this.#torn, reader.name);
     const place = `the batch at offset ${offset}`;
     const { flushedSequence } = this.#expected;
     try {
@@ -259,22 +269,23 @@ class LogRecovery {
   }
 
   /** Throws CORRUPTION if the bytes after `end` may have been acknowledged. */
-  async #checkRest(reader: SegmentReader, end: number): Promise<void> {
+  async #checkRemainder(reader: SegmentReader, end: number): Promise<void> {
     const zerosFrom = await reader.startOfZeros(end);
     const isUnused = end === SEGMENT_HEADER_BYTES && end === zerosFrom && reader.size > end;
     // A segment is used only when the segment before it is completely durable.
-    if (this.#torn !== undefined && !isUnused) throw damageBefore(this.#torn, reader.name);
+    if (this.#torn !== undefined && !isUnused)
+      throw corruptionBeforeSegment(this.#torn, reader.name);
     if (zerosFrom === end) return;
     const next = await reader.nextBatchAfter(end);
-    if (next === undefined) this.#noteTear(reader, end, zerosFrom);
+    if (next === undefined) this.#recordTear(reader, end, zerosFrom);
     else {
       const what = `bytes ${end} to ${next - 1} are damaged`;
       throw corruption(reader.name, `${what}, and a whole batch follows at offset ${next}`);
     }
   }
 
-  #noteTear({ name: file }: SegmentReader, offset: number, to: number): void {
-    if (this.#torn !== undefined) throw damageBefore(this.#torn, file);
+  #recordTear({ name: file }: SegmentReader, offset: number, to: number): void {
+    if (this.#torn !== undefined) throw corruptionBeforeSegment(this.#torn, file);
     this.#torn = { file, offset, bytes: to - offset };
   }
 
@@ -292,7 +303,7 @@ class LogRecovery {
   }
 }
 
-function damageBefore(torn: Tear, later: string): Error {
+function corruptionBeforeSegment(torn: Tear, later: string): Error {
   return corruption(torn.file, `${describeTear(torn)}, and ${later} was begun after it`);
 }
 

@@ -6,7 +6,7 @@ import { put, scanAll, TestServer } from '../test-engine.ts';
 import { segmentName } from './log-format.ts';
 import { UNFINISHED_NAME } from './log-segment.ts';
 
-/** The next segment is preallocated after a quarter of this size. */
+/** The next segment is preallocated once the current segment reaches a quarter of this size. */
 const OPTIONS: EngineOptions = { segmentBytesMax: 4_000 };
 
 function segments(server: TestServer): string[] {
@@ -23,7 +23,7 @@ async function write(server: TestServer, engine: Engine, count: number): Promise
   }
 }
 
-test('a log that is hardly used makes nothing ready', async () => {
+test('a lightly used log preallocates no segment', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   await write(server, engine, 5);
@@ -31,7 +31,7 @@ test('a log that is hardly used makes nothing ready', async () => {
   deepEqual(segments(server), [segmentName(1)]);
 });
 
-test('a busy one goes on in a segment that was made ready, zeros where batches come', async () => {
+test('a busy log continues in a preallocated, zero-filled segment', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   while (segments(server).length === 1) {
@@ -43,22 +43,22 @@ test('a busy one goes on in a segment that was made ready, zeros where batches c
   equal(ready.length, 4_000);
   match(ready.subarray(0, 4).toString(), /KVLG/);
   ok(ready.subarray(16).every((byte) => byte === 0));
-  // The first segment, which grows with every batch, is left as soon as the next one is ready. The
-  // preallocated segment is used to its end.
+  // The log leaves the first segment, which grows with every batch, as soon as the next segment is
+  // ready. A preallocated segment is used until it is full.
   await write(server, engine, 1);
   equal(bytesOf(server, 2).length, 4_000);
   equal(engine.stats().logSegments, 2);
   await write(server, engine, 30);
   await server.world.runFor(1_000);
   equal(bytesOf(server, 2).length, 4_000);
-  equal(bytesOf(server, 3).length, 4_000, 'made ready when the second was half full');
+  equal(bytesOf(server, 3).length, 4_000, 'preallocated when the second segment was half full');
   equal(engine.stats().logSegments, 2);
   const again = await server.restart(OPTIONS);
   equal((await scanAll(again)).length, 30);
   equal(again.stats().bytesCut, 0);
 });
 
-test('what was made ready is gone after a close; zeros in the last one are no loss', async () => {
+test('close removes the unused segment, and trailing zeros are not data loss', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   await write(server, engine, 40);
@@ -70,10 +70,10 @@ test('what was made ready is gone after a close; zeros in the last one are no lo
   const again = await server.restart(OPTIONS);
   equal((await scanAll(again)).length, 40);
   await write(server, again, 1);
-  equal(server.bytesOf(last).length, 4_000, 'it goes on in it');
+  equal(server.bytesOf(last).length, 4_000, 'the log continues in the same segment');
 });
 
-test('a flush in between takes the segment that is ready, and drops those before', async () => {
+test('a flush switches to the preallocated segment and drops earlier ones', async () => {
   const server = new TestServer();
   const engine = await server.restart({ ...OPTIONS, memtableBytesMax: 2_000 });
   await write(server, engine, 11);
@@ -87,19 +87,21 @@ test('a flush in between takes the segment that is ready, and drops those before
   equal((await server.settle(scanAll(again))).length, 20);
 });
 
-test('where it cannot be made ready the log goes on without', async () => {
+test('the log continues without preallocation if preallocation fails', async () => {
   const server = new TestServer();
   const engine = await server.restart(OPTIONS);
   server.machine.directory.failNextSync(UNFINISHED_NAME);
   await write(server, engine, 60);
   equal(engine.stats().state, 'open');
-  const said = server.world.logLines().filter(({ event }) => event === 'segment-not-made-ready');
-  equal(said.length, 1);
+  const warnings = server.world
+    .logLines()
+    .filter(({ event }) => event === 'segment-not-made-ready');
+  equal(warnings.length, 1);
   ok(!segments(server).includes(UNFINISHED_NAME));
   equal((await scanAll(await server.restart(OPTIONS))).length, 60);
 });
 
-test('on a disk with little space nothing is made ready', async () => {
+test('no segment is preallocated when disk space is low', async () => {
   const server = new TestServer();
   server.machine.directory.setCapacity(10_300);
   const engine = await server.restart({ ...OPTIONS, reserve: { kind: 'bytes', bytes: 5_000 } });

@@ -1,19 +1,22 @@
-// The segment file to which the commit log appends. The order of syncs makes it reliable:
+// The segment file that the commit log appends to. Crash safety depends on this order of syncs:
 //
 //   1. A file with a header is created under the name of the segment, and both are made durable.
 //   2. Only then are batches written. Each is synced and acknowledged before the next is written.
 //
-// So a file with an incomplete header contains nothing that was acknowledged, and a power cut
+// As a result, a file with an incomplete header contains no acknowledged data, and a power failure
 // cannot remove a file that contains an acknowledged batch.
 //
-// A preallocated segment has zeros where batches will be written. A write over existing bytes
-// changes only these bytes and not the metadata of the file, which halves its cost for the disk.
+// A preallocated segment is filled with zeros where batches will be written. Overwriting existing
+// bytes does not change the file's metadata, which halves the disk cost of a write.
 
 import { hasCode, messageOf } from '../../base/errors.ts';
 import type { Disk, DiskFile, Host } from '../../host/host.ts';
 import { encodeSegmentHeader, SEGMENT_HEADER_BYTES, segmentName } from './log-format.ts';
 
-/** Name of a segment that is not finished. Nothing refers to it, so it may always be removed. */
+/**
+ * Temporary file name of a segment under construction. Nothing refers to this file, so it can
+ * always be removed.
+ */
 export const UNFINISHED_NAME = 'log.new';
 const COPY_BYTES = 4 * 1024 * 1024;
 
@@ -21,12 +24,12 @@ export class LogSegment {
   readonly number: number;
   readonly #file: DiskFile;
   /**
-   * Invariant: all bytes before this offset are durable. After it are one batch in flight, or
-   * zeros.
+   * Invariant: all bytes before this offset are durable. They are followed by at most one in-flight
+   * batch, or by zeros.
    */
   #size: number;
   #isTorn = false;
-  /** Batches written since the segment was opened, and their bytes. */
+  /** Number and total size of the batches written since the segment was opened. */
   #batches = 0;
   #batchBytes = 0;
 
@@ -36,7 +39,10 @@ export class LogSegment {
     this.#size = size;
   }
 
-  /** Resolves when the new segment is durable. Before it rejects, it tries to remove the file. */
+  /**
+   * Creates a segment and resolves when it is durable. On failure, tries to remove the file before
+   * rejecting.
+   */
   static async create(disk: Disk, number: number): Promise<LogSegment> {
     const file = await disk.create(segmentName(number));
     try {
@@ -57,10 +63,10 @@ export class LogSegment {
   }
 
   /**
-   * Makes the first `size` bytes durable and removes the rest. It copies them into a new file that
-   * replaces the segment, because after a failed sync the page cache may show bytes that are not on
-   * the disk and that no later sync would write. Only if the disk is too full for a copy is the
-   * file synced as it is.
+   * Makes the first `size` bytes of a segment durable and removes the rest. The bytes are copied
+   * into a new file that replaces the segment, because after a failed sync the page cache may show
+   * bytes that are not on disk and that no later sync would write. The file is synced in place only
+   * if the disk is too full for a copy.
    */
   static async secure(disk: Disk, number: number, size: number): Promise<LogSegment> {
     const name = segmentName(number);
@@ -100,8 +106,8 @@ export class LogSegment {
   }
 
   /**
-   * Whether a batch may have been written in part. That batch must be written again before any
-   * other.
+   * Whether a batch may have been partially written. That batch must be rewritten before any other
+   * batch.
    */
   get isTorn(): boolean {
     return this.#isTorn;
@@ -147,25 +153,25 @@ export async function removeUnfinishedSegment(disk: Disk): Promise<void> {
 }
 
 /**
- * A disk needs about half a millisecond for this much. A batch of the log may have to wait that
- * long.
+ * Number of zero bytes written per step. A step takes the disk about half a millisecond, and may
+ * delay a log batch by that long.
  */
 const STEP_BYTES = 256 * 1024;
 const ZEROS = Buffer.alloc(STEP_BYTES);
 
 /**
- * Preallocates the next segment of the commit log while the current one is in use. A batch then
- * finds a file with a header and zeros to overwrite, and costs the disk no more than its own bytes,
- * even when it begins a segment.
+ * Preallocates the next commit log segment while the current segment is in use. Batches then
+ * overwrite zeros in a file that already has a header, so even the first batch of a segment costs
+ * only the write of its own bytes.
  *
  *   1. Zeros are written step by step under a temporary name. This may take any time.
  *   2. The header with the next segment number is written and synced.
  *   3. The file gets the name of that segment, and the directory is synced. It is ready for use.
  *
  * A crash leaves either a temporary file, which recovery removes, or a segment without batches,
- * which recovery recognizes. If a segment is needed before step 2, one is created at once without
- * zeros, and the file in preparation is used for the segment after it. A failure has no other cost
- * either.
+ * which recovery recognizes. If a segment is needed before step 2, it is created immediately
+ * without zeros, and the file being prepared becomes the following segment. If preallocation fails,
+ * segments are likewise created on demand.
  */
 export class SegmentPreallocator {
   readonly #host: Pick<Host, 'disk' | 'log'>;
@@ -174,7 +180,7 @@ export class SegmentPreallocator {
   /** The preallocation that is running, if any; never rejects. */
   #preallocation: Promise<void> | undefined;
   /** Resolves when no operation is using the next segment number; never rejects. */
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #lastOperation: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
   constructor(host: Pick<Host, 'disk' | 'log'>, nextNumber: number) {
@@ -199,7 +205,7 @@ export class SegmentPreallocator {
    * LogSegment.create().
    */
   take(): Promise<LogSegment> {
-    return this.#inTurn(async () => {
+    return this.#runExclusively(async () => {
       const ready = this.#ready;
       this.#ready = undefined;
       const segment = ready ?? (await LogSegment.create(this.#host.disk, this.#nextNumber));
@@ -208,7 +214,7 @@ export class SegmentPreallocator {
     });
   }
 
-  /** Removes the preallocated segment if it was not used. A failure to remove it does no harm. */
+  /** Removes the preallocated segment if it was not used. Failing to remove it is harmless. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#preallocation;
@@ -223,7 +229,7 @@ export class SegmentPreallocator {
     try {
       await removeUnfinishedSegment(disk);
       await this.#writeZeros(bytes);
-      if (!this.#isClosed) await this.#inTurn(() => this.#giveName());
+      if (!this.#isClosed) await this.#runExclusively(() => this.#publishSegment());
     } catch (error) {
       log.warn('segment-not-made-ready', { why: messageOf(error) });
     }
@@ -242,7 +248,7 @@ export class SegmentPreallocator {
     }
   }
 
-  async #giveName(): Promise<void> {
+  async #publishSegment(): Promise<void> {
     const { disk } = this.#host;
     const number = this.#nextNumber;
     await writeHeader(disk, number);
@@ -251,15 +257,15 @@ export class SegmentPreallocator {
       await disk.syncDirectory();
       this.#ready = await LogSegment.open(disk, number, SEGMENT_HEADER_BYTES);
     } catch (error) {
-      // The next segment with this number must be able to create a file of this name.
+      // Removes the file so that a segment with this number can still be created later.
       await disk.remove(segmentName(number));
       throw error;
     }
   }
 
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const turn = this.#lastTurn.then(act);
-    this.#lastTurn = turn.then(ignore, ignore);
+  #runExclusively<T>(act: () => Promise<T>): Promise<T> {
+    const turn = this.#lastOperation.then(act);
+    this.#lastOperation = turn.then(ignore, ignore);
     return turn;
   }
 }

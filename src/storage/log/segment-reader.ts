@@ -1,7 +1,7 @@
 // Reads one log segment through a window of a few MiB, so that a log of any length is recovered in
-// bounded memory. The next window is read while the batches of the current one are replayed. A
-// batch is bad if it is incomplete or its checksum is wrong; log-recovery.ts decides what that
-// means.
+// bounded memory. The next window is read while the batches of the current window are replayed. A
+// batch is invalid if it is incomplete or its checksum is wrong; log-recovery.ts decides how to
+// handle it.
 
 import type { Disk, DiskFile } from '../../host/host.ts';
 import { corruption } from '../storage-errors.ts';
@@ -14,23 +14,25 @@ import {
   segmentName,
 } from './log-format.ts';
 
-/** Large enough for sequential reads, and small compared with the memtable. */
+/**
+ * Size of the read window: large enough for sequential reads, and small compared with a memtable.
+ */
 const WINDOW_BYTES = 4 * 1024 * 1024;
 const MAGIC_BYTES = Buffer.alloc(4);
 MAGIC_BYTES.writeUInt32BE(BATCH_MAGIC);
 
-/** verifySegment() reports its progress after so many bytes. */
+/** Number of bytes between the progress reports of verifySegment(). */
 const VERIFY_BYTES = 256 * 1024;
 
 export interface DurablePart {
   readonly number: number;
-  /** Length of the durable part; it ends at the end of a batch. */
+  /** Length of the segment's durable prefix, which ends at a batch boundary. */
   readonly bytes: number;
 }
 
 /**
- * Checks the first `bytes` of a segment. Rejects with CORRUPTION unless they consist of a header
- * and good batches. `onRead` is reported how many bytes were read and may delay the next read.
+ * Verifies the first `bytes` of a segment. Rejects with CORRUPTION unless they consist of a header
+ * and valid batches. `onRead` receives the number of bytes read and may delay the next read.
  */
 export async function verifySegment(
   disk: Disk,
@@ -61,8 +63,10 @@ export class SegmentReader {
   readonly size: number;
   #window: Buffer = Buffer.alloc(0);
   #windowStart = 0;
-  /** The read-ahead: the next window, unless the current one contains a bad batch. */
-  #ahead: { readonly start: number; readonly window: Promise<Buffer> } | undefined;
+  /**
+   * The pending read of the next window; undefined if the current window contains an invalid batch.
+   */
+  #prefetch: { readonly start: number; readonly window: Promise<Buffer> } | undefined;
 
   constructor(file: DiskFile, number: number) {
     this.#file = file;
@@ -74,12 +78,15 @@ export class SegmentReader {
     return this.#file.name;
   }
 
-  /** The header, or less if the file is shorter than a header. */
+  /** Reads the segment header. The result is shorter than a header if the file is. */
   header(): Promise<Buffer> {
     return this.#file.read(0, SEGMENT_HEADER_BYTES);
   }
 
-  /** The payload of the batch at `offset`, if the batch is good and completely in the window. */
+  /**
+   * Returns the payload of the batch at `offset` if the batch is valid and lies entirely within the
+   * window.
+   */
   batchInMemory(offset: number): Buffer | undefined {
     const window = this.#window;
     const at = offset - this.#windowStart;
@@ -92,7 +99,9 @@ export class SegmentReader {
     return isGood ? batch.subarray(BATCH_HEADER_BYTES) : undefined;
   }
 
-  /** The payload of the batch at `offset`; undefined if there is no good batch. */
+  /**
+   * Reads the payload of the batch at `offset`. Resolves to undefined if there is no valid batch.
+   */
   async batchAt(offset: number): Promise<Buffer | undefined> {
     if (!(await this.#loadWindow(offset, BATCH_HEADER_BYTES))) return undefined;
     const length = this.#window.readUInt32BE(offset - this.#windowStart + 8);
@@ -104,7 +113,7 @@ export class SegmentReader {
     return offset + BATCH_HEADER_BYTES + payload.length;
   }
 
-  /** The offset of the first good batch that begins after `offset`. */
+  /** Finds the offset of the first valid batch that begins after `offset`. */
   async nextBatchAfter(offset: number): Promise<number | undefined> {
     let from = offset + 1;
     while (await this.#loadWindow(from, BATCH_HEADER_BYTES)) {
@@ -120,7 +129,7 @@ export class SegmentReader {
     return undefined;
   }
 
-  /** The offset, `from` or later, after which the file contains only zeros. */
+  /** Finds the offset, at or after `from`, from which the file contains only zeros. */
   async startOfZeros(from: number): Promise<number> {
     let start = from;
     for (let at = from; at < this.size; at += WINDOW_BYTES) {
@@ -132,12 +141,15 @@ export class SegmentReader {
     return start;
   }
 
-  /** Makes the window contain these bytes. Resolves with false if the file ends before them. */
+  /**
+   * Loads the given byte range into the window. Resolves to false if the range extends past the end
+   * of the file.
+   */
   async #loadWindow(offset: number, length: number): Promise<boolean> {
     if (offset + length > this.size) return false;
     const windowEnd = this.#windowStart + this.#window.length;
     if (offset >= this.#windowStart && offset + length <= windowEnd) return true;
-    const ahead = this.#ahead?.start === offset ? await this.#ahead.window : undefined;
+    const ahead = this.#prefetch?.start === offset ? await this.#prefetch.window : undefined;
     const isEnough = ahead !== undefined && ahead.length >= length;
     this.#window = isEnough ? ahead : await this.#file.read(offset, Math.max(length, WINDOW_BYTES));
     this.#windowStart = offset;
@@ -146,8 +158,8 @@ export class SegmentReader {
   }
 
   /**
-   * Starts to read the next window. It begins with the first batch that does not fit into the
-   * current one.
+   * Starts reading the next window, which begins at the first batch that does not fit in the
+   * current window.
    */
   #readAhead(): void {
     const window = this.#window;
@@ -158,17 +170,20 @@ export class SegmentReader {
       if (next > window.length) break;
       end = next;
     }
-    this.#ahead = undefined;
+    this.#prefetch = undefined;
     const start = this.#windowStart + end;
     if (end === 0 || start >= this.size) return;
     const next = this.#file.read(start, WINDOW_BYTES);
     // This window may never be used, so its failure must not count as an unhandled rejection.
     next.catch(() => undefined);
-    this.#ahead = { start, window: next };
+    this.#prefetch = { start, window: next };
   }
 }
 
-/** The first byte is zero, and each byte equals the one before it. */
+/**
+ * Returns whether all bytes are zero, by checking that the first byte is zero and that each byte
+ * equals its predecessor.
+ */
 function isZero(bytes: Buffer): boolean {
   return bytes[0] === 0 && bytes.subarray(1).equals(bytes.subarray(0, -1));
 }

@@ -1,6 +1,6 @@
-// A view of a change whose key and value are parts of a larger buffer, such as a batch of the log.
-// One ChangeView is reused for one change after another. Making a new view of each key and value
-// (Buffer.subarray) would take a sixth of the time of a log replay.
+// A view of a change whose key and value lie within a larger buffer, such as a log batch. A single
+// ChangeView is reused for successive changes, because creating a Buffer.subarray for each key and
+// value would take a sixth of the log replay time.
 
 import { ByteSpan } from '../../base/bytes.ts';
 import type { Change, Growth } from '../engine-key.ts';
@@ -12,7 +12,7 @@ const NOTHING: Buffer = Buffer.alloc(0);
 export class ChangeView {
   readonly key = new KeySpan();
   kind: EntryKind = VALUE;
-  /** Empty in a removal. */
+  /** The value is empty for a removal. */
   readonly value = new ByteSpan();
   growth: Growth = 0;
   /** The two halves of the digest, as signed 32-bit numbers. */

@@ -1,9 +1,9 @@
-// The hash index of a memtable: it maps a key to the address of its record. It uses extendible
-// hashing (Fagin et al., ACM TODS 1979) over open-addressing tables of equal size, which lie one
-// after the other in one buffer. The first bits of a hash select the table, the last bits the cell
-// in it. A full table is split in two. So an insertion never moves more than one table, which takes
-// about 20 µs however many keys there are. A lookup usually costs one cache miss, because
-// everything but the cells is small enough for the CPU caches.
+// The hash index of a memtable, which maps a key to the address of its record. It uses extendible
+// hashing (Fagin et al., ACM TODS 1979) over equally sized open-addressing tables, stored
+// contiguously in one buffer. The leading bits of a hash select the table, and the trailing bits
+// select the cell. A full table is split in two, so an insertion never moves more than one table,
+// which takes about 20 µs regardless of the number of keys. A lookup usually costs one cache miss,
+// because everything except the cells fits in the CPU caches.
 //
 //   directory  ┌──┬──┬──┬──┐ 2^depth      table  ┌──────┬─────────┬──────┬─────────┬ …
 //              │a │b │c │c │              of 8 B │ hash │ address │ hash │ address │
@@ -25,8 +25,8 @@ const CELL_MASK = CELLS - 1;
 const USED_CELLS_MAX = CELLS - CELLS / 8;
 const TABLE_WORDS = CELLS * 2;
 /**
- * Keyed hashes are spread evenly: a deeper split would mean that so many first bits of all hashes
- * in a table are equal by chance.
+ * Maximum table depth. Keyed hashes are evenly distributed, so a deeper split would require all
+ * hashes in a table to share this many leading bits by chance.
  */
 const DEPTH_MAX = 24;
 
@@ -35,7 +35,7 @@ export class KeyIndex {
   /** All tables. Each cell has two words, hash and address; address 0 marks an empty cell. */
   #words: Int32Array;
   #tables = 0;
-  /** For each table: its number of keys and its depth. */
+  /** The number of keys and the depth of each table. */
   #used = new Int32Array(16);
   #depths = new Uint8Array(16);
   /** Maps the first bits of a hash to the number of its table. */
@@ -65,7 +65,7 @@ export class KeyIndex {
     }
   }
 
-  /** Adds a key that is absent. */
+  /** Adds a key, which must not be in the index yet. */
   add(hash: number, address: number): void {
     let table = this.#tableOf(hash);
     while (this.#used[table] === USED_CELLS_MAX) {
@@ -94,7 +94,7 @@ export class KeyIndex {
    */
   #split(low: number, hash: number): void {
     const depth = this.#depths[low] as number;
-    assert(depth < DEPTH_MAX, 'keyed hashes spread');
+    assert(depth < DEPTH_MAX, 'keyed hashes are evenly distributed');
     if (depth === this.#depth) this.#doubleDirectory();
     const high = this.#addTable(depth + 1);
     const span = 2 ** (this.#depth - depth);
@@ -122,11 +122,11 @@ export class KeyIndex {
   #addTable(depth: number): number {
     const table = this.#tables++;
     if (this.#words.length < this.#tables * TABLE_WORDS) {
-      this.#words = larger(this.#words, new Int32Array(2 * this.#tables * TABLE_WORDS));
+      this.#words = copyInto(this.#words, new Int32Array(2 * this.#tables * TABLE_WORDS));
     }
     if (this.#used.length < this.#tables) {
-      this.#used = larger(this.#used, new Int32Array(2 * this.#tables));
-      this.#depths = larger(this.#depths, new Uint8Array(2 * this.#tables));
+      this.#used = copyInto(this.#used, new Int32Array(2 * this.#tables));
+      this.#depths = copyInto(this.#depths, new Uint8Array(2 * this.#tables));
     }
     this.#clear(table, depth);
     return table;
@@ -139,22 +139,25 @@ export class KeyIndex {
   }
 }
 
-function larger<T extends Int32Array | Uint8Array>(before: T, after: T): T {
+function copyInto<T extends Int32Array | Uint8Array>(before: T, after: T): T {
   after.set(before);
   return after;
 }
 
-/** The first `count` of the 32 bits. The two shifts are needed because `count` may be 0. */
+/**
+ * Returns the leading `count` bits of a 32-bit hash. Two shifts are needed because `count` may be
+ * 0.
+ */
 function firstBits(hash: number, count: number): number {
   return (hash >>> 1) >>> (31 - count);
 }
 
 /**
- * The 32-bit hash of a key: HalfSipHash-1-3 (Aumasson and Bernstein, "SipHash: a fast short-input
- * PRF", 2012; Linux uses this variant with 32-bit words for hash tables). Clients choose the keys,
- * so the hash must be keyed: only someone who knows the seed could choose keys that collide. FNV
- * and murmur are open to such collisions whatever their seed. The price is 35 ns more for a key of
- * 16 bytes. Keyspace and slot are the first word of the message; `seed` has 32 bits.
+ * Returns the 32-bit hash of a key, using HalfSipHash-1-3 (Aumasson and Bernstein, "SipHash: a fast
+ * short-input PRF", 2012; Linux uses this 32-bit variant for hash tables). Clients choose the keys,
+ * so the hash must be keyed: only someone who knows the seed can construct colliding keys. FNV and
+ * murmur are vulnerable to such collisions with any seed. The cost is an extra 35 ns for a 16-byte
+ * key. The keyspace and slot form the first word of the message; `seed` has 32 bits.
  */
 export function hashOf({ keyspace, slot, bytes, from, length }: KeySpan, seed: number): number {
   const wordsEnd = length & ~3;

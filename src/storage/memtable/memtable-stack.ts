@@ -1,8 +1,8 @@
-// The memtables of an engine: the active one, which takes writes, and the sealed ones, which are
-// full and wait to be flushed to tables, oldest first.
+// The memtables of an engine: the active memtable, which accepts writes, and the sealed memtables,
+// which are full and are flushed to tables oldest first.
 //
-// Flushed ones stay as long as nobody needs their memory. They spare look-ups of what was written
-// last the way to the disk; scans do without them.
+// Flushed memtables are kept until their memory is needed, so that lookups of recently written keys
+// avoid a disk read. Scans do not use them.
 //
 //   newest   active │ sealed │ flushed …   oldest
 //            └──── scans ────┘   at most sealedMax + 1 together
@@ -24,19 +24,19 @@ import { Memtable, MemtableMemory } from './memtable.ts';
 import { ARENA_BYTES_MAX } from './record-arena.ts';
 
 /**
- * Memory for a change in addition to its key and value, index included; measured with 1 M keys and
- * rounded up.
+ * Memory overhead of a change beyond its key and value, including the index. Measured with 1 M keys
+ * and rounded up.
  */
 const CHANGE_BYTES = 40;
 
 export interface MemtableLimits {
-  /** A memtable is full when it has taken so many bytes. */
+  /** Number of bytes at which a memtable is full. */
   readonly memtableBytesMax: number;
-  /** How many sealed memtables may wait for their flush. */
+  /** Maximum number of sealed memtables that may wait to be flushed. */
   readonly sealedMax: number;
 }
 
-/** A memtable that takes no more changes, with the summary of all writes up to its last one. */
+/** A memtable that accepts no more changes, with the summary of all writes up to its last write. */
 export interface SealedMemtable {
   readonly memtable: Memtable;
   readonly summary: SealedSummary;
@@ -48,7 +48,7 @@ export interface TablesBelow {
 }
 
 export class MemtableStack implements ChangeTarget {
-  /** All memtables share the seed of their hash, so that a lookup hashes its key once. */
+  /** All memtables share one hash seed, so that a lookup hashes its key only once. */
   readonly #seed: number;
   readonly #bytesMax: number;
   readonly #sealedMax: number;
@@ -56,12 +56,15 @@ export class MemtableStack implements ChangeTarget {
   readonly #drops: LiveDrops;
   /** Summary of the tables and of every change in the memtables. */
   readonly summary: Summary;
-  /** Oldest first. */
+  /** The sealed memtables, oldest first. */
   readonly #sealed: SealedMemtable[] = [];
-  /** Newest first. */
+  /** The flushed memtables that are still cached, newest first. */
   readonly #flushed: Memtable[] = [];
   #active: Memtable;
-  /** Bytes in the active memtable. Overwritten values count: they are still in the log. */
+  /**
+   * Bytes written to the active memtable. Overwritten values count because they are still in the
+   * log.
+   */
   #activeBytes = 0;
 
   /** `summary` and `drops` describe the tables. The stack owns `summary`; `drops` is shared. */
@@ -73,8 +76,8 @@ export class MemtableStack implements ChangeTarget {
     this.#seed = random.u32();
     this.#bytesMax = Math.min(memtableBytesMax, ARENA_BYTES_MAX);
     this.#sealedMax = sealedMax;
-    // This memory holds only the records, while CHANGE_BYTES includes the index. So changes that
-    // fit by the count of bytes always fit into the memory.
+    // This memory holds only the records, whereas CHANGE_BYTES includes the index. Changes that fit
+    // according to the byte count therefore always fit in the memory.
     this.#memory = new MemtableMemory(Math.ceil(this.#bytesMax / 4) * 4, sealedMax + 1);
     this.summary = summary;
     this.#drops = drops;
@@ -84,7 +87,7 @@ export class MemtableStack implements ChangeTarget {
     };
   }
 
-  /** How full the active memtable is: 0 is empty, and from 1 on it should be sealed. */
+  /** The fill ratio of the active memtable: 0 when empty, 1 or more when it should be sealed. */
   get fill(): number {
     return this.#activeBytes / this.#bytesMax;
   }
@@ -113,8 +116,8 @@ export class MemtableStack implements ChangeTarget {
   }
 
   /**
-   * Memory that the memtables take when all of them are in use. It exceeds the plan if small and
-   * large values have touched different pages, or if readers hold old memtables.
+   * Memory used when all memtables are in use. It exceeds the configured size if small and large
+   * values have touched different pages, or if readers hold old memtables.
    */
   get reservedBytes(): number {
     return Math.max(this.#bytesMax * (this.#sealedMax + 1), this.#memory.touchedBytes);
@@ -124,18 +127,21 @@ export class MemtableStack implements ChangeTarget {
     return this.#active;
   }
 
-  /** The active memtable and the sealed ones. */
+  /** Returns the active and the sealed memtables, newest first. */
   newestFirst(): Memtable[] {
     return [this.#active, ...this.#sealed.map(({ memtable }) => memtable).reverse()];
   }
 
-  /** Whether so many changes fit into the active memtable; `bytes` are their keys and values. */
+  /**
+   * Returns whether `changes` changes, whose keys and values total `bytes`, fit in the active
+   * memtable.
+   */
   hasRoomFor(bytes: number, changes: number): boolean {
     if (this.fill >= 1) return false;
     return bytes + changes * CHANGE_BYTES <= this.#active.freeBytes || this.#active.isEmpty;
   }
 
-  /** Those of which all entries are in tables, too. */
+  /** The cached memtables whose entries have all been flushed to tables. */
   get flushed(): readonly Memtable[] {
     return this.#flushed;
   }
@@ -159,26 +165,27 @@ export class MemtableStack implements ChangeTarget {
 
   /** Seals the active memtable. Later changes go into a new one. */
   seal(): void {
-    assert(this.#active.lastSequence > 0, 'a memtable that is sealed has something to flush');
+    assert(this.#active.lastSequence > 0, 'a memtable being sealed has something to flush');
     this.#active.seal();
     this.#sealed.push({ memtable: this.#active, summary: this.summary.sealed() });
-    this.#keepFlushed(Math.max(0, this.#sealedMax - this.#sealed.length));
+    this.#trimFlushed(Math.max(0, this.#sealedMax - this.#sealed.length));
     this.#active = new Memtable(this.#seed, this.#memory);
     this.#activeBytes = 0;
   }
 
-  /** Call this when all entries of the memtable are in a table. */
+  /** Marks a memtable as flushed. Call this once all its entries are in a table. */
   noteFlushed({ memtable }: SealedMemtable): void {
     assert(memtable === this.#sealed[0]?.memtable, 'memtables are flushed oldest first');
     this.#sealed.shift();
     if (memtable.isEmpty) memtable.release();
     else this.#flushed.unshift(memtable);
-    // Nobody has planned for its memory. Older ones may have older values of its keys.
-    if (memtable.isOversized) this.#keepFlushed(0);
+    // An oversized memtable exceeds the memory budget, so it is released. Older memtables are
+    // released too, because they may hold stale values of its keys.
+    if (memtable.isOversized) this.#trimFlushed(0);
   }
 
-  /** Releases all flushed memtables but the `count` newest. */
-  #keepFlushed(count: number): void {
+  /** Releases all flushed memtables except the newest `count`. */
+  #trimFlushed(count: number): void {
     for (const oldest of this.#flushed.splice(count)) oldest.release();
   }
 
@@ -193,7 +200,7 @@ export class MemtableStack implements ChangeTarget {
   }
 }
 
-/** Length of all keys and values. */
+/** Returns the total length of the keys and values in `changes`. */
 export function bytesOfAll(changes: readonly Change[]): number {
   let bytes = 0;
   for (const change of changes) {

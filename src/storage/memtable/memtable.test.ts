@@ -21,22 +21,28 @@ const SEED = 20_260_101;
 const NOTHING = Buffer.alloc(0);
 const MIB = 1024 * 1024;
 
-/** The memory starts small, so that it must grow as for a write that is larger than a memtable. */
+/**
+ * Creates a memtable with very little memory, so that it must grow as it would for an oversized
+ * write.
+ */
 function newMemtable(memoryBytes = 64): Memtable {
   return new Memtable(SEED, new MemtableMemory(memoryBytes, 1));
 }
 
-/** The arena as the thread that flushes it sees it. */
+/** Returns the entries in the order in which the flush thread reads them from the arena. */
 function flushOrder({ image }: Memtable): TableEntry[] {
   const arena = new RecordArena(image.memory, image.keysEnd);
   const slots = [...new SortedKeys(arena).slots()];
   return slots.flatMap((keys) => Array.from(keys, (key) => arena.entryAt(key)));
 }
 
-/** A simple model of a memtable: it maps table keys in hex, which sort like their bytes. */
+/**
+ * A simple model of a memtable, keyed by hex-encoded table keys, which sort in the same order as
+ * their bytes.
+ */
 type Model = Map<string, KeyState>;
 
-function place(keyspace: number, slot: number, key: Buffer | string): EngineKey {
+function makeKey(keyspace: number, slot: number, key: Buffer | string): EngineKey {
   const bytes = typeof key === 'string' ? Buffer.from(key, 'latin1') : key;
   return { keyspace: keyspace as KeyspaceNumber, slot: slot as Slot, key: bytes };
 }
@@ -67,7 +73,7 @@ const places = fc
     slot: fc.constantFrom(0, 1, 500, 16_383),
     key: keys,
   })
-  .map(({ keyspace, slot, key }) => place(keyspace, slot, Buffer.from(key)));
+  .map(({ keyspace, slot, key }) => makeKey(keyspace, slot, Buffer.from(key)));
 const lengths = fc.oneof(
   { weight: 8, arbitrary: fc.integer({ min: 0, max: 40 }) },
   { weight: 1, arbitrary: fc.constantFrom(2046, 2047, 2048, 5000) },
@@ -139,7 +145,10 @@ class Pair {
     this.model.set(nameOf(at), { kind: REMOVAL, value: NOTHING, sequence: this.#sequence });
   }
 
-  /** A sequence above 2^32, sometimes the same as before. */
+  /**
+   * Advances the sequence number in steps large enough to exceed 2^32, or sometimes leaves it
+   * unchanged.
+   */
   #advance(): void {
     this.#sequence += this.model.size % 3 === 0 ? 0 : 2 ** 31 + 1;
   }
@@ -159,8 +168,8 @@ class Pair {
     const { key: after } = from;
     for (const start of [range, { ...range, after }]) {
       const first = start === range ? '' : nameOf({ keyspace, slot: fromSlot, key: after });
-      const low = nameOf(place(keyspace, range.fromSlot, ''));
-      const high = nameOf(place(keyspace, range.toSlot, ''));
+      const low = nameOf(makeKey(keyspace, range.fromSlot, ''));
+      const high = nameOf(makeKey(keyspace, range.toSlot, ''));
       const expected = [...this.model.keys()]
         .filter((name) => name > first && name >= low && name.slice(0, 6) <= high)
         .sort();
@@ -205,7 +214,7 @@ function pagesOf(
     const page = memtable.scan(next, { entriesMax: most, bytesMax });
     ok(page.entries.length <= most);
     const bytes = page.entries.reduce((sum, entry) => sum + bytesOf(entry), 0);
-    ok(bytes <= bytesMax || page.entries.length === 1, 'a page keeps its limit of bytes');
+    ok(bytes <= bytesMax || page.entries.length === 1, 'a page respects its byte limit');
     ok(page.next === undefined || page.entries.length > 0, 'a page makes progress');
     entries.push(...page.entries);
     next = page.next;
@@ -217,7 +226,7 @@ function bytesOf({ key, value }: TableEntry): number {
   return engineKeyOf(key).key.length + value.length;
 }
 
-test('any short stream leaves what a map and a sort would', () => {
+test('short random operation sequences match a sorted-map model', () => {
   const property = fc.property(fc.array(steps, { maxLength: 60 }), (stream) => {
     const pair = new Pair();
     for (const step of stream) pair.run(step);
@@ -226,7 +235,7 @@ test('any short stream leaves what a map and a sort would', () => {
   fc.assert(property, { numRuns: 300 });
 });
 
-test('so do streams of 10,000 steps', () => {
+test('random sequences of 10,000 operations match a sorted-map model', () => {
   const streams = fc.array(steps, { minLength: 10_000, maxLength: 10_000, size: 'max' });
   const property = fc.property(fc.noShrink(streams), (stream) => {
     const pair = new Pair();
@@ -244,18 +253,18 @@ function keyOf(number: number): string {
   ] as string;
 }
 
-test('every key is found while the index grows, and when all of them are in one slot', () => {
+test('every key is found while the index grows, even with a single slot', () => {
   for (const slots of [1, 97]) {
     const memtable = newMemtable(8 * MIB);
     const total = 60_000;
     const names: string[] = [];
     for (let number = 0; number < total; number++) {
-      const at = place(0, number % slots, keyOf(number));
+      const at = makeKey(0, number % slots, keyOf(number));
       equal(memtable.get(at), undefined);
       memtable.apply(put(at, Buffer.from(`${number}`)), number + 1);
       names.push(nameOf(at));
       const earlier = Math.floor(number / 2);
-      const found = memtable.get(place(0, earlier % slots, keyOf(earlier)));
+      const found = memtable.get(makeKey(0, earlier % slots, keyOf(earlier)));
       equal(found?.value.toString('latin1'), `${earlier}`);
     }
     equal(memtable.entries, total);
@@ -268,7 +277,7 @@ test('a large slot is paged in order while keys are added to it', () => {
   const memtable = newMemtable(8 * MIB);
   const names: string[] = [];
   const add = (number: number) => {
-    memtable.apply(put(place(0, 4, keyOf(number)), Buffer.from('v')), names.length);
+    memtable.apply(put(makeKey(0, 4, keyOf(number)), Buffer.from('v')), names.length);
     names.push(keyOf(number));
   };
   for (let number = 0; number < 3000; number++) add(number);
@@ -277,7 +286,7 @@ test('a large slot is paged in order while keys are added to it', () => {
     add(number);
     const all = pagesOf(
       memtable,
-      { ...place(0, 0, ''), fromSlot: 4 as Slot, toSlot: 4 as Slot },
+      { ...makeKey(0, 0, ''), fromSlot: 4 as Slot, toSlot: 4 as Slot },
       1e5,
       1e9,
     );
@@ -290,40 +299,40 @@ test('a large slot is paged in order while keys are added to it', () => {
   }
 });
 
-test('large records beside small ones', () => {
+test('large and small records can be mixed', () => {
   const pair = new Pair();
   const sizes = [0, 3_000_000, 1, 1_048_576, 131_072, 140_000, 2, 1_048_560, 65_535];
   for (const [index, size] of sizes.entries()) {
-    pair.put(place(0, index, `key ${index}`), Buffer.alloc(size, index));
-    pair.put(place(0, index, Buffer.alloc(size, index)), Buffer.from('a large key'));
-    pair.checkGet(place(0, index, `key ${index}`));
+    pair.put(makeKey(0, index, `key ${index}`), Buffer.alloc(size, index));
+    pair.put(makeKey(0, index, Buffer.alloc(size, index)), Buffer.from('a large key'));
+    pair.checkGet(makeKey(0, index, `key ${index}`));
   }
   for (const index of sizes.keys()) {
-    pair.put(place(0, index, `key ${index}`), Buffer.alloc(sizes.length - index, 99 - index));
+    pair.put(makeKey(0, index, `key ${index}`), Buffer.alloc(sizes.length - index, 99 - index));
   }
   pair.checkAll();
 });
 
-test('its memory is what it holds, and little more', () => {
+test('the memory overhead per key is small', () => {
   const memtable = newMemtable(8 * MIB);
   const total = 50_000;
   for (let number = 0; number < total; number++) {
-    memtable.apply(put(place(0, number % 1000, keyOf(number)), Buffer.alloc(100)), number + 1);
+    memtable.apply(put(makeKey(0, number % 1000, keyOf(number)), Buffer.alloc(100)), number + 1);
   }
   const payload = pagesOf(
     memtable,
-    { ...place(0, 0, ''), fromSlot: 0 as Slot, toSlot: 1000 as Slot },
+    { ...makeKey(0, 0, ''), fromSlot: 0 as Slot, toSlot: 1000 as Slot },
     1000,
     1e9,
   ).reduce((sum, entry) => sum + bytesOf(entry), 0);
-  const beyond = memtable.memoryBytes - payload;
-  ok(beyond / total < 70, `${beyond / total} bytes a key`);
+  const overhead = memtable.memoryBytes - payload;
+  ok(overhead / total < 70, `${overhead / total} bytes per key`);
   ok(newMemtable(64 * MIB).memoryBytes < 16 * 1024);
 });
 
-test('a sealed memtable is read, not written', () => {
+test('a sealed memtable can be read but not written', () => {
   const memtable = newMemtable();
-  const at = place(0, 7, 'k');
+  const at = makeKey(0, 7, 'k');
   memtable.apply(put(at, Buffer.from('v')), 5);
   throws(() => memtable.apply(put(at, Buffer.from('w')), 4), /never decrease/);
   memtable.seal();
@@ -333,10 +342,10 @@ test('a sealed memtable is read, not written', () => {
   equal(memtable.lastSequence, 5);
 });
 
-test('the memory is used again when the last holder releases it; what was read stays', () => {
+test('memory is reused after the last release, and earlier reads stay valid', () => {
   const memory = new MemtableMemory(4096, 2);
-  const range = { ...place(0, 0, ''), fromSlot: 7 as Slot, toSlot: 7 as Slot };
-  const at = place(0, 7, 'k');
+  const range = { ...makeKey(0, 0, ''), fromSlot: 7 as Slot, toSlot: 7 as Slot };
+  const at = makeKey(0, 7, 'k');
   const first = new Memtable(SEED, memory);
   first.apply(put(at, Buffer.alloc(100, 'a')), 1);
   const got = first.get(at)?.value;
@@ -345,7 +354,11 @@ test('the memory is used again when the last holder releases it; what was read s
   first.release();
   const second = new Memtable(SEED, memory);
   second.apply(put(at, Buffer.alloc(100, 'b')), 2);
-  equal(first.get(at)?.value.toString(), 'a'.repeat(100), 'a holder still reads it');
+  equal(
+    first.get(at)?.value.toString(),
+    'a'.repeat(100),
+    'the memtable is readable while it is referenced',
+  );
   first.release();
   throws(() => first.hold(), /released/);
   const third = new Memtable(SEED, memory);

@@ -1,19 +1,19 @@
-// A memtable holds the newest value of every key that was written since the last flush. It uses no
-// JavaScript object per key: records lie in an arena, a hash index holds their addresses, and each
-// slot has a linked list of its keys. So the garbage collector has nothing to trace, and a key
-// costs about 35 bytes in addition to its own.
+// A memtable holds the newest value of every key written since the last flush. It allocates no
+// JavaScript object per key: records are stored in an arena, a hash index holds their addresses,
+// and each slot has a linked list of its keys. The garbage collector therefore has nothing to
+// trace, and the overhead per key is about 35 bytes.
 //
 //   hash of the key ──► KeyIndex  ──► key record ──► newest value record    (RecordArena)
 //   keyspace, slot  ──► SlotLists ──► newest key record ──► the one before …
 //
-// A put of a known key overwrites its value if both take the same room. Otherwise it appends a
-// value. Both count as memory in use until the whole memtable is released. A removal is stored
-// as a value of its own kind, because older tables may contain the key. Keys are sorted slot by
-// slot, only when a scan asks for them.
+// A put of an existing key overwrites the value in place if the new value needs the same space, and
+// otherwise appends it. In both cases the value counts as used memory until the whole memtable is
+// released. A removal is stored as a special kind of value, because older tables may contain the
+// key. Keys are sorted per slot, and only when a scan needs them.
 //
-// Invariants: the index and the lists contain the same keys, and each key has a value. Nothing that
-// is returned is a view of the arena, because another memtable reuses that memory after the last
-// reader has released this one.
+// Invariants: the index and the lists contain the same keys, and each key has a value. Returned
+// buffers are never views of the arena, because another memtable reuses that memory after the last
+// reader has released this memtable.
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
@@ -45,7 +45,10 @@ export class Memtable {
   #lastSequence = 0;
   #isSealed = false;
   readonly #lookupKey = new KeySpan();
-  /** The address that peek() found last, or 0. Most writes follow a look at their key. */
+  /**
+   * The address found by the last peek(), or 0. It is cached because most writes follow a read of
+   * the same key.
+   */
   #peeked = 0;
   #references = 1;
 
@@ -60,7 +63,7 @@ export class Memtable {
     this.#orders = new SlotOrders(this.#arena, this.#lists);
   }
 
-  /** Number of keys, removed ones included. */
+  /** Number of keys, including removed keys. */
   get entries(): number {
     return this.#entries;
   }
@@ -69,17 +72,19 @@ export class Memtable {
     return this.#entries === 0;
   }
 
-  /** Sequence of the first put or removal; 0 before any. */
+  /** Sequence number of the first put or removal; 0 if there is none. */
   get firstSequence(): number {
     return this.#firstSequence;
   }
 
-  /** Sequence of the last put, removal or drop; 0 before any. */
+  /** Sequence number of the last put, removal or drop; 0 if there is none. */
   get lastSequence(): number {
     return this.#lastSequence;
   }
 
-  /** Memory of records, index, lists and sorted keys, without the free part of the arena. */
+  /**
+   * Memory used by the records, index, lists and sorted keys, excluding the free part of the arena.
+   */
   get memoryBytes(): number {
     return this.#arena.bytes + this.#index.bytes + this.#lists.bytes + this.#orders.bytes;
   }
@@ -89,19 +94,22 @@ export class Memtable {
     return this.#arena.freeBytes;
   }
 
-  /** Whether a single large write made it take more memory than others. */
+  /** Whether a single large write made this memtable grow beyond the standard size. */
   get isOversized(): boolean {
     return this.#arena.image.memory !== this.#piece.records;
   }
 
-  /** What the thread that flushes this memtable needs to read it. */
+  /** The data that the flush thread needs to read this memtable. */
   get image(): ArenaImage {
     return this.#arena.image;
   }
 
-  /** Adds a reference. Every reader that waits between two reads must hold one, and release it. */
+  /**
+   * Adds a reference. A reader that awaits between two reads must hold a reference and release it
+   * afterwards.
+   */
   hold(): void {
-    assert(this.#references > 0, 'nobody finds a memtable that was released');
+    assert(this.#references > 0, 'a released memtable is not referenced again');
     this.#references += 1;
   }
 
@@ -110,9 +118,12 @@ export class Memtable {
     if (this.#references === 0) this.#memory.giveBack(this.#piece);
   }
 
-  /** Copies key and value. Sequences never decrease. No change may follow after seal(). */
+  /**
+   * Applies a change, copying its key and value. Sequence numbers must not decrease. Must not be
+   * called after seal().
+   */
   apply({ key, kind, value }: ChangeView, sequence: number): void {
-    assert(!this.#isSealed, 'a sealed memtable takes no writes');
+    assert(!this.#isSealed, 'a sealed memtable accepts no writes');
     assert(sequence >= this.#lastSequence, 'sequences never decrease');
     this.#arena.setValue(this.#addressOf(key), kind, value, sequence);
     this.#firstSequence ||= sequence;
@@ -120,13 +131,14 @@ export class Memtable {
   }
 
   /**
-   * Notes that a drop with this sequence followed the changes here, so that the flush includes it.
+   * Records that a drop with this sequence number followed the memtable's changes, so that the
+   * flush includes the drop.
    */
   noteDrop(sequence: number): void {
     this.#lastSequence = sequence;
   }
 
-  /** The hash of a key in all memtables with the same seed. */
+  /** Returns the hash of a key, which is the same in all memtables that share the seed. */
   hashOf(key: KeySpan): number {
     return hashOf(key, this.#seed);
   }
@@ -138,8 +150,8 @@ export class Memtable {
   }
 
   /**
-   * Returns the kind of the key's newest value, and points `found` at the value until the next
-   * change; undefined if the key is absent.
+   * Returns the kind of the key's newest value, or undefined if the key is absent. Points `found`
+   * at the value, which is valid until the next change.
    */
   peek(key: KeySpan, found: StoredSpan, hash = this.hashOf(key)): EntryKind | undefined {
     const address = this.#index.find(hash, key);
@@ -164,7 +176,7 @@ export class Memtable {
     return page.finished(false);
   }
 
-  /** Ends all changes to this memtable. */
+  /** Makes this memtable read-only. */
   seal(): void {
     this.#isSealed = true;
     const { touched } = this.#piece;
@@ -174,7 +186,7 @@ export class Memtable {
     touched.indexBytes = Math.max(touched.indexBytes, this.#index.bytes);
   }
 
-  /** Adds the key if it is absent. */
+  /** Returns the address of the key's record, adding the key if it is absent. */
   #addressOf(key: KeySpan): number {
     if (this.#peeked !== 0 && this.#arena.isKeyAt(this.#peeked, key)) return this.#peeked;
     const hash = hashOf(key, this.#seed);
@@ -186,7 +198,7 @@ export class Memtable {
    */
   #add(key: KeySpan, hash: number): number {
     const { keyspace, slot } = key;
-    assert(slot >= 0 && slot < SLOT_COUNT, 'a slot is 0 … 16383');
+    assert(slot >= 0 && slot < SLOT_COUNT, 'the slot is between 0 and 16383');
     const address = this.#arena.addKey(key, this.#lists.headOf(keyspace, slot));
     this.#index.add(hash, address);
     this.#lists.push(keyspace, slot, address);
@@ -196,16 +208,19 @@ export class Memtable {
 }
 
 /**
- * A key counts at least 40 bytes towards a full memtable and takes 9 to 18 bytes of the index. So
- * an index half as large as the records is enough even for the smallest keys; below this minimum it
- * would have to grow at once.
+ * Minimum size of the index; a smaller index would have to grow immediately. Otherwise half the
+ * size of the records is enough even for the smallest keys, because a key counts at least 40 bytes
+ * towards a full memtable and uses 9 to 18 bytes of the index.
  */
 const INDEX_BYTES_MIN = 8192;
 
 interface MemoryPiece {
   readonly records: SharedArrayBuffer;
   readonly index: SharedArrayBuffer;
-  /** The most that any memtable has used of each region. These pages stay resident. */
+  /**
+   * The high-water mark of each region across all memtables that used this piece. These pages stay
+   * resident.
+   */
   readonly touched: { keyBytes: number; valueBytes: number; indexBytes: number };
 }
 
@@ -243,8 +258,8 @@ export class MemtableMemory {
   }
 
   giveBack(piece: MemoryPiece): void {
-    // A reader that holds an old memtable makes an extra piece necessary. The first extra piece is
-    // kept, because that happens often and the garbage collector would free it late.
+    // An extra piece is allocated when a reader holds an old memtable. The first extra piece is
+    // kept, because this happens often and the garbage collector would be slow to free it.
     if (this.#pieces.size > this.#piecesMax + 1) this.#pieces.delete(piece);
     else this.#spares.push(piece);
   }
@@ -264,11 +279,11 @@ export class MemtableMemory {
 
 export interface MemtablePage {
   /**
-   * Ordered by key. At least one, unless the range is empty. Removed keys are included, because
-   * they hide older entries in tables.
+   * The entries in key order; at least one unless the range is empty. Removed keys are included
+   * because they hide older entries in tables.
    */
   readonly entries: readonly TableEntry[];
-  /** Where the next page begins; undefined when the range was read to its end. */
+  /** The range of the next page; undefined if the scan is complete. */
   readonly next: ScanRange | undefined;
 }
 

@@ -1,7 +1,7 @@
-// The records of a memtable in one piece of shared memory, so that the thread that flushes the
-// memtable can read them. Key records are appended from the front and value records from the back.
-// Their addresses stay the same while the memtable exists. Keys lie together so that lookups
-// touch few pages, and so that a flush reads them sequentially.
+// Stores the records of a memtable in one block of shared memory, so that the flush thread can read
+// them. Key records are appended from the front and value records from the back. Their addresses
+// are stable for the lifetime of the memtable. Keys are contiguous so that lookups touch few pages
+// and a flush reads them sequentially.
 //
 //   ┌ 0 ┬ key ┬ key ┬ key ┬──►      free      ◄──┬ value ┬ value ┬ value ┐
 //   └───┴─────┴─────┴─────┴──────────────────────┴───────┴───────┴───────┘
@@ -13,12 +13,11 @@
 //           └ u32  ? ┘  u32, low   19, 2 and 11 bits                         4 bytes
 //                       ↑ address of the value: in words from the end of the memory
 //
-// A length that does not fit into its field is stored in the optional word before the record, and
-// all bits of the field are set. For a key, the highest bit of that word is also set, which
+// A length that does not fit in its field is stored in the optional word before the record, and all
+// bits of the field are set. For a key, the highest bit of that word is also set, which
 // distinguishes it from a `previous`. `value` is the address of the newest value; a removal is an
-// empty value of that kind. `previous` is the address of the key that was added to the same slot
-// before (slot-orders.ts). Address 0 means none. A key takes 20 bytes in addition to its own and
-// the padding.
+// empty value of the removal kind. `previous` is the address of the key previously added to the
+// same slot (slot-orders.ts). Address 0 means none. The overhead per key is 20 bytes plus padding.
 
 import { assert } from '../../base/assert.ts';
 import { type ByteSpan, LOOP_BYTES_MAX } from '../../base/bytes.ts';
@@ -43,12 +42,15 @@ const SEQUENCE_HIGH_MASK = 2 ** SEQUENCE_HIGH_BITS - 1;
 const KIND_MASK = 3;
 const LENGTH_SHIFT = SEQUENCE_HIGH_BITS + 2;
 
-/** A long value always takes more than a short one. */
+/**
+ * Returns the size of a value record in words. A record with an extra length word is always larger
+ * than a record without one.
+ */
 function valueWordsOf(length: number): number {
   return (length >= VALUE_LENGTH_LONG ? 3 : 2) + ((length + 3) >>> 2);
 }
 
-/** What another thread needs to read the records. */
+/** The data that another thread needs to read the records. */
 export interface ArenaImage {
   readonly memory: SharedArrayBuffer;
   readonly keysEnd: number;
@@ -61,14 +63,17 @@ export class RecordArena {
   #words: Int32Array;
   /** Index of the first word after the keys. */
   #keysEnd: number;
-  /** Number of words that the values take at the end of the memory. */
+  /** Number of words that the values occupy at the end of the memory. */
   #valueWords = 0;
-  /** Has no other use than to keep the compiler from removing the reads of touch(). */
+  /** Exists only to prevent the compiler from optimizing away the reads in prefetch(). */
   readonly #prefetched = new Int32Array(1);
 
-  /** `memory` is empty, or belongs to an image that is only read. */
+  /** `memory` is either empty or belongs to a read-only image. */
   constructor(memory: SharedArrayBuffer, keysEnd = 1) {
-    assert(memory.byteLength <= ARENA_BYTES_MAX && memory.byteLength % 4 === 0, 'words that fit');
+    assert(
+      memory.byteLength <= ARENA_BYTES_MAX && memory.byteLength % 4 === 0,
+      'the memory size is word-aligned and within the limit',
+    );
     this.#memory = memory;
     this.#bytes = Buffer.from(memory);
     this.#words = new Int32Array(memory);
@@ -79,13 +84,14 @@ export class RecordArena {
     return { memory: this.#memory, keysEnd: this.#keysEnd };
   }
 
-  /** Bytes that the records take. */
+  /** Number of bytes that the records occupy. */
   get bytes(): number {
     return (this.#keysEnd + this.#valueWords) * 4;
   }
 
   get freeBytes(): number {
-    // The size of shared memory itself would take a call of the runtime.
+    // Uses the length of the typed array, because reading the size of shared memory requires a
+    // runtime call.
     return (this.#words.length - this.#keysEnd - this.#valueWords) * 4;
   }
 
@@ -112,14 +118,15 @@ export class RecordArena {
   }
 
   /**
-   * Copies the value, over the one before if that took the same room: so the values of keys that
-   * are written again and again stay in the caches of the processor.
+   * Copies the value into the arena. Overwrites the previous value in place if the new value needs
+   * the same space, so that the values of hot keys stay in the CPU caches.
    */
   setValue(key: number, kind: EntryKind, value: ByteSpan, sequence: number): void {
     const { length } = value;
     const isLong = length >= VALUE_LENGTH_LONG;
     const size = valueWordsOf(length);
-    // Room is taken in any case, so that a memtable fills as fast as its part of the log.
+    // Space is consumed even by an in-place overwrite, so that a memtable fills at the same rate as
+    // its part of the log.
     this.#makeRoom(size);
     this.#valueWords += size;
     let address = this.valueOf(key);
@@ -137,7 +144,7 @@ export class RecordArena {
     value.copyTo(this.#bytes, (word + 2) * 4);
   }
 
-  /** The address of the key's newest value. */
+  /** Returns the address of the key's newest value. */
   valueOf(key: number): number {
     return this.#words[key - 1] as number;
   }
@@ -151,7 +158,7 @@ export class RecordArena {
     return this.#keyFrom(1);
   }
 
-  /** The address of the key that was added after `key`, or 0. */
+  /** Returns the address of the key that was added after `key`, or 0. */
   keyAfter(key: number): number {
     return this.#keyFrom(key + 1 + ((this.keyLengthAt(key) + 3) >>> 2));
   }
@@ -183,7 +190,7 @@ export class RecordArena {
    * so the CPU can wait for many cache misses at once, and later reads find the lines in its
    * caches.
    */
-  touch(keys: Int32Array): void {
+  prefetch(keys: Int32Array): void {
     const words = this.#words;
     let sum = 0;
     for (const key of keys) sum ^= words[key - 1] as number;
@@ -191,7 +198,7 @@ export class RecordArena {
     this.#prefetched[0] = sum;
   }
 
-  /** A key and its newest value, as views that are valid until the next change. */
+  /** Returns a key and its newest value as views that are valid until the next change. */
   entryAt(key: number): TableEntry {
     const value = this.valueOf(key);
     return {
@@ -202,12 +209,12 @@ export class RecordArena {
     };
   }
 
-  /** A copy of a key and its newest value. */
+  /** Returns a copy of a key and its newest value. */
   entryCopyAt(key: number): TableEntry {
     return { key: this.tableKeyCopyAt(key), ...this.stateCopyAt(key) };
   }
 
-  /** A copy of the newest value of a key. */
+  /** Returns a copy of a key's newest value, with its kind and sequence number. */
   stateCopyAt(key: number): KeyState {
     const value = this.valueOf(key);
     return {
@@ -227,30 +234,31 @@ export class RecordArena {
     return this.kindAt(value);
   }
 
-  /** A view that is valid until the next change. */
+  /** Returns a view of the value that is valid until the next change. */
   valueAt(value: number): Buffer {
     const at = (this.#words.length - value + 2) * 4;
     return this.#bytes.subarray(at, at + this.valueLengthAt(value));
   }
 
-  /** A copy of the value. */
   valueCopyAt(value: number): Buffer {
     return this.#copyOf((this.#words.length - value + 2) * 4, this.valueLengthAt(value));
   }
 
-  /** A view of the table key (keyspace, slot, key) that is valid as long as the memtable exists. */
+  /**
+   * Returns a view of the table key (keyspace, slot, key) that is valid for the lifetime of the
+   * memtable.
+   */
   tableKeyAt(key: number): TableKey {
     const at = key * 4 + 1;
     return this.#bytes.subarray(at, at + TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
   }
 
-  /** A view of the key without keyspace and slot. */
+  /** Returns a view of the key without its keyspace and slot. */
   keyAt(key: number): Buffer {
     const at = key * 4 + 4;
     return this.#bytes.subarray(at, at + this.keyLengthAt(key));
   }
 
-  /** A copy of the table key. */
   tableKeyCopyAt(key: number): TableKey {
     return this.#copyOf(key * 4 + 1, TABLE_KEY_PREFIX_BYTES + this.keyLengthAt(key));
   }
@@ -272,7 +280,8 @@ export class RecordArena {
   }
 
   /**
-   * Compares only the keys, not their slots. Negative if the key at `address` sorts before `key`.
+   * Compares only the keys, not their slots. Returns a negative number if the key at `address`
+   * sorts before `key`.
    */
   compareKeyAt(address: number, key: Buffer): number {
     const at = address * 4 + 4;
@@ -280,8 +289,8 @@ export class RecordArena {
   }
 
   /**
-   * Length of the common prefix of two keys, at most `lengthMax`. The first `from` bytes are known
-   * to be equal.
+   * Returns the length of the common prefix of two keys, at most `lengthMax`. The first `from`
+   * bytes must already be known to be equal.
    */
   commonLength(one: number, other: number, from: number, lengthMax: number): number {
     const bytes = this.#bytes;
@@ -318,7 +327,7 @@ export class RecordArena {
     return ((this.#bytes[at] as number) << 8) | (this.#bytes[at + 1] as number);
   }
 
-  /** The address of the key whose record begins at this word, or 0 after the last key. */
+  /** Returns the address of the key whose record begins at `word`, or 0 after the last key. */
   #keyFrom(word: number): number {
     if (word >= this.#keysEnd) return 0;
     return word + ((this.#words[word] as number) < 0 ? 3 : 2);
@@ -347,7 +356,10 @@ export class RecordArena {
   #grow(words: number): void {
     const wanted = Math.max(2 * this.#memory.byteLength, this.#memory.byteLength + words * 4);
     const { memory, bytes } = { memory: this.#memory, bytes: this.#bytes };
-    assert(memory.byteLength < ARENA_BYTES_MAX, 'a memtable is sealed long before it has 8 GiB');
+    assert(
+      memory.byteLength < ARENA_BYTES_MAX,
+      'a memtable is sealed long before it reaches 8 GiB',
+    );
     const larger = new SharedArrayBuffer(Math.min(ARENA_BYTES_MAX, wanted));
     this.#memory = larger;
     this.#bytes = Buffer.from(larger);

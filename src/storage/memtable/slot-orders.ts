@@ -1,13 +1,16 @@
-// Sorted keys of each slot, for scans of a memtable that is still written. A slot with few keys is
-// sorted for every page. For a large slot the sorted keys are kept, and keys that were added since
-// are merged into them, so that paging through the slot does not sort it for every page.
+// Provides the sorted keys of each slot for scans of a memtable that is still being written. A slot
+// with few keys is sorted for every page. For a large slot the sorted keys are cached, and newly
+// added keys are merged in, so that paging through the slot does not sort it again for every page.
 
 import { assert } from '../../base/assert.ts';
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { RecordArena } from './record-arena.ts';
 
-/** Sorting fewer keys than this costs less than the rest of the work for a page. */
-const KEPT_KEYS_MIN = 128;
+/**
+ * Minimum number of keys for which the sort order is cached. Sorting fewer keys costs less than the
+ * rest of the work for a page.
+ */
+const CACHED_KEYS_MIN = 128;
 /** If more than one key in 16 is new, sorting all of them is faster than merging. */
 const MERGE_FACTOR_MIN = 16;
 
@@ -26,10 +29,10 @@ export class SlotOrders {
     return this.#bytes;
   }
 
-  /** The addresses of all keys of the slot, sorted by key. */
+  /** Returns the addresses of all keys in the slot, sorted by key. */
   keysOf(keyspace: number, slot: number): Int32Array {
     const count = this.#lists.countOf(keyspace, slot);
-    if (count < KEPT_KEYS_MIN) return this.#sortNewest(keyspace, slot, count);
+    if (count < CACHED_KEYS_MIN) return this.#sortNewest(keyspace, slot, count);
     const place = keyspace * SLOT_COUNT + slot;
     const kept = this.#sortedKeys.get(place);
     if (kept?.length === count) return kept;
@@ -42,7 +45,7 @@ export class SlotOrders {
     return keys;
   }
 
-  /** The index of the first key in `keys` that is greater than `after`. */
+  /** Returns the index of the first key in `keys` that is greater than `after`. */
   indexAfter(keys: Int32Array, after: Buffer, from = 0): number {
     let low = from;
     let high = keys.length;
@@ -79,14 +82,15 @@ const KEYSPACES = 256;
 const NO_KEYS = new Int32Array(SLOT_COUNT * 2);
 
 /**
- * The keys of each slot as a linked list, newest first. The records contain the links; this class
- * holds the head and the length of each list. So a scan costs only as much as the slots that it
- * reads, and adding a key costs two stores.
+ * Keeps the keys of each slot in a linked list, newest first. The links are in the records; this
+ * class holds the head and the length of each list. The cost of a scan therefore depends only on
+ * the slots it reads, and adding a key costs two stores.
  */
 export class SlotLists {
   readonly #arena: RecordArena;
   /**
-   * For each keyspace a row with two words per slot: address of the newest key, and number of keys.
+   * One row per keyspace, with two words per slot: the address of the newest key and the number of
+   * keys.
    */
   readonly #rows = new Array<Int32Array>(KEYSPACES).fill(NO_KEYS);
   #bytes = 0;
@@ -99,7 +103,7 @@ export class SlotLists {
     return this.#bytes;
   }
 
-  /** The address of the slot's newest key, or 0. */
+  /** Returns the address of the slot's newest key, or 0. */
   headOf(keyspace: number, slot: number): number {
     return (this.#rows[keyspace] as Int32Array)[slot * 2] as number;
   }
@@ -114,12 +118,12 @@ export class SlotLists {
    */
   push(keyspace: number, slot: number, address: number): void {
     let row = this.#rows[keyspace] as Int32Array;
-    if (row === NO_KEYS) row = this.#open(keyspace);
+    if (row === NO_KEYS) row = this.#allocateRow(keyspace);
     row[slot * 2] = address;
     row[slot * 2 + 1] = (row[slot * 2 + 1] as number) + 1;
   }
 
-  /** The addresses of the newest `count` keys, newest first. */
+  /** Returns the addresses of the newest `count` keys, newest first. */
   newest(keyspace: number, slot: number, count: number): Int32Array {
     const keys = new Int32Array(count);
     let address = this.headOf(keyspace, slot);
@@ -130,8 +134,8 @@ export class SlotLists {
     return keys;
   }
 
-  #open(keyspace: number): Int32Array {
-    assert(keyspace >= 0 && keyspace < KEYSPACES, 'a keyspace has a number of 0 … 255');
+  #allocateRow(keyspace: number): Int32Array {
+    assert(keyspace >= 0 && keyspace < KEYSPACES, 'the keyspace number is between 0 and 255');
     const row = new Int32Array(SLOT_COUNT * 2);
     this.#rows[keyspace] = row;
     this.#bytes += row.byteLength;
@@ -139,14 +143,15 @@ export class SlotLists {
   }
 }
 
-// Sorting of the keys of one slot: an MSD radix sort (Sedgewick and Wayne, Algorithms, 5.1). Up to
-// 4,096 keys are sorted at once: five bytes after the common prefix, together with the index of the
-// key, are packed into one float64, and typed arrays of these sort in native code. Keys with equal
-// digits are then sorted by the bytes that follow. More keys are first divided by one byte.
+// The keys of a slot are sorted with an MSD radix sort (Sedgewick and Wayne, Algorithms, 5.1). Up
+// to 4,096 keys are sorted at once: the five bytes after the common prefix and the key's index are
+// packed into a float64, and a typed array of these numbers is sorted in native code. Keys with
+// equal digits are then sorted by the following bytes. Larger sets of keys are first partitioned by
+// one byte.
 
 /**
- * The index of a key and five digits fit into one exact float64: 2^12 × 257^5 < 2^53. Sorting so
- * many keys takes about 1 ms.
+ * Maximum number of keys sorted at once, which takes about 1 ms. A key's index and five digits fit
+ * exactly in a float64: 2^12 × 257^5 < 2^53.
  */
 const FEW_KEYS = 4096;
 const DIGITS = 5;
@@ -163,7 +168,10 @@ export function sortKeys(arena: RecordArena, keys: Int32Array, depth = 0): void 
   else sortMany(arena, keys, common);
 }
 
-/** Length of the common prefix of all keys. The first `depth` bytes are known to be equal. */
+/**
+ * Returns the length of the common prefix of all keys. The first `depth` bytes must already be
+ * known to be equal.
+ */
 function commonLength(arena: RecordArena, keys: Int32Array, depth: number): number {
   const first = keys[0] as number;
   let common = arena.keyLengthAt(first);

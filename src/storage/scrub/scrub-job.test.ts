@@ -14,14 +14,14 @@ import {
   decodeScrubProgress,
   encodeScrubProgress,
   readScrubProgress,
-  type ScrubOrder,
   type ScrubProgress,
+  type ScrubRequest,
   type ScrubVerdict,
   scrub,
   writeScrubProgress,
 } from './scrub-job.ts';
 
-/** Records the bytes spent, and is cancelled after this many calls. */
+/** A JobPace that records the bytes spent and reports cancellation after `stepsMax` calls. */
 class CountedPace implements JobPace {
   readonly spent: number[] = [];
   readonly #stepsMax: number;
@@ -40,29 +40,29 @@ class CountedPace implements JobPace {
 }
 
 class TestScrub extends TestValues {
-  check(order: ScrubOrder, pace: JobPace = new CountedPace()): Promise<ScrubVerdict> {
+  check(order: ScrubRequest, pace: JobPace = new CountedPace()): Promise<ScrubVerdict> {
     return this.run(() => scrub(this.disk, order, pace));
   }
 
   /**
    * Flips a bit in each byte before `end`, one at a time, and returns the offsets at which the
-   * damage was not found.
+   * corruption went undetected.
    */
-  async unnoticed(order: ScrubOrder, name: string, end?: number): Promise<number[]> {
+  async findUndetectedFlips(order: ScrubRequest, name: string, end?: number): Promise<number[]> {
     const { directory } = this.machine;
     const size = directory.bytesOf(name)?.length ?? 0;
     const silent: number[] = [];
     for (let at = 0; at < (end ?? size); at++) {
-      directory.rot(name, at, at % 8);
+      directory.flipBit(name, at, at % 8);
       if ((await this.check(order)).kind !== 'bad') silent.push(at);
-      directory.rot(name, at, at % 8);
+      directory.flipBit(name, at, at % 8);
     }
-    equal((await this.check(order)).kind, 'sound', 'all is as it was');
+    equal((await this.check(order)).kind, 'sound', 'the restored file is intact');
     return silent;
   }
 }
 
-test('a flipped bit in any byte of a table or value file is damage', async () => {
+test('a flipped bit in any byte of a table or value file is detected', async () => {
   const tests = new TestScrub();
   const [pointer] = await tests.run(() =>
     tests.writeValues(2, [Buffer.alloc(300, 'large value '), Buffer.from('another')]),
@@ -71,12 +71,12 @@ test('a flipped bit in any byte of a table or value file is damage', async () =>
   const entries = [entry('a', 'value of a'), pointerEntry('b', pointer), removal('c')];
   await tests.run(() => tests.write(1, entries));
   await tests.run(() => tests.write(3, entriesUpTo(40, 20), { compression: true }));
-  deepEqual(await tests.unnoticed({ kind: 'values', number: 2 }, valuesName(2)), []);
-  deepEqual(await tests.unnoticed({ kind: 'table', number: 1 }, tableName(1)), []);
-  deepEqual(await tests.unnoticed({ kind: 'table', number: 3 }, tableName(3)), []);
+  deepEqual(await tests.findUndetectedFlips({ kind: 'values', number: 2 }, valuesName(2)), []);
+  deepEqual(await tests.findUndetectedFlips({ kind: 'table', number: 1 }, tableName(1)), []);
+  deepEqual(await tests.findUndetectedFlips({ kind: 'table', number: 3 }, tableName(3)), []);
 });
 
-test('so it is in a segment of the log, as far as that is durable', async () => {
+test('a flipped bit in the durable part of a log segment is detected', async () => {
   const tests = new TestScrub();
   const segment = await tests.run(() => LogSegment.create(tests.disk, 4));
   const append = (key: string, sequence: number) => {
@@ -88,13 +88,13 @@ test('so it is in a segment of the log, as far as that is durable', async () => 
   await append('b', 2);
   const order = { kind: 'log', number: 4, bytes: segment.size } as const;
   await append('c', 3);
-  deepEqual(await tests.unnoticed(order, segmentName(4), order.bytes), []);
-  tests.machine.directory.rot(segmentName(4), order.bytes + 20);
+  deepEqual(await tests.findUndetectedFlips(order, segmentName(4), order.bytes), []);
+  tests.machine.directory.flipBit(segmentName(4), order.bytes + 20);
   equal((await tests.check(order)).kind, 'sound');
   equal((await tests.check({ ...order, bytes: segment.size })).kind, 'bad');
 });
 
-test('what is read is spent step by step, and a cancel is heard at the next one', async () => {
+test('reads are paced in steps, and cancellation applies at the next step', async () => {
   const tests = new TestScrub();
   const info = await tests.run(() => tests.write(1, entriesUpTo(2_000, 500)));
   const pace = new CountedPace();
@@ -110,7 +110,7 @@ test('what is read is spent step by step, and a cancel is heard at the next one'
   equal(cancelled.spent.length, 2);
 });
 
-test('a sector that cannot be read is damage, a refusal of the system is not', async () => {
+test('an unreadable sector counts as corruption, but other OS errors do not', async () => {
   const tests = new TestScrub();
   await tests.run(() => tests.write(1, [entry('a', 'value of a')]));
   const order = { kind: 'table', number: 1 } as const;
@@ -137,7 +137,7 @@ const PROGRESS: ScrubProgress = {
   checkedAsOfMs: 1_799_400_000_000,
 };
 
-test('what was kept is read again', async () => {
+test('saved scrub progress is read back', async () => {
   const server = new TestServer();
   const { disk } = server.machine.boot();
   equal(await server.settle(readScrubProgress(disk)), undefined);
@@ -145,7 +145,7 @@ test('what was kept is read again', async () => {
   deepEqual(await server.settle(readScrubProgress(disk)), PROGRESS);
 });
 
-test('a flipped bit or a missing end is no progress, and no error', () => {
+test('corrupt or truncated scrub progress is ignored without an error', () => {
   const bytes = encodeScrubProgress(PROGRESS);
   for (let bit = 0; bit < bytes.length * 8; bit++) {
     const flipped = Buffer.from(bytes);

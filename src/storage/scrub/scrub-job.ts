@@ -1,7 +1,8 @@
-// The background job "scrub": reads a whole file without a cache and verifies all its checksums. A
-// file that fails is read a second time before it is reported, because the fault may have been in a
-// cable or in memory instead of the disk. EIO (the disk cannot read a sector) counts as damage. Any
-// other error of the operating system says nothing about the file, and the job rejects with it.
+// The "scrub" background job reads a whole file, bypassing the cache, and verifies all its
+// checksums. A file that fails is read a second time before it is reported, because the fault may
+// have been in a cable or in memory rather than on the disk. EIO (an unreadable sector) counts as
+// corruption. Any other operating system error says nothing about the file, so the job rejects with
+// that error.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
@@ -11,12 +12,12 @@ import { segmentName } from '../log/log-format.ts';
 import { verifySegment } from '../log/segment-reader.ts';
 import { BlockCache } from '../sstable/block-cache.ts';
 import { openTable } from '../sstable/table-reader.ts';
-import { engineClosed, isDamage } from '../storage-errors.ts';
+import { engineClosed, isCorruption } from '../storage-errors.ts';
 import { tableName } from '../table-entry.ts';
 import { openValueFile, valuesName } from '../values/value-file.ts';
 import { readWhole, replaceWhole } from '../whole-file.ts';
 
-export type ScrubOrder =
+export type ScrubRequest =
   | { readonly kind: 'table' | 'values'; readonly number: number }
   /** The durable part of a log segment. */
   | { readonly kind: 'log'; readonly number: number; readonly bytes: number };
@@ -30,12 +31,12 @@ type OnRead = (bytes: number) => Promise<void>;
 
 const NAMES = { table: tableName, values: valuesName, log: segmentName } as const;
 
-export function scrubbedName({ kind, number }: ScrubOrder): string {
+export function scrubbedName({ kind, number }: ScrubRequest): string {
   return NAMES[kind](number);
 }
 
-/** Verifies a file. Rejects with CLOSED if the job is cancelled, and with IO_ERROR. */
-export async function scrub(disk: Disk, order: ScrubOrder, pace: JobPace): Promise<ScrubVerdict> {
+/** Verifies a file. Rejects with CLOSED if the job is cancelled, or with IO_ERROR. */
+export async function scrub(disk: Disk, order: ScrubRequest, pace: JobPace): Promise<ScrubVerdict> {
   if (!(await disk.list()).includes(scrubbedName(order))) return { kind: 'missing' };
   let bytesRead = 0;
   const onRead = async (bytes: number) => {
@@ -43,12 +44,13 @@ export async function scrub(disk: Disk, order: ScrubOrder, pace: JobPace): Promi
     await pace.spend(bytes);
     if (pace.isCancelled) throw engineClosed();
   };
-  const first = await damageOf(() => verify(disk, order, onRead));
-  const why = first === undefined ? undefined : await damageOf(() => verify(disk, order, onRead));
+  const first = await detectCorruption(() => verify(disk, order, onRead));
+  const why =
+    first === undefined ? undefined : await detectCorruption(() => verify(disk, order, onRead));
   return why === undefined ? { kind: 'sound', bytesRead } : { kind: 'bad', why, bytesRead };
 }
 
-async function verify(disk: Disk, order: ScrubOrder, onRead: OnRead): Promise<void> {
+async function verify(disk: Disk, order: ScrubRequest, onRead: OnRead): Promise<void> {
   const { kind, number } = order;
   if (kind === 'log') return verifySegment(disk, { number, bytes: order.bytes }, onRead);
   const file =
@@ -62,20 +64,22 @@ async function verify(disk: Disk, order: ScrubOrder, onRead: OnRead): Promise<vo
   }
 }
 
-/** Message of the error if `act` finds damage; undefined if it succeeds. */
-async function damageOf(act: () => Promise<void>): Promise<string | undefined> {
+/**
+ * Runs `act` and returns the error message if it detects corruption, or undefined if it succeeds.
+ */
+async function detectCorruption(act: () => Promise<void>): Promise<string | undefined> {
   try {
     await act();
     return undefined;
   } catch (error) {
-    if (isDamage(error)) return messageOf(error);
+    if (isCorruption(error)) return messageOf(error);
     throw error;
   }
 }
 
 /** Entry point of the background job. */
 export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise<unknown> {
-  return scrub(disk, order as ScrubOrder, pace);
+  return scrub(disk, order as ScrubRequest, pace);
 }
 
 export const SCRUB_NAME = 'scrub';
@@ -84,7 +88,7 @@ const FORMAT = 1;
 const MAGIC = 0x4b565343;
 
 /**
- * Progress of scrubbing, in the file `scrub`, so that a node that restarts often still completes
+ * Scrub progress is stored in the file `scrub`, so that a node that restarts often still completes
  * its passes:
  *
  *   magic "KVSC" u32 · format u32 · began varint · next varint · end varint ·
@@ -95,7 +99,7 @@ const MAGIC = 0x4b565343;
  */
 export interface ScrubProgress {
   readonly pass: ScrubPass;
-  /** Start of the last complete pass; 0 if there is none. */
+  /** Start time of the last complete pass; 0 if there is none. */
   readonly checkedAsOfMs: number;
 }
 
@@ -121,7 +125,7 @@ export function encodeScrubProgress({ pass, checkedAsOfMs }: ScrubProgress): Buf
   return writer.copy();
 }
 
-/** Returns undefined if the checksum is wrong or the format is another one. */
+/** Returns undefined if the checksum is wrong or the format is unknown. */
 export function decodeScrubProgress(bytes: Buffer): ScrubProgress | undefined {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) return undefined;
@@ -139,10 +143,10 @@ export function decodeScrubProgress(bytes: Buffer): ScrubProgress | undefined {
 }
 
 export interface ScrubPass {
-  /** Milliseconds since 1970. */
+  /** Start time of the pass, in milliseconds since 1970. */
   readonly beganMs: number;
   /** Files with smaller numbers have been verified. */
   readonly next: number;
-  /** Files with this number or a greater one are newer than the pass. */
+  /** Files with this number or higher were created after the pass began. */
   readonly end: number;
 }

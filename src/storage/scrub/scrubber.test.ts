@@ -20,7 +20,10 @@ const OPTIONS: EngineOptions = {
   scrubPeriodMs: PERIOD_MS,
 };
 
-/** Beside such tables the log is too short for an idle flush, which replaces log and manifest. */
+/**
+ * With tables this large, the log is too short to trigger an idle flush, which would replace the
+ * log and the manifest.
+ */
 const NO_IDLE_FLUSH: EngineOptions = { ...OPTIONS, tableBytesTarget: 2 ** 20 };
 
 /** An idle engine whose data is all in tables, without any reads or writes. */
@@ -54,14 +57,14 @@ class Scrubbed {
 
   /** Flips a bit in the middle of a file. */
   rot(name: string): void {
-    this.server.machine.directory.rot(name, this.server.bytesOf(name).length >> 1);
+    this.server.machine.directory.flipBit(name, this.server.bytesOf(name).length >> 1);
   }
 
   events(event: string) {
     return this.server.world.logLines().filter((line) => line.event === event);
   }
 
-  /** Reads every key, and counts how many have their value and how many are refused as damaged. */
+  /** Reads every key, and counts the correct reads and the reads that fail with CORRUPTION. */
   async read(): Promise<{ right: number; damaged: number }> {
     const counts = { right: 0, damaged: 0 };
     for (const key of this.keys) {
@@ -77,7 +80,7 @@ class Scrubbed {
   }
 }
 
-/** Every fourth value is a large one. */
+/** Returns the value of a key. Every fourth value is large. */
 function textOf(key: string): string {
   const n = Number(key.split(' ')[1]);
   return `${key} `.repeat(n % 4 === 0 ? 80 : 5);
@@ -87,7 +90,7 @@ function slotOf(key: string): number {
   return Number(key.split(' ')[1]) * 100;
 }
 
-test('a pass reads everything in its period, a little at a time', async () => {
+test('a pass reads all files, spread evenly over its period', async () => {
   const scrubbed = await Scrubbed.filled();
   const { engine } = scrubbed;
   // The first pass began before there was any data.
@@ -102,7 +105,10 @@ test('a pass reads everything in its period, a little at a time', async () => {
   for (let part = 0; part < 6; part++) {
     await scrubbed.periods(1 / 6);
     const read = engine.stats().scrub.bytesRead - bytesRead;
-    ok(read <= total / 6 + 2 * Math.max(...sizes), `${read} of ${total} bytes in a sixth`);
+    ok(
+      read <= total / 6 + 2 * Math.max(...sizes),
+      `${read} of ${total} bytes in a sixth of the period`,
+    );
     bytesRead += read;
   }
   await scrubbed.periods(0.01);
@@ -116,7 +122,7 @@ test('a pass reads everything in its period, a little at a time', async () => {
   ok(scrub.checkedAsOfMs >= beganMs && scrub.checkedAsOfMs < beganMs + 0.1 * PERIOD_MS);
 });
 
-test('rot in a table that nobody reads is found, and the table is a suspect', async () => {
+test('corruption in an unread table is found, and the table becomes suspect', async () => {
   const scrubbed = await Scrubbed.filled();
   const [table = ''] = scrubbed.files('.kvtable');
   scrubbed.rot(table);
@@ -132,10 +138,10 @@ test('rot in a table that nobody reads is found, and the table is a suspect', as
   equal(said?.fields.file, table);
   match(String(said?.fields.why), /checksum|wrong|damaged/);
   const { right, damaged: refused } = await scrubbed.read();
-  ok(refused > 0 && right > 40, `${right} right, ${refused} refused`);
+  ok(refused > 0 && right > 40, `${right} correct reads, ${refused} failed reads`);
   await scrubbed.periods(1);
-  equal(scrubbed.engine.stats().scrub.damageFound, 1, 'it is known, and not found again');
-  // The damage is still known after a restart.
+  equal(scrubbed.engine.stats().scrub.damageFound, 1, 'known corruption is not counted again');
+  // The corruption is still known after a restart.
   scrubbed.engine = await scrubbed.server.restart(OPTIONS);
   deepEqual(
     scrubbed.engine.stats().damaged.map(({ file, extent }) => [file, extent]),
@@ -143,7 +149,7 @@ test('rot in a table that nobody reads is found, and the table is a suspect', as
   );
 });
 
-test('a suspect is counted once, and not before all know it, though the disk fails', async () => {
+test('a suspect is counted once, after it is listed, even if the disk fails', async () => {
   const scrubbed = await Scrubbed.filled();
   const { engine, server } = scrubbed;
   await scrubbed.periods(1);
@@ -160,7 +166,7 @@ test('a suspect is counted once, and not before all know it, though the disk fai
   equal(engine.stats().scrub.damageFound, 1);
 });
 
-test('rot in a file of large values costs the values that it hit', async () => {
+test('corruption in a value file affects only the corrupt values', async () => {
   const scrubbed = await Scrubbed.filled();
   const [values = ''] = scrubbed.files('.kvvalues');
   scrubbed.rot(values);
@@ -172,10 +178,10 @@ test('rot in a file of large values costs the values that it hit', async () => {
       .damaged.every(({ file, extent }) => file === values && extent === 'part'),
   );
   const { right, damaged } = await scrubbed.read();
-  ok(damaged === 1 && right === 59, `${right} right, ${damaged} refused`);
+  ok(damaged === 1 && right === 59, `${right} correct reads, ${damaged} failed reads`);
 });
 
-test('a file that is gone is damage', async () => {
+test('a missing file counts as corruption', async () => {
   const scrubbed = await Scrubbed.filled();
   const [table = ''] = scrubbed.files('.kvtable');
   const { directory } = scrubbed.server.machine;
@@ -185,12 +191,12 @@ test('a file that is gone is damage', async () => {
   equal(scrubbed.events('damage-found')[0]?.fields.why, 'the file is missing');
 });
 
-test('rot in the log is healed: what stands in it goes into a table', async () => {
+test('a corrupt log is repaired by flushing its writes to a table', async () => {
   const scrubbed = await Scrubbed.filled(NO_IDLE_FLUSH);
   await scrubbed.write('key 1');
   await scrubbed.write('key 2');
   const [segment = ''] = scrubbed.files('.kvlog');
-  scrubbed.server.machine.directory.rot(segment, 40);
+  scrubbed.server.machine.directory.flipBit(segment, 40);
   await scrubbed.periods(1.01);
   equal(scrubbed.engine.stats().scrub.damageFound, 1);
   deepEqual(scrubbed.engine.stats().damaged, []);
@@ -201,7 +207,7 @@ test('rot in the log is healed: what stands in it goes into a table', async () =
   deepEqual(await scrubbed.read(), { right: 60, damaged: 0 });
 });
 
-test('rot in the manifest is healed', async () => {
+test('a corrupt manifest is rewritten', async () => {
   const scrubbed = await Scrubbed.filled(NO_IDLE_FLUSH);
   scrubbed.rot(MANIFEST_NAME);
   await scrubbed.periods(1.01);
@@ -210,7 +216,7 @@ test('rot in the manifest is healed', async () => {
   deepEqual(await scrubbed.read(), { right: 60, damaged: 0 });
 });
 
-test('a read that fails once is no damage', async () => {
+test('a transient read failure does not count as corruption', async () => {
   const scrubbed = await Scrubbed.filled();
   const [table = ''] = scrubbed.files('.kvtable');
   scrubbed.server.machine.directory.failNextRead(table);
@@ -221,7 +227,7 @@ test('a read that fails once is no damage', async () => {
   deepEqual(damaged, []);
 });
 
-test('a node that restarts goes on where it was', async () => {
+test('scrubbing resumes from its saved progress after a restart', async () => {
   const scrubbed = await Scrubbed.filled();
   await scrubbed.periods(1);
   const files = scrubbed.files('.kvtable').length + scrubbed.files('.kvvalues').length;
@@ -234,13 +240,13 @@ test('a node that restarts goes on where it was', async () => {
   await scrubbed.periods(0.1);
   const { scrub } = scrubbed.engine.stats();
   const [, last] = scrubbed.events('scrubbed');
-  ok(last !== undefined, 'the second pass came to its end');
-  ok(scrub.checkedAsOfMs > 0, 'kept over restarts');
+  ok(last !== undefined, 'the second pass finished');
+  ok(scrub.checkedAsOfMs > 0, 'the progress survives restarts');
   // Each restart repeats what was checked since the progress was last saved: a file or two.
   ok(checked + scrub.filesChecked <= files + 2 * 8, `${checked} checks of ${files} files`);
 });
 
-test('what compaction takes away while it is read is no damage', async () => {
+test('a file that compaction removes during a scrub is not reported as corrupt', async () => {
   const scrubbed = await Scrubbed.filled({ ...OPTIONS, scrubPeriodMs: 2_000 });
   for (let round = 0; round < 40; round++) {
     for (const key of scrubbed.keys) await scrubbed.write(key);
@@ -250,7 +256,7 @@ test('what compaction takes away while it is read is no damage', async () => {
   equal(scrub.damageFound, 0);
 });
 
-test('never is never, and a close waits for nothing', async () => {
+test('an infinite period disables scrubbing, and close does not wait for it', async () => {
   const idle = await Scrubbed.filled({ ...OPTIONS, scrubPeriodMs: Number.POSITIVE_INFINITY });
   await idle.periods(3);
   equal(idle.engine.stats().scrub.filesChecked, 0);
@@ -268,7 +274,7 @@ function file(number: number, bytes: number): NumberedFile {
   return { kind: 'table', number, bytes };
 }
 
-/** `number@due` for each step of a pass, up to its end. */
+/** Returns `number@due` for each remaining step of a pass. */
 function steps(files: readonly NumberedFile[], from = PASS): string[] {
   const said: string[] = [];
   for (let pass = from; ; ) {
@@ -279,7 +285,7 @@ function steps(files: readonly NumberedFile[], from = PASS): string[] {
   }
 }
 
-test('files are read in the order of their numbers, each at its share of the bytes', () => {
+test('files are scheduled in number order, in proportion to their size', () => {
   deepEqual(steps([file(7, 50), file(3, 25), file(9, 25)]), [
     '3@5000',
     '7@5250',
@@ -288,21 +294,21 @@ test('files are read in the order of their numbers, each at its share of the byt
   ]);
 });
 
-test('a pass over nothing ends after its period', () => {
+test('a pass without files ends after its period', () => {
   deepEqual(steps([]), ['end@6000']);
 });
 
-test('what was written since it began is for the next one', () => {
+test('files created during a pass are left for the next pass', () => {
   const files = [file(3, 50), file(99, 50), file(100, 1_000)];
   deepEqual(steps(files), ['3@5000', '99@5500', 'end@6000']);
 });
 
-test('it goes on where it was', () => {
+test('a pass resumes at the next unchecked file', () => {
   const files = [file(3, 50), file(4, 25), file(9, 25)];
   deepEqual(steps(files, { ...PASS, next: 4 }), ['4@5500', '9@5750', 'end@6000']);
 });
 
-test('whatever compaction does meanwhile, nothing is due before its share or after the end', () => {
+test('a pass stays within its period when compaction replaces files', () => {
   let files = [1, 2, 3, 4, 5, 6].map((number) => file(number, 100));
   let pass: ScrubPass = { beganMs: 0, next: 0, end: 7 };
   let lastDueMs = 0;

@@ -2,15 +2,15 @@
 // other replicas still have copies (Bairavasundaram et al.: "An Analysis of Data Corruption in the
 // Storage Stack", FAST 2008).
 //
-//   damage in     consequence
+//   corrupt file  consequence
 //   a table       it becomes a suspect: its readable entries are still served, compaction leaves it
 //                 alone, and reads of unreadable ones reject with CORRUPTION, never "not found"
 //   a value file  set aside, with the same effect
 //   the log       its writes are still in memory, and are flushed to a table
 //   the manifest  its content is in memory, and is written again
 //
-// All damage is logged and counted. Files are verified one at a time by a background job, at a pace
-// that protects the latency of requests; nextStep() says when each file is due.
+// All corruption is logged and counted. A background job verifies one file at a time, at a rate
+// that protects request latency. nextStep() determines when each file is due.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
@@ -22,35 +22,38 @@ import { MANIFEST_NAME } from '../tables/manifest.ts';
 import type { TableStore } from '../tables/table-store.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import {
-  type ScrubOrder,
   type ScrubProgress,
+  type ScrubRequest,
   type ScrubVerdict,
   scrubbedName,
   writeScrubProgress,
 } from './scrub-job.ts';
 
-export interface ScrubberParts {
+export interface ScrubberDependencies {
   readonly host: Pick<Host, 'clock' | 'disk' | 'log' | 'jobs'>;
   readonly tables: TableStore;
   /** The durable parts of the log segments. */
   readonly segments: () => readonly Pick<ClosedSegment, 'number' | 'bytes'>[];
-  /** Called in the same turn of the event loop in which tables become suspects. */
+  /** Called in the same event-loop tick in which tables are marked as suspect. */
   readonly onSuspects: () => void;
-  /** Called if a log segment is damaged: its writes must be flushed to a table. */
-  readonly onLogDamaged: () => void;
-  /** Period in milliseconds; Infinity disables the regular passes. */
+  /** Called if a log segment is corrupt, so that its writes are flushed to a table. */
+  readonly onLogCorrupt: () => void;
+  /** Duration of a pass in milliseconds; Infinity disables periodic passes. */
   readonly periodMs: number;
-  /** The progress that was stored in the directory. */
+  /** The scrub progress saved in the data directory. */
   readonly progress: ScrubProgress | undefined;
 }
 
-/** Longest sleep before the schedule is computed again: the clock may jump, and files change. */
+/**
+ * Maximum sleep before the schedule is recomputed, because the clock may jump and the set of files
+ * changes.
+ */
 const SLEEP_MS_MAX = 600_000;
-/** Shortest time between two writes of the progress. A crash repeats at most this much work. */
+/** Minimum interval between saves of the progress. A crash repeats at most this much work. */
 const SAVE_PERIOD_MS = 60_000;
 
 export class Scrubber {
-  readonly #parts: ScrubberParts;
+  readonly #dependencies: ScrubberDependencies;
   readonly #loop: BackgroundLoop;
   #pass: ScrubPass;
   #checkedAsOfMs: number;
@@ -59,12 +62,12 @@ export class Scrubber {
   #filesChecked = 0;
   #bytesRead = 0;
   #passes = 0;
-  #damageFound = 0;
-  /** Names of files in which a read found damage, and which are to be verified next. */
+  #corruptionCount = 0;
+  /** Names of the files in which a read detected corruption. They are verified next. */
   readonly #suspected = new Set<string>();
 
-  constructor(parts: ScrubberParts) {
-    this.#parts = parts;
+  constructor(parts: ScrubberDependencies) {
+    this.#dependencies = parts;
     this.#pass = parts.progress?.pass ?? this.#newPass();
     this.#checkedAsOfMs = parts.progress?.checkedAsOfMs ?? 0;
     this.#loop = new BackgroundLoop(parts.host, 'scrub', () => this.#step());
@@ -80,12 +83,12 @@ export class Scrubber {
       filesChecked: this.#filesChecked,
       bytesRead: this.#bytesRead,
       passes: this.#passes,
-      damageFound: this.#damageFound,
+      damageFound: this.#corruptionCount,
       checkedAsOfMs: this.#checkedAsOfMs,
     };
   }
 
-  /** Called when a read found damage in the file: it is verified next. */
+  /** Schedules a file for immediate verification after a read detected corruption in it. */
   suspect(name: string): void {
     const isKnown = this.#suspected.has(name);
     if (isKnown || !this.#files().some((file) => scrubbedName(file) === name)) return;
@@ -104,10 +107,10 @@ export class Scrubber {
   /** Returns false only if regular passes are disabled and no file is suspected. */
   async #step(): Promise<boolean> {
     if (await this.#checkSuspected()) return true;
-    if (this.#parts.periodMs === Number.POSITIVE_INFINITY) return false;
-    const nowMs = this.#parts.host.clock.wallMs();
+    if (this.#dependencies.periodMs === Number.POSITIVE_INFINITY) return false;
+    const nowMs = this.#dependencies.host.clock.wallMs();
     if (this.#pass.beganMs > nowMs) this.#pass = { ...this.#pass, beganMs: nowMs };
-    const step = nextStep(this.#pass, this.#files(), this.#parts.periodMs);
+    const step = nextStep(this.#pass, this.#files(), this.#dependencies.periodMs);
     if (step.dueMs > nowMs) await this.#loop.sleep(Math.min(step.dueMs - nowMs, SLEEP_MS_MAX));
     else if (step.kind === 'file') await this.#checkFile(step.file);
     else await this.#endPass();
@@ -123,13 +126,13 @@ export class Scrubber {
     }
     this.#suspected.delete(scrubbedName(file));
     const verdict = await this.#check(file);
-    if (verdict.kind !== 'sound') await this.#setAside(file, whyOf(verdict));
+    if (verdict.kind !== 'sound') await this.#quarantine(file, reasonOf(verdict));
     return true;
   }
 
-  /** All files that are not known to be damaged. */
+  /** Returns all files that are not known to be corrupt. */
   #files(): NumberedFile[] {
-    const { set, values } = this.#parts.tables;
+    const { set, values } = this.#dependencies.tables;
     return [
       ...set.sound.map(
         ({ info }) => ({ kind: 'table', number: info.number, bytes: info.bytes }) as const,
@@ -141,51 +144,51 @@ export class Scrubber {
   async #checkFile(file: NumberedFile): Promise<void> {
     const verdict = await this.#check(file);
     const isLive = this.#files().some(({ number }) => number === file.number);
-    if (verdict.kind !== 'sound' && isLive) await this.#setAside(file, whyOf(verdict));
+    if (verdict.kind !== 'sound' && isLive) await this.#quarantine(file, reasonOf(verdict));
     this.#pass = { ...this.#pass, next: file.number + 1 };
     await this.#saveProgress();
   }
 
   /**
-   * Marks a damaged file. The damage is counted only afterwards, so that the counter never runs
-   * ahead of the list of damaged ranges.
+   * Marks a file as corrupt. The counter is incremented only afterwards, so that it never runs
+   * ahead of the list of corrupt ranges.
    */
-  async #setAside(file: NumberedFile, why: string): Promise<void> {
-    const { onSuspects, tables } = this.#parts;
-    if (file.kind === 'values') tables.values.setAside([file.number]);
+  async #quarantine(file: NumberedFile, why: string): Promise<void> {
+    const { onSuspects, tables } = this.#dependencies;
+    if (file.kind === 'values') tables.values.quarantine([file.number]);
     else await tables.install({ added: [], removed: [], suspects: [file.number] }, onSuspects);
-    this.#noteDamage(scrubbedName(file), why);
+    this.#recordCorruption(scrubbedName(file), why);
   }
 
   async #endPass(): Promise<void> {
-    if (await this.#parts.tables.mendManifest()) {
-      this.#noteDamage(MANIFEST_NAME, 'it could not be read, and was written anew');
+    if (await this.#dependencies.tables.repairManifest()) {
+      this.#recordCorruption(MANIFEST_NAME, 'it could not be read and was rewritten');
     }
     await this.#checkLog();
     this.#passes += 1;
     this.#checkedAsOfMs = this.#pass.beganMs;
-    const counts = { files: this.#filesChecked, damageFound: this.#damageFound };
-    this.#parts.host.log.info('scrubbed', counts);
+    const counts = { files: this.#filesChecked, damageFound: this.#corruptionCount };
+    this.#dependencies.host.log.info('scrubbed', counts);
     this.#pass = this.#newPass();
     this.#savedAtMs = Number.NEGATIVE_INFINITY;
     await this.#saveProgress();
   }
 
   async #checkLog(): Promise<void> {
-    for (const { number, bytes } of this.#parts.segments()) {
+    for (const { number, bytes } of this.#dependencies.segments()) {
       const order = { kind: 'log', number, bytes } as const;
       const verdict = await this.#check(order);
-      const isNeeded = this.#parts.segments().some((each) => each.number === number);
+      const isNeeded = this.#dependencies.segments().some((each) => each.number === number);
       if (verdict.kind === 'sound' || !isNeeded) continue;
-      this.#noteDamage(scrubbedName(order), whyOf(verdict));
-      this.#parts.onLogDamaged();
+      this.#recordCorruption(scrubbedName(order), reasonOf(verdict));
+      this.#dependencies.onLogCorrupt();
       return;
     }
   }
 
-  async #check(order: ScrubOrder): Promise<ScrubVerdict> {
-    this.#loop.checkGoesOn();
-    this.#current = startPacedJob(this.#parts.host, { name: 'scrub', order });
+  async #check(order: ScrubRequest): Promise<ScrubVerdict> {
+    this.#loop.throwIfStopped();
+    this.#current = startPacedJob(this.#dependencies.host, { name: 'scrub', order });
     try {
       const verdict = (await this.#current.done) as ScrubVerdict;
       this.#filesChecked += 1;
@@ -196,18 +199,18 @@ export class Scrubber {
     }
   }
 
-  #noteDamage(file: string, why: string): void {
-    this.#parts.host.log.error('damage-found', { file, why });
-    this.#damageFound += 1;
+  #recordCorruption(file: string, why: string): void {
+    this.#dependencies.host.log.error('damage-found', { file, why });
+    this.#corruptionCount += 1;
   }
 
   #newPass(): ScrubPass {
-    const { host, tables } = this.#parts;
+    const { host, tables } = this.#dependencies;
     return { beganMs: host.clock.wallMs(), next: 0, end: tables.nextNumber };
   }
 
   async #saveProgress(): Promise<void> {
-    const { clock, disk, log } = this.#parts.host;
+    const { clock, disk, log } = this.#dependencies.host;
     if (clock.monotonicMs() - this.#savedAtMs < SAVE_PERIOD_MS) return;
     this.#savedAtMs = clock.monotonicMs();
     const progress = { pass: this.#pass, checkedAsOfMs: this.#checkedAsOfMs };
@@ -217,7 +220,7 @@ export class Scrubber {
   }
 }
 
-function whyOf(verdict: ScrubVerdict): string {
+function reasonOf(verdict: ScrubVerdict): string {
   return verdict.kind === 'bad' ? verdict.why : 'the file is missing';
 }
 
@@ -233,16 +236,15 @@ export type ScrubStep =
   | { readonly kind: 'end'; readonly dueMs: number };
 
 /**
- * The schedule of scrubbing: one pass over all files per period. Each file gets time in proportion
- * to its size, so that the load on the disk is low and even.
+ * Returns the next step of the scrub schedule, which makes one pass over all files per period. Each
+ * file is allotted time in proportion to its size, so that the disk load is low and even.
  *
  *   ├── table 3 ──┼─ values 4 ─┼──── table 9 ────┼ … ┤ log, manifest
  *   began         due          due                    began + period: the next pass
  *
- * A pass reads files in ascending order of their numbers, and ends before the files that were
- * created since it began. So one number is enough to record its progress. The outputs of a
- * compaction have new numbers and are read in the next pass; compaction itself has verified the
- * data that it read.
+ * A pass reads files in ascending number order and skips the files created since it began, so a
+ * single number records its progress. Compaction outputs have new numbers and are read in the next
+ * pass; compaction has already verified the data that it read.
  *
  * `files` are the current files, in any order.
  */

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { BlockCache, type TableCache } from './block-cache.ts';
 
 const block = (fill: string) => Buffer.alloc(800, fill);
-/** A cache with room for so many blocks of 800 bytes and their headers. */
+/** Creates a cache with room for `blocks` blocks of 800 bytes and their headers. */
 const roomFor = (blocks: number) => new BlockCache(816 * blocks);
 
 test('a block that was hit survives one eviction', () => {
@@ -23,7 +23,7 @@ test('a block that was hit survives one eviction', () => {
   equal(cache.stats().bytes, 2 * 816);
 });
 
-test('blocks keep their bytes through evictions, drops and changes of the limit', () => {
+test('cached blocks stay intact through evictions, drops and limit changes', () => {
   const cache = new BlockCache(400_000);
   const tables = [1, 2, 3].map((number) => cache.forTable(number, 200));
   const bytesOf = (table: number, n: number) =>
@@ -51,7 +51,7 @@ test('blocks keep their bytes through evictions, drops and changes of the limit'
   equal(blocks, tables.flatMap(({ addresses }) => [...addresses].filter(Boolean)).length);
 });
 
-test('the budget holds for any sizes, and a block above it is not kept', () => {
+test('the size limit holds for any block size, and oversized blocks are skipped', () => {
   const cache = new BlockCache(10_000);
   const table = cache.forTable(1, 1001);
   let kept = 0;
@@ -67,7 +67,7 @@ test('the budget holds for any sizes, and a block above it is not kept', () => {
   equal(cache.stats().blocks, kept);
 });
 
-test('tables do not see the blocks of others, and drop takes only its own', () => {
+test("tables have separate blocks, and a drop removes only one table's blocks", () => {
   const cache = roomFor(10);
   const [one, two] = [cache.forTable(1, 1001), cache.forTable(2, 40)];
   for (const n of [0, 1, 2]) {

@@ -1,14 +1,14 @@
-// The block cache keeps blocks of all tables, checked and decompressed, up to a total number of
-// bytes. It copies them into a few large segments and reuses these, so a block has no JavaScript
-// object, and an eviction leaves nothing for the garbage collector or for malloc.
+// The block cache holds verified, decompressed blocks of all tables, up to a total size. Blocks are
+// copied into a few large, reused segments, so a block needs no JavaScript object and eviction
+// creates no work for the garbage collector or malloc.
 //
 //   segment   record*, each at a multiple of 16 bytes
 //   record    table u32 · block u32 · length u32 · hit u32 · bytes of the block
 //
-// Eviction is FIFO with reinsertion (CLOCK), a segment at a time. Blocks are appended to the newest
-// segment, and a hit only sets a flag. When no segment can be added, the oldest segment is
-// compacted: blocks with the flag move to its start and lose the flag, and the other blocks are
-// evicted. That segment then is the newest.
+// Eviction is FIFO with reinsertion (CLOCK), one segment at a time. Blocks are appended to the
+// newest segment, and a hit only sets a flag. When no segment can be added, the oldest segment is
+// compacted: flagged blocks move to its start and have their flag cleared, and the other blocks are
+// evicted. That segment then becomes the newest.
 //
 // Each open table has an array with the addresses of its blocks, so a hit needs no hashing.
 
@@ -16,9 +16,11 @@ const HEADER_BYTES = 16;
 const [TABLE, BLOCK, LENGTH, HIT] = [0, 1, 2, 3];
 /** Compacting a segment of the maximum size takes about 0.1 ms. */
 const SEGMENT_BYTES_MAX = 1024 * 1024;
-/** Twice the largest usual block. */
+/** Minimum segment size: twice the size of the largest typical block. */
 const SEGMENT_BYTES_MIN = 64 * 1024;
-/** A compaction evicts at most this fraction of the cache, unless the cache is very small. */
+/**
+ * Compacting a segment evicts at most this fraction of the cache, unless the cache is very small.
+ */
 const SEGMENT_SHARE = 1 / 16;
 /** An address is (segment id << 16 | offset / 16). Id 0 is unused, so address 0 means none. */
 const OFFSET_BITS = 16;
@@ -60,14 +62,14 @@ export class BlockCache {
   readonly #segmentBytes: number;
   readonly #tables = new Map<number, TableCache>();
   readonly #segmentsById: (Segment | undefined)[] = [undefined];
-  /** Oldest first. */
+  /** The segments in eviction order, oldest first. */
   readonly #queue: Segment[] = [];
   #segmentsMax = 0;
   #bytes = 0;
   #blocks = 0;
   /** Hits and misses of tables that were dropped. */
-  #hitsBefore = 0;
-  #missesBefore = 0;
+  #droppedTableHits = 0;
+  #droppedTableMisses = 0;
 
   constructor(bytesMax: number) {
     const wanted = Math.max(SEGMENT_BYTES_MIN, bytesMax * SEGMENT_SHARE);
@@ -96,7 +98,10 @@ export class BlockCache {
     }
   }
 
-  /** The cache of table `number`, which has so many blocks. It stays the same until drop(). */
+  /**
+   * Returns the cache of table `number`, which has `blocks` blocks. The same object is returned
+   * until drop() is called.
+   */
   forTable(number: number, blocks: number): TableCache {
     const table = this.#tables.get(number) ?? new TableCache(this, number, blocks);
     this.#tables.set(number, table);
@@ -108,8 +113,8 @@ export class BlockCache {
     const table = this.#tables.get(number);
     if (table === undefined) return;
     this.#tables.delete(number);
-    this.#hitsBefore += table.hits;
-    this.#missesBefore += table.misses;
+    this.#droppedTableHits += table.hits;
+    this.#droppedTableMisses += table.misses;
     this.#blocks -= table.blocks;
     this.#bytes -= table.bytes;
     table.addresses.fill(0);
@@ -145,8 +150,8 @@ export class BlockCache {
   }
 
   stats(): CacheStats {
-    let hits = this.#hitsBefore;
-    let misses = this.#missesBefore;
+    let hits = this.#droppedTableHits;
+    let misses = this.#droppedTableMisses;
     for (const table of this.#tables.values()) {
       hits += table.hits;
       misses += table.misses;
@@ -156,7 +161,7 @@ export class BlockCache {
 
   #segmentWithRoom(recordBytes: number): Segment {
     let newest = this.#queue.at(-1);
-    // This ends within two rounds, because the first round clears all flags.
+    // This loop ends within two rounds, because the first round clears all hit flags.
     while (newest === undefined || newest.end + recordBytes > this.#segmentBytes) {
       if (this.#queue.length < this.#segmentsMax) newest = this.#allocateSegment();
       else {
@@ -212,7 +217,7 @@ export class BlockCache {
 export class TableCache {
   readonly #cache: BlockCache;
   readonly number: number;
-  /** For each block of the table its address in the cache, or 0. */
+  /** Maps each block of the table to its address in the cache, or to 0 if it is not cached. */
   readonly addresses: Uint32Array;
   hits = 0;
   misses = 0;
@@ -243,7 +248,7 @@ export class TableCache {
     return this.#cache.read(this.addresses[block] as number, true);
   }
 
-  /** Returns a block for a scan, which neither counts nor protects it. */
+  /** Returns a block for a scan, without counting a hit or protecting the block from eviction. */
   peek(block: number): Buffer | undefined {
     return this.has(block) ? this.#cache.read(this.addresses[block] as number, false) : undefined;
   }

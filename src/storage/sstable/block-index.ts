@@ -1,13 +1,13 @@
-// The index of a table: it tells which block may contain a key, and where that block is in the
-// file. The bytes are drawn in sstable-format.ts. In memory the index is three flat arrays and one
-// buffer, about 30 bytes per block.
+// The block index of a table determines which block may contain a key, and where that block is in
+// the file. The layout is documented in sstable-format.ts. In memory the index consists of three
+// flat arrays and one buffer, about 30 bytes per block.
 //
-// The separator of a block is as short as possible: greater than the last key of the block before,
-// and not greater than the first key of its own block. The first six bytes of each separator
-// (keyspace, slot and three bytes of the key) are also kept as one number in a Float64Array, so
-// that most steps of the binary search compare two numbers; only if they are equal are the bytes
-// compared. Interpolation by slot would not help: the cache misses for the block itself take far
-// longer than these steps.
+// A block's separator is the shortest key that is greater than the last key of the previous block
+// and not greater than the block's own first key. The first six bytes of each separator (keyspace,
+// slot and three key bytes) are also stored as a number in a Float64Array, so that most steps of
+// the binary search compare two numbers, and bytes are compared only on a tie. Interpolation search
+// by slot would not help, because the cache misses for the block itself take far longer than these
+// steps.
 
 import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { TableKey } from '../table-entry.ts';
@@ -39,7 +39,7 @@ export class IndexWriter {
     this.#blocks += 1;
   }
 
-  /** Ends the block; `pieceBytes` is the length of its piece. */
+  /** Ends the block. `pieceBytes` is the size of the block as stored in the file. */
   end(pieceBytes: number): void {
     this.#entries.varint(pieceBytes);
   }
@@ -58,16 +58,18 @@ export class BlockIndex {
   /** All separators in sequence; separator i ends at #ends[i]. */
   readonly #keys: Buffer;
   readonly #ends: Uint32Array;
-  /** Offset of each piece, and finally the end of the last one. */
+  /** File offset of each stored block, followed by the end offset of the last block. */
   readonly #offsets: Float64Array;
 
-  /** Throws BAD_BYTES, also if the lengths of the blocks do not add up to `blocksBytes`. */
+  /**
+   * Throws BAD_BYTES if the index is malformed or the block lengths do not add up to `blocksBytes`.
+   */
   constructor(payload: Buffer, blocksBytes: number) {
     const reader = new ByteReader(payload);
     this.blocks = reader.u32();
-    // An entry has at least three bytes. This check keeps a damaged count from causing a huge
+    // An entry has at least three bytes. This check prevents a corrupt count from causing a huge
     // allocation.
-    if (this.blocks === 0 || this.blocks * 3 > reader.left) throw badBytes('a number of blocks');
+    if (this.blocks === 0 || this.blocks * 3 > reader.left) throw badBytes('invalid block count');
     this.#heads = new Float64Array(this.blocks);
     this.#ends = new Uint32Array(this.blocks);
     this.#offsets = new Float64Array(this.blocks + 1);
@@ -76,9 +78,10 @@ export class BlockIndex {
     let lastLength = 0;
     for (let block = 0; block < this.blocks; block++) {
       const shared = reader.varint();
-      if (shared > lastLength) throw badBytes('a separator shares more than there is');
+      if (shared > lastLength) throw badBytes('invalid shared prefix length of a separator');
       const length = shared + reader.varint();
-      if (length - shared > reader.left) throw badBytes('a separator is longer than the index');
+      if (length - shared > reader.left)
+        throw badBytes('a separator extends past the end of the index');
       const start = end;
       end += length;
       if (end > keys.length) keys = Buffer.concat([keys], 2 * end);
@@ -91,21 +94,23 @@ export class BlockIndex {
       lastLength = length;
     }
     reader.end();
-    if (this.offset(this.blocks) !== blocksBytes) throw badBytes('the blocks do not add up');
+    if (this.offset(this.blocks) !== blocksBytes) throw badBytes('the block lengths do not add up');
     this.#keys = Buffer.from(keys.subarray(0, end));
   }
 
-  /** Memory of the index. */
+  /** Memory used by the index. */
   get bytes(): number {
     return this.#keys.length + this.blocks * 20;
   }
 
-  /** Offset of the piece of `block`. For `block` = `blocks`, the end of the last piece. */
+  /**
+   * Returns the file offset of `block`, or the end of the last block if `block` equals `blocks`.
+   */
   offset(block: number): number {
     return this.#offsets[block] as number;
   }
 
-  /** Length of the piece of `block`. */
+  /** Returns the size of `block` as stored in the file. */
   length(block: number): number {
     return this.offset(block + 1) - this.offset(block);
   }
@@ -136,8 +141,8 @@ export class BlockIndex {
 }
 
 /**
- * The first six bytes of a key as one number that sorts in the same order. A shorter key is padded
- * with zeros.
+ * Packs the first six bytes of a key into a number that sorts in the same order. A shorter key is
+ * padded with zeros.
  */
 function headAt(bytes: Buffer, at: number, length: number): number {
   const byte = (place: number) => (place < length ? (bytes[at + place] as number) : 0);

@@ -1,14 +1,15 @@
-// Data blocks of a table: findInBlock() and entriesOf() read the payload that BlockWriter builds.
-// The bytes are drawn in sstable-format.ts.
+// The data blocks of a table. BlockWriter builds a block's payload, and findInBlock() and
+// entriesOf() read it. The layout is documented in sstable-format.ts.
 //
-// A lookup searches for the last restart point that is not greater than the key, and walks over the
-// entries from there without assembling any key. It only tracks how many bytes the last entry
-// shares with the searched key. If the next entry shares more bytes with the last entry, it is also
-// smaller than the searched key; if it shares fewer, it is greater, and the searched key is absent.
+// A lookup finds the last restart point that is not greater than the search key, and scans the
+// entries from there without reconstructing any key. It tracks only how many bytes the previous
+// entry shares with the search key. If the next entry shares more bytes with the previous entry, it
+// is also smaller than the search key; if it shares fewer, it is greater, so the search key is
+// absent.
 //
-// The walk keeps its state in local variables, because an object made lookups a quarter slower. The
-// checksum of a block has been verified before. If a block is malformed all the same, reading it
-// throws BAD_BYTES.
+// The scan keeps its state in local variables, because an object made lookups 25 % slower. A
+// block's checksum is verified before the block is read. If the block is nevertheless malformed,
+// reading it throws BAD_BYTES.
 
 import { ByteWriter, badBytes } from '../../base/bytes.ts';
 import {
@@ -24,7 +25,10 @@ import {
 const HEAD_BYTES = 6;
 const RESTART_BYTES = 4;
 const RECORD_KIND_MASK = 3;
-/** Up to this value, a shift can remove the kind, which is cheaper than a division. */
+/**
+ * Largest record tag from which the kind bits can be removed with a shift, which is cheaper than a
+ * division.
+ */
 const SMALL_MAX = 2 ** 32 - 1;
 
 /** Returns the entry of `key`. Its key is `key` itself, and its value is a view of the block. */
@@ -48,11 +52,11 @@ export function peekInBlock(
   let matched = 0;
   while (at < keysEnd) {
     const shared = varintAt(block, at);
-    at += bytesOf(shared);
+    at += varintLengthOf(shared);
     const suffix = varintAt(block, at);
-    at += bytesOf(suffix);
+    at += varintLengthOf(suffix);
     const recordBytes = varintAt(block, at);
-    at += bytesOf(recordBytes);
+    at += varintLengthOf(recordBytes);
     if (shared < matched) return undefined;
     if (shared === matched) {
       const end = Math.min(key.length, matched + suffix);
@@ -81,12 +85,12 @@ export function entriesOf(block: Buffer): TableEntry[] {
   let record = keysEnd;
   for (let start = 0, last = 0, end = 0; at < keysEnd; last = start, start = end) {
     const shared = varintAt(block, at);
-    at += bytesOf(shared);
+    at += varintLengthOf(shared);
     const suffix = varintAt(block, at);
-    at += bytesOf(suffix);
+    at += varintLengthOf(suffix);
     const recordBytes = varintAt(block, at);
-    at += bytesOf(recordBytes);
-    if (shared > start - last) throw badBytes('a key shares more than there is');
+    at += varintLengthOf(recordBytes);
+    if (shared > start - last) throw badBytes('invalid shared prefix length of a key');
     end = start + shared;
     for (let to = start, from = last; to < end; ) keys[to++] = keys[from++] as number;
     for (const suffixEnd = at + suffix; at < suffixEnd; ) keys[end++] = block[at++] as number;
@@ -95,7 +99,7 @@ export function entriesOf(block: Buffer): TableEntry[] {
     entries.push({ key: keys.subarray(start, end), kind, sequence, value: found.view() });
     record += recordBytes;
   }
-  if (at !== keysEnd || record !== block.length) throw badBytes('a block has bytes too many');
+  if (at !== keysEnd || record !== block.length) throw badBytes('a block has trailing bytes');
   return entries;
 }
 
@@ -104,7 +108,7 @@ function headOf(block: Buffer): { restarts: number; keysAt: number; keysEnd: num
   const keysAt = HEAD_BYTES + RESTART_BYTES * restarts;
   const keysEnd = keysAt + u16At(block, 2) * 2 ** 16 + u16At(block, 4);
   if (block.length < HEAD_BYTES || restarts === 0 || keysEnd > block.length) {
-    throw badBytes('the head of a block');
+    throw badBytes('invalid block header');
   }
   return { restarts, keysAt, keysEnd };
 }
@@ -114,12 +118,13 @@ function keyBytesOf(block: Buffer, keysAt: number, keysEnd: number): number {
   let bytes = 0;
   for (let at = keysAt; at < keysEnd; ) {
     const shared = varintAt(block, at);
-    at += bytesOf(shared);
+    at += varintLengthOf(shared);
     const suffix = varintAt(block, at);
-    at += bytesOf(suffix);
-    at += bytesOf(varintAt(block, at)) + suffix;
+    at += varintLengthOf(suffix);
+    at += varintLengthOf(varintAt(block, at)) + suffix;
     bytes += shared + suffix;
-    if (at > keysEnd || shared >= keysEnd) throw badBytes(`a key ends at ${at} of ${keysEnd}`);
+    if (at > keysEnd || shared >= keysEnd)
+      throw badBytes(`a key ends at offset ${at}, but the key section ends at ${keysEnd}`);
   }
   return bytes;
 }
@@ -132,8 +137,8 @@ function lastRestartNotAbove(block: Buffer, restarts: number, key: TableKey): nu
     // Skips the `shared` byte, which is 0 at a restart point.
     let at = keysAt + u16At(block, HEAD_BYTES + RESTART_BYTES * middle) + 1;
     const length = varintAt(block, at);
-    at += bytesOf(length);
-    at += bytesOf(varintAt(block, at));
+    at += varintLengthOf(length);
+    at += varintLengthOf(varintAt(block, at));
     if (isAbove(block, at, length, key)) high = middle - 1;
     else low = middle;
   }
@@ -154,11 +159,12 @@ function isAbove(block: Buffer, at: number, length: number, key: TableKey): bool
 function peekRecord(block: Buffer, at: number, bytes: number, found: StoredSpan): EntryKind {
   const end = at + bytes;
   const tag = varintAt(block, at);
-  const valueAt = at + bytesOf(tag);
-  if (valueAt > end || end > block.length) throw badBytes(`a record ends at ${end}`);
+  const valueAt = at + varintLengthOf(tag);
+  if (valueAt > end || end > block.length)
+    throw badBytes(`a record has the invalid end offset ${end}`);
   const kind = tag & RECORD_KIND_MASK;
   const isKnown = kind === VALUE || kind === POINTER || (kind === REMOVAL && valueAt === end);
-  if (!isKnown) throw badBytes('the kind of a record');
+  if (!isKnown) throw badBytes('invalid record kind');
   found.bytes = block;
   found.from = valueAt;
   found.length = end - valueAt;
@@ -185,8 +191,8 @@ function longVarintAt(block: Buffer, start: number): number {
   throw badBytes(`a varint at offset ${start} is longer than 53 bits`);
 }
 
-/** Length of the varint of `value`. Writers never pad varints. */
-function bytesOf(value: number): number {
+/** Returns the encoded length of `value` as a varint. Writers never pad varints. */
+function varintLengthOf(value: number): number {
   if (value < 0x80) return 1;
   let bytes = 2;
   for (let rest = value / 0x4000; rest >= 1; rest /= 0x80) bytes += 1;
@@ -194,23 +200,26 @@ function bytesOf(value: number): number {
 }
 
 /**
- * A lookup that misses the cache reads, checks and decompresses a whole block. With blocks of 4
- * KiB, 1.5 to 2 times as many such lookups per second are possible as with 8 KiB. Cached lookups,
- * scans and the size of tables showed no difference above the noise. Index and filter take 2.1
- * instead of 1.6 bytes per key.
+ * Target size of a block. A lookup that misses the cache reads, verifies and decompresses a whole
+ * block, so 4 KiB blocks allow 1.5 to 2 times as many such lookups per second as 8 KiB blocks.
+ * Cached lookups, scans and table sizes showed no measurable difference. The index and filter use
+ * 2.1 instead of 1.6 bytes per key.
  */
 const BLOCK_BYTES = 4 * 1024;
-/** An interval of 8 made lookups no faster than the noise of the measurement. */
+/**
+ * Number of entries between restart points. An interval of 8 did not make lookups measurably
+ * faster.
+ */
 const RESTART_INTERVAL = 16;
 
 /**
- * Builds the payloads of data blocks, one after another. Keys are prefix-compressed with restart
- * points as in LevelDB. Unlike there, all keys come first and the values follow, so that a lookup
- * touches few cache lines.
+ * Builds the payloads of successive data blocks. Keys are prefix-compressed with restart points, as
+ * in LevelDB. Unlike in LevelDB, all keys precede the values, so that a lookup touches few cache
+ * lines.
  *
- * A block takes no more entries once it has reached BLOCK_BYTES, so every entry begins before that
- * offset. Two bytes are therefore enough for the offsets of a restart point, however large the last
- * value is.
+ * A block accepts no more entries once it has reached BLOCK_BYTES, so every entry begins before
+ * that offset. Two bytes are therefore enough for the offsets of a restart point, regardless of the
+ * size of the last value.
  */
 export class BlockWriter {
   /** The finished block. */
@@ -232,7 +241,9 @@ export class BlockWriter {
     return this.#keys.length + this.#records.length >= BLOCK_BYTES;
   }
 
-  /** Adds an entry. `shared` is the length of the common prefix of its key and the key before. */
+  /**
+   * Adds an entry. `shared` is the length of the prefix that its key shares with the previous key.
+   */
   add({ key, kind, sequence, value }: TableEntry, shared: number): void {
     const isRestart = this.#entries % RESTART_INTERVAL === 0;
     if (isRestart) {

@@ -16,7 +16,7 @@ function hashesFrom(start: number, count: number): number[] {
   });
 }
 
-test('no key of any number of keys is missed, and few others pass', () => {
+test('filters of any size have no false negatives and few false positives', () => {
   const sizes = [0, 1, 2, 3, 4, 5, 7, 10, 20, 33, 100, 101, 500, 1000, 4321, 20_000, 150_000];
   for (const size of sizes) {
     for (const expected of new Set([0, size, 3 * size + 1])) {
@@ -29,12 +29,12 @@ test('no key of any number of keys is missed, and few others pass', () => {
   }
 });
 
-test('9 bits a key when there are many', () => {
+test('a large filter uses about 9 bits per key', () => {
   const bytes = filterOf(hashesFrom(0, 200_000), 200_000).length;
   ok((8 * bytes) / 200_000 < 9.2, `${(8 * bytes) / 200_000} bits`);
 });
 
-test('equal hashes cost nothing but time', () => {
+test('duplicate hashes cause no false negatives', () => {
   const hashes = [...hashesFrom(0, 5000), ...hashesFrom(0, 5000), ...hashesFrom(7, 3)];
   const filter = new Filter(filterOf(hashes, 10_000));
   for (const hash of hashes) ok(filter.mayContain(hash));
@@ -42,7 +42,7 @@ test('equal hashes cost nothing but time', () => {
   ok(one.mayContain(12_345));
 });
 
-test('hashes that differ in few bits are told apart', () => {
+test('hashes that differ in only a few bits cause no false negatives', () => {
   const patterns = [(n: number) => n, (n: number) => n * 2 ** 32, (n: number) => n * 2 ** 20];
   for (const pattern of patterns) {
     const hashes = Array.from({ length: 30_000 }, (_, n) => pattern(n));
@@ -51,11 +51,11 @@ test('hashes that differ in few bits are told apart', () => {
   }
 });
 
-test('the same keys make the same filter', () => {
+test('the same keys produce the same filter', () => {
   deepEqual(filterOf(hashesFrom(5, 3000), 3000), filterOf(hashesFrom(5, 3000), 3000));
 });
 
-test('the hash of a key is the same for ever', () => {
+test('the hash of a key never changes between releases', () => {
   const hashes = ['', 'a', 'abc', 'abcd', 'a longer key'].map((key) =>
     hashOfTableKey(Buffer.from(key)),
   );
@@ -65,7 +65,7 @@ test('the hash of a key is the same for ever', () => {
   );
 });
 
-test('keys that differ a little have hashes that differ a lot', () => {
+test('similar keys have very different hashes', () => {
   const seen = new Set<number>();
   let flips = 0;
   for (let n = 0; n < 2000; n++) {

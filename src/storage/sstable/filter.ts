@@ -1,8 +1,8 @@
-// The filter of a table. It recognizes most keys that are not in the table, and never rejects a key
-// that is.
+// The membership filter of an SSTable, used like a Bloom filter. It rules out most keys that are
+// not in the table, and has no false negatives.
 //
 //   filter      number of partitions u16 · partition*
-//   partition   seed u32 · bits of a segment u8 · starts u32 · fingerprints, one byte per place
+//   partition   seed u32 · bits of a segment u8 · starts u32 · fingerprints, one byte per cell
 //
 // The hash of a key determines its partition. With partitions, building a filter stays within the
 // CPU caches, needs scratch memory for only one partition, and can pause after each of them.
@@ -12,19 +12,19 @@ import { ByteReader, ByteWriter, badBytes } from '../../base/bytes.ts';
 import type { TableKey } from '../table-entry.ts';
 
 /**
- * With four times as many keys, the filter has 3.5 % fewer bits but takes two to four times as long
- * to build.
+ * Target number of keys per partition. With four times as many, the filter would be 3.5 % smaller
+ * but take two to four times as long to build.
  */
 const PARTITION_KEYS = 96 * 1024;
 const PARTITIONS_MAX = 1024;
 const HEADER_BYTES = 9;
 /**
- * Each attempt succeeds with a probability far above one half. Equal hashes are removed after the
- * second failure.
+ * Maximum number of seeds to try for a partition. Each attempt succeeds with a probability far
+ * above one half. Duplicate hashes are removed after the second failure.
  */
 const ATTEMPTS_MAX = 100;
 
-/** The partition of a hash in the range 0 <= hash < 2^53. */
+/** Returns the partition for a hash in the range 0 <= hash < 2^53. */
 function partitionOf(hash: number, partitions: number): number {
   return Math.floor(hash * 2 ** -53 * partitions);
 }
@@ -33,7 +33,8 @@ export class Filter {
   readonly #bytes: Buffer;
   readonly #partitions: number;
   /**
-   * Four numbers for each partition: offset of its fingerprints, seed, bits of a segment, starts.
+   * Four numbers per partition: the offset of its fingerprints, then `seed`, `segmentBits` and
+   * `starts` (see FuseShape).
    */
   readonly #shapes: Float64Array;
 
@@ -43,7 +44,7 @@ export class Filter {
     this.#bytes = payload;
     this.#partitions = reader.u16();
     if (this.#partitions === 0 || this.#partitions * HEADER_BYTES > reader.left) {
-      throw badBytes('a number of partitions');
+      throw badBytes('invalid number of filter partitions');
     }
     this.#shapes = new Float64Array(4 * this.#partitions);
     for (let at = 0; at < this.#shapes.length; at += 4) {
@@ -52,12 +53,12 @@ export class Filter {
       const starts = reader.u32();
       if (segmentBits > SEGMENT_BITS_MAX || starts === 0) throw badBytes('a shape');
       this.#shapes.set([reader.at, seed, segmentBits, starts], at);
-      reader.raw(placesOf({ seed, segmentBits, starts }));
+      reader.raw(cellCountOf({ seed, segmentBits, starts }));
     }
     reader.end();
   }
 
-  /** Memory of the filter. */
+  /** Memory size of the filter in bytes. */
   get bytes(): number {
     return this.#bytes.length + 32 * this.#partitions;
   }
@@ -73,9 +74,9 @@ export class Filter {
     const bytes = this.#bytes;
     const found =
       (bytes[at + start] as number) ^
-      (bytes[at + placeOf(start, second, 1, segmentBits)] as number) ^
-      (bytes[at + placeOf(start, second, 2, segmentBits)] as number) ^
-      (bytes[at + placeOf(start, second, 3, segmentBits)] as number);
+      (bytes[at + cellOf(start, second, 1, segmentBits)] as number) ^
+      (bytes[at + cellOf(start, second, 2, segmentBits)] as number) ^
+      (bytes[at + cellOf(start, second, 3, segmentBits)] as number);
     return found === (first & 0xff);
   }
 }
@@ -91,8 +92,8 @@ export class FilterWriter {
   constructor(expectedKeys: number, partitionKeys = PARTITION_KEYS) {
     const wanted = Math.ceil(expectedKeys / partitionKeys);
     const partitions = Math.max(1, Math.min(PARTITIONS_MAX, wanted));
-    const room = Math.ceil((1.02 * expectedKeys) / partitions) + 64;
-    this.#hashes = Array.from({ length: partitions }, () => new Float64Array(room));
+    const capacity = Math.ceil((1.02 * expectedKeys) / partitions) + 64;
+    this.#hashes = Array.from({ length: partitions }, () => new Float64Array(capacity));
     this.#counts = new Uint32Array(partitions);
   }
 
@@ -123,7 +124,7 @@ export class FilterWriter {
 function encodePartition(all: Float64Array): Buffer {
   let hashes = all;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    if (attempt === 2) hashes = withoutRepetitions(hashes);
+    if (attempt === 2) hashes = withoutDuplicates(hashes);
     const shape = fuseShapeOf(hashes.length, finalMix(attempt + 1) >>> 0);
     const fingerprints = buildFuse(hashes, shape);
     if (fingerprints === undefined) continue;
@@ -137,41 +138,41 @@ function encodePartition(all: Float64Array): Buffer {
   assert(false, `a filter of ${hashes.length} keys is built within ${ATTEMPTS_MAX} attempts`);
 }
 
-function withoutRepetitions(hashes: Float64Array): Float64Array {
+function withoutDuplicates(hashes: Float64Array): Float64Array {
   const sorted = hashes.slice().sort();
   return sorted.filter((hash, index) => hash !== sorted[index - 1]);
 }
 
-// A binary fuse filter with four places per key and fingerprints of 8 bits (Graf and Lemire:
-// "Binary Fuse Filters: Fast and Smaller Than Xor Filters", 2022). It takes 9 bits per key and has
-// 1 false positive in 256.
+// A binary fuse filter with four cells per key and 8-bit fingerprints (Graf and Lemire: "Binary
+// Fuse Filters: Fast and Smaller Than Xor Filters", 2022). It uses 9 bits per key and has a
+// false-positive rate of 1 in 256.
 //
-// The hash of a key determines a fingerprint and four places, which lie in four consecutive
-// segments. A key may be present if the XOR of the bytes at its places equals its fingerprint:
+// The hash of a key determines a fingerprint and four cells in four consecutive segments. A key may
+// be present if the XOR of the bytes in its cells equals its fingerprint:
 //
 //   segments    |  0  |  1  |  2  |  3  |  4  |  5  |  ...
-//   some key          | x   |   x |  x  |x    |              The first place may be anywhere but in
+//   some key          | x   |   x |  x  |x    |              The first cell may be anywhere but in
 //                                                            the last three segments.
 //
-// Building the filter solves these equations by peeling. As long as some place belongs to only one
-// key, that key is set aside. Then the keys are taken back in reverse order, and each sets the byte
-// at the place that was its own. If keys are left but no such place, the caller tries another seed.
+// Building the filter solves these equations by peeling. While some cell belongs to only one key,
+// that key is removed. The keys are then processed in reverse order, and each sets the byte in the
+// cell that it alone owned. If keys remain but no such cell exists, the caller tries another seed.
 
 const SEGMENT_BITS_MAX = 10;
 
-/** Determines the places of a key, together with its hash. */
+/** The parameters that map a key's hash to its four cells. */
 interface FuseShape {
   readonly seed: number;
   readonly segmentBits: number;
-  /** Number of places that may be the first of a key. Three more segments follow them. */
+  /** Number of cells that can be a key's first cell. Three more segments follow them. */
   readonly starts: number;
 }
 
-function placesOf({ starts, segmentBits }: FuseShape): number {
+function cellCountOf({ starts, segmentBits }: FuseShape): number {
   return starts + (3 << segmentBits);
 }
 
-/** The sizes that the authors recommend for so many keys and four places per key. */
+/** Returns the shape that the paper recommends for this number of keys and four cells per key. */
 function fuseShapeOf(keys: number, seed: number): FuseShape {
   const size = Math.max(keys, 2);
   const bits = Math.floor(Math.log(size) / Math.log(2.91) - 0.5);
@@ -181,12 +182,15 @@ function fuseShapeOf(keys: number, seed: number): FuseShape {
   return { seed, segmentBits, starts: (segments - 3) << segmentBits };
 }
 
-/** The upper bits determine the first place, the lowest eight bits are the fingerprint. */
+/**
+ * Mixes a hash with the seed. The upper bits of the result select the first cell, and the lowest
+ * eight bits are the fingerprint.
+ */
 export function firstMix(hash: number, seed: number): number {
   return finalMix((hash | 0) ^ Math.imul(hash / 2 ** 32, 0xc2b2ae35) ^ seed) >>> 0;
 }
 
-/** Determines the other three places, with ten bits for each. */
+/** Returns the bits that select the other three cells, ten bits per cell. */
 export function secondMix(hash: number, first: number): number {
   return finalMix((hash / 2 ** 32) ^ Math.imul(first, 0x9e3779b1));
 }
@@ -195,13 +199,13 @@ function startOf(first: number, starts: number): number {
   return Math.floor(first * starts * 2 ** -32);
 }
 
-/** The place number `way` (1 … 3) of a key. */
-function placeOf(start: number, second: number, way: number, segmentBits: number): number {
+/** Returns the index of a key's cell number `way` (1 to 3). */
+function cellOf(start: number, second: number, way: number, segmentBits: number): number {
   const within = (second >>> (10 * (way - 1))) & ((1 << segmentBits) - 1);
   return (start + (way << segmentBits)) ^ within;
 }
 
-/** Returns the byte for each place; undefined if peeling fails with this seed. */
+/** Returns the byte for each cell, or undefined if peeling fails with this seed. */
 function buildFuse(hashes: Float64Array, shape: FuseShape): Uint8Array | undefined {
   const build = new FuseBuild(hashes, shape);
   return build.count() && build.peel() ? build.assign() : undefined;
@@ -210,83 +214,80 @@ function buildFuse(hashes: Float64Array, shape: FuseShape): Uint8Array | undefin
 class FuseBuild {
   readonly #hashes: Float64Array;
   readonly #shape: FuseShape;
-  /** For each place: the number of its keys, and the XOR of their indexes. */
+  /** For each cell, the number of keys that map to it and the XOR of their indexes. */
   readonly #counts: Uint8Array;
   readonly #keys: Uint32Array;
-  /** The keys in the order in which they were peeled, and for each the place that was its own. */
+  /** The keys in peeling order and, for each key, the cell that it alone owned. */
   readonly #peeledKeys: Uint32Array;
-  readonly #peeledPlaces: Uint32Array;
-  /** The four places of the last key that was passed to #locate(). */
+  readonly #peeledCells: Uint32Array;
+  /** The four cells of the last key passed to #locate(). */
   readonly #at = new Int32Array(4);
 
   constructor(hashes: Float64Array, shape: FuseShape) {
-    const places = placesOf(shape);
+    const cellCount = cellCountOf(shape);
     this.#hashes = hashes;
     this.#shape = shape;
-    this.#counts = new Uint8Array(places);
-    this.#keys = new Uint32Array(places);
+    this.#counts = new Uint8Array(cellCount);
+    this.#keys = new Uint32Array(cellCount);
     this.#peeledKeys = new Uint32Array(hashes.length);
-    // Places that wait to be peeled are never more than the keys that are left.
-    this.#peeledPlaces = new Uint32Array(places);
+    this.#peeledCells = new Uint32Array(cellCount);
   }
 
-  /** Counts the keys of each place. Returns false if one has more than 255. */
+  /** Counts the keys in each cell. Returns false if a cell has more than 255. */
   count(): boolean {
     const at = this.#at;
     for (let key = 0; key < this.#hashes.length; key++) {
       this.#locate(key);
       for (let way = 0; way < 4; way++) {
-        const place = at[way] as number;
-        if (this.#counts[place] === 255) return false;
-        this.#counts[place] = (this.#counts[place] as number) + 1;
-        this.#keys[place] = (this.#keys[place] as number) ^ key;
+        const cell = at[way] as number;
+        if (this.#counts[cell] === 255) return false;
+        this.#counts[cell] = (this.#counts[cell] as number) + 1;
+        this.#keys[cell] = (this.#keys[cell] as number) ^ key;
       }
     }
     return true;
   }
 
-  /**
-   * Peels all keys. Returns false if keys are left but no place that belongs to only one of them.
-   */
+  /** Peels all keys. Returns false if keys remain but no cell belongs to only one key. */
   peel(): boolean {
     const at = this.#at;
     const waiting = new Uint32Array(this.#counts.length);
-    let waits = 0;
-    for (let place = 0; place < this.#counts.length; place++) {
-      if (this.#counts[place] === 1) waiting[waits++] = place;
+    let waitingCount = 0;
+    for (let cell = 0; cell < this.#counts.length; cell++) {
+      if (this.#counts[cell] === 1) waiting[waitingCount++] = cell;
     }
     let peeled = 0;
-    while (waits > 0) {
-      const own = waiting[--waits] as number;
-      if (this.#counts[own] !== 1) continue;
-      const key = this.#keys[own] as number;
+    while (waitingCount > 0) {
+      const ownCell = waiting[--waitingCount] as number;
+      if (this.#counts[ownCell] !== 1) continue;
+      const key = this.#keys[ownCell] as number;
       this.#peeledKeys[peeled] = key;
-      this.#peeledPlaces[peeled++] = own;
+      this.#peeledCells[peeled++] = ownCell;
       this.#locate(key);
       for (let way = 0; way < 4; way++) {
-        const place = at[way] as number;
-        this.#keys[place] = (this.#keys[place] as number) ^ key;
-        const left = (this.#counts[place] as number) - 1;
-        this.#counts[place] = left;
-        if (left === 1) waiting[waits++] = place;
+        const cell = at[way] as number;
+        this.#keys[cell] = (this.#keys[cell] as number) ^ key;
+        const left = (this.#counts[cell] as number) - 1;
+        this.#counts[cell] = left;
+        if (left === 1) waiting[waitingCount++] = cell;
       }
     }
     return peeled === this.#hashes.length;
   }
 
-  /** Sets the bytes at all places, in the reverse order of peeling. */
+  /** Assigns the bytes of all cells, in reverse peeling order. */
   assign(): Uint8Array {
     const at = this.#at;
     const fingerprints = new Uint8Array(this.#counts.length);
     for (let peeled = this.#hashes.length - 1; peeled >= 0; peeled--) {
       let byte = this.#locate(this.#peeledKeys[peeled] as number) & 0xff;
       for (let way = 0; way < 4; way++) byte ^= fingerprints[at[way] as number] as number;
-      fingerprints[this.#peeledPlaces[peeled] as number] = byte;
+      fingerprints[this.#peeledCells[peeled] as number] = byte;
     }
     return fingerprints;
   }
 
-  /** Writes the places of `key` to #at and returns the first mix of its hash. */
+  /** Writes the cells of `key` to #at and returns the first mix of its hash. */
   #locate(key: number): number {
     const { seed, starts, segmentBits } = this.#shape;
     const hash = this.#hashes[key] as number;
@@ -294,7 +295,7 @@ class FuseBuild {
     const second = secondMix(hash, first);
     const start = startOf(first, starts);
     this.#at[0] = start;
-    for (let way = 1; way < 4; way++) this.#at[way] = placeOf(start, second, way, segmentBits);
+    for (let way = 1; way < 4; way++) this.#at[way] = cellOf(start, second, way, segmentBits);
     return first;
   }
 }

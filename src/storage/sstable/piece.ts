@@ -1,5 +1,5 @@
-// A piece is the unit of checking in files that are written once: tables and value files. Each
-// piece can be read and checked alone.
+// A piece is the checksummed unit of the immutable files: tables and value files. Each piece can be
+// read and verified independently.
 //
 //   piece   flag u8 · payload · crc32 u32
 //   flag    0: the payload is stored as it is; 1: as raw length u32 · LZ4 block
@@ -16,29 +16,30 @@ import { corruptionAt, decodingAt } from '../storage-errors.ts';
 export const PLAIN = 0;
 const LZ4 = 1;
 
-export interface Place {
-  /** Number of the file. */
+export interface PieceLocation {
+  /** The number in the file's name. */
   readonly number: number;
   readonly offset: number;
 }
 
-const seedPlace = Buffer.alloc(12);
+const seedBuffer = Buffer.alloc(12);
 
-/** The seed for the checksum of a piece at `offset` of file `number`. */
+/** Returns the checksum seed for a piece at `offset` in file `number`. */
 export function seedOf(number: number, offset: number): number {
-  seedPlace.writeUInt32BE(number, 0);
-  seedPlace.writeUIntBE(0, 4, 2);
-  seedPlace.writeUIntBE(offset, 6, 6);
-  return crc32(seedPlace);
+  seedBuffer.writeUInt32BE(number, 0);
+  seedBuffer.writeUIntBE(0, 4, 2);
+  seedBuffer.writeUIntBE(offset, 6, 6);
+  return crc32(seedBuffer);
 }
 
 /**
- * Appends a piece that will be at `place` in its file. It is compressed if that saves an eighth.
+ * Appends a piece that will be stored at the given file and offset. The payload is compressed if
+ * that saves at least an eighth.
  */
 export function writePiece(
   to: ByteWriter,
   payload: Buffer,
-  { number, offset }: Place,
+  { number, offset }: PieceLocation,
   compression: boolean,
 ): void {
   const block = compression ? compressed(payload) : undefined;
@@ -49,7 +50,11 @@ export function writePiece(
 }
 
 /** Appends a piece with the content of another piece, as contentOf() returned it. */
-export function writeContent(to: ByteWriter, content: Buffer, { number, offset }: Place): void {
+export function writeContent(
+  to: ByteWriter,
+  content: Buffer,
+  { number, offset }: PieceLocation,
+): void {
   to.raw(content);
   to.u32(crc32(content, seedOf(number, offset)));
 }
@@ -61,15 +66,15 @@ export function writeContent(to: ByteWriter, content: Buffer, { number, offset }
 export function openPiece(
   piece: Buffer,
   file: string,
-  place: Place,
+  location: PieceLocation,
   allocate?: (length: number) => Buffer,
 ): Buffer {
-  const content = contentOf(piece, file, place);
+  const content = contentOf(piece, file, location);
   const flag = content[0];
   if (flag === PLAIN) return content.subarray(1);
-  const { offset } = place;
+  const { offset } = location;
   if (flag !== LZ4 || content.length < 5) {
-    throw corruptionAt(file, offset, `flag ${flag} means nothing`);
+    throw corruptionAt(file, offset, `unknown compression flag ${flag}`);
   }
   const length = content.readUInt32BE(1);
   return decodingAt(file, offset, () => decompress(content.subarray(5), length, allocate));
@@ -78,11 +83,11 @@ export function openPiece(
 /**
  * Checks a piece and returns a view of its flag and payload as they are stored. Throws CORRUPTION.
  */
-export function contentOf(piece: Buffer, file: string, { number, offset }: Place): Buffer {
+export function contentOf(piece: Buffer, file: string, { number, offset }: PieceLocation): Buffer {
   const end = piece.length - 4;
   const content = piece.subarray(0, end);
-  const isRight = end >= 1 && crc32(content, seedOf(number, offset)) === piece.readUInt32BE(end);
-  if (!isRight) throw corruptionAt(file, offset, 'the checksum is wrong');
+  const isValid = end >= 1 && crc32(content, seedOf(number, offset)) === piece.readUInt32BE(end);
+  if (!isValid) throw corruptionAt(file, offset, 'the checksum is wrong');
   return content;
 }
 

@@ -1,5 +1,5 @@
-// The bytes of a table. A table is one file, for example table-0000000001.kvtable. It is written
-// once and sorted by key.
+// The on-disk format of an SSTable. A table is one immutable file sorted by key, for example
+// table-0000000001.kvtable.
 //
 //   table       block* · filter · index · properties · footer       without gaps
 //   piece       flag u8 · payload · crc32 u32      Each block, the filter, the index and the
@@ -47,13 +47,13 @@ import { openPiece } from './piece.ts';
 import { decodeSample } from './table-sample.ts';
 
 export const TABLE_FORMAT = 4;
-/** It has no sample, and no expiry in its pointers. */
+/** The previous table format, which has no sample and no expiry in its value pointers. */
 const UNSAMPLED_FORMAT = 3;
 export const FOOTER_BYTES = 36;
-/** "KVTB". */
+/** The magic number: "KVTB" in ASCII. */
 const MAGIC = 0x4b565442;
 
-/** The lengths of the parts of a table, in whole pieces. */
+/** The byte lengths of the sections of a table, including the flag and checksum of each piece. */
 export interface Layout {
   readonly blocksBytes: number;
   readonly filterBytes: number;
@@ -69,7 +69,7 @@ export function payloadOf(piece: Buffer, number: number, offset: number): Buffer
   return openPiece(piece, tableName(number), { number, offset });
 }
 
-/** Runs `decode`. Bytes that it cannot read are reported as CORRUPTION at this offset. */
+/** Runs `decode`, and reports undecodable bytes as CORRUPTION at this offset. */
 export function decoding<T>(number: number, offset: number, decode: () => T): T {
   return decodingAt(tableName(number), offset, decode);
 }
@@ -95,10 +95,10 @@ export function encodeFooter(layout: Layout, number: number): Buffer {
 export function decodeFooter(footer: Buffer, number: number, fileBytes: number): Layout {
   const offset = fileBytes - FOOTER_BYTES;
   if (offset < 0 || footer.length !== FOOTER_BYTES) {
-    throw tableCorruption(number, 0, `${fileBytes} bytes are too few for a table`);
+    throw tableCorruption(number, 0, `the file has only ${fileBytes} bytes, too few for a table`);
   }
   if (footer.readUInt32BE(32) !== MAGIC)
-    throw tableCorruption(number, offset, 'the footer is no footer');
+    throw tableCorruption(number, offset, 'the footer has the wrong magic number');
   if (footer.readUInt32BE(28) !== crc32(footer.subarray(0, 28))) {
     throw tableCorruption(number, offset, 'the checksum of the footer is wrong');
   }
@@ -106,7 +106,7 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
   if (format !== UNSAMPLED_FORMAT) checkFormat(tableName(number), format, TABLE_FORMAT);
   const found = footer.readUInt32BE(20);
   if (found !== number)
-    throw tableCorruption(number, offset, `the footer is that of table ${found}`);
+    throw tableCorruption(number, offset, `the footer belongs to table ${found}`);
   const layout = {
     blocksBytes: footer.readUIntBE(2, 6),
     filterBytes: footer.readUInt32BE(8),
@@ -115,7 +115,7 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
   };
   const { blocksBytes, filterBytes, indexBytes, propertiesBytes } = layout;
   if (blocksBytes + filterBytes + indexBytes + propertiesBytes !== offset) {
-    throw tableCorruption(number, offset, 'the lengths in the footer are not those of the file');
+    throw tableCorruption(number, offset, 'the lengths in the footer do not match the file size');
   }
   return layout;
 }
@@ -142,7 +142,7 @@ export function encodeProperties(properties: TableProperties): Buffer {
   return writer.view();
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes the properties section. Throws BAD_BYTES. */
 export function decodeProperties(payload: Buffer): TableProperties {
   const reader = new ByteReader(payload);
   const properties = {
@@ -158,6 +158,7 @@ export function decodeProperties(payload: Buffer): TableProperties {
   };
   reader.end();
   if (properties.sample !== undefined) decodeSample(properties.sample);
-  if (properties.firstKey.compare(properties.lastKey) > 0) throw badBytes('the keys descend');
+  if (properties.firstKey.compare(properties.lastKey) > 0)
+    throw badBytes('the first key is greater than the last key');
   return properties;
 }

@@ -36,11 +36,11 @@ import {
 
 export interface TableStats {
   readonly filterChecks: number;
-  /** Lookups for which the filter ruled out the key. */
+  /** Number of lookups for which the filter ruled out the key. */
   readonly filterNegatives: number;
-  /** Lookups that searched a block although the key is absent. */
+  /** Number of lookups that searched a block although the key is absent. */
   readonly filterFalsePositives: number;
-  /** Reads from the disk, for lookups, cursors and verify(). */
+  /** Number of disk reads for lookups, cursors and verify(). */
   readonly reads: number;
   readonly bytesRead: number;
 }
@@ -54,7 +54,7 @@ interface Parts {
   readonly properties: TableProperties;
 }
 
-/** Rejects with CORRUPTION, NEWER_FORMAT, OLDER_FORMAT or IO_ERROR. */
+/** Opens a table. Rejects with CORRUPTION, NEWER_FORMAT, OLDER_FORMAT or IO_ERROR. */
 export async function openTable(disk: Disk, number: number, cache: BlockCache): Promise<Table> {
   const file = await disk.open(tableName(number));
   try {
@@ -103,7 +103,7 @@ async function readPart(file: DiskFile, number: number, part: Part): Promise<Buf
 export class Table {
   readonly number: number;
   readonly info: TableFile;
-  /** See table-sample.ts; undefined in a table of format 3. */
+  /** The encoded sample (table-sample.ts); undefined in a table of format 3. */
   readonly sample: Buffer | undefined;
   readonly #file: DiskFile;
   readonly #blocks: BlockFile;
@@ -144,8 +144,8 @@ export class Table {
   }
 
   /**
-   * As get(), but never waits and starts no read; see TableSet.peek. `found` is valid until the
-   * next read of any table. Throws if it cannot read.
+   * Like get(), but never waits and starts no asynchronous read; see TableSet.peek. `found` is
+   * valid until the next read of any table. Throws if the block is unreadable.
    */
   peek(key: TableKey, hash: number, found: StoredSpan): EntryKind | 'on-disk' | undefined {
     if (!this.#mayContain(hash)) return undefined;
@@ -157,7 +157,7 @@ export class Table {
     return kind;
   }
 
-  /** Asks only the filter, and does not count as a lookup. `hash` is hashOfTableKey(key). */
+  /** Checks only the filter, without counting a lookup. `hash` is hashOfTableKey(key). */
   mayHave(hash: number): boolean {
     return this.#filter.mayContain(hash);
   }
@@ -171,8 +171,8 @@ export class Table {
   }
 
   /**
-   * Reads and checks the whole file without using the cache. Rejects with CORRUPTION or IO_ERROR.
-   * After each read, `onRead` is told its length and may delay the next one to limit the rate.
+   * Reads and verifies the whole file, bypassing the cache. Rejects with CORRUPTION or IO_ERROR.
+   * `onRead` is called with the length of each read, and may delay the next read to limit the rate.
    */
   async verify(onRead: (bytes: number) => void | Promise<void> = () => undefined): Promise<void> {
     const { index } = this.#blocks;
@@ -189,10 +189,18 @@ export class Table {
     const { layout, properties } = await readParts(this.#file, this.number);
     await onRead(this.info.bytes - layout.blocksBytes);
     if (entries !== properties.entries) {
-      throw tableCorruption(this.number, 0, `${entries} entries instead of ${properties.entries}`);
+      throw tableCorruption(
+        this.number,
+        0,
+        `found ${entries} entries, but the table's properties list ${properties.entries}`,
+      );
     }
     if (!areSameUses(uses.uses(), properties.values)) {
-      throw tableCorruption(this.number, 0, 'its pointers are not those that it lists');
+      throw tableCorruption(
+        this.number,
+        0,
+        "the value pointers do not match the table's properties",
+      );
     }
   }
 
@@ -207,7 +215,7 @@ export class Table {
     };
   }
 
-  /** Memory of the filter, the index and the addresses of cached blocks. */
+  /** Memory size of the filter, the index and the addresses of cached blocks. */
   get memoryBytes(): number {
     const { index, cache } = this.#blocks;
     return this.#filter.bytes + index.bytes + cache.addresses.byteLength;
@@ -349,7 +357,7 @@ export class TableCursor {
   }
 }
 
-/** Consecutive blocks, as one read returned them. */
+/** Consecutive blocks that were fetched with a single read. */
 interface BlockRun {
   readonly first: number;
   readonly last: number;
@@ -410,8 +418,8 @@ class BlockFile {
   }
 
   /**
-   * As get(), but returns undefined if the disk may be needed. It counts nothing then, because
-   * get() follows.
+   * Like get(), but returns undefined if the disk may be needed. No cache miss is counted in that
+   * case, because the caller then calls get().
    */
   getNow(block: number): Buffer | undefined {
     if (this.cache.has(block)) return this.cache.get(block);

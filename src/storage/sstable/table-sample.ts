@@ -20,9 +20,9 @@ export interface SamplePoint {
   readonly key: TableKey;
   /** Bytes of the table and its value files that this point represents. */
   readonly bytes: number;
-  /** The part of `bytes` that is dead from `expiresAt` on. */
+  /** The part of `bytes` that expires at `expiresAt`. */
   readonly expiringBytes: number;
-  /** Milliseconds since 1970; NEVER if there are no expiring bytes. */
+  /** Expiry time in Unix milliseconds; NEVER if there are no expiring bytes. */
   readonly expiresAt: number;
 }
 
@@ -30,7 +30,10 @@ export interface SamplePoint {
 const POINTS_MAX = 128;
 /** A point takes about 30 bytes, so the sample of even the smallest table is a small part of it. */
 const STRIDE_MIN = 256;
-/** Samples stay in memory. A table with very long keys gets fewer points, but not below 8. */
+/**
+ * Maximum total size of the keys in a sample, because samples stay in memory. A table with very
+ * long keys gets fewer points, but at least 8.
+ */
 const KEY_BYTES_MAX = 32 * 1024;
 const POINTS_MIN = 8;
 
@@ -112,7 +115,7 @@ export class TableSampler {
   }
 }
 
-/** The keys are views of `sample`. Throws BAD_BYTES. */
+/** Decodes a sample. The returned keys are views of `sample`. Throws BAD_BYTES. */
 export function decodeSample(sample: Buffer): SamplePoint[] {
   const reader = new ByteReader(sample);
   const points: SamplePoint[] = [];

@@ -1,6 +1,6 @@
-// Writes a table from entries in key order, for flushes and compactions. The bytes are drawn in
-// sstable-format.ts. Nothing is written twice. Meanwhile the memory contains one block, the bytes
-// of the next write, and for each key 8 bytes for the filter and half a byte of index.
+// Writes a table from entries in key order, for flushes and compactions. The format is described in
+// sstable-format.ts. The file is written sequentially in one pass. The writer holds one block, the
+// buffer for the next write, and, per key, 8 bytes for the filter and half a byte of index.
 //
 // A table is valid only after finish() has resolved and the caller has synced the directory. If any
 // method rejects, the caller must close and remove the file.
@@ -27,17 +27,20 @@ import { encodeFooter, encodeProperties, type Layout } from './sstable-format.ts
 import { TableSampler } from './table-sample.ts';
 
 export interface TableWriterOptions {
-  /** Whether blocks are compressed with LZ4; only those are for which it saves an eighth. */
+  /**
+   * Whether to compress blocks with LZ4. A block is only compressed if that saves at least an
+   * eighth.
+   */
   readonly compression: boolean;
   /** Approximate number of entries, which determines the shape of the filter. */
   readonly expectedEntries: number;
-  /** Tells the sample which bytes expire; by default none do. */
+  /** Determines which bytes expire, for the table's sample. By default nothing expires. */
   readonly expiry?: ExpiryFilter;
 }
 
-/** Large enough that a write costs little compared with building its bytes. */
+/** Size of one write, large enough that writing costs little compared with encoding the bytes. */
 const WRITE_BYTES = 256 * 1024;
-/** Approximate size of the filter. */
+/** Approximate filter size per entry, in bytes. */
 const FILTER_BYTES_PER_ENTRY = 1.14;
 
 export class TableWriter {
@@ -83,7 +86,7 @@ export class TableWriter {
    * for it before the next call. It rejects with DISK_FULL or IO_ERROR.
    */
   add(entry: TableEntry): void | Promise<void> {
-    assert(!this.#isWriting, 'add() waits for the promise of the one before');
+    assert(!this.#isWriting, "add() is only called after the previous call's promise has settled");
     const shared = this.#sharedWithLast(entry.key);
     if (this.#block.isEmpty) {
       if (this.#entries === 0) this.#firstKey = Buffer.from(entry.key);
@@ -120,14 +123,14 @@ export class TableWriter {
     return this.#written + this.#out.length;
   }
 
-  /** Length of the common prefix of `key` and the key before. */
+  /** Returns the length of the common prefix of `key` and the previous key. */
   #sharedWithLast(key: TableKey): number {
     const last = this.#last;
-    const most = Math.min(key.length, this.#lastLength);
+    const sharedMax = Math.min(key.length, this.#lastLength);
     let shared = 0;
-    while (shared < most && key[shared] === last[shared]) shared += 1;
+    while (shared < sharedMax && key[shared] === last[shared]) shared += 1;
     const isAbove =
-      shared < most
+      shared < sharedMax
         ? (key[shared] as number) > (last[shared] as number)
         : key.length > this.#lastLength || this.#entries === 0;
     assert(isAbove, 'the keys of a table ascend');
@@ -174,9 +177,9 @@ export class TableWriter {
 
   /** Appends a piece and returns its length. */
   #writePiece(payload: Buffer, compression: boolean): number {
-    const place = { number: this.#number, offset: this.#offset };
-    writePiece(this.#out, payload, place, compression);
-    return this.#offset - place.offset;
+    const location = { number: this.#number, offset: this.#offset };
+    writePiece(this.#out, payload, location, compression);
+    return this.#offset - location.offset;
   }
 
   async #write(): Promise<void> {

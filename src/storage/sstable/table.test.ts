@@ -74,7 +74,7 @@ function noise(length: number): Buffer {
   return bytes;
 }
 
-test('what was written is read: every key, no other key, every range', async () => {
+test('lookups and range scans return exactly the entries that were written', async () => {
   await fc.assert(
     fc.asyncProperty(
       tables,
@@ -90,17 +90,17 @@ test('what was written is read: every key, no other key, every range', async () 
           equal(info.bytes, tests.bytesOf(1).length);
           for (const e of entries) deepEqual(await lookUp(table, e.key), e);
           for (const key of others) {
-            const wanted = entries.find((e) => e.key.equals(key));
-            deepEqual(await lookUp(table, key), wanted);
+            const expected = entries.find((e) => e.key.equals(key));
+            deepEqual(await lookUp(table, key), expected);
           }
           const bounds = [START, ...others];
           for (const [n, from] of bounds.entries()) {
             const to = n % 3 === 0 ? undefined : others[n];
-            const wanted = entries.filter(
+            const expected = entries.filter(
               ({ key }) => key.compare(from) >= 0 && (to === undefined || key.compare(to) <= 0),
             );
             const fillCache = n % 2 === 0;
-            deepEqual(await drain(table.cursor(from, to, { fillCache })), wanted);
+            deepEqual(await drain(table.cursor(from, to, { fillCache })), expected);
           }
           await table.verify();
         });
@@ -110,7 +110,7 @@ test('what was written is read: every key, no other key, every range', async () 
   );
 });
 
-test('the worked example of sstable-format.ts is what is written', async () => {
+test('the writer produces the worked example in sstable-format.ts', async () => {
   const header = await readFile(new URL('sstable-format.ts', import.meta.url), 'utf8');
   const example = header.slice(header.indexOf('//   block       00 '), header.indexOf('import'));
   const hex = example.replaceAll(/^\/\/ +(block|filter|index|properties|footer)?/gm, '');
@@ -126,7 +126,7 @@ test('the worked example of sstable-format.ts is what is written', async () => {
   equal(tests.bytesOf(1).toString('hex'), hex.replaceAll(/[\s·]/g, ''));
 });
 
-test('the info says what is in it', async () => {
+test('the table info describes its entries', async () => {
   const tests = new TestTables();
   const entries = [entry('a', 'x', 7), removal('b', 3), entry('c', '', SEQUENCE_MAX)];
   const info = await tests.run(() => tests.write(5, entries));
@@ -138,7 +138,7 @@ test('the info says what is in it', async () => {
   deepEqual([info.firstKey.toString(), info.lastKey.toString()], ['a', 'c']);
 });
 
-test('keys that do not ascend are a bug', async () => {
+test('keys out of order fail an assertion', async () => {
   const tests = new TestTables();
   const ascend = /keys of a table ascend/;
   for (const [n, pair] of [
@@ -159,7 +159,7 @@ test('keys that do not ascend are a bug', async () => {
   );
 });
 
-test('an entry that was added may change afterwards', async () => {
+test("the caller may reuse an entry's buffers after add()", async () => {
   const tests = new TestTables();
   await tests.run(async () => {
     const key = Buffer.from('k0');
@@ -186,7 +186,7 @@ test('an entry that was added may change afterwards', async () => {
   });
 });
 
-test('writes are large, and add() gives a promise only for them', async () => {
+test('writes are batched, and add() returns a promise only when it writes', async () => {
   const tests = new TestTables();
   await tests.run(async () => {
     const file = await tests.disk.create(tableName(1));
@@ -206,7 +206,7 @@ test('writes are large, and add() gives a promise only for them', async () => {
   });
 });
 
-test('a lookup is synchronous when the disk answers at once', async () => {
+test('a lookup is synchronous when the block is in the page cache', async () => {
   const tests = new TestTables();
   const entries = entriesUpTo(1000, 100);
   tests.machine.directory.setPace({ memoryShare: 1 });
@@ -230,10 +230,10 @@ test('a lookup is synchronous when the block is cached, and shares a read otherw
   });
   const [first, second] = entries as [TableEntry, TableEntry];
   const last = entries.at(-1) as TableEntry;
-  const asked = [lookUp(table, first.key), lookUp(table, second.key), lookUp(table, last.key)];
-  ok(asked.every((answer) => answer instanceof Promise));
-  const answers = await tests.run(() => Promise.all(asked));
-  deepEqual(answers, [first, second, last]);
+  const pending = [lookUp(table, first.key), lookUp(table, second.key), lookUp(table, last.key)];
+  ok(pending.every((answer) => answer instanceof Promise));
+  const results = await tests.run(() => Promise.all(pending));
+  deepEqual(results, [first, second, last]);
   equal(table.stats().reads, 2);
   deepEqual(lookUp(table, second.key), second);
   equal(lookUp(table, Buffer.from('j')), undefined);
@@ -241,7 +241,7 @@ test('a lookup is synchronous when the block is cached, and shares a read otherw
   deepEqual({ hits, misses, blocks }, { hits: 1, misses: 3, blocks: 2 });
 });
 
-test('cursors read ahead, use the cache, and fill it only if they may', async () => {
+test('cursors read ahead, use the cache, and fill it only if allowed', async () => {
   const tests = new TestTables();
   const entries = entriesUpTo(20_000, 100);
   const cache = new BlockCache(1e9);
@@ -310,7 +310,7 @@ test('a cursor of one slot ends with the slot', async () => {
   });
 });
 
-test('a failing read is an IO_ERROR, and the next one is answered', async () => {
+test('a failed read is an IO_ERROR, and the next read succeeds', async () => {
   const tests = new TestTables();
   const entries = entriesUpTo(1000, 100);
   const failing = (error: unknown) => hasCode(error, 'IO_ERROR');
@@ -336,7 +336,7 @@ test('a failing read is an IO_ERROR, and the next one is answered', async () => 
   });
 });
 
-test('a disk that is full or fails says so, from add() and from finish()', async () => {
+test('add() and finish() report a full or failing disk', async () => {
   const tests = new TestTables();
   await tests.run(async () => {
     const { directory } = tests.machine;
@@ -352,7 +352,7 @@ test('a disk that is full or fails says so, from add() and from finish()', async
   });
 });
 
-test('the filter answers for most absent keys, and is counted', async () => {
+test('the filter rules out most absent keys, and its results are counted', async () => {
   const tests = new TestTables();
   await tests.run(async () => {
     await tests.write(1, entriesUpTo(5000, 20));
@@ -365,31 +365,31 @@ test('the filter answers for most absent keys, and is counted', async () => {
   });
 });
 
-test('close waits for lookups, and gives the cache back', async () => {
+test("close() waits for lookups and frees the table's cached blocks", async () => {
   const tests = new TestTables();
   const cache = new BlockCache(1e6);
   await tests.run(async () => {
     await tests.write(1, entriesUpTo(1000, 100));
     const table = await tests.open(1, cache);
     await lookUp(table, Buffer.from('k00000'));
-    const asked = lookUp(table, Buffer.from('k00900'));
-    await Promise.all([table.close(), asked]);
-    equal(text(await asked), 'k00900@901=100 bytes');
+    const pending = lookUp(table, Buffer.from('k00900'));
+    await Promise.all([table.close(), pending]);
+    equal(text(await pending), 'k00900@901=100 bytes');
     equal(cache.stats().blocks, 0);
     equal(cache.stats().bytes, 0);
   });
 });
 
-test('verify reports what it reads, and waits where it is told to', async () => {
+test('verify() reports the bytes it reads and waits for its callback', async () => {
   const tests = new TestTables();
   await tests.run(async () => {
     const { bytes } = await tests.write(1, entriesUpTo(10_000, 100), { compression: true });
     const table = await tests.open(1);
-    let told = 0;
+    let reportedBytes = 0;
     await table.verify(async (read) => {
       await tests.world.sleep(1);
-      told += read;
+      reportedBytes += read;
     });
-    equal(told, bytes);
+    equal(reportedBytes, bytes);
   });
 });

@@ -10,7 +10,7 @@ import {
   tableName,
   VALUE,
 } from '../table-entry.ts';
-import { pointing, type ValuePointer } from '../values/value-pointer.ts';
+import { toPointerEntry, type ValuePointer } from '../values/value-pointer.ts';
 import { BlockCache } from './block-cache.ts';
 import { hashOfTableKey } from './filter.ts';
 import { openTable, type Table, type TableCursor } from './table-reader.ts';
@@ -23,7 +23,7 @@ export class TestTables {
   readonly machine = this.world.node('n1');
   readonly disk: Disk = this.machine.boot().disk;
 
-  /** Runs a script of disk operations to its end. */
+  /** Runs asynchronous disk operations to completion in the simulator. */
   run<T>(script: () => Promise<T>): Promise<T> {
     return this.world.settle(script());
   }
@@ -47,7 +47,7 @@ export class TestTables {
     return openTable(this.disk, number, cache);
   }
 
-  /** Replaces a file by one with these bytes. */
+  /** Replaces the contents of a file with `bytes`. */
   async replace(name: string, bytes: Buffer): Promise<void> {
     if ((await this.disk.list()).includes(name)) await this.disk.remove(name);
     const file = await this.disk.create(name);
@@ -74,10 +74,10 @@ export function removal(key: string, sequence = 1): TableEntry {
 }
 
 export function pointerEntry(key: string, pointer: ValuePointer, sequence = 1): TableEntry {
-  return pointing(entry(key, '', sequence), pointer);
+  return toPointerEntry(entry(key, '', sequence), pointer);
 }
 
-/** Keys k00000, k00001 … with values of `valueBytes` different bytes. */
+/** Returns entries with the keys k00000, k00001 … and distinct values of `valueBytes` bytes. */
 export function entriesUpTo(count: number, valueBytes: number): TableEntry[] {
   return Array.from({ length: count }, (_, index) => {
     const value = Buffer.alloc(valueBytes, `${index},`);
@@ -97,7 +97,7 @@ export async function drain(cursor: TableCursor): Promise<TableEntry[]> {
   return entries;
 }
 
-/** The entries as short text, for comparisons in tests. */
+/** Formats entries as short strings, for comparisons in tests. */
 export function lines(entries: readonly TableEntry[]): string[] {
   return entries.map(({ key, kind, sequence, value }) => {
     if (kind === REMOVAL) return `${key.toString('latin1')}@${sequence} removed`;

@@ -1,6 +1,6 @@
-// The manifest lists the live tables and says where the log begins whose writes are not in them. It
-// alone decides what belongs to a directory: a table file that it does not name is unfinished or
-// obsolete.
+// The manifest lists the live tables and records where the unflushed part of the log begins. It is
+// the only authority on what belongs to a data directory: a table file that it does not list is
+// unfinished or obsolete.
 //
 //   file     magic "KVMF" u32 · format u32 · flushed sequence varint · first segment varint ·
 //            next table varint · number of tables varint · table* ·
@@ -13,9 +13,9 @@
 //   drop     keyspace u8 · first slot u16 · last slot u16 · sequence varint   (drop-map.ts)
 //   summary  newest time varint · counts · digests                            (slot-summary.ts)
 //
-// Every later format must keep the checksum at the end. The file is always replaced as a whole. It
-// has about 20 KB for a few hundred tables, and up to 192 KB for the counts and digests of each
-// keyspace, and is written for each flush and compaction.
+// Every future format must keep the checksum at the end. The file is replaced as a whole after each
+// flush and compaction. It takes about 20 KB for a few hundred tables, plus up to 192 KB for the
+// counts and digests of each keyspace.
 //
 // These invariants make a crash at any time harmless:
 //
@@ -42,7 +42,8 @@ const FORMAT = 4;
 const MAGIC = 0x4b564d46;
 const SUSPECT = 1;
 /**
- * Limits the level in a damaged manifest, so that loops over levels end. Real levels are far lower.
+ * Maximum valid level, so that loops over levels terminate even if the manifest is corrupt. Real
+ * levels are far lower.
  */
 const LEVEL_MAX = 255;
 /** A table key has at least a keyspace and a slot. */
@@ -51,11 +52,14 @@ const KEY_BYTES_MIN = 3;
 export interface Manifest {
   readonly flushedSequence: number;
   readonly firstSegment: number;
-  /** Greater than the number of every table so far. */
+  /** The next file number, which is greater than every table number used so far. */
   readonly nextTable: number;
-  /** In no particular order. */
+  /** The live tables, in no particular order. */
   readonly tables: readonly ManifestTable[];
-  /** The drops up to `flushedSequence` that tables still need; they do not overlap. */
+  /**
+   * The slot-range drops up to `flushedSequence` that still apply to some table. They do not
+   * overlap.
+   */
   readonly drops: readonly Drop[];
   /** Summary of all writes up to `flushedSequence`. */
   readonly summary: SealedSummary;
@@ -84,7 +88,7 @@ export async function readManifest(disk: Disk): Promise<Manifest | undefined> {
   return bytes === undefined ? undefined : decodeManifest(bytes);
 }
 
-/** Resolves when the manifest is durable. For the state after a rejection see replaceWhole(). */
+/** Resolves when the manifest is durable. See replaceWhole() for the state after a failure. */
 export function writeManifest(disk: Disk, manifest: Manifest): Promise<void> {
   return replaceWhole(disk, MANIFEST_NAME, encodeManifest(manifest));
 }
@@ -121,14 +125,14 @@ export function encodeManifest(manifest: Manifest): Buffer {
   return writer.copy();
 }
 
-/** Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
+/** Decodes the contents of an identity file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeManifest(bytes: Buffer): Manifest {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {
     throw corruption(MANIFEST_NAME, `its checksum is wrong (bytes 0 to ${bytes.length - 1})`);
   }
   const reader = new ByteReader(body);
-  if (reader.u32() !== MAGIC) throw corruption(MANIFEST_NAME, 'it is no manifest (offset 0)');
+  if (reader.u32() !== MAGIC) throw corruption(MANIFEST_NAME, 'it is not a manifest (offset 0)');
   const format = reader.u32();
   checkFormat(MANIFEST_NAME, format, FORMAT);
   try {
@@ -148,7 +152,8 @@ function decodeBody(reader: ByteReader): Manifest {
   for (let left = reader.varint(); left > 0; left--) {
     const table = decodeTable(reader);
     const { number } = table.info;
-    if (number >= nextTable || numbers.has(number)) throw badBytes(`a second table ${number}`);
+    if (number >= nextTable || numbers.has(number))
+      throw badBytes(`duplicate or out-of-range table number ${number}`);
     numbers.add(number);
     tables.push(table);
   }
@@ -183,7 +188,8 @@ function decodeTable(reader: ByteReader): ManifestTable {
 }
 
 /**
- * Throws BAD_BYTES for a table that no writer makes and that compaction planning could not handle.
+ * Throws BAD_BYTES for table metadata that no writer produces and that compaction planning could
+ * not handle.
  */
 function checkTable({ number, level, entries, firstKey, lastKey, ...rest }: TableInfo): void {
   const isSound =
@@ -193,12 +199,13 @@ function checkTable({ number, level, entries, firstKey, lastKey, ...rest }: Tabl
     rest.sequenceMin <= rest.sequenceMax &&
     firstKey.length >= KEY_BYTES_MIN &&
     firstKey.compare(lastKey) <= 0;
-  if (!isSound) throw badBytes(`table ${number} cannot be`);
+  if (!isSound) throw badBytes(`table ${number} has invalid metadata`);
 }
 
 /** Throws BAD_BYTES for a drop that would hide writes which are not in the tables. */
 function decodeDrop(reader: ByteReader, flushedSequence: number): Drop {
   const drop = { ...readSlotRange(reader), sequence: reader.varint() };
-  if (drop.sequence > flushedSequence) throw badBytes(`a drop of sequence ${drop.sequence}`);
+  if (drop.sequence > flushedSequence)
+    throw badBytes(`a drop has the unflushed sequence number ${drop.sequence}`);
   return drop;
 }

@@ -45,7 +45,7 @@ interface Row {
   readonly file: string;
   /** Returns the new content of the file; undefined removes the file. */
   readonly spoil: (bytes: Buffer | undefined) => Buffer | undefined;
-  /** Keys that can be read and keys that are refused, or the error that prevents opening. */
+  /** The keys whose reads succeed and fail, or the error that prevents the engine from opening. */
   readonly expect: Readonly<Record<'answers' | 'refuses', string>> | RegExp;
 }
 
@@ -75,9 +75,9 @@ function withFileFormat(bytes: Buffer | undefined, format: number, footerBytes: 
 const ALL = { answers: 'abcde', refuses: '' };
 
 const ROWS: readonly Row[] = [
-  { name: 'nothing wrong', file: MANIFEST_NAME, spoil: (b) => b, expect: ALL },
+  { name: 'an intact directory', file: MANIFEST_NAME, spoil: (b) => b, expect: ALL },
   {
-    name: 'a half-written manifest beside the good one',
+    name: 'a half-written manifest next to the valid one',
     file: 'manifest.new',
     spoil: () => Buffer.from('KV'),
     expect: ALL,
@@ -95,13 +95,13 @@ const ROWS: readonly Row[] = [
     expect: ALL,
   },
   {
-    name: 'a lost manifest',
+    name: 'a missing manifest',
     file: MANIFEST_NAME,
     spoil: () => undefined,
     expect: /CORRUPTION manifest: missing, though table-/,
   },
   {
-    name: 'rot in the manifest',
+    name: 'a corrupt manifest',
     file: MANIFEST_NAME,
     spoil: (b) => flipped(b, 20),
     expect: /CORRUPTION manifest: its checksum/,
@@ -131,13 +131,13 @@ const ROWS: readonly Row[] = [
     expect: /OLDER_FORMAT table-0000000001.kvtable has format 1/,
   },
   {
-    name: 'the segment that the manifest names is lost',
+    name: 'a missing segment that the manifest names',
     file: LAST,
     spoil: () => undefined,
     expect: /CORRUPTION log-0000000002.kvlog: missing, though the manifest names it/,
   },
   {
-    name: 'its header is lost',
+    name: 'a truncated header in the segment that the manifest names',
     file: LAST,
     spoil: (b) => (b as Buffer).subarray(0, 9),
     expect: /CORRUPTION log-0000000002.kvlog: its header/,
@@ -149,19 +149,19 @@ const ROWS: readonly Row[] = [
     expect: { answers: 'de', refuses: 'abc' },
   },
   {
-    name: 'rot in the footer of a table',
+    name: 'a corrupt table footer',
     file: FIRST_TABLE,
     spoil: (b) => flipped(b, -10),
     expect: { answers: 'de', refuses: 'abc' },
   },
   {
-    name: 'half a table',
+    name: 'a truncated table',
     file: FIRST_TABLE,
     spoil: (b) => (b as Buffer).subarray(0, 70),
     expect: { answers: 'de', refuses: 'abc' },
   },
   {
-    name: 'rot in a block of a table',
+    name: 'a corrupt table block',
     file: FIRST_TABLE,
     spoil: (b) => flipped(b, 10),
     expect: { answers: 'de', refuses: 'abc' },
@@ -185,19 +185,19 @@ const ROWS: readonly Row[] = [
     expect: { answers: 'abde', refuses: 'c' },
   },
   {
-    name: 'rot in the footer of a value file',
+    name: 'a corrupt value file footer',
     file: FIRST_VALUES,
     spoil: (b) => flipped(b, -10),
     expect: { answers: 'abde', refuses: 'c' },
   },
   {
-    name: 'half a value file',
+    name: 'a truncated value file',
     file: FIRST_VALUES,
     spoil: (b) => (b as Buffer).subarray(0, 30),
     expect: { answers: 'abde', refuses: 'c' },
   },
   {
-    name: 'rot in a large value',
+    name: 'a corrupt large value',
     file: FIRST_VALUES,
     spoil: (b) => flipped(b, 20),
     expect: { answers: 'abde', refuses: 'c' },
@@ -212,9 +212,9 @@ for (const { name, file, spoil, expect } of ROWS) {
     else await server.replace(file, Buffer.from(spoiled));
     const outcome = await server.restart(TINY).catch((error: KvorumError) => error);
     if (expect instanceof RegExp) {
-      ok(outcome instanceof KvorumError, 'it refuses');
+      ok(outcome instanceof KvorumError, 'recovery fails');
       match(`${outcome.code} ${outcome.message}`, expect);
-      if (spoiled !== undefined) deepEqual(server.bytesOf(file), spoiled, 'left as it was');
+      if (spoiled !== undefined) deepEqual(server.bytesOf(file), spoiled, 'the file is unchanged');
       return;
     }
     ok(!(outcome instanceof Error), String(outcome));
@@ -227,15 +227,15 @@ for (const { name, file, spoil, expect } of ROWS) {
       });
       if (text === 'refused') refuses += key;
       else if (text === textOf(key)) answers += key;
-      else ok(false, `${key} is ${text}: never wrong and never missing`);
+      else ok(false, `${key} must have its value or fail to read, but is ${text}`);
     }
     deepEqual({ answers, refuses }, expect);
     const names = server.machine.directory.names();
-    if (expect === ALL && file !== MANIFEST_NAME) ok(!names.includes(file), `${file} is gone`);
+    if (expect === ALL && file !== MANIFEST_NAME) ok(!names.includes(file), `${file} is removed`);
   });
 }
 
-test('a damaged table is reported, and its keys come back when they are written', async () => {
+test('a corrupt table is reported, and its keys are readable once rewritten', async () => {
   const server = await filledServer();
   await server.remove(FIRST_TABLE);
   const engine = await server.restart(TINY);
@@ -243,16 +243,16 @@ test('a damaged table is reported, and its keys come back when they are written'
     { file: FIRST_TABLE, extent: 'whole', fromKeyspace: 0, fromSlot: 7, toKeyspace: 0, toSlot: 7 },
   ]);
   const error = await server.settle(scanAll(engine)).catch((error) => error);
-  ok(hasCode(error, 'CORRUPTION'), 'a scan does not step over it');
+  ok(hasCode(error, 'CORRUPTION'), 'a scan does not skip the corrupt table');
   await server.fill(engine, ['b']);
   equal(await server.settle(textAt(engine, 'b')), 'value of b');
   ok(engine.stats().corruptReads > 0);
   const again = await server.restart(TINY);
-  equal(again.stats().damaged.length, 1, 'it is not forgotten');
+  equal(again.stats().damaged.length, 1, 'the corruption is still reported');
   equal(await server.settle(textAt(again, 'b')), 'value of b');
 });
 
-test('compaction goes on without a table with a bad block, and reads still notice', async () => {
+test('compaction skips a table with a corrupt block, and its reads still fail', async () => {
   const server = await filledServer();
   await server.replace(FIRST_TABLE, flipped(server.bytesOf(FIRST_TABLE), 10));
   const engine = await server.restart(TINY);
@@ -261,7 +261,7 @@ test('compaction goes on without a table with a bad block, and reads still notic
     for (const each of keys) await server.settle(engine.write([each]).durable);
     await server.world.runFor(200);
   }
-  ok(engine.stats().compactions > 0, 'it compacts what is sound');
+  ok(engine.stats().compactions > 0, 'intact tables are compacted');
   for (const open of [async () => engine, () => server.restart(TINY)]) {
     const reader = await open();
     equal(await server.settle(textAt(reader, 'f')), 'f 5');
@@ -270,7 +270,7 @@ test('compaction goes on without a table with a bad block, and reads still notic
   }
 });
 
-test('every bit of a manifest matters', async () => {
+test('a flipped bit anywhere in a manifest is detected', async () => {
   const server = await filledServer();
   const bytes = server.bytesOf(MANIFEST_NAME);
   deepEqual(encodeManifest(decodeManifest(bytes)), bytes);

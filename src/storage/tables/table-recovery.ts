@@ -1,6 +1,6 @@
-// Recovery of tables and value files after any kind of stop.
+// Recovers tables and value files after any kind of shutdown.
 //
-//   what is found                                       what it means, and what is done
+//   finding                                             meaning and action
 //   no manifest, and no table or value file             new, or without tables so far
 //   no manifest, but a table or value file              the manifest was lost: refused
 //   manifest that is damaged or of another format       refused
@@ -16,8 +16,8 @@
 //   value file that a table refers to, but missing
 //     or damaged                                        reads of its values fail with CORRUPTION
 //
-// Every directory gets a manifest before its first table, so that a lost manifest is noticed.
-// Nothing is removed before everything that may be refused has been read.
+// Every directory gets a manifest before its first table, so that a lost manifest is detected. No
+// file is removed until every check that could fail the recovery has passed.
 
 import type { Host } from '../../host/host.ts';
 import type { StoredIdentity } from '../identity-file.ts';
@@ -60,7 +60,7 @@ export async function recoverTables(
 }
 
 /** Removes all files that the manifest does not need, and writes a manifest if there is none. */
-export async function tidyTables(
+export async function cleanUpTables(
   host: Pick<Host, 'disk' | 'log'>,
   { store, hasManifest }: RecoveredTables,
 ): Promise<void> {
@@ -71,7 +71,7 @@ export async function tidyTables(
   if (!hasManifest) await store.install({ added: [], removed: [] });
 }
 
-/** What the identity file and the manifest say about the log. */
+/** Returns the expected state of the log according to the identity file and the manifest. */
 export function expectationOf(
   identity: Pick<StoredIdentity, 'closedAt'> | undefined,
   hasManifest: boolean,
@@ -84,7 +84,8 @@ export function expectationOf(
 }
 
 /**
- * The names of table files, value files and unfinished manifests that no live table needs, sorted.
+ * Returns the sorted names of the table files, value files and unfinished manifests that no live
+ * table needs.
  */
 export function leftoversOf(names: readonly string[], { tables }: Manifest): string[] {
   const needed = new Set(
@@ -99,7 +100,7 @@ export function leftoversOf(names: readonly string[], { tables }: Manifest): str
   });
 }
 
-/** The number of a table file or value file; both share one sequence of numbers. */
+/** Returns the number of a table file or value file. Both kinds share one number sequence. */
 export function fileNumberOf(name: string): number | undefined {
   return tableNumberOf(name) ?? valuesNumberOf(name);
 }

@@ -1,17 +1,17 @@
-// The live tables at one moment. A set never changes: each flush or compaction makes a new one. A
-// reader that waits between two reads pins the set with which it began, so that the tables stay
-// open and on the disk. The tables that a compaction replaced are removed when no pinned set
-// contains them (as with LevelDB's versions).
+// An immutable snapshot of the live tables. Each flush or compaction creates a new set. A reader
+// that awaits between two reads pins the set it started with, so that its tables stay open and on
+// disk. Tables replaced by a compaction are removed once no pinned set contains them (like
+// LevelDB's versions).
 //
 //   level 0      newest first. Each table was a memtable, so their keys overlap, but not their
 //                sequences.
 //   level 1 …    sorted by key, without overlap. For the same key, a lower level is newer.
 //   suspects     tables of any level of which a part could not be read; they may overlap any other
 //
-// Suspects are excluded from compaction, so the order of levels does not apply to them. They are
-// read in addition to the levels, and the higher sequence wins. A suspect that cannot even be
-// opened may have contained any key of its range. Such a key has an answer only if an entry is
-// found that is newer than everything in the lost table.
+// Suspect tables are excluded from compaction, so the level order does not apply to them. They are
+// searched in addition to the levels, and the higher sequence number wins. A suspect table that
+// cannot be opened may have contained any key in its range. A read of such a key succeeds only if
+// it finds an entry that is newer than everything in the lost table.
 
 import type { StoredSpan } from '../engine.ts';
 import type { Table } from '../sstable/table-reader.ts';
@@ -22,9 +22,11 @@ type FoundEntry = TableEntry | undefined;
 
 export interface Lookup {
   readonly key: TableKey;
-  /** hashOfTableKey(key) */
+  /** The result of hashOfTableKey(key). */
   readonly hash: number;
-  /** Entries up to this sequence are ignored, and tables without newer ones are skipped. */
+  /**
+   * Entries up to this sequence number are ignored, and tables without newer entries are skipped.
+   */
   readonly after: number;
 }
 
@@ -32,7 +34,8 @@ export interface Lookup {
 export class LiveTable {
   readonly info: TableInfo;
   /**
-   * Affects only sets that are created later. Users of a set must use its `sound` and `suspects`.
+   * Whether part of the table is unreadable. A change affects only sets created later, so users of
+   * a set must rely on its `sound` and `suspects` lists.
    */
   isSuspect: boolean;
   /** The open table, or the error that prevented opening it. */
@@ -41,8 +44,8 @@ export class LiveTable {
   /** Number of sets in use that contain this table. */
   #sets = 0;
   /**
-   * Whether a later set no longer contains this table, so that its file is removed with the last
-   * set.
+   * Whether the table has been replaced, so that its file is removed when the last set that
+   * contains it is released.
    */
   isObsolete = false;
 
@@ -74,20 +77,20 @@ export class LiveTable {
 }
 
 export class TableSet {
-  /** All tables, sound ones and suspects. */
+  /** All tables, both intact and suspect. */
   readonly all: readonly LiveTable[];
   readonly sound: readonly LiveTable[];
   /** The value files to which the tables refer, and possibly others. */
   readonly values: ValueFiles;
   readonly level0: readonly LiveTable[];
-  /** The levels from 1 on, without empty ones. */
+  /** The non-empty levels from level 1 onwards. */
   readonly levels: readonly (readonly LiveTable[])[];
   readonly suspects: readonly LiveTable[];
   /** Size of all tables. */
   readonly bytes: number;
   #pins = 1;
 
-  /** The creator holds the first pin. */
+  /** The creator of the set holds the first pin. */
   constructor(tables: readonly LiveTable[], values: ValueFiles) {
     this.all = tables;
     this.values = values;
@@ -116,7 +119,7 @@ export class TableSet {
 
   /**
    * Returns the newest entry of the key, which may be a removal. Throws or rejects with CORRUPTION
-   * if damage hides what the newest entry is.
+   * if corruption prevents determining the newest entry.
    */
   get(lookup: Lookup): FoundEntry | Promise<FoundEntry> {
     const found = this.#searchLevels(lookup, 0);
@@ -126,8 +129,8 @@ export class TableSet {
   }
 
   /**
-   * As get(), but never waits and starts no read: returns the kind of the newest entry and points
-   * `found` at its value, or `on-disk` if only get() can tell.
+   * Like get(), but never waits or starts a disk read. Returns the kind of the newest entry and
+   * points `found` at its value, or returns `on-disk` if get() is required.
    */
   peek({ key, hash, after }: Lookup, found: StoredSpan): EntryKind | 'on-disk' | undefined {
     for (const table of this.suspects) {
@@ -143,11 +146,14 @@ export class TableSet {
     return undefined;
   }
 
-  /** Searches the levels for the key, newest first, beginning with number `place`. */
-  #searchLevels(lookup: Lookup, place: number): FoundEntry | Promise<FoundEntry> {
+  /**
+   * Searches the levels for the key, newest first, starting at the sorted run with index
+   * `runIndex`.
+   */
+  #searchLevels(lookup: Lookup, runIndex: number): FoundEntry | Promise<FoundEntry> {
     const { key, hash, after } = lookup;
     const end = this.level0.length + this.levels.length;
-    for (let at = place; at < end; at++) {
+    for (let at = runIndex; at < end; at++) {
       const table = this.#tableAt(at, key);
       if (table === undefined || table.info.sequenceMax <= after) continue;
       const found = (table.content as Table).get(key, hash);
@@ -160,15 +166,15 @@ export class TableSet {
   }
 
   /**
-   * The table at `place` that may contain the key. Each table of level 0 is a place, and so is each
-   * higher level.
+   * Returns the table in the given sorted run that may contain the key. Each level 0 table is a
+   * run, and so is each higher level.
    */
-  #tableAt(place: number, key: TableKey): LiveTable | undefined {
+  #tableAt(runIndex: number, key: TableKey): LiveTable | undefined {
     const { level0 } = this;
     const table =
-      place < level0.length
-        ? level0[place]
-        : lastTableFrom(this.levels[place - level0.length] as readonly LiveTable[], key);
+      runIndex < level0.length
+        ? level0[runIndex]
+        : lastTableFrom(this.levels[runIndex - level0.length] as readonly LiveTable[], key);
     return table?.covers(key) ? table : undefined;
   }
 
@@ -187,8 +193,8 @@ export class TableSet {
     const damaged = candidates.find(({ content }) => content instanceof Error);
     if (damaged !== undefined) throw damaged.content;
     if (candidates.length === 0) return found;
-    const answers = candidates.map(async ({ content }) => (content as Table).get(key, hash));
-    return Promise.all(answers).then((all) => all.reduce(newer, found));
+    const results = candidates.map(async ({ content }) => (content as Table).get(key, hash));
+    return Promise.all(results).then((all) => all.reduce(newer, found));
   }
 }
 
@@ -205,7 +211,10 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
   return level[low - 1];
 }
 
-/** Keys mostly differ in their slot, so this loop ends long before Buffer.compare() has begun. */
+/**
+ * Returns whether `one` sorts at or before `other`. Keys usually differ in their slot bytes, so
+ * this loop is much faster than a call to Buffer.compare().
+ */
 function isNotAbove(one: TableKey, other: TableKey): boolean {
   const common = Math.min(one.length, other.length);
   for (let at = 0; at < common; at++) {

@@ -1,22 +1,22 @@
-// The tables of an open engine: the set of live tables, and install(), the only way to change it.
-// The order of these steps is what recovery relies on:
+// Holds the live tables of an open engine. install() is the only way to change them, and recovery
+// relies on the order of its steps:
 //
 //   1. The new tables and their directory entries are synced by the caller, before install().
 //   2. The manifest that names them is written. Changes are made one after the other.
-//   3. The new set becomes visible to new readers, in the same turn as `inSameTurn` of the caller.
+//   3. The new set becomes visible to new readers, in the same tick as the caller's `inSameTick`.
 //   4. Replaced tables are removed when the last reader that may need them has finished.
 //
-// A manifest whose write failed may be on the disk all the same. So if install() rejects, the
-// caller must keep its files and try again until the engine is closed.
+// A manifest may have reached the disk even though its write failed. If install() rejects, the
+// caller must therefore keep its files and retry until the engine is closed.
 
 import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { Host } from '../../host/host.ts';
 import { LiveDrops } from '../drop-map.ts';
-import type { DamagedRange } from '../engine.ts';
+import type { CorruptRange } from '../engine.ts';
 import type { BlockCache } from '../sstable/block-cache.ts';
 import { openTable, type Table } from '../sstable/table-reader.ts';
-import { corruption, isDamage, openedOrDamage } from '../storage-errors.ts';
+import { corruption, isCorruption, openOrCorruption } from '../storage-errors.ts';
 import { engineKeyOf, type TableFile, type TableInfo, tableName } from '../table-entry.ts';
 import { valuesName } from '../values/value-file.ts';
 import { type Damage, ValueFiles } from '../values/value-files.ts';
@@ -25,24 +25,24 @@ import { type Manifest, type ManifestTable, readManifest, writeManifest } from '
 import { LiveTable, TableSet } from './table-set.ts';
 
 /**
- * The last sequence that is in tables, the segment where the log continues, and the summary up to
- * there.
+ * The last flushed sequence number, the log segment in which later writes begin, and the summary up
+ * to that sequence number.
  */
 export type FlushedState = Pick<Manifest, 'flushedSequence' | 'firstSegment' | 'summary'>;
 
 export interface TableChange {
   readonly added: readonly TableInfo[];
-  /** Numbers of tables that the added ones replace. */
+  /** Numbers of the tables that the added tables replace. */
   readonly removed: readonly number[];
-  /** Numbers of tables of which some part could not be read. */
+  /** Numbers of the tables that were found to be partly unreadable. */
   readonly suspects?: readonly number[];
-  /** Which writes are in tables after the change, if that changes. */
+  /** The new flushed state, if the change flushes writes. */
   readonly flushedState?: FlushedState;
 }
 
 interface OpenedTable {
   readonly table: LiveTable;
-  /** Damage to the table, or to a value file that was opened for it. */
+  /** The corruption found in the table, or in a value file that was opened for it. */
   readonly damage: Error | undefined;
 }
 
@@ -58,14 +58,14 @@ export class TableStore {
   #nextTable: number;
   #set: TableSet;
   /** Resolves when the last requested change is done; never rejects. */
-  #lastTurn: Promise<unknown> = Promise.resolve();
+  #lastOperation: Promise<unknown> = Promise.resolve();
   /** Tables whose files are open. */
   readonly #open = new Set<LiveTable>();
   /** Tables that are being closed, and removed if they are obsolete. */
   readonly #disposals = new Set<Promise<void>>();
   #isClosed = false;
-  /** Filter statistics of tables that are closed. */
-  readonly #filtersBefore = { checks: 0, falsePositives: 0 };
+  /** Accumulated filter statistics of closed tables. */
+  readonly #closedFilterStats = { checks: 0, falsePositives: 0 };
 
   /** `nextTable` must be greater than the number of every table and value file. */
   constructor(host: StoreHost, cache: BlockCache, manifest: Manifest, nextTable: number) {
@@ -79,8 +79,8 @@ export class TableStore {
   }
 
   /**
-   * Opens the tables that the manifest names. One that cannot be opened becomes a suspect. Rejects
-   * with IO_ERROR.
+   * Opens the tables that the manifest lists. A table that cannot be opened becomes a suspect.
+   * Rejects with IO_ERROR.
    */
   async open(): Promise<void> {
     const names = new Set(await this.#host.disk.list());
@@ -97,12 +97,12 @@ export class TableStore {
     return this.#manifest;
   }
 
-  /** The current set. A reader that keeps it beyond this turn must pin it. */
+  /** The current table set. A reader that keeps it beyond the current tick must pin it. */
   get set(): TableSet {
     return this.#set;
   }
 
-  /** Greater than the number of every file so far. */
+  /** The next file number, which is greater than every file number used so far. */
   get nextNumber(): number {
     return this.#nextTable;
   }
@@ -117,8 +117,9 @@ export class TableStore {
   }
 
   /**
-   * Removes the unfinished files of a job whose thread died, which has the numbers from `from` to
-   * `to` for itself; `to` is not included. What cannot be removed, the next start removes.
+   * Removes the unfinished files of a job whose thread died. The job had reserved the numbers from
+   * `from` (inclusive) to `to` (exclusive). Files that cannot be removed are removed at the next
+   * startup.
    */
   async removeUnfinished(from: number, to: number): Promise<void> {
     const { disk, log } = this.#host;
@@ -135,21 +136,20 @@ export class TableStore {
   }
 
   /**
-   * Makes the change durable and then visible, and calls `inSameTurn` in the same turn. Rejects
-   * with DISK_FULL, IO_ERROR or CORRUPTION, and then nothing becomes visible.
+   * Makes the change durable and then visible, and calls `inSameTick` in the tick in which it
+   * becomes visible. Rejects with DISK_FULL, IO_ERROR or CORRUPTION, in which case nothing becomes
+   * visible.
    */
-  install(change: TableChange, inSameTurn: () => void = () => undefined): Promise<void> {
-    return this.#inTurn(() => this.#install(change, inSameTurn));
+  install(change: TableChange, inSameTick: () => void = () => undefined): Promise<void> {
+    return this.#runExclusively(() => this.#install(change, inSameTick));
   }
 
-  /**
-   * Writes the manifest again if the file cannot be read. Resolves with whether that was necessary.
-   */
-  mendManifest(): Promise<boolean> {
-    return this.#inTurn(async () => {
+  /** Rewrites the manifest if the file cannot be read. Resolves to whether it was rewritten. */
+  repairManifest(): Promise<boolean> {
+    return this.#runExclusively(async () => {
       const { disk } = this.#host;
       const found = await readManifest(disk).catch((error) => {
-        if (!isDamage(error)) throw error;
+        if (!isCorruption(error)) throw error;
         return undefined;
       });
       if (found === undefined) await writeManifest(disk, this.#manifest);
@@ -158,7 +158,7 @@ export class TableStore {
   }
 
   get filters(): { readonly checks: number; readonly falsePositives: number } {
-    let { checks, falsePositives } = this.#filtersBefore;
+    let { checks, falsePositives } = this.#closedFilterStats;
     for (const { content } of this.#open) {
       if (content instanceof Error) continue;
       const stats = content.stats();
@@ -168,41 +168,44 @@ export class TableStore {
     return { checks, falsePositives };
   }
 
-  /** Whether `damaged` may list something. */
+  /** Whether any table or value file is known to be corrupt. */
   get isDamaged(): boolean {
     return this.values.isDamaged || this.#set.suspects.length > 0;
   }
 
-  get damaged(): DamagedRange[] {
+  get damaged(): CorruptRange[] {
     const tables = this.#set.suspects.map(({ content, info }) => {
       const extent = content instanceof Error ? 'whole' : 'part';
-      return damagedRange({ file: tableName(info.number), extent }, info);
+      return corruptRange({ file: tableName(info.number), extent }, info);
     });
     const values = this.#set.all.flatMap(({ info }) => {
-      return this.values.damagedOf(info.values).map((damage) => damagedRange(damage, info));
+      return this.values.damagedOf(info.values).map((damage) => corruptRange(damage, info));
     });
     return [...tables, ...values];
   }
 
-  /** Slots that may contain unreadable entries and were not dropped since, ascending. */
+  /**
+   * Returns, in ascending order, the slots that may contain unreadable entries and have not been
+   * dropped since.
+   */
   damagedSlots(keyspace: KeyspaceNumber): Set<Slot> {
     const tables = this.#set.all.filter(({ info, isSuspect }) => {
       return isSuspect || this.values.damagedOf(info.values).length > 0;
     });
     const { visible } = this.drops;
-    const slots = tables.flatMap(({ info }) => visible.shownSlots(info, keyspace));
+    const slots = tables.flatMap(({ info }) => visible.visibleSlots(info, keyspace));
     return new Set(slots.sort((one, other) => one - other));
   }
 
-  /** Closes all files, even if their tables are pinned. No change may be installed after it. */
+  /** Closes all files, even if their tables are pinned. No change may be installed afterwards. */
   async close(): Promise<void> {
-    await this.#lastTurn;
+    await this.#lastOperation;
     this.#isClosed = true;
     for (const table of this.#open) this.#dispose(table);
     await Promise.all(this.#disposals);
   }
 
-  async #install(change: TableChange, inSameTurn: () => void): Promise<void> {
+  async #install(change: TableChange, inSameTick: () => void): Promise<void> {
     const added = await this.#openAdded(change);
     const before = this.#set;
     const removed = new Set(change.removed);
@@ -224,14 +227,14 @@ export class TableStore {
     for (const table of before.all) {
       if (removed.has(table.info.number)) table.isObsolete = true;
     }
-    inSameTurn();
+    inSameTick();
     before.unpin();
   }
 
-  #inTurn<T>(act: () => Promise<T>): Promise<T> {
-    const turn = this.#lastTurn.then(act);
+  #runExclusively<T>(act: () => Promise<T>): Promise<T> {
+    const turn = this.#lastOperation.then(act);
     const settled = () => undefined;
-    this.#lastTurn = turn.then(settled, settled);
+    this.#lastOperation = turn.then(settled, settled);
     return turn;
   }
 
@@ -242,7 +245,7 @@ export class TableStore {
     return { ...reached, nextTable: this.#nextTable, tables, drops };
   }
 
-  /** Opens the new tables. Rejects with CORRUPTION if one differs from what was written. */
+  /** Opens the new tables. Rejects with CORRUPTION if a table differs from what was written. */
   async #openAdded({ added }: TableChange): Promise<LiveTable[]> {
     const opened: LiveTable[] = [];
     try {
@@ -263,12 +266,12 @@ export class TableStore {
     isSuspect: boolean,
     isThere: (name: string) => boolean,
   ): Promise<OpenedTable> {
-    const damagedValues = await this.values.hold(info.values, isThere);
+    const corruptValues = await this.values.hold(info.values, isThere);
     try {
       const content = isThere(tableName(info.number)) ? await this.#readTable(info) : missing(info);
       const table = new LiveTable(info, content, isSuspect, (each) => this.#dispose(each));
       this.#open.add(table);
-      if (!(content instanceof Error)) return { table, damage: damagedValues };
+      if (!(content instanceof Error)) return { table, damage: corruptValues };
       const fields = { file: tableName(info.number), why: content.message };
       this.#host.log.error('table-damaged', fields);
       return { table, damage: content };
@@ -280,10 +283,10 @@ export class TableStore {
 
   async #readTable(info: TableInfo): Promise<Table | Error> {
     const name = tableName(info.number);
-    const table = await openedOrDamage(name, () => {
+    const table = await openOrCorruption(name, () => {
       return openTable(this.#host.disk, info.number, this.#cache);
     });
-    if (table instanceof Error || isAsNamed(table.info, info)) return table;
+    if (table instanceof Error || matchesManifest(table.info, info)) return table;
     await table.close();
     return corruption(name, 'it is not the table that the manifest names');
   }
@@ -301,8 +304,8 @@ export class TableStore {
   async #release({ content, info, isObsolete }: LiveTable): Promise<void> {
     if (!(content instanceof Error)) {
       const { filterChecks, filterFalsePositives } = content.stats();
-      this.#filtersBefore.checks += filterChecks;
-      this.#filtersBefore.falsePositives += filterFalsePositives;
+      this.#closedFilterStats.checks += filterChecks;
+      this.#closedFilterStats.falsePositives += filterFalsePositives;
       await content.close();
     }
     const name = tableName(info.number);
@@ -316,7 +319,7 @@ function infosOf({ all }: TableSet): TableInfo[] {
   return all.map(({ info }) => info);
 }
 
-function damagedRange(damage: Damage, { firstKey, lastKey }: TableInfo): DamagedRange {
+function corruptRange(damage: Damage, { firstKey, lastKey }: TableInfo): CorruptRange {
   const from = engineKeyOf(firstKey);
   const to = engineKeyOf(lastKey);
   return {
@@ -332,7 +335,7 @@ function missing({ number }: TableInfo): Error {
   return corruption(tableName(number), 'missing, though the manifest names it');
 }
 
-function isAsNamed(found: TableFile, named: TableInfo): boolean {
+function matchesManifest(found: TableFile, named: TableInfo): boolean {
   return (
     found.bytes === named.bytes &&
     found.entries === named.entries &&

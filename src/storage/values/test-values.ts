@@ -1,4 +1,5 @@
-// Shared by tests of large values: value files beside tables on the disk of a simulated machine.
+// Test helper for large values: writes value files next to tables on the disk of a simulated
+// machine.
 
 import { equal } from 'node:assert/strict';
 import { TestTables } from '../sstable/test-table.ts';

@@ -24,7 +24,7 @@ async function readFrom(file: ValueFile, pointer: ValuePointer): Promise<Buffer>
 
 const texts = (...all: string[]) => all.map((text) => Buffer.from(text));
 
-test('the worked example of value-file.ts is what is written', async () => {
+test('the example in value-file.ts matches the bytes written', async () => {
   const header = await readFile(new URL('value-file.ts', import.meta.url), 'utf8');
   const drawn = [...header.matchAll(/^\/\/ +(?:record|footer) +([0-9a-f]{8}.*)$/gm)];
   const tests = new TestValues();
@@ -33,7 +33,7 @@ test('the worked example of value-file.ts is what is written', async () => {
   equal(tests.valueBytesOf(2).toString('hex'), hex.replace(/[ ·]/g, ''));
 });
 
-test('a name says a number, and no other name does', () => {
+test('only valid value file names are parsed to a file number', () => {
   equal(valuesName(12), 'values-0000000012.kvvalues');
   equal(valuesNumberOf('values-0000000012.kvvalues'), 12);
   for (const other of ['values-12.kvvalues', 'table-0000000012.kvtable', 'values-0000000012']) {
@@ -41,7 +41,7 @@ test('a name says a number, and no other name does', () => {
   }
 });
 
-test('what was written is read, in any order', async () => {
+test('written values can be read back in any order', async () => {
   const bytes = fc.oneof(
     { weight: 6, arbitrary: fc.uint8Array({ maxLength: 300 }).map((b) => Buffer.from(b)) },
     {
@@ -75,7 +75,7 @@ test('what was written is read, in any order', async () => {
   );
 });
 
-test('values that repeat themselves are compressed', async () => {
+test('repetitive values are compressed', async () => {
   const tests = new TestValues();
   const value = Buffer.alloc(50_000, 'a large value ');
   await tests.run(async () => {
@@ -89,11 +89,11 @@ for (const [how, values] of Object.entries({
   plain: texts('one', '', 'two'),
   compressed: [Buffer.alloc(4000, 'ab'), ...texts('x')],
 })) {
-  test(`every flipped bit is an error or makes no difference: ${how}`, async () => {
+  test(`every flipped bit is detected and never yields a wrong value: ${how}`, async () => {
     const tests = new TestValues();
     const pointers = await tests.run(() => tests.writeValues(1, values));
     const bytes = tests.valueBytesOf(1).length;
-    ok(bytes < 200, `${bytes} bytes are few enough to flip each bit`);
+    ok(bytes < 200, `the file (${bytes} bytes) is small enough to flip every bit`);
     const errors = async () => {
       let count = 0;
       try {
@@ -117,14 +117,17 @@ for (const [how, values] of Object.entries({
     };
     equal(await tests.run(errors), 0);
     for (let bit = 0; bit < 8 * bytes; bit++) {
-      tests.machine.directory.rot(valuesName(1), bit >> 3, bit & 7);
-      ok((await tests.run(errors)) >= 1, `bit ${bit & 7} of byte ${bit >> 3} went unnoticed`);
-      tests.machine.directory.rot(valuesName(1), bit >> 3, bit & 7);
+      tests.machine.directory.flipBit(valuesName(1), bit >> 3, bit & 7);
+      ok(
+        (await tests.run(errors)) >= 1,
+        `flipping bit ${bit & 7} of byte ${bit >> 3} went undetected`,
+      );
+      tests.machine.directory.flipBit(valuesName(1), bit >> 3, bit & 7);
     }
   });
 }
 
-test('a file that is too short or too long is refused', async () => {
+test('a file that is too short or too long is rejected', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     await tests.writeValues(1, texts('one', 'two'));
@@ -142,7 +145,7 @@ test('a file that is too short or too long is refused', async () => {
   });
 });
 
-test('a file that loses its end while it is open is damaged, not empty', async () => {
+test('a file that is truncated while open is reported as corrupt', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const values = [Buffer.alloc(1000, 'a'), new SimRandom('large').bytes(400_000)];
@@ -155,7 +158,7 @@ test('a file that loses its end while it is open is damaged, not empty', async (
   });
 });
 
-test('a value is read at its own place only', async () => {
+test('a value can be read only at its original file and offset', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     const values = texts('one', 'two');
@@ -174,11 +177,11 @@ test('a value is read at its own place only', async () => {
     await tests.replace(valuesName(1), swapped);
     await rejects(readFrom(await openValueFile(tests.disk, 1), one), damaged);
     await tests.replace(valuesName(1), other);
-    await rejects(openValueFile(tests.disk, 1), /the footer is that of value file 2/);
+    await rejects(openValueFile(tests.disk, 1), /the footer belongs to value file 2/);
   });
 });
 
-test('a newer format is refused by its number', async () => {
+test('a file with a newer format number is rejected', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
     await tests.writeValues(1, texts('one'));
@@ -191,7 +194,7 @@ test('a newer format is refused by its number', async () => {
   });
 });
 
-test('pointers are read as they were written, and bad ones are refused', () => {
+test('pointers survive a round trip, and malformed pointers are rejected', () => {
   const number = fc.maxSafeNat();
   const pointers = fc.record({
     file: number,

@@ -1,8 +1,8 @@
-// Reading and format of value files. A large value is read from the position that its pointer
-// names, and its checksum is verified. A failed check is CORRUPTION, never another value and never
-// "not found". Values are not kept in the block cache: one large value takes the memory of many
-// blocks, each of which would save a read as well. And the page cache of the operating system often
-// has the values that are read frequently.
+// Defines the format of value files and reads them. A large value is read from the position in its
+// pointer, and its checksum is verified. A failed check raises CORRUPTION; it never yields a
+// different value or "not found". Values are not kept in the block cache, because one large value
+// would displace many blocks that each save a read too, and because frequently read values are
+// usually in the operating system's page cache.
 
 import { crc32 } from '../../base/checksum.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
@@ -12,8 +12,8 @@ import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 
 const VERIFY_BYTES = 256 * 1024;
 /**
- * Larger pieces are rarely in the page cache as a whole, so no memory is allocated for the attempt
- * to read them without waiting.
+ * Maximum size for which a non-blocking read is attempted. Larger values are rarely entirely in the
+ * page cache, so no memory is allocated for the attempt.
  */
 const NOW_BYTES_MAX = 64 * 1024;
 
@@ -57,16 +57,16 @@ export class ValueFile {
   }
 
   /**
-   * Returns a value, without a promise if it is in the page cache. Concurrent reads of one value
-   * share one read from the disk. Throws or rejects with CORRUPTION or IO_ERROR.
+   * Returns a value, synchronously if it is in the page cache. Concurrent reads of the same value
+   * share one disk read. Throws or rejects with CORRUPTION or IO_ERROR.
    */
   read(pointer: ValuePointer): Buffer | Promise<Buffer> {
     return this.#loading.get(pointer.offset) ?? this.#readNow(pointer) ?? this.#readLater(pointer);
   }
 
   /**
-   * Returns the checked piece of a value without its checksum, for a copy into another file.
-   * Rejects with the errors of read().
+   * Returns the verified, still encoded form of a value without its checksum, for copying into
+   * another file. Rejects with the same errors as read().
    */
   async readContent({ offset, pieceBytes }: ValuePointer): Promise<Buffer> {
     const piece = await this.#file.read(offset, pieceBytes);
@@ -74,8 +74,8 @@ export class ValueFile {
   }
 
   /**
-   * Reads and checks the whole file. Rejects with CORRUPTION or IO_ERROR. After each read, `onRead`
-   * is told its length and may delay the next one to limit the rate.
+   * Reads and verifies the whole file. Rejects with CORRUPTION or IO_ERROR. `onRead` receives the
+   * length of each read and may delay the next read to limit the rate.
    */
   async verify(onRead: (bytes: number) => void | Promise<void> = () => undefined): Promise<void> {
     const { recordsBytes, records } = this.#footer;
@@ -84,7 +84,7 @@ export class ValueFile {
       const length = Math.min(wanted, recordsBytes - at);
       const bytes = await this.#file.read(at, length);
       await onRead(bytes.length);
-      if (bytes.length < length) throw this.#wrong(at, 'the file has become shorter');
+      if (bytes.length < length) throw this.#corruptionAt(at, 'the file has been truncated');
       const whole = this.#check(bytes, at);
       found += whole.records;
       at += whole.bytes;
@@ -92,7 +92,8 @@ export class ValueFile {
     }
     await readFooter(this.#file, this.number);
     await onRead(FOOTER_BYTES);
-    if (found !== records) throw this.#wrong(0, `${found} values instead of ${records}`);
+    if (found !== records)
+      throw this.#corruptionAt(0, `found ${found} values instead of ${records}`);
   }
 
   /** Waits for reads that are in flight, then closes the file. */
@@ -106,23 +107,26 @@ export class ValueFile {
     if (pieceBytes > NOW_BYTES_MAX) return undefined;
     const piece = Buffer.allocUnsafeSlow(pieceBytes);
     const read = this.#file.readNow(piece, offset);
-    return read === undefined ? undefined : this.#valueIn(piece.subarray(0, read), pointer);
+    return read === undefined ? undefined : this.#decodeValue(piece.subarray(0, read), pointer);
   }
 
   #readLater(pointer: ValuePointer): Promise<Buffer> {
     const { offset, pieceBytes } = pointer;
     const reading = this.#file
       .read(offset, pieceBytes)
-      .then((piece) => this.#valueIn(piece, pointer))
+      .then((piece) => this.#decodeValue(piece, pointer))
       .finally(() => this.#loading.delete(offset));
     this.#loading.set(offset, reading);
     return reading;
   }
 
-  #valueIn(piece: Buffer, { offset, valueBytes }: ValuePointer): Buffer {
+  #decodeValue(piece: Buffer, { offset, valueBytes }: ValuePointer): Buffer {
     const value = this.#open(piece, offset);
     if (value.length === valueBytes) return value;
-    throw this.#wrong(offset, `${value.length} bytes instead of ${valueBytes}`);
+    throw this.#corruptionAt(
+      offset,
+      `the value has ${value.length} bytes instead of ${valueBytes}`,
+    );
   }
 
   /**
@@ -143,34 +147,34 @@ export class ValueFile {
     return { records, bytes: end };
   }
 
-  /** Length of the record at `at`, of which `bytes` is only the beginning. */
+  /** Returns the length of the record at `at`. `bytes` holds only the beginning of that record. */
   #lengthAt(bytes: Buffer, at: number): number {
     const length = bytes.length < LENGTH_BYTES ? 0 : LENGTH_BYTES + bytes.readUInt32BE(0);
     if (length > bytes.length && at + length <= this.#footer.recordsBytes) return length;
-    throw this.#wrong(at, 'the length of a value leads beyond the end');
+    throw this.#corruptionAt(at, 'a value extends past the end of the file');
   }
 
   #open(piece: Buffer, offset: number): Buffer {
     return openPiece(piece, valuesName(this.number), { number: this.number, offset });
   }
 
-  #wrong(offset: number, what: string): Error {
+  #corruptionAt(offset: number, what: string): Error {
     return corruptionAt(valuesName(this.number), offset, what);
   }
 }
 
-// The bytes of a value file, for example values-0000000001.kvvalues. It is written once, together
-// with the table of a flush or the tables of a compaction, which contain pointers to its values (Lu
-// et al.: "WiscKey: Separating Keys from Values in SSD-Conscious Storage", FAST 2016).
+// The on-disk format of a value file, for example values-0000000001.kvvalues. A value file is
+// written once, together with the flushed or compacted tables that point to its values (Lu et al.:
+// "WiscKey: Separating Keys from Values in SSD-Conscious Storage", FAST 2016).
 //
 //   file     record* · footer                                without gaps
 //   record   length of the piece u32 · piece                 The piece is the value (piece.ts).
 //   footer   length of the records u64 · number of records u32 · file number u32 · format u32 ·
 //            crc32 u32 · magic u32                                                     28 bytes
 //
-// Pointers contain the length of their piece. The lengths in the file are needed only to read it
-// from beginning to end. Every later format must keep the length of the footer and the meaning of
-// its last 16 bytes. The checksum of the footer covers the 20 bytes before it.
+// Pointers contain the length of their piece, so the lengths in the file are needed only for
+// reading it sequentially. Every future format must keep the footer's length and the meaning of its
+// last 16 bytes. The footer's checksum covers the 20 bytes before it.
 //
 // Example: file 2 with the values "a large value" and "another":
 //
@@ -192,7 +196,7 @@ export function valuesName(number: number): string {
   return `values-${String(number).padStart(10, '0')}.kvvalues`;
 }
 
-/** The number in the name of a value file; undefined if the file is not a value file. */
+/** Returns the number in a value file's name, or undefined if the file is not a value file. */
 export function valuesNumberOf(name: string): number | undefined {
   const match = /^values-(\d{10})\.kvvalues$/.exec(name);
   return match === null ? undefined : Number(match[1]);
@@ -217,18 +221,18 @@ export function decodeFooter(footer: Buffer, number: number, fileBytes: number):
   const file = valuesName(number);
   const offset = fileBytes - FOOTER_BYTES;
   if (offset < 0 || footer.length !== FOOTER_BYTES) {
-    throw corruptionAt(file, 0, `${fileBytes} bytes are too few for a value file`);
+    throw corruptionAt(file, 0, `${fileBytes} bytes is too short for a value file`);
   }
   const wrong = (what: string) => corruptionAt(file, offset, what);
-  if (footer.readUInt32BE(24) !== MAGIC) throw wrong('the footer is no footer');
+  if (footer.readUInt32BE(24) !== MAGIC) throw wrong('the footer has the wrong magic number');
   if (footer.readUInt32BE(20) !== crc32(footer.subarray(0, 20))) {
     throw wrong('the checksum of the footer is wrong');
   }
   const format = footer.readUInt32BE(16);
   checkFormat(file, format, VALUES_FORMAT);
   const found = footer.readUInt32BE(12);
-  if (found !== number) throw wrong(`the footer is that of value file ${found}`);
+  if (found !== number) throw wrong(`the footer belongs to value file ${found}`);
   const recordsBytes = footer.readUIntBE(2, 6);
-  if (recordsBytes !== offset) throw wrong('the length in the footer is not that of the file');
+  if (recordsBytes !== offset) throw wrong('the length in the footer does not match the file size');
   return { recordsBytes, records: footer.readUInt32BE(8) };
 }

@@ -2,20 +2,20 @@
 // open table refers to it, including old tables that a reader still uses. When the last such table
 // is gone, the file is deleted.
 //
-// If a value file cannot be opened, or some of its values could not be moved, only its own values
-// are affected: reading a damaged one fails with CORRUPTION. Compaction then moves no more values
-// from that file.
+// If a value file cannot be opened, or some of its values could not be moved, only that file's
+// values are affected: reading a corrupt value fails with CORRUPTION. Compaction then moves no more
+// values out of that file.
 
 import { messageOf } from '../../base/errors.ts';
 import type { Host } from '../../host/host.ts';
-import type { DamagedRange } from '../engine.ts';
+import type { CorruptRange } from '../engine.ts';
 import type { Stored } from '../engine-key.ts';
-import { corruption, openedOrDamage } from '../storage-errors.ts';
+import { corruption, openOrCorruption } from '../storage-errors.ts';
 import type { KeyState, ValueUse } from '../table-entry.ts';
 import { openValueFile, type ValueFile, valuesName } from './value-file.ts';
 import { decodePointer, type ValuePointer } from './value-pointer.ts';
 
-export type Damage = Pick<DamagedRange, 'file' | 'extent'>;
+export type Damage = Pick<CorruptRange, 'file' | 'extent'>;
 
 interface HeldFile {
   /** The open file, or the error that prevented opening it. */
@@ -23,7 +23,7 @@ interface HeldFile {
   /** Number of open tables that refer to the file. */
   tables: number;
   /** Whether compaction must not move values from the file, because some of them are unreadable. */
-  isSetAside: boolean;
+  isQuarantined: boolean;
 }
 
 export class ValueFiles {
@@ -34,10 +34,10 @@ export class ValueFiles {
     this.#host = host;
   }
 
-  /** Files from which values may be moved. `bytes` counts all records, including garbage. */
+  /** The files from which values may be moved. `bytes` counts all records, including garbage. */
   get readable(): { readonly number: number; readonly bytes: number }[] {
-    return [...this.#files.values()].flatMap(({ content, isSetAside }) => {
-      if (content instanceof Error || isSetAside) return [];
+    return [...this.#files.values()].flatMap(({ content, isQuarantined }) => {
+      if (content instanceof Error || isQuarantined) return [];
       return [{ number: content.number, bytes: content.recordsBytes }];
     });
   }
@@ -55,28 +55,28 @@ export class ValueFiles {
     return bytes;
   }
 
-  /** Whether damagedOf() finds something for any table. */
+  /** Whether any value file is known to be corrupt. */
   get isDamaged(): boolean {
-    for (const { content, isSetAside } of this.#files.values()) {
-      if (isSetAside || content instanceof Error) return true;
+    for (const { content, isQuarantined } of this.#files.values()) {
+      if (isQuarantined || content instanceof Error) return true;
     }
     return false;
   }
 
-  /** The files in `uses` that could not be opened or were set aside. */
+  /** Returns the files in `uses` that could not be opened or are quarantined. */
   damagedOf(uses: readonly ValueUse[]): Damage[] {
     return uses.flatMap(({ file: number }): Damage[] => {
       const held = this.#files.get(number);
       const file = valuesName(number);
       if (held?.content instanceof Error) return [{ file, extent: 'whole' }];
-      return held?.isSetAside ? [{ file, extent: 'part' }] : [];
+      return held?.isQuarantined ? [{ file, extent: 'part' }] : [];
     });
   }
 
   /**
-   * Opens the files that a table refers to and counts the reference. Resolves with an error if a
-   * file was opened for the first time and is damaged. Rejects with IO_ERROR, NEWER_FORMAT or
-   * OLDER_FORMAT, and then releases what it has opened.
+   * Opens the files that a table refers to and increments their reference counts. Resolves to an
+   * error if a newly opened file is corrupt. Rejects with IO_ERROR, NEWER_FORMAT or OLDER_FORMAT
+   * after releasing the files that it has opened.
    */
   async hold(
     uses: readonly ValueUse[],
@@ -101,8 +101,8 @@ export class ValueFiles {
    * references are deleted.
    */
   async release(uses: readonly ValueUse[], removes: boolean): Promise<void> {
-    // All counts are updated before the first wait, because other tables may release files
-    // meanwhile.
+    // All counts are updated before the first await, because other tables may release files
+    // concurrently.
     const unreferenced: { readonly file: number; readonly content: HeldFile['content'] }[] = [];
     for (const { file } of uses) {
       const held = this.#files.get(file) as HeldFile;
@@ -114,12 +114,12 @@ export class ValueFiles {
     for (const { file, content } of unreferenced) await this.#close(file, content, removes);
   }
 
-  /** Excludes these files from moves of values. */
-  setAside(numbers: readonly number[]): void {
+  /** Quarantines these files, so that compaction does not move their values. */
+  quarantine(numbers: readonly number[]): void {
     for (const number of numbers) {
       const held = this.#files.get(number);
-      if (held === undefined || held.isSetAside) continue;
-      held.isSetAside = true;
+      if (held === undefined || held.isQuarantined) continue;
+      held.isQuarantined = true;
       this.#host.log.error('values-set-aside', { file: valuesName(number) });
     }
   }
@@ -131,7 +131,7 @@ export class ValueFiles {
     return { sequence, value: read };
   }
 
-  /** Throws or rejects with CORRUPTION or IO_ERROR. */
+  /** Reads the value at `pointer`. Throws or rejects with CORRUPTION or IO_ERROR. */
   read(pointer: ValuePointer): Buffer | Promise<Buffer> {
     const content = this.#files.get(pointer.file)?.content;
     if (content === undefined) throw corruption(valuesName(pointer.file), 'no table lists it');
@@ -146,14 +146,14 @@ export class ValueFiles {
       return undefined;
     }
     const content = isThere(valuesName(number)) ? await this.#open(number) : missing(number);
-    this.#files.set(number, { content, tables: 1, isSetAside: false });
+    this.#files.set(number, { content, tables: 1, isQuarantined: false });
     if (!(content instanceof Error)) return undefined;
     this.#host.log.error('values-damaged', { file: valuesName(number), why: content.message });
     return content;
   }
 
   #open(number: number): Promise<ValueFile | Error> {
-    return openedOrDamage(valuesName(number), () => openValueFile(this.#host.disk, number));
+    return openOrCorruption(valuesName(number), () => openValueFile(this.#host.disk, number));
   }
 
   async #close(number: number, content: ValueFile | Error, removes: boolean): Promise<void> {
@@ -162,7 +162,7 @@ export class ValueFiles {
       if (!(content instanceof Error)) await content.close();
       if (removes) await this.#host.disk.remove(file);
     } catch (error) {
-      // The next start of the engine removes the file.
+      // The file is removed the next time the engine starts.
       this.#host.log.warn('values-not-removed', { file, why: messageOf(error) });
     }
   }

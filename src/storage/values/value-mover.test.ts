@@ -11,10 +11,10 @@ import { decodePointer, expiryOfPointer, type ValuePointer } from './value-point
 const VALUES = ['one', 'two', 'three', 'four'].map((text) => Buffer.from(text.repeat(100)));
 
 /**
- * Files 1 and 2 contain all values. The mover moves those of file 1 into new files from number 10
- * on.
+ * Writes all values to files 1 and 2, and creates a mover that moves the values of file 1 into new
+ * files numbered from 10.
  */
-async function scene(tests: TestValues, fileBytesMax = 1e9) {
+async function setUp(tests: TestValues, fileBytesMax = 1e9) {
   const pointers = await tests.writeValues(1, VALUES);
   const others = await tests.writeValues(2, VALUES);
   const moves = { from: [1], numbersFrom: 10, numbersCount: 4, fileBytesMax, largeValueBytes: 1 };
@@ -37,12 +37,12 @@ async function readBack(tests: TestValues, { value }: TableEntry): Promise<strin
   }
 }
 
-test('values of files that are given up move, others do not', async () => {
+test('only the values in evacuated files are moved', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
-    const { mover, entries, others } = await scene(tests);
-    ok(entries.every((each) => mover.concerns(each)));
-    ok(![...others, entry('key', 'small')].some((each) => mover.concerns(each)));
+    const { mover, entries, others } = await setUp(tests);
+    ok(entries.every((each) => mover.needsRewrite(each)));
+    ok(![...others, entry('key', 'small')].some((each) => mover.needsRewrite(each)));
     const kept: TableEntry[] = [];
     for (const each of [entries[3], entries[1]]) kept.push(await mover.move(each as TableEntry));
     const { files, bytesMoved, bytesWritten, unreadable } = await mover.finish();
@@ -58,26 +58,26 @@ test('values of files that are given up move, others do not', async () => {
       ],
     );
     deepEqual([files, unreadable], [[10], []]);
-    ok(bytesMoved < 150, 'what repeats itself is compressed, and stays so');
+    ok(bytesMoved < 150, 'repetitive values stay compressed');
     equal(bytesWritten, tests.valueBytesOf(10).length);
   });
 });
 
-test('a file that is full is followed by another', async () => {
+test('a new value file is started when the current file is full', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
-    const { mover, entries } = await scene(tests, 20);
-    for (const each of entries) ok(mover.concerns(await mover.move(each)) === false);
+    const { mover, entries } = await setUp(tests, 20);
+    for (const each of entries) ok(mover.needsRewrite(await mover.move(each)) === false);
     deepEqual((await mover.finish()).files, [10, 11, 12, 13]);
   });
 });
 
-test('what cannot be read stays where it is, the rest moves', async () => {
+test('an unreadable value stays in place while the other values move', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
-    const { mover, entries } = await scene(tests);
+    const { mover, entries } = await setUp(tests);
     const bad = decodePointer((entries[1] as TableEntry).value);
-    tests.machine.directory.rot(valuesName(1), bad.offset + 9);
+    tests.machine.directory.flipBit(valuesName(1), bad.offset + 9);
     for (const [n, each] of entries.entries()) {
       const moved = await mover.move(each);
       equal(moved === each, n === 1);
@@ -86,22 +86,22 @@ test('what cannot be read stays where it is, the rest moves', async () => {
   });
 });
 
-test('of a file that cannot be opened nothing moves', async () => {
+test('no values move out of a file that cannot be opened', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
-    const { mover, entries } = await scene(tests);
-    tests.machine.directory.rot(valuesName(1), tests.valueBytesOf(1).length - 1);
+    const { mover, entries } = await setUp(tests);
+    tests.machine.directory.flipBit(valuesName(1), tests.valueBytesOf(1).length - 1);
     for (const each of entries) equal(await mover.move(each), each);
     const { files, unreadable } = await mover.finish();
     deepEqual([files, unreadable], [[], [1]]);
   });
 });
 
-test('what was moved can be taken back, whether it was finished or not', async () => {
+test('the new files can be removed before or after finish()', async () => {
   for (const isFinished of [true, false]) {
     const tests = new TestValues();
     await tests.run(async () => {
-      const { mover, entries } = await scene(tests, 20);
+      const { mover, entries } = await setUp(tests, 20);
       const before = await tests.disk.list();
       for (const each of entries) await mover.move(each);
       if (isFinished) await mover.finish();
@@ -112,20 +112,20 @@ test('what was moved can be taken back, whether it was finished or not', async (
   }
 });
 
-test('a pointer of format 3 is examined once, and then has the expiry of its value', async () => {
+test('a format 3 pointer is examined once and gains the expiry of its value', async () => {
   const tests = new TestValues();
   await tests.run(async () => {
-    const { others } = await scene(tests);
+    const { others } = await setUp(tests);
     const expiryOf = (_: unknown, value: Buffer) => (value.equals(VALUES[0]!) ? 10 : 30);
     const stripper = new ExpiryStripper({ expiryOf, strip: () => Buffer.from('stub') }, 20);
     const moves = { from: [], numbersFrom: 10, numbersCount: 1, fileBytesMax: 1e9 };
     const mover = new ValueMover(tests.disk, { ...moves, largeValueBytes: 100 }, stripper);
     const [dead, alive] = others.map((each) => ({ ...each, value: each.value.subarray(0, -1) }));
-    ok(dead && alive && mover.concerns(dead) && mover.concerns(alive));
+    ok(dead && alive && mover.needsRewrite(dead) && mover.needsRewrite(alive));
     equal(String((await mover.move(dead)).value), 'stub');
     const examined = await mover.move(alive);
     deepEqual(decodePointer(examined.value), decodePointer(alive.value));
-    deepEqual([expiryOfPointer(examined.value), mover.concerns(examined)], [30, false]);
+    deepEqual([expiryOfPointer(examined.value), mover.needsRewrite(examined)], [30, false]);
     deepEqual((await mover.finish()).files, []);
   });
 });

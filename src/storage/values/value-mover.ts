@@ -1,34 +1,39 @@
-// Moves live values out of value files that compaction gives up, while it processes the pointers to
-// them, and replaces expired values with what the expiry filter leaves of them. A value that cannot
-// be read stays where it is, and so does its pointer. Reading that value then fails with
-// CORRUPTION, but all other values of the file are saved.
+// Moves live values out of the value files being evacuated, as compaction processes the pointers to
+// them. Expired values are replaced with the stubs that the expiry filter produces. A value that
+// cannot be read stays in place and keeps its pointer. Reading that value then fails with
+// CORRUPTION, but all other values in the file are preserved.
 
 import { assert } from '../../base/assert.ts';
 import type { Disk } from '../../host/host.ts';
 import { ExpiryStripper, NO_EXPIRY } from '../expiry-filter.ts';
-import { isDamage } from '../storage-errors.ts';
+import { isCorruption } from '../storage-errors.ts';
 import { POINTER, type TableEntry, VALUE } from '../table-entry.ts';
 import { openValueFile, type ValueFile } from './value-file.ts';
-import { decodePointer, expiryOfPointer, pointing, type ValuePointer } from './value-pointer.ts';
+import {
+  decodePointer,
+  expiryOfPointer,
+  toPointerEntry,
+  type ValuePointer,
+} from './value-pointer.ts';
 import { ValueFileWriter } from './value-writer.ts';
 
-/** The order to move values, as plain data that can be sent to another thread. */
+/** A request to move values, as plain data that can be sent to another thread. */
 export interface ValueMoves {
-  /** Numbers of the value files that are given up. */
+  /** Numbers of the value files to evacuate. */
   readonly from: readonly number[];
   /**
-   * New files get ascending numbers from here on; the next `numbersCount` numbers are reserved for
-   * them.
+   * First of the `numbersCount` file numbers reserved for new files, which are numbered in
+   * ascending order.
    */
   readonly numbersFrom: number;
   readonly numbersCount: number;
   /** A new value file is begun when the current one has reached this size. */
   readonly fileBytesMax: number;
-  /** What is left of an expired value goes into the table if it is shorter than this. */
+  /** The stub of an expired value is stored inline in the table if it is shorter than this. */
   readonly largeValueBytes: number;
 }
 
-/** The result of the moves, also as plain data. */
+/** The result of moving values, as plain data that can be sent to another thread. */
 export interface MovedValues {
   /** Numbers of the new files, ascending. */
   readonly files: readonly number[];
@@ -36,7 +41,7 @@ export interface MovedValues {
   readonly bytesMoved: number;
   /** Total size of the new files. */
   readonly bytesWritten: number;
-  /** Numbers of the files of which some value could not be read. */
+  /** Numbers of the files that contain an unreadable value. */
   readonly unreadable: readonly number[];
 }
 
@@ -62,10 +67,13 @@ export class ValueMover {
     this.#from = new Set(from);
     let number = numbersFrom;
     const takeNumber = () => {
-      assert(number < numbersFrom + numbersCount, 'there are numbers for all that is moved');
+      assert(
+        number < numbersFrom + numbersCount,
+        'enough file numbers are reserved for the moved values',
+      );
       return number++;
     };
-    // The size of stripped values is not known in advance, so the last file takes all that is left.
+    // The size of stripped values is not known in advance, so the last file has no size limit.
     const isFull = (bytes: number) => bytes >= fileBytesMax && number < numbersFrom + numbersCount;
     this.#writer = new ValueFileWriter(disk, { takeNumber, isFull });
   }
@@ -76,7 +84,7 @@ export class ValueMover {
   }
 
   /** Whether the value of this entry must be moved or stripped. */
-  concerns({ kind, value }: TableEntry): boolean {
+  needsRewrite({ kind, value }: TableEntry): boolean {
     if (kind !== POINTER) return false;
     if (expiryOfPointer(value) <= this.#stripper.horizonMs) return true;
     return this.#from.size > 0 && this.#from.has(decodePointer(value).file);
@@ -101,23 +109,28 @@ export class ValueMover {
     const content = await this.#read(pointer, (file) => file.readContent(pointer));
     if (content === undefined) return entry;
     this.#bytesMoved += pointer.pieceBytes;
-    return pointing(entry, await this.#writer.putContent(content, pointer.valueBytes), expiresAt);
+    return toPointerEntry(
+      entry,
+      await this.#writer.putContent(content, pointer.valueBytes),
+      expiresAt,
+    );
   }
 
   async #strip(entry: TableEntry, pointer: ValuePointer): Promise<TableEntry> {
     const value = await this.#read(pointer, (file) => file.read(pointer));
-    // Without its expiry, an unreadable value causes no further compactions.
-    if (value === undefined) return pointing(entry, pointer);
+    // Drops the expiry from the pointer, so that the unreadable value triggers no further
+    // compactions.
+    if (value === undefined) return toPointerEntry(entry, pointer);
     this.#bytesExamined += pointer.pieceBytes;
     const whole: TableEntry = { ...entry, kind: VALUE, value };
     const stripped = this.#stripper.strip(whole);
     const expiresAt = this.#stripper.expiryOf(stripped);
     if (stripped !== whole) {
       if (stripped.value.length < this.#largeValueBytes) return stripped;
-      return pointing(entry, await this.#writer.put(stripped.value), expiresAt);
+      return toPointerEntry(entry, await this.#writer.put(stripped.value), expiresAt);
     }
-    // The pointer was written without an expiry, and the value is alive.
-    const dated = pointing(entry, pointer, expiresAt);
+    // The pointer was written without an expiry, and the value has not expired.
+    const dated = toPointerEntry(entry, pointer, expiresAt);
     return this.#from.has(pointer.file) ? this.#relocate(dated, pointer, expiresAt) : dated;
   }
 
@@ -133,7 +146,7 @@ export class ValueMover {
     return { files: numbers, bytesMoved: this.#bytesMoved, bytesWritten, unreadable };
   }
 
-  /** Removes the new files as far as possible. */
+  /** Removes the new files on a best-effort basis. */
   async remove(): Promise<void> {
     await this.#close();
     await this.#writer.remove();
@@ -144,7 +157,10 @@ export class ValueMover {
     this.#sources.clear();
   }
 
-  /** Returns undefined if the value is damaged. The fault may have passed when it is read again. */
+  /**
+   * Reads a value, retrying once because the fault may be transient. Returns undefined if the value
+   * is corrupt.
+   */
   async #read(
     pointer: ValuePointer,
     read: (file: ValueFile) => Buffer | Promise<Buffer>,
@@ -154,7 +170,7 @@ export class ValueMover {
       const file = this.#sources.get(pointer.file) ?? (await this.#openFile(pointer.file));
       return await read(file);
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruption(error)) throw error;
       if (!isRepeated) return this.#read(pointer, read, true);
       this.#unreadable.add(pointer.file);
       return undefined;

@@ -1,7 +1,7 @@
-// How tables refer to value files. In place of a large value, a table has a pointer to it. At its
-// end, a table lists its uses: how many values it refers to in each value file, and how many bytes
-// they take. The manifest repeats them. Everything else is derived: a value file lives as long as a
-// table uses it, and the rest of its records is garbage.
+// Defines how tables refer to value files. A table stores a pointer in place of each large value.
+// At its end, a table lists its uses: the number and total size of the values that it refers to in
+// each value file. The manifest repeats these uses. Everything else is derived: a value file is
+// kept as long as a table uses it, and its unreferenced records are garbage.
 //
 //   pointer   file number varint · offset varint · length of the piece varint ·
 //             length of the value varint · expiry varint, 0 for none; not in format 3
@@ -22,22 +22,23 @@ export interface ValuePointer {
   readonly offset: number;
   readonly pieceBytes: number;
   /**
-   * Length of the value itself. It tells a scan how many values fit into a page before they are
-   * read.
+   * Length of the decoded value. It lets a scan determine how many values fit in a page before
+   * reading them.
    */
   readonly valueBytes: number;
 }
 
-/** Length of the whole record in the value file. */
+/** Returns the length of the whole record in the value file. */
 export function recordBytesOf({ pieceBytes }: ValuePointer): number {
   return LENGTH_BYTES + pieceBytes;
 }
 
 /**
- * Returns an entry for the same key and sequence that points to `pointer`. It includes the expiry
- * of the value (expiry-filter.ts), so that compactions need not read values that are alive.
+ * Returns an entry with the same key and sequence number that points to `pointer`. The entry
+ * includes the value's expiry (expiry-filter.ts), so that compactions need not read unexpired
+ * values.
  */
-export function pointing(
+export function toPointerEntry(
   { key, sequence }: TableEntry,
   pointer: ValuePointer,
   expiresAt = NEVER,
@@ -66,7 +67,7 @@ export function decodePointer(bytes: Buffer): ValuePointer {
   return pointer;
 }
 
-/** The expiry of the value to which an encoded pointer refers. Throws BAD_BYTES. */
+/** Returns the expiry of the value that an encoded pointer refers to. Throws BAD_BYTES. */
 export function expiryOfPointer(bytes: Buffer): number {
   const reader = new ByteReader(bytes);
   readPointer(reader);
@@ -105,7 +106,7 @@ export class UseCounter {
     use.bytes += recordBytesOf(pointer);
   }
 
-  /** Ascending by file. */
+  /** Returns the uses in ascending order of file number. */
   uses(): ValueUse[] {
     return [...this.#uses]
       .map(([file, { values, bytes }]) => ({ file, values, bytes }))
@@ -138,7 +139,8 @@ export function decodeUses(reader: ByteReader): ValueUse[] {
   const uses: ValueUse[] = [];
   for (let left = reader.varint(); left > 0; left--) {
     const use = { file: reader.varint(), values: reader.varint(), bytes: reader.varint() };
-    if (use.file <= (uses.at(-1)?.file ?? -1)) throw badBytes('the value files descend');
+    if (use.file <= (uses.at(-1)?.file ?? -1))
+      throw badBytes('the value file numbers are not in ascending order');
     uses.push(use);
   }
   return uses;

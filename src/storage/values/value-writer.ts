@@ -6,7 +6,7 @@
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Disk, DiskFile } from '../../host/host.ts';
-import { type Place, writeContent, writePiece } from '../sstable/piece.ts';
+import { type PieceLocation, writeContent, writePiece } from '../sstable/piece.ts';
 import { appendInSteps } from '../whole-file.ts';
 import { encodeFooter, valuesName } from './value-file.ts';
 import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
@@ -14,7 +14,10 @@ import { LENGTH_BYTES, type ValuePointer } from './value-pointer.ts';
 export interface ValueFileOptions {
   /** Returns a file number that was never used in the directory. */
   readonly takeNumber: () => number;
-  /** Whether a file of this size is followed by a new file; by default there is only one. */
+  /**
+   * Returns whether a file of this size is full, so that a new file is started. By default all
+   * values go into one file.
+   */
   readonly isFull?: (bytes: number) => boolean;
 }
 
@@ -35,7 +38,7 @@ export class ValueFileWriter {
     this.#options = options;
   }
 
-  /** Numbers of the files so far, ascending. */
+  /** The numbers of the files created so far, in ascending order. */
   get numbers(): readonly number[] {
     return this.#numbers;
   }
@@ -53,7 +56,8 @@ export class ValueFileWriter {
   }
 
   /**
-   * Like put(), for a value of `valueBytes` whose piece readContent() returned from another file.
+   * Like put(), but copies an already encoded piece that readContent() returned from another file.
+   * `valueBytes` is the size of its value.
    */
   putContent(content: Buffer, valueBytes: number): Promise<ValuePointer> {
     return this.#put((writer) => writer.addContent(content, valueBytes));
@@ -71,11 +75,12 @@ export class ValueFileWriter {
     await file.close();
   }
 
-  /** Removes the files as far as possible. */
+  /** Removes the files on a best-effort basis. */
   async remove(): Promise<void> {
     const ignore = (): undefined => undefined;
     await this.#open?.file.close().catch(ignore);
-    // No table refers to a file that cannot be removed here, so recovery removes it.
+    // Errors are ignored, because no table refers to these files and recovery removes any that
+    // remain.
     for (const number of this.#numbers) {
       await this.#disk.remove(valuesName(number)).catch(ignore);
     }
@@ -99,13 +104,13 @@ export class ValueFileWriter {
   }
 }
 
-/** Large enough that a write costs little compared with building its bytes. */
+/** Size of one write, large enough that writing costs little compared with encoding the bytes. */
 const WRITE_BYTES = 256 * 1024;
 
 /**
- * Writes one value file; the bytes are drawn in value-file.ts. A value is compressed if that saves
- * an eighth. This is done only once for the lifetime of the file, and on the thread of the
- * background job.
+ * Writes one value file; the format is described in value-file.ts. A value is compressed if that
+ * saves at least an eighth. Compression happens only once per file, on the thread of the background
+ * job.
  */
 export class ValueWriter {
   readonly #file: DiskFile;
@@ -129,17 +134,21 @@ export class ValueWriter {
 
   /** Copies `value`. Wait for maybeWrite() before the next call. */
   add(value: Buffer): ValuePointer {
-    return this.#add(value.length, (place) => writePiece(this.#out, value, place, true));
+    return this.#add(value.length, (location) => writePiece(this.#out, value, location, true));
   }
 
   /**
-   * Like add(), for a value of `valueBytes` whose piece readContent() returned from another file.
+   * Like add(), but copies an already encoded piece that readContent() returned from another file.
+   * `valueBytes` is the size of its value.
    */
   addContent(content: Buffer, valueBytes: number): ValuePointer {
-    return this.#add(valueBytes, (place) => writeContent(this.#out, content, place));
+    return this.#add(valueBytes, (location) => writeContent(this.#out, content, location));
   }
 
-  /** Writes the collected bytes if they are worth a write. Rejects with DISK_FULL or IO_ERROR. */
+  /**
+   * Writes the buffered bytes once there are at least WRITE_BYTES. Rejects with DISK_FULL or
+   * IO_ERROR.
+   */
   async maybeWrite(): Promise<void> {
     if (this.#out.length >= WRITE_BYTES) await this.#write();
   }
@@ -153,8 +162,8 @@ export class ValueWriter {
     return this.#written;
   }
 
-  #add(valueBytes: number, write: (place: Place) => void): ValuePointer {
-    assert(!this.#isWriting, 'add() waits for the promise of maybeWrite()');
+  #add(valueBytes: number, write: (location: PieceLocation) => void): ValuePointer {
+    assert(!this.#isWriting, 'add() is only called after the promise of maybeWrite() has settled');
     const start = this.#out.length;
     const offset = this.bytes + LENGTH_BYTES;
     this.#out.u32(0);

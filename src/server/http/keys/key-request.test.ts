@@ -6,7 +6,13 @@ import { encodeContext } from '../../../causality/context.ts';
 import { actorOf } from '../../../causality/dot.ts';
 import { DEFAULT_KEYSPACE } from '../../../protocol/keyspace.ts';
 import { ProblemError } from '../problem.ts';
-import { keyIn, readCondition, refuseUnheeded, tagOf, writeGuardIn } from './key-request.ts';
+import {
+  parseKey,
+  parseWriteGuard,
+  readCondition,
+  rejectUnsupportedHeaders,
+  tagOf,
+} from './key-request.ts';
 
 const VECTOR = [{ actor: actorOf(7, 1), counter: 3 }];
 const TEXT = encodeContext(VECTOR, DEFAULT_KEYSPACE.number);
@@ -23,19 +29,23 @@ test('the context and condition of a write are parsed from its headers', () => {
     [{ 'if-match': '*' }, { context: undefined, condition: 'present' }],
     [{ 'if-none-match': '*' }, { context: undefined, condition: 'absent' }],
   ] as const;
-  for (const [headers, seen] of cases) deepEqual(writeGuardIn(headers, DEFAULT_KEYSPACE), seen);
+  for (const [headers, seen] of cases) deepEqual(parseWriteGuard(headers, DEFAULT_KEYSPACE), seen);
 });
 
 test('headers that would be ignored are rejected', () => {
-  refuseUnheeded({ 'x-kvorum-context': TEXT, 'content-type': 'a/b', 'x-request-id': '1' });
-  refuseUnheeded({ 'content-encoding': 'Identity' });
+  rejectUnsupportedHeaders({
+    'x-kvorum-context': TEXT,
+    'content-type': 'a/b',
+    'x-request-id': '1',
+  });
+  rejectUnsupportedHeaders({ 'content-encoding': 'Identity' });
   for (const headers of [
     { 'x-kvorum-contxt': TEXT },
     { 'x-kvorum-receipt': '{}' },
     { 'content-range': 'bytes 0-1/2' },
     { 'content-encoding': 'gzip' },
   ]) {
-    throws(() => refuseUnheeded(headers), isBadRequest);
+    throws(() => rejectUnsupportedHeaders(headers), isBadRequest);
   }
 });
 
@@ -47,7 +57,8 @@ test('contradictory headers and unsupported entity tags are rejected', () => {
     { 'if-match': `"${TEXT}", "${TEXT}"` },
     { 'if-none-match': `"${TEXT}"` },
   ];
-  for (const headers of cases) throws(() => writeGuardIn(headers, DEFAULT_KEYSPACE), isBadRequest);
+  for (const headers of cases)
+    throws(() => parseWriteGuard(headers, DEFAULT_KEYSPACE), isBadRequest);
 });
 
 test('a truncated, invented or foreign-keyspace context is BAD_CONTEXT', () => {
@@ -55,7 +66,7 @@ test('a truncated, invented or foreign-keyspace context is BAD_CONTEXT', () => {
   for (const context of [TEXT.slice(1), 'AAAA', '', elsewhere]) {
     for (const headers of [{ 'x-kvorum-context': context }, { 'if-match': `"${context}"` }]) {
       throws(
-        () => writeGuardIn(headers, DEFAULT_KEYSPACE),
+        () => parseWriteGuard(headers, DEFAULT_KEYSPACE),
         (error) => hasCode(error, 'BAD_CONTEXT'),
         JSON.stringify(headers),
       );
@@ -84,7 +95,7 @@ test('read conditions depend only on the entity tag', () => {
 });
 
 test('keys are UTF-8, or any bytes as base64url', () => {
-  deepEqual(keyIn('grün', 'utf8'), Buffer.from('grün'));
-  deepEqual(keyIn('__8A', 'base64url'), Buffer.from([255, 255, 0]));
-  throws(() => keyIn('a/b+', 'base64url'), isBadRequest);
+  deepEqual(parseKey('grün', 'utf8'), Buffer.from('grün'));
+  deepEqual(parseKey('__8A', 'base64url'), Buffer.from([255, 255, 0]));
+  throws(() => parseKey('a/b+', 'base64url'), isBadRequest);
 });

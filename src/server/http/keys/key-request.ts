@@ -15,8 +15,8 @@ import {
   decodeContext,
   encodeContext,
   type Keyspace,
-  levelIn,
   levelRule,
+  parseConsistencyLevel,
   type VersionVector,
 } from '../../../node/store.ts';
 import { badRequest } from '../problem.ts';
@@ -36,26 +36,32 @@ export interface WriteGuard {
 const BASE64URL = /^[A-Za-z0-9_-]*$/;
 
 /** Decodes the key in a path into bytes. Throws BAD_REQUEST. */
-export function keyIn(text: string, encoding: 'utf8' | 'base64url' = 'utf8'): Buffer {
+export function parseKey(text: string, encoding: 'utf8' | 'base64url' = 'utf8'): Buffer {
   if (encoding === 'utf8') return Buffer.from(text);
   if (!BASE64URL.test(text)) {
-    throw badRequest('the key is not base64url', 'Encode its bytes again, without padding.');
+    throw badRequest(
+      'the key is not valid base64url',
+      'Encode the key as base64url without padding.',
+    );
   }
   return Buffer.from(text, 'base64url');
 }
 
 /** Parses the consistency level in the query parameter `r` or `w`. Throws BAD_REQUEST. */
-export function levelGiven(
+export function parseLevelParameter(
   name: 'r' | 'w',
   text: string | undefined,
 ): ConsistencyLevel | undefined {
-  const level = text === undefined ? undefined : levelIn(text);
+  const level = text === undefined ? undefined : parseConsistencyLevel(text);
   if (level !== undefined || text === undefined) return level;
   throw badRequest(`${name} cannot be "${text}"`, `${levelRule(name)}.`);
 }
 
 /** Parses the context that the response to a read must cover. Throws BAD_CONTEXT. */
-export function contextIn(headers: KeyHeaders, { number }: Keyspace): VersionVector | undefined {
+export function parseReadContext(
+  headers: KeyHeaders,
+  { number }: Keyspace,
+): VersionVector | undefined {
   const context = headerOf(headers, 'x-kvorum-context');
   return context === undefined ? undefined : decodeContext(context, number);
 }
@@ -64,13 +70,13 @@ export function contextIn(headers: KeyHeaders, { number }: Keyspace): VersionVec
  * Parses the context and condition of a write. Throws BAD_CONTEXT, or BAD_REQUEST if headers
  * contradict each other.
  */
-export function writeGuardIn(headers: KeyHeaders, { number }: Keyspace): WriteGuard {
+export function parseWriteGuard(headers: KeyHeaders, { number }: Keyspace): WriteGuard {
   const context = headerOf(headers, 'x-kvorum-context');
   const match = headerOf(headers, 'if-match');
   const noneMatch = headerOf(headers, 'if-none-match');
   if ([context, match, noneMatch].filter((each) => each !== undefined).length > 1) {
-    const fix = 'Send one of X-Kvorum-Context, If-Match and If-None-Match.';
-    throw badRequest('the request names more than one state of the key', fix);
+    const fix = 'Send only one of X-Kvorum-Context, If-Match and If-None-Match.';
+    throw badRequest('the request has more than one context or condition header', fix);
   }
   if (context !== undefined) {
     return { context: decodeContext(context, number), condition: undefined };
@@ -81,7 +87,7 @@ export function writeGuardIn(headers: KeyHeaders, { number }: Keyspace): WriteGu
   }
   if (noneMatch === undefined) return { context: undefined, condition: undefined };
   if (noneMatch === '*') return { context: undefined, condition: 'absent' };
-  throw badRequest('a write takes no If-None-Match but *', 'Send If-Match with the entity tag.');
+  throw badRequest('a write supports only If-None-Match: *', 'Send If-Match with the entity tag.');
 }
 
 export function tagOf(context: VersionVector, { number }: Keyspace): string {
@@ -93,19 +99,19 @@ export function tagOf(context: VersionVector, { number }: Keyspace): string {
  * because with a misspelled context header a write would replace values that its client has not
  * seen, and standard headers that change the meaning of a PUT.
  */
-export function refuseUnheeded(headers: KeyHeaders): void {
+export function rejectUnsupportedHeaders(headers: KeyHeaders): void {
   for (const name of Object.keys(headers)) {
     if (name.startsWith('x-kvorum-') && name !== 'x-kvorum-context') {
-      throw badRequest(`there is no request header ${name}`, 'There is X-Kvorum-Context.');
+      throw badRequest(`unknown request header ${name}`, 'Did you mean X-Kvorum-Context?');
     }
   }
   if (headers['content-range'] !== undefined) {
-    throw badRequest('a value is written whole, without Content-Range', 'Send all of it.');
+    throw badRequest('Content-Range is not supported for writes', 'Send the whole value.');
   }
   const coding = headerOf(headers, 'content-encoding');
   if (coding !== undefined && coding.toLowerCase() !== 'identity') {
-    const fix = 'Send the bytes as they shall be stored, without Content-Encoding.';
-    throw badRequest(`a body in Content-Encoding ${coding} is not decoded`, fix);
+    const fix = 'Send the bytes exactly as they should be stored, without Content-Encoding.';
+    throw badRequest(`Content-Encoding ${coding} is not supported`, fix);
   }
 }
 
@@ -115,26 +121,26 @@ export function refuseUnheeded(headers: KeyHeaders): void {
  */
 export function readCondition(headers: KeyHeaders, tag: string): 'failed' | 'known' | undefined {
   const wanted = headerOf(headers, 'if-match');
-  if (wanted !== undefined && !isNamed(wanted, tag)) return 'failed';
+  if (wanted !== undefined && !matchesTag(wanted, tag)) return 'failed';
   const known = headerOf(headers, 'if-none-match');
-  return known !== undefined && isNamed(known, tag) ? 'known' : undefined;
+  return known !== undefined && matchesTag(known, tag) ? 'known' : undefined;
 }
 
-function isNamed(tags: string, tag: string): boolean {
-  return tags.split(',').some((each) => ['*', tag].includes(strong(each.trim())));
+function matchesTag(tags: string, tag: string): boolean {
+  return tags.split(',').some((each) => ['*', tag].includes(toStrongTag(each.trim())));
 }
 
 function contextOfTag(header: string): string {
-  const tag = strong(header.trim());
+  const tag = toStrongTag(header.trim());
   if (/^"[^"]*"$/.test(tag)) return tag.slice(1, -1);
   throw badRequest(
-    'If-Match is not one entity tag',
-    'Send the ETag of the answer, quotes included.',
+    'If-Match must be a single entity tag',
+    'Send the ETag of the response, including the quotes.',
   );
 }
 
 /** Removes the weak-tag prefix, which proxies add when they compress a response. */
-function strong(tag: string): string {
+function toStrongTag(tag: string): string {
   return tag.startsWith('W/') ? tag.slice(2) : tag;
 }
 

@@ -1,6 +1,6 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { rangeIn } from './key-routes.ts';
+import { parseRange } from './key-routes.ts';
 
 const TAG = '"t"';
 const WHOLE = undefined;
@@ -24,15 +24,15 @@ const CASES: readonly [range: string | undefined, wanted: unknown][] = [
 ];
 
 for (const [range, wanted] of CASES) {
-  test(`parses ${range} for 10 bytes`, () => deepEqual(rangeIn({ range }, TAG, 10), wanted));
+  test(`parses ${range} for 10 bytes`, () => deepEqual(parseRange({ range }, TAG, 10), wanted));
 }
 
 test('no range of an empty value is satisfiable', () => {
-  deepEqual(rangeIn({ range: 'bytes=0-' }, TAG, 0), 'unsatisfiable');
-  deepEqual(rangeIn({ range: 'bytes=-5' }, TAG, 0), 'unsatisfiable');
+  deepEqual(parseRange({ range: 'bytes=0-' }, TAG, 0), 'unsatisfiable');
+  deepEqual(parseRange({ range: 'bytes=-5' }, TAG, 0), 'unsatisfiable');
 });
 
 test('If-Range returns the range if the tag matches, and otherwise the whole value', () => {
-  deepEqual(rangeIn({ range: 'bytes=1-', 'if-range': TAG }, TAG, 3), { from: 1, end: 3 });
-  deepEqual(rangeIn({ range: 'bytes=1-', 'if-range': '"old"' }, TAG, 3), WHOLE);
+  deepEqual(parseRange({ range: 'bytes=1-', 'if-range': TAG }, TAG, 3), { from: 1, end: 3 });
+  deepEqual(parseRange({ range: 'bytes=1-', 'if-range': '"old"' }, TAG, 3), WHOLE);
 });

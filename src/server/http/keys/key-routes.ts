@@ -15,7 +15,7 @@ import {
   BatchedRequests,
   type Change,
   encodeContext,
-  keyspaceCalled,
+  findKeyspace,
   type LiveValue,
   type MergeReport,
   type Receipt,
@@ -24,19 +24,18 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts } from '../../explanation-text.ts';
-import { type EventSink, tellWrite } from '../../resp/notify/keyspace-events.ts';
+import { type EventSink, publishWrite } from '../../resp/notify/keyspace-events.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
-import { AS_IT_IS, problems } from '../answer-schemas.ts';
 import {
   conditionFailed,
-  noAnswer,
   noSuchKey,
-  noSuchPart,
   type Problem,
   ProblemError,
   problemBody,
   problemOf,
-  unwritten,
+  rangeNotSatisfiable,
+  readFailed,
+  writeFailed,
 } from '../problem.ts';
 import {
   JSON_TYPE,
@@ -44,21 +43,22 @@ import {
   type SharedResources,
   sendPieces,
 } from '../response-body.ts';
+import { problems, SERIALIZE_UNCHANGED } from '../response-schemas.ts';
 import {
-  contextIn,
   headerOf,
   type KeyAddress,
   type KeyHeaders,
-  keyIn,
-  levelGiven,
+  parseKey,
+  parseLevelParameter,
+  parseReadContext,
+  parseWriteGuard,
   readCondition,
   tagOf,
-  writeGuardIn,
 } from './key-request.ts';
 import {
   DeleteQuery,
   ExplainQuery,
-  ExplanationAnswer,
+  ExplanationResponse,
   KEY_HEADERS,
   KeyParams,
   type KeyParamsOf,
@@ -67,7 +67,7 @@ import {
   ReadQuery,
   type ReadQueryOf,
   randomBoundary,
-  SiblingsAnswer,
+  SiblingsResponse,
   siblingsJson,
   VALUE_HEADERS,
   ValueBody,
@@ -90,35 +90,35 @@ const PATH = '/v1/keyspaces/:keyspace/keys/:key';
 const RETRY_SECONDS = 1;
 const NO_KEYSPACE = 'There is no such keyspace.';
 const FAILURES = {
-  412: 'The key is in another state than If-Match or If-None-Match asks for.',
+  412: 'The key does not meet the If-Match or If-None-Match condition.',
   414: 'The key is longer than 16 KiB.',
 };
 const WRITE_FAILURES = {
   ...FAILURES,
-  409: 'It would leave more siblings than the keyspace allows: read and merge them first.',
+  409: 'The write would leave more siblings than the keyspace allows. Read and merge them first.',
   503: 'Too few replicas can be reached. Nothing was written: try again.',
-  504: 'Too few replicas confirmed it in time: it may or may not appear.',
+  504: 'Too few replicas confirmed the write in time; it may or may not take effect.',
   507: 'The disks of too many replicas are full. Nothing was written.',
 };
-const SPLIT_IT = 'Compress it, or split it over several keys.';
+const LARGE_VALUE_FIX = 'Compress it, or split it over several keys.';
 const NOTHING = { type: 'null' } as const;
 const PART_HEADERS = {
   ...VALUE_HEADERS,
   'Content-Range': {
     type: 'string',
-    description: 'Which part, and of how many bytes: `bytes 0-99/70000`.',
+    description: 'The returned range and the total size: `bytes 0-99/70000`.',
   },
 } as const;
 
 /** Adds the key routes. Writes are published to `events`, like the writes of Redis clients. */
 export function addKeyRoutes(
   app: FastifyInstance,
-  parts: WriteParts,
+  dependencies: WriteDependencies,
   shared: SharedResources,
 ): void {
-  const { store } = parts;
+  const { store } = dependencies;
   addRead(app, store, shared);
-  addWrites(app, parts);
+  addWrites(app, dependencies);
   addExplanation(app, store);
 }
 
@@ -129,20 +129,23 @@ export function addKeyRoutes(
 function addExplanation(app: FastifyInstance, store: Store): void {
   const schema = {
     operationId: 'explainKey',
-    summary: 'What each replica has of a key, and why a read answers what it does',
+    summary: 'Show the state of a key on each replica and explain the result of a read',
     tags: ['keys'],
     params: KeyParams,
     querystring: ExplainQuery,
     response: {
-      200: { description: 'Also of a key that is not there.', ...ExplanationAnswer },
+      200: {
+        description: 'The explanation, even if the key does not exist.',
+        ...ExplanationResponse,
+      },
       ...problems({ 404: NO_KEYSPACE, 414: FAILURES[414] }),
     },
   };
   app.get<ReadRoute>(
     `${PATH}/explanation`,
-    { schema, config: { right: 'kv.explain' }, ...AS_IT_IS },
+    { schema, config: { right: 'kv.explain' }, ...SERIALIZE_UNCHANGED },
     async (request) => {
-      const { keyspace, key } = addressIn(store, request);
+      const { keyspace, key } = parseKeyAddress(store, request);
       return store.explain(keyspace.number, key);
     },
   );
@@ -151,51 +154,54 @@ function addExplanation(app: FastifyInstance, store: Store): void {
 function addRead(app: FastifyInstance, store: Store, shared: SharedResources): void {
   const schema = {
     operationId: 'getKey',
-    summary: 'The value of a key, or all of its siblings',
+    summary: 'Get the value of a key, or all of its siblings',
     tags: ['keys'],
     params: KeyParams,
     querystring: ReadQuery,
     headers: ReadHeaders,
     response: {
       200: { description: 'The value.', headers: VALUE_HEADERS, ...ValueBody },
-      206: { description: 'The part that Range asks for.', headers: PART_HEADERS, ...ValueBody },
+      206: { description: 'The requested range.', headers: PART_HEADERS, ...ValueBody },
       300: {
-        description: 'Nobody has reconciled these yet. Also as multipart/mixed, by Accept.',
+        description: 'Unresolved siblings. Also available as multipart/mixed through Accept.',
         headers: KEY_HEADERS,
-        ...SiblingsAnswer,
+        ...SiblingsResponse,
       },
-      304: { description: 'As you know it.', headers: KEY_HEADERS, ...NOTHING },
+      304: { description: 'The value has not changed.', headers: KEY_HEADERS, ...NOTHING },
       ...problems({
         ...FAILURES,
         404: {
           description: 'There is no such key, or no such keyspace.',
           headers: KEY_HEADERS,
         },
-        412: { description: 'The key has another ETag by now.', headers: KEY_HEADERS },
-        416: { description: 'The value ends before the part begins.', headers: PART_HEADERS },
+        412: { description: 'The ETag of the key does not match.', headers: KEY_HEADERS },
+        416: {
+          description: 'The range starts beyond the end of the value.',
+          headers: PART_HEADERS,
+        },
       }),
     },
   };
   app.get<ReadRoute>(PATH, { schema, config: { right: 'kv.get' } }, async (request, reply) => {
-    const at = addressIn(store, request);
-    const r = levelGiven('r', request.query.r);
-    const after = contextIn(request.headers, at.keyspace);
+    const at = parseKeyAddress(store, request);
+    const r = parseLevelParameter('r', request.query.r);
+    const after = parseReadContext(request.headers, at.keyspace);
     store.limits.touch(at.keyspace.number, { bytes: at.key, from: 0, length: at.key.length });
     const isPlain = r === undefined && after === undefined;
     const keyed = { keyspace: at.keyspace.number, key: at.key };
     const alone = () => store.get({ ...keyed, r, after });
-    const outcome = await (isPlain ? togetherIn(store, at).getOr(at.key, alone) : alone());
-    if (outcome.kind === 'no-answer') throw retryable(reply, noAnswer(outcome));
-    const tag = contextHeaders(reply, at, outcome.context);
+    const outcome = await (isPlain ? fastPathFor(store, at).getOr(at.key, alone) : alone());
+    if (outcome.kind === 'no-answer') throw retryable(reply, readFailed(outcome));
+    const tag = setContextHeaders(reply, at, outcome.context);
     // Only a response with siblings depends on Accept, but caches need the header on every
     // response.
     reply.header('vary', 'accept');
     const merge = outcome.kind === 'found' ? mergeFields(outcome.merge) : {};
-    reply.header('x-kvorum-receipt', receiptText(store, outcome.receipt, merge));
-    if (outcome.kind === 'missing') return problem(reply, noSuchKey());
+    reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt, merge));
+    if (outcome.kind === 'missing') return sendProblem(reply, noSuchKey());
     const condition = readCondition(request.headers, tag);
-    if (condition === 'failed') return problem(reply, conditionFailed());
-    if (condition === 'known') return notModified(reply);
+    if (condition === 'failed') return sendProblem(reply, conditionFailed());
+    if (condition === 'known') return sendNotModified(reply);
     const [only, ...others] = outcome.values as [LiveValue, ...LiveValue[]];
     const bytes = outcome.values.reduce((sum, { value }) => sum + value.length, 0);
     shared.memory.reserve(reply, bytes);
@@ -212,7 +218,7 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
  * Sends 304 directly, because fastify would send a Content-Length of 0 for a HEAD request, as if
  * the value were empty.
  */
-function notModified(reply: FastifyReply): FastifyReply {
+function sendNotModified(reply: FastifyReply): FastifyReply {
   reply.hijack();
   reply.raw.writeHead(304, reply.getHeaders() as OutgoingHttpHeaders).end();
   return reply;
@@ -224,10 +230,10 @@ function sendValue(
   value: Buffer,
   tag: string,
 ): FastifyReply {
-  const part = method === 'GET' ? rangeIn(headers, tag, value.length) : undefined;
+  const part = method === 'GET' ? parseRange(headers, tag, value.length) : undefined;
   if (part === 'unsatisfiable') {
     reply.header('content-range', `bytes */${value.length}`);
-    return problem(reply, noSuchPart(value.length));
+    return sendProblem(reply, rangeNotSatisfiable(value.length));
   }
   reply.type('application/octet-stream').header('accept-ranges', 'bytes');
   if (part === undefined) return reply.send(value);
@@ -236,28 +242,28 @@ function sendValue(
   return reply.send(value.subarray(from, end));
 }
 
-interface WriteParts {
+interface WriteDependencies {
   readonly store: Store;
   readonly events: EventSink;
 }
 
-function addWrites(app: FastifyInstance, parts: WriteParts): void {
-  const { store } = parts;
+function addWrites(app: FastifyInstance, dependencies: WriteDependencies): void {
+  const { store } = dependencies;
   const about = { tags: ['keys'], params: KeyParams, headers: WriteHeaders };
   const done = (description: string) => ({ description, headers: KEY_HEADERS, ...NOTHING });
   const put = {
     ...about,
     operationId: 'putKey',
-    summary: 'Stores the body under a key',
-    description: 'The bytes as they come, whatever Content-Type they have.',
+    summary: 'Store the body under a key',
+    description: 'The bytes are stored unchanged, regardless of Content-Type.',
     body: ValueBody,
     querystring: WriteQuery,
     response: {
-      204: done('Written, whether the key was there or not.'),
+      204: done('Written, whether or not the key existed.'),
       ...problems({
         ...WRITE_FAILURES,
         404: NO_KEYSPACE,
-        413: 'The value is larger than 16 MiB, or the object than the keyspace allows.',
+        413: 'The value is larger than 16 MiB, or the object exceeds the limit of the keyspace.',
       }),
     },
   };
@@ -266,51 +272,51 @@ function addWrites(app: FastifyInstance, parts: WriteParts): void {
     PATH,
     {
       ...{ schema: put, config: { right: 'kv.put' } },
-      ...{ bodyLimit, errorHandler: refuseLargeValue },
+      ...{ bodyLimit, errorHandler: rejectLargeValue },
     },
     async (request, reply) => {
       const { ttl } = request.query;
       const expiresAt = ttl === undefined ? 'default' : store.wallMs() + ttl;
       const value = Buffer.isBuffer(request.body) ? request.body : Buffer.alloc(0);
-      return write(parts, request, reply, { kind: 'put', value, expiresAt });
+      return write(dependencies, request, reply, { kind: 'put', value, expiresAt });
     },
   );
   const remove = {
     ...about,
     operationId: 'deleteKey',
-    summary: 'Deletes a key',
+    summary: 'Delete a key',
     querystring: DeleteQuery,
     response: {
       204: done('Deleted.'),
-      ...problems({ ...WRITE_FAILURES, 404: 'There was no such key, or there is no keyspace.' }),
+      ...problems({ ...WRITE_FAILURES, 404: 'There is no such key, or no such keyspace.' }),
     },
   };
   app.delete<WriteRoute>(
     PATH,
     { schema: remove, config: { right: 'kv.del' } },
     async (request, reply) => {
-      return write(parts, request, reply, { kind: 'delete' });
+      return write(dependencies, request, reply, { kind: 'delete' });
     },
   );
 }
 
 /** Converts a body-too-large error into VALUE_TOO_LARGE and rethrows all other errors. */
-function refuseLargeValue(error: unknown): never {
+function rejectLargeValue(error: unknown): never {
   if (problemOf(error).code !== 'BODY_TOO_LARGE') throw error;
   const { valueBytesMax } = DEFAULT_RESP_LIMITS;
   const message = `the value is larger than ${valueBytesMax} bytes`;
-  throw new ProblemError({ status: 413, code: 'VALUE_TOO_LARGE', message, fix: SPLIT_IT });
+  throw new ProblemError({ status: 413, code: 'VALUE_TOO_LARGE', message, fix: LARGE_VALUE_FIX });
 }
 
 async function write(
-  { store, events }: WriteParts,
+  { store, events }: WriteDependencies,
   request: FastifyRequest<WriteRoute>,
   reply: FastifyReply,
   change: Change,
 ): Promise<FastifyReply> {
-  const at = addressIn(store, request);
-  const seen = writeGuardIn(request.headers, at.keyspace);
-  const w = levelGiven('w', request.query.w);
+  const at = parseKeyAddress(store, request);
+  const seen = parseWriteGuard(request.headers, at.keyspace);
+  const w = parseLevelParameter('w', request.query.w);
   const keyed = { keyspace: at.keyspace.number, key: at.key };
   const { context, condition } = seen;
   if (change.kind === 'put' && !store.limits.hasRoom(keyed.keyspace)) {
@@ -319,21 +325,21 @@ async function write(
   }
   const isPlain = w === undefined && context === undefined && condition === undefined;
   const alone = () => store.write({ ...keyed, change, w, ...seen });
-  const outcome = await (isPlain ? togetherIn(store, at).writeOr(at.key, change, alone) : alone());
+  const outcome = await (isPlain ? fastPathFor(store, at).writeOr(at.key, change, alone) : alone());
   if (outcome.kind !== 'ok') throw retryable(reply, failure(outcome, change));
-  if (events.isOn) tellWrite(events, { ...keyed, change }, outcome);
-  contextHeaders(reply, at, outcome.context);
-  reply.header('x-kvorum-receipt', receiptText(store, outcome.receipt));
+  if (events.isOn) publishWrite(events, { ...keyed, change }, outcome);
+  setContextHeaders(reply, at, outcome.context);
+  reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt));
   return reply.code(204).send();
 }
 
 /** Returns the API for fast-path requests, which are batched with the requests of other clients. */
-function togetherIn(store: Store, { keyspace }: KeyAddress): BatchedRequests {
+function fastPathFor(store: Store, { keyspace }: KeyAddress): BatchedRequests {
   return new BatchedRequests(store.plain, keyspace.number);
 }
 
 function failure(outcome: Exclude<WriteOutcome, { kind: 'ok' }>, change: Change): Problem {
-  if (outcome.kind !== 'condition-failed') return unwritten(outcome);
+  if (outcome.kind !== 'condition-failed') return writeFailed(outcome);
   const isMissing = change.kind === 'delete' && outcome.previous === undefined;
   return isMissing ? noSuchKey() : conditionFailed();
 }
@@ -356,32 +362,32 @@ function siblings(
 /**
  * Parses the keyspace and key of a request. Throws NO_SUCH_KEYSPACE, KEY_TOO_LONG or BAD_REQUEST.
  */
-function addressIn(
+function parseKeyAddress(
   store: Store,
   { params, query }: { params: KeyParamsOf; query: { encoding?: 'utf8' | 'base64url' } },
 ): KeyAddress {
-  const keyspace = keyspaceCalled(store.keyspaces, params.keyspace);
-  const key = keyIn(params.key, query.encoding);
+  const keyspace = findKeyspace(store.keyspaces, params.keyspace);
+  const key = parseKey(params.key, query.encoding);
   const { keyBytesMax } = DEFAULT_RESP_LIMITS;
   if (key.length <= keyBytesMax) return { keyspace, key };
-  const message = `the key has ${key.length} bytes, and ${keyBytesMax} are the most`;
-  const fix = 'Name the object by a digest of the key instead.';
+  const message = `the key has ${key.length} bytes; the maximum is ${keyBytesMax}`;
+  const fix = 'Use a hash of the key instead.';
   throw new ProblemError({ status: 414, code: 'KEY_TOO_LONG', message, fix });
 }
 
 /** Sets the context headers and returns the entity tag. */
-function contextHeaders(reply: FastifyReply, at: KeyAddress, context: VersionVector): string {
+function setContextHeaders(reply: FastifyReply, at: KeyAddress, context: VersionVector): string {
   const tag = tagOf(context, at.keyspace);
   reply.header('x-kvorum-context', tag.slice(1, -1)).header('etag', tag);
   return tag;
 }
 
-function receiptText(store: Store, receipt: Receipt, merge: MergeFields = {}): string {
+function formatReceipt(store: Store, receipt: Receipt, merge: MergeFields = {}): string {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
   const names = (ids: Receipt['nodes']) => ids.map((id) => store.nodeName(id));
-  const who = { nodes: names(nodes), fallbacks: names(fallbacks) };
+  const nodeNames = { nodes: names(nodes), fallbacks: names(fallbacks) };
   const dataCenters = dataCenterCounts(store, receipt);
-  return asciiJson({ ...who, durability, epoch, dataCenters, token, ...merge });
+  return asciiJson({ ...nodeNames, durability, epoch, dataCenters, token, ...merge });
 }
 
 interface MergeFields {
@@ -407,7 +413,7 @@ function asciiJson(value: unknown): string {
   return JSON.stringify(value).replace(/[^ -~]/g, escaped);
 }
 
-function problem(reply: FastifyReply, what: Problem): FastifyReply {
+function sendProblem(reply: FastifyReply, what: Problem): FastifyReply {
   return reply.code(what.status).send(problemBody(what));
 }
 
@@ -434,7 +440,7 @@ const ONE_RANGE = /^bytes=(\d*)-(\d*)$/i;
  * Only a single range in bytes is supported. For several ranges, other units and malformed headers
  * the whole value is returned, as RFC 9110, sections 13.1.5 and 14, requires.
  */
-export function rangeIn(
+export function parseRange(
   headers: KeyHeaders,
   tag: string,
   size: number,

@@ -5,8 +5,8 @@ import { isUtf8 } from 'node:buffer';
 import { randomUUID } from 'node:crypto';
 import Type, { type Static } from 'typebox';
 import { type Explanation, LEVEL_NAMES, type LiveValue } from '../../../node/store.ts';
-import type { Described } from '../answer-schemas.ts';
 import { bytePieces, encodedFieldPieces, type Pieces } from '../response-body.ts';
+import type { Described } from '../response-schemas.ts';
 
 const SLOT_MAX = 16_383;
 /** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
@@ -21,7 +21,7 @@ const LEVEL = [Type.Integer(), Type.Enum([...LEVEL_NAMES])];
 const KeyEncoding = Type.Optional(
   Type.Enum(['utf8', 'base64url'], {
     default: 'utf8',
-    description: 'How the key stands in the path: as percent-encoded UTF-8, or as base64url.',
+    description: 'Encoding of the key in the path: percent-encoded UTF-8, or base64url.',
   }),
 );
 const Encoding = Type.Enum(['utf8', 'base64']);
@@ -30,7 +30,7 @@ const ConflictRule = Type.Enum(['latest', 'siblings', 'merge']);
 export const KeyspaceParams = Type.Object({ keyspace: KeyspaceName });
 export const KeyParams = Type.Object({
   keyspace: KeyspaceName,
-  key: Type.String({ description: 'Up to 16 KiB; a slash is written %2F.' }),
+  key: Type.String({ description: 'Up to 16 KiB; encode a slash as %2F.' }),
 });
 
 export const ReadQuery = Type.Object(
@@ -43,12 +43,12 @@ export const ReadQuery = Type.Object(
 
 export const WriteQuery = Type.Object(
   {
-    w: Type.Optional(Level('Durable copies to wait for, instead of the keyspace’s W.')),
+    w: Type.Optional(Level('Durable replicas to wait for, instead of the keyspace’s W.')),
     ttl: Type.Optional(
       Type.Integer({
         minimum: 1,
         maximum: TTL_MS_MAX,
-        description: 'Milliseconds until the value expires; without it as the keyspace says.',
+        description: 'Milliseconds until the value expires; defaults to the TTL of the keyspace.',
       }),
     ),
     encoding: KeyEncoding,
@@ -70,23 +70,23 @@ export const ListQuery = Type.Object(
         minimum: 1,
         maximum: 1_000,
         default: PAGE_KEYS,
-        description: 'Roughly how many keys; a page may hold more, fewer, or none.',
+        description: 'Approximate number of keys; a page may hold more, fewer, or none.',
       }),
     ),
     slot: Type.Optional(
       Type.Integer({ minimum: 0, maximum: SLOT_MAX, description: 'Only keys of this slot.' }),
     ),
     match: Type.Optional(
-      Type.String({ description: 'Only keys that match this glob, as SCAN takes it: `user:*`.' }),
+      Type.String({ description: 'Only keys that match this glob, as in SCAN: `user:*`.' }),
     ),
-    cursor: Type.Optional(Type.String({ description: '`next` of the page before.' })),
+    cursor: Type.Optional(Type.String({ description: '`next` of the previous page.' })),
   },
   { additionalProperties: false },
 );
 
 export const WriteHeaders = Type.Object({
   'x-kvorum-context': Type.Optional(
-    Type.String({ description: 'What was read: the write replaces it, and nothing newer.' }),
+    Type.String({ description: 'Context of a read. The write replaces only what that read saw.' }),
   ),
   'if-match': Type.Optional(
     Type.String({ description: 'Write only if the key still has this ETag; `*`: if it exists.' }),
@@ -98,19 +98,19 @@ export const WriteHeaders = Type.Object({
 
 export const ReadHeaders = Type.Object({
   'x-kvorum-context': Type.Optional(
-    Type.String({ description: 'What was seen before: the answer is never older than that.' }),
+    Type.String({ description: 'Context seen earlier. The response is never older than it.' }),
   ),
   'if-match': Type.Optional(
-    Type.String({ description: 'ETag: answers 412 when the key has another one by now.' }),
+    Type.String({ description: 'Returns 412 unless the key still has this ETag.' }),
   ),
   'if-none-match': Type.Optional(
-    Type.String({ description: 'ETag of what is known: answers 304 when that still stands.' }),
+    Type.String({ description: 'Returns 304 if the key still has this ETag.' }),
   ),
   range: Type.Optional(
-    Type.String({ description: 'A part of the value, `bytes=0-99` for example: answers 206.' }),
+    Type.String({ description: 'Returns 206 with this byte range, for example `bytes=0-99`.' }),
   ),
   'if-range': Type.Optional(
-    Type.String({ description: 'ETag: the part only if that still stands, else the whole value.' }),
+    Type.String({ description: 'Range applies only if the key still has this ETag.' }),
   ),
 });
 
@@ -121,76 +121,78 @@ export const ValueBody = { content: { 'application/octet-stream': BYTES } } as c
 
 /** Headers of every response about a key. */
 export const KEY_HEADERS = {
-  'X-Kvorum-Context': Type.String({ description: 'Hand it back with the next write or read.' }),
-  ETag: Type.String({ description: 'The context in quotes, for If-Match and its like.' }),
+  'X-Kvorum-Context': Type.String({ description: 'Send it back with the next write or read.' }),
+  ETag: Type.String({ description: 'The context in quotes, for conditional requests.' }),
   'X-Kvorum-Receipt': Type.String({
-    description: 'JSON: the nodes that answered a read, or that have the write.',
+    description: 'JSON: the nodes that served the read or stored the write.',
   }),
 } as const;
 
 export const VALUE_HEADERS = {
   ...KEY_HEADERS,
   'X-Kvorum-Expires': Type.String({
-    description: 'When the value expires, in milliseconds since 1970; absent: never.',
+    description: 'Expiry time of the value (Unix milliseconds); absent if it never expires.',
   }),
 } as const;
 
-export const SiblingsAnswer = Type.Object({
+export const SiblingsResponse = Type.Object({
   context: Type.String(),
   siblings: Type.Array(
     Type.Object({
       value: Type.String(),
       encoding: Encoding,
       expiresAt: Type.Union([Type.Integer(), Type.Null()], {
-        description: 'Milliseconds since 1970; null: never.',
+        description: 'Expiry time (Unix milliseconds); null if the value never expires.',
       }),
     }),
   ),
 });
 
-export const KeysAnswer = Type.Object({
+export const KeysResponse = Type.Object({
   keys: Type.Array(Type.Object({ key: Type.String(), encoding: Encoding, slot: Type.Integer() })),
   next: Type.Union([Type.String(), Type.Null()], {
-    description: 'Cursor of the next page; null: that was the last one.',
+    description: 'Cursor of the next page; null on the last page.',
   }),
 });
 
-export const CountAnswer = Type.Object({
-  keys: Type.Integer({ description: 'Just expired ones may be among them.' }),
+export const CountResponse = Type.Object({
+  keys: Type.Integer({ description: 'Number of keys; may include keys that have just expired.' }),
 });
 
-export const KeyspaceAnswer = Type.Object({
+export const KeyspaceResponse = Type.Object({
   name: Type.String(),
   number: Type.Integer(),
-  n: Type.Integer({ description: 'Copies of each key, on distinct hosts.' }),
+  n: Type.Integer({ description: 'Replicas of each key, on distinct hosts.' }),
   copies: Type.Optional(
     Type.Record(Type.String(), Type.Integer(), {
-      description: 'So many of them in each data center; absent: wherever they fall.',
+      description: 'Replicas per data center; absent if placement ignores data centers.',
     }),
   ),
-  r: Type.Union(LEVEL, { description: 'Answers that a read waits for: a number, or a level.' }),
-  w: Type.Union(LEVEL, { description: 'Copies that a write waits for: a number, or a level.' }),
+  r: Type.Union(LEVEL, { description: 'Responses that a read waits for: a number, or a level.' }),
+  w: Type.Union(LEVEL, { description: 'Replicas that a write waits for: a number, or a level.' }),
   isLinearizable: Type.Boolean({
-    description: 'Whether each request happens at one moment for everybody.',
+    description: 'Whether each request takes effect at a single point in time for all clients.',
   }),
-  isSloppy: Type.Boolean({ description: 'Whether fallbacks stand in for nodes that are away.' }),
+  isSloppy: Type.Boolean({ description: 'Whether fallbacks substitute for unreachable nodes.' }),
   conflictRule: ConflictRule,
   merge: Type.Optional(
     Type.Object({
-      name: Type.String({ description: 'What merges siblings: a built-in function or a module.' }),
-      limitMs: Type.Integer({ description: 'For one read, of a module.' }),
+      name: Type.String({ description: 'The built-in function or module that merges siblings.' }),
+      limitMs: Type.Integer({ description: 'Time limit of a merge module for one read.' }),
     }),
   ),
-  durability: Type.String({ description: 'What each of the W copies has reached by then.' }),
-  ttlMs: Type.Integer({ description: 'Of values whose writer says nothing of it; 0: never.' }),
+  durability: Type.String({ description: 'Durability that each of the W replicas must reach.' }),
+  ttlMs: Type.Integer({ description: 'Default time to live of values; 0 means no expiry.' }),
   limits: Type.Object({
     siblingsWarned: Type.Integer(),
-    siblingsMax: Type.Integer({ description: 'A write that leaves more is refused.' }),
-    objectBytesMax: Type.Integer({ description: 'Of all siblings of a key together.' }),
+    siblingsMax: Type.Integer({
+      description: 'A write that would leave more siblings is rejected.',
+    }),
+    objectBytesMax: Type.Integer({ description: 'Maximum total size of all siblings of a key.' }),
   }),
 });
 
-export const KeyspacesAnswer = Type.Object({ keyspaces: Type.Array(KeyspaceAnswer) });
+export const KeyspacesResponse = Type.Object({ keyspaces: Type.Array(KeyspaceResponse) });
 
 const Replicas = Type.Array(
   Type.Object({
@@ -198,29 +200,31 @@ const Replicas = Type.Array(
     dataCenter: Type.String(),
     isAlive: Type.Boolean(),
     state: Type.Enum(['has', 'has-nothing', 'silent', 'refuses']),
-    why: Type.Optional(Type.String({ description: 'Why it refuses.' })),
-    context: Type.Array(Type.String(), { description: 'It knows every write up to these.' }),
-    dots: Type.Array(Type.String(), { description: 'Writes that stand there.' }),
+    why: Type.Optional(Type.String({ description: 'Why the replica rejected the request.' })),
+    context: Type.Array(Type.String(), {
+      description: 'The replica has seen all writes up to these.',
+    }),
+    dots: Type.Array(Type.String(), { description: 'Writes that the replica currently stores.' }),
   } satisfies Described<Explanation['replicas'][number]>),
 );
 
-export const ExplanationAnswer = Type.Object({
+export const ExplanationResponse = Type.Object({
   keyspace: Type.String(),
   conflictRule: ConflictRule,
   slot: Type.Integer(),
   replicas: Replicas,
   standIns: Replicas,
-  hintsFor: Type.Array(Type.String(), { description: 'Nodes that are yet to be brought it.' }),
+  hintsFor: Type.Array(Type.String(), { description: 'Nodes with a pending hint for the key.' }),
   writes: Type.Array(
     Type.Object({
-      dot: Type.String({ description: 'The name of the write: node/incarnation:counter.' }),
+      dot: Type.String({ description: 'The id of the write: node/incarnation:counter.' }),
       fate: Type.Enum(['answered', 'deleted', 'expired', 'replaced', 'older']),
       writtenMs: Type.Number({ description: 'Since 1970.' }),
-      expiresAt: Type.Number({ description: 'Milliseconds since 1970; 0: never.' }),
+      expiresAt: Type.Number({ description: 'Expiry time (Unix milliseconds); 0 means never.' }),
       nodes: Type.Array(Type.String()),
     } satisfies Described<Explanation['writes'][number]>),
   ),
-  isAgreed: Type.Boolean({ description: 'All replicas answered, and with the same.' }),
+  isAgreed: Type.Boolean({ description: 'Whether all replicas responded with the same state.' }),
 } satisfies Described<Explanation>);
 
 export type KeyParamsOf = Static<typeof KeyParams>;
@@ -238,7 +242,7 @@ export function jsonTextOf(bytes: Buffer): TextJson {
   return { text: bytes.toString('base64'), encoding: 'base64' };
 }
 
-/** The body that SiblingsAnswer describes. */
+/** Yields the body that SiblingsResponse describes. */
 export function* siblingsJson(values: readonly LiveValue[], context: string): Pieces {
   yield `{"context":${JSON.stringify(context)},"siblings":[`;
   for (const [index, { value, expiresAt }] of values.entries()) {

@@ -6,10 +6,9 @@
 import type { FastifyInstance, FastifyReply } from 'fastify';
 import { parseClientGlob } from '../../../base/glob.ts';
 import type { Slot } from '../../../base/ids.ts';
-import { type KeyPosition, keyspaceCalled, type Store } from '../../../node/store.ts';
+import { findKeyspace, type KeyPosition, type Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { problems } from '../answer-schemas.ts';
-import { badRequest, noAnswer, ProblemError } from '../problem.ts';
+import { badRequest, ProblemError, readFailed } from '../problem.ts';
 import {
   encodedFieldPieces,
   JSON_TYPE,
@@ -17,12 +16,13 @@ import {
   type SharedResources,
   sendPieces,
 } from '../response-body.ts';
+import { problems } from '../response-schemas.ts';
 import {
-  CountAnswer,
-  KeysAnswer,
-  KeyspaceAnswer,
+  CountResponse,
   KeyspaceParams,
-  KeyspacesAnswer,
+  KeyspaceResponse,
+  KeyspacesResponse,
+  KeysResponse,
   ListQuery,
   type ListQueryOf,
   PAGE_KEYS,
@@ -39,9 +39,9 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
   const tags = ['keyspaces'];
   const all = {
     operationId: 'listKeyspaces',
-    summary: 'All keyspaces',
+    summary: 'List all keyspaces',
     tags,
-    response: { 200: { description: 'All of them.', ...KeyspacesAnswer }, ...problems() },
+    response: { 200: { description: 'All keyspaces.', ...KeyspacesResponse }, ...problems() },
   };
   app.get('/v1/keyspaces', { schema: all, config: { right: 'info' } }, async () => ({
     keyspaces: store.keyspaces,
@@ -49,58 +49,61 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
 
   const one = {
     operationId: 'getKeyspace',
-    summary: 'One keyspace',
+    summary: 'Get one keyspace',
     tags,
     params: KeyspaceParams,
-    response: { 200: { description: 'What it promises.', ...KeyspaceAnswer }, ...FAILURES },
+    response: {
+      200: { description: 'The keyspace definition.', ...KeyspaceResponse },
+      ...FAILURES,
+    },
   };
   app.get<KeyspaceRoute>(
     '/v1/keyspaces/:keyspace',
     { schema: one, config: { right: 'info' } },
     async ({ params }) => {
-      return keyspaceCalled(store.keyspaces, params.keyspace);
+      return findKeyspace(store.keyspaces, params.keyspace);
     },
   );
 
   const count = {
     operationId: 'countKeys',
-    summary: 'How many keys a keyspace has',
+    summary: 'Count the keys of a keyspace',
     tags: ['keys'],
     params: KeyspaceParams,
-    response: { 200: { description: 'In the whole cluster.', ...CountAnswer }, ...FAILURES },
+    response: { 200: { description: 'The cluster-wide count.', ...CountResponse }, ...FAILURES },
   };
   app.get<KeyspaceRoute>(
     '/v1/keyspaces/:keyspace/count',
     { schema: count, config: { right: 'dbsize' } },
     async ({ params }) => ({
-      keys: await store.countKeys(keyspaceCalled(store.keyspaces, params.keyspace).number),
+      keys: await store.countKeys(findKeyspace(store.keyspaces, params.keyspace).number),
     }),
   );
 
   const list = {
     operationId: 'listKeys',
-    summary: 'The keys of a keyspace, a page at a time',
+    summary: 'List the keys of a keyspace, one page at a time',
     tags: ['keys'],
     params: KeyspaceParams,
     querystring: ListQuery,
-    response: { 200: { description: 'A page of keys.', ...KeysAnswer }, ...FAILURES },
+    response: { 200: { description: 'A page of keys.', ...KeysResponse }, ...FAILURES },
   };
   app.get<KeyspaceRoute & { Querystring: ListQueryOf }>(
     '/v1/keyspaces/:keyspace/keys',
     { schema: list, config: { right: 'scan' } },
     async ({ params, query }, reply) => {
-      const { number } = keyspaceCalled(store.keyspaces, params.keyspace);
+      const { number } = findKeyspace(store.keyspaces, params.keyspace);
       const { count = PAGE_KEYS, slot, match, cursor } = query;
       const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
       const start: KeyPosition = { slot: (slot ?? 0) as Slot, hash: 0 };
-      const from = cursor === undefined ? start : positionIn(cursor);
+      const from = cursor === undefined ? start : parseCursor(cursor);
       const page = await store.listKeys({ keyspace: number, from, count });
-      if (page.kind === 'no-answer') throw new ProblemError(noAnswer(page));
+      if (page.kind === 'no-answer') throw new ProblemError(readFailed(page));
       const isWanted = (key: Buffer) => {
         return (slot === undefined || slotOf(key) === slot) && (glob?.matches(key) ?? true);
       };
-      const isOver = page.next === undefined || (slot !== undefined && page.next.slot > slot);
-      const next = isOver ? null : cursorOf(page.next);
+      const isLastPage = page.next === undefined || (slot !== undefined && page.next.slot > slot);
+      const next = isLastPage ? null : formatCursor(page.next);
       return sendPage(reply, { keys: page.keys, isWanted, next }, shared);
     },
   );
@@ -133,7 +136,7 @@ async function sendPage(
   return sendPieces(reply, { type: JSON_TYPE, batches: [pageJson(wanted, next)] }, shared);
 }
 
-/** The body that KeysAnswer describes. */
+/** Yields the body that KeysResponse describes. */
 function* pageJson(keys: readonly Buffer[], next: string | null): Pieces {
   yield '{"keys":[';
   for (const [index, key] of keys.entries()) {
@@ -144,14 +147,17 @@ function* pageJson(keys: readonly Buffer[], next: string | null): Pieces {
   yield `],"next":${JSON.stringify(next)}}`;
 }
 
-function cursorOf({ slot, hash }: KeyPosition): string {
+function formatCursor({ slot, hash }: KeyPosition): string {
   return `${slot}-${hash.toString(16).padStart(8, '0')}`;
 }
 
-function positionIn(cursor: string): KeyPosition {
+function parseCursor(cursor: string): KeyPosition {
   const [, slot = '', hash = ''] = CURSOR.exec(cursor) ?? [];
   if (slot === '' || Number(slot) > 16_383) {
-    throw badRequest(`"${cursor}" is no cursor`, 'Send `next` of the page before, or none.');
+    throw badRequest(
+      `"${cursor}" is not a valid cursor`,
+      'Send `next` of the previous page, or omit the cursor.',
+    );
   }
   return { slot: Number(slot) as Slot, hash: Number.parseInt(hash, 16) };
 }

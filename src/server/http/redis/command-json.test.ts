@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants } from '../../../base/test-fuzz.ts';
 import { ProblemError } from '../problem.ts';
-import { type BodyForm, checkBody, STEP_BYTES, commandsIn as scan } from './command-json.ts';
+import { type BodyForm, checkBody, STEP_BYTES, parseCommands as scan } from './command-json.ts';
 
 const isBadRequest = (thrown: unknown) =>
   thrown instanceof ProblemError && thrown.problem.code === 'BAD_REQUEST';
@@ -13,27 +13,30 @@ function read(body: Buffer, form: BodyForm, wordsMax = 1_000_000) {
   Array.from(checkBody(body, form, wordsMax));
   return [...scan(body, form)].filter((step) => step !== undefined);
 }
-const commandIn = (body: Buffer) => read(body, 'command')[0] ?? [];
-const commandsIn = (body: Buffer) => read(body, 'list');
+const parseCommand = (body: Buffer) => read(body, 'command')[0] ?? [];
+const parseCommandList = (body: Buffer) => read(body, 'list');
 
 test('a command in a JSON array keeps every digit and every character', () => {
   const body = '["SET", "grüße", 12345678901234567890, 1.50, -3, true, "\\u0000\\ud83d\\ude00"]';
-  const command = texts(commandIn(Buffer.from(body)));
+  const command = texts(parseCommand(Buffer.from(body)));
   deepEqual(command, [
     ...['SET', 'grüße', '12345678901234567890', '1.50', '-3', 'true', '\u0000😀'],
   ]);
-  deepEqual(commandsIn(Buffer.from('[["PING"],["GET","a"]]')).map(texts), [['PING'], ['GET', 'a']]);
-  deepEqual(commandsIn(Buffer.from('[]')), []);
-  deepEqual(texts(commandIn(Buffer.from('\ufeff [60.0,\r\n1e3] '))), ['60', '1000']);
-  equal(String(commandIn(Buffer.from(`[0.10, "${'x'.repeat(2 ** 21)}"]`))[0]), '0.10');
+  deepEqual(parseCommandList(Buffer.from('[["PING"],["GET","a"]]')).map(texts), [
+    ['PING'],
+    ['GET', 'a'],
+  ]);
+  deepEqual(parseCommandList(Buffer.from('[]')), []);
+  deepEqual(texts(parseCommand(Buffer.from('\ufeff [60.0,\r\n1e3] '))), ['60', '1000']);
+  equal(String(parseCommand(Buffer.from(`[0.10, "${'x'.repeat(2 ** 21)}"]`))[0]), '0.10');
 });
 
 test('JSON that is not a command is rejected', () => {
   for (const body of ['', '{}', '[]', '"PING"', '["SET", null]', '["SET", ["a"]]', '["GET"', '1']) {
-    throws(() => commandIn(Buffer.from(body)), isBadRequest, body);
+    throws(() => parseCommand(Buffer.from(body)), isBadRequest, body);
   }
   for (const body of ['["PING"]', '[[]]', '{"0":["PING"]}', 'null']) {
-    throws(() => commandsIn(Buffer.from(body)), isBadRequest, body);
+    throws(() => parseCommandList(Buffer.from(body)), isBadRequest, body);
   }
   for (const body of [
     '["a",]',
@@ -44,7 +47,7 @@ test('JSON that is not a command is rejected', () => {
     '[01]',
     '["\xe9"]',
   ]) {
-    throws(() => commandIn(Buffer.from(body, 'latin1')), isBadRequest, body);
+    throws(() => parseCommand(Buffer.from(body, 'latin1')), isBadRequest, body);
   }
 });
 
@@ -76,7 +79,7 @@ test('a character that spans a pause is read intact', () => {
   for (const tail of ['😀é', '\\ud83d\\ude00\\ud83d\\ude00', '\\\\ud83d\\udc00', '\\"\\\\']) {
     for (let length = STEP_BYTES - 26; length <= STEP_BYTES; length++) {
       const body = `["${'x'.repeat(length)}${tail}"]`;
-      deepEqual(commandIn(Buffer.from(body)), [Buffer.from(JSON.parse(body)[0])]);
+      deepEqual(parseCommand(Buffer.from(body)), [Buffer.from(JSON.parse(body)[0])]);
     }
   }
 });
@@ -98,8 +101,8 @@ test('arbitrary bytes are parsed as by JSON.parse(), or rejected as a bad reques
   fc.assert(
     fc.property(mutants(samples.map((each) => Buffer.from(each))), (body) => {
       const expected = expectedOf(body);
-      if (expected === undefined) return throws(() => commandsIn(body), isBadRequest);
-      const found = commandsIn(body).map((command, index) => {
+      if (expected === undefined) return throws(() => parseCommandList(body), isBadRequest);
+      const found = parseCommandList(body).map((command, index) => {
         return texts(command).map((word, at) => {
           return typeof expected[index]?.[at] === 'string' ? word : JSON.parse(word);
         });

@@ -22,7 +22,8 @@ const LITERAL = /^(?:true|false|-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
 const SURROGATE_PAIR = /^\\ud[89ab]..\\ud[c-f]..$/i;
 /** With up to 15 digits, two different numbers are different doubles. */
 const EXACT_CHARACTERS_MAX = 15;
-const FORM = 'Send a command as ["SET", "key", "value"], and several as an array of commands.';
+const FORMAT_FIX =
+  'Send a command as ["SET", "key", "value"], and several as an array of commands.';
 const BOM = Buffer.from('\ufeff');
 const NO_WORD: Buffer = Buffer.alloc(0);
 const [OPEN, CLOSE, COMMA, QUOTE, BACKSLASH, LETTER_U] = Buffer.from('[],"\\u');
@@ -42,7 +43,7 @@ export function* checkBody(
   wordsMax: number,
 ): Generator<undefined, BodyShape> {
   if (!isUtf8(body)) {
-    const fix = 'Send JSON as UTF-8. Other bytes go as the body of POST /redis/set/KEY.';
+    const fix = 'Send JSON as UTF-8. Send binary values as the body of POST /redis/set/KEY.';
     throw badRequest('the body is not UTF-8', fix);
   }
   const scanner = new Scanner(body, { wordsMax, keepsWords: false });
@@ -53,7 +54,7 @@ export function* checkBody(
 /**
  * Yields the commands of a body that checkBody() has accepted. Their words may be views of `body`.
  */
-export function commandsIn(body: Buffer, form: BodyForm): Generator<Words | undefined> {
+export function parseCommands(body: Buffer, form: BodyForm): Generator<Words | undefined> {
   return new Scanner(body, { wordsMax: Number.POSITIVE_INFINITY, keepsWords: true }).scan(form);
 }
 
@@ -173,7 +174,10 @@ class Scanner {
     try {
       text = JSON.parse(`"${this.#body.toString('utf8', from, this.#at)}"`);
     } catch {
-      throw badRequest(`no JSON: a string has an invalid escape after byte ${from}`, FORM);
+      throw badRequest(
+        `invalid JSON: a string has an invalid escape after byte ${from}`,
+        FORMAT_FIX,
+      );
     }
     return this.#options.keepsWords ? Buffer.from(text) : NO_WORD;
   }
@@ -220,12 +224,15 @@ class Scanner {
     const at = this.#at;
     const found =
       at < this.#body.length ? JSON.stringify(this.#body.toString('utf8', at, at + 12)) : 'nothing';
-    return badRequest(`expected ${expected} at byte ${at} of the body, but found ${found}`, FORM);
+    return badRequest(
+      `expected ${expected} at byte ${at} of the body, but found ${found}`,
+      FORMAT_FIX,
+    );
   }
 }
 
 function tooManyWords(wordsMax: number): ProblemError {
   const message = `a command has more than ${wordsMax} words`;
-  const fix = 'Send it in parts; nothing was done.';
+  const fix = 'Split it into smaller commands; nothing was executed.';
   return new ProblemError({ status: 413, code: 'VALUE_TOO_LARGE', message, fix });
 }

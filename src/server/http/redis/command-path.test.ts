@@ -1,6 +1,6 @@
 import { deepEqual } from 'node:assert/strict';
 import { test } from 'node:test';
-import { commandInPath } from './command-path.ts';
+import { parsePathCommand } from './command-path.ts';
 
 const CASES: readonly [path: string, body: string | undefined, words: string[]][] = [
   ['get/a%2Fb', undefined, ['get', 'a/b']],
@@ -20,7 +20,7 @@ const CASES: readonly [path: string, body: string | undefined, words: string[]][
 
 test('a command in a URL consists of the path segments, the body, then the query', () => {
   for (const [path, body, words] of CASES) {
-    const found = commandInPath(path, body === undefined ? undefined : Buffer.from(body));
+    const found = parsePathCommand(path, body === undefined ? undefined : Buffer.from(body));
     deepEqual(
       found.map((word) => word.toString('latin1')),
       words,

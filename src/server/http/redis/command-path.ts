@@ -9,24 +9,24 @@ import type { Words } from './command-json.ts';
 /**
  * Parses a `path` such as `set/greeting?EX=60`. `body` is undefined if the request declares none.
  */
-export function commandInPath(path: string, body: Buffer | undefined): Words {
+export function parsePathCommand(path: string, body: Buffer | undefined): Words {
   const queryAt = path.includes('?') ? path.indexOf('?') : path.length;
-  const named = path.slice(0, queryAt).split('/').map(percentDecode);
+  const segments = path.slice(0, queryAt).split('/').map(percentDecode);
   const parameters = path.slice(queryAt + 1).split('&');
   const options = parameters.flatMap((parameter) => {
     const [, name = '', value = ''] = /^([^=]*)=?(.*)$/s.exec(parameter.replaceAll('+', ' ')) ?? [];
     if (parameter === '' || name === '_token') return [];
     return (value === '' ? [name] : [name, value]).map(percentDecode);
   });
-  const isWord = body !== undefined && (body.length > 0 || needsOneMoreWord(named));
-  return [...named, ...(isWord ? [body] : []), ...options];
+  const isWord = body !== undefined && (body.length > 0 || needsOneMoreWord(segments));
+  return [...segments, ...(isWord ? [body] : []), ...options];
 }
 
 /**
  * Returns the `_token` parameter as a byte string, like a header value. A plus is not decoded as a
  * space, because tokens are often base64.
  */
-export function tokenInUrl(url: string): string | undefined {
+export function parseUrlToken(url: string): string | undefined {
   const [, token] = /^[^?]*\?(?:[^&]*&)*?_token=([^&]*)/.exec(url) ?? [];
   return token === undefined ? undefined : percentDecode(token).toString('latin1');
 }

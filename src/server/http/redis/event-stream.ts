@@ -21,7 +21,7 @@ export class EventStream {
    * Memory used by the messages that are queued or being sent. It counts towards the shared budget.
    */
   #bytes = 0;
-  #isOver = false;
+  #isClosed = false;
   /** Resolves when a message arrives, the socket drains, or the stream is closed. */
   #change = Promise.withResolvers<void>();
 
@@ -33,7 +33,7 @@ export class EventStream {
   }
 
   add(message: readonly Reply[]): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     const isBehind = this.#shared.memory.budget.isSpent && this.#bytes > FREE_BYTES;
     if (isBehind || this.#bytes > this.#bytesMax) {
       this.close();
@@ -50,7 +50,7 @@ export class EventStream {
   /** Drops the queued messages and makes send() return. */
   close(): void {
     this.#charge(-this.#bytes);
-    this.#isOver = true;
+    this.#isClosed = true;
     this.#queue = [];
     this.#change.resolve();
   }
@@ -59,7 +59,7 @@ export class EventStream {
   async send(first: readonly (readonly Reply[])[]): Promise<void> {
     const { raw } = this.#reply;
     raw.write(first.flatMap((message) => [...eventPieces(message)]).join(''));
-    while (!this.#isOver) {
+    while (!this.#isClosed) {
       if (this.#queue.length === 0) await this.#nextChange();
       else await this.#sendBatch(this.#queue.splice(0));
     }
@@ -72,14 +72,14 @@ export class EventStream {
     const flush = async () => {
       raw.write(text);
       text = '';
-      while (raw.writableNeedDrain && !this.#isOver) await this.#nextChange();
+      while (raw.writableNeedDrain && !this.#isClosed) await this.#nextChange();
       await this.#shared.slice.pause();
     };
     for (const message of messages) {
       for (const piece of eventPieces(message)) {
         text += piece;
         if (text.length >= WRITE_CHARACTERS) await flush();
-        if (this.#isOver) return;
+        if (this.#isClosed) return;
       }
       this.#charge(-sizeOf(message));
     }

@@ -17,22 +17,22 @@ import { KvorumError } from '../../../base/errors.ts';
 import type { AccessControl, Account } from '../../access/access-control.ts';
 import { findCommand } from '../../resp/command-table.ts';
 import {
+  type HttpSession,
   type ReplyPart,
-  type Visit,
   WORDS_IN_FLIGHT_MAX,
 } from '../../resp/connection/http-session.ts';
 import { DEFAULT_RESP_LIMITS } from '../../resp/protocol/limits.ts';
 import { error, isError, isPushes, type Reply } from '../../resp/protocol/reply.ts';
-import { AS_IT_IS } from '../answer-schemas.ts';
 import type { NodeView } from '../node-view.ts';
 import { badRequest, type Problem, ProblemError, problemBody, STATUSES } from '../problem.ts';
-import { FREE_BYTES, memorySpent, whenOver } from '../request-memory.ts';
+import { FREE_BYTES, memoryExhausted, onResponseFinished } from '../request-memory.ts';
 import { type Pieces, type SharedResources, sendPieces } from '../response-body.ts';
-import { accountOf, clientOf, READING } from '../route-rights.ts';
-import { type BodyForm, checkBody, commandsIn, type Words } from './command-json.ts';
-import { commandInPath, tokenInUrl } from './command-path.ts';
+import { SERIALIZE_UNCHANGED } from '../response-schemas.ts';
+import { authenticate, clientOf, READ_METHODS } from '../route-rights.ts';
+import { type BodyForm, checkBody, parseCommands, type Words } from './command-json.ts';
+import { parsePathCommand, parseUrlToken } from './command-path.ts';
 import { EventStream } from './event-stream.ts';
-import { formatIn, ReplyEncoder, type ReplyFormat } from './reply-formats.ts';
+import { parseReplyFormat, ReplyEncoder, type ReplyFormat } from './reply-formats.ts';
 
 /** A sequence of commands, with `undefined` wherever the consumer may pause. */
 type Steps = Iterable<Words | undefined>;
@@ -46,32 +46,37 @@ const BEARER = /^bearer +[^ ]/i;
 const KEEP_ALIVE_MS = 60_000;
 const NO_BODY = Buffer.alloc(0);
 
-const Answer = Type.Object({
+const CommandResponse = Type.Object({
   result: Type.Optional(
-    Type.Unknown({ description: 'As in RESP2; text that is no UTF-8 suffers.' }),
+    Type.Unknown({
+      description: 'The reply as in RESP2; bytes that are not valid UTF-8 are replaced.',
+    }),
   ),
-  error: Type.Optional(Type.String({ description: 'Instead of a result.' })),
+  error: Type.Optional(Type.String({ description: 'Present instead of a result.' })),
 });
 const FAILURES = {
-  400: { description: 'The command failed, or is none.', ...Answer },
-  401: { description: 'The token is missing or wrong.', ...Answer },
-  403: { description: 'The user of the token has no right to it.', ...Answer },
-  413: { description: 'The request is larger than 64 MiB, or a command too long.', ...Answer },
-  503: { description: 'Not now: nothing was done.', ...Answer },
-  504: { description: 'A write may or may not appear.', ...Answer },
+  400: { description: 'The command failed or is invalid.', ...CommandResponse },
+  401: { description: 'The token is missing or wrong.', ...CommandResponse },
+  403: { description: 'The user of the token does not have permission.', ...CommandResponse },
+  413: {
+    description: 'The request is larger than 64 MiB, or a command is too long.',
+    ...CommandResponse,
+  },
+  503: { description: 'Temporarily unavailable; nothing was executed.', ...CommandResponse },
+  504: { description: 'A write may or may not take effect.', ...CommandResponse },
 };
 const TAGS = ['redis'];
 const Word = Type.Union([Type.String(), Type.Number(), Type.Boolean()]);
 const Command = Type.Array(Word, { description: 'The name of a command, and its arguments.' });
 const jsonBody = (schema: Type.TSchema) => ({ content: { 'application/json': { schema } } });
 
-export interface RedisRoutesParts {
+export interface RedisRoutesDependencies {
   readonly view: NodeView;
   readonly access: AccessControl;
   readonly shared: SharedResources;
 }
 
-export function addRedisRoutes(app: FastifyInstance, parts: RedisRoutesParts): void {
+export function addRedisRoutes(app: FastifyInstance, parts: RedisRoutesDependencies): void {
   app.register(async (scope) => {
     const routes = new RedisRoutes(parts);
     scope.addHook('onRequest', (request) => routes.admit(request));
@@ -102,7 +107,7 @@ export function redisProblemBody(problem: Problem): Record<string, unknown> {
 
 function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
   const bodyLimit = DEFAULT_RESP_LIMITS.commandBytesMax;
-  const options = { config: { right: 'open' }, bodyLimit, ...AS_IT_IS };
+  const options = { config: { right: 'open' }, bodyLimit, ...SERIALIZE_UNCHANGED };
   const add = (url: string, about: { operationId: string }, handler: Handler) => {
     scope.post(url, { schema: about, ...options }, handler);
     const put = { ...about, operationId: `${about.operationId}ByPut`, summary: 'The same as POST' };
@@ -110,27 +115,32 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
   };
   const command = {
     operationId: 'runRedisCommand',
-    summary: 'Runs a Redis command',
+    summary: 'Run a Redis command',
     description:
-      'The body is `["SET", "key", "value"]`. `GET /redis/get/key` is the same as a path.',
+      'The body is `["SET", "key", "value"]`. A command can also be sent as a path: `GET ' +
+      '/redis/get/key`.',
     tags: TAGS,
     body: jsonBody(Command),
-    response: { 200: { description: 'Its reply.', ...Answer }, ...FAILURES },
+    response: { 200: { description: 'The reply.', ...CommandResponse }, ...FAILURES },
   };
   add(PREFIX, command, (_, reply) => routes.runBody(reply, 'command'));
-  const answers = { description: 'The reply of each.', type: 'array', items: Answer };
+  const listResponse = {
+    description: 'One reply per command.',
+    type: 'array',
+    items: CommandResponse,
+  };
   const pipeline = {
     operationId: 'runRedisPipeline',
-    summary: 'Runs several Redis commands, each on its own',
+    summary: 'Run several independent Redis commands',
     tags: TAGS,
     body: jsonBody(Type.Array(Command)),
-    response: { 200: answers, ...FAILURES },
+    response: { 200: listResponse, ...FAILURES },
   };
   add(`${PREFIX}/pipeline`, pipeline, (_, reply) => routes.runBody(reply, 'list'));
   const transaction = {
     ...pipeline,
     operationId: 'runRedisTransaction',
-    summary: 'Runs several Redis commands as one transaction, on keys of one slot',
+    summary: 'Run several Redis commands as one transaction, on keys of one slot',
   };
   add(`${PREFIX}/multi-exec`, transaction, (_, reply) => routes.runTransaction(reply));
   const byPath = { schema: { hide: true }, ...options };
@@ -139,7 +149,7 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
     handler(request, reply) {
       const path = request.originalUrl.slice(PREFIX.length + 1);
       if (path === '' || path.startsWith('?')) return routes.runBody(reply, 'command');
-      return routes.runCommand(reply, commandInPath(path, announcedBody(request)));
+      return routes.runCommand(reply, parsePathCommand(path, declaredBody(request)));
     },
   });
 }
@@ -153,7 +163,7 @@ function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
       ...{ schema: { hide: true }, config: { right: 'open' } },
       handler(request, reply) {
         const path = request.originalUrl.slice(PREFIX.length + 1);
-        return routes.subscribe(reply, commandInPath(path, undefined));
+        return routes.subscribe(reply, parsePathCommand(path, undefined));
       },
     });
   }
@@ -169,7 +179,7 @@ class RedisRoutes {
   readonly #streams = new Set<EventStream>();
   readonly #pause = () => this.#shared.slice.pause();
 
-  constructor({ view, access, shared }: RedisRoutesParts) {
+  constructor({ view, access, shared }: RedisRoutesDependencies) {
     this.#view = view;
     this.#access = access;
     this.#shared = shared;
@@ -178,50 +188,50 @@ class RedisRoutes {
   /** Checks the token before the body is read. */
   async admit(request: FastifyRequest): Promise<void> {
     const { headers } = request;
-    const token = tokenInUrl(request.originalUrl);
+    const token = parseUrlToken(request.originalUrl);
     const hasHeader = BEARER.test(headers.authorization ?? '');
     if (!hasHeader) headers.authorization = token === undefined ? undefined : `Bearer ${token}`;
-    const account = await accountOf(request, this.#access);
+    const account = await authenticate(request, this.#access);
     if (account.user === undefined) throw noToken('the token is missing or wrong');
     if (!hasHeader && (token === undefined || account.user.isOpen)) {
-      throw noToken('every request needs a token; without passwords any will do');
+      throw noToken('every request needs a token; if no password is set, any token is accepted');
     }
     this.#accounts.set(request, account);
   }
 
   /** Runs the command or the pipeline in the body. */
   async runBody(reply: FastifyReply, form: BodyForm): Promise<FastifyReply> {
-    const format = formatIn(reply.request.headers);
+    const format = parseReplyFormat(reply.request.headers);
     const steps = await this.#commandsOfBody(reply, form);
-    const replies = this.#repliesTo(this.#visit(reply), steps);
+    const replies = this.#repliesTo(this.#openSession(reply), steps);
     return this.#send(reply, replies, { format, form });
   }
 
   async runCommand(reply: FastifyReply, command: Words): Promise<FastifyReply> {
-    const format = formatIn(reply.request.headers);
-    const replies = this.#repliesTo(this.#visit(reply), [command]);
+    const format = parseReplyFormat(reply.request.headers);
+    const replies = this.#repliesTo(this.#openSession(reply), [command]);
     return this.#send(reply, replies, { format, form: 'command' });
   }
 
   /** Runs a transaction. Responds with an array of replies, or one error if it was discarded. */
   async runTransaction(reply: FastifyReply): Promise<FastifyReply> {
     // As with Upstash, the replies of a transaction are always JSON.
-    const format = formatIn(reply.request.headers) === 'base64' ? 'base64' : 'utf8';
+    const format = parseReplyFormat(reply.request.headers) === 'base64' ? 'base64' : 'utf8';
     const fail = (failure: Reply) => this.#sendError(reply, failure, format);
     const steps = await this.#commandsOfBody(reply, 'list');
-    const visit = this.#visit(reply);
+    const httpSession = this.#openSession(reply);
     // If MULTI was rejected, the commands would otherwise run outside a transaction.
-    const [begun = null] = await visit.run([MULTI]);
-    if (isError(begun)) return fail(begun);
-    for await (const parts of this.#repliesTo(visit, withoutTransactionControl(steps))) {
-      const refusal = parts.map(replyIn).find(isError);
+    const [multiReply = null] = await httpSession.run([MULTI]);
+    if (isError(multiReply)) return fail(multiReply);
+    for await (const parts of this.#repliesTo(httpSession, withoutTransactionControl(steps))) {
+      const refusal = parts.map(replyOfPart).find(isError);
       if (refusal === undefined) continue;
       return fail(error(`EXECABORT Transaction discarded because of: ${refusal.text}`));
     }
     // The stream is not advanced further, so the reply's memory stays reserved until the session
     // ends.
-    const { value: [outcome] = [] } = await this.#repliesTo(visit, [EXEC]).next();
-    const results = outcome === undefined ? null : replyIn(outcome);
+    const { value: [outcome] = [] } = await this.#repliesTo(httpSession, [EXEC]).next();
+    const results = outcome === undefined ? null : replyOfPart(outcome);
     if (!Array.isArray(results)) return fail(results);
     const parts = results.values().map((each): ReplyPart => ({ kind: 'reply', reply: each }));
     return this.#send(reply, [parts], { format, form: 'list' });
@@ -231,12 +241,12 @@ class RedisRoutes {
     const { outputBytesMax } = this.#view.resp.info.limits;
     const stream = new EventStream(reply, this.#shared, outputBytesMax);
     this.#streams.add(stream);
-    whenOver(reply, () => {
+    onResponseFinished(reply, () => {
       this.#streams.delete(stream);
       stream.close();
     });
-    const visit = this.#visit(reply, (message) => stream.add(message));
-    const [first = null] = await visit.run([command]);
+    const httpSession = this.#openSession(reply, (message) => stream.add(message));
+    const [first = null] = await httpSession.run([command]);
     if (!isPushes(first)) return this.#sendError(reply, first, 'utf8');
     reply.header('content-type', 'text/event-stream').hijack();
     reply.request.socket.setKeepAlive(true, KEEP_ALIVE_MS);
@@ -252,7 +262,7 @@ class RedisRoutes {
   /** Validates the whole body and reserves memory for the words that can be in flight at once. */
   async #commandsOfBody(reply: FastifyReply, form: BodyForm): Promise<Steps> {
     const { resp } = this.#view;
-    const body = announcedBody(reply.request) ?? NO_BODY;
+    const body = declaredBody(reply.request) ?? NO_BODY;
     const check = checkBody(body, form, resp.info.limits.argumentsMax);
     let step = check.next();
     for (; !step.done; step = check.next()) {
@@ -263,19 +273,22 @@ class RedisRoutes {
     const { words, longest } = step.value;
     const bytes = Math.min(words, longest + WORDS_IN_FLIGHT_MAX) * WORD_BYTES;
     if (bytes > FREE_BYTES) {
-      if (!resp.takeMemory(bytes)) throw memorySpent();
-      whenOver(reply, () => resp.takeMemory(-bytes));
+      if (!resp.reserveMemory(bytes)) throw memoryExhausted();
+      onResponseFinished(reply, () => resp.reserveMemory(-bytes));
     }
-    return commandsIn(body, form);
+    return parseCommands(body, form);
   }
 
   /**
    * Yields the replies. Throws if the session ends early, so that the response never looks
    * complete.
    */
-  async *#repliesTo(visit: Visit, steps: Steps): AsyncGenerator<readonly ReplyPart[], undefined> {
-    yield* visit.stream(steps, this.#pause);
-    if (visit.session.isOver) throw interrupted();
+  async *#repliesTo(
+    httpSession: HttpSession,
+    steps: Steps,
+  ): AsyncGenerator<readonly ReplyPart[], undefined> {
+    yield* httpSession.stream(steps, this.#pause);
+    if (httpSession.session.isClosed) throw interrupted();
   }
 
   #sendError(reply: FastifyReply, failure: Reply, format: ReplyFormat): Promise<FastifyReply> {
@@ -309,27 +322,27 @@ class RedisRoutes {
     return sendPieces(reply, body, this.#shared);
   }
 
-  #visit(reply: FastifyReply, onMessage?: (message: readonly Reply[]) => void): Visit {
+  #openSession(reply: FastifyReply, onMessage?: (message: readonly Reply[]) => void): HttpSession {
     const { request } = reply;
     const { localAddress, localPort } = request.socket;
-    const visit = this.#view.resp.visit({
-      account: this.#accounts.get(request) ?? this.#access.nobody,
+    const httpSession = this.#view.resp.visit({
+      account: this.#accounts.get(request) ?? this.#access.anonymous,
       remoteAddress: clientOf(request),
       localAddress: `${localAddress}:${localPort}`,
       ...(onMessage && { onMessage }),
     });
-    whenOver(reply, () => visit.end());
-    return visit;
+    onResponseFinished(reply, () => httpSession.end());
+    return httpSession;
   }
 }
 
 /** Returns the body, or undefined if the request declares no body, not even an empty one. */
-function announcedBody({ body, headers, method }: FastifyRequest): Buffer | undefined {
+function declaredBody({ body, headers, method }: FastifyRequest): Buffer | undefined {
   if (Buffer.isBuffer(body)) return body;
-  return headers['content-length'] === '0' && !READING.includes(method) ? NO_BODY : undefined;
+  return headers['content-length'] === '0' && !READ_METHODS.includes(method) ? NO_BODY : undefined;
 }
 
-function replyIn(part: ReplyPart): Reply {
+function replyOfPart(part: ReplyPart): Reply {
   return part.kind === 'array' ? null : part.reply;
 }
 
@@ -339,7 +352,7 @@ function* withoutTransactionControl(steps: Steps): Steps {
     const found = args && findCommand(args);
     const { name = '', docs } = found?.kind === 'command' ? found.command : {};
     if (docs?.group === 'transactions' || name === 'reset' || name === 'quit') {
-      const fix = 'Send only the commands between MULTI and EXEC; nothing was done.';
+      const fix = 'Send only the commands between MULTI and EXEC; nothing was executed.';
       throw badRequest(`${name.toUpperCase()} does not belong in a transaction`, fix);
     }
     yield args;

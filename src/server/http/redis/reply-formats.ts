@@ -16,15 +16,15 @@ import { bytePieces, JSON_TYPE, jsonStringPieces, type Pieces } from '../respons
 export type ReplyFormat = 'utf8' | 'base64' | 'resp2';
 
 /** Returns the reply format that a request asks for. Throws BAD_REQUEST. */
-export function formatIn(headers: IncomingHttpHeaders): ReplyFormat {
+export function parseReplyFormat(headers: IncomingHttpHeaders): ReplyFormat {
   const format = String(headers['upstash-response-format'] || 'json').toLowerCase();
   const isBase64 = String(headers['upstash-encoding']).toLowerCase() === 'base64';
   if (format === 'json') return isBase64 ? 'base64' : 'utf8';
   if (format !== 'resp2') {
-    throw badRequest(`there is no Upstash-Response-Format "${format}"`, 'Use json or resp2.');
+    throw badRequest(`unknown Upstash-Response-Format "${format}"`, 'Use json or resp2.');
   }
   if (!isBase64) return 'resp2';
-  throw badRequest('resp2 cannot be encoded as base64', 'Leave out Upstash-Encoding.');
+  throw badRequest('resp2 cannot be encoded as base64', 'Remove the Upstash-Encoding header.');
 }
 
 /** Encodes the replies of one request. */

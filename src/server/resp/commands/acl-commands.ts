@@ -3,11 +3,11 @@
 
 import { randomBytes } from 'node:crypto';
 import {
-  channelsText,
-  commandsText,
   DEFAULT_USER,
-  keyspacesText,
-  keysText,
+  formatChannelRules,
+  formatCommandRules,
+  formatKeyRules,
+  formatKeyspaceRules,
   rulesOf,
   type Selector,
   type User,
@@ -18,7 +18,7 @@ import { changeReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
 import { type Call, type CommandEntry, commandGroup, type Row } from '../session/command.ts';
 import type { CommandIndex } from '../session/command-index.ts';
-import { denialOf } from '../session/denials.ts';
+import { findDenial } from '../session/denials.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const OPEN_FLAGS = 'noscript loading stale';
@@ -27,8 +27,8 @@ const GENPASS_BITS_MAX = 4096n;
 const LOG_ENTRIES = 10n;
 const NO_FILE = error('ERR this node has neither an acl-file nor a password-file to load');
 const NOTHING_TO_SAVE = error(
-  'ERR there is no ACL file to save: ACL SETUSER changes a user on all nodes, and the ' +
-    'cluster keeps it',
+  'ERR there is no ACL file to save: ACL SETUSER changes a user on all nodes, and the cluster ' +
+    'persists the change',
 );
 
 const open = (part: Omit<Row, 'flags' | 'categories'>): Row => {
@@ -46,7 +46,7 @@ export function aclCommands(index: CommandIndex): CommandEntry[] {
       arity: -2,
       flags: '',
       categories: '@slow',
-      summary: 'Commands about users and their rights.',
+      summary: 'Manages users and their permissions.',
       since: '6.0.0',
       complexity: 'See each subcommand',
       subcommands: [...userRows(), ...rightsRows(index), logRow(), ...fileRows()],
@@ -60,14 +60,15 @@ function userRows(): Row[] {
       name: 'setuser',
       arity: -3,
       syntax: 'username [rule [rule ...]]',
-      summary: 'Creates a user or changes it, on all nodes.',
+      summary: 'Creates or modifies a user on all nodes.',
       since: '6.0.0',
       async run({ args, server, session }) {
         const [name = '', ...words] = args.slice(2).map((word) => word.toString('latin1'));
         if (hasSpace(name)) return error("ERR Usernames can't contain spaces or null characters");
         try {
           const outcome = await server.access.setUser(name, words);
-          if (outcome.kind === 'decided') server.access.noteAct(session, `ACL SETUSER ${name}`);
+          if (outcome.kind === 'decided')
+            server.access.logAdminAction(session, `ACL SETUSER ${name}`);
           return changeReply(outcome, 'users with such rules');
         } catch (thrown) {
           if (thrown instanceof RuleError) return errorWithBytes(`ERR ${thrown.message}`);
@@ -79,16 +80,16 @@ function userRows(): Row[] {
       name: 'deluser',
       arity: -3,
       syntax: 'username [username ...]',
-      summary: 'Deletes users on all nodes, and counts them.',
+      summary: 'Deletes users on all nodes and returns their number.',
       since: '6.0.0',
       async run({ args, server, session }) {
         const names = new Set(args.slice(2).map((word) => word.toString('latin1')));
         if (names.has(DEFAULT_USER)) return error("ERR The 'default' user cannot be removed");
-        const known = [...names].filter((name) => server.access.userCalled(name) !== undefined);
+        const known = [...names].filter((name) => server.access.findUser(name) !== undefined);
         if (known.length === 0) return 0;
         const outcome = await server.access.deleteUsers(known);
         if (outcome.kind !== 'decided') return changeReply(outcome, 'users');
-        server.access.noteAct(session, `ACL DELUSER ${known.join(' ')}`);
+        server.access.logAdminAction(session, `ACL DELUSER ${known.join(' ')}`);
         return known.length;
       },
     }),
@@ -99,17 +100,17 @@ function userRows(): Row[] {
       summary: 'Describes a user.',
       since: '6.0.0',
       run({ args, server }) {
-        const user = server.access.userCalled((args[2] as Buffer).toString('latin1'));
+        const user = server.access.findUser((args[2] as Buffer).toString('latin1'));
         return user === undefined ? null : userReply(user);
       },
     }),
     admin({
       name: 'list',
       arity: 2,
-      summary: 'Describes all users, a line each, as in an ACL file.',
+      summary: 'Describes all users, one per line, as in an ACL file.',
       since: '6.0.0',
       run({ server }) {
-        return server.access.users.map((user) => bytesIn(`user ${user.name} ${rulesOf(user)}`));
+        return server.access.users.map((user) => toBytes(`user ${user.name} ${rulesOf(user)}`));
       },
     }),
     admin({
@@ -118,16 +119,16 @@ function userRows(): Row[] {
       summary: 'Lists the names of all users.',
       since: '6.0.0',
       run({ server }) {
-        return server.access.users.map(({ name }) => bytesIn(name));
+        return server.access.users.map(({ name }) => toBytes(name));
       },
     }),
     open({
       name: 'whoami',
       arity: 2,
-      summary: 'Answers the name of the user of this connection.',
+      summary: 'Returns the user name of this connection.',
       since: '6.0.0',
       run({ session }) {
-        return bytesIn(session.account.name);
+        return toBytes(session.account.name);
       },
     }),
   ];
@@ -139,15 +140,15 @@ function rightsRows(index: CommandIndex): Row[] {
       name: 'cat',
       arity: -2,
       syntax: '[category]',
-      summary: 'Lists the categories of commands, or the commands of one.',
+      summary: 'Lists the command categories, or the commands in a category.',
       since: '6.0.0',
       run({ args }) {
         if (args.length > 3) return wrongCount(args);
-        const asked = args[2]?.toString('latin1');
-        if (asked === undefined) return CATEGORIES;
-        const category = asked.toLowerCase();
+        const requested = args[2]?.toString('latin1');
+        if (requested === undefined) return CATEGORIES;
+        const category = requested.toLowerCase();
         if (!CATEGORIES.includes(category))
-          return errorWithBytes(`ERR Unknown category '${asked}'`);
+          return errorWithBytes(`ERR Unknown category '${requested}'`);
         const everything = index.commands.flatMap((each) => [each, ...(each.subcommands ?? [])]);
         const within = everything.filter(({ categories }) => categories.includes(`@${category}`));
         return within.map(({ name }) => name);
@@ -157,7 +158,7 @@ function rightsRows(index: CommandIndex): Row[] {
       name: 'genpass',
       arity: -2,
       syntax: '[bits]',
-      summary: 'Answers a random password, which nothing remembers.',
+      summary: 'Returns a random password, which is not stored.',
       since: '6.0.0',
       run({ args }) {
         if (args.length > 3) return wrongCount(args);
@@ -179,7 +180,7 @@ function rightsRows(index: CommandIndex): Row[] {
       name: 'dryrun',
       arity: -4,
       syntax: 'username command [arg [arg ...]]',
-      summary: 'Tells whether a user may run a command, without running it.',
+      summary: 'Checks whether a user may run a command, without running it.',
       since: '7.0.0',
       run: (call) => dryRun(index, call),
     }),
@@ -201,7 +202,7 @@ function dryRun(index: CommandIndex, call: Call): Reply {
     return error(`ERR wrong number of arguments for '${command.name}' command`);
   }
   if (command.flags.includes('no_auth')) return OK;
-  const denial = denialOf(rights, command, { ...call, args: words });
+  const denial = findDenial(rights, command, { ...call, args: words });
   if (denial === undefined) return OK;
   if (denial.kind === 'command') {
     return `This user has no permissions to run the '${command.name}' command`;
@@ -215,7 +216,7 @@ function logRow(): Row {
     name: 'log',
     arity: -2,
     syntax: '[count | RESET]',
-    summary: 'Lists failed logins and denied commands of this node, the latest first.',
+    summary: 'Lists failed logins and denied commands on this node, newest first.',
     since: '6.0.0',
     run({ args, server }) {
       const { denials } = server.access;
@@ -236,8 +237,8 @@ function logEntry(entry: AccessLogEntry): Reply {
     ['count', entry.count],
     ['reason', entry.reason],
     ['context', entry.context],
-    ['object', bytesIn(entry.object)],
-    ['username', bytesIn(entry.name)],
+    ['object', toBytes(entry.object)],
+    ['username', toBytes(entry.name)],
     ['age-seconds', entry.ageSeconds.toFixed(3)],
     ['client-info', entry.client],
     ['entry-id', entry.id],
@@ -251,21 +252,21 @@ function fileRows(): Row[] {
     admin({
       name: 'load',
       arity: 2,
-      summary: 'Reads the ACL file and the password file of this node again.',
+      summary: 'Reloads the ACL file and the password file of this node.',
       since: '6.0.0',
       async run({ server: { access }, session }) {
         if (!access.hasFiles) return NO_FILE;
         const outcome = await access.reload();
-        access.noteAct(session, 'ACL LOAD');
+        access.logAdminAction(session, 'ACL LOAD');
         if (outcome.kind !== 'unknown-to') return changeReply(outcome, 'users');
         const names = outcome.members.join(', ');
-        return error(`ERR the files apply on this node, and elsewhere when ${names} are upgraded`);
+        return error(`ERR the files apply on this node only until ${names} are upgraded`);
       },
     }),
     admin({
       name: 'save',
       arity: 2,
-      summary: 'Refused: the cluster keeps its users itself.',
+      summary: 'Always fails, because the cluster persists its users automatically.',
       since: '6.0.0',
       run: () => NOTHING_TO_SAVE,
     }),
@@ -285,10 +286,12 @@ function userReply(user: User): Reply {
 
 function selectorFields(selector: Selector): (readonly [Reply, Reply])[] {
   return [
-    ['commands', bytesIn(commandsText(selector))],
-    ['keys', bytesIn(keysText(selector))],
-    ['channels', bytesIn(channelsText(selector))],
-    ...(selector.keyspaces === 'all' ? [] : [['databases', keyspacesText(selector)] as const]),
+    ['commands', toBytes(formatCommandRules(selector))],
+    ['keys', toBytes(formatKeyRules(selector))],
+    ['channels', toBytes(formatChannelRules(selector))],
+    ...(selector.keyspaces === 'all'
+      ? []
+      : [['databases', formatKeyspaceRules(selector)] as const]),
   ];
 }
 
@@ -297,6 +300,6 @@ function wrongCount(args: readonly Buffer[]): Reply {
   return error(`ERR ${what}. Try ACL HELP.`);
 }
 
-function bytesIn(text: string): Buffer {
+function toBytes(text: string): Buffer {
   return Buffer.from(text, 'latin1');
 }

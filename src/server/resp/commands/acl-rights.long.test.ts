@@ -38,24 +38,24 @@ const word = fc.constantFrom(
 it('ACL DRYRUN replies as redis-server does, for any rules', requires('redis7'), async () => {
   const redis = await TestRedisServer.start();
   const client = new TestConnection(new NodeStore());
-  const both = async (words: readonly Buffer[]): Promise<[string, string]> => {
+  const runOnBoth = async (words: readonly Buffer[]): Promise<[string, string]> => {
     const writer = new RespWriter();
     writer.write(await client.runWords(words));
-    return [writer.take().toString('latin1'), (await redis.ask(words)).toString('latin1')];
+    return [writer.take().toString('latin1'), (await redis.send(words)).toString('latin1')];
   };
   try {
     const rules = fc.array(word, { minLength: 1, maxLength: 8 });
     await fc.assert(
       fc.asyncProperty(rules, async (words) => {
         const set = ['ACL', 'SETUSER', 'u', 'reset'].map((each) => Buffer.from(each));
-        await both(set);
+        await runOnBoth(set);
         // A rule that both servers reject leaves the user unchanged.
         for (const each of words) {
-          const [ours, theirs] = await both([...set.with(3, Buffer.from(each))]);
+          const [ours, theirs] = await runOnBoth([...set.with(3, Buffer.from(each))]);
           equal(ours, theirs, each);
         }
         for (const line of COMMANDS) {
-          const [ours, theirs] = await both(wordsOf(`ACL DRYRUN u ${line}`));
+          const [ours, theirs] = await runOnBoth(wordsOf(`ACL DRYRUN u ${line}`));
           equal(ours, theirs, `${words.join(' ')}: ${line}`);
         }
       }),
@@ -67,24 +67,24 @@ it('ACL DRYRUN replies as redis-server does, for any rules', requires('redis7'),
 
 it('a password is hashed, is required from then on, and can be removed', async () => {
   const client = new TestConnection(new NodeStore());
-  const ask = async (line: string) => {
+  const run = async (line: string) => {
     const reply = await client.runWords(wordsOf(line));
     return typeof reply === 'object' && reply !== null && 'text' in reply ? reply.text : reply;
   };
-  equal(await ask('ACL SETUSER default >one >two'), 'OK');
+  equal(await run('ACL SETUSER default >one >two'), 'OK');
   const [user = ''] = (await client.run('ACL LIST')) as Buffer[];
   equal(String(user).match(/ #scrypt:/g)?.length, 2);
-  equal(await ask('RESET'), 'RESET');
-  equal(await ask('GET k'), 'NOAUTH Authentication required.');
+  equal(await run('RESET'), 'RESET');
+  equal(await run('GET k'), 'NOAUTH Authentication required.');
   const wrong = 'WRONGPASS invalid username-password pair or user is disabled.';
-  equal(await ask('AUTH three'), wrong);
-  equal(await ask('AUTH two'), 'OK');
-  equal(await ask('ACL SETUSER default <two'), 'OK');
-  equal(await ask('AUTH two'), wrong);
-  match(JSON.stringify(await ask('HELLO 3 AUTH default one')), /"proto",3/);
-  equal(await ask('ACL SETUSER default off'), 'OK');
-  equal(await ask('GET k'), null);
-  equal(await ask('AUTH one'), wrong);
+  equal(await run('AUTH three'), wrong);
+  equal(await run('AUTH two'), 'OK');
+  equal(await run('ACL SETUSER default <two'), 'OK');
+  equal(await run('AUTH two'), wrong);
+  match(JSON.stringify(await run('HELLO 3 AUTH default one')), /"proto",3/);
+  equal(await run('ACL SETUSER default off'), 'OK');
+  equal(await run('GET k'), null);
+  equal(await run('AUTH one'), wrong);
   const log = (await client.run('ACL LOG 1')) as unknown as { entries: [string, unknown][] }[];
   const { count, reason, username } = Object.fromEntries(log[0]?.entries ?? []);
   deepEqual([count, reason, String(username)], [3, 'auth', 'default']);

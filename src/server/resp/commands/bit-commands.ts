@@ -3,16 +3,16 @@
 import { integer64 } from '../../../base/integer64.ts';
 import {
   type Change,
-  edited,
+  consistentReadLevel,
+  evaluateEdit,
+  findKeyspaceByNumber,
   type GetOutcome,
-  keyspaceNumbered,
-  refusalOf,
-  sureLevel,
+  validateEdit,
 } from '../../../node/store.ts';
-import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../session/command.ts';
-import { combineBits, firstBit, onesIn } from './bits.ts';
+import { combineBits, countOnesInRange, firstBit } from './bits.ts';
 import { TOO_BUSY } from './compare-and-set.ts';
 import { KeyAccess, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
@@ -36,7 +36,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     keys: oneKey('RW access update'),
     categories: '@write @bitmap @slow',
     syntax: 'key offset value',
-    summary: 'Sets one bit of a value, which grows if it is shorter; answers the bit before.',
+    summary: 'Sets one bit of a value, extending it if needed; returns the previous bit.',
     since: '2.2.0',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'set-bit', call.args.slice(2));
@@ -49,15 +49,15 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     keys: oneKey('RO access'),
     categories: '@read @bitmap @fast',
     syntax: 'key offset',
-    summary: 'Answers one bit of a value; 0 beyond its end.',
+    summary: 'Returns one bit of a value; 0 beyond its end.',
     since: '2.2.0',
     run(call) {
       const offset = integer64(call.args[2]);
       if (offset === undefined || offset < 0n || offset >= STRING_BITS_MAX) {
         return BIT_OFFSET_REFUSED;
       }
-      const [place, bit] = [Number(offset / 8n), Number(offset % 8n)];
-      return readBits(call, (value) => (((value[place] ?? 0) << bit) & 0x80) >> 7);
+      const [position, bit] = [Number(offset / 8n), Number(offset % 8n)];
+      return readBits(call, (value) => (((value[position] ?? 0) << bit) & 0x80) >> 7);
     },
   },
   {
@@ -130,7 +130,7 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
     complexity: 'O(N) for N operations',
     run(call) {
       const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
-      const refusal = refusalOf(edit);
+      const refusal = validateEdit(edit);
       if (refusal !== undefined) return refusal;
       if (onlyReads(edit.words)) return readFields(call);
       return error('ERR BITFIELD_RO only supports the GET subcommand');
@@ -140,19 +140,19 @@ export const BIT_COMMANDS = commandGroup('bitmap', [
 
 /** Whether a BITFIELD with these (valid) arguments only reads. */
 function onlyReads(words: readonly Buffer[]): boolean {
-  const { next } = edited({ kind: 'edit', name: 'bit-field', words }, undefined);
+  const { next } = evaluateEdit({ kind: 'edit', name: 'bit-field', words }, undefined);
   return next === undefined;
 }
 
 function readFields(call: Call): Reply | Promise<Reply> {
   const edit = { kind: 'edit', name: 'bit-field', words: call.args.slice(2) } as const;
-  return readBits(call, (value) => edited(edit, { value, expiresAt: 0 }).answer);
+  return readBits(call, (value) => evaluateEdit(edit, { value, expiresAt: 0 }).answer);
 }
 
-function readBits(call: Call, answer: (value: Buffer) => Reply): Reply | Promise<Reply> {
+function readBits(call: Call, toReply: (value: Buffer) => Reply): Reply | Promise<Reply> {
   return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
     const value = stringOf(outcome);
-    return Buffer.isBuffer(value) ? answer(value) : value;
+    return Buffer.isBuffer(value) ? toReply(value) : value;
   });
 }
 
@@ -163,12 +163,12 @@ function readBits(call: Call, answer: (value: Buffer) => Reply): Reply | Promise
 function readRange(
   call: Call,
   absent: number,
-  answer: (value: Buffer) => Reply,
+  toReply: (value: Buffer) => Reply,
 ): Reply | Promise<Reply> {
   return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome: GetOutcome) => {
     const value = stringOf(outcome);
     if (!Buffer.isBuffer(value)) return value;
-    return outcome.kind === 'missing' ? absent : answer(value);
+    return outcome.kind === 'missing' ? absent : toReply(value);
   });
 }
 
@@ -208,7 +208,9 @@ function countBits(call: Call): Reply | Promise<Reply> {
     if (isReversed(start ?? 0n, end ?? 0n)) return 0;
     const found = bitRange(args, 2, value.length);
     if ('reply' in found) return found.reply;
-    return found.range === undefined ? 0 : onesIn(value, found.range.from, found.range.to);
+    return found.range === undefined
+      ? 0
+      : countOnesInRange(value, found.range.from, found.range.to);
   });
 }
 
@@ -222,9 +224,9 @@ function findBit(call: Call): Reply | Promise<Reply> {
     if ('reply' in found) return found.reply;
     if (found.range === undefined) return -1;
     const { from, to } = found.range;
-    const place = firstBit(value, from, to, bit === 1n ? 1 : 0);
+    const position = firstBit(value, from, to, bit === 1n ? 1 : 0);
     // Unless the client gives an end, the value counts as padded with zeros.
-    return place === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : place;
+    return position === undefined ? (bit === 0n && args.length < 5 ? to + 1 : -1) : position;
   });
 }
 
@@ -251,7 +253,7 @@ async function combineValues(call: Call): Promise<Reply> {
   if (targetCount > 0) return combineIntoSource(call, { operator, others: result, targetCount });
   const value = result as Buffer;
   return new KeyAccess(call).writeThen(target, changeTo(value), (outcome) => {
-    return isUnwritten(outcome) ? unwritten(outcome) : value.length;
+    return isFailedWrite(outcome) ? writeFailedReply(outcome) : value.length;
   });
 }
 
@@ -271,7 +273,7 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
   const { operator, others, targetCount } = combination;
   const target = call.args[2] as Buffer;
   const keys = new KeyAccess(call);
-  const r = sureLevel(keyspaceNumbered(call.store.keyspaces, call.session.keyspace));
+  const r = consistentReadLevel(findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace));
   const endMs = call.server.clock.monotonicMs() + call.server.limits.silentWaitMsMax;
   do {
     const read = await keys.read(target, { r });
@@ -283,7 +285,7 @@ async function combineIntoSource(call: Call, combination: Combination): Promise<
     if (value.length === 0 && read.kind === 'missing') return 0;
     const condition = { condition: 'unchanged', context: read.context } as const;
     const outcome = await keys.write(target, changeTo(value), condition);
-    if (isUnwritten(outcome)) return unwritten(outcome);
+    if (isFailedWrite(outcome)) return writeFailedReply(outcome);
     if (outcome.kind === 'ok') return value.length;
   } while (call.server.clock.monotonicMs() < endMs);
   return TOO_BUSY;

@@ -1,7 +1,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { combineBits, firstBit, onesIn } from './bits.ts';
+import { combineBits, countOnesInRange, firstBit } from './bits.ts';
 
 /** Runs of equal bytes, in a view that begins at an odd address. */
 const value = fc
@@ -19,7 +19,7 @@ test('bits are counted and found as in a string of zeros and ones', () => {
     const from = start % (8 * bytes.length);
     const to = from + (length % (8 * bytes.length - from));
     const bits = bitsOf(bytes).slice(from, to + 1);
-    equal(onesIn(bytes, from, to), bits.replaceAll('0', '').length);
+    equal(countOnesInRange(bytes, from, to), bits.replaceAll('0', '').length);
     for (const wanted of [0, 1] as const) {
       const at = bits.indexOf(String(wanted));
       equal(firstBit(bytes, from, to, wanted), at < 0 ? undefined : from + at);

@@ -13,7 +13,7 @@ function countOnes(word: number): number {
 }
 
 /** Counts the 1 bits from `from` to `to`, both inclusive. */
-export function onesIn(value: Buffer, from: number, to: number): number {
+export function countOnesInRange(value: Buffer, from: number, to: number): number {
   const [first, last] = [Math.floor(from / 8), Math.floor(to / 8)];
   let ones = 0;
   let at = first;
@@ -32,10 +32,10 @@ export function firstBit(
   wanted: 0 | 1,
 ): number | undefined {
   const view = viewOf(value);
-  const passed = wanted === 1 ? 0 : -1;
+  const skippedWord = wanted === 1 ? 0 : -1;
   for (let bit = from; bit <= to; ) {
     const at = bit >>> 3;
-    if (bit % 32 === 0 && at + 4 <= value.length && view.getInt32(at) === passed) bit += 32;
+    if (bit % 32 === 0 && at + 4 <= value.length && view.getInt32(at) === skippedWord) bit += 32;
     else if ((((value[at] as number) >> (7 - (bit % 8))) & 1) === wanted) return bit;
     else bit += 1;
   }

@@ -15,7 +15,7 @@ const FLAGS = 'noscript loading stale';
 const CATEGORIES = '@slow @connection';
 const ADMIN_FLAGS = `admin ${FLAGS}`;
 const ADMIN_CATEGORIES = '@admin @slow @dangerous @connection';
-const CHANGING = 'nondeterministic_output';
+const NONDETERMINISTIC = 'nondeterministic_output';
 
 type Part = Omit<Row, 'flags' | 'categories'>;
 
@@ -30,7 +30,7 @@ const SUBCOMMANDS: readonly Row[] = [
   open({
     name: 'id',
     arity: 2,
-    summary: 'Answers the number of this connection.',
+    summary: 'Returns the id of this connection.',
     since: '5.0.0',
     run({ session }) {
       return session.id;
@@ -39,7 +39,7 @@ const SUBCOMMANDS: readonly Row[] = [
   open({
     name: 'info',
     arity: 2,
-    tips: CHANGING,
+    tips: NONDETERMINISTIC,
     summary: 'Describes this connection, in the format of LIST.',
     since: '6.2.0',
     run({ session, server }) {
@@ -49,9 +49,9 @@ const SUBCOMMANDS: readonly Row[] = [
   admin({
     name: 'list',
     arity: -2,
-    tips: CHANGING,
+    tips: NONDETERMINISTIC,
     syntax: '[TYPE NORMAL | MASTER | REPLICA | PUBSUB] [ID client-id [client-id ...]]',
-    summary: 'Describes the connections of this node, a line each.',
+    summary: 'Describes the connections of this node, one per line.',
     since: '2.4.0',
     complexity: 'O(N) for N connections',
     run({ args, server }) {
@@ -89,7 +89,7 @@ const SUBCOMMANDS: readonly Row[] = [
   open({
     name: 'getname',
     arity: 2,
-    summary: 'Answers the name of this connection.',
+    summary: 'Returns the name of this connection.',
     since: '2.6.9',
     run({ session }) {
       return session.name === '' ? null : session.name;
@@ -99,7 +99,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'setinfo',
     arity: 4,
     syntax: '<LIB-NAME libname | LIB-VER libver>',
-    summary: 'Tells which client library speaks; shown by LIST.',
+    summary: 'Sets the client library name or version; shown by LIST.',
     since: '7.2.0',
     /** Behaves as in Redis 7.2. */
     run({ args, session }) {
@@ -121,11 +121,11 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'no-evict',
     arity: 3,
     syntax: '<ON | OFF>',
-    summary: 'Remembered; no connection is evicted here anyway.',
+    summary: 'Sets the no-evict flag; Kvorum never evicts connections anyway.',
     since: '7.0.0',
     /** The flag is only shown by CLIENT LIST, because no client is ever evicted. */
     run({ args, session }) {
-      const isOn = switchOf(argumentAt(args, 2));
+      const isOn = parseOnOff(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
       session.isNoEvict = isOn;
       return OK;
@@ -135,11 +135,11 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'no-touch',
     arity: 3,
     syntax: '<ON | OFF>',
-    summary: 'Remembered; no key has a time of last use here.',
+    summary: 'Controls whether this connection updates the access time of keys.',
     since: '7.2.0',
     /** The access time matters only for eviction under a size limit. */
     run({ args, session }) {
-      const isOn = switchOf(argumentAt(args, 2));
+      const isOn = parseOnOff(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
       session.isNoTouch = isOn;
       return OK;
@@ -149,15 +149,15 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'maint_notifications',
     arity: -3,
     syntax: '<ON [moving-endpoint-type type] | OFF>',
-    summary: 'Has this connection told, in RESP3, which slots move to other nodes.',
+    summary: 'Subscribes this RESP3 connection to notifications about slots that move.',
     since: '8.0.0',
     run({ args, session }) {
-      const isOn = switchOf(argumentAt(args, 2));
+      const isOn = parseOnOff(argumentAt(args, 2));
       const [option, type] = [argumentAt(args, 3).toLowerCase(), argumentAt(args, 4).toLowerCase()];
       const isPlain = args.length === 3;
       const isTyped = args.length === 5 && option === 'moving-endpoint-type' && isOn === true;
       if (isOn === undefined || !(isPlain || isTyped)) return SYNTAX_ERROR;
-      if (session.protocol === 2) return error('ERR notices need RESP3: send HELLO 3 before');
+      if (session.protocol === 2) return error('ERR notifications need RESP3: send HELLO 3 first');
       const how = type === 'none' ? 'reconnects' : 'asks-others';
       session.notices = isOn ? { how, keyspace: session.keyspace } : undefined;
       return OK;
@@ -167,7 +167,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'reply',
     arity: 3,
     syntax: '<ON | OFF | SKIP>',
-    summary: 'Silences the replies: all that follow, or the next one.',
+    summary: 'Suppresses all following replies, or only the next one.',
     since: '3.2.0',
     /** ON gets a reply; OFF and SKIP do not. */
     run({ args, session }) {
@@ -192,14 +192,14 @@ export const CLIENT_COMMANDS = commandGroup('connection', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about connections.',
+    summary: 'Manages client connections.',
     since: '2.4.0',
     complexity: 'See each subcommand',
     subcommands: SUBCOMMANDS,
   },
 ]);
 
-function switchOf(text: string): boolean | undefined {
+function parseOnOff(text: string): boolean | undefined {
   return /^on$/i.test(text) ? true : /^off$/i.test(text) ? false : undefined;
 }
 

@@ -21,7 +21,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     name: 'kill',
     arity: -3,
     syntax: `ip:port | ${FILTERS}`,
-    summary: 'Closes connections of this node; by ID or USER, of all nodes.',
+    summary: 'Closes connections on this node, or on all nodes if filtered by ID or USER.',
     since: '2.4.0',
     complexity: 'O(N) for N connections',
     run(call) {
@@ -29,7 +29,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
       const address = call.args[2]?.toString('latin1');
       const found = [...call.server.sessions()].find((each) => each.remoteAddress === address);
       if (found === undefined) return error('ERR No such client');
-      end(call, found);
+      kill(call, found);
       return OK;
     },
   }),
@@ -37,7 +37,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     name: 'pause',
     arity: -3,
     syntax: 'timeout [WRITE | ALL]',
-    summary: 'Lets the commands of all clients of this node wait, or only their writes.',
+    summary: 'Pauses all commands, or only writes, from the clients of this node.',
     since: '3.0.0',
     run({ args, server }) {
       const ms = integer64(args[2]);
@@ -54,7 +54,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
   control({
     name: 'unpause',
     arity: 2,
-    summary: 'Lets them go on.',
+    summary: 'Resumes paused clients.',
     since: '6.2.0',
     complexity: 'O(N) for N paused clients',
     run({ server }) {
@@ -66,7 +66,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     name: 'unblock',
     arity: -3,
     syntax: 'client-id [TIMEOUT | ERROR]',
-    summary: 'Answers 0: no command here waits for a key to appear.',
+    summary: 'Always returns 0, because Kvorum has no blocking commands.',
     since: '5.0.0',
     run({ args }) {
       const how = args[3]?.toString('latin1').toLowerCase();
@@ -87,14 +87,14 @@ async function killFiltered(call: Call): Promise<Reply> {
   const killed = [...server.sessions()].filter((session) => {
     return !(filter.skipsCaller && session === call.session) && filter.matches(session);
   });
-  for (const session of killed) end(call, session);
+  for (const session of killed) kill(call, session);
   // With `redirect: 'moved'`, cluster clients send the command to every node themselves.
   if (!filter.isClusterWide || server.redirect === 'moved') return killed.length;
   return killed.length + (await killOnOtherNodes(store, words));
 }
 
 /** Closes a connection. If it is the caller's, the caller gets its reply first. */
-function end({ server, session }: Call, killed: Session): void {
+function kill({ server, session }: Call, killed: Session): void {
   if (killed === session) session.isQuitting = true;
   else server.disconnect(killed);
 }

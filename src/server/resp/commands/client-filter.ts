@@ -6,7 +6,7 @@
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { Store } from '../../../node/store.ts';
-import { sumOf } from '../notify/server-questions.ts';
+import { sumOf } from '../notify/server-requests.ts';
 import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
 import { typeOf } from '../session/client-line.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
@@ -19,10 +19,10 @@ const FIND_CLIENT = 8;
 const KILL_CLIENTS = 9;
 
 type Server = Pick<RespServerInfo, 'access' | 'sessions' | 'disconnect'>;
-type Test = (session: Session) => boolean;
+type SessionPredicate = (session: Session) => boolean;
 
 export interface ClientFilter {
-  readonly matches: Test;
+  readonly matches: SessionPredicate;
   /** Whether the caller's own connection is spared (SKIPME). */
   readonly skipsCaller: boolean;
   /** Whether the filter names a client id or a user, and so applies to all nodes. */
@@ -35,7 +35,7 @@ export function parseClientFilter(
   words: readonly Buffer[],
 ): ClientFilter | { readonly refused: Reply } {
   if (words.length % 2 === 1) return { refused: SYNTAX_ERROR };
-  const tests: Test[] = [];
+  const tests: SessionPredicate[] = [];
   let skipsCaller = true;
   let isClusterWide = false;
   for (let at = 0; at < words.length; at += 2) {
@@ -54,7 +54,7 @@ export function parseClientFilter(
   return { matches: (session) => tests.every((test) => test(session)), skipsCaller, isClusterWide };
 }
 
-function parseTest(server: Server, name: string, value: string): Test | Reply {
+function parseTest(server: Server, name: string, value: string): SessionPredicate | Reply {
   switch (name) {
     case 'id': {
       const id = integer64(Buffer.from(value));
@@ -67,7 +67,7 @@ function parseTest(server: Server, name: string, value: string): Test | Reply {
       return (session) => typeOf(session) === type;
     }
     case 'user':
-      if (server.access.userCalled(value) === undefined)
+      if (server.access.findUser(value) === undefined)
         return errorWithBytes(`ERR No such user '${value}'`);
       return (session) => session.account.name === value;
     case 'addr':
@@ -84,8 +84,8 @@ export async function killOnOtherNodes(store: Store, words: readonly Buffer[]): 
   const w = new ByteWriter();
   w.u8(KILL_CLIENTS);
   for (const word of words) w.bytes(word);
-  const answers = (await store.servers.ask(w.view(), 'shared-server-state')) ?? [];
-  return sumOf([0], answers)[0] as number;
+  const responses = (await store.servers.broadcast(w.view(), 'shared-server-state')) ?? [];
+  return sumOf([0], responses)[0] as number;
 }
 
 /**
@@ -97,20 +97,20 @@ export async function nodeOfClient(store: Store, id: number): Promise<string | u
   const w = new ByteWriter();
   w.u8(FIND_CLIENT);
   w.varint(id);
-  const answers = (await store.servers.ask(w.view(), 'shared-server-state')) ?? [];
-  const found = answers.find((answer) => answer.length > 0);
+  const responses = (await store.servers.broadcast(w.view(), 'shared-server-state')) ?? [];
+  const found = responses.find((response) => response.length > 0);
   return found && new ByteReader(found).bytes().toString();
 }
 
 /**
  * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
  */
-export function answerAboutClients(
+export function handleClientRequest(
   server: Server,
   store: Pick<Store, 'cluster'>,
-  question: Buffer,
+  request: Buffer,
 ): Buffer | undefined {
-  const r = new ByteReader(question);
+  const r = new ByteReader(request);
   const kind = r.u8();
   if (kind !== FIND_CLIENT && kind !== KILL_CLIENTS) return undefined;
   const w = new ByteWriter();

@@ -30,19 +30,19 @@ export const CLIENT_TRACKING: readonly Row[] = [
     syntax:
       '<ON | OFF> [REDIRECT client-id] [PREFIX prefix [PREFIX prefix ...]] ' +
       '[BCAST] [OPTIN] [OPTOUT] [NOLOOP]',
-    summary: 'Tells this client which values that it has read are out of date.',
+    summary: 'Enables or disables invalidation messages for keys that this client has read.',
     since: '6.0.0',
     complexity: 'O(1), plus the work of checking any prefixes',
     async run(call) {
       const { args, server, session } = call;
-      const options = optionsIn(call);
+      const options = parseOptions(call);
       if ('refused' in options) return options.refused;
-      if ('unknownId' in options) return await refuseRedirect(call, options.unknownId);
+      if ('unknownId' in options) return await rejectRedirect(call, options.unknownId);
       const mode = args[2]?.toString('latin1').toLowerCase();
       if (mode === 'off') server.tracking.stop(session);
       else if (mode !== 'on') return SYNTAX_ERROR;
       else {
-        const refused = refusalOf(options, session.tracking);
+        const refused = validateOptions(options, session.tracking);
         if (refused !== undefined) return errorWithBytes(`ERR ${refused}`);
         const { tracking } = session;
         const prefixes = options.isBroadcast
@@ -61,7 +61,7 @@ export const CLIENT_TRACKING: readonly Row[] = [
     name: 'caching',
     arity: 3,
     syntax: '<YES | NO>',
-    summary: 'Says whether the values that the next command reads are tracked.',
+    summary: 'Controls whether the keys that the next command reads are tracked.',
     since: '6.0.0',
     run({ args, session: { tracking } }) {
       if (tracking === undefined) {
@@ -83,14 +83,14 @@ export const CLIENT_TRACKING: readonly Row[] = [
   row({
     name: 'getredir',
     arity: 2,
-    summary: 'Answers which connection is told instead of this one: 0 none, -1 without tracking.',
+    summary: 'Returns the id of the redirect target: 0 for none, -1 without tracking.',
     since: '6.0.0',
     run: ({ session }) => session.tracking?.redirect ?? -1,
   }),
   row({
     name: 'trackinginfo',
     arity: 2,
-    summary: 'Answers how this connection tracks what it reads.',
+    summary: 'Returns the tracking settings of this connection.',
     since: '6.2.0',
     run: ({ session: { tracking } }) => {
       return map([
@@ -104,7 +104,7 @@ export const CLIENT_TRACKING: readonly Row[] = [
 
 interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
   readonly isBroadcast: boolean;
-  readonly isBothWays: boolean;
+  readonly hasOptInAndOptOut: boolean;
   readonly prefixes: readonly string[];
 }
 
@@ -112,7 +112,7 @@ interface Options extends Pick<Tracker, 'redirect' | 'choice' | 'isNoLoop'> {
  * Rejects a REDIRECT to a client that is not on this node, because an invalidation that crossed
  * nodes could be lost unnoticed.
  */
-async function refuseRedirect({ store }: Call, id: number): Promise<Reply> {
+async function rejectRedirect({ store }: Call, id: number): Promise<Reply> {
   const absent = 'ERR The client ID you want redirect to does not exist';
   const node = await nodeOfClient(store, id);
   if (node === undefined) return error(absent);
@@ -122,8 +122,8 @@ async function refuseRedirect({ store }: Call, id: number): Promise<Reply> {
 
 type Parsed = Options | { readonly refused: Reply } | { readonly unknownId: number };
 
-function optionsIn({ args, server }: Call): Parsed {
-  const given = new Set<string>();
+function parseOptions({ args, server }: Call): Parsed {
+  const flagWords = new Set<string>();
   const prefixes: string[] = [];
   let redirect = 0;
   for (let at = 3; at < args.length; at++) {
@@ -140,14 +140,14 @@ function optionsIn({ args, server }: Call): Parsed {
       }
     } else if (word === 'prefix' && at + 1 < args.length) {
       prefixes.push(args[++at]?.toString('latin1') ?? '');
-    } else if (['bcast', 'optin', 'optout', 'noloop'].includes(word)) given.add(word);
+    } else if (['bcast', 'optin', 'optout', 'noloop'].includes(word)) flagWords.add(word);
     else return { refused: SYNTAX_ERROR };
   }
-  const isBroadcast = given.has('bcast');
+  const isBroadcast = flagWords.has('bcast');
   return {
-    ...{ redirect, isBroadcast, isNoLoop: given.has('noloop') },
-    choice: given.has('optin') ? 'in' : given.has('optout') ? 'out' : undefined,
-    isBothWays: given.has('optin') && given.has('optout'),
+    ...{ redirect, isBroadcast, isNoLoop: flagWords.has('noloop') },
+    choice: flagWords.has('optin') ? 'in' : flagWords.has('optout') ? 'out' : undefined,
+    hasOptInAndOptOut: flagWords.has('optin') && flagWords.has('optout'),
     prefixes: isBroadcast && prefixes.length === 0 ? [''] : prefixes,
   };
 }
@@ -155,36 +155,39 @@ function optionsIn({ args, server }: Call): Parsed {
 /**
  * Returns why the options conflict with each other or with the current tracking mode, if they do.
  */
-function refusalOf(options: Options, before: Tracker | undefined): string | undefined {
-  const { choice, isBothWays, isBroadcast, prefixes } = options;
+function validateOptions(options: Options, previous: Tracker | undefined): string | undefined {
+  const { choice, hasOptInAndOptOut, isBroadcast, prefixes } = options;
   if (!isBroadcast && prefixes.length > 0) {
     return 'PREFIX option requires BCAST mode to be enabled';
   }
-  if (before !== undefined && isBroadcast !== (before.prefixes !== undefined)) {
+  if (previous !== undefined && isBroadcast !== (previous.prefixes !== undefined)) {
     return `You can't switch BCAST mode on/off ${OTHER_MODE}`;
   }
   if (isBroadcast && choice !== undefined) return 'OPTIN and OPTOUT are not compatible with BCAST';
-  if (isBothWays) return "You can't specify both OPTIN mode and OPTOUT mode";
-  if (choice !== undefined && before?.choice !== undefined && choice !== before.choice) {
+  if (hasOptInAndOptOut) return "You can't specify both OPTIN mode and OPTOUT mode";
+  if (choice !== undefined && previous?.choice !== undefined && choice !== previous.choice) {
     return `You can't switch OPTIN/OPTOUT mode ${OTHER_MODE}`;
   }
-  const all = [...prefixes, ...(before?.prefixes ?? [])];
+  const all = [...prefixes, ...(previous?.prefixes ?? [])];
   const bytes = all.reduce((sum, { length }) => sum + length, 0);
   if (all.length > PREFIXES_MAX || bytes > PREFIX_BYTES_MAX) {
-    const limit = `${PREFIXES_MAX} prefixes, with ${PREFIX_BYTES_MAX} bytes in all`;
+    const limit = `${PREFIXES_MAX} prefixes, with ${PREFIX_BYTES_MAX} bytes in total`;
     return `a client tracks at most ${limit} (Use fewer, shorter prefixes.) [VALUE_TOO_LARGE]`;
   }
-  return isBroadcast ? overlapIn(prefixes, before?.prefixes ?? []) : undefined;
+  return isBroadcast ? checkOverlap(prefixes, previous?.prefixes ?? []) : undefined;
 }
 
 /**
  * Returns an error if prefixes overlap, because a key that matches two would be invalidated twice.
  */
-function overlapIn(prefixes: readonly string[], before: readonly string[]): string | undefined {
-  for (const [place, prefix] of prefixes.entries()) {
+function checkOverlap(
+  prefixes: readonly string[],
+  previous: readonly string[],
+): string | undefined {
+  for (const [index, prefix] of prefixes.entries()) {
     const isOverlapping = (other: string) => other.startsWith(prefix) || prefix.startsWith(other);
-    const old = before.find(isOverlapping);
-    const other = prefixes.slice(place + 1).find(isOverlapping);
+    const old = previous.find(isOverlapping);
+    const other = prefixes.slice(index + 1).find(isOverlapping);
     const found = old ?? other;
     if (found === undefined) continue;
     const which = old === undefined ? 'another provided' : 'an existing';

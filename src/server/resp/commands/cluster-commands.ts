@@ -4,12 +4,12 @@
 import { type NodeId, SLOT_COUNT, type Slot, splitAddress } from '../../../base/ids.ts';
 import type { ClusterStatus, MemberStatus } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { noAnswer } from '../protocol/error-replies.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, map, type Reply } from '../protocol/reply.ts';
 import { commandGroup, type Row } from '../session/command.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
-const CHANGING = 'nondeterministic_output';
+const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
 const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
@@ -22,8 +22,8 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'slots',
     arity: 2,
-    tips: CHANGING,
-    summary: 'Answers which node to ask for which range of slots.',
+    tips: NONDETERMINISTIC,
+    summary: 'Returns the node to contact for each slot range.',
     since: '3.0.0',
     complexity: 'O(N) for N ranges',
     run({ session, store }) {
@@ -34,8 +34,8 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'shards',
     arity: 2,
-    tips: CHANGING,
-    summary: 'Answers the nodes, each with all of its ranges of slots.',
+    tips: NONDETERMINISTIC,
+    summary: 'Returns the nodes, each with all of its slot ranges.',
     since: '7.0.0',
     complexity: PER_NODE,
     run({ session, store }) {
@@ -46,8 +46,8 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'nodes',
     arity: 2,
-    tips: CHANGING,
-    summary: 'Answers the nodes with their state and slots, a line each.',
+    tips: NONDETERMINISTIC,
+    summary: 'Returns the nodes with their state and slots, one per line.',
     since: '3.0.0',
     complexity: PER_NODE,
     /**
@@ -61,8 +61,8 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'info',
     arity: 2,
-    tips: CHANGING,
-    summary: 'Answers whether every slot is served, and the epoch.',
+    tips: NONDETERMINISTIC,
+    summary: 'Returns whether every slot is served, and the epoch.',
     since: '3.0.0',
     run({ store }) {
       return { kind: 'verbatim', text: infoText(store.cluster.status()) };
@@ -71,7 +71,7 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'myid',
     arity: 2,
-    summary: 'Answers the id of this node.',
+    summary: 'Returns the id of this node.',
     since: '3.0.0',
     run({ store }) {
       return store.cluster.status().self;
@@ -81,7 +81,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'keyslot',
     arity: 3,
     syntax: 'key',
-    summary: 'Answers the slot of a key.',
+    summary: 'Returns the slot of a key.',
     since: '3.0.0',
     complexity: 'O(N) for a key of N bytes',
     run({ args }) {
@@ -92,7 +92,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'countkeysinslot',
     arity: 3,
     syntax: 'slot',
-    summary: 'Counts the keys of a slot, as this node has it.',
+    summary: 'Counts the keys that this node stores for a slot.',
     since: '3.0.0',
     /** Counts the local replicas, whether this node is a primary or a fallback of the slot. */
     run({ args, session, store }) {
@@ -105,7 +105,7 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'getkeysinslot',
     arity: 4,
-    tips: CHANGING,
+    tips: NONDETERMINISTIC,
     syntax: 'slot count',
     summary: 'Lists keys of a slot.',
     since: '3.0.0',
@@ -120,7 +120,7 @@ const SUBCOMMANDS: readonly Row[] = [
       let from = { slot: Number(slot) as Slot, hash: 0 };
       while (keys.length < wanted) {
         const page = await store.listKeys({ keyspace, from, count: wanted - keys.length });
-        if (page.kind === 'no-answer') return noAnswer(page);
+        if (page.kind === 'no-answer') return readFailedReply(page);
         for (const key of page.keys) {
           if (keys.length < wanted && slotOf(key) === Number(slot)) keys.push(key);
         }
@@ -133,8 +133,8 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'links',
     arity: 2,
-    tips: CHANGING,
-    summary: 'Answers an empty list: the links between nodes are not shown here.',
+    tips: NONDETERMINISTIC,
+    summary: 'Returns an empty list, because the links between nodes are internal.',
     since: '7.0.0',
     /** Redis lists the connections of its cluster bus; ours are internal. */
     run() {
@@ -149,7 +149,7 @@ export const CLUSTER_COMMANDS = commandGroup('cluster', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about the cluster.',
+    summary: 'Describes the cluster and its slots.',
     since: '3.0.0',
     complexity: 'See each subcommand',
     subcommands: SUBCOMMANDS,

@@ -4,15 +4,15 @@
 // compared.
 
 import {
-  keyspaceNumbered,
+  consistentReadLevel,
+  findKeyspaceByNumber,
   type LiveValue,
   type PutExpiry,
-  sureLevel,
 } from '../../../node/store.ts';
-import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
-import { KeyAccess, readRefusal } from './key-access.ts';
+import { KeyAccess, readErrorReply } from './key-access.ts';
 
 /**
  * Maximum number of attempts. A retry can write only if another client wrote the same value again.
@@ -20,7 +20,7 @@ import { KeyAccess, readRefusal } from './key-access.ts';
 const ATTEMPTS_MAX = 100;
 export const TOO_BUSY = error('TRYAGAIN the key changes too often: nothing was written');
 
-interface Exchange {
+interface CompareAndSetOptions {
   readonly expected: Buffer;
   readonly expiresAt: PutExpiry;
   /** Whether to return the previous value. */
@@ -30,26 +30,26 @@ interface Exchange {
 /** Runs SET … IFEQ, with the same replies as SET … XX. */
 export async function setIfEqual(
   call: Call,
-  { expected, expiresAt, returnPrevious }: Exchange,
+  { expected, expiresAt, returnPrevious }: CompareAndSetOptions,
 ): Promise<Reply> {
   const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
   const keys = new KeyAccess(call);
-  const r = sureLevel(keyspaceNumbered(call.store.keyspaces, call.session.keyspace));
+  const r = consistentReadLevel(findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace));
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const read = await keys.read(key, { r });
-    const refusal = readRefusal(read);
+    const refusal = readErrorReply(read);
     if (refusal !== undefined) return refusal;
-    const before = read.kind === 'found' ? (read.values[0] as LiveValue) : undefined;
-    const answer = returnPrevious ? (before?.value ?? null) : null;
-    if (read.kind !== 'found' || !before?.value.equals(expected)) return answer;
-    const kept = expiresAt === 'keep' ? before.expiresAt : expiresAt;
+    const previous = read.kind === 'found' ? (read.values[0] as LiveValue) : undefined;
+    const reply = returnPrevious ? (previous?.value ?? null) : null;
+    if (read.kind !== 'found' || !previous?.value.equals(expected)) return reply;
+    const kept = expiresAt === 'keep' ? previous.expiresAt : expiresAt;
     const written = await keys.write(
       key,
       { kind: 'put', value, expiresAt: kept },
       { condition: 'unchanged', context: read.context },
     );
-    if (isUnwritten(written)) return unwritten(written);
-    if (written.kind === 'ok') return returnPrevious ? answer : OK;
+    if (isFailedWrite(written)) return writeFailedReply(written);
+    if (written.kind === 'ok') return returnPrevious ? reply : OK;
   }
   return TOO_BUSY;
 }

@@ -11,7 +11,7 @@ import {
   SAMPLES_MAX,
   type SizeLimit,
 } from '../../../node/store.ts';
-import { eventClassesIn } from '../notify/event-classes.ts';
+import { parseEventClasses } from '../notify/event-classes.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
 import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, Row } from '../session/command.ts';
@@ -30,7 +30,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
     name: 'get',
     arity: -3,
     syntax: 'parameter [parameter ...]',
-    summary: 'Answers the parameters whose names match a glob.',
+    summary: 'Returns the parameters whose names match a glob.',
     since: '2.0.0',
     complexity: 'O(N) for N parameters',
     /** Names are matched case-insensitively, and each parameter is returned once. */
@@ -48,7 +48,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
     arity: -4,
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'parameter value [parameter value ...]',
-    summary: 'Changes a parameter on all nodes, or confirms the value of a fixed one.',
+    summary: 'Changes a parameter on all nodes, or confirms the value of a fixed parameter.',
     since: '2.0.0',
     complexity: 'O(N) for N parameters',
     run: setParameters,
@@ -56,7 +56,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
   admin({
     name: 'resetstat',
     arity: 2,
-    summary: 'Sets the counters of INFO to zero.',
+    summary: 'Resets the INFO counters to zero.',
     since: '2.0.0',
     run({ server }) {
       const { byCommand, errors, ...numbers } = freshCounters();
@@ -69,7 +69,7 @@ export const CONFIG_SUBCOMMANDS: readonly Row[] = [
   admin({
     name: 'rewrite',
     arity: 2,
-    summary: 'Refused: no command writes the configuration file.',
+    summary: 'Always fails, because no command writes the configuration file.',
     since: '2.8.0',
     run() {
       return error('ERR The server is running without a config file');
@@ -136,7 +136,7 @@ function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | 
 async function setParameters(call: Call): Promise<Reply> {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
   if (words.length % 2 === 1) return SYNTAX_ERROR;
-  const present = new Map(configParameters(call));
+  const current = new Map(configParameters(call));
   const changes = new Map<string, string>();
   const seen = new Set<string>();
   let sizeLimit: Partial<SizeLimit> | undefined;
@@ -146,7 +146,7 @@ async function setParameters(call: Call): Promise<Reply> {
     const failed = (why: string) => {
       return error(`ERR CONFIG SET failed (possibly related to argument '${typed}') - ${why}`);
     };
-    if (!present.has(name)) {
+    if (!current.has(name)) {
       return errorWithBytes(
         `ERR Unknown option or number of arguments for CONFIG SET - '${typed}'`,
       );
@@ -154,7 +154,7 @@ async function setParameters(call: Call): Promise<Reply> {
     if (seen.has(name)) return failed('duplicate parameter');
     seen.add(name);
     if (name === NOTIFY) {
-      const classes = eventClassesIn(value);
+      const classes = parseEventClasses(value);
       if (classes === undefined) {
         return failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");
       }
@@ -162,16 +162,16 @@ async function setParameters(call: Call): Promise<Reply> {
     } else if (name.startsWith('slowlog-') || name === 'tracking-table-max-keys') {
       const number = integer64(Buffer.from(value));
       if (number === undefined) return failed("argument couldn't be parsed into an integer");
-      const least = name === 'slowlog-log-slower-than' ? -1n : 0n;
-      if (number < least) {
-        return failed(`argument must be between ${least} and ${INT64_MAX} inclusive`);
+      const minimum = name === 'slowlog-log-slower-than' ? -1n : 0n;
+      if (number < minimum) {
+        return failed(`argument must be between ${minimum} and ${INT64_MAX} inclusive`);
       }
       changes.set(name, String(number));
     } else if (name.startsWith('maxmemory')) {
       const parsed = parseLimitParameter(name, value);
       if (typeof parsed === 'string') return failed(parsed);
       sizeLimit = { ...sizeLimit, ...parsed };
-    } else if (present.get(name) !== value.toLowerCase()) {
+    } else if (current.get(name) !== value.toLowerCase()) {
       return failed("can't set immutable config");
     }
   }

@@ -4,7 +4,7 @@
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, type KeyspaceNumber, splitAddress } from '../../../base/ids.ts';
-import { type Keyspace, keyspaceCalled, namesOf } from '../../../node/store.ts';
+import { findKeyspace, formatKeyspaceNames, type Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
 import { isListening } from '../notify/channels.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
@@ -41,19 +41,20 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     flags: HANDSHAKE,
     categories: FAST,
     syntax: '[protover [AUTH username password] [SETNAME clientname]]',
-    summary: 'Agrees on the protocol version and tells who the server is.',
+    summary: 'Negotiates the protocol version and identifies the server.',
     since: '6.0.0',
     /** HELLO applies either all of its options or, after an error, none. */
     run(call) {
       const { args, session } = call;
       let protocol: 2 | 3 = session.protocol;
       if (args.length > 1) {
-        const asked = integer64(args[1]);
-        if (asked === undefined) {
+        const requested = integer64(args[1]);
+        if (requested === undefined) {
           return error('ERR Protocol version is not an integer or out of range');
         }
-        if (asked !== 2n && asked !== 3n) return error('NOPROTO unsupported protocol version');
-        protocol = asked === 3n ? 3 : 2;
+        if (requested !== 2n && requested !== 3n)
+          return error('NOPROTO unsupported protocol version');
+        protocol = requested === 3n ? 3 : 2;
       }
       let name: string | undefined;
       let credentials: Credentials | undefined;
@@ -61,7 +62,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
         const option = (args[at] as Buffer).toString('latin1');
         const wordsLeft = args.length - 1 - at;
         if (option.toLowerCase() === 'auth' && wordsLeft >= 2) {
-          credentials = credentialsIn(args[at + 1], args[at + 2]);
+          credentials = parseCredentials(args[at + 1], args[at + 2]);
           at += 2;
         } else if (option.toLowerCase() === 'setname' && wordsLeft >= 1) {
           name = (args[++at] as Buffer).toString('latin1');
@@ -84,14 +85,14 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     flags: HANDSHAKE,
     categories: FAST,
     syntax: '[username] password',
-    summary: 'Logs in as a user; without a name as the user default.',
+    summary: 'Logs in as the given user, or as the user default.',
     since: '1.0.0',
     run(call) {
       const { args, server } = call;
       if (args.length > 3) return SYNTAX_ERROR;
       if (args.length === 2 && server.access.isOpen) return NO_PASSWORD_SET;
       const name = args.length === 2 ? Buffer.from(DEFAULT_USER) : args[1];
-      return login(call, credentialsIn(name, args.at(-1)), () => OK);
+      return login(call, parseCredentials(name, args.at(-1)), () => OK);
     },
   },
   {
@@ -101,7 +102,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     categories: FAST,
     tips: 'request_policy:all_shards response_policy:all_succeeded',
     syntax: '[message]',
-    summary: 'Answers PONG, or the message.',
+    summary: 'Returns PONG, or the message.',
     since: '1.0.0',
     run({ args, session }) {
       if (args.length > 2) return error("ERR wrong number of arguments for 'ping' command");
@@ -116,7 +117,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     flags: 'loading stale fast',
     categories: FAST,
     syntax: 'message',
-    summary: 'Answers the message.',
+    summary: 'Returns the message.',
     since: '1.0.0',
     run({ args }) {
       return args[1] as Buffer;
@@ -127,7 +128,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     arity: -1,
     flags: HANDSHAKE,
     categories: FAST,
-    summary: 'Closes the connection after the replies so far.',
+    summary: 'Closes the connection after sending the pending replies.',
     since: '1.0.0',
     run({ session }) {
       session.isQuitting = true;
@@ -139,14 +140,14 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     arity: 1,
     flags: HANDSHAKE,
     categories: FAST,
-    summary: 'Puts the connection back into the state in which it began.',
+    summary: 'Resets the connection to its initial state.',
     since: '6.2.0',
     /** Restores the state of a new connection, except that it stays marked as cluster-aware. */
     run({ session, server }) {
       server.channels.leaveAll(session);
       server.tracking.stop(session);
       server.diagnostics.stopWatching(session);
-      session.account = server.access.newcomer;
+      session.account = server.access.initialAccount;
       session.protocol = 2;
       session.name = '';
       session.keyspace = DEFAULT_DATABASE;
@@ -165,7 +166,7 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     flags: 'loading stale fast',
     categories: FAST,
     syntax: 'index',
-    summary: 'Chooses the keyspace of this connection by its number.',
+    summary: 'Selects the keyspace of this connection by its number.',
     since: '1.0.0',
     /**
      * Selects a keyspace by its name or by its number, which is its database number. After a failed
@@ -173,17 +174,17 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
      * in the previous one.
      */
     run({ args, session, store }) {
-      const called = printable(args[1] as Buffer);
-      session.refusedKeyspace = called;
-      if (!/^[-+]?\d+$/.test(called))
-        return selectKeyspace(session, keyspaceCalled(store.keyspaces, called));
+      const keyspaceName = printable(args[1] as Buffer);
+      session.refusedKeyspace = keyspaceName;
+      if (!/^[-+]?\d+$/.test(keyspaceName))
+        return selectKeyspace(session, findKeyspace(store.keyspaces, keyspaceName));
       const number = integer64(args[1]);
       if (number === undefined || number > INT32_MAX || number < -INT32_MAX - 1n) {
         return NOT_AN_INTEGER;
       }
       const keyspace = store.keyspaces.find((each) => each.number === Number(number));
       if (keyspace === undefined) {
-        const known = namesOf(store.keyspaces);
+        const known = formatKeyspaceNames(store.keyspaces);
         return error(`ERR DB index is out of range (there are: ${known}) [NO_SUCH_KEYSPACE]`);
       }
       return selectKeyspace(session, keyspace);
@@ -197,7 +198,7 @@ export const ROUTING_COMMANDS = commandGroup('cluster', [
     arity: 1,
     flags: 'loading stale fast',
     categories: FAST,
-    summary: 'Accepted: every replica answers reads anyway.',
+    summary: 'Accepted for compatibility; every replica serves reads anyway.',
     since: '3.0.0',
     run: markClusterAware,
   },
@@ -206,7 +207,7 @@ export const ROUTING_COMMANDS = commandGroup('cluster', [
     arity: 1,
     flags: 'loading stale fast',
     categories: FAST,
-    summary: 'Accepted: every replica takes writes anyway.',
+    summary: 'Accepted for compatibility; every replica accepts writes anyway.',
     since: '3.0.0',
     run() {
       return OK;
@@ -217,13 +218,13 @@ export const ROUTING_COMMANDS = commandGroup('cluster', [
     arity: 1,
     flags: 'fast',
     categories: FAST,
-    summary: 'Accepted: no slot is ever half moved for a client here.',
+    summary: 'Accepted for compatibility; clients never see a partly migrated slot.',
     since: '3.0.0',
     run: markClusterAware,
   },
 ]);
 
-function credentialsIn(name: Buffer | undefined, password: Buffer | undefined): Credentials {
+function parseCredentials(name: Buffer | undefined, password: Buffer | undefined): Credentials {
   return { name: name?.toString('latin1') ?? '', password: password?.toString('latin1') ?? '' };
 }
 
@@ -236,16 +237,16 @@ function login(
   const way = (args[0] as Buffer).toString('latin1').toUpperCase();
   const { host } = splitAddress(session.remoteAddress as Address);
   const describe = () => clientLine(session, server.clock.monotonicMs()).trimEnd();
-  const visitor = { host, client: session.remoteAddress, way, describe };
-  const found = server.access.login([credentials], visitor);
-  const enter = (account: Account | undefined): Reply => {
+  const loginSource = { host, client: session.remoteAddress, way, describe };
+  const found = server.access.login([credentials], loginSource);
+  const finishLogin = (account: Account | undefined): Reply => {
     if (account === undefined) return WRONG_PASSWORD;
     session.account = account;
     return onDone();
   };
-  if (!(found instanceof Promise)) return enter(found);
+  if (!(found instanceof Promise)) return finishLogin(found);
   session.isLoggingIn = true;
-  return found.then(enter).finally(() => {
+  return found.then(finishLogin).finally(() => {
     session.isLoggingIn = false;
   });
 }

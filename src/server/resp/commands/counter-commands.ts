@@ -12,7 +12,7 @@ const ROW = {
   categories: '@write @string @fast',
 } as const;
 
-function stepRow(name: string, by: string, summary: string): Row {
+function stepRow(name: string, increment: string, summary: string): Row {
   return {
     ...ROW,
     name,
@@ -21,7 +21,7 @@ function stepRow(name: string, by: string, summary: string): Row {
     summary,
     since: '1.0.0',
     run(call) {
-      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [Buffer.from(by)]);
+      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [Buffer.from(increment)]);
     },
   };
 }
@@ -34,7 +34,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     name: 'incrby',
     arity: 3,
     syntax: 'key increment',
-    summary: 'Adds to an integer; answers the sum.',
+    summary: 'Adds to an integer and returns the sum.',
     since: '1.0.0',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', call.args.slice(2));
@@ -45,15 +45,15 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     name: 'decrby',
     arity: 3,
     syntax: 'key decrement',
-    summary: 'Subtracts from an integer; answers the difference.',
+    summary: 'Subtracts from an integer and returns the difference.',
     since: '1.0.0',
     run(call) {
-      const given = integer64(call.args[2]);
-      if (given === undefined) return NOT_AN_INTEGER;
+      const decrement = integer64(call.args[2]);
+      if (decrement === undefined) return NOT_AN_INTEGER;
       // The negation of INT64_MIN does not fit into 64 bits.
-      if (given === INT64_MIN) return error('ERR decrement would overflow');
-      const by = Buffer.from(String(-given));
-      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [by]);
+      if (decrement === INT64_MIN) return error('ERR decrement would overflow');
+      const increment = Buffer.from(String(-decrement));
+      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [increment]);
     },
   },
   {
@@ -61,7 +61,7 @@ export const COUNTER_COMMANDS = commandGroup('string', [
     name: 'incrbyfloat',
     arity: 3,
     syntax: 'key increment',
-    summary: 'Adds to a number with 64 significant bits, as Redis does; answers the sum.',
+    summary: 'Adds to a float with 64 significant bits, as Redis does, and returns the sum.',
     since: '2.6.0',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'add-float', call.args.slice(2));

@@ -1,25 +1,25 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and
 // DEBUG. The replies have the same shape as in Redis, because exporters and consoles parse them.
 
-import { noAnswer } from '../protocol/error-replies.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const ALL_SHARDS = 'request_policy:all_shards';
-const EACH_ITS_OWN = 'response_policy:special';
+const SPECIAL_RESPONSE = 'response_policy:special';
 const ADMIN = { categories: '@admin @slow @dangerous' };
 
 const slowLog = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => {
   return { ...row, ...ADMIN, flags: 'admin loading stale', since: '2.2.12' };
 };
 const latency = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => {
-  const tips = `nondeterministic_output ${ALL_NODES} ${EACH_ITS_OWN}`;
+  const tips = `nondeterministic_output ${ALL_NODES} ${SPECIAL_RESPONSE}`;
   return { tips, ...row, ...ADMIN, flags: 'admin noscript loading stale', since: '2.8.13' };
 };
 const memory = (row: Omit<Row, 'flags' | 'categories' | 'since'> & Partial<Row>): Row => {
-  const tips = `nondeterministic_output ${ALL_SHARDS} ${EACH_ITS_OWN}`;
+  const tips = `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`;
   return { tips, flags: '', categories: '@slow', since: '4.0.0', ...row };
 };
 
@@ -32,7 +32,7 @@ const SLOWLOG: readonly Row[] = [
     arity: -2,
     tips: `${ALL_NODES} nondeterministic_output`,
     syntax: '[count]',
-    summary: 'Answers the latest slow commands.',
+    summary: 'Returns the latest slow commands.',
     complexity: 'O(N) for N commands',
     run({ args, server }) {
       const count = args[2] === undefined ? BigInt(SLOW_COMMANDS_SHOWN) : integer64(args[2]);
@@ -52,14 +52,14 @@ const SLOWLOG: readonly Row[] = [
     name: 'len',
     arity: 2,
     tips: `${ALL_NODES} response_policy:agg_sum nondeterministic_output`,
-    summary: 'Answers how many slow commands are kept.',
+    summary: 'Returns the number of entries in the slow log.',
     run: ({ server }) => server.diagnostics.slowLog.length,
   }),
   slowLog({
     name: 'reset',
     arity: 2,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
-    summary: 'Forgets them.',
+    summary: 'Clears the slow log.',
     run({ server }) {
       server.diagnostics.slowLog.clear();
       return OK;
@@ -68,17 +68,22 @@ const SLOWLOG: readonly Row[] = [
 ];
 
 const NO_LATENCY_EVENTS =
-  'No latency event is recorded here. LATENCY HISTOGRAM shows how long commands take, ' +
-  'SLOWLOG GET those that took long, and /metrics much more.';
+  'Kvorum records no latency events. LATENCY HISTOGRAM shows how long commands take, SLOWLOG ' +
+  'GET lists the slow ones, and /metrics has more detail.';
 
 /** LATENCY subcommands. Redis' latency events (fork, eviction) do not exist in Kvorum. */
 const LATENCY: readonly Row[] = [
-  latency({ name: 'latest', arity: 2, summary: 'Answers no events.', run: () => [] }),
+  latency({
+    name: 'latest',
+    arity: 2,
+    summary: 'Always returns an empty list of events.',
+    run: () => [],
+  }),
   latency({
     name: 'history',
     arity: 3,
     syntax: 'event',
-    summary: 'Answers no events.',
+    summary: 'Always returns an empty history.',
     run: () => [],
   }),
   latency({
@@ -86,28 +91,28 @@ const LATENCY: readonly Row[] = [
     arity: -2,
     tips: `${ALL_NODES} response_policy:all_succeeded`,
     syntax: '[event [event ...]]',
-    summary: 'Answers 0, the number of events that it forgot.',
+    summary: 'Always returns 0, the number of events that were reset.',
     run: () => 0,
   }),
   latency({
     name: 'graph',
     arity: 3,
     syntax: 'event',
-    summary: 'Answers that there is nothing to draw.',
+    summary: 'Always fails, because there are no samples to draw.',
     run: ({ args }) =>
       errorWithBytes(`ERR No samples available for event '${args[2]?.toString('latin1')}'`),
   }),
   latency({
     name: 'doctor',
     arity: 2,
-    summary: 'Names better sources.',
+    summary: 'Points to better sources of latency data.',
     run: () => ({ kind: 'verbatim', text: NO_LATENCY_EVENTS }),
   }),
   latency({
     name: 'histogram',
     arity: -2,
     syntax: '[command [command ...]]',
-    summary: 'Answers how long commands took; of plain GET and SET every sixteenth is timed.',
+    summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
     complexity: 'O(N) for N commands',
     run: histograms,
   }),
@@ -115,8 +120,8 @@ const LATENCY: readonly Row[] = [
 
 function histograms({ args, server }: Call): Reply {
   const { byCommand } = server.counters;
-  const asked = args.slice(2).map((word) => word.toString('latin1').toLowerCase());
-  const names = asked.length === 0 ? [...byCommand.keys()] : asked;
+  const requested = args.slice(2).map((word) => word.toString('latin1').toLowerCase());
+  const names = requested.length === 0 ? [...byCommand.keys()] : requested;
   return map(
     names.flatMap((name) => {
       const counts = byCommand.get(name);
@@ -147,7 +152,7 @@ const MEMORY: readonly Row[] = [
     categories: '@read @slow',
     tips: '',
     syntax: 'key [SAMPLES count]',
-    summary: 'Answers about how many bytes one copy of a key takes.',
+    summary: 'Estimates the size in bytes of one replica of a key.',
     async run(call) {
       const [, , key, option, count] = call.args as readonly [Buffer, Buffer, Buffer, ...Buffer[]];
       if (option !== undefined) {
@@ -158,7 +163,7 @@ const MEMORY: readonly Row[] = [
       }
       const read = await new KeyAccess(call, call.session.keyspace, 'none').read(key);
       if (read.kind === 'missing') return null;
-      if (read.kind !== 'found') return noAnswer(read);
+      if (read.kind !== 'found') return readFailedReply(read);
       const values = read.values.reduce((sum, { value }) => sum + value.length, 0);
       return key.length + values + OBJECT_OVERHEAD_BYTES;
     },
@@ -172,25 +177,25 @@ const MEMORY: readonly Row[] = [
   memory({
     name: 'doctor',
     arity: 2,
-    summary: 'Names the page that tells how memory is used.',
+    summary: 'Points to the documentation on memory use.',
     run: () => ({
       kind: 'verbatim',
       text:
-        'Memtables and caches have the size that the setting "memory" says: ' +
+        'The "memory" setting determines the size of memtables and caches; see ' +
         'docs/operating/install.md.',
     }),
   }),
   memory({
     name: 'malloc-stats',
     arity: 2,
-    summary: 'Answers that there are none.',
+    summary: 'Reports that allocator statistics are not supported.',
     run: () => ({ kind: 'verbatim', text: 'Stats not supported for the current allocator' }),
   }),
   memory({
     name: 'purge',
     arity: 2,
     tips: `${ALL_SHARDS} response_policy:all_succeeded`,
-    summary: 'Accepted: memory is given back without it.',
+    summary: 'Accepted for compatibility; memory is released automatically.',
     run: () => OK,
   }),
 ];
@@ -234,7 +239,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about the log of slow commands.',
+    summary: 'Reads and resets the slow log.',
     since: '2.2.12',
     complexity: 'See each subcommand',
     subcommands: SLOWLOG,
@@ -244,7 +249,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about how long commands take.',
+    summary: 'Reports command latencies.',
     since: '2.8.13',
     complexity: 'See each subcommand',
     subcommands: LATENCY,
@@ -254,7 +259,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about memory.',
+    summary: 'Reports memory usage.',
     since: '4.0.0',
     complexity: 'See each subcommand',
     subcommands: MEMORY,
@@ -264,7 +269,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about modules, of which there are none.',
+    summary: 'Lists modules; Kvorum has none.',
     since: '4.0.0',
     complexity: 'See each subcommand',
     subcommands: [
@@ -274,7 +279,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
         flags: 'admin noscript',
         ...ADMIN,
         tips: 'nondeterministic_output_order',
-        summary: 'Answers an empty list.',
+        summary: 'Always returns an empty list.',
         since: '4.0.0',
         run: () => [],
       },
@@ -285,7 +290,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     arity: 1,
     flags: 'admin noscript loading stale',
     ...ADMIN,
-    summary: 'Shows each command that this node gets from clients, until the connection ends.',
+    summary: 'Streams every client command that this node receives, until the connection ends.',
     since: '1.0.0',
     run({ server, session }) {
       // The first line must not overtake the reply to MONITOR, which may wait for earlier replies.
@@ -301,7 +306,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     flags: 'admin noscript loading stale',
     ...ADMIN,
     syntax: 'SLEEP seconds | JMAP',
-    summary: 'SLEEP keeps this connection waiting; JMAP is accepted.',
+    summary: 'SLEEP blocks this connection; JMAP is accepted and ignored.',
     since: '1.0.0',
     async run({ args, server }) {
       const [name = '', seconds] = args.slice(1).map((word) => word.toString('latin1'));

@@ -2,7 +2,7 @@
 // that all replicas agree on it. An expiry that is already past deletes the key.
 
 import type { Change, WriteOutcome } from '../../../node/store.ts';
-import { isUnwritten, noAnswer, unwritten } from '../protocol/error-replies.ts';
+import { isFailedWrite, readFailedReply, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
 import { commandGroup, oneKey, type Row } from '../session/command.ts';
 import { INT64_MAX, INT64_MIN, integer64, KeyAccess, NOT_AN_INTEGER } from './key-access.ts';
@@ -24,7 +24,7 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
     keys: oneKey('RW update'),
     categories: '@keyspace @write @fast',
     syntax: `key ${time} [NX | XX | GT | LT]`,
-    summary: `Lets a key expire at a time given in ${time}; one that has come deletes it.`,
+    summary: `Sets the expiry of a key in ${time}; a time in the past deletes the key.`,
     since,
     run(call) {
       const { args, store } = call;
@@ -46,7 +46,7 @@ function expireRow(name: string, time: string, unit: ExpiryUnit, since: string):
   };
 }
 
-function timeToLiveRow(name: string, answer: string, unit: ExpiryUnit, since: string): Row {
+function timeToLiveRow(name: string, resultText: string, unit: ExpiryUnit, since: string): Row {
   return {
     name,
     arity: 2,
@@ -55,11 +55,11 @@ function timeToLiveRow(name: string, answer: string, unit: ExpiryUnit, since: st
     categories: '@keyspace @read @fast',
     tips: unit.isAbsolute ? '' : 'nondeterministic_output',
     syntax: 'key',
-    summary: `Answers ${answer}; -1 when it never expires, -2 without the key.`,
+    summary: `Returns ${resultText}; -1 if it never expires, -2 if it does not exist.`,
     since,
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome): Reply => {
-        if (outcome.kind === 'no-answer') return noAnswer(outcome);
+        if (outcome.kind === 'no-answer') return readFailedReply(outcome);
         if (outcome.kind === 'missing') return NO_KEY;
         const expiresAt = outcome.values[0]?.expiresAt ?? NEVER;
         if (expiresAt === NEVER) return NO_EXPIRY;
@@ -75,10 +75,15 @@ export const EXPIRY_COMMANDS = commandGroup('generic', [
   expireRow('pexpire', 'milliseconds', MILLISECONDS, '2.6.0'),
   expireRow('expireat', 'unix-seconds', UNIX_SECONDS, '1.2.0'),
   expireRow('pexpireat', 'unix-milliseconds', UNIX_MILLISECONDS, '2.6.0'),
-  timeToLiveRow('ttl', 'the seconds that a key has left', SECONDS, '1.0.0'),
-  timeToLiveRow('pttl', 'the milliseconds that a key has left', MILLISECONDS, '2.6.0'),
-  timeToLiveRow('expiretime', 'the Unix second in which a key expires', UNIX_SECONDS, '7.0.0'),
-  timeToLiveRow('pexpiretime', 'the Unix ms in which a key expires', UNIX_MILLISECONDS, '7.0.0'),
+  timeToLiveRow('ttl', 'the remaining seconds of a key', SECONDS, '1.0.0'),
+  timeToLiveRow('pttl', 'the remaining milliseconds of a key', MILLISECONDS, '2.6.0'),
+  timeToLiveRow('expiretime', 'the expiry of a key in Unix seconds', UNIX_SECONDS, '7.0.0'),
+  timeToLiveRow(
+    'pexpiretime',
+    'the expiry of a key in Unix milliseconds',
+    UNIX_MILLISECONDS,
+    '7.0.0',
+  ),
   {
     name: 'persist',
     arity: 2,
@@ -86,7 +91,7 @@ export const EXPIRY_COMMANDS = commandGroup('generic', [
     keys: oneKey('RW update'),
     categories: '@keyspace @write @fast',
     syntax: 'key',
-    summary: 'Takes the expiry off a key; answers 0 when it had none.',
+    summary: 'Removes the expiry of a key; returns 0 if it had none.',
     since: '2.2.0',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'expiry', [Buffer.from('0')]);
@@ -96,7 +101,7 @@ export const EXPIRY_COMMANDS = commandGroup('generic', [
 
 /** Returns 1 if the expiry was changed, or 0 if there is no such key. */
 function changedReply(outcome: WriteOutcome): Reply {
-  if (isUnwritten(outcome)) return unwritten(outcome);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   return outcome.kind === 'ok' ? 1 : 0;
 }
 

@@ -14,7 +14,7 @@ beforeEach(() => {
 });
 afterEach(() => client.server.scripts.close());
 
-async function ask(...words: readonly (string | Buffer)[]): Promise<unknown> {
+async function run(...words: readonly (string | Buffer)[]): Promise<unknown> {
   return shown(await client.runWords(words.map((word) => Buffer.from(word))));
 }
 
@@ -23,7 +23,7 @@ function library(name: string, body: string, functionName = name): string {
 }
 
 async function namesOfLibraries(): Promise<readonly string[]> {
-  const listed = (await ask('FUNCTION', 'LIST')) as { entries: [string, string][] }[];
+  const listed = (await run('FUNCTION', 'LIST')) as { entries: [string, string][] }[];
   return listed.map(({ entries }) => entries[0]?.[1] as string).sort();
 }
 
@@ -36,78 +36,81 @@ it('each call starts with fresh variables, even when it is restarted for a key',
       for i = 1, 5 do redis.call('SET', '{a}' .. i, calls) end
       return {calls, #time}
     end)`;
-  assert.equal(await ask('FUNCTION', 'LOAD', code), 'a');
+  assert.equal(await run('FUNCTION', 'LOAD', code), 'a');
   for (let times = 0; times < 2; times++)
-    assert.deepEqual(await ask('FCALL', 'count', '0'), [1, 2]);
-  assert.equal(await ask('GET', '{a}5'), '1');
+    assert.deepEqual(await run('FCALL', 'count', '0'), [1, 2]);
+  assert.equal(await run('GET', '{a}5'), '1');
 });
 
 it('a slow function moves to a thread, shows in STATS, and can be killed', async () => {
   const endless = "function(keys) redis.call('SET', keys[1], 1) while true do pcall(next) end end";
-  await ask('FUNCTION', 'LOAD', library('endless', endless));
-  const running = ask('FCALL', 'endless', '1', 'a', 'b');
-  const seen = async () => {
-    const stats = (await ask('FUNCTION', 'STATS')) as { entries: [string, unknown][] };
+  await run('FUNCTION', 'LOAD', library('endless', endless));
+  const running = run('FCALL', 'endless', '1', 'a', 'b');
+  const runningScript = async () => {
+    const stats = (await run('FUNCTION', 'STATS')) as { entries: [string, unknown][] };
     return stats.entries[0]?.[1] as { entries: [string, Reply][] } | null;
   };
-  while ((await seen()) === null) await new Promise((done) => setTimeout(done, 5));
-  const [name, command] = (await seen())?.entries ?? [];
+  while ((await runningScript()) === null) await new Promise((done) => setTimeout(done, 5));
+  const [name, command] = (await runningScript())?.entries ?? [];
   assert.deepEqual(name, ['name', 'endless']);
   assert.deepEqual(shown(command?.[1] ?? null), ['FCALL', 'endless', '1', 'a', 'b']);
-  assert.equal(await ask('FUNCTION', 'KILL'), '+OK');
+  assert.equal(await run('FUNCTION', 'KILL'), '+OK');
   assert.match(String(await running), /^-ERR Script killed by user/);
-  assert.equal(await ask('GET', 'a'), null);
+  assert.equal(await run('GET', 'a'), null);
 });
 
 it('the total size of all libraries is limited', async () => {
   const long = (name: string) => library(name, `function() return #'${'x'.repeat(135_000)}' end`);
-  assert.equal(await ask('FUNCTION', 'LOAD', long('a')), 'a');
-  assert.equal(await ask('FCALL', 'a', '0'), 135_000);
-  assert.match(String(await ask('FUNCTION', 'LOAD', long('b'))), /^-ERR all libraries together /);
-  assert.equal(await ask('FUNCTION', 'LOAD', 'REPLACE', long('a')), 'a');
+  assert.equal(await run('FUNCTION', 'LOAD', long('a')), 'a');
+  assert.equal(await run('FCALL', 'a', '0'), 135_000);
+  assert.match(
+    String(await run('FUNCTION', 'LOAD', long('b'))),
+    /^-ERR the total size of all libraries /,
+  );
+  assert.equal(await run('FUNCTION', 'LOAD', 'REPLACE', long('a')), 'a');
   assert.deepEqual(await namesOfLibraries(), ['a']);
 });
 
 it('a user needs permission for each command and key of a function', async () => {
-  await ask(
+  await run(
     'FUNCTION',
     'LOAD',
     library('get', "function(k, a) return redis.call('GET', a[1]) end"),
   );
-  await ask('ACL', 'SETUSER', 'ann', 'on', '>secret', '~mine*', '+fcall', '+get', '+auth');
-  await ask('AUTH', 'ann', 'secret');
-  assert.equal(await ask('FCALL', 'get', '0', 'mine'), null);
+  await run('ACL', 'SETUSER', 'ann', 'on', '>secret', '~mine*', '+fcall', '+get', '+auth');
+  await run('AUTH', 'ann', 'secret');
+  assert.equal(await run('FCALL', 'get', '0', 'mine'), null);
   assert.match(
-    String(await ask('FCALL', 'get', '0', 'yours')),
+    String(await run('FCALL', 'get', '0', 'yours')),
     /can't access at least one of the /,
   );
-  assert.match(String(await ask('FCALL', 'get', '1', 'yours', 'mine')), /^-NOPERM/);
-  assert.match(String(await ask('FUNCTION', 'FLUSH')), /^-NOPERM/);
+  assert.match(String(await run('FCALL', 'get', '1', 'yours', 'mine')), /^-NOPERM/);
+  assert.match(String(await run('FUNCTION', 'FLUSH')), /^-NOPERM/);
 });
 
 it('FUNCTION DUMP and RESTORE are compatible with redis-server', NEEDS, async (t) => {
   const redis = await TestRedisServer.start();
   t.after(() => redis.stop());
-  const say = (...words: readonly (string | Buffer)[]) => {
-    return redis.ask(words.map((word) => Buffer.from(word)));
+  const runOnRedis = (...words: readonly (string | Buffer)[]) => {
+    return redis.send(words.map((word) => Buffer.from(word)));
   };
   // The code is long and repetitive, so Redis compresses it.
   const code = library('a', `function() return '${'long '.repeat(100)}' end`);
-  await ask('FUNCTION', 'LOAD', code);
+  await run('FUNCTION', 'LOAD', code);
   const ours = (await client.run('FUNCTION DUMP')) as Buffer;
-  assert.equal(String(await say('FUNCTION', 'RESTORE', ours)), '+OK\r\n');
-  await say('FUNCTION', 'LOAD', library('b', 'function() return 2 end'));
-  const reply = await say('FUNCTION', 'DUMP');
+  assert.equal(String(await runOnRedis('FUNCTION', 'RESTORE', ours)), '+OK\r\n');
+  await runOnRedis('FUNCTION', 'LOAD', library('b', 'function() return 2 end'));
+  const reply = await runOnRedis('FUNCTION', 'DUMP');
   const theirs = reply.subarray(reply.indexOf('\n') + 1, -2);
   assert.match(
-    String(await ask('FUNCTION', 'RESTORE', theirs)),
+    String(await run('FUNCTION', 'RESTORE', theirs)),
     /^-ERR Library 'a' already exists/,
   );
   assert.deepEqual(await namesOfLibraries(), ['a']);
-  assert.equal(await ask('FUNCTION', 'RESTORE', theirs, 'REPLACE'), '+OK');
+  assert.equal(await run('FUNCTION', 'RESTORE', theirs, 'REPLACE'), '+OK');
   assert.deepEqual(await namesOfLibraries(), ['a', 'b']);
-  await ask('FUNCTION', 'LOAD', library('c', 'function() return 3 end'));
-  assert.equal(await ask('FUNCTION', 'RESTORE', theirs, 'FLUSH'), '+OK');
+  await run('FUNCTION', 'LOAD', library('c', 'function() return 3 end'));
+  assert.equal(await run('FUNCTION', 'RESTORE', theirs, 'FLUSH'), '+OK');
   assert.deepEqual(await namesOfLibraries(), ['a', 'b']);
-  assert.equal(await ask('FCALL', 'b', '0'), 2);
+  assert.equal(await run('FCALL', 'b', '0'), 2);
 });

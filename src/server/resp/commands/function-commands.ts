@@ -2,7 +2,7 @@
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
-import { dumpOfLibraries, librariesIn } from '../../../rdb/dump.ts';
+import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply, replyOf } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { checkTotalBytes, type Library, LibraryError } from '../scripts/libraries.ts';
@@ -25,14 +25,14 @@ import {
   MAY_WRITE,
   NEGATIVE_KEYS,
   NOT_BUSY,
-  runGiven,
+  runScriptCall,
   TOO_MANY_KEYS,
 } from './script-commands.ts';
 
 const NOT_FOUND = error('ERR Function not found');
 const BAD_COUNT = error('ERR Bad number of keys provided');
 const NO_LIBRARY = error('ERR Library not found');
-const BAD_SEAL = error('ERR DUMP payload version or checksum are wrong');
+const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 const BAD_CONTENT = error('ERR given type is not a function');
 const TOO_LARGE = error('ERR the libraries in this payload are too large [VALUE_TOO_LARGE]');
 const BAD_POLICY = error(
@@ -41,7 +41,7 @@ const BAD_POLICY = error(
 
 /** Returns the function commands. Functions use `find` to look up the commands that they call. */
 export function functionCommands(find: FindCommand): CommandEntry[] {
-  const complexity = 'That of the function and the commands that it calls';
+  const complexity = 'Depends on the function and the commands that it calls';
   const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
   const runs = (isReadOnly: boolean): Handler => {
     return (call) => callFunction(call, find, isReadOnly);
@@ -58,7 +58,7 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
       ...{ name: 'fcall_ro', arity: -3, categories: CATEGORIES, syntax, complexity },
       flags: `readonly ${FLAGS}`,
       keys: keys('RO access', MAY_READ),
-      summary: 'Runs a function that writes nothing.',
+      summary: 'Runs a read-only function.',
       since: '7.0.0',
       run: runs(true),
     },
@@ -67,7 +67,7 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
       arity: -2,
       flags: '',
       categories: '@slow',
-      summary: 'Manages the libraries of functions, which the cluster keeps.',
+      summary: 'Manages the function libraries that the cluster stores.',
       since: '7.0.0',
       subcommands: SUBCOMMANDS,
     },
@@ -92,16 +92,18 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: -3,
     flags: 'denyoom',
     syntax: '[REPLACE] function-code',
-    summary: 'Keeps a library on all nodes, and answers its name.',
+    summary: 'Stores a library on all nodes and returns its name.',
     async run(call) {
       const options = call.args.slice(2, -1).map((word) => word.toString('latin1'));
       const unknown = options.find((option) => option.toLowerCase() !== 'replace');
       if (unknown !== undefined) return errorWithBytes(`ERR Unknown option given: ${unknown}`);
       const { libraries } = call.server.scripts;
-      return await answering(async () => {
+      return await catchLibraryErrors(async () => {
         const library = libraries.read(Buffer.from(call.args.at(-1) as Buffer));
         const mayReplace = options.length > 0;
-        const reply = await change(call, (texts) => libraries.with(texts, library, mayReplace));
+        const reply = await changeLibraries(call, (texts) =>
+          libraries.with(texts, library, mayReplace),
+        );
         return reply === OK ? Buffer.from(library.name) : reply;
       });
     },
@@ -115,8 +117,8 @@ const SUBCOMMANDS: readonly Row[] = [
       const name = (call.args[2] as Buffer).toString('latin1');
       const library = librariesOf(call).find((each) => each.name === name);
       if (library === undefined) return NO_LIBRARY;
-      const own = library.text.toString('latin1');
-      return await change(call, (texts) => texts.filter((text) => text !== own));
+      const libraryText = library.text.toString('latin1');
+      return await changeLibraries(call, (texts) => texts.filter((text) => text !== libraryText));
     },
   }),
   writing({
@@ -129,7 +131,7 @@ const SUBCOMMANDS: readonly Row[] = [
       if (!/^a?sync$/i.test((call.args[2] ?? 'sync').toString('latin1'))) {
         return error('ERR FUNCTION FLUSH only supports SYNC|ASYNC option');
       }
-      return await change(call, () => []);
+      return await changeLibraries(call, () => []);
     },
   }),
   part({
@@ -143,7 +145,7 @@ const SUBCOMMANDS: readonly Row[] = [
   part({
     name: 'dump',
     arity: 2,
-    summary: 'Answers all libraries in the form that FUNCTION RESTORE takes, also that of Redis.',
+    summary: 'Serializes all libraries for FUNCTION RESTORE, in the format of Redis.',
     run: (call) => dumpOfLibraries(librariesOf(call).map(({ text }) => text)),
   }),
   writing({
@@ -151,7 +153,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: -3,
     flags: 'denyoom',
     syntax: 'serialized-value [FLUSH | APPEND | REPLACE]',
-    summary: 'Keeps the libraries that FUNCTION DUMP has answered.',
+    summary: 'Restores libraries from the output of FUNCTION DUMP.',
     run: restore,
   }),
   part({
@@ -159,7 +161,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: 2,
     flags: 'allow_busy',
     tips: 'request_policy:all_shards response_policy:one_succeeded',
-    summary: 'Ends what SCRIPT KILL ends: scripts and functions that take long, on all nodes.',
+    summary: 'Kills slow scripts and functions on all nodes, like SCRIPT KILL.',
     run: async ({ server, store }) =>
       (await killEverywhere(server.scripts, store)) ? OK : NOT_BUSY,
   }),
@@ -168,7 +170,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: 2,
     flags: 'allow_busy',
     tips: 'nondeterministic_output request_policy:all_shards response_policy:special',
-    summary: 'Tells which function takes long on this node, and how many there are.',
+    summary: 'Shows the slow function running on this node, and the number of functions.',
     run: stats,
   }),
 ];
@@ -182,7 +184,11 @@ async function callFunction(call: Call, find: FindCommand, isReadOnly: boolean):
   if (count === undefined) return BAD_COUNT;
   if (count > args.length - 3) return TOO_MANY_KEYS;
   if (count < 0) return NEGATIVE_KEYS;
-  return await runGiven(call, find, { script: found.script, count: Number(count), isReadOnly });
+  return await runScriptCall(call, find, {
+    script: found.script,
+    count: Number(count),
+    isReadOnly,
+  });
 }
 
 function librariesOf({ server, store }: Call): readonly Library[] {
@@ -190,15 +196,16 @@ function librariesOf({ server, store }: Call): readonly Library[] {
 }
 
 /** Changes the libraries through consensus. Rejects with any error that `next` throws. */
-async function change({ store }: Call, next: ChangeLibraries): Promise<Reply> {
+async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<Reply> {
   const oldNodes = await findNodesWithoutLibraries(store);
   if (oldNodes.length === 0) return changeReply(await store.changeLibraries(next), 'functions');
-  const what = 'an earlier release, which knows no functions, or no answer; nothing was changed';
-  const fix = '(Update these nodes first, or try again.)';
+  const what =
+    'unreachable, or running an earlier release without function support; nothing was changed';
+  const fix = '(Upgrade these nodes first, or try again.)';
   return replyOf('BAD_OPTION', `${oldNodes.join(', ')}: ${what} ${fix}`);
 }
 
-async function answering(run: () => Promise<Reply>): Promise<Reply> {
+async function catchLibraryErrors(run: () => Promise<Reply>): Promise<Reply> {
   try {
     return await run();
   } catch (thrown) {
@@ -212,16 +219,16 @@ async function restore(call: Call): Promise<Reply> {
   if (call.args.length > 4) return wrongCount(call);
   const policy = (word ?? 'append').toString('latin1').toLowerCase();
   if (!['append', 'replace', 'flush'].includes(policy)) return BAD_POLICY;
-  const texts = librariesIn(dump as Buffer, call.server.limits.valueBytesMax);
-  if (texts === 'seal') return BAD_SEAL;
+  const texts = parseDumpedLibraries(dump as Buffer, call.server.limits.valueBytesMax);
+  if (texts === 'seal') return BAD_CHECKSUM;
   if (texts === 'content') return BAD_CONTENT;
   if (texts === 'size') return TOO_LARGE;
   const { libraries } = call.server.scripts;
-  return await answering(async () => {
+  return await catchLibraryErrors(async () => {
     checkTotalBytes(texts.reduce((sum, { length }) => sum + length, 0));
     const restored = texts.map((text) => libraries.read(text));
-    return await change(call, (before) => {
-      const kept = policy === 'flush' ? [] : before;
+    return await changeLibraries(call, (previous) => {
+      const kept = policy === 'flush' ? [] : previous;
       const mayReplace = policy === 'replace';
       return restored.reduce((all, each) => libraries.with(all, each, mayReplace), kept);
     });

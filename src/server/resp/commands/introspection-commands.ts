@@ -9,7 +9,7 @@ import { keysOf } from '../session/command-keys.ts';
 import type { Redirect } from '../session/server-state.ts';
 import { SYNTAX_ERROR } from './key-access.ts';
 
-const NO_PLACES = { first: 0, last: 0, step: 0 };
+const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
 const PER_COMMAND = 'O(N) for N requested commands';
 
@@ -53,11 +53,11 @@ function subcommandRows(index: CommandIndex): Row[] {
       arity: -2,
       tips: UNORDERED,
       syntax: '[command-name [command-name ...]]',
-      summary: 'Describes commands by their names.',
+      summary: 'Describes the named commands.',
       since: '2.8.13',
       complexity: PER_COMMAND,
       run({ args, server }) {
-        const wanted = args.length === 2 ? index.commands : named(index, args);
+        const wanted = args.length === 2 ? index.commands : findNamedCommands(index, args);
         return wanted.map((command) => (command ? commandInfo(command, server.redirect) : null));
       },
     }),
@@ -66,11 +66,11 @@ function subcommandRows(index: CommandIndex): Row[] {
       arity: -2,
       tips: UNORDERED,
       syntax: '[command-name [command-name ...]]',
-      summary: 'Explains commands to people.',
+      summary: 'Returns the documentation of commands.',
       since: '7.0.0',
       complexity: PER_COMMAND,
       run({ args }) {
-        const wanted = args.length === 2 ? index.commands : named(index, args);
+        const wanted = args.length === 2 ? index.commands : findNamedCommands(index, args);
         return map(wanted.filter((command) => command !== undefined).map(commandDocs));
       },
     }),
@@ -79,7 +79,7 @@ function subcommandRows(index: CommandIndex): Row[] {
       name: 'getkeys',
       arity: -4,
       syntax: 'command [arg [arg ...]]',
-      summary: 'Answers which words of a command are keys.',
+      summary: 'Returns the key arguments of a command.',
       since: '2.8.13',
       complexity: 'O(N) for N arguments',
       run({ args }) {
@@ -129,7 +129,10 @@ function listRow(index: CommandIndex): Row {
 }
 
 /** Looks up the commands that the arguments of COMMAND INFO and COMMAND DOCS name. */
-function named(index: CommandIndex, args: readonly Buffer[]): (CommandEntry | undefined)[] {
+function findNamedCommands(
+  index: CommandIndex,
+  args: readonly Buffer[],
+): (CommandEntry | undefined)[] {
   return args.slice(2).map((name) => index.named(name.toString('latin1')));
 }
 
@@ -147,15 +150,15 @@ const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
 function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
   const { name, arity, flags, keys, categories, tips, subcommands } = command;
   // Redis reports no key positions if an argument determines them.
-  const places = keys.countAt === undefined ? keys : NO_PLACES;
+  const positions = keys.countAt === undefined ? keys : NO_POSITIONS;
   const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
   return [
     name,
     arity,
     statuses(flags),
-    places.first,
-    places.last,
-    places.step,
+    positions.first,
+    positions.last,
+    positions.step,
     statuses(categories),
     { kind: 'set', items: isClusterWide ? tips.filter((tip) => !tip.includes('_policy:')) : tips },
     { kind: 'set', items: keys.first === 0 ? [] : (keys.parts ?? [keys]).map(keySpec) },

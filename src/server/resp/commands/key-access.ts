@@ -10,15 +10,20 @@ import {
   BatchedRequests,
   type Change,
   type Edit,
-  edited,
+  evaluateEdit,
   type GetRequest,
-  refusalOf,
+  validateEdit,
   type WriteOutcome,
   type WriteRequest,
 } from '../../../node/store.ts';
 import type { EventName } from '../notify/event-classes.ts';
-import { type EventSink, tellWrite } from '../notify/keyspace-events.ts';
-import { isUnwritten, noAnswer, unmerged, unwritten } from '../protocol/error-replies.ts';
+import { type EventSink, publishWrite } from '../notify/keyspace-events.ts';
+import {
+  isFailedWrite,
+  mergeFailedReply,
+  readFailedReply,
+  writeFailedReply,
+} from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { error } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
@@ -45,8 +50,8 @@ export class KeyAccess {
     this.#putEvent = putEvent;
   }
 
-  tell(event: EventName, key: Buffer): void {
-    this.#events.tell(event, this.#keyspace, key);
+  publish(event: EventName, key: Buffer): void {
+    this.#events.publish(event, this.#keyspace, key);
   }
 
   get #batched(): BatchedRequests {
@@ -55,105 +60,114 @@ export class KeyAccess {
   }
 
   read(key: Buffer, options?: ReadOptions): MaybePromise<GetOutcome> {
-    return this.readThen(key, itself, options);
+    return this.readThen(key, identity, options);
   }
 
-  /** Reads a key and answers with what `answer` makes of the outcome. */
-  readThen<Answer>(
+  /** Reads a key and returns the result of applying `toResult` to the outcome. */
+  readThen<Result>(
     key: Buffer,
-    answer: (outcome: GetOutcome) => Answer,
+    toResult: (outcome: GetOutcome) => Result,
     options?: ReadOptions,
-  ): MaybePromise<Answer> {
-    this.#noteReading(key);
-    const alone = () => this.#call.store.get({ keyspace: this.#keyspace, key, ...options });
-    const reading = hasOptions(options) ? alone() : this.#batched.getOr(key, alone);
+  ): MaybePromise<Result> {
+    this.#trackRead(key);
+    const unbatched = () => this.#call.store.get({ keyspace: this.#keyspace, key, ...options });
+    const reading = hasOptions(options) ? unbatched() : this.#batched.getOr(key, unbatched);
     return thenOrNow(reading, (outcome) => {
-      this.#note(key, outcome);
-      return answer(outcome);
+      this.#recordRead(key, outcome);
+      return toResult(outcome);
     });
   }
 
   write(key: Buffer, change: Change, options?: WriteOptions): MaybePromise<WriteOutcome> {
-    return this.writeThen(key, change, itself, options);
+    return this.writeThen(key, change, identity, options);
   }
 
   /** Applies a read-modify-write to a key and returns its reply. */
   edit(key: Buffer, name: Edit['name'], words: readonly Buffer[]): MaybePromise<Reply> {
     const edit: Edit = { kind: 'edit', name, words };
-    const refusal = refusalOf(edit);
+    const refusal = validateEdit(edit);
     if (refusal !== undefined) return refusal;
     return this.writeThen(key, edit, (outcome) => {
-      return isUnwritten(outcome) ? unwritten(outcome) : edited(edit, outcome.previous).answer;
+      return isFailedWrite(outcome)
+        ? writeFailedReply(outcome)
+        : evaluateEdit(edit, outcome.previous).answer;
     });
   }
 
-  /** Writes a key and answers with what `answer` makes of the outcome. */
-  writeThen<Answer>(
+  /** Writes a key and returns the result of applying `toResult` to the outcome. */
+  writeThen<Result>(
     key: Buffer,
     change: Change,
-    answer: (outcome: WriteOutcome) => Answer,
+    toResult: (outcome: WriteOutcome) => Result,
     options?: WriteOptions,
-  ): MaybePromise<Answer> {
+  ): MaybePromise<Result> {
     const { store } = this.#call;
     const request = { keyspace: this.#keyspace, key, change, ...options };
     // Only the previous value shows whether the key is new.
     const needsPrevious = change.kind !== 'delete' && this.#events.wants('new');
-    const asked = needsPrevious ? { ...request, returnPrevious: true } : request;
-    const alone = () => store.write(asked);
+    const fullRequest = needsPrevious ? { ...request, returnPrevious: true } : request;
+    const unbatched = () => store.write(fullRequest);
     const isPlain = !hasOptions(options) && !needsPrevious;
-    return thenOrNow(isPlain ? this.#batched.writeOr(key, change, alone) : alone(), (outcome) => {
-      if (options?.returnPrevious) this.#noteMiss(key, outcome);
-      this.#noteWrite(key, change, outcome);
-      return answer(outcome);
-    });
+    return thenOrNow(
+      isPlain ? this.#batched.writeOr(key, change, unbatched) : unbatched(),
+      (outcome) => {
+        if (options?.returnPrevious) this.#recordHitOrMiss(key, outcome);
+        this.#recordWrite(key, change, outcome);
+        return toResult(outcome);
+      },
+    );
   }
 
   /**
    * Registers the read with client tracking, so that the client is notified of all later changes.
    */
-  #noteReading(key: Buffer): void {
+  #trackRead(key: Buffer): void {
     const { isTracked, server, session } = this.#call;
-    if (isTracked) server.tracking.reads(session, this.#keyspace, key);
+    if (isTracked) server.tracking.beforeRead(session, this.#keyspace, key);
   }
 
-  #note(key: Buffer, outcome: GetOutcome): void {
+  #recordRead(key: Buffer, outcome: GetOutcome): void {
     const { isTracked, server, session, store } = this.#call;
     const { kind } = outcome;
     const isRead = this.#putEvent === undefined;
     if (isRead) countRead(server.counters, kind);
-    if (kind === 'found') this.#noteSize(outcome.values[0]?.value);
+    if (kind === 'found') this.#recordSize(outcome.values[0]?.value);
     const value = isTracked && kind === 'found' ? outcome.values[0] : undefined;
     if (value !== undefined) {
       const leftMs = value.expiresAt === 0 ? 0 : Math.max(1, value.expiresAt - store.wallMs());
-      server.tracking.hasRead(session, { keyspace: this.#keyspace, key, ...value.dot }, leftMs);
+      server.tracking.afterRead(session, { keyspace: this.#keyspace, key, ...value.dot }, leftMs);
     }
-    if (kind === 'missing' && this.#events.isOn && isRead) this.tell('keymiss', key);
+    if (kind === 'missing' && this.#events.isOn && isRead) this.publish('keymiss', key);
   }
 
-  #noteSize(value: Buffer | undefined): void {
+  #recordSize(value: Buffer | undefined): void {
     const { usage } = this.#call;
     if (usage !== undefined) usage.valueBytes = Math.max(usage.valueBytes, value?.length ?? 0);
   }
 
   /** Counts a hit or miss for a write that returns the previous value, as for a read. */
-  #noteMiss(key: Buffer, outcome: WriteOutcome): void {
+  #recordHitOrMiss(key: Buffer, outcome: WriteOutcome): void {
     // RENAME fetches the previous value of its target, but that does not count as a read.
-    if (isUnwritten(outcome) || this.#putEvent === 'none') return;
+    if (isFailedWrite(outcome) || this.#putEvent === 'none') return;
     const isMiss = outcome.previous === undefined;
     countRead(this.#call.server.counters, isMiss ? 'missing' : 'found');
-    if (isMiss && this.#events.isOn) this.tell('keymiss', key);
+    if (isMiss && this.#events.isOn) this.publish('keymiss', key);
   }
 
-  #noteWrite(key: Buffer, change: Change, outcome: WriteOutcome): void {
+  #recordWrite(key: Buffer, change: Change, outcome: WriteOutcome): void {
     if (outcome.kind !== 'ok') return;
     const { server, session } = this.#call;
     session.lastReceipt = outcome.receipt;
-    this.#noteSize(outcome.previous?.value);
+    this.#recordSize(outcome.previous?.value);
     if (session.tracking !== undefined) {
-      server.tracking.wrote(session, { keyspace: this.#keyspace, key, ...outcome.dot });
+      server.tracking.afterWrite(session, { keyspace: this.#keyspace, key, ...outcome.dot });
     }
     if (!this.#events.isOn || this.#putEvent === 'none') return;
-    tellWrite(this.#events, { keyspace: this.#keyspace, key, change, as: this.#putEvent }, outcome);
+    publishWrite(
+      this.#events,
+      { keyspace: this.#keyspace, key, change, as: this.#putEvent },
+      outcome,
+    );
   }
 }
 
@@ -167,7 +181,7 @@ function hasOptions(options: ReadOptions | WriteOptions | undefined): boolean {
   return options !== undefined && Object.values(options).some((value) => value !== undefined);
 }
 
-function itself<Outcome>(outcome: Outcome): Outcome {
+function identity<Outcome>(outcome: Outcome): Outcome {
   return outcome;
 }
 
@@ -179,10 +193,10 @@ export const SYNTAX_ERROR: Reply = error('ERR syntax error');
 /**
  * Returns the error for a read without a usable result; undefined if it found a value or no key.
  */
-export function readRefusal(outcome: GetOutcome): Reply | undefined {
-  if (outcome.kind === 'no-answer') return noAnswer(outcome);
+export function readErrorReply(outcome: GetOutcome): Reply | undefined {
+  if (outcome.kind === 'no-answer') return readFailedReply(outcome);
   if (outcome.kind === 'found' && outcome.merge?.kind === 'unmerged') {
-    return unmerged(outcome.merge.why);
+    return mergeFailedReply(outcome.merge.why);
   }
   return undefined;
 }

@@ -2,7 +2,7 @@
 // with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import { noAnswer } from '../protocol/error-replies.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply, simple } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { KeyAccess } from './key-access.ts';
@@ -23,7 +23,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     categories: '@keyspace @write @slow',
     tips: SUMMED,
     syntax: 'key [key ...]',
-    summary: 'Deletes keys; answers how many there were.',
+    summary: 'Deletes keys and returns how many existed.',
     since: '1.0.0',
     complexity: PER_KEY,
     run: deleteKeys,
@@ -49,7 +49,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     categories: '@keyspace @read @fast',
     tips: SUMMED,
     syntax: 'key [key ...]',
-    summary: 'Counts the keys that exist, each as often as it is named.',
+    summary: 'Counts the keys that exist; a repeated key counts each time.',
     since: '1.0.0',
     complexity: PER_KEY,
     run: countExisting,
@@ -74,11 +74,11 @@ export const KEY_COMMANDS = commandGroup('generic', [
     keys: oneKey('RO'),
     categories: '@keyspace @read @fast',
     syntax: 'key',
-    summary: 'Answers "string" for a key that exists, else "none".',
+    summary: 'Returns "string" if the key exists, and otherwise "none".',
     since: '1.0.0',
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
-        if (outcome.kind === 'no-answer') return noAnswer(outcome);
+        if (outcome.kind === 'no-answer') return readFailedReply(outcome);
         return simple(outcome.kind === 'found' ? 'string' : 'none');
       });
     },
@@ -90,7 +90,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     keys: oneKey('RW access update'),
     categories: '@keyspace @write @fast',
     syntax: 'key db',
-    summary: 'Refused: a key stays in its keyspace.',
+    summary: 'Always fails, because a key cannot change its keyspace.',
     since: '1.0.0',
     run: () => MOVE_REFUSED,
   },
@@ -114,7 +114,7 @@ export function countExisting(call: Call): MaybePromise<Reply> {
   let refusal: Reply | undefined;
   const read = new ManyKeys(call).read(call.args.slice(1), (outcome) => {
     if (outcome.kind === 'found') count++;
-    else if (outcome.kind === 'no-answer') refusal ??= noAnswer(outcome);
+    else if (outcome.kind === 'no-answer') refusal ??= readFailedReply(outcome);
     return refusal === undefined;
   });
   return thenOrNow(read, () => refusal ?? count);

@@ -10,23 +10,23 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
   it('reject invalid options and write nothing', async () => {
     const client = new TestConnection(new NodeStore());
     const cases = [
-      ['KV.GET a W 1', /^-ERR unknown option 'W', there are R, AFTER \[BAD_OPTION\]$/],
-      ['KV.PUT a x IF maybe', /^-ERR IF is absent, present or unchanged/],
+      ['KV.GET a W 1', /^-ERR unknown option 'W', expected R, AFTER \[BAD_OPTION\]$/],
+      ['KV.PUT a x IF maybe', /^-ERR IF must be absent, present or unchanged/],
       ['KV.GET a R', /^-ERR syntax error$/],
       ['KV.GET a R 1 r 2', /^-ERR syntax error$/],
       [
         'KV.GET a R 0',
         /^-ERR R is a whole number from 1 to 255, or one, quorum, .*, all \[BAD_OPTION\]$/,
       ],
-      ['KV.PUT a x TTL -1', /^-ERR TTL is a whole number from 1 to /],
-      ['KV.PUT a x TTL 1.5', /^-ERR TTL is a whole number from 1 to /],
+      ['KV.PUT a x TTL -1', /^-ERR TTL must be an integer from 1 to /],
+      ['KV.PUT a x TTL 1.5', /^-ERR TTL must be an integer from 1 to /],
       ['KV.PUT a x W many', /^-ERR W is a whole number from 1 to 255, or one, .* \[BAD_OPTION\]$/],
       ['KV.PUT a x W local', /^-ERR W is a whole number from 1 to 255, or one, .* \[BAD_OPTION\]$/],
       [
         'KV.PUT a x R 1',
-        /^-ERR unknown option 'R', there are CONTEXT, IF, W, TTL, PXAT \[BAD_OPTION\]$/,
+        /^-ERR unknown option 'R', expected CONTEXT, IF, W, TTL, PXAT \[BAD_OPTION\]$/,
       ],
-      ['KV.DEL a TTL 5', /^-ERR unknown option 'TTL', there are CONTEXT, IF, W \[BAD_OPTION\]$/],
+      ['KV.DEL a TTL 5', /^-ERR unknown option 'TTL', expected CONTEXT, IF, W \[BAD_OPTION\]$/],
     ] as const;
     for (const [line, reply] of cases) {
       assert.match(String(shown(await client.run(line))), reply, line);
@@ -56,21 +56,28 @@ describe('KV.GET, KV.PUT, KV.DEL', () => {
   it('return what GET, SET and DEL do, plus a context and a receipt', async () => {
     const store = new TestStore();
     const client = new TestConnection(store);
-    const ask = async (line: string) => fields(await client.run(line));
+    const run = async (line: string) => fields(await client.run(line));
     const context = 'AQAA_oOzJQ';
     const nodes = ['n1', 'n2', 'n3'];
-    const places = { 'data-centers': { kind: 'map', entries: [['d1', 3]] } };
-    const receipt = { context, nodes, fallbacks: [], durability: 'fsync', epoch: 1, ...places };
-    assert.deepEqual(await ask('kv.get a'), { values: [], expiries: [], ...receipt });
-    assert.deepEqual(await ask('kv.put a 1'), { applied: 1, ...receipt });
-    assert.deepEqual(await ask('KV.PUT a 2 if ABSENT'), { applied: 0 });
+    const dataCenters = { 'data-centers': { kind: 'map', entries: [['d1', 3]] } };
+    const receipt = {
+      context,
+      nodes,
+      fallbacks: [],
+      durability: 'fsync',
+      epoch: 1,
+      ...dataCenters,
+    };
+    assert.deepEqual(await run('kv.get a'), { values: [], expiries: [], ...receipt });
+    assert.deepEqual(await run('kv.put a 1'), { applied: 1, ...receipt });
+    assert.deepEqual(await run('KV.PUT a 2 if ABSENT'), { applied: 0 });
     await client.run('KV.PUT b 2 ttl 50');
     const expiries = [store.nowMs + 50];
-    assert.deepEqual(await ask('KV.GET b R 1'), { values: ['2'], expiries, ...receipt });
+    assert.deepEqual(await run('KV.GET b R 1'), { values: ['2'], expiries, ...receipt });
     await client.run('KV.PUT c 3 PXAT 4102444800123');
-    assert.deepEqual((await ask('KV.GET c')).expiries, [4_102_444_800_123]);
-    assert.deepEqual(await ask('KV.DEL a'), { applied: 1, ...receipt });
-    assert.deepEqual(await ask('KV.DEL a'), { applied: 0 });
+    assert.deepEqual((await run('KV.GET c')).expiries, [4_102_444_800_123]);
+    assert.deepEqual(await run('KV.DEL a'), { applied: 1, ...receipt });
+    assert.deepEqual(await run('KV.DEL a'), { applied: 0 });
   });
 });
 

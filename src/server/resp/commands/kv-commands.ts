@@ -24,21 +24,21 @@ import {
   decodeContext,
   encodeContext,
   type GetOutcome,
-  levelIn,
   levelRule,
   type MergeReport,
+  parseConsistencyLevel,
   type Receipt,
   type Store,
   type WriteOutcome,
 } from '../../../node/store.ts';
-import { dataCenterCounts, explanationText } from '../../explanation-text.ts';
-import { isUnwritten, noAnswer, unwritten } from '../protocol/error-replies.ts';
+import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
+import { isFailedWrite, readFailedReply, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
-const NO_CONDITION = error('ERR IF is absent, present or unchanged [BAD_OPTION]');
+const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');
 /** Maximum TTL: 100 years. A larger number is a mistake, such as a Unix time. */
 const TTL_MS_MAX = 100 * 365 * 86_400_000;
 
@@ -50,15 +50,15 @@ export const KV_COMMANDS = commandGroup('kvorum', [
     keys: oneKey('RO access'),
     categories: '@read @fast',
     syntax: 'key [R answers | level] [AFTER context]',
-    summary: 'Answers all values of a key, and the context to replace them with.',
+    summary: 'Returns all values of a key, and the context with which to replace them.',
     since: '0.1.0',
     async run(call) {
       const access = new KeyAccess(call);
       const { keyspace } = call.session;
-      const options = kvOptions(call.args, 2, ['R', 'AFTER']);
+      const options = parseKvOptions(call.args, 2, ['R', 'AFTER']);
       if (options.kind === 'refused') return options.reply;
       const { R, AFTER } = options.values;
-      const r = levelOf('R', R);
+      const r = parseLevelOption('R', R);
       if (isReply(r)) return r;
       const after = AFTER && decodeContext(AFTER.toString('latin1'), keyspace);
       const outcome = await access.read(call.args[1] as Buffer, { r, after });
@@ -74,14 +74,14 @@ export const KV_COMMANDS = commandGroup('kvorum', [
     syntax:
       'key value [CONTEXT context] [IF absent | present | unchanged] [W copies | level] ' +
       '[TTL milliseconds | PXAT unix-time-milliseconds]',
-    summary: 'Gives a key a value that replaces what its writer has seen.',
+    summary: 'Writes a value that replaces the versions that the writer has seen.',
     since: '0.1.0',
     async run(call) {
-      const options = kvOptions(call.args, 3, ['CONTEXT', 'IF', 'W', 'TTL', 'PXAT']);
+      const options = parseKvOptions(call.args, 3, ['CONTEXT', 'IF', 'W', 'TTL', 'PXAT']);
       if (options.kind === 'refused') return options.reply;
-      const ttl = numberIn('TTL', options.values.TTL, TTL_MS_MAX);
+      const ttl = parseNumberOption('TTL', options.values.TTL, TTL_MS_MAX);
       if (isReply(ttl)) return ttl;
-      const at = numberIn('PXAT', options.values.PXAT, Number.MAX_SAFE_INTEGER);
+      const at = parseNumberOption('PXAT', options.values.PXAT, Number.MAX_SAFE_INTEGER);
       if (isReply(at)) return at;
       if (at !== undefined && ttl !== undefined) return SYNTAX_ERROR;
       const expiresAt = ttl === undefined ? (at ?? 'default') : call.store.wallMs() + ttl;
@@ -96,10 +96,10 @@ export const KV_COMMANDS = commandGroup('kvorum', [
     keys: oneKey('RW delete'),
     categories: '@write @slow',
     syntax: 'key [CONTEXT context] [IF present | unchanged] [W copies | level]',
-    summary: 'Deletes what its writer has seen of a key.',
+    summary: 'Deletes the versions of a key that the writer has seen.',
     since: '0.1.0',
     async run(call) {
-      const options = kvOptions(call.args, 2, ['CONTEXT', 'IF', 'W']);
+      const options = parseKvOptions(call.args, 2, ['CONTEXT', 'IF', 'W']);
       if (options.kind === 'refused') return options.reply;
       return write(call, { kind: 'delete' }, options.values);
     },
@@ -111,11 +111,11 @@ export const KV_COMMANDS = commandGroup('kvorum', [
     keys: oneKey('RO access'),
     categories: '@read @slow',
     syntax: 'key',
-    summary: 'Says what each replica has of a key, and why a read answers what it does.',
+    summary: 'Shows the state of a key on each replica and explains the result of a read.',
     since: '0.1.0',
     async run({ args, session, store }) {
       const explanation = await store.explain(session.keyspace, args[1] as Buffer);
-      return { kind: 'verbatim', text: explanationText(explanation) };
+      return { kind: 'verbatim', text: formatExplanation(explanation) };
     },
   },
 ]);
@@ -127,7 +127,7 @@ async function write(
 ): Promise<Reply> {
   const access = new KeyAccess(call);
   const { keyspace } = call.session;
-  const w = levelOf('W', W);
+  const w = parseLevelOption('W', W);
   if (isReply(w)) return w;
   const condition = IF && CONDITIONS.find((each) => each === IF.toString('latin1').toLowerCase());
   if (IF !== undefined && condition === undefined) return NO_CONDITION;
@@ -138,7 +138,7 @@ async function write(
 
 /** Builds the reply to KV.GET. */
 export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOutcome): Reply {
-  if (outcome.kind === 'no-answer') return noAnswer(outcome);
+  if (outcome.kind === 'no-answer') return readFailedReply(outcome);
   const values = outcome.kind === 'found' ? outcome.values : [];
   return map([
     ['values', values.map(({ value }) => value)],
@@ -151,7 +151,7 @@ export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOu
 
 /** Builds the reply to KV.PUT and KV.DEL. */
 export function writeReply(store: Store, keyspace: KeyspaceNumber, outcome: WriteOutcome): Reply {
-  if (isUnwritten(outcome)) return unwritten(outcome);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   // The condition did not hold, or there was no value to delete.
   if (outcome.kind === 'condition-failed') return map([['applied', 0]]);
   return map([
@@ -195,7 +195,7 @@ export type KvOptions =
  * Parses the options of a KV command from argument `from` on. They may come in any order and letter
  * case; each may occur once and takes one argument.
  */
-export function kvOptions(
+export function parseKvOptions(
   args: Call['args'],
   from: number,
   allowed: readonly KvOption[],
@@ -205,7 +205,7 @@ export function kvOptions(
     const typed = (args[at] as Buffer).toString('latin1');
     const name = allowed.find((each) => each === typed.toUpperCase());
     if (name === undefined) {
-      const why = `unknown option '${printable(typed)}', there are`;
+      const why = `unknown option '${printable(typed)}', expected`;
       return refused(error(`ERR ${why} ${allowed.join(', ')} [BAD_OPTION]`));
     }
     const value = args[at + 1];
@@ -216,26 +216,26 @@ export function kvOptions(
 }
 
 /** Parses an integer from 1 to `maximum`. Returns undefined without `word`, or an error reply. */
-export function numberIn(
+export function parseNumberOption(
   name: KvOption,
   word: Buffer | undefined,
-  most: number,
+  maximum: number,
 ): number | undefined | ReplyNode {
   if (word === undefined) return undefined;
   const value = integer64(word);
-  if (value !== undefined && value >= 1n && value <= BigInt(most)) return Number(value);
-  return badOption(`${name} is a whole number from 1 to ${most}`);
+  if (value !== undefined && value >= 1n && value <= BigInt(maximum)) return Number(value);
+  return badOption(`${name} must be an integer from 1 to ${maximum}`);
 }
 
 /**
  * Parses a consistency level. Returns undefined without `word`, or an error reply if it is invalid.
  */
-export function levelOf(
+export function parseLevelOption(
   name: 'R' | 'W',
   word: Buffer | undefined,
 ): ConsistencyLevel | undefined | ReplyNode {
   if (word === undefined) return undefined;
-  return levelIn(word.toString('latin1')) ?? badOption(levelRule(name));
+  return parseConsistencyLevel(word.toString('latin1')) ?? badOption(levelRule(name));
 }
 
 function badOption(rule: string): ReplyNode {

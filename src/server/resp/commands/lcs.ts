@@ -15,7 +15,7 @@ const CELLS_MAX = 2 ** 25;
 /** A table of this size takes about a millisecond. Larger ones are filled in time slices. */
 const CELLS_PER_STEP = 2 ** 17;
 const TOO_LARGE = error(
-  `ERR LCS compares values of which the product of the lengths is at most ${CELLS_MAX}`,
+  `ERR LCS requires the product of the two lengths to be at most ${CELLS_MAX}`,
 );
 const BOTH = error('ERR If you want both the length and indexes, please just use IDX.');
 
@@ -39,21 +39,21 @@ export async function longestCommonSubsequence(
   a: Buffer,
   b: Buffer,
 ): Promise<Reply> {
-  const options = optionsOf(args.slice(3));
+  const options = parseOptions(args.slice(3));
   if ('reply' in options) return options.reply;
   if (options.isLength && options.isIndexed) return BOTH;
   const cells = (a.length + 1) * (b.length + 1);
   if (cells > CELLS_MAX) return TOO_LARGE;
-  const compare = async () => replyOf(a, b, await lengthsOf(a, b, server.clock), options);
+  const compare = async () => replyOf(a, b, await computeLengths(a, b, server.clock), options);
   if (cells <= CELLS_PER_STEP) return compare();
   // A node computes only one large table at a time.
-  return server.transactions.inLine('lcs', compare);
+  return server.transactions.enqueue('lcs', compare);
 }
 
 function replyOf(a: Buffer, b: Buffer, lengths: Uint16Array, options: LcsOptions): Reply {
   const length = lengths[lengths.length - 1] as number;
   if (options.isLength) return length;
-  const matches = matchesIn(a, b, lengths);
+  const matches = findMatches(a, b, lengths);
   if (!options.isIndexed) {
     return Buffer.concat(matches.map((match) => a.subarray(match.a, match.a + match.length)));
   }
@@ -64,22 +64,22 @@ function replyOf(a: Buffer, b: Buffer, lengths: Uint16Array, options: LcsOptions
   ]);
 }
 
-function optionsOf(words: readonly Buffer[]): LcsOptions | { readonly reply: Reply } {
-  const given = new Set<string>();
+function parseOptions(words: readonly Buffer[]): LcsOptions | { readonly reply: Reply } {
+  const flagWords = new Set<string>();
   let lengthMin = 0n;
   for (let at = 0; at < words.length; at++) {
     const word = (words[at] as Buffer).toString('latin1').toLowerCase();
     if (word === 'minmatchlen' && at + 1 < words.length) {
-      const least = integer64(words[++at]);
-      if (least === undefined) return { reply: NOT_AN_INTEGER };
-      lengthMin = least;
-    } else if (word === 'idx' || word === 'len' || word === 'withmatchlen') given.add(word);
+      const minimum = integer64(words[++at]);
+      if (minimum === undefined) return { reply: NOT_AN_INTEGER };
+      lengthMin = minimum;
+    } else if (word === 'idx' || word === 'len' || word === 'withmatchlen') flagWords.add(word);
     else return { reply: SYNTAX_ERROR };
   }
   return {
-    isLength: given.has('len'),
-    isIndexed: given.has('idx'),
-    withLengths: given.has('withmatchlen'),
+    isLength: flagWords.has('len'),
+    isIndexed: flagWords.has('idx'),
+    withLengths: flagWords.has('withmatchlen'),
     lengthMin,
   };
 }
@@ -96,13 +96,13 @@ function matchReply({ a, b, length }: Match, withLength: boolean): Reply {
  * Builds the table. The LCS length of the first i bytes of `a` and the first j of `b` is at index i
  * × (b.length + 1) + j.
  */
-async function lengthsOf(a: Buffer, b: Buffer, clock: Clock): Promise<Uint16Array> {
+async function computeLengths(a: Buffer, b: Buffer, clock: Clock): Promise<Uint16Array> {
   const width = b.length + 1;
   const lengths = new Uint16Array((a.length + 1) * width);
   const slices = new TimeSlices(clock);
   for (let from = width; from < lengths.length; from += CELLS_PER_STEP) {
     // The first step of a large table waits too, because another table may have just been filled.
-    if (lengths.length > CELLS_PER_STEP) await (from === width ? slices.nextTurn() : slices.next());
+    if (lengths.length > CELLS_PER_STEP) await (from === width ? slices.nextTick() : slices.next());
     fillCells(a, b, lengths, from);
   }
   return lengths;
@@ -126,7 +126,7 @@ function fillCells(a: Buffer, b: Buffer, lengths: Uint16Array, from: number): vo
 }
 
 /** Backtracks through the table as Redis does, so that both pick the same of several solutions. */
-function matchesIn(a: Buffer, b: Buffer, lengths: Uint16Array): Match[] {
+function findMatches(a: Buffer, b: Buffer, lengths: Uint16Array): Match[] {
   const width = b.length + 1;
   const matches: Match[] = [];
   let length = 0;

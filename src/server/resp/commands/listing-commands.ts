@@ -9,7 +9,7 @@
 
 import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { noAnswer } from '../protocol/error-replies.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { commandGroup } from '../session/command.ts';
 import { integer64, SYNTAX_ERROR } from './key-access.ts';
@@ -24,7 +24,7 @@ export const LISTING_COMMANDS = commandGroup('kvorum', [
     arity: 1,
     flags: 'readonly',
     categories: CATEGORIES,
-    summary: 'Lists the keyspaces: number, name, and how many keys the cluster has there.',
+    summary: 'Lists the keyspaces with their number, name and cluster-wide key count.',
     since: '0.2.0',
     async run({ session, store }) {
       const allowed = store.keyspaces.filter(({ number }) => {
@@ -43,23 +43,23 @@ export const LISTING_COMMANDS = commandGroup('kvorum', [
     flags: 'readonly',
     categories: CATEGORIES,
     syntax: 'cursor [COUNT count] [MATCH pattern] [SLOTS first last]',
-    summary: 'Lists the keys of the whole cluster page by page, or those of some slots.',
+    summary: 'Lists the keys of the whole cluster, or of a slot range, page by page.',
     since: '0.2.0',
     async run(call) {
       const { args, session, store } = call;
       const cursor = positionOf(args[1] as Buffer);
       if (cursor === undefined) return error('ERR invalid cursor');
-      const options = scanOptions(args.slice(2));
+      const options = parseScanOptions(args.slice(2));
       if (options === undefined) return SYNTAX_ERROR;
       const { count, first, last, pattern } = options;
       const select = keySelector(call, pattern);
       if (cursor === 'end' || cursor.slot > last) return [cursorOf(undefined), []];
       const from = cursor.slot < first ? { slot: first, hash: 0 } : cursor;
       const page = await store.listKeys({ keyspace: session.keyspace, from, count });
-      if (page.kind === 'no-answer') return noAnswer(page);
-      const isOver = page.next === undefined || page.next.slot > last;
-      const keys = isOver ? page.keys.filter((key) => slotOf(key) <= last) : page.keys;
-      return [cursorOf(isOver ? undefined : page.next), await select(keys)];
+      if (page.kind === 'no-answer') return readFailedReply(page);
+      const isLastPage = page.next === undefined || page.next.slot > last;
+      const keys = isLastPage ? page.keys.filter((key) => slotOf(key) <= last) : page.keys;
+      return [cursorOf(isLastPage ? undefined : page.next), await select(keys)];
     },
   },
 ]);
@@ -72,7 +72,7 @@ interface Options {
 }
 
 /** Parses the options of KV.SCAN. Returns undefined if they are invalid. */
-function scanOptions(words: readonly Buffer[]): Options | undefined {
+function parseScanOptions(words: readonly Buffer[]): Options | undefined {
   let count = COUNT_DEFAULT;
   let pattern: Buffer | undefined;
   let slots: readonly [number, number] | undefined;

@@ -25,7 +25,7 @@ class RefusingStore extends TestStore {
 
 const words = (...texts: string[]) => texts.map((text) => Buffer.from(text));
 const pairs = Array.from({ length: 1_000 }, (_, i) => [`k${i}`, `${i}`]).flat();
-const keys = pairs.filter((_, place) => place % 2 === 0);
+const keys = pairs.filter((_, index) => index % 2 === 0);
 
 describe('a command over many keys', () => {
   it('retries the keys that were rejected because of overload', async () => {
@@ -47,7 +47,7 @@ describe('a command over many keys', () => {
       /^-ERR indeterminate: some keys .*\(700 of 1000 keys, no space\); the others/,
     );
     assert.equal(await client.runWords(words('EXISTS', ...keys)), 300);
-    assert.ok(store.tried < 500, 'most of the others were not even tried');
+    assert.ok(store.tried < 500, 'most of the remaining keys were not tried');
     const none = String(shown(await client.runWords(words('MSET', ...pairs))));
     assert.match(none, /^-MISCONF .*no space \(Free some\.\) \[DISK_FULL\]$/);
   });
@@ -56,20 +56,20 @@ describe('a command over many keys', () => {
     const store = new TestStore();
     const plain = new TestPlainRequests(store);
     store.plain = plain;
-    let taken = 0;
-    plain.takes = () => ++taken % 3 > 0;
-    plain.isWrong = () => taken % 5 === 0;
+    let offered = 0;
+    plain.takes = () => ++offered % 3 > 0;
+    plain.isWrong = () => offered % 5 === 0;
     const client = new TestConnection(store);
-    let isOver = false;
+    let isDone = false;
     const confirmAll = async () => {
       for (const answer of plain.unanswered.splice(0)) await answer();
-      if (!isOver) setImmediate(confirmAll);
+      if (!isDone) setImmediate(confirmAll);
     };
     setImmediate(confirmAll);
     assert.equal(shown(await client.runWords(words('MSET', ...pairs))), '+OK');
-    assert.ok(taken > 500, `${taken} writes were offered`);
+    assert.ok(offered > 500, `${offered} writes were offered`);
     const reply = (await client.runWords(words('MGET', ...keys, 'none'))) as (Buffer | null)[];
-    isOver = true;
+    isDone = true;
     assert.deepEqual(reply.map(String), [...keys.map((_, i) => `${i}`), 'null']);
   });
 
@@ -88,16 +88,16 @@ describe('a command over many keys', () => {
   it('yields to other clients', async () => {
     const client = new TestConnection(new TestStore());
     const many = Array.from({ length: 50_000 }, (_, i) => Buffer.from(`k${i}`));
-    let turns = 0;
-    let isOver = false;
+    let ticks = 0;
+    let isDone = false;
     const count = () => {
-      turns += 1;
-      if (!isOver) setImmediate(count);
+      ticks += 1;
+      if (!isDone) setImmediate(count);
     };
     setImmediate(count);
     const reply = await client.runWords([Buffer.from('DEL'), ...many]);
-    isOver = true;
+    isDone = true;
     assert.equal(reply, 0);
-    assert.ok(turns > 5, `${turns} turns of the event loop`);
+    assert.ok(ticks > 5, `${ticks} event-loop ticks`);
   });
 });

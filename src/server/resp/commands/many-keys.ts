@@ -9,10 +9,10 @@ import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, WriteOk, WriteOutcome } from '../../../node/store.ts';
 import {
-  isUnwritten,
+  type FailedWriteOutcome,
+  isFailedWrite,
   replyOfThrown,
-  type Unwritten,
-  unwritten,
+  writeFailedReply,
 } from '../protocol/error-replies.ts';
 import { bytesOf, error, type Reply, streamedArray } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
@@ -50,7 +50,7 @@ export class ManyKeys {
     const { args } = this.#call;
     const summary = new WriteSummary();
     const seen = args.length > 1 + step ? new SeenKeys() : undefined;
-    const written = this.#each(keyIndexesBackward(args, step), (at) => {
+    const written = this.#forEach(keyIndexesBackward(args, step), (at) => {
       const key = args[at] as Buffer;
       return seen?.add(key) === false ? undefined : this.#write(summary, key, changeAt(at));
     });
@@ -76,15 +76,15 @@ export class ManyKeys {
     }
   }
 
-  /** Reads the keys until `note` answers false; throws or rejects if a read does. */
-  read(keys: Iterable<Buffer>, note: (outcome: GetOutcome) => boolean): MaybePromise<void> {
+  /** Reads the keys until `onOutcome` returns false. Throws or rejects if a read does. */
+  read(keys: Iterable<Buffer>, onOutcome: (outcome: GetOutcome) => boolean): MaybePromise<void> {
     let isWanted = true;
-    return this.#each(keys, (key) => {
+    return this.#forEach(keys, (key) => {
       if (!isWanted) return undefined;
       return thenOrNow(
         this.#retryingOverload(() => this.#keys.read(key)),
         (outcome) => {
-          isWanted = note(outcome) && isWanted;
+          isWanted = onOutcome(outcome) && isWanted;
         },
       );
     });
@@ -94,28 +94,31 @@ export class ManyKeys {
    * Returns a streamed array with one reply per key, in order. Keys are read only as fast as the
    * client consumes the replies.
    */
-  inOrder(keys: readonly Buffer[], answer: (outcome: GetOutcome) => Reply): MaybePromise<Reply> {
+  streamInOrder(
+    keys: readonly Buffer[],
+    toReply: (outcome: GetOutcome) => Reply,
+  ): MaybePromise<Reply> {
     let from = 0;
     // A transaction has already read its keys, so it can start with a full-sized part.
-    let atOnce = this.#call.store instanceof StagedStore ? PIECE_KEYS : FIRST_PIECE_KEYS;
+    let pieceKeys = this.#call.store instanceof StagedStore ? PIECE_KEYS : FIRST_PIECE_KEYS;
     return streamedArray(keys.length, () => {
       if (from === keys.length) return undefined;
-      const wanted = keys.slice(from, from + atOnce);
+      const wanted = keys.slice(from, from + pieceKeys);
       const piece = new Piece(wanted.length);
-      const filled = this.#each(wanted.keys(), (place) => {
-        if (!piece.hasRoomFor(place)) return undefined;
-        const reply = this.#replyOf(wanted[place] as Buffer, answer);
-        return thenOrNow(reply, (each) => piece.put(place, each));
+      const filled = this.#forEach(wanted.keys(), (index) => {
+        if (!piece.hasRoomFor(index)) return undefined;
+        const reply = this.#replyOf(wanted[index] as Buffer, toReply);
+        return thenOrNow(reply, (each) => piece.put(index, each));
       });
       return thenOrNow(filled, () => {
         from += piece.items.length;
-        atOnce = piece.keysOfNext();
+        pieceKeys = piece.nextPieceKeys();
         return piece.items;
       });
     });
   }
 
-  #replyOf(key: Buffer, answer: (outcome: GetOutcome) => Reply): MaybePromise<Reply> {
+  #replyOf(key: Buffer, toReply: (outcome: GetOutcome) => Reply): MaybePromise<Reply> {
     const failed = (thrown: unknown): Reply => {
       const reply = replyOfThrown(thrown);
       if (reply === undefined) throw thrown;
@@ -123,8 +126,8 @@ export class ManyKeys {
     };
     try {
       const outcome = this.#retryingOverload(() => this.#keys.read(key));
-      if (outcome instanceof Promise) return outcome.then(answer).catch(failed);
-      return answer(outcome);
+      if (outcome instanceof Promise) return outcome.then(toReply).catch(failed);
+      return toReply(outcome);
     } catch (thrown) {
       return failed(thrown);
     }
@@ -134,16 +137,19 @@ export class ManyKeys {
    * Runs the items one after another as long as they finish synchronously, as they do in scripts.
    * Once an item has to wait, the rest run concurrently, up to a connection's in-flight limit.
    */
-  #each<Item>(items: Iterable<Item>, run: (item: Item) => MaybePromise<void>): MaybePromise<void> {
+  #forEach<Item>(
+    items: Iterable<Item>,
+    run: (item: Item) => MaybePromise<void>,
+  ): MaybePromise<void> {
     const iterator = items[Symbol.iterator]();
     for (let step = iterator.next(); !step.done; step = iterator.next()) {
       const waiting = run(step.value) ?? this.#slices.next();
-      if (waiting !== undefined) return this.#eachOther(iterator, run, waiting);
+      if (waiting !== undefined) return this.#runRestConcurrently(iterator, run, waiting);
     }
     return undefined;
   }
 
-  async #eachOther<Item>(
+  async #runRestConcurrently<Item>(
     iterator: Iterator<Item>,
     run: (item: Item) => MaybePromise<void>,
     waiting: Promise<void>,
@@ -155,7 +161,7 @@ export class ManyKeys {
         await first;
         for (;;) {
           // Another worker may use up the new slice before this one continues.
-          for (let turn = slices.next(); turn !== undefined; turn = slices.next()) await turn;
+          for (let tick = slices.next(); tick !== undefined; tick = slices.next()) await tick;
           const step = iterator.next();
           if (step.done || isBroken) return;
           await run(step.value);
@@ -207,7 +213,7 @@ export class WriteSummary {
   #keys = 0;
   #written = 0;
   #failed = 0;
-  #worst: Unwritten | undefined;
+  #worst: FailedWriteOutcome | undefined;
   #thrown: KvorumError | undefined;
   #leastReplicated: WriteOk | undefined;
 
@@ -228,13 +234,14 @@ export class WriteSummary {
 
   add(outcome: WriteOutcome): void {
     this.#keys += 1;
-    if (isUnwritten(outcome)) {
+    if (isFailedWrite(outcome)) {
       this.#failed += 1;
       if (this.#worst === undefined || outcome.kind === 'indeterminate') this.#worst = outcome;
     } else if (outcome.kind === 'ok') {
       this.#written += 1;
-      const least = this.#leastReplicated?.receipt.nodes.length ?? Number.POSITIVE_INFINITY;
-      if (outcome.receipt.nodes.length < least) this.#leastReplicated = outcome;
+      const fewestReplicas =
+        this.#leastReplicated?.receipt.nodes.length ?? Number.POSITIVE_INFINITY;
+      if (outcome.receipt.nodes.length < fewestReplicas) this.#leastReplicated = outcome;
     }
   }
 
@@ -258,12 +265,12 @@ export class WriteSummary {
   failure(): Reply | undefined {
     if (this.#failed === 0) return undefined;
     if (this.#failed === this.#keys) {
-      if (this.#worst !== undefined) return unwritten(this.#worst);
+      if (this.#worst !== undefined) return writeFailedReply(this.#worst);
       if (this.#thrown !== undefined) throw this.#thrown;
     }
     const why = this.#thrown?.message ?? `W=${this.#worst?.needed}`;
     const numbers = `${this.#failed} of ${this.#keys} keys, ${why}`;
-    const advice = 'the others are written: read them back before writing again';
+    const advice = 'the others were written: read them back before writing again';
     return error(
       `ERR indeterminate: some keys were not written (${numbers}); ${advice} [INDETERMINATE]`,
     );
@@ -284,13 +291,13 @@ class Piece {
     this.items = new Array<Reply>(count).fill(null);
   }
 
-  hasRoomFor(place: number): boolean {
-    return place < this.items.length;
+  hasRoomFor(index: number): boolean {
+    return index < this.items.length;
   }
 
-  put(place: number, reply: Reply): void {
-    if (!this.hasRoomFor(place)) return;
-    this.items[place] = reply;
+  put(index: number, reply: Reply): void {
+    if (!this.hasRoomFor(index)) return;
+    this.items[index] = reply;
     this.#bytes += bytesOf(reply);
     while (this.#bytes > PIECE_BYTES && this.items.length > 1) {
       this.#bytes -= bytesOf(this.items.pop() as Reply);
@@ -298,7 +305,7 @@ class Piece {
   }
 
   /** Estimates from this part how many keys fit into the next one. */
-  keysOfNext(): number {
+  nextPieceKeys(): number {
     const { length } = this.items;
     if (length < this.#count) return length;
     const fitting = Math.ceil((length * PIECE_BYTES) / (2 * this.#bytes + 1));

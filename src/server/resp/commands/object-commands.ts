@@ -6,7 +6,7 @@ import {
   type LiveValue,
   millisOf,
 } from '../../../node/store.ts';
-import { noAnswer } from '../protocol/error-replies.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess } from './key-access.ts';
@@ -30,9 +30,9 @@ interface Found {
   accesses(): Promise<KeyAccesses>;
 }
 
-const about = (
+const objectRow = (
   row: Pick<Row, 'name' | 'summary' | 'since'>,
-  answer: (found: Found) => Reply | Promise<Reply>,
+  toReply: (found: Found) => Reply | Promise<Reply>,
 ): Row => ({
   ...row,
   arity: 3,
@@ -46,12 +46,16 @@ const about = (
     const [keyspace, key] = [call.session.keyspace, call.args[2] as Buffer];
     const read = await new KeyAccess(call).read(key);
     if (read.kind === 'missing') return null;
-    if (read.kind !== 'found') return noAnswer(read);
+    if (read.kind !== 'found') return readFailedReply(read);
     const { value, time } = read.values[0] as LiveValue;
     // A value written by the current transaction has no timestamp yet.
     const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
     const { policy } = store.limits.limitOf(keyspace);
-    return answer({ value, policy, accesses: () => store.limits.accessesOf(keyspace, key, ageMs) });
+    return toReply({
+      value,
+      policy,
+      accesses: () => store.limits.accessesOf(keyspace, key, ageMs),
+    });
   },
 });
 
@@ -61,14 +65,14 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about how a value is held.',
+    summary: 'Inspects how a value is stored.',
     since: '2.2.3',
     complexity: 'See each subcommand',
     subcommands: [
-      about(
+      objectRow(
         {
           name: 'encoding',
-          summary: 'Answers int, embstr or raw, as Redis would.',
+          summary: 'Returns int, embstr or raw, as Redis would.',
           since: '2.2.3',
         },
         ({ value }) => {
@@ -77,19 +81,19 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
           return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
         },
       ),
-      about(
+      objectRow(
         {
           name: 'freq',
-          summary: 'Answers the logarithmic access counter under an LFU policy.',
+          summary: 'Returns the logarithmic access counter under an LFU policy.',
           since: '4.0.0',
         },
         async ({ policy, accesses }) =>
           policy.endsWith('lfu') ? (await accesses()).frequency : NOT_LFU,
       ),
-      about(
+      objectRow(
         {
           name: 'idletime',
-          summary: 'Answers the seconds since the last use under an LRU policy, or else 0.',
+          summary: 'Returns the seconds since the last access under an LRU policy, otherwise 0.',
           since: '2.2.3',
         },
         async ({ policy, accesses }) => {
@@ -97,7 +101,7 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
           return policy.endsWith('lru') ? Math.floor((await accesses()).idleMs / 1000) : 0;
         },
       ),
-      about({ name: 'refcount', summary: 'Answers 1.', since: '2.2.3' }, () => 1),
+      objectRow({ name: 'refcount', summary: 'Returns 1.', since: '2.2.3' }, () => 1),
     ],
   },
 ]);

@@ -11,7 +11,12 @@ import {
   DEFAULT_SUBSCRIPTION_LIMITS,
   type Scope,
 } from '../notify/channels.ts';
-import { allNames, encodeQuestion, type Question, sumOf } from '../notify/server-questions.ts';
+import {
+  allNames,
+  encodeServerRequest,
+  type ServerRequest,
+  sumOf,
+} from '../notify/server-requests.ts';
 import { errorWithBytes, type Reply, streamedArray } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
@@ -23,7 +28,7 @@ const PIECE_NAMES = 10_000;
 const CATEGORIES = '@pubsub @slow';
 const PER_NAME = 'O(N) for N names';
 
-interface Kin {
+interface SubscriptionKind {
   readonly name: string;
   readonly scope: Scope;
   readonly since: string;
@@ -31,7 +36,7 @@ interface Kin {
   readonly syntax: string;
 }
 
-const KIN: readonly Kin[] = [
+const SUBSCRIPTION_KINDS: readonly SubscriptionKind[] = [
   { name: '', scope: 'channels', since: '2.0.0', what: 'channels', syntax: 'channel' },
   { name: 'p', scope: 'patterns', since: '2.0.0', what: 'patterns', syntax: 'pattern' },
   {
@@ -44,14 +49,14 @@ const KIN: readonly Kin[] = [
 ];
 
 export const PUBSUB_COMMANDS = commandGroup('pubsub', [
-  ...KIN.flatMap(listenerRows),
+  ...SUBSCRIPTION_KINDS.flatMap(subscriptionRows),
   {
     name: 'publish',
     arity: 3,
     flags: 'pubsub loading stale fast',
     categories: '@pubsub @fast',
     syntax: 'channel message',
-    summary: 'Sends a message to all who listen to a channel, on every node.',
+    summary: 'Sends a message to all subscribers of a channel, on every node.',
     since: '2.0.0',
     complexity: 'O(N) for N subscribers and patterns',
     run: (call) => publish(call, 'channels'),
@@ -63,7 +68,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
     keys: oneKey('not_key'),
     categories: '@pubsub @fast',
     syntax: 'shardchannel message',
-    summary: 'Sends a message to all who listen to a sharded channel.',
+    summary: 'Sends a message to all subscribers of a sharded channel.',
     since: '7.0.0',
     complexity: 'O(N) for N subscribers',
     run: (call) => publish(call, 'shardChannels'),
@@ -73,7 +78,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
     arity: -2,
     flags: '',
     categories: '@slow',
-    summary: 'Commands about channels.',
+    summary: 'Inspects channels and subscriptions.',
     since: '2.8.0',
     complexity: 'See each subcommand',
     subcommands: [
@@ -84,7 +89,7 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
         arity: 2,
         flags: 'pubsub loading stale',
         categories: CATEGORIES,
-        summary: 'Counts the patterns that somebody listens to.',
+        summary: 'Counts the patterns that have a subscriber.',
         since: '2.8.0',
         run: async (call) => (await namesOf(call, 'patterns')).length,
       },
@@ -95,27 +100,27 @@ export const PUBSUB_COMMANDS = commandGroup('pubsub', [
 ]);
 
 /** Returns the subscribe and unsubscribe commands for one kind of subscription. */
-function listenerRows({ name, scope, since, what, syntax }: Kin): Row[] {
+function subscriptionRows({ name, scope, since, what, syntax }: SubscriptionKind): Row[] {
   const keys = scope === 'shardChannels' ? allKeys('not_key') : undefined;
   const common = { flags: LISTENING_FLAGS, keys, categories: CATEGORIES, since };
-  const joining = `${name}subscribe`;
-  const leaving = `${name}unsubscribe`;
+  const subscribeName = `${name}subscribe`;
+  const unsubscribeName = `${name}unsubscribe`;
   return [
     {
-      ...{ ...common, name: joining, arity: -2, complexity: PER_NAME },
+      ...{ ...common, name: subscribeName, arity: -2, complexity: PER_NAME },
       syntax: `${syntax} [${syntax} ...]`,
-      summary: `Listens to ${what}.`,
+      summary: `Subscribes to ${what}.`,
       run({ args, session, server }) {
         const names = args.slice(1);
         const counts = server.channels.joinAll(session, scope, names);
-        const messages = names.map((topic, at) => [joining, topic, counts[at] as number]);
+        const messages = names.map((topic, at) => [subscribeName, topic, counts[at] as number]);
         return { kind: 'pushes', messages };
       },
     },
     {
-      ...{ ...common, name: leaving, arity: -1, complexity: PER_NAME },
+      ...{ ...common, name: unsubscribeName, arity: -1, complexity: PER_NAME },
       syntax: `[${syntax} [${syntax} ...]]`,
-      summary: `Stops listening to ${what}; without a name to all of them.`,
+      summary: `Unsubscribes from the given ${what}, or from all of them.`,
       run({ args, session, server }) {
         const named =
           args.length > 1
@@ -123,9 +128,9 @@ function listenerRows({ name, scope, since, what, syntax }: Kin): Row[] {
             : Array.from(session.listening?.[scope] ?? [], (key) => Buffer.from(key, 'latin1'));
         const messages = named.map((topic): readonly Reply[] => {
           server.channels.leave(session, scope, topic);
-          return [leaving, topic, countOf(session, scope)];
+          return [unsubscribeName, topic, countOf(session, scope)];
         });
-        if (messages.length === 0) messages.push([leaving, null, countOf(session, scope)]);
+        if (messages.length === 0) messages.push([unsubscribeName, null, countOf(session, scope)]);
         return { kind: 'pushes', messages };
       },
     },
@@ -139,9 +144,13 @@ function publish(
   const [, channel, message] = args as readonly [Buffer, Buffer, Buffer];
   checkChannelName(channel);
   // Forward to the other nodes first, so that local delivery overlaps with the network round trip.
-  const asked = store.servers.ask(encodeQuestion({ kind: 'publish', scope, channel, message }));
-  const here = server.channels.publish(scope, channel, message);
-  return asked === undefined ? here : asked.then((answers) => sumOf([here], answers)[0] ?? here);
+  const forwarded = store.servers.broadcast(
+    encodeServerRequest({ kind: 'publish', scope, channel, message }),
+  );
+  const local = server.channels.publish(scope, channel, message);
+  return forwarded === undefined
+    ? local
+    : forwarded.then((responses) => sumOf([local], responses)[0] ?? local);
 }
 
 function namesRow(name: string, scope: Scope, since: string): Row {
@@ -151,7 +160,7 @@ function namesRow(name: string, scope: Scope, since: string): Row {
     flags: 'pubsub loading stale',
     categories: CATEGORIES,
     syntax: '[pattern]',
-    summary: 'Lists what somebody listens to.',
+    summary: 'Lists the channels that have a subscriber.',
     since,
     complexity: 'O(N) for N names',
     async run(call) {
@@ -178,16 +187,16 @@ function countsRow(name: string, scope: Scope, since: string): Row {
     flags: 'pubsub loading stale',
     categories: CATEGORIES,
     syntax: '[channel [channel ...]]',
-    summary: 'Counts who listens to each channel.',
+    summary: 'Counts the subscribers of each channel.',
     since,
     complexity: PER_NAME,
     async run(call) {
       const names = call.args.slice(2);
       if (names.length === 0) return [];
       checkNamesFitFrame(names);
-      const here = names.map((each) => call.server.channels.count(scope, each));
-      const sums = sumOf(here, await askOthers(call, { kind: 'count', scope, names }));
-      return names.flatMap((each, place): Reply[] => [each, sums[place] ?? 0]);
+      const local = names.map((each) => call.server.channels.count(scope, each));
+      const sums = sumOf(local, await queryOtherNodes(call, { kind: 'count', scope, names }));
+      return names.flatMap((each, index): Reply[] => [each, sums[index] ?? 0]);
     },
   };
 }
@@ -198,14 +207,14 @@ function checkNamesFitFrame(names: readonly Buffer[]): void {
   const bytesMax = DEFAULT_SUBSCRIPTION_LIMITS.connection.bytes;
   if (bytes <= bytesMax) return;
   const message = `the channel names have ${bytes} bytes; the maximum is ${bytesMax}`;
-  throw new KvorumError('VALUE_TOO_LARGE', message, 'Ask for fewer channels at a time.');
+  throw new KvorumError('VALUE_TOO_LARGE', message, 'Query fewer channels at a time.');
 }
 
 /** Returns the distinct names that have a subscriber on any node and match `glob`, if given. */
 async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]> {
-  const answers = await askOthers(call, { kind: 'names', scope });
-  const seen = answers.length > 0 ? new SeenKeys() : undefined;
-  const names = allNames(call.server.channels.names(scope), answers);
+  const responses = await queryOtherNodes(call, { kind: 'names', scope });
+  const seen = responses.length > 0 ? new SeenKeys() : undefined;
+  const names = allNames(call.server.channels.names(scope), responses);
   return new TimeSlices(call.server.clock).filter(names, (name) => {
     return (glob?.matches(name) ?? true) && (seen?.add(name) ?? true);
   });
@@ -215,9 +224,12 @@ async function namesOf(call: Call, scope: Scope, glob?: Glob): Promise<Buffer[]>
  * Sends a request to all other nodes. With `redirect = "moved"` each node reports only for itself,
  * as in SCAN, because cluster clients query every node and add up the results.
  */
-async function askOthers({ store, server }: Call, question: Question): Promise<readonly Buffer[]> {
+async function queryOtherNodes(
+  { store, server }: Call,
+  request: ServerRequest,
+): Promise<readonly Buffer[]> {
   if (server.redirect === 'moved') return [];
-  return (await store.servers.ask(encodeQuestion(question))) ?? [];
+  return (await store.servers.broadcast(encodeServerRequest(request))) ?? [];
 }
 
 function wrongCount({ args }: Call): Reply {

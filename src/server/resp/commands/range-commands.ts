@@ -4,7 +4,7 @@ import { integer64 } from '../../../base/integer64.ts';
 import type { GetOutcome } from '../../../node/store.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
-import { KeyAccess, NOT_AN_INTEGER, readRefusal } from './key-access.ts';
+import { KeyAccess, NOT_AN_INTEGER, readErrorReply } from './key-access.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
 const EMPTY = Buffer.alloc(0);
@@ -42,14 +42,14 @@ export const RANGE_COMMANDS = commandGroup('string', [
     keys: oneKey('RW insert'),
     categories: '@write @string @fast',
     syntax: 'key value',
-    summary: 'Appends to the value of a key; answers how many bytes it has then.',
+    summary: 'Appends to the value of a key and returns the new length.',
     since: '2.0.0',
     complexity: 'O(N) for a resulting value of N bytes',
     run(call) {
       return new KeyAccess(call).edit(call.args[1] as Buffer, 'append', call.args.slice(2));
     },
   },
-  rangeRow('getrange', 'Answers a part of the value; -1 is its last byte.', '2.4.0'),
+  rangeRow('getrange', 'Returns a range of the value; -1 is its last byte.', '2.4.0'),
   rangeRow('substr', 'The old name of GETRANGE.', '1.0.0'),
   {
     name: 'setrange',
@@ -58,7 +58,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     keys: oneKey('RW update'),
     categories: '@write @string @slow',
     syntax: 'key offset value',
-    summary: 'Overwrites a part of the value, which grows if it is shorter.',
+    summary: 'Overwrites a range of the value, extending it if needed.',
     since: '2.2.0',
     complexity: 'O(N) for a resulting value of N bytes',
     run(call) {
@@ -72,7 +72,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
     keys: { ...oneKey('RO access'), last: 2 },
     categories: '@read @string @slow',
     syntax: 'key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]',
-    summary: 'Answers the longest text that both values contain in order, with gaps.',
+    summary: 'Returns the longest common subsequence of two values.',
     since: '7.0.0',
     complexity: 'O(N*M) for values of N and M bytes',
     run: compareValues,
@@ -91,7 +91,7 @@ async function compareValues(call: Call): Promise<Reply> {
 
 /** Returns the value of a read (empty for a missing key), or the error reply if the read failed. */
 export function stringOf(outcome: GetOutcome): Reply {
-  const refusal = readRefusal(outcome);
+  const refusal = readErrorReply(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? (outcome.values[0]?.value ?? EMPTY) : EMPTY;
 }
@@ -113,8 +113,8 @@ export function rangeOf(
   length: number,
 ): { readonly from: number; readonly to: number } | undefined {
   const size = BigInt(length);
-  const place = (index: bigint) => (index >= 0n ? index : index + size < 0n ? 0n : index + size);
-  const from = place(start);
-  const to = place(end) >= size ? size - 1n : place(end);
+  const resolve = (index: bigint) => (index >= 0n ? index : index + size < 0n ? 0n : index + size);
+  const from = resolve(start);
+  const to = resolve(end) >= size ? size - 1n : resolve(end);
   return from > to ? undefined : { from: Number(from), to: Number(to) };
 }

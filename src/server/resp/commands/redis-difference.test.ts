@@ -52,8 +52,8 @@ after(() => redis?.stop());
 
 for (const name of readdirSync(TRANSCRIPTS)) {
   it(`${name}: replies equal redis-server's`, requires('redis7'), async (test) => {
-    await redis.ask([Buffer.from('RESET')]);
-    await redis.ask([Buffer.from('FLUSHALL')]);
+    await redis.send([Buffer.from('RESET')]);
+    await redis.send([Buffer.from('FLUSHALL')]);
     const client = new TestConnection(new NodeStore());
     let compared = 0;
     const different: Record<string, string> = {};
@@ -63,7 +63,7 @@ for (const name of readdirSync(TRANSCRIPTS)) {
       writer.write(await client.runWords(words));
       compared++;
       const ours = withoutNoteTexts(writer.take().toString('latin1'));
-      const theirs = withoutNoteTexts((await redis.ask(words)).toString('latin1'));
+      const theirs = withoutNoteTexts((await redis.send(words)).toString('latin1'));
       const expected = DIFFERENCES[line] ?? theirs;
       if (ours !== expected)
         different[line] = `ours ${JSON.stringify(ours)}, redis ${JSON.stringify(theirs)}`;

@@ -8,7 +8,7 @@ import { seedsFrom } from '../../../base/test-repeats.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
-import { drawCommand } from './test-drawn-commands.ts';
+import { generateCommand } from './test-generated-commands.ts';
 import { TestRedisServer } from './test-redis-server.ts';
 
 const NEEDS = requires('redis7');
@@ -22,22 +22,22 @@ after(() => redis?.stop());
 
 for (const seed of seedsFrom(1, 3)) {
   test(`${COMMANDS_PER_SEED} random commands match redis-server, seed ${seed}`, NEEDS, async () => {
-    await redis.ask([Buffer.from('FLUSHALL')]);
+    await redis.send([Buffer.from('FLUSHALL')]);
     const store = new NodeStore();
     const client = new TestConnection(store);
-    for (let drawn = 0; drawn < COMMANDS_PER_SEED; drawn++) {
+    for (let index = 0; index < COMMANDS_PER_SEED; index++) {
       store.nowMs = Date.now();
-      const line = drawCommand(seed * 1e6 + drawn);
+      const line = generateCommand(seed * 1e6 + index);
       const words = line.map((word) => Buffer.from(word, 'latin1'));
       const writer = new RespWriter();
       writer.write(await client.runWords(words));
       const ours = writer.take().toString('latin1');
-      assert.equal(ours, (await redis.ask(words)).toString('latin1'), JSON.stringify(line));
+      assert.equal(ours, (await redis.send(words)).toString('latin1'), JSON.stringify(line));
       const key = words[line[0] === 'BITOP' ? 2 : 1];
       if (key === undefined) continue;
       const value = new RespWriter();
       value.write(await client.runWords([Buffer.from('GET'), key]));
-      const theirs = await redis.ask([Buffer.from('GET'), key]);
+      const theirs = await redis.send([Buffer.from('GET'), key]);
       assert.equal(value.take().toString('latin1'), theirs.toString('latin1'), `after ${line}`);
     }
   });

@@ -91,7 +91,7 @@ describe('KEYS, DBSIZE, FLUSHDB, FLUSHALL', () => {
     store.nextWrites = [{ kind: 'indeterminate', needed: 2, got: 1 }];
     const reply = String(shown(await client.run('FLUSHDB')));
     assert.match(reply, /^-NOREPLICAS Not enough good replicas.*\(W=2, 1 confirmed in time; /);
-    assert.match(reply, /; at least 2 keys are deleted, and perhaps 1 more; safe to retry\)/);
+    assert.match(reply, /; at least 2 keys were deleted, and perhaps 1 more; safe to retry\)/);
   });
 });
 

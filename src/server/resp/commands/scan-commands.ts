@@ -14,7 +14,12 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts
 import type { KeyPage, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { FailureCause } from '../../write-failure.ts';
-import { describeUnwritten, isUnwritten, noAnswer, replyOf } from '../protocol/error-replies.ts';
+import {
+  describeFailedWrite,
+  isFailedWrite,
+  readFailedReply,
+  replyOf,
+} from '../protocol/error-replies.ts';
 import { error, OK, type Reply, streamedArray } from '../protocol/reply.ts';
 import { type Call, commandGroup } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
@@ -37,7 +42,7 @@ const PAGE_KEYS = 1000;
  */
 const KEYS_BYTES_MAX = 64 * 1024 * 1024;
 const TOO_MANY_KEYS = error(
-  `ERR the keys have more than ${KEYS_BYTES_MAX} bytes; list them with SCAN [VALUE_TOO_LARGE]`,
+  `ERR the matching keys exceed ${KEYS_BYTES_MAX} bytes; list them with SCAN [VALUE_TOO_LARGE]`,
 );
 
 /** Number of keys per part of the reply to KEYS. */
@@ -52,13 +57,13 @@ export const SCAN_COMMANDS = [
       categories: '@keyspace @read @slow',
       tips: 'nondeterministic_output request_policy:special',
       syntax: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
-      summary: 'Lists the keys of the whole cluster page by page; a cursor is good on every node.',
+      summary: 'Lists the keys of the whole cluster page by page; cursors work on every node.',
       since: '2.8.0',
       complexity: 'O(COUNT) per page, so O(N) to visit N keys',
       async run(call) {
         const from = positionOf(call.args[1] as Buffer);
         if (from === undefined) return error('ERR invalid cursor');
-        const options = scanOptions(call.args.slice(2));
+        const options = parseScanOptions(call.args.slice(2));
         if ('refused' in options) return options.refused;
         const { count, pattern, type } = options;
         // Every value is a string, so a scan for any other type is empty.
@@ -67,9 +72,9 @@ export const SCAN_COMMANDS = [
         const only = pattern && onlySlotOf(pattern);
         const start = only !== undefined && from.slot < only ? { slot: only, hash: 0 } : from;
         const page = await pageOf(call, start, count);
-        if (page.kind === 'no-answer') return noAnswer(page);
-        const isOver = only !== undefined && page.next !== undefined && page.next.slot > only;
-        return [cursorOf(isOver ? undefined : page.next), await select(page.keys)];
+        if (page.kind === 'no-answer') return readFailedReply(page);
+        const isLastPage = only !== undefined && page.next !== undefined && page.next.slot > only;
+        return [cursorOf(isLastPage ? undefined : page.next), await select(page.keys)];
       },
     },
     {
@@ -92,8 +97,8 @@ export const SCAN_COMMANDS = [
         let from: KeyPosition | undefined = { slot: only ?? (0 as Slot), hash: 0 };
         while (from !== undefined && (only === undefined || from.slot === only)) {
           const page = await pageOf(call, from, PAGE_KEYS);
-          if (page.kind === 'no-answer') return noAnswer(page);
-          if (call.session.isOver) return null;
+          if (page.kind === 'no-answer') return readFailedReply(page);
+          if (call.session.isClosed) return null;
           for (const key of await select(page.keys)) {
             found.bytes(key);
             count += 1;
@@ -115,7 +120,7 @@ export const SCAN_COMMANDS = [
       flags: 'readonly',
       categories: '@keyspace @read @slow',
       tips: 'request_policy:all_shards nondeterministic_output',
-      summary: 'Answers some key: the next one after a random place.',
+      summary: 'Returns a random key: the first one after a random position.',
       since: '1.0.0',
       run: randomKey,
     },
@@ -150,7 +155,7 @@ export const SCAN_COMMANDS = [
       since: '1.0.0',
       complexity: PER_KEY,
       async run(call) {
-        return flushSyntax(call) ?? (await flush(call, [call.session.keyspace]));
+        return checkFlushSyntax(call) ?? (await flush(call, [call.session.keyspace]));
       },
     },
     {
@@ -165,7 +170,7 @@ export const SCAN_COMMANDS = [
       complexity: PER_KEY,
       async run(call) {
         const everything = call.store.keyspaces.map(({ number }) => number);
-        return flushSyntax(call) ?? (await flush(call, everything));
+        return checkFlushSyntax(call) ?? (await flush(call, everything));
       },
     },
     {
@@ -174,7 +179,7 @@ export const SCAN_COMMANDS = [
       flags: 'write fast',
       categories: '@keyspace @write @fast @dangerous',
       syntax: 'index1 index2',
-      summary: 'Refused: a keyspace keeps its number.',
+      summary: 'Always fails, because a keyspace cannot change its number.',
       since: '4.0.0',
       run: () => SWAPDB_REFUSED,
     },
@@ -187,7 +192,7 @@ interface ScanOptions {
   readonly type: string | undefined;
 }
 
-function scanOptions(words: readonly Buffer[]): ScanOptions | { refused: Reply } {
+function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Reply } {
   let count = COUNT_DEFAULT;
   let pattern: Buffer | undefined;
   let type: string | undefined;
@@ -198,10 +203,10 @@ function scanOptions(words: readonly Buffer[]): ScanOptions | { refused: Reply }
     if (option === 'match') pattern = value;
     else if (option === 'type') type = value.toString('latin1').toLowerCase();
     else if (option === 'count') {
-      const given = integer64(value);
-      if (given === undefined) return { refused: NOT_AN_INTEGER };
-      if (given < 1n) return { refused: SYNTAX_ERROR };
-      count = Math.min(Number(given), COUNT_MAX);
+      const requested = integer64(value);
+      if (requested === undefined) return { refused: NOT_AN_INTEGER };
+      if (requested < 1n) return { refused: SYNTAX_ERROR };
+      count = Math.min(Number(requested), COUNT_MAX);
     } else return { refused: SYNTAX_ERROR };
   }
   return { count, pattern, type };
@@ -215,13 +220,13 @@ async function pageOf(
   const { keyspace } = session;
   if (server.redirect !== 'moved') return store.listKeys({ keyspace, from, count });
   const ranges = ownRanges(store);
-  const start = nextIn(ranges, from);
+  const start = nextPositionIn(ranges, from);
   if (start === undefined) return { kind: 'page', keys: [], next: undefined };
   const page = await store.listKeys({ keyspace, from: start, count });
   if (page.kind === 'no-answer') return page;
-  const isOwn = (slot: Slot) => nextIn(ranges, { slot, hash: 0 })?.slot === slot;
+  const isOwn = (slot: Slot) => nextPositionIn(ranges, { slot, hash: 0 })?.slot === slot;
   const keys = page.keys.filter((key) => isOwn(slotOf(key)));
-  return { kind: 'page', keys, next: page.next && nextIn(ranges, page.next) };
+  return { kind: 'page', keys, next: page.next && nextPositionIn(ranges, page.next) };
 }
 
 async function randomKey(call: Call): Promise<Reply> {
@@ -230,7 +235,7 @@ async function randomKey(call: Call): Promise<Reply> {
     let from: KeyPosition | undefined = begin;
     while (from !== undefined) {
       const page: KeyPage = await pageOf(call, from, 1);
-      if (page.kind === 'no-answer') return noAnswer(page);
+      if (page.kind === 'no-answer') return readFailedReply(page);
       if (page.keys.length > 0) return page.keys[0] as Buffer;
       from = page.next;
     }
@@ -245,7 +250,7 @@ function ownRanges(store: Store): OwnedRange[] {
 }
 
 /** Returns the first position within `ranges` that is not before `from`. */
-function nextIn(ranges: readonly OwnedRange[], from: KeyPosition): KeyPosition | undefined {
+function nextPositionIn(ranges: readonly OwnedRange[], from: KeyPosition): KeyPosition | undefined {
   const range = ranges.find(({ to }) => to >= from.slot);
   if (range === undefined || range.from <= from.slot) return range && from;
   return { slot: range.from, hash: 0 };
@@ -317,7 +322,7 @@ export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
  */
 async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply> {
   const { server, session, store } = call;
-  server.access.noteAct(
+  server.access.logAdminAction(
     session,
     `flush of ${all.length === 1 ? `keyspace ${all[0]}` : 'all keyspaces'}`,
   );
@@ -336,15 +341,15 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
       );
       counts.deleted += outcomes.filter(({ kind }) => kind === 'ok').length;
       counts.unknown += outcomes.filter(({ kind }) => kind === 'indeterminate').length;
-      const failed = outcomes.find(isUnwritten);
-      if (failed) return flushStopped(counts, describeUnwritten(failed));
+      const failed = outcomes.find(isFailedWrite);
+      if (failed) return flushStopped(counts, describeFailedWrite(failed));
       from = page.next;
     }
   }
   return OK;
 }
 
-function flushSyntax({ args }: Call): Reply | undefined {
+function checkFlushSyntax({ args }: Call): Reply | undefined {
   if (args.length === 1) return undefined;
   const isKnown = /^(async|sync)$/i.test((args[1] as Buffer).toString('latin1'));
   return isKnown && args.length === 2 ? undefined : SYNTAX_ERROR;
@@ -360,7 +365,7 @@ function flushStopped(
   { code, message }: FailureCause,
 ): Reply {
   const others = unknown === 0 ? '' : `, and perhaps ${unknown} more`;
-  const known = `at least ${deleted} keys are deleted${others}`;
+  const known = `at least ${deleted} keys were deleted${others}`;
   // INDETERMINATE would keep clients from retrying.
   const retriable = code === 'INDETERMINATE' ? 'NOT_ENOUGH_REPLICAS' : code;
   return replyOf(retriable, `(${message}; ${known}; safe to retry)`);

@@ -4,7 +4,7 @@ import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { HeldEvents } from '../notify/keyspace-events.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
-import { missingInScript } from '../protocol/missing-commands.ts';
+import { findUnsupportedCommand } from '../protocol/missing-commands.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
@@ -38,7 +38,7 @@ export const TOO_MANY_KEYS = error("ERR Number of keys can't be greater than num
 export const NEGATIVE_KEYS = error("ERR Number of keys can't be negative");
 const NO_CLUSTER = error("ERR Can not run script on cluster, 'no-cluster' flag is set.");
 const WRITES = error('ERR Can not execute a script with write flag using *_ro command.');
-const FULL = error('ERR there is no room for more scripts: SCRIPT FLUSH forgets them all');
+const FULL = error('ERR the script cache is full: SCRIPT FLUSH clears it');
 
 export function keys(access: string, notes?: string): KeySpec {
   return { first: 3, last: 3, step: 1, countAt: 2, access: access.split(' '), notes };
@@ -51,8 +51,8 @@ export const MAY_READ =
 
 /** Returns the script commands. Scripts use `find` to look up the commands that they call. */
 export function scriptCommands(find: FindCommand): CommandEntry[] {
-  const complexity = 'That of the script and the commands that it calls';
-  const runs = (isReadOnly: boolean, given: Kind['given']): Handler => {
+  const complexity = 'Depends on the script and the commands that it calls';
+  const runs = (isReadOnly: boolean, given: EvalVariant['given']): Handler => {
     return (call) => evaluate(call, find, { isReadOnly, given });
   };
   return commandGroup('scripting', [
@@ -63,10 +63,10 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
       keys: keys('RW access update', MAY_WRITE),
       categories: CATEGORIES,
       syntax: 'script numkeys [key [key ...]] [arg [arg ...]]',
-      summary: 'Runs a script in Lua, whose keys share a slot, as one change.',
+      summary: 'Runs a Lua script atomically; its keys must share a slot.',
       since: '2.6.0',
       complexity,
-      run: runs(false, scriptGiven),
+      run: runs(false, resolveScriptByText),
     },
     {
       name: 'evalsha',
@@ -75,10 +75,10 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
       keys: keys('RW access update'),
       categories: CATEGORIES,
       syntax: 'sha1 numkeys [key [key ...]] [arg [arg ...]]',
-      summary: 'Runs a script that a node of the cluster knows, by its SHA-1.',
+      summary: 'Runs a script that is cached on any node, by its SHA-1.',
       since: '2.6.0',
       complexity,
-      run: runs(false, scriptNamed),
+      run: runs(false, resolveScriptBySha),
     },
     {
       name: 'eval_ro',
@@ -87,10 +87,10 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
       keys: keys('RO access', MAY_READ),
       categories: CATEGORIES,
       syntax: 'script numkeys [key [key ...]] [arg [arg ...]]',
-      summary: 'Runs a script that writes nothing.',
+      summary: 'Runs a read-only script.',
       since: '7.0.0',
       complexity,
-      run: runs(true, scriptGiven),
+      run: runs(true, resolveScriptByText),
     },
     {
       name: 'evalsha_ro',
@@ -99,17 +99,17 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
       keys: keys('RO access'),
       categories: CATEGORIES,
       syntax: 'sha1 numkeys [key [key ...]] [arg [arg ...]]',
-      summary: 'Runs a script that writes nothing, by its SHA-1.',
+      summary: 'Runs a read-only script by its SHA-1.',
       since: '7.0.0',
       complexity,
-      run: runs(true, scriptNamed),
+      run: runs(true, resolveScriptBySha),
     },
     {
       name: 'script',
       arity: -2,
       flags: '',
       categories: '@slow',
-      summary: 'Manages the scripts that the nodes know.',
+      summary: 'Manages the script cache.',
       since: '2.6.0',
       subcommands: SUBCOMMANDS,
     },
@@ -127,7 +127,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'debug',
     arity: 3,
     syntax: '<YES | SYNC | NO>',
-    summary: 'Answers that there is no debugger here, unless it is to be off.',
+    summary: 'Accepts only NO, because Kvorum has no script debugger.',
     since: '3.2.0',
     run({ args }) {
       const isOff = (args[2] as Buffer).toString('latin1').toLowerCase() === 'no';
@@ -139,7 +139,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: -3,
     tips: 'request_policy:all_shards response_policy:agg_logical_and',
     syntax: 'sha1 [sha1 ...]',
-    summary: 'Answers which scripts a node of the cluster knows.',
+    summary: 'Returns which of the scripts are cached on any node.',
     since: '2.6.0',
     complexity: 'O(N) for N scripts',
     async run({ args, server, store }) {
@@ -154,7 +154,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: -2,
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: '[ASYNC | SYNC]',
-    summary: 'Lets all nodes forget their scripts.',
+    summary: 'Clears the script cache on all nodes.',
     since: '2.6.0',
     async run({ args, server, store }) {
       const mode = (args[2] ?? 'sync').toString('latin1');
@@ -170,7 +170,7 @@ const SUBCOMMANDS: readonly Row[] = [
     arity: 2,
     flags: 'allow_busy',
     tips: 'request_policy:all_shards response_policy:one_succeeded',
-    summary: 'Ends the scripts that take long, on all nodes; nothing of them remains.',
+    summary: 'Kills slow scripts on all nodes and discards their writes.',
     since: '2.6.0',
     run: async ({ server, store }) =>
       (await killEverywhere(server.scripts, store)) ? OK : NOT_BUSY,
@@ -181,7 +181,7 @@ const SUBCOMMANDS: readonly Row[] = [
     flags: 'stale',
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
     syntax: 'script',
-    summary: 'Keeps a script for EVALSHA on any node, and answers its SHA-1.',
+    summary: 'Caches a script for EVALSHA on any node and returns its SHA-1.',
     since: '2.6.0',
     async run({ args, server, store }) {
       const added = addScript(server.scripts, args[2] as Buffer, true);
@@ -198,17 +198,17 @@ type Added = Script | { readonly refused: Reply };
 function addScript(scripts: Scripts, text: Buffer, isLoaded: boolean): Added {
   const script = scriptOf(Buffer.from(text), isLoaded);
   if (typeof script === 'string') return { refused: error(`ERR ${script}`) };
-  const wrong = scripts.findSyntaxError(script);
-  if (wrong !== undefined) return { refused: notCompiled(wrong) };
+  const syntaxError = scripts.findSyntaxError(script);
+  if (syntaxError !== undefined) return { refused: notCompiled(syntaxError) };
   return scripts.known.add(script) ? script : { refused: FULL };
 }
 
-function scriptGiven({ args, server: { scripts } }: Call): Added {
+function resolveScriptByText({ args, server: { scripts } }: Call): Added {
   const text = args[1] as Buffer;
   return scripts.known.findText(text) ?? addScript(scripts, text, false);
 }
 
-function scriptNamed({ args, server, store }: Call): Added | Promise<Added> {
+function resolveScriptBySha({ args, server, store }: Call): Added | Promise<Added> {
   const sha = (args[1] as Buffer).toString('latin1').toLowerCase();
   const known = server.scripts.known.find(sha);
   if (known !== undefined) return known;
@@ -219,23 +219,23 @@ function scriptNamed({ args, server, store }: Call): Added | Promise<Added> {
   });
 }
 
-interface Kind {
+interface EvalVariant {
   readonly isReadOnly: boolean;
   given(call: Call): Added | Promise<Added>;
 }
 
-async function evaluate(call: Call, find: FindCommand, kind: Kind): Promise<Reply> {
+async function evaluate(call: Call, find: FindCommand, kind: EvalVariant): Promise<Reply> {
   const count = integer64(call.args[2] as Buffer);
   if (count === undefined) return NOT_AN_INTEGER;
   if (count > call.args.length - 3) return TOO_MANY_KEYS;
   if (count < 0) return NEGATIVE_KEYS;
   const script = await kind.given(call);
   if ('refused' in script) return script.refused;
-  return runGiven(call, find, { script, count: Number(count), isReadOnly: kind.isReadOnly });
+  return runScriptCall(call, find, { script, count: Number(count), isReadOnly: kind.isReadOnly });
 }
 
 /** Runs a script or a function with the call's `count` keys and its arguments. */
-export async function runGiven(
+export async function runScriptCall(
   call: Call,
   find: FindCommand,
   given: { readonly script: Script; readonly count: number; readonly isReadOnly: boolean },
@@ -246,7 +246,7 @@ export async function runGiven(
   if (flags.includes('no-cluster')) return NO_CLUSTER;
   if (given.isReadOnly && flags.includes('shebang') && !flags.includes('no-writes')) return WRITES;
   const firstArgument = 3 + count;
-  const [named, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
+  const [declaredKeys, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
   const { limits } = call.store;
   const { keyspace } = call.session;
   const hasRoom = isReadOnly || flags.includes('allow-oom') || limits.hasRoom(keyspace);
@@ -254,20 +254,20 @@ export async function runGiven(
   // As in Redis, a script that declares no flags runs until it would add data.
   const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
   if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
-  const job = { script, keys: named, args, isReadOnly, isOutOfMemory };
-  const reply = await inOnePiece(call, find, job);
+  const job = { script, keys: declaredKeys, args, isReadOnly, isOutOfMemory };
+  const reply = await runAtomically(call, find, job);
   if (reply !== CROSS_SLOT || script.functionName !== undefined) return reply;
   // If the script uses an unsupported command, report that: other keys would not help.
-  const missing = missingInScript(script.text.toString('latin1'));
+  const missing = findUnsupportedCommand(script.text.toString('latin1'));
   return missing === undefined ? reply : unknownCommand(missing);
 }
 
-async function inOnePiece(call: Call, find: FindCommand, job: ScriptJob): Promise<Reply> {
+async function runAtomically(call: Call, find: FindCommand, job: ScriptJob): Promise<Reply> {
   const { keys } = job;
   const slot = keys[0] && slotOf(keys[0]);
   if (keys.some((key) => slotOf(key) !== slot)) return CROSS_SLOT;
   const { session, store } = call;
-  if (store instanceof StagedStore) return inTransaction({ ...call, store }, find, job);
+  if (store instanceof StagedStore) return runInTransaction({ ...call, store }, find, job);
   try {
     return await atomically(call, {
       keyspace: session.keyspace,
@@ -284,7 +284,7 @@ async function inOnePiece(call: Call, find: FindCommand, job: ScriptJob): Promis
 }
 
 /** Runs a script between MULTI and EXEC, as part of the transaction. */
-async function inTransaction(
+async function runInTransaction(
   call: Call & { readonly store: StagedStore },
   find: FindCommand,
   job: ScriptJob,

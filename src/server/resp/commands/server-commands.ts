@@ -18,7 +18,7 @@ export const SERVER_COMMANDS = [
       arity: -2,
       flags: '',
       categories: '@slow',
-      summary: 'Commands about the configuration.',
+      summary: 'Reads and changes the configuration.',
       since: '2.0.0',
       complexity: 'See each subcommand',
       subcommands: CONFIG_SUBCOMMANDS,
@@ -34,8 +34,8 @@ export const SERVER_COMMANDS = [
       since: '1.0.0',
       run(call) {
         const names = call.args.slice(1).map((word) => word.toString('latin1').toLowerCase());
-        const answer = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
-        return thenOrNow(call.store.limits.refresh(), answer);
+        const buildReply = () => ({ kind: 'verbatim', text: infoText(call, names) }) as const;
+        return thenOrNow(call.store.limits.refresh(), buildReply);
       },
     },
     {
@@ -44,7 +44,7 @@ export const SERVER_COMMANDS = [
       flags: 'loading stale fast',
       categories: '@fast',
       tips: 'nondeterministic_output',
-      summary: 'Answers the time of this node: Unix seconds and microseconds.',
+      summary: 'Returns the time of this node: Unix seconds and microseconds.',
       since: '2.6.0',
       /** The node's clock has only millisecond resolution. */
       run({ server }) {
@@ -61,7 +61,7 @@ export const SERVER_COMMANDS = [
       categories: '@slow @connection',
       tips: 'request_policy:all_shards response_policy:agg_min',
       syntax: 'numreplicas timeout',
-      summary: 'Waits until so many further nodes hold the last write of this connection.',
+      summary: 'Waits until this many additional nodes have the last write of this connection.',
       since: '3.0.0',
       /**
        * Returns how many nodes, besides the coordinator, have this connection's last write on disk.
@@ -81,7 +81,9 @@ export const SERVER_COMMANDS = [
         if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;
         await new Promise<void>((resolve) => {
           const timer =
-            timeoutMs === 0n ? undefined : server.clock.after(bounded(timeoutMs), () => resolve());
+            timeoutMs === 0n
+              ? undefined
+              : server.clock.after(capTimerMs(timeoutMs), () => resolve());
           receipt.settled.then(() => {
             timer?.cancel();
             resolve();
@@ -94,7 +96,7 @@ export const SERVER_COMMANDS = [
 ];
 
 /** Caps a delay, because Node.js timers accept at most 2^31 − 1 milliseconds. */
-function bounded(ms: bigint): number {
+function capTimerMs(ms: bigint): number {
   return Math.min(Number(ms), 2 ** 31 - 1);
 }
 
@@ -112,9 +114,9 @@ export function infoText(call: Call, names: readonly string[]): string {
   const status = call.store.cluster.status();
   const figures = call.store.keyFigures();
   const isAll = names.some((name) => EVERYTHING.includes(name));
-  const isUsual = names.length === 0 || names.includes('default');
+  const isDefault = names.length === 0 || names.includes('default');
   const isShown = ({ title, isExtra }: Section) => {
-    return isAll || (isUsual && isExtra === undefined) || names.includes(title.toLowerCase());
+    return isAll || (isDefault && isExtra === undefined) || names.includes(title.toLowerCase());
   };
   return SECTIONS.filter(isShown)
     .map(({ title, fields }) => {
@@ -325,13 +327,13 @@ function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyFigures): 
 
 function kvorumFields({ server, store }: Call, status: ClusterStatus): Fields {
   const { clusterId, self, epoch, members, isServing } = status;
-  const own = members.find(({ id }) => id === self);
+  const selfMember = members.find(({ id }) => id === self);
   return [
     ['kvorum_version', KVORUM_VERSION],
     ['cluster_id', clusterId],
     ['node_id', self],
     ['node_name', store.cluster.nodeName(self)],
-    ['http_address', own?.httpAddress ?? ''],
+    ['http_address', selfMember?.httpAddress ?? ''],
     ['epoch', epoch],
     ['members', members.length],
     ['members_alive', members.filter(({ isAlive }) => isAlive).length],

@@ -7,7 +7,7 @@
 import { thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { setIfEqual } from './compare-and-set.ts';
@@ -17,15 +17,15 @@ import {
   expiryTime,
   invalidExpireTime,
 } from './expiry-commands.ts';
-import { integer64, KeyAccess, readRefusal, SYNTAX_ERROR } from './key-access.ts';
+import { integer64, KeyAccess, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
 import { keyIndexesBackward, ManyKeys, SeenKeys } from './many-keys.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
 const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
 
 const SEVERAL_SLOTS = error(
-  "CROSSSLOT Keys in request don't hash to the same slot (nothing was written; a common part in " +
-    'braces, as in {user1}:name, brings keys together)',
+  "CROSSSLOT Keys in request don't hash to the same slot (nothing was written; a common hash " +
+    'tag, as in {user1}:name, puts keys in the same slot)',
 );
 
 export const STRING_COMMANDS = commandGroup('string', [
@@ -36,7 +36,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     keys: oneKey('RO access'),
     categories: '@read @string @fast',
     syntax: 'key',
-    summary: 'Answers the value of a key; of several siblings the newest.',
+    summary: 'Returns the value of a key, or the newest of several siblings.',
     since: '1.0.0',
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, valueReply);
@@ -49,7 +49,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     keys: oneKey('RW access update variable_flags', SET_NOTES),
     categories: '@write @string @slow',
     syntax: `key value [NX | XX | IFEQ comparison-value] [GET] [${EXPIRIES} | KEEPTTL]`,
-    summary: 'Gives a key a value, acknowledged once W copies are on disk.',
+    summary: 'Sets the value of a key; acknowledged once W replicas have it on disk.',
     since: '1.0.0',
     run(call) {
       const { args, store } = call;
@@ -58,15 +58,15 @@ export const STRING_COMMANDS = commandGroup('string', [
       if (args.length === 3) {
         return keys.writeThen(key, { kind: 'put', value, expiresAt: 'default' }, writtenReply);
       }
-      const options = setOptions(args, store.wallMs());
+      const options = parseSetOptions(args, store.wallMs());
       if (options.kind === 'refused') return options.reply;
       const { expected, expiresAt, condition, returnPrevious } = options;
       if (expected !== undefined) {
         return setIfEqual(call, { expected, expiresAt, returnPrevious });
       }
       const change: Change = { kind: 'put', value, expiresAt };
-      const answer = returnPrevious ? previousReply : writtenReply;
-      return keys.writeThen(key, change, answer, { condition, returnPrevious });
+      const toReply = returnPrevious ? previousReply : writtenReply;
+      return keys.writeThen(key, change, toReply, { condition, returnPrevious });
     },
   },
   {
@@ -77,7 +77,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     categories: '@read @string @fast',
     tips: 'request_policy:multi_shard',
     syntax: 'key [key ...]',
-    summary: 'Answers the values of several keys, read side by side.',
+    summary: 'Returns the values of several keys, read concurrently.',
     since: '1.0.0',
     complexity: 'O(N) for N keys',
     /**
@@ -85,7 +85,7 @@ export const STRING_COMMANDS = commandGroup('string', [
      * would say that the key does not exist.
      */
     run(call) {
-      return new ManyKeys(call).inOrder(call.args.slice(1), valueReply);
+      return new ManyKeys(call).streamInOrder(call.args.slice(1), valueReply);
     },
   },
   {
@@ -96,7 +96,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:all_succeeded',
     syntax: 'key value [key value ...]',
-    summary: 'Gives several keys their values, each on its own: not one transaction.',
+    summary: 'Sets several keys independently; this is not a transaction.',
     since: '1.0.1',
     complexity: 'O(N) for N keys',
     /**
@@ -119,7 +119,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     categories: '@write @string @slow',
     tips: 'request_policy:multi_shard response_policy:agg_min',
     syntax: 'key value [key value ...]',
-    summary: 'Gives keys of one slot their values, all of them or, if any exists, none.',
+    summary: 'Sets keys of one slot atomically, but only if none of them exists.',
     since: '1.0.1',
     complexity: 'O(N) for N keys',
     run: setAllIfAbsent,
@@ -131,7 +131,7 @@ export const STRING_COMMANDS = commandGroup('string', [
     keys: oneKey('RO'),
     categories: '@read @string @fast',
     syntax: 'key',
-    summary: 'Answers how many bytes a value has; 0 without one.',
+    summary: 'Returns the length of a value in bytes, or 0 if the key does not exist.',
     since: '2.2.0',
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, lengthReply);
@@ -156,31 +156,31 @@ function setAllIfAbsent(call: Call): Reply | Promise<Reply> {
 
 /** Returns 1 if the write was applied, or 0 if its condition did not hold. */
 export function writtenCount(outcome: WriteOutcome): Reply {
-  if (isUnwritten(outcome)) return unwritten(outcome);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   return outcome.kind === 'ok' ? 1 : 0;
 }
 
 /** Builds the reply to GET. */
 export function valueReply(outcome: GetOutcome): Reply {
-  const refusal = readRefusal(outcome);
+  const refusal = readErrorReply(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? newestValue(outcome.values) : null;
 }
 
 function lengthReply(outcome: GetOutcome): Reply {
-  const refusal = readRefusal(outcome);
+  const refusal = readErrorReply(outcome);
   if (refusal !== undefined) return refusal;
   return outcome.kind === 'found' ? (outcome.values[0]?.value.length ?? 0) : 0;
 }
 
 /** Builds the reply to SET, which is null if the condition (NX or XX) did not hold. */
 export function writtenReply(outcome: WriteOutcome): Reply {
-  if (isUnwritten(outcome)) return unwritten(outcome);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   return outcome.kind === 'ok' ? OK : null;
 }
 
 export function previousReply(outcome: WriteOutcome): Reply {
-  return isUnwritten(outcome) ? unwritten(outcome) : (outcome.previous?.value ?? null);
+  return isFailedWrite(outcome) ? writeFailedReply(outcome) : (outcome.previous?.value ?? null);
 }
 
 function newestValue(values: readonly { readonly value: Buffer }[]): Reply {
@@ -211,7 +211,7 @@ const SYNTAX: SetOptions = { kind: 'refused', reply: SYNTAX_ERROR };
  * may be repeated and the last occurrence counts, but two different expiry options are a syntax
  * error.
  */
-export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
+export function parseSetOptions(args: readonly Buffer[], nowMs: number): SetOptions {
   let condition: 'absent' | 'present' | undefined;
   let expected: Buffer | undefined;
   let expiry = 'none';
@@ -219,9 +219,9 @@ export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
   let returnPrevious = false;
   for (let at = 3; at < args.length; at++) {
     const word = (args[at] as Buffer).toString('latin1').toLowerCase();
-    const isFree = expected === undefined;
-    if (word === 'nx' && isFree && condition !== 'present') condition = 'absent';
-    else if (word === 'xx' && isFree && condition !== 'absent') condition = 'present';
+    const hasNoIfEq = expected === undefined;
+    if (word === 'nx' && hasNoIfEq && condition !== 'present') condition = 'absent';
+    else if (word === 'xx' && hasNoIfEq && condition !== 'absent') condition = 'present';
     else if (word === 'ifeq' && condition === undefined && args[at + 1]) expected = args[++at];
     else if (word === 'get') returnPrevious = true;
     else if (word === 'keepttl' && (expiry === 'none' || expiry === 'keep')) expiry = 'keep';
@@ -232,7 +232,7 @@ export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
   }
   const options = { kind: 'options', condition, expected, returnPrevious } as const;
   if (time === undefined) return { ...options, expiresAt: expiry === 'keep' ? 'keep' : 'default' };
-  const expiryAt = setExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, 'set');
+  const expiryAt = parseSetExpiry(time, UNITS.get(expiry) as ExpiryUnit, nowMs, 'set');
   if (expiryAt.kind === 'refused') return expiryAt;
   return { ...options, expiresAt: expiryAt.wallMs };
 }
@@ -241,14 +241,14 @@ export function setOptions(args: readonly Buffer[], nowMs: number): SetOptions {
  * Parses the expiry of SET and similar commands, which reject a time of 0 or less. A moment in the
  * past is accepted: the value has then expired. `command` is the name for the error text.
  */
-export function setExpiry(
+export function parseSetExpiry(
   time: Buffer,
   unit: ExpiryUnit,
   nowMs: number,
   command: string,
 ): ExpiryTime {
-  const given = integer64(time);
-  if (given !== undefined && given <= 0n) {
+  const amount = integer64(time);
+  if (amount !== undefined && amount <= 0n) {
     return { kind: 'refused', reply: invalidExpireTime(command) };
   }
   return expiryTime(time, unit, nowMs, command);

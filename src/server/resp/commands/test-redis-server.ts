@@ -26,7 +26,7 @@ export class TestRedisServer {
       this.#arrived();
     });
     process.on('exit', (code) => {
-      if (code !== 0) throw new Error(`redis-server has ended with code ${code}`);
+      if (code !== 0) throw new Error(`redis-server exited with code ${code}`);
     });
   }
 
@@ -41,11 +41,15 @@ export class TestRedisServer {
     const port = await freePort();
     const options = `--port ${port} --bind 127.0.0.1 --save --appendonly no --dir ${directory}`;
     const child = spawn(toolPath(tool), [...options.split(' '), ...flags], { stdio: 'ignore' });
-    return new TestRedisServer(child, await connected(port, Date.now() + START_MS_MAX), port);
+    return new TestRedisServer(
+      child,
+      await connectWithRetry(port, Date.now() + START_MS_MAX),
+      port,
+    );
   }
 
   /** Sends a command and returns the bytes of exactly one reply. */
-  async ask(words: readonly Buffer[]): Promise<Buffer> {
+  async send(words: readonly Buffer[]): Promise<Buffer> {
     this.#socket.write(commandBytes(words));
     while (true) {
       const end = replyEnd(this.#received, 0);
@@ -105,7 +109,7 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-async function connected(port: number, deadline: number): Promise<Socket> {
+async function connectWithRetry(port: number, deadline: number): Promise<Socket> {
   while (true) {
     const socket = connect(port, '127.0.0.1');
     const isUp = await new Promise<boolean>((resolve) => {

@@ -2,8 +2,8 @@
 // other command. The code in transactions/ executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { keyspaceNumbered, sureLevel } from '../../../node/store.ts';
-import { noAnswer, replyOf } from '../protocol/error-replies.ts';
+import { consistentReadLevel, findKeyspaceByNumber } from '../../../node/store.ts';
+import { readFailedReply, replyOf } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup } from '../session/command.ts';
 import {
@@ -21,11 +21,12 @@ const CATEGORIES = '@fast @transaction';
 const WATCHED_MAX = 100_000;
 const TOO_MANY_WATCHED = replyOf(
   'VALUE_TOO_LARGE',
-  `a connection watches at most ${WATCHED_MAX} keys (Send UNWATCH, and watch fewer.)`,
+  `a connection can watch at most ${WATCHED_MAX} keys (Send UNWATCH, and watch fewer keys.)`,
 );
 const NO_MEMORY = replyOf(
   'OVERLOADED',
-  'watched keys and open transactions fill the memory for them (Send UNWATCH, and try again.)',
+  'the memory budget for watched keys and open transactions is exhausted (Send UNWATCH, and ' +
+    'try again.)',
 );
 
 export const TRANSACTION_COMMANDS = commandGroup('transactions', [
@@ -34,7 +35,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     arity: 1,
     flags: FLAGS,
     categories: CATEGORIES,
-    summary: 'Begins a transaction: the commands after it wait for EXEC.',
+    summary: 'Starts a transaction: later commands are queued until EXEC.',
     since: '1.2.0',
     run({ server, session }) {
       if (session.transaction !== undefined) return error('ERR MULTI calls can not be nested');
@@ -47,7 +48,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     arity: 1,
     flags: 'noscript loading stale skip_slowlog',
     categories: '@slow @transaction',
-    summary: 'Carries out the commands since MULTI, whose keys share a slot, all together.',
+    summary: 'Executes the queued commands atomically; their keys must share a slot.',
     since: '1.2.0',
     run(call) {
       const { session } = call;
@@ -63,7 +64,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     arity: 1,
     flags: FLAGS,
     categories: CATEGORIES,
-    summary: 'Drops the commands since MULTI, and ends the transaction.',
+    summary: 'Discards the queued commands and ends the transaction.',
     since: '2.0.0',
     run({ session }) {
       if (session.transaction === undefined) return error('ERR DISCARD without MULTI');
@@ -78,7 +79,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     keys: allKeys('RO'),
     categories: CATEGORIES,
     syntax: 'key [key ...]',
-    summary: 'Lets the next EXEC do nothing if one of these keys has changed by then.',
+    summary: 'Makes the next EXEC abort if one of these keys has changed by then.',
     since: '2.2.0',
     complexity: 'O(N) for N keys',
     run: watch,
@@ -88,7 +89,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
     arity: 1,
     flags: FLAGS,
     categories: CATEGORIES,
-    summary: 'Forgets the keys that WATCH has named.',
+    summary: 'Stops watching all keys.',
     since: '2.2.0',
     run({ session }) {
       unwatchAll(session);
@@ -100,7 +101,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
 async function watch({ args, server, session, store }: Call): Promise<Reply> {
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');
   const { keyspace } = session;
-  const r = sureLevel(keyspaceNumbered(store.keyspaces, keyspace));
+  const r = consistentReadLevel(findKeyspaceByNumber(store.keyspaces, keyspace));
   const { memory } = server.transactions;
   const slices = new TimeSlices(server.clock);
   for (const word of args.slice(1)) {
@@ -109,10 +110,10 @@ async function watch({ args, server, session, store }: Call): Promise<Reply> {
     const name = nameOf(keyspace, key);
     if (session.watched.has(name)) continue;
     const read = await store.get({ keyspace, key, r });
-    if (read.kind === 'no-answer') return noAnswer(read);
+    if (read.kind === 'no-answer') return readFailedReply(read);
     // Check again after the read: the connection may have closed and released its keys, or a
     // concurrent WATCH may have added this key.
-    if (session.isOver) return null;
+    if (session.isClosed) return null;
     if (session.watched.has(name)) continue;
     if (session.watched.size >= WATCHED_MAX) return TOO_MANY_WATCHED;
     if (!memory.take(watchedBytes(key))) return NO_MEMORY;

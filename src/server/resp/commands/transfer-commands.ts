@@ -7,11 +7,11 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { Keyspace, LiveValue, VersionVector } from '../../../node/store.ts';
-import { dumpOf, valueIn } from '../../../rdb/dump.ts';
-import { isUnwritten, unwritten } from '../protocol/error-replies.ts';
+import { dumpOf, parseDumpedValue } from '../../../rdb/dump.ts';
+import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, isError, OK, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, twoKeys } from '../session/command.ts';
-import { KeyAccess, NOT_AN_INTEGER, readRefusal, SYNTAX_ERROR } from './key-access.ts';
+import { KeyAccess, NOT_AN_INTEGER, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
 
 const NOT_UNDONE = error(
   'ERR indeterminate: another client deleted the source meanwhile, and the target may have its ' +
@@ -20,7 +20,7 @@ const NOT_UNDONE = error(
 const NO_SUCH_KEY = error('ERR no such key');
 const SAME = error('ERR source and destination objects are the same');
 const BUSY = error('BUSYKEY Target key name already exists.');
-const WRONG_SEAL = error('ERR DUMP payload version or checksum are wrong');
+const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 const NOT_A_STRING = error('ERR Bad data format (only strings can be restored)');
 const RESTORE_SYNTAX =
   'key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]';
@@ -49,7 +49,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     keys: twoKeys('RW access delete', 'OW insert'),
     categories: '@keyspace @write @fast',
     syntax: 'key newkey',
-    summary: 'Moves a value to another key unless that has one; answers 1 if it did.',
+    summary: 'Moves a value to another key unless that key exists; returns 1 if moved.',
     since: '1.0.0',
     run: (call) => move(call, true),
   },
@@ -60,7 +60,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     keys: twoKeys('RO access', 'OW update'),
     categories: '@keyspace @write @slow',
     syntax: 'source destination [DB destination-db] [REPLACE]',
-    summary: 'Copies a value to another key; answers 1 if it did.',
+    summary: 'Copies a value to another key; returns 1 if copied.',
     since: '6.2.0',
     complexity: 'O(N) for a value of N bytes',
     run: copy,
@@ -73,7 +73,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     categories: '@keyspace @read @slow',
     tips: 'nondeterministic_output',
     syntax: 'key',
-    summary: 'Answers a value in the format that RESTORE takes, here or in Redis.',
+    summary: 'Serializes a value for RESTORE, in the format of Redis.',
     since: '2.6.0',
     complexity: 'O(N) for a value of N bytes',
     async run(call) {
@@ -88,7 +88,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     keys: oneKey('OW update'),
     categories: '@keyspace @write @slow @dangerous',
     syntax: RESTORE_SYNTAX,
-    summary: 'Gives a key the value that DUMP answered, here or in Redis.',
+    summary: 'Sets a key from the output of DUMP, produced by Kvorum or Redis.',
     since: '2.6.0',
     complexity: 'O(N) for a value of N bytes',
     run: restore,
@@ -100,7 +100,7 @@ export const TRANSFER_COMMANDS = commandGroup('generic', [
     keys: oneKey('OW update'),
     categories: '@keyspace @write @slow @dangerous',
     syntax: RESTORE_SYNTAX,
-    summary: 'RESTORE as a node of a Redis cluster sends it for MIGRATE.',
+    summary: 'The variant of RESTORE that a Redis Cluster node sends for MIGRATE.',
     since: '3.0.0',
     complexity: 'O(N) for a value of N bytes',
     run: restore,
@@ -119,7 +119,7 @@ async function read(
   key: Buffer,
 ): Promise<Read | { readonly reply: Reply } | undefined> {
   const outcome = await keys.read(key);
-  const reply = readRefusal(outcome);
+  const reply = readErrorReply(outcome);
   if (reply !== undefined) return { reply };
   if (outcome.kind !== 'found') return undefined;
   return { ...(outcome.values[0] as LiveValue), context: outcome.context };
@@ -152,15 +152,19 @@ async function move(call: Call, onlyIfAbsent: boolean): Promise<Reply> {
       { kind: 'put', value, expiresAt },
       onlyIfAbsent ? { condition, context: written?.context } : { returnPrevious: true },
     );
-    if (isUnwritten(put)) return unwritten(put);
+    if (isFailedWrite(put)) return writeFailedReply(put);
     if (put.kind === 'condition-failed') return 0;
     written = { context: put.context, original: written ? written.original : put.previous };
-    const gone = await keys.write(from, { kind: 'delete' }, { condition: 'unchanged', context });
-    if (isUnwritten(gone)) return unwritten(gone);
-    if (gone.kind !== 'ok') continue;
-    keys.tell('new', to);
-    keys.tell('rename_from', from);
-    keys.tell('rename_to', to);
+    const deletion = await keys.write(
+      from,
+      { kind: 'delete' },
+      { condition: 'unchanged', context },
+    );
+    if (isFailedWrite(deletion)) return writeFailedReply(deletion);
+    if (deletion.kind !== 'ok') continue;
+    keys.publish('new', to);
+    keys.publish('rename_from', from);
+    keys.publish('rename_to', to);
     return 1;
   }
   return error('ERR the key changes too often to be moved: both keys exist');
@@ -173,7 +177,7 @@ async function undo(keys: KeyAccess, to: Buffer, written: TargetWrite): Promise<
     ? ({ kind: 'put', value: original.value, expiresAt: original.expiresAt } as const)
     : ({ kind: 'delete' } as const);
   const undone = await keys.write(to, change, { condition: 'unchanged', context });
-  return isUnwritten(undone) ? NOT_UNDONE : NO_SUCH_KEY;
+  return isFailedWrite(undone) ? NOT_UNDONE : NO_SUCH_KEY;
 }
 
 async function copy(call: Call): Promise<Reply> {
@@ -187,8 +191,8 @@ async function copy(call: Call): Promise<Reply> {
     else if (word === 'db' && at + 1 < args.length) {
       const number = integer64(args[++at]);
       if (number === undefined) return NOT_AN_INTEGER;
-      const isIt = (each: Keyspace) => BigInt(each.number) === number;
-      const found = call.store.keyspaces.find(isIt);
+      const hasNumber = (each: Keyspace) => BigInt(each.number) === number;
+      const found = call.store.keyspaces.find(hasNumber);
       if (found === undefined) return error('ERR DB index is out of range');
       keyspace = found.number;
     } else return SYNTAX_ERROR;
@@ -199,16 +203,16 @@ async function copy(call: Call): Promise<Reply> {
   if (live === undefined) return 0;
   if ('reply' in live) return live.reply;
   const { value, expiresAt } = live;
-  const terms = replaces ? {} : ({ condition: 'absent' } as const);
-  const put = await targets.write(to, { kind: 'put', value, expiresAt }, terms);
-  if (isUnwritten(put)) return unwritten(put);
+  const writeOptions = replaces ? {} : ({ condition: 'absent' } as const);
+  const put = await targets.write(to, { kind: 'put', value, expiresAt }, writeOptions);
+  if (isFailedWrite(put)) return writeFailedReply(put);
   return put.kind === 'ok' ? 1 : 0;
 }
 
 async function restore(call: Call): Promise<Reply> {
   const { args, store } = call;
   const [, key, ttl, dump] = args as readonly [Buffer, Buffer, Buffer, Buffer];
-  const options = restoreOptions(args.slice(4));
+  const options = parseRestoreOptions(args.slice(4));
   if ('refused' in options) return options.refused;
   const keys = new KeyAccess(call, call.session.keyspace, 'restore');
   const value = restoredValue(ttl, dump, call.server.limits.valueBytesMax);
@@ -220,10 +224,10 @@ async function restore(call: Call): Promise<Reply> {
   const ms = Number(integer64(ttl));
   const at = ms === 0 || options.isAbsolute ? ms : store.wallMs() + ms;
   const expiresAt = Math.min(at, Number.MAX_SAFE_INTEGER);
-  const terms = options.replaces ? {} : ({ condition: 'absent' } as const);
+  const writeOptions = options.replaces ? {} : ({ condition: 'absent' } as const);
   const change = { kind: 'put', value, expiresAt } as const;
-  const outcome = await keys.write(key, change, terms);
-  if (isUnwritten(outcome)) return unwritten(outcome);
+  const outcome = await keys.write(key, change, writeOptions);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
   return outcome.kind === 'ok' ? OK : BUSY;
 }
 
@@ -236,26 +240,30 @@ function restoredValue(
   const refused = (reply: Reply) => reply as Extract<Reply, { kind: 'error' }>;
   if (ms === undefined) return refused(NOT_AN_INTEGER);
   if (ms < 0n) return refused(error('ERR Invalid TTL value, must be >= 0'));
-  const value = valueIn(dump, bytesMax);
+  const value = parseDumpedValue(dump, bytesMax);
   if (typeof value !== 'string') return value;
   if (value === 'size') {
     const hint = 'split it over several keys';
     return refused(error(`ERR value is larger than ${bytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`));
   }
-  return refused(value === 'seal' ? WRONG_SEAL : NOT_A_STRING);
+  return refused(value === 'seal' ? BAD_CHECKSUM : NOT_A_STRING);
 }
 
 /** Parses the options of RESTORE. IDLETIME and FREQ are validated as in Redis, and then ignored. */
-function restoreOptions(
+function parseRestoreOptions(
   words: readonly Buffer[],
 ): { readonly replaces: boolean; readonly isAbsolute: boolean } | { readonly refused: Reply } {
-  const given = new Set<string>();
+  const seenOptions = new Set<string>();
   for (let at = 0; at < words.length; at++) {
     const word = (words[at] as Buffer).toString('latin1').toLowerCase();
-    given.add(word);
+    seenOptions.add(word);
     if (word === 'replace' || word === 'absttl') continue;
-    const isUse = word === 'idletime' || word === 'freq';
-    if (!isUse || at + 1 === words.length || (given.has('idletime') && given.has('freq'))) {
+    const isAccessOption = word === 'idletime' || word === 'freq';
+    if (
+      !isAccessOption ||
+      at + 1 === words.length ||
+      (seenOptions.has('idletime') && seenOptions.has('freq'))
+    ) {
       return { refused: SYNTAX_ERROR };
     }
     const number = integer64(words[++at]);
@@ -267,5 +275,5 @@ function restoreOptions(
       return { refused: error('ERR Invalid FREQ value, must be >= 0 and <= 255') };
     }
   }
-  return { replaces: given.has('replace'), isAbsolute: given.has('absttl') };
+  return { replaces: seenOptions.has('replace'), isAbsolute: seenOptions.has('absttl') };
 }

@@ -7,8 +7,8 @@ import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts
 import type { ExpiryUnit } from './expiry-commands.ts';
 import { KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 import {
+  parseSetExpiry,
   previousReply,
-  setExpiry,
   UNITS,
   valueReply,
   writtenCount,
@@ -26,11 +26,11 @@ function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: str
     keys: oneKey('OW update'),
     categories: '@write @string @slow',
     syntax: `key ${time} value`,
-    summary: `Gives a key a value that expires after a time in ${time}.`,
+    summary: `Sets a key with a time to live in ${time}.`,
     since,
     run(call) {
       const [, key, time, value] = call.args as readonly [Buffer, Buffer, Buffer, Buffer];
-      const expiry = setExpiry(time, unit, call.store.wallMs(), name);
+      const expiry = parseSetExpiry(time, unit, call.store.wallMs(), name);
       if (expiry.kind === 'refused') return expiry.reply;
       const change = { kind: 'put', value, expiresAt: expiry.wallMs } as const;
       return new KeyAccess(call).writeThen(key, change, writtenReply);
@@ -48,13 +48,13 @@ export const VALUE_COMMANDS = commandGroup('string', [
     keys: oneKey('OW insert'),
     categories: '@write @string @fast',
     syntax: 'key value',
-    summary: 'Gives a key a value unless it has one; answers 1 if it did.',
+    summary: 'Sets a key unless it exists; returns 1 if it was set.',
     since: '1.0.0',
     run(call) {
       const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
       const change = { kind: 'put', value, expiresAt: 'default' } as const;
-      const terms = { condition: 'absent' } as const;
-      return new KeyAccess(call).writeThen(key, change, writtenCount, terms);
+      const options = { condition: 'absent' } as const;
+      return new KeyAccess(call).writeThen(key, change, writtenCount, options);
     },
   },
   {
@@ -64,13 +64,13 @@ export const VALUE_COMMANDS = commandGroup('string', [
     keys: oneKey(UPDATES),
     categories: '@write @string @fast',
     syntax: 'key value',
-    summary: 'Gives a key a value and answers the one before.',
+    summary: 'Sets a key and returns its previous value.',
     since: '1.0.0',
     run(call) {
       const [, key, value] = call.args as readonly [Buffer, Buffer, Buffer];
       const change = { kind: 'put', value, expiresAt: 'default' } as const;
-      const terms = { returnPrevious: true };
-      return new KeyAccess(call).writeThen(key, change, previousReply, terms);
+      const options = { returnPrevious: true };
+      return new KeyAccess(call).writeThen(key, change, previousReply, options);
     },
   },
   {
@@ -80,12 +80,12 @@ export const VALUE_COMMANDS = commandGroup('string', [
     keys: oneKey('RW access delete'),
     categories: '@write @string @fast',
     syntax: 'key',
-    summary: 'Deletes a key and answers the value that it had.',
+    summary: 'Deletes a key and returns its previous value.',
     since: '6.2.0',
     run(call) {
       const key = call.args[1] as Buffer;
-      const terms = { returnPrevious: true };
-      return new KeyAccess(call).writeThen(key, { kind: 'delete' }, previousReply, terms);
+      const options = { returnPrevious: true };
+      return new KeyAccess(call).writeThen(key, { kind: 'delete' }, previousReply, options);
     },
   },
   {
@@ -96,7 +96,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     categories: '@write @string @fast',
     syntax:
       'key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]',
-    summary: 'Answers the value of a key and changes when it expires.',
+    summary: 'Returns the value of a key and changes its expiry.',
     since: '6.2.0',
     run: getAndExpire,
   },
@@ -107,12 +107,12 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
   const key = args[1] as Buffer;
   const keys = new KeyAccess(call);
   if (args.length === 2) return keys.readThen(key, valueReply);
-  const option = expiryOption(args);
+  const option = parseExpiryOption(args);
   if (option === undefined) return SYNTAX_ERROR;
   const nowMs = store.wallMs();
   const words = ['0'];
   if (option.unit !== undefined) {
-    const expiry = setExpiry(option.time, option.unit, nowMs, 'getex');
+    const expiry = parseSetExpiry(option.time, option.unit, nowMs, 'getex');
     if (expiry.kind === 'refused') {
       // Redis checks for the key before it validates the expiry.
       return keys.readThen(key, (outcome) => {
@@ -140,7 +140,7 @@ interface ExpiryOption {
  * Parses the expiry option of GETEX. As for SET, an option may be repeated and the last occurrence
  * counts, but two different options conflict.
  */
-function expiryOption(args: readonly Buffer[]): ExpiryOption | undefined {
+function parseExpiryOption(args: readonly Buffer[]): ExpiryOption | undefined {
   let name: string | undefined;
   let option: ExpiryOption | undefined;
   for (let at = 2; at < args.length; at++) {

@@ -45,19 +45,19 @@ export class AdmissionQueue {
 
   /** Called for every request that finishes. Many finish in one tick, so the work is deferred. */
   readonly #onFree = (): void => {
-    this.#clock.atTurnEnd(this.#serve);
+    this.#clock.atTickEnd(this.#serve);
   };
 
   readonly #serve = (): void => {
     const { gate } = this.#store;
     for (const waiter of this.#waiting) {
       if (gate.isFull('write')) break;
-      if (!gate.isFull(waiter.admissionClass)) this.#call(waiter);
+      if (!gate.isFull(waiter.admissionClass)) this.#resume(waiter);
     }
     if (this.#waiting.size > 0) gate.whenFree(this.#onFree);
   };
 
-  #call(waiter: Waiter): void {
+  #resume(waiter: Waiter): void {
     this.#waiting.delete(waiter);
     waiter.resume();
   }
@@ -67,7 +67,7 @@ export class AdmissionQueue {
     this.#clock.after(SWEEP_MS, () => {
       this.#isSweeping = false;
       const nowMs = this.#clock.monotonicMs();
-      for (const waiter of [...this.#waiting]) if (waiter.isOverdue(nowMs)) this.#call(waiter);
+      for (const waiter of [...this.#waiting]) if (waiter.isOverdue(nowMs)) this.#resume(waiter);
       if (this.#waiting.size > 0 && !this.#isSweeping) this.#sweepLater();
     });
   }

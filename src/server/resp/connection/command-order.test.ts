@@ -13,27 +13,28 @@ function claimOf(text: string): Claim {
 }
 
 /** Drives the arrival and completion of commands, and records the order in which they start. */
-class Play {
+class Driver {
   readonly order = new CommandOrder<number>(0x9e3779b9);
   readonly running: ScheduledCommand<number>[] = [];
   readonly started: number[] = [];
   #count = 0;
 
   arrive(text: string): void {
-    const turn = this.order.arrive(this.#count++, claimOf(text));
-    if (turn.mayStart) this.#start(turn);
+    const scheduled = this.order.arrive(this.#count++, claimOf(text));
+    if (scheduled.mayStart) this.#start(scheduled);
   }
 
   end(number: number): void {
-    const at = this.running.findIndex((turn) => turn.item === number);
+    const at = this.running.findIndex((scheduled) => scheduled.item === number);
     assert.ok(at >= 0, `command ${number} is running`);
-    const [turn] = this.running.splice(at, 1);
-    for (const ready of this.order.finish(turn as ScheduledCommand<number>)) this.#start(ready);
+    const [scheduled] = this.running.splice(at, 1);
+    for (const ready of this.order.finish(scheduled as ScheduledCommand<number>))
+      this.#start(ready);
   }
 
-  #start(turn: ScheduledCommand<number>): void {
-    this.running.push(turn);
-    this.started.push(turn.item);
+  #start(scheduled: ScheduledCommand<number>): void {
+    this.running.push(scheduled);
+    this.started.push(scheduled.item);
   }
 }
 
@@ -55,14 +56,14 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
 describe('CommandOrder', () => {
   for (const [commands, atOnce, ...ends] of ROWS) {
     test(commands, () => {
-      const play = new Play();
-      for (const text of commands.split(', ')) play.arrive(text);
-      assert.equal(play.started.join(' '), atOnce);
+      const driver = new Driver();
+      for (const text of commands.split(', ')) driver.arrive(text);
+      assert.equal(driver.started.join(' '), atOnce);
       for (const step of ends) {
         const [, number, expected] = /^end (\d+): ?(.*)$/.exec(step) as RegExpExecArray;
-        const before = play.started.length;
-        play.end(Number(number));
-        assert.equal(play.started.slice(before).join(' '), expected, step);
+        const before = driver.started.length;
+        driver.end(Number(number));
+        assert.equal(driver.started.slice(before).join(' '), expected, step);
       }
     });
   }
@@ -71,25 +72,25 @@ describe('CommandOrder', () => {
     const key = fc.constantFrom('a', 'b', 'c');
     const keyed = fc.tuple(fc.constantFrom('r', 'w'), key, key).map((words) => words.join(' '));
     const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f'));
-    const property = fc.property(fc.array(command), fc.array(fc.nat()), (commands, dice) => {
-      const play = new Play();
-      let rolled = 0;
+    const property = fc.property(fc.array(command), fc.array(fc.nat()), (commands, choices) => {
+      const driver = new Driver();
+      let choiceIndex = 0;
       const endOne = () => {
-        const at = (dice[rolled++ % (dice.length || 1)] ?? 0) % play.running.length;
-        play.end((play.running[at] as ScheduledCommand<number>).item);
+        const at = (choices[choiceIndex++ % (choices.length || 1)] ?? 0) % driver.running.length;
+        driver.end((driver.running[at] as ScheduledCommand<number>).item);
       };
       commands.forEach((text, i) => {
-        play.arrive(text);
-        assertNoConflict(play, commands);
-        if (i % 3 === 0 && play.running.length > 0) endOne();
+        driver.arrive(text);
+        assertNoConflict(driver, commands);
+        if (i % 3 === 0 && driver.running.length > 0) endOne();
       });
-      while (play.running.length > 0) {
+      while (driver.running.length > 0) {
         endOne();
-        assertNoConflict(play, commands);
+        assertNoConflict(driver, commands);
       }
-      assert.equal(new Set(play.started).size, commands.length);
-      assert.ok(play.order.isIdle);
-      assertOrder(play.started, commands);
+      assert.equal(new Set(driver.started).size, commands.length);
+      assert.ok(driver.order.isIdle);
+      assertOrder(driver.started, commands);
     });
     fc.assert(property, { numRuns: 3_000 });
   });
@@ -104,8 +105,8 @@ function conflict(one: string, other: string): boolean {
   return kind === 'w' || otherKind === 'w';
 }
 
-function assertNoConflict(play: Play, commands: readonly string[]): void {
-  const texts = play.running.map((turn) => commands[turn.item] as string);
+function assertNoConflict(driver: Driver, commands: readonly string[]): void {
+  const texts = driver.running.map((scheduled) => commands[scheduled.item] as string);
   texts.forEach((one, i) => {
     for (const other of texts.slice(i + 1)) assert.ok(!conflict(one, other), `${one} | ${other}`);
   });
@@ -113,12 +114,15 @@ function assertNoConflict(play: Play, commands: readonly string[]): void {
 
 /** Conflicting commands start in order; a free command starts between those before and after it. */
 function assertOrder(started: readonly number[], commands: readonly string[]): void {
-  const place = commands.map((_, number) => started.indexOf(number));
+  const startIndex = commands.map((_, number) => started.indexOf(number));
   commands.forEach((one, i) => {
     for (let j = i + 1; j < commands.length; j++) {
       const other = commands[j] as string;
       if (!conflict(one, other) && one !== 'f' && other !== 'f') continue;
-      assert.ok((place[i] as number) < (place[j] as number), `${i} ${one} before ${j} ${other}`);
+      assert.ok(
+        (startIndex[i] as number) < (startIndex[j] as number),
+        `${i} ${one} before ${j} ${other}`,
+      );
     }
   });
 }

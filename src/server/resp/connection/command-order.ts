@@ -108,7 +108,7 @@ export class CommandOrder<Item> {
     this.#unfinished--;
     if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = false;
     for (const group of scheduled.groups) {
-      if (--group.unfinished === 0) ready = this.#passOn(group, ready);
+      if (--group.unfinished === 0) ready = this.#promoteNextGroup(group, ready);
     }
     return this.#held.length === 0 ? ready : [...ready, ...this.#admitHeld()];
   }
@@ -206,7 +206,7 @@ export class CommandOrder<Item> {
   }
 
   /** Called when the first group of a key is done: the next group becomes the first. */
-  #passOn(
+  #promoteNextGroup(
     group: KeyGroup<Item>,
     before: readonly ScheduledCommand<Item>[],
   ): readonly ScheduledCommand<Item>[] {

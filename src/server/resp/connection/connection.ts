@@ -38,12 +38,12 @@ import { newSession, type Session } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
-import { Pipeline, type PipelineParts } from './pipeline.ts';
+import { Pipeline, type PipelineDependencies } from './pipeline.ts';
 import { PlainCommands } from './plain-commands.ts';
 
-export interface ConnectionParts
+export interface ConnectionDependencies
   extends Pick<
-    PipelineParts,
+    PipelineDependencies,
     'store' | 'server' | 'commands' | 'log' | 'isReady' | 'hashSeed' | 'foundByName'
   > {
   readonly clock: Clock;
@@ -73,7 +73,7 @@ export interface Drops {
 }
 
 /** Number of replies that may queue behind earlier replies, per command allowed in flight. */
-const ANSWERS_PER_COMMAND = 16;
+const REPLIES_PER_COMMAND = 16;
 /** Replies are sent before the end of the chunk when they reach this size. */
 const SEND_EARLY_BYTES = 64 * 1024;
 /** Commands smaller than this do not count towards the memory budget once fully received. */
@@ -91,18 +91,18 @@ const BUDGET_POLL_MS = 20;
  * together.
  */
 const PAUSE_MS = 2;
-const OWED_MS_MAX = 5 * SLICE_MS;
+const WORK_DEBT_MS_MAX = 5 * SLICE_MS;
 const NOTHING = Buffer.alloc(0);
 
 export class Connection implements Waiter {
   readonly session: Session;
   readonly #socket: Socket;
-  readonly #parts: ConnectionParts;
+  readonly #dependencies: ConnectionDependencies;
   readonly #inbox = new Inbox();
   readonly #parser: RespParser;
   readonly #writer = new RespWriter();
   readonly #pipeline: Pipeline;
-  readonly #plain: PlainCommands;
+  readonly #fastPath: PlainCommands;
   readonly #backlogBytesMax: number;
   /** The parsed command that waits for admission. */
   #nextCommand: readonly Buffer[] | undefined;
@@ -113,14 +113,14 @@ export class Connection implements Waiter {
    * Whether the commands of this chunk may have waited too long. If so, they are rejected whenever
    * the node is overloaded, and writes are rejected if the node process was suspended.
    */
-  #isRefusing = false;
+  #isRejecting = false;
   /**
    * Whether the next command is the first after a pause, and so may be used to send a MOVED
    * redirect.
    */
-  #isFirst = false;
+  #isFirstAfterPause = false;
   #isQueued = false;
-  #isFlushAsked = false;
+  #isFlushRequested = false;
   /**
    * Time spent parsing and starting commands outside the fast path. Each flush() subtracts a slice.
    */
@@ -135,7 +135,7 @@ export class Connection implements Waiter {
    * Whether parsing has ended. The connection closes once all earlier commands have their replies.
    */
   #isEnding = false;
-  #isOver = false;
+  #isClosed = false;
   /**
    * The session's command count when a sweep first saw the current unfinished command; -1 if none.
    */
@@ -153,42 +153,42 @@ export class Connection implements Waiter {
   /** Resumes the reply that waits until the client has read more. */
   #onDrained: (() => void) | undefined;
 
-  constructor(id: number, socket: Socket, parts: ConnectionParts) {
+  constructor(id: number, socket: Socket, dependencies: ConnectionDependencies) {
     this.#socket = socket;
-    this.#parts = parts;
-    const { access, limits } = parts.server;
-    const isKnown = () => this.session.account.user !== undefined;
-    this.#parser = new RespParser(limits, parts.names, isKnown);
+    this.#dependencies = dependencies;
+    const { access, limits } = dependencies.server;
+    const isAuthenticated = () => this.session.account.user !== undefined;
+    this.#parser = new RespParser(limits, dependencies.names, isAuthenticated);
     this.session = newSession({
       id,
       remoteAddress: joinAddress(socket.remoteAddress ?? '?', socket.remotePort ?? 0),
       localAddress: joinAddress(socket.localAddress ?? '?', socket.localPort ?? 0),
-      connectedAtMs: parts.clock.monotonicMs(),
-      account: access.newcomer,
+      connectedAtMs: dependencies.clock.monotonicMs(),
+      account: access.initialAccount,
     });
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
-    this.#plain = new PlainCommands({
-      ...parts,
+    this.#fastPath = new PlainCommands({
+      ...dependencies,
       session: this.session,
       writer: this.#writer,
       allowsFastPath: (key) => this.#pipeline.allowsFastPath(key),
-      onProgress: () => this.#askFlush(),
+      onProgress: () => this.#requestFlush(),
     });
     this.#pipeline = new Pipeline({
-      ...parts,
-      fastPath: this.#plain,
+      ...dependencies,
+      fastPath: this.#fastPath,
       session: this.session,
       writer: this.#writer,
-      onProgress: () => this.#askFlush(),
-      roomToWrite: () => this.#roomToWrite(),
+      onProgress: () => this.#requestFlush(),
+      roomToWrite: () => this.#flushAndAwaitDrain(),
       abort: () => this.destroy(),
     });
     const part = limits.outputBytesMax / 16;
     // A socket reports that it has drained only if it was above its high-water mark.
     this.#backlogBytesMax = Math.max(part, socket.writableHighWaterMark);
     this.#listen();
-    if (!isKnown()) this.#awaitLogin();
+    if (!isAuthenticated()) this.#awaitLogin();
   }
 
   get admissionClass(): 'read' | 'write' {
@@ -200,7 +200,7 @@ export class Connection implements Waiter {
    * for its replies and cannot overload the node, so it may wait longer.
    */
   isOverdue(nowMs: number): boolean {
-    const { waitMsMax, silentWaitMsMax } = this.#parts.server.limits;
+    const { waitMsMax, silentWaitMsMax } = this.#dependencies.server.limits;
     const isSilent = this.#inbox.newestMs - this.#receivedMs < waitMsMax;
     return nowMs - this.#receivedMs >= (isSilent ? silentWaitMsMax : waitMsMax);
   }
@@ -213,22 +213,22 @@ export class Connection implements Waiter {
 
   /** Sends finished replies and continues with waiting commands. */
   flush(): void {
-    this.#isFlushAsked = false;
+    this.#isFlushRequested = false;
     // After a command that took several time slices, the connection skips a few ticks.
-    this.#workedMs = Math.max(0, Math.min(this.#workedMs, OWED_MS_MAX) - SLICE_MS);
-    if (this.#isOver) return;
-    const hadPlain = this.#plain.count > 0;
+    this.#workedMs = Math.max(0, Math.min(this.#workedMs, WORK_DEBT_MS_MAX) - SLICE_MS);
+    if (this.#isClosed) return;
+    const hadFastPathCommands = this.#fastPath.count > 0;
     this.#pipeline.advance();
     // If a command was waiting for these replies, delay sending so that its reply can share the
     // write.
-    if (!hadPlain || this.#plain.count > 0) this.#send();
+    if (!hadFastPathCommands || this.#fastPath.count > 0) this.#send();
     this.#pump();
   }
 
   /** Finishes the in-flight commands, then closes. Further input is dropped. */
   end(): void {
     this.#isEnding = true;
-    this.#askFlush();
+    this.#requestFlush();
   }
 
   destroy(): void {
@@ -236,16 +236,16 @@ export class Connection implements Waiter {
   }
 
   /** Sends an unsolicited reply. A client that does not read such replies is disconnected. */
-  tell(reply: Reply): void {
+  sendUnsolicited(reply: Reply): void {
     const unreadBytes = this.#pipeline.push(reply) + this.#socket.writableLength;
-    if (unreadBytes > this.#parts.server.limits.outputBytesMax) this.destroy();
-    else this.#askFlush();
+    if (unreadBytes > this.#dependencies.server.limits.outputBytesMax) this.destroy();
+    else this.#requestFlush();
   }
 
   /** Closes the connection if the same command has been unfinished for too long. */
   sweep(nowMs: number): void {
-    const { halfCommandMs } = this.#parts.server.limits;
-    const isAnswered = this.#plain.count === 0;
+    const { halfCommandMs } = this.#dependencies.server.limits;
+    const isAnswered = this.#fastPath.count === 0;
     if (this.#isEnding || this.#isPaused || !isAnswered || !this.#parser.hasPartialCommand) {
       this.#unfinishedAfter = -1;
     } else if (this.#unfinishedAfter !== this.session.commandCount) {
@@ -253,9 +253,9 @@ export class Connection implements Waiter {
       this.#unfinishedSinceMs = nowMs;
       this.#unfinishedSinceBytes = this.session.bytesIn;
     } else if (nowMs - this.#unfinishedSinceMs >= halfCommandMs + this.#arrivalMs()) {
-      this.#parts.drops.halfCommands++;
+      this.#dependencies.drops.halfCommands++;
       this.#endWithError(
-        `ERR Protocol error: unfinished command (no more than ${halfCommandMs} ms)`,
+        `ERR Protocol error: unfinished command (not completed within ${halfCommandMs} ms)`,
       );
       this.flush();
     }
@@ -267,9 +267,9 @@ export class Connection implements Waiter {
   }
 
   #awaitLogin(): void {
-    const { clock, drops, server } = this.#parts;
+    const { clock, drops, server } = this.#dependencies;
     const timer = clock.after(server.limits.loginMs, () => {
-      if (this.session.account.user !== undefined || this.#isOver) return;
+      if (this.session.account.user !== undefined || this.#isClosed) return;
       if (this.session.isLoggingIn) {
         this.#awaitLogin();
         return;
@@ -286,7 +286,7 @@ export class Connection implements Waiter {
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('end', () => {
       this.#hasClientEnded = true;
-      this.#askFlush();
+      this.#requestFlush();
     });
     socket.on('drain', () => {
       this.#isBacklogged = false;
@@ -299,27 +299,27 @@ export class Connection implements Waiter {
     // A socket error needs no further handling, because 'close' follows.
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
-      this.#isOver = true;
+      this.#isClosed = true;
       this.#isBacklogged = false;
-      this.#parts.admissionQueue.leave(this);
+      this.#dependencies.admissionQueue.leave(this);
       this.#reserve(0);
       this.#countUnsent(0);
       this.#countPipeline(0);
       this.#pipeline.close();
       this.#onDrained?.();
-      this.#parts.onClosed(this);
+      this.#dependencies.onClosed(this);
     });
   }
 
   #receive(chunk: Buffer): void {
     if (this.#isEnding) return;
     this.session.bytesIn += chunk.length;
-    this.#parts.server.counters.bytesIn += chunk.length;
-    const nowMs = this.#parts.clock.monotonicMs();
+    this.#dependencies.server.counters.bytesIn += chunk.length;
+    const nowMs = this.#dependencies.clock.monotonicMs();
     this.session.lastActiveMs = nowMs;
-    if (this.session.habit.mayBeOutdated) {
-      const isIdle = this.#plain.count + this.#pipeline.inFlight === 0 && !this.#parser.hasMore;
-      this.#isFirst = isIdle && nowMs - this.#inbox.newestMs >= PAUSE_MS;
+    if (this.session.clientDetector.mayBeOutdated) {
+      const isIdle = this.#fastPath.count + this.#pipeline.inFlight === 0 && !this.#parser.hasMore;
+      this.#isFirstAfterPause = isIdle && nowMs - this.#inbox.newestMs >= PAUSE_MS;
     }
     this.#inbox.push(chunk, nowMs);
     this.#pump();
@@ -327,15 +327,15 @@ export class Connection implements Waiter {
 
   /** Executes received commands as far as the limits allow, then sends finished replies. */
   #pump(): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     if (this.#isPaused && this.#mayResume()) this.#isPaused = false;
     if (!this.#isPaused) this.#execute();
     this.#countPipeline(this.#expectedBytes);
     // Stop reading while backlogged, because any input would restart the slow-reader timeout.
     this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
-    if (this.#plain.count > 0) return;
+    if (this.#fastPath.count > 0) return;
     if (this.#pipeline.inFlight > 0) {
-      if (this.#writer.length > 0) this.#askFlush();
+      if (this.#writer.length > 0) this.#requestFlush();
       return;
     }
     this.#send();
@@ -343,9 +343,9 @@ export class Connection implements Waiter {
   }
 
   #execute(): void {
-    const { inFlightMax } = this.#parts.server.limits;
+    const { inFlightMax } = this.#dependencies.server.limits;
     const pipeline = this.#pipeline;
-    const { clock } = this.#parts;
+    const { clock } = this.#dependencies;
     /** The start time of the current regular command. Fast-path commands do not read the clock. */
     let sinceMs: number | undefined;
     while (!this.#isEnding) {
@@ -353,12 +353,12 @@ export class Connection implements Waiter {
         this.#workedMs += clock.monotonicMs() - sinceMs;
         sinceMs = undefined;
       }
-      if (this.#workedMs >= SLICE_MS) this.#askFlush();
+      if (this.#workedMs >= SLICE_MS) this.#requestFlush();
       if (this.#workedMs >= SLICE_MS || this.#isBacklogged || this.#isFull(inFlightMax)) {
         this.#isPaused = true;
         return;
       }
-      const plain = this.#takePlain();
+      const plain = this.#tryFastPath();
       if (plain === 'taken') continue;
       if (plain === 'other' && (this.#parser.hasMore || this.#nextCommand !== undefined)) {
         sinceMs = clock.monotonicMs();
@@ -370,15 +370,15 @@ export class Connection implements Waiter {
         this.#reserveForUnfinished();
         break;
       }
-      if (this.#nextCommand === undefined && !this.#reserveForWhole(args)) continue;
+      if (this.#nextCommand === undefined && !this.#reserveForComplete(args)) continue;
       if (this.#mustQueue(args)) {
         this.#queue(args);
         return;
       }
       this.#nextCommand = undefined;
-      this.session.isAlone = this.#isFirst && !this.#parser.hasMore;
-      this.#isFirst = false;
-      pipeline.execute(args, this.#isRefusing, this.#reservedBytes);
+      this.session.isAlone = this.#isFirstAfterPause && !this.#parser.hasMore;
+      this.#isFirstAfterPause = false;
+      pipeline.execute(args, this.#isRejecting, this.#reservedBytes);
       this.session.isAlone = false;
       this.#reservedBytes = 0;
       if (this.session.isQuitting) this.#isEnding = true;
@@ -389,22 +389,22 @@ export class Connection implements Waiter {
       if (this.#writer.length >= SEND_EARLY_BYTES) this.#send();
     }
     if (this.#parser.error !== undefined && !this.#isEnding) {
-      this.#parts.drops.protocolErrors++;
+      this.#dependencies.drops.protocolErrors++;
       this.#endWithError(this.#parser.error);
     }
     if (this.#hasClientEnded || this.session.isQuitting) this.#isEnding = true;
   }
 
   /** Starts the next command on the fast path if possible. The store applies admission control. */
-  #takePlain(): 'taken' | 'incomplete' | 'other' {
-    if (!this.#parts.takesPlain || this.#isFirst) return 'other';
-    if (this.#nextCommand !== undefined || this.#isRefusing) return 'other';
+  #tryFastPath(): 'taken' | 'incomplete' | 'other' {
+    if (!this.#dependencies.takesPlain || this.#isFirstAfterPause) return 'other';
+    if (this.#nextCommand !== undefined || this.#isRejecting) return 'other';
     if (this.session.listening !== undefined || this.session.tracking !== undefined) return 'other';
-    const found = this.#plain.take(this.#parser);
+    const found = this.#fastPath.take(this.#parser);
     if (found === 'taken') {
       if (this.#reservedBytes > 0) this.#reserve(0);
       // The store may acknowledge the command at the end of this tick.
-      this.#askFlush();
+      this.#requestFlush();
     }
     return found;
   }
@@ -412,7 +412,7 @@ export class Connection implements Waiter {
   /**
    * Reserves memory for a complete command. Returns false if the command was rejected for its size.
    */
-  #reserveForWhole(args: readonly Buffer[]): boolean {
+  #reserveForComplete(args: readonly Buffer[]): boolean {
     const bytes = this.#parser.bytesOf(args);
     if (args.length === 0) this.#pipeline.refuse(this.#parser.takeRefusal());
     else if (bytes < LARGE_COMMAND_BYTES && this.#reservedBytes === 0) return true;
@@ -439,41 +439,44 @@ export class Connection implements Waiter {
    */
   #reserve(bytes: number): boolean {
     const more = bytes - this.#reservedBytes;
-    if (more !== 0 && !this.#parts.commandMemory.take(more)) return false;
+    if (more !== 0 && !this.#dependencies.commandMemory.take(more)) return false;
     this.#reservedBytes = bytes;
     return true;
   }
 
   get #memoryRefusal(): string {
-    const { bytes, bytesMax } = this.#parts.commandMemory;
-    const what = `commands that arrive take ${bytes} bytes on this node, of ${bytesMax}`;
-    return errorText('OVERLOADED', `${what}; nothing was done: send it again, or in parts`);
+    const { bytes, bytesMax } = this.#dependencies.commandMemory;
+    const what = `incoming commands use ${bytes} of the ${bytesMax} bytes allowed on this node`;
+    return errorText(
+      'OVERLOADED',
+      `${what}; nothing was executed: retry, or send smaller commands`,
+    );
   }
 
   #parseMore(): boolean {
     const chunk = this.#inbox.shift();
     if (chunk === undefined) return false;
     this.#receivedMs = chunk.receivedMs;
-    this.#isRefusing = this.#parts.store.gate.afterStop !== undefined;
+    this.#isRejecting = this.#dependencies.store.gate.afterStop !== undefined;
     this.#parser.push(chunk.bytes);
     return true;
   }
 
   #mustQueue(args: readonly Buffer[]): boolean {
-    const { gate } = this.#parts.store;
-    if (this.#isRefusing || !gate.isFull('read')) return false;
+    const { gate } = this.#dependencies.store;
+    if (this.#isRejecting || !gate.isFull('read')) return false;
     const kind = this.#pipeline.admissionClassOf(args);
     if (kind === undefined || !gate.isFull(kind)) return false;
     this.#admissionClass = kind;
-    this.#isRefusing = this.isOverdue(this.#parts.clock.monotonicMs());
-    return !this.#isRefusing;
+    this.#isRejecting = this.isOverdue(this.#dependencies.clock.monotonicMs());
+    return !this.#isRejecting;
   }
 
   #queue(args: readonly Buffer[]): void {
     this.#nextCommand = args;
     this.#isPaused = true;
     this.#isQueued = true;
-    this.#parts.admissionQueue.join(this);
+    this.#dependencies.admissionQueue.join(this);
   }
 
   #setReading(isWanted: boolean): void {
@@ -483,13 +486,13 @@ export class Connection implements Waiter {
       this.#socket.resume();
     } else {
       this.#socket.pause();
-      this.#inbox.pauseReading(this.#parts.clock.monotonicMs());
+      this.#inbox.pauseReading(this.#dependencies.clock.monotonicMs());
     }
   }
 
   #mayResume(): boolean {
     if (this.#isQueued || this.session.isLoggingIn) return false;
-    const { inFlightMax } = this.#parts.server.limits;
+    const { inFlightMax } = this.#dependencies.server.limits;
     return !this.#isBacklogged && !this.#isFull(inFlightMax / 2);
   }
 
@@ -499,28 +502,28 @@ export class Connection implements Waiter {
    */
   #isFull(inFlightMax: number): boolean {
     const { inFlight, unfinished, window } = this.#pipeline;
-    const plain = this.#plain;
+    const plain = this.#fastPath;
     if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
     if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
     if (unfinished >= Math.min(window, inFlightMax)) return true;
-    return inFlight >= ANSWERS_PER_COMMAND * inFlightMax;
+    return inFlight >= REPLIES_PER_COMMAND * inFlightMax;
   }
 
   /** Whether the connection must finish its commands before it starts another command. */
   #isShortOfMemory(): boolean {
-    const { pipelineMemory, replyMemory } = this.#parts;
+    const { pipelineMemory, replyMemory } = this.#dependencies;
     this.#countPipeline(this.#expectedBytes);
     return replyMemory.isSpent || (this.#pipelineBytes > 0 && pipelineMemory.isSpent);
   }
 
   get #expectedBytes(): number {
-    return this.#pipeline.expectedBytes + this.#plain.bytes;
+    return this.#pipeline.expectedBytes + this.#fastPath.bytes;
   }
 
   #countPipeline(expectedBytes: number): void {
     const bytes = expectedBytes < LARGE_PIPELINE_BYTES ? 0 : expectedBytes;
     if (bytes === this.#pipelineBytes) return;
-    this.#parts.pipelineMemory.add(bytes - this.#pipelineBytes);
+    this.#dependencies.pipelineMemory.add(bytes - this.#pipelineBytes);
     this.#pipelineBytes = bytes;
   }
 
@@ -530,16 +533,16 @@ export class Connection implements Waiter {
     this.#isEnding = true;
   }
 
-  #askFlush(): void {
-    if (this.#isFlushAsked || this.#isOver) return;
-    this.#isFlushAsked = true;
-    this.#parts.flushLater(this);
+  #requestFlush(): void {
+    if (this.#isFlushRequested || this.#isClosed) return;
+    this.#isFlushRequested = true;
+    this.#dependencies.flushLater(this);
   }
 
   #send(): void {
-    const { limits, counters } = this.#parts.server;
+    const { limits, counters } = this.#dependencies.server;
     const { length } = this.#writer;
-    if (length === 0 || this.#isOver) return;
+    if (length === 0 || this.#isClosed) return;
     const socket = this.#socket;
     this.session.bytesOut += length;
     counters.bytesOut += length;
@@ -556,26 +559,26 @@ export class Connection implements Waiter {
    * is disconnected before its messages fill the memory.
    */
   #push(message: readonly Reply[]): void {
-    if (this.#isOver || this.#isEnding) return;
+    if (this.#isClosed || this.#isEnding) return;
     const heldBytes = this.#pipeline.push({ kind: 'pushes', messages: [message] });
     const waitingBytes = heldBytes + this.#writer.length + this.#socket.writableLength;
-    const { replyMemory, server } = this.#parts;
+    const { replyMemory, server } = this.#dependencies;
     const isFull = waitingBytes > server.limits.outputBytesMax;
     if (isFull || (replyMemory.isSpent && waitingBytes > this.#backlogBytesMax)) {
       this.#dropSlowReader();
-    } else this.#askFlush();
+    } else this.#requestFlush();
   }
 
   #countUnsent(bytes: number): void {
-    this.#parts.replyMemory.add(bytes - this.#unsentBytes);
+    this.#dependencies.replyMemory.add(bytes - this.#unsentBytes);
     this.#unsentBytes = bytes;
   }
 
   /** Flushes buffered replies. Returns a promise if the caller must wait for output to drain. */
-  #roomToWrite(): Promise<void> | undefined {
+  #flushAndAwaitDrain(): Promise<void> | undefined {
     this.#send();
-    const { clock, replyMemory } = this.#parts;
-    if (this.#isOver || (!this.#isBacklogged && !replyMemory.isSpent)) return undefined;
+    const { clock, replyMemory } = this.#dependencies;
+    if (this.#isClosed || (!this.#isBacklogged && !replyMemory.isSpent)) return undefined;
     return new Promise((resolve) => {
       if (this.#isBacklogged) this.#onDrained = resolve;
       else clock.after(BUDGET_POLL_MS, resolve);
@@ -583,18 +586,18 @@ export class Connection implements Waiter {
   }
 
   #dropSlowReader(): void {
-    this.#parts.drops.slowReaders++;
+    this.#dependencies.drops.slowReaders++;
     const { id, remoteAddress } = this.session;
     const waitingBytes = this.#socket.writableLength;
-    this.#parts.log.warn('slow-reader-closed', { client: id, remoteAddress, waitingBytes });
-    this.#isOver = true;
+    this.#dependencies.log.warn('slow-reader-closed', { client: id, remoteAddress, waitingBytes });
+    this.#isClosed = true;
     this.#pipeline.close();
     this.#socket.destroy();
   }
 
   #close(): void {
-    this.#isOver = true;
-    closeGracefully(this.#socket, NOTHING, this.#parts.clock);
+    this.#isClosed = true;
+    closeGracefully(this.#socket, NOTHING, this.#dependencies.clock);
   }
 }
 
@@ -659,18 +662,18 @@ const LINGER_MS = 1_000;
 const SEND_MS_MAX = 30_000;
 
 /**
- * Sends `words` and closes the connection so that the client can still read them. A socket that is
- * closed with unread input is reset, and the reset may discard our last reply. So we end our side
- * and read on, dropping the input, until the client closes or a second has passed. Listeners on the
- * socket must ignore that input.
+ * Sends `lastOutput` and closes the connection so that the client can still read it. Closing a
+ * socket with unread input causes a reset, which may discard our last reply. So we end our side and
+ * keep reading, dropping the input, until the client closes or a second has passed. Listeners on
+ * the socket must ignore that input.
  */
-export function closeGracefully(socket: Socket, words: string | Buffer, clock: Clock): void {
+export function closeGracefully(socket: Socket, lastOutput: string | Buffer, clock: Clock): void {
   let timer = clock.after(SEND_MS_MAX, () => socket.destroy());
   socket.once('finish', () => {
     timer.cancel();
     timer = clock.after(LINGER_MS, () => socket.destroy());
   });
   socket.once('close', () => timer.cancel());
-  socket.end(words);
+  socket.end(lastOutput);
   socket.resume();
 }

@@ -7,12 +7,12 @@ import { splitInlineWords } from '../protocol/resp-parser.ts';
 import type { RespServer } from '../resp-server.ts';
 import { shown } from '../test-connection.ts';
 import { startTestServer } from '../test-resp-server.ts';
-import type { VisitOptions } from './http-session.ts';
+import type { HttpSessionOptions } from './http-session.ts';
 
 const BYTES_MAX = 10_000;
 const REPLIES_BYTES_MAX = 1_000_000;
 const access = testAccess({ clock: nodeClock() });
-const HERE = { remoteAddress: '127.0.0.1:50001', localAddress: '127.0.0.1:8001' };
+const ADDRESSES = { remoteAddress: '127.0.0.1:50001', localAddress: '127.0.0.1:8001' };
 let server: RespServer;
 
 before(async () => {
@@ -21,8 +21,8 @@ before(async () => {
 });
 after(() => server.close());
 
-function visit(options: Partial<VisitOptions> = {}) {
-  return server.visit({ ...HERE, account: access.newcomer, ...options });
+function openSession(options: Partial<HttpSessionOptions> = {}) {
+  return server.visit({ ...ADDRESSES, account: access.initialAccount, ...options });
 }
 
 function words(line: string): readonly Buffer[] {
@@ -30,9 +30,9 @@ function words(line: string): readonly Buffer[] {
 }
 
 async function run(lines: readonly string[]): Promise<unknown> {
-  const here = visit();
-  const replies = await here.run(lines.map(words));
-  here.end();
+  const session = openSession();
+  const replies = await session.run(lines.map(words));
+  session.end();
   return replies.map(shown);
 }
 
@@ -52,8 +52,8 @@ test('replies come in command order, by the same rules as on a connection', asyn
 });
 
 test('an unauthenticated session cannot run commands', async () => {
-  const stranger = visit({ account: access.nobody });
-  deepEqual((await stranger.run([[Buffer.from('DBSIZE')]])).map(shown), [
+  const anonymous = openSession({ account: access.anonymous });
+  deepEqual((await anonymous.run([[Buffer.from('DBSIZE')]])).map(shown), [
     '-NOAUTH Authentication required.',
   ]);
 });
@@ -62,7 +62,7 @@ test('commands that need a connection are rejected', async () => {
   const lines = ['SUBSCRIBE news', 'MONITOR', 'CLIENT REPLY OFF', 'PSUBSCRIBE *', 'PING'];
   const replies = (await run(lines)) as string[];
   equal(replies.pop(), '+PONG');
-  for (const reply of replies) match(reply, /^-ERR .* needs a connection of the Redis protocol$/);
+  for (const reply of replies) match(reply, /^-ERR .* requires a Redis protocol connection$/);
 });
 
 test('replies may be of any size', async () => {
@@ -72,23 +72,23 @@ test('replies may be of any size', async () => {
 });
 
 test('commands are started only as fast as their replies are consumed', async () => {
-  const here = visit();
-  let [taken, answered] = [0, 0];
+  const session = openSession();
+  let [started, replied] = [0, 0];
   function* commands() {
-    for (; taken < 5_000; taken++) yield words(taken % 2 === 0 ? 'PING' : 'GET none');
+    for (; started < 5_000; started++) yield words(started % 2 === 0 ? 'PING' : 'GET none');
   }
-  for await (const parts of here.stream(commands())) {
-    ok(taken - answered <= 2 * server.info.limits.inFlightMax, `${taken} and ${answered}`);
-    answered += parts.length;
+  for await (const parts of session.stream(commands())) {
+    ok(started - replied <= 2 * server.info.limits.inFlightMax, `${started} and ${replied}`);
+    replied += parts.length;
   }
-  here.end();
-  equal(answered, 5_000);
+  session.end();
+  equal(replied, 5_000);
 });
 
 test('while unsent replies exhaust their budget, only large reads are rejected', async () => {
   const value = 'x'.repeat(REPLIES_BYTES_MAX);
   await run([`SET large ${value}`]);
-  const stalled = visit();
+  const stalled = openSession();
   await stalled.stream([words('GET large')]).next();
   const [read, small, written] = (await run(['GET large', 'PING', 'GETEX large'])) as string[];
   match(read as string, /\[OVERLOADED\]$/);
@@ -99,7 +99,9 @@ test('while unsent replies exhaust their budget, only large reads are rejected',
 
 test('a subscriber receives messages until its session ends', async () => {
   const messages: string[] = [];
-  const listener = visit({ onMessage: (message: readonly Reply[]) => messages.push(`${message}`) });
+  const listener = openSession({
+    onMessage: (message: readonly Reply[]) => messages.push(`${message}`),
+  });
   await listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('news')]]);
   deepEqual(await run(['PUBLISH news one']), [1]);
   listener.end();
@@ -108,7 +110,7 @@ test('a subscriber receives messages until its session ends', async () => {
 });
 
 test('commands that have not started when the client leaves never run', async () => {
-  const leaving = visit();
+  const leaving = openSession();
   const lines = Array.from({ length: 1_000 }, () =>
     ['INCR', 'late'].map((word) => Buffer.from(word)),
   );
@@ -121,7 +123,7 @@ test('commands that have not started when the client leaves never run', async ()
 
 test('a client that leaves while SUBSCRIBE is waiting is not subscribed afterwards', async () => {
   await run(['CLIENT PAUSE 300']);
-  const listener = visit({ onMessage: () => undefined });
+  const listener = openSession({ onMessage: () => undefined });
   const joining = listener.run([[Buffer.from('SUBSCRIBE'), Buffer.from('paused')]]);
   listener.end();
   await joining;

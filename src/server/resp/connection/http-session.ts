@@ -11,9 +11,9 @@ import { replyOf } from '../protocol/error-replies.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { bytesOf, type Reply } from '../protocol/reply.ts';
 import { newSession, type Session } from '../session/session.ts';
-import { Pipeline, type PipelineParts, type ReplySink } from './pipeline.ts';
+import { Pipeline, type PipelineDependencies, type ReplySink } from './pipeline.ts';
 
-export interface VisitOptions {
+export interface HttpSessionOptions {
   readonly account: Account;
   readonly remoteAddress: string;
   readonly localAddress: string;
@@ -21,8 +21,8 @@ export interface VisitOptions {
   readonly onMessage?: (message: readonly Reply[]) => void;
 }
 
-type VisitParts = Omit<
-  PipelineParts,
+type HttpSessionDependencies = Omit<
+  PipelineDependencies,
   'session' | 'writer' | 'onProgress' | 'roomToWrite' | 'abort'
 > & { readonly clock: Clock; readonly replyMemory: SharedBudget };
 
@@ -38,7 +38,7 @@ export const WORDS_IN_FLIGHT_MAX = 16_384;
 const WAITING_BYTES_MAX = 64 * 1024;
 const NO_REPLY_MEMORY = replyOf(
   'OVERLOADED',
-  'unsent replies take all the memory that this node has for them; nothing was changed',
+  "this node's memory budget for unsent replies is exhausted; nothing was changed",
 );
 
 /**
@@ -47,21 +47,25 @@ const NO_REPLY_MEMORY = replyOf(
  */
 const NEEDS_CONNECTION = /^([ps]?(un)?subscribe|monitor|client\|(reply|tracking))$/;
 
-export class Visit {
+export class HttpSession {
   readonly session: Session;
-  readonly #parts: VisitParts;
+  readonly #parts: HttpSessionDependencies;
   readonly #pipeline: Pipeline;
   readonly #replies: ReplyQueue;
-  readonly #mayListen: boolean;
+  readonly #maySubscribe: boolean;
   #onProgress = Promise.withResolvers<void>();
   /** Number of words in the commands that have started since the pipeline was last empty. */
   #wordsInFlight = 0;
 
-  constructor(id: number, { onMessage, ...from }: VisitOptions, parts: VisitParts) {
+  constructor(
+    id: number,
+    { onMessage, ...from }: HttpSessionOptions,
+    parts: HttpSessionDependencies,
+  ) {
     this.#parts = parts;
-    this.#mayListen = onMessage !== undefined;
+    this.#maySubscribe = onMessage !== undefined;
     this.session = newSession({ ...from, id, connectedAtMs: parts.clock.monotonicMs() });
-    this.session.isVisit = true;
+    this.session.isHttp = true;
     if (onMessage !== undefined) this.session.push = onMessage;
     this.#replies = new ReplyQueue(parts.replyMemory);
     this.#pipeline = new Pipeline({
@@ -92,11 +96,11 @@ export class Visit {
       const paused = isFirst ? undefined : pause();
       isFirst = false;
       if (paused !== undefined) await paused;
-      if (session.isOver) return;
+      if (session.isClosed) return;
       if (args !== undefined) this.#start(args);
-      while (this.#isFull && !session.isOver) yield* this.#advance();
+      while (this.#isFull && !session.isClosed) yield* this.#advance();
     }
-    while (!session.isOver && (this.#pipeline.inFlight > 0 || this.#replies.length > 0)) {
+    while (!session.isClosed && (this.#pipeline.inFlight > 0 || this.#replies.length > 0)) {
       yield* this.#advance();
     }
   }
@@ -118,7 +122,7 @@ export class Visit {
    * have not started never will.
    */
   end(): void {
-    if (this.session.isOver) return;
+    if (this.session.isClosed) return;
     this.#pipeline.close();
     this.#replies.close();
     this.#parts.server.channels.leaveAll(this.session);
@@ -158,8 +162,8 @@ export class Visit {
   }
 
   #refusalOf(name: string, args: readonly Buffer[]): string | undefined {
-    if (!this.#mayListen && NEEDS_CONNECTION.test(name)) {
-      return `ERR ${name.replace('|', ' ').toUpperCase()} needs a connection of the Redis protocol`;
+    if (!this.#maySubscribe && NEEDS_CONNECTION.test(name)) {
+      return `ERR ${name.replace('|', ' ').toUpperCase()} requires a Redis protocol connection`;
     }
     const { bulkBytesMax } = this.#parts.server.limits;
     if (args.every(({ length }) => length <= bulkBytesMax)) return undefined;
@@ -181,7 +185,7 @@ class ReplyQueue implements ReplySink {
   #parts: ReplyPart[] = [];
   /** For each command whose reply has not begun, whether the command is read-only. */
   readonly #expected: boolean[] = [];
-  #isOfRead = false;
+  #isReadReply = false;
   /** Number of items of the last reply that are still to come. */
   #itemsLeft = 0;
   #consumed: PromiseWithResolvers<void> | undefined;
@@ -200,16 +204,16 @@ class ReplyQueue implements ReplySink {
   }
 
   arrayOf(count: number): void {
-    this.#isOfRead = this.#expected.shift() ?? false;
+    this.#isReadReply = this.#expected.shift() ?? false;
     this.#itemsLeft = count;
     this.#parts.push({ kind: 'array', count });
   }
 
   write(written: Reply): void {
     if (this.#isClosed || isSilence(written)) return;
-    if (this.#itemsLeft === 0) this.#isOfRead = this.#expected.shift() ?? false;
+    if (this.#itemsLeft === 0) this.#isReadReply = this.#expected.shift() ?? false;
     const bytes = bytesOf(written);
-    const isDropped = this.#isOfRead && bytes > WAITING_BYTES_MAX && this.#budget.isSpent;
+    const isDropped = this.#isReadReply && bytes > WAITING_BYTES_MAX && this.#budget.isSpent;
     const reply = isDropped ? NO_REPLY_MEMORY : written;
     if (!isDropped) this.#charge(bytes);
     if (this.#itemsLeft === 0) this.#parts.push({ kind: 'reply', reply });

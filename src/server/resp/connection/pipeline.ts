@@ -35,13 +35,13 @@ import type { RespWriter } from '../protocol/resp-writer.ts';
 import type { Call, Command } from '../session/command.ts';
 import { isBarrier, keysOf } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
-import { forgetTransaction, noteRefusal } from '../session/open-transaction.ts';
+import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
-import { type Found, LOADING, refusal } from './refusal.ts';
+import { type Found, findRejection, LOADING } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
@@ -88,7 +88,7 @@ const NO_FAST_PATH: FastPathReplies = {
   releaseBefore: () => true,
 };
 
-export interface PipelineParts {
+export interface PipelineDependencies {
   readonly fastPath?: FastPathReplies;
   readonly session: Session;
   readonly store: Store;
@@ -155,7 +155,7 @@ const BARRIER: Claim = { kind: 'barrier' };
  * Entries whose replies are written are removed from the front of the queue in batches of this
  * size.
  */
-const ANSWERED_MAX = 256;
+const WRITTEN_ENTRIES_MAX = 256;
 /** Memory overhead of a message that waits for the end of a streamed reply. */
 const HELD_MESSAGE_BYTES = 200;
 /**
@@ -166,15 +166,16 @@ const WAITING_MAX = 1_100_000;
 const NO_ARGS: readonly Buffer[] = [];
 const TOO_LATE = replyOf(
   'OVERLOADED',
-  `it waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing was done`,
+  `the command waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing ` +
+    'was done',
 );
 const INTERNAL_ERROR = error('ERR internal error');
 const SILENCE: Reply = { kind: 'silence' };
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
-const FIRST_WINDOW = 4;
+const INITIAL_WINDOW = 4;
 
 export class Pipeline {
-  readonly #parts: PipelineParts;
+  readonly #dependencies: PipelineDependencies;
   readonly #order: CommandOrder<Pending>;
   readonly #fastPath: FastPathReplies;
   /** The commands that wait for fast-path requests, in order of arrival. */
@@ -192,7 +193,7 @@ export class Pipeline {
   #heldBytes = 0;
   /** Whether the commands that arrive now follow a MULTI. */
   #isQueueing = false;
-  #window = FIRST_WINDOW;
+  #window = INITIAL_WINDOW;
   /** Sizes of the latest command (if it was large) and of the latest asynchronous reply. */
   #commandBytes = 0;
   #replyBytes = 0;
@@ -202,17 +203,17 @@ export class Pipeline {
    * Whether a command is starting that is not in `#pending` yet, and the callbacks that must run
    * after its reply.
    */
-  #isBeginning = false;
-  readonly #afterBeginning: (() => void)[] = [];
+  #isStartingCommand = false;
+  readonly #afterStartCallbacks: (() => void)[] = [];
   /** Set while commands wait for the node to be ready. They resume in their original order. */
   #starting: Promise<void> | undefined;
   /** Commands that may start but are deferred to the end of the tick, in order; see #startAll(). */
   #deferred: ScheduledCommand<Pending>[] | undefined;
 
-  constructor(parts: PipelineParts) {
-    this.#parts = parts;
-    this.#order = new CommandOrder(parts.hashSeed);
-    this.#fastPath = parts.fastPath ?? NO_FAST_PATH;
+  constructor(dependencies: PipelineDependencies) {
+    this.#dependencies = dependencies;
+    this.#order = new CommandOrder(dependencies.hashSeed);
+    this.#fastPath = dependencies.fastPath ?? NO_FAST_PATH;
   }
 
   /** Number of commands whose replies are not written yet. */
@@ -273,7 +274,7 @@ export class Pipeline {
    * shared budget when the command finishes.
    */
   execute(args: readonly Buffer[], isOverdue: boolean, reservedBytes: number): void {
-    const { session, server } = this.#parts;
+    const { session, server } = this.#dependencies;
     server.counters.commands++;
     session.commandCount++;
     this.#commandBytes = reservedBytes;
@@ -281,14 +282,14 @@ export class Pipeline {
     const command = found.kind === 'command' ? found.command : undefined;
     if (command !== undefined) session.lastCommand = command.name;
     const refused =
-      refusal(found, args, this.#parts.isReady() || mayWait(command)) ??
-      (isOverdue ? this.#refusalOf(command) : undefined);
+      findRejection(found, args, this.#dependencies.isReady() || mayWait(command)) ??
+      (isOverdue ? this.#overloadReply(command) : undefined);
     if (refused === undefined) {
       this.#enter(command, args, null, reservedBytes);
       return;
     }
     if (command !== undefined) callsOf(server.counters, command).rejected += 1;
-    if (reservedBytes > 0) this.#parts.commandMemory.take(-reservedBytes);
+    if (reservedBytes > 0) this.#dependencies.commandMemory.take(-reservedBytes);
     this.#refuse(refused);
   }
 
@@ -304,7 +305,7 @@ export class Pipeline {
     }
     // Write finished replies first, because one of them may confirm the message's subscription.
     this.#writeDone();
-    const { session, writer } = this.#parts;
+    const { session, writer } = this.#dependencies;
     writer.protocol = session.protocol;
     writer.write(message);
     return 0;
@@ -312,9 +313,9 @@ export class Pipeline {
 
   /** Calls `run` between two replies, after the replies to all commands received so far. */
   afterReplies(run: () => void): void {
-    if (this.#isBeginning) this.#afterBeginning.push(run);
-    else if (this.#isAllAnswered) run();
-    else if (this.inFlight >= WAITING_MAX) this.#parts.abort();
+    if (this.#isStartingCommand) this.#afterStartCallbacks.push(run);
+    else if (this.#isAllWritten) run();
+    else if (this.inFlight >= WAITING_MAX) this.#dependencies.abort();
     else this.#append({ ...pendingOf(undefined, NO_ARGS, SILENCE), isDone: true, run });
   }
 
@@ -326,9 +327,10 @@ export class Pipeline {
   /** Called when the connection is closed: commands that have not started never will. */
   close(): void {
     this.#isClosed = true;
-    this.#parts.session.isOver = true;
-    forgetTransaction(this.#parts.session);
-    for (const { reservedBytes } of this.#pending) this.#parts.commandMemory.take(-reservedBytes);
+    this.#dependencies.session.isClosed = true;
+    forgetTransaction(this.#dependencies.session);
+    for (const { reservedBytes } of this.#pending)
+      this.#dependencies.commandMemory.take(-reservedBytes);
     this.#pending = [];
     this.#blocked = [];
     this.#first = 0;
@@ -339,9 +341,9 @@ export class Pipeline {
    * Returns the error for an overdue command if the node is overloaded. The command is rejected
    * before it enters the command order.
    */
-  #refusalOf(command: Command | undefined): Reply | undefined {
+  #overloadReply(command: Command | undefined): Reply | undefined {
     const kind = command && admissionClassOf(command);
-    const why = kind && this.#parts.store.gate.refusal(kind);
+    const why = kind && this.#dependencies.store.gate.refusal(kind);
     return why && replyOfRefusal(why);
   }
 
@@ -361,13 +363,13 @@ export class Pipeline {
     else this.#writeOrAppend(pending);
   }
 
-  get #isAllAnswered(): boolean {
+  get #isAllWritten(): boolean {
     return this.inFlight === 0 && this.#fastPath.count === 0;
   }
 
   /** Writes the reply of a finished command, or queues it behind earlier replies. */
   #writeOrAppend(pending: Pending): void {
-    if (this.#isAllAnswered) this.#write(pending);
+    if (this.#isAllWritten) this.#write(pending);
     else this.#append(pending);
   }
 
@@ -384,19 +386,19 @@ export class Pipeline {
   ): void {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
-    if (command !== undefined) this.#noteTransaction(command);
+    if (command !== undefined) this.#trackTransaction(command);
     if (this.#order.isIdle && this.#fastPath.count === 0) {
-      this.#isBeginning = true;
+      this.#isStartingCommand = true;
       const promise = this.#start(pending);
-      this.#isBeginning = false;
+      this.#isStartingCommand = false;
       if (promise === undefined) this.#writeOrAppend(pending);
       else {
         this.#push(pending);
         const scheduled = this.#order.arrive(pending, this.#claimOf(command, args));
         this.#await(promise, scheduled);
       }
-      if (this.#afterBeginning.length > 0) {
-        for (const run of this.#afterBeginning.splice(0)) this.afterReplies(run);
+      if (this.#afterStartCallbacks.length > 0) {
+        for (const run of this.#afterStartCallbacks.splice(0)) this.afterReplies(run);
       }
       return;
     }
@@ -406,7 +408,7 @@ export class Pipeline {
     const scheduled = this.#order.arrive(pending, claim, isBlocked);
     if (isBlocked) this.#blocked.push(scheduled);
     if (scheduled.mayStart) this.#startAll([scheduled], null);
-    else pending.queuedSinceMs = this.#parts.clock.monotonicMs();
+    else pending.queuedSinceMs = this.#dependencies.clock.monotonicMs();
   }
 
   #mustWaitForFastPath(command: Command | undefined, claim: Claim): boolean {
@@ -419,8 +421,8 @@ export class Pipeline {
     return claim.keys.some((key) => fastPath.conflictsWith(key, claim.effect));
   }
 
-  #noteTransaction(command: Command): void {
-    const { account } = this.#parts.session;
+  #trackTransaction(command: Command): void {
+    const { account } = this.#dependencies.session;
     if (ENDS_TRANSACTION.includes(command.name)) this.#isQueueing = false;
     else if (command.name === 'multi') {
       // If the user may not run MULTI, the following commands execute immediately.
@@ -435,11 +437,12 @@ export class Pipeline {
 
   /** Finds a command, and caches the result if the name alone identifies the command. */
   #find(args: readonly Buffer[]): Found {
-    const known = this.#parts.foundByName.get(args[0] as Buffer);
+    const known = this.#dependencies.foundByName.get(args[0] as Buffer);
     if (known !== undefined) return known;
-    const found = this.#parts.commands.find(args);
+    const found = this.#dependencies.commands.find(args);
     if (found.kind === 'command' && found.command.subcommands === undefined) {
-      if (!found.command.name.includes('|')) this.#parts.foundByName.set(args[0] as Buffer, found);
+      if (!found.command.name.includes('|'))
+        this.#dependencies.foundByName.set(args[0] as Buffer, found);
     }
     return found;
   }
@@ -448,42 +451,42 @@ export class Pipeline {
    * Runs a command. Returns a promise for its reply, or undefined if it completed synchronously.
    */
   #start(pending: Pending): Promise<Reply> | undefined {
-    const { session } = this.#parts;
+    const { session } = this.#dependencies;
     const modeBefore = session.replyMode;
     if (modeBefore === 'skip-next') session.replyMode = 'skipping';
-    const answer = this.#answer(pending);
-    if (pending.reservedBytes > 0) this.#releaseMemory(pending, answer);
+    const result = this.#runCommand(pending);
+    if (pending.reservedBytes > 0) this.#releaseMemory(pending, result);
     // CLIENT REPLY ON gets a reply even though replies were off before it.
     pending.isSilent = modeBefore !== 'on' && session.replyMode !== 'on';
     if (session.replyMode === 'skipping') session.replyMode = 'on';
     pending.protocol = session.protocol;
-    if (answer instanceof Promise) return answer;
-    pending.reply = answer;
+    if (result instanceof Promise) return result;
+    pending.reply = result;
     pending.isDone = true;
     return undefined;
   }
 
   /** Releases the memory of a large command when it ends, even if its client has disconnected. */
-  #releaseMemory(pending: Pending, answer: Reply | Promise<Reply>): void {
-    const { commandMemory } = this.#parts;
+  #releaseMemory(pending: Pending, result: Reply | Promise<Reply>): void {
+    const { commandMemory } = this.#dependencies;
     const { reservedBytes } = pending;
     pending.reservedBytes = 0;
     const release = () => void commandMemory.take(-reservedBytes);
-    if (answer instanceof Promise) answer.then(release, release);
+    if (result instanceof Promise) result.then(release, release);
     else release();
   }
 
-  #answer({ command, args, reply }: Pending): Reply | Promise<Reply> {
-    const { session, store, server, commands } = this.#parts;
+  #runCommand({ command, args, reply }: Pending): Reply | Promise<Reply> {
+    const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
     if (command === undefined || reply === TOO_LATE) {
       if (command !== undefined) callsOf(server.counters, command).rejected += 1;
-      noteRefusal(session, reply);
+      recordRejection(session, reply);
       return reply;
     }
     const isQueued = this.#starting !== undefined && session.transaction !== undefined;
-    if (isQueued || (mayWait(command) && !this.#parts.isReady())) {
+    if (isQueued || (mayWait(command) && !this.#dependencies.isReady())) {
       return this.#whenReady(command, args);
     }
     try {
@@ -498,22 +501,22 @@ export class Pipeline {
    * the node is starting would report an error, although the node needs only a moment.
    */
   async #whenReady(command: Command, args: readonly Buffer[]): Promise<Reply> {
-    const { commands, isReady, server, session, store } = this.#parts;
+    const { commands, isReady, server, session, store } = this.#dependencies;
     this.#starting ??= this.#untilReady().finally(() => {
       this.#starting = undefined;
     });
     await this.#starting;
-    if (isReady() && !session.isOver)
+    if (isReady() && !session.isClosed)
       return commands.run(command, { args, session, store, server });
     callsOf(server.counters, command).rejected += 1;
-    noteRefusal(session);
+    recordRejection(session);
     return LOADING;
   }
 
   async #untilReady(): Promise<void> {
-    const { clock, isReady, session } = this.#parts;
+    const { clock, isReady, session } = this.#dependencies;
     const endMs = clock.monotonicMs() + START_MS_MAX;
-    while (!isReady() && !session.isOver && clock.monotonicMs() <= endMs) {
+    while (!isReady() && !session.isClosed && clock.monotonicMs() <= endMs) {
       await new Promise<void>((resolve) => clock.after(READY_POLL_MS, resolve));
     }
   }
@@ -532,7 +535,7 @@ export class Pipeline {
       this.#writeDone();
       return;
     }
-    const { inFlightMax, outputBytesMax } = this.#parts.server.limits;
+    const { inFlightMax, outputBytesMax } = this.#dependencies.server.limits;
     // STRLEN has a short reply, but it needs the whole value in memory.
     const bytes = Math.max(bytesOf(reply), this.#usage.valueBytes);
     this.#usage.valueBytes = 0;
@@ -544,7 +547,7 @@ export class Pipeline {
 
   #finish(scheduled: ScheduledCommand<Pending>, reply: Reply): void {
     const { item } = scheduled;
-    const { session } = this.#parts;
+    const { session } = this.#dependencies;
     // HELLO replies in the protocol that it requests, which takes effect only after its login.
     if (item.command?.name === 'hello') item.protocol = session.protocol;
     item.reply = reply;
@@ -553,7 +556,7 @@ export class Pipeline {
     this.#unfinished -= 1;
     this.#startAll(this.#order.finish(scheduled), reply);
     this.#writeDone();
-    this.#parts.onProgress();
+    this.#dependencies.onProgress();
   }
 
   /**
@@ -564,7 +567,7 @@ export class Pipeline {
     scheduled: ScheduledCommand<Pending>,
     { count, next }: StreamedArray,
   ): Promise<void> {
-    const { writer, roomToWrite } = this.#parts;
+    const { writer, roomToWrite } = this.#dependencies;
     const { isSilent, protocol } = scheduled.item;
     this.#isStreaming = true;
     if (!isSilent) writer.arrayOf(count);
@@ -587,21 +590,21 @@ export class Pipeline {
    * After one time slice the rest are deferred, as are all commands that become ready until the
    * deferred commands have started.
    */
-  #startAll(ready: readonly ScheduledCommand<Pending>[], before: Reply): void {
+  #startAll(ready: readonly ScheduledCommand<Pending>[], previousReply: Reply): void {
     if (ready.length === 0) return;
     if (this.#deferred !== undefined) {
       this.#deferred.push(...ready);
       return;
     }
-    const { clock } = this.#parts;
-    const isAfterFailure = isUnserved(before);
+    const { clock } = this.#dependencies;
+    const isAfterFailure = isUnserved(previousReply);
     const queue = [...ready];
     let sinceMs = 0;
     for (let i = 0; i < queue.length; i++) {
       // A single command does not pay for reading the clock.
       if (i === 1) sinceMs = clock.monotonicMs();
       else if (i > 1 && clock.monotonicMs() - sinceMs >= SLICE_MS) {
-        this.#defer(queue.slice(i), before);
+        this.#defer(queue.slice(i), previousReply);
         return;
       }
       const scheduled = queue[i] as ScheduledCommand<Pending>;
@@ -616,14 +619,14 @@ export class Pipeline {
     }
   }
 
-  #defer(deferred: ScheduledCommand<Pending>[], before: Reply): void {
+  #defer(deferred: ScheduledCommand<Pending>[], previousReply: Reply): void {
     this.#deferred = deferred;
-    this.#parts.clock.atTurnEnd(() => {
+    this.#dependencies.clock.atTickEnd(() => {
       this.#deferred = undefined;
       if (this.#isClosed) return;
-      this.#startAll(deferred, before);
+      this.#startAll(deferred, previousReply);
       this.#writeDone();
-      this.#parts.onProgress();
+      this.#dependencies.onProgress();
     });
   }
 
@@ -633,7 +636,7 @@ export class Pipeline {
    */
   #isTooLate({ command, queuedSinceMs }: Pending): boolean {
     if (command === undefined || admissionClassOf(command) === undefined) return false;
-    return this.#parts.clock.monotonicMs() - queuedSinceMs > QUEUED_MS_MAX;
+    return this.#dependencies.clock.monotonicMs() - queuedSinceMs > QUEUED_MS_MAX;
   }
 
   #writeDone(): void {
@@ -652,7 +655,7 @@ export class Pipeline {
     }
     if (this.inFlight === 0) this.#fastPath.releaseBefore(this.#fastPath.nextNumber);
     this.#isWriting = false;
-    this.#forgetAnswered();
+    this.#removeWritten();
   }
 
   #beginStreaming(pending: Pending): void {
@@ -661,19 +664,19 @@ export class Pipeline {
     streamReply?.().catch((thrown) => {
       // Part of the reply is already sent, so the connection must be closed.
       this.#replyOfThrown(thrown, pending.command);
-      this.#parts.abort();
+      this.#dependencies.abort();
     });
   }
 
-  #forgetAnswered(): void {
+  #removeWritten(): void {
     if (this.#first === this.#pending.length) this.#pending.length = 0;
-    else if (this.#first >= ANSWERED_MAX) this.#pending.splice(0, this.#first);
+    else if (this.#first >= WRITTEN_ENTRIES_MAX) this.#pending.splice(0, this.#first);
     else return;
     this.#first = 0;
   }
 
   #write({ reply, count, isSilent, protocol, run }: Pending): void {
-    const { writer, server } = this.#parts;
+    const { writer, server } = this.#dependencies;
     if (run !== undefined) {
       run();
       return;
@@ -703,7 +706,7 @@ export class Pipeline {
   }
 
   #replyOfThrown(thrown: unknown, command: Command | undefined): Reply {
-    return replyOfFailure(thrown, command, this.#parts.log);
+    return replyOfFailure(thrown, command, this.#dependencies.log);
   }
 }
 
@@ -748,10 +751,10 @@ function pendingOf(command: Command | undefined, args: readonly Buffer[], reply:
 }
 
 /** Whether `next` can share the previous entry because both are rejected in the same way. */
-function canJoin(before: Pending, next: Pending): boolean {
+function canJoin(previousReply: Pending, next: Pending): boolean {
   const { reply, isSilent, protocol } = next;
-  if (!before.isDone || before.reply !== reply) return false;
-  return before.isSilent === isSilent && before.protocol === protocol;
+  if (!previousReply.isDone || previousReply.reply !== reply) return false;
+  return previousReply.isSilent === isSilent && previousReply.protocol === protocol;
 }
 
 export function isStreamed(reply: Reply): reply is StreamedArray {

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { KvorumError } from '../../../base/errors.ts';
 import { silentLog } from '../../../host/node-log.ts';
-import type { ExpectedAnswers } from '../../../node/store.ts';
+import type { PreparedReplies } from '../../../node/store.ts';
 import { findCommand } from '../command-table.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import { SharedBudget } from '../protocol/limits.ts';
@@ -81,15 +81,15 @@ class Conversation {
   }
 
   /** Ends the current event-loop tick. */
-  async endTurn(): Promise<void> {
+  async endTick(): Promise<void> {
     for (const connection of this.#flushes.splice(0)) connection.flush();
     await new Promise((resolve) => setImmediate(resolve));
   }
 
   /** Confirms or corrects the pending reply at this index. */
-  async answer(index = 0, outcome?: Parameters<ExpectedAnswers['correct']>[1]): Promise<void> {
-    const [answer] = this.plain.unanswered.splice(index, 1);
-    await answer?.(outcome);
+  async reply(index = 0, outcome?: Parameters<PreparedReplies['correct']>[1]): Promise<void> {
+    const [reply] = this.plain.unanswered.splice(index, 1);
+    await reply?.(outcome);
   }
 
   /**
@@ -98,8 +98,8 @@ class Conversation {
   async finish(): Promise<this> {
     this.socket.emit('end');
     while (!this.socket.writableEnded) {
-      while (this.plain.unanswered.length > 0) await this.answer();
-      await this.endTurn();
+      while (this.plain.unanswered.length > 0) await this.reply();
+      await this.endTick();
     }
     return this;
   }
@@ -117,7 +117,7 @@ describe('a pipeline on the fast path', () => {
   );
   const amounts = ['1', '100', '0', '-1', '01', 'x', '', '9'.repeat(13), '9'.repeat(20)];
   const amount = fc.constantFrom(...amounts);
-  const ofPlain = fc.oneof(
+  const fastPathCommand = fc.oneof(
     fc.tuple(fc.constantFrom('GET', 'get', 'Get', 'KV.GET', 'kv.get'), key),
     fc.tuple(fc.constantFrom('SET', 'set', 'KV.PUT'), key, value),
     fc.tuple(fc.constantFrom('DEL', 'del', 'UNLINK', 'DEX', 'UNLINX'), key),
@@ -128,7 +128,7 @@ describe('a pipeline on the fast path', () => {
     ),
     fc.tuple(fc.constantFrom('SETEX', 'setex', 'PSETEX'), key, amount, value),
   );
-  const ofOthers = fc.oneof(
+  const regularCommand = fc.oneof(
     fc.tuple(fc.constantFrom('DEL', 'STRLEN', 'EXISTS', 'PEXPIRETIME'), key),
     fc.tuple(fc.constant('SET'), key, value, fc.constantFrom('NX', 'XX', 'GET', 'nonsense')),
     fc.tuple(fc.constant('MGET'), key, key),
@@ -143,7 +143,7 @@ describe('a pipeline on the fast path', () => {
       .map((line) => line.split(' ')),
   );
   const pipeline = fc.array(
-    fc.oneof({ arbitrary: ofPlain, weight: 4 }, { arbitrary: ofOthers, weight: 1 }),
+    fc.oneof({ arbitrary: fastPathCommand, weight: 4 }, { arbitrary: regularCommand, weight: 1 }),
     { maxLength: 40 },
   );
 
@@ -169,8 +169,8 @@ describe('a pipeline on the fast path', () => {
       at = end;
       for (let count = choose(4); count > 0; count--) {
         const { length } = client.plain.unanswered;
-        if (length > 0) await client.answer(choose(length));
-        if (choose(2) === 0) await client.endTurn();
+        if (length > 0) await client.reply(choose(length));
+        if (choose(2) === 0) await client.endTick();
       }
     }
     return await client.finish();
@@ -216,16 +216,16 @@ describe('fast-path replies', () => {
 
   it('are sent in order and in one write, as far as they are confirmed', async () => {
     const client = new Conversation().receive(command('PING') + three + command('SET', 'c', '1'));
-    await client.answer(2);
-    await client.answer(1);
-    await client.endTurn();
+    await client.reply(2);
+    await client.reply(1);
+    await client.endTick();
     deepEqual(client.writes, ['+PONG\r\n']);
-    await client.answer(0);
-    await client.endTurn();
+    await client.reply(0);
+    await client.endTick();
     deepEqual(client.writes, ['+PONG\r\n', '+OK\r\n$1\r\n1\r\n$-1\r\n']);
     client.receive(command('PING'));
-    await client.answer(0);
-    await client.endTurn();
+    await client.reply(0);
+    await client.endTick();
     equal(client.writes[2], '+OK\r\n+PONG\r\n');
   });
 
@@ -234,19 +234,19 @@ describe('fast-path replies', () => {
     client.plain.isFinal = () => true;
     client.receive(command('GET', 'b').repeat(12));
     deepEqual(client.writes, []);
-    await client.endTurn();
-    await client.endTurn();
+    await client.endTick();
+    await client.endTick();
     deepEqual(client.writes, ['$-1\r\n'.repeat(12)]);
   });
 
   it('match the regular path if the store corrects them', async () => {
     const client = new Conversation().receive(three + command('SET', 'c', '2'));
     const tooFew = { needed: 2, got: 1 };
-    await client.answer(1, { kind: 'no-answer', ...tooFew });
-    await client.answer(2, { kind: 'failed', error: new Error('a bug') });
-    await client.answer(0, { kind: 'indeterminate', ...tooFew });
-    await client.answer(0, { kind: 'failed', error: new KvorumError('DISK_FULL', 'Full', 'Wait') });
-    await client.endTurn();
+    await client.reply(1, { kind: 'no-answer', ...tooFew });
+    await client.reply(2, { kind: 'failed', error: new Error('a bug') });
+    await client.reply(0, { kind: 'indeterminate', ...tooFew });
+    await client.reply(0, { kind: 'failed', error: new KvorumError('DISK_FULL', 'Full', 'Wait') });
+    await client.endTick();
     const patterns = [/^-ERR indeterminate/, /^-CLUSTERDOWN/, /^-MISCONF/, /^-ERR internal error$/];
     const lines = client.sent.split('\r\n');
     for (const [at, pattern] of patterns.entries()) match(lines[at] as string, pattern);
@@ -260,12 +260,12 @@ describe('fast-path replies', () => {
     const client = new Conversation(limits);
     const value = 'v'.repeat(40_000);
     client.receive(command('SET', 'large', value));
-    await client.endTurn();
+    await client.endTick();
     client.receive(command('GET', 'large').repeat(5));
     equal(client.plain.unanswered.length, 2);
     while (client.plain.unanswered.length > 0) {
-      await client.answer();
-      await client.endTurn();
+      await client.reply();
+      await client.endTick();
     }
     equal(client.sent, `+OK\r\n${`$40000\r\n${value}\r\n`.repeat(5)}`);
   });
@@ -273,14 +273,14 @@ describe('fast-path replies', () => {
   it('are awaited before the connection closes, but not if it is broken', async () => {
     const client = new Conversation().receive(three);
     client.connection.end();
-    await client.endTurn();
+    await client.endTick();
     equal(client.socket.writableEnded, false);
     equal((await client.finish()).sent, '+OK\r\n$1\r\n1\r\n$-1\r\n');
     const broken = new Conversation().receive(three);
     broken.socket.destroy();
-    await broken.endTurn();
-    while (broken.plain.unanswered.length > 0) await broken.answer();
-    await broken.endTurn();
+    await broken.endTick();
+    while (broken.plain.unanswered.length > 0) await broken.reply();
+    await broken.endTick();
     equal(broken.sent, '');
   });
 
@@ -294,8 +294,8 @@ describe('fast-path replies', () => {
   it('delay only the commands on their own key', async () => {
     const client = new Conversation().receive(command('GET', 'a') + command('GET', 'b'));
     client.receive(command('APPEND', 'a', 'x') + command('GET', 'a') + command('SET', 'c', '1'));
-    await client.answer(1);
-    await client.endTurn();
+    await client.reply(1);
+    await client.endTick();
     equal(client.plain.unanswered.length, 2, 'the first GET and the SET');
     equal(client.store.valueOf(client.connection.session.keyspace, Buffer.from('a')), undefined);
     equal((await client.finish()).sent, '$-1\r\n$-1\r\n:1\r\n$1\r\nx\r\n+OK\r\n');
@@ -317,18 +317,19 @@ describe('fast-path replies', () => {
 
 describe('the memory of pipelines', () => {
   it('makes only large values wait while other connections have spent it', async () => {
-    const talk = new Conversation();
+    const client = new Conversation();
     const large = 'v'.repeat(200_000);
-    talk.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
-    while (talk.sent === '') await talk.endTurn();
-    const getEight = (key: string) => talk.receive(`*2\r\n$3\r\nGET\r\n$1\r\n${key}\r\n`.repeat(8));
-    talk.pipelineMemory.add(BUDGET_BYTES);
+    client.receive(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${large.length}\r\n${large}\r\n`);
+    while (client.sent === '') await client.endTick();
+    const getEight = (key: string) =>
+      client.receive(`*2\r\n$3\r\nGET\r\n$1\r\n${key}\r\n`.repeat(8));
+    client.pipelineMemory.add(BUDGET_BYTES);
     getEight('s');
-    equal(talk.plain.unanswered.length, 8);
+    equal(client.plain.unanswered.length, 8);
     getEight('k');
-    equal(talk.plain.unanswered.length, 8 + 1);
-    await talk.finish();
-    equal(talk.sent, `+OK\r\n${'$-1\r\n'.repeat(8)}${`$200000\r\n${large}\r\n`.repeat(8)}`);
-    equal(talk.pipelineMemory.bytes, BUDGET_BYTES, 'the connection has released its part');
+    equal(client.plain.unanswered.length, 8 + 1);
+    await client.finish();
+    equal(client.sent, `+OK\r\n${'$-1\r\n'.repeat(8)}${`$200000\r\n${large}\r\n`.repeat(8)}`);
+    equal(client.pipelineMemory.bytes, BUDGET_BYTES, 'the connection has released its share');
   });
 });

@@ -19,11 +19,11 @@ import { ByteSpan } from '../../../base/bytes.ts';
 import type { Clock, Log } from '../../../host/host.ts';
 import {
   type Dot,
-  type ExpectedAnswers,
   type Failure,
+  FastPathValue,
   type FoundCopy,
   type GetOutcome,
-  PlainValue,
+  type PreparedReplies,
   type Receipt,
   type Store,
   type VersionVector,
@@ -39,7 +39,7 @@ import { bytesOf, isError, OK, type Reply } from '../protocol/reply.ts';
 import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
 import { COPIED_BYTES_MAX, RespWriter } from '../protocol/resp-writer.ts';
 import { type CallCounts, callsOf, countTime, isNextTimed } from '../session/counters.ts';
-import { mayRunPlain } from '../session/denials.ts';
+import { mayRunOnFastPath } from '../session/denials.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
@@ -47,7 +47,7 @@ import type { Effect } from './command-order.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
 import { type FastPathReplies, replyOfFailure } from './pipeline.ts';
 
-export interface PlainCommandsParts {
+export interface PlainCommandsDependencies {
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
@@ -101,7 +101,7 @@ const NAMES: Readonly<Record<PlainName, Name>> = {
 
 /** The arguments of the current command. No command retains them, so all connections share them. */
 const key = new ByteSpan();
-const value = new PlainValue();
+const value = new FastPathValue();
 const otherKey = new ByteSpan();
 
 const NO_CHUNK: Buffer = Buffer.alloc(0);
@@ -114,9 +114,9 @@ interface TimedCall {
   readonly fromMs: number;
 }
 
-export class PlainCommands implements ExpectedAnswers, FastPathReplies {
+export class PlainCommands implements PreparedReplies, FastPathReplies {
   readonly isForwarded = false;
-  readonly #parts: PlainCommandsParts;
+  readonly #dependencies: PlainCommandsDependencies;
   readonly #bytesMax: number;
   /** The expected replies, already encoded. */
   readonly #replies = new RespWriter();
@@ -149,12 +149,12 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
    * is timed for SLOWLOG without an allocation, so no slow command is missed unless it is
    * pipelined.
    */
-  readonly #leading = { answer: -1, chunk: NO_CHUNK, keyStart: 0, fromMs: 0 };
+  readonly #leading = { reply: -1, chunk: NO_CHUNK, keyStart: 0, fromMs: 0 };
 
-  constructor(parts: PlainCommandsParts) {
-    this.#parts = parts;
+  constructor(dependencies: PlainCommandsDependencies) {
+    this.#dependencies = dependencies;
     const { argumentsMax, bulkBytesMax, commandBytesMax, keyBytesMax, valueBytesMax } =
-      parts.server.limits;
+      dependencies.server.limits;
     const partMax = Math.min(keyBytesMax, valueBytesMax, bulkBytesMax, commandBytesMax / 4);
     this.#bytesMax = argumentsMax < 3 ? -1 : Math.min(partMax, PLAIN_BYTES_MAX);
   }
@@ -190,16 +190,16 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
    * nothing has happened and the command must take the regular path.
    */
   take(parser: RespParser): 'taken' | 'incomplete' | 'other' {
-    const { session, server, isReady } = this.#parts;
+    const { session, server, isReady } = this.#dependencies;
     if (session.transaction !== undefined || session.refusedKeyspace !== undefined) return 'other';
     if (session.replyMode !== 'on' || !isReady()) return 'other';
-    if (server.diagnostics.isAttentive) return 'other';
+    if (server.diagnostics.bypassesFastPath) return 'other';
     const found = parser.findPlain(key, value, this.#bytesMax);
     if (found === 'incomplete' || found === 'other') return found;
-    if (!session.account.mayAll && !mayRunPlain(session, found, key)) return 'other';
-    if (!this.#parts.allowsFastPath(key)) return 'other';
-    const lifeMs = parser.plainLifeMs;
-    value.expiresAt = lifeMs === 0 ? 0 : this.#parts.store.wallMs() + lifeMs;
+    if (!session.account.mayAll && !mayRunOnFastPath(session, found, key)) return 'other';
+    if (!this.#dependencies.allowsFastPath(key)) return 'other';
+    const ttlMs = parser.plainTtlMs;
+    value.expiresAt = ttlMs === 0 ? 0 : this.#dependencies.store.wallMs() + ttlMs;
     const before = this.#count;
     try {
       if (!this.#begin(found)) return 'other';
@@ -217,9 +217,13 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
    * MOVED.
    */
   get mayForward(): boolean {
-    const { server, session } = this.#parts;
-    if (server.redirect === 'forward' || session.isVisit) return true;
-    return server.redirect !== 'moved' && !session.isClusterAware && !session.habit.mayBeOutdated;
+    const { server, session } = this.#dependencies;
+    if (server.redirect === 'forward' || session.isHttp) return true;
+    return (
+      server.redirect !== 'moved' &&
+      !session.isClusterAware &&
+      !session.clientDetector.mayBeOutdated
+    );
   }
 
   get valueBytesMax(): number {
@@ -230,7 +234,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const { value } = found;
     const state = isFinal ? FOUND : OPEN + FOUND;
     if (this.#command.kind === KV) {
-      beginFound(this.#kvWriter(), this.#parts.session.keyspace, found, receipt);
+      beginFound(this.#kvWriter(), this.#dependencies.session.keyspace, found, receipt);
       return this.#expectKv(state, receipt);
     }
     if (value.length <= COPIED_BYTES_MAX) {
@@ -246,10 +250,10 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     const state = isFinal ? 0 : OPEN;
     if (this.#command.kind === KV) {
       const writer = this.#kvWriter();
-      beginMissing(writer, this.#parts.session.keyspace, context, receipt);
+      beginMissing(writer, this.#dependencies.session.keyspace, context, receipt);
       return this.#expectKv(state, receipt);
     }
-    this.#replies.protocol = this.#parts.session.protocol;
+    this.#replies.protocol = this.#dependencies.session.protocol;
     this.#replies.write(null);
     return this.#expect(state);
   }
@@ -258,33 +262,33 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     this.#writeReceipts[this.#count] = receipt;
     if (this.#command.kind === KV) {
       const writer = this.#kvWriter();
-      beginWritten(writer, this.#parts.session.keyspace, context, receipt);
+      beginWritten(writer, this.#dependencies.session.keyspace, context, receipt);
       return this.#expectKv(OPEN + WRITE, receipt);
     }
     this.#replies.write(OK);
     return this.#expect(OPEN + WRITE + this.#command.kind);
   }
 
-  confirm(answer: number): void {
-    this.#countRead(this.#states[answer - this.#first] as number);
-    this.#finish(answer);
+  confirm(reply: number): void {
+    this.#countRead(this.#states[reply - this.#first] as number);
+    this.#finish(reply);
   }
 
-  correct(answer: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    const at = answer - this.#first;
+  correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
+    const at = reply - this.#first;
     const isWrite = ((this.#states[at] as number) & WRITE) !== 0;
     if (isWrite) this.#writeReceipts[at] = outcome.kind === 'ok' ? outcome.receipt : undefined;
-    this.#setOther(answer, this.#replyOf(outcome, this.#states[at] as number));
-    this.#finish(answer);
+    this.#setOther(reply, this.#replyOf(outcome, this.#states[at] as number));
+    this.#finish(reply);
   }
 
   releaseBefore(end: number): boolean {
     const wanted = end - this.#first;
     const done = this.#countLeadingFinal(wanted);
     if (done === 0) return wanted <= 0;
-    const { writer } = this.#parts;
+    const { writer } = this.#dependencies;
     this.#rememberWrite(done);
-    if (this.#others.size + this.#receipts.length > 0) this.#releaseSingly(done, writer);
+    if (this.#others.size + this.#receipts.length > 0) this.#releaseOneByOne(done, writer);
     else this.#replies.moveTo(writer, this.#ends[done - 1] as number);
     this.#forget(done);
     return done === wanted;
@@ -299,12 +303,13 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   }
 
   #begin(name: PlainName): boolean {
-    const { clock, session, server, store } = this.#parts;
+    const { clock, session, server, store } = this.#dependencies;
     const isGet = name === 'get' || name === 'kv.get';
     // Only the regular path publishes keyspace events.
     if (server.events.isOn && (!isGet || server.events.wants('keymiss'))) return false;
     if (this.#command.name !== name) this.#command = NAMES[name];
-    if (session.habit.isUndecided) session.habit.note(slotOf(key.view()), server.ownSlots);
+    if (session.clientDetector.isUndecided)
+      session.clientDetector.record(slotOf(key.view()), server.ownSlots);
     const counts = callsOf(server.counters, this.#command);
     const isTimed = isNextTimed(counts);
     const fromMs = isTimed ? clock.monotonicMs() : 0;
@@ -331,13 +336,13 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     this.#keyStarts[at] = key.from;
     this.#keyLengths[at] = key.length;
     if (isTimed) {
-      server.diagnostics.hotKeys.note(session.keyspace, key.view());
+      server.diagnostics.hotKeys.record(session.keyspace, key.view());
       this.#timed.set(this.#first + at, { chunk: key.bytes, keyStart: key.from, counts, fromMs });
       if (((this.#states[at] as number) & OPEN) === 0) this.#countTime(this.#first + at);
       else (this.#states[at] as number) |= TIMED;
     } else if (at === 0 && this.#open > 0) {
       const leading = this.#leading;
-      leading.answer = this.#first;
+      leading.reply = this.#first;
       leading.chunk = key.bytes;
       leading.keyStart = key.from;
       leading.fromMs = clock.monotonicMs();
@@ -351,13 +356,13 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
 
   /** Returns the writer for a KV.GET or KV.PUT reply. The receipt is appended later. */
   #kvWriter(): RespWriter {
-    this.#replies.protocol = this.#parts.session.protocol;
+    this.#replies.protocol = this.#dependencies.session.protocol;
     return this.#replies;
   }
 
   #replyOf(outcome: GetOutcome | WriteOutcome | Failure, state: number): Reply {
-    const { log, server, session, store } = this.#parts;
-    if (outcome.kind === 'failed') return replyOfFailure(outcome.error, nameIn(state), log);
+    const { log, server, session, store } = this.#dependencies;
+    if (outcome.kind === 'failed') return replyOfFailure(outcome.error, commandOfState(state), log);
     const isKv = (state & KV) !== 0;
     if ((state & WRITE) !== 0) {
       const written = outcome as WriteOutcome;
@@ -402,7 +407,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
 
   #countRead(state: number): void {
     if ((state & WRITE) !== 0) return;
-    countRead(this.#parts.server.counters, (state & FOUND) === 0 ? 'missing' : 'found');
+    countRead(this.#dependencies.server.counters, (state & FOUND) === 0 ? 'missing' : 'found');
   }
 
   #setOther(answer: number, reply: Reply): void {
@@ -413,33 +418,33 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
     (this.#states[answer - this.#first] as number) |= OTHER;
   }
 
-  #finish(answer: number): void {
-    const at = answer - this.#first;
+  #finish(reply: number): void {
+    const at = reply - this.#first;
     const state = this.#states[at] as number;
     this.#states[at] = state & ~OPEN;
     this.#open -= 1;
     if ((state & WRITE) === 0) this.#openReads -= 1;
     else if ((state & DELETE) !== 0) this.#openDeletes -= 1;
-    if ((state & TIMED) !== 0) this.#countTime(answer);
+    if ((state & TIMED) !== 0) this.#countTime(reply);
     const leading = this.#leading;
-    if (answer === leading.answer) {
-      this.#logIfSlow(leading, this.#parts.clock.monotonicMs() - leading.fromMs);
-      leading.answer = -1;
+    if (reply === leading.reply) {
+      this.#logIfSlow(leading, this.#dependencies.clock.monotonicMs() - leading.fromMs);
+      leading.reply = -1;
       leading.chunk = NO_CHUNK;
     }
-    if (((this.#states[0] as number) & OPEN) === 0) this.#parts.onProgress();
+    if (((this.#states[0] as number) & OPEN) === 0) this.#dependencies.onProgress();
   }
 
-  #countTime(answer: number): void {
-    const call = this.#timed.get(answer) as TimedCall;
-    this.#timed.delete(answer);
-    const tookMs = this.#parts.clock.monotonicMs() - call.fromMs;
+  #countTime(reply: number): void {
+    const call = this.#timed.get(reply) as TimedCall;
+    this.#timed.delete(reply);
+    const tookMs = this.#dependencies.clock.monotonicMs() - call.fromMs;
     countTime(call.counts, tookMs);
     this.#logIfSlow(call, tookMs);
   }
 
   #logIfSlow({ chunk, keyStart }: Pick<TimedCall, 'chunk' | 'keyStart'>, tookMs: number): void {
-    const { server, session } = this.#parts;
+    const { server, session } = this.#dependencies;
     const { slowLog } = server.diagnostics;
     if (!slowLog.isSlow(tookMs)) return;
     slowLog.offer(argumentsAround(chunk, keyStart, server.limits), tookMs, session);
@@ -451,7 +456,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
       if (((this.#states[at] as number) & WRITE) === 0) continue;
       const receipt = this.#writeReceipts[at];
       if (receipt === undefined) continue;
-      this.#parts.session.lastReceipt = receipt;
+      this.#dependencies.session.lastReceipt = receipt;
       return;
     }
   }
@@ -459,8 +464,8 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
   /**
    * Releases `done` replies one by one, because some are not encoded yet or are missing a receipt.
    */
-  #releaseSingly(done: number, writer: RespWriter): void {
-    const { receipts, server, session } = this.#parts;
+  #releaseOneByOne(done: number, writer: RespWriter): void {
+    const { receipts, server, session } = this.#dependencies;
     let copied = 0;
     let end = 0;
     for (let at = 0; at < done; at++) {
@@ -479,7 +484,7 @@ export class PlainCommands implements ExpectedAnswers, FastPathReplies {
       const reply = this.#takeOther(number);
       if (isError(reply)) {
         countError(server.counters, reply.text, 1);
-        callsOf(server.counters, nameIn(state)).failed += 1;
+        callsOf(server.counters, commandOfState(state)).failed += 1;
       }
       writer.protocol = session.protocol;
       writer.write(reply);
@@ -528,7 +533,7 @@ function argumentsAround(chunk: Buffer, keyStart: number, limits: RespLimits): B
   return parser.next() ?? [];
 }
 
-function nameIn(state: number): { readonly name: PlainName } {
+function commandOfState(state: number): { readonly name: PlainName } {
   const isWrite = (state & WRITE) !== 0;
   if ((state & KV) !== 0) return isWrite ? NAMES['kv.put'] : NAMES['kv.get'];
   if ((state & SETEX) !== 0) return NAMES.setex;

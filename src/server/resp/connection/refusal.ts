@@ -19,7 +19,7 @@ const ECHOED_BYTES_MAX = 128;
  * Returns the error for a command that cannot be started, or undefined if it can. Clients and their
  * test suites match these texts, so they are exactly those of Redis 7.0.
  */
-export function refusal(
+export function findRejection(
   found: Found,
   args: readonly Buffer[],
   isReady: boolean,

@@ -73,10 +73,13 @@ describe('a key of another node', () => {
 
 describe('limits', () => {
   const cases: readonly (readonly [line: string, reply: RegExp])[] = [
-    ['GET 12345', /^-ERR key is longer than 4 bytes \(it has 5;.*\) \[KEY_TOO_LONG\]$/],
+    ['GET 12345', /^-ERR key is longer than 4 bytes \(it has 5 bytes;.*\) \[KEY_TOO_LONG\]$/],
     ['DEL 1 2 12345', /^-ERR key is longer than 4 bytes/],
     ['MSET 1 1 12345 1', /^-ERR key is longer than 4 bytes/],
-    ['SET 1 123456789', /^-ERR value is larger than 8 bytes \(it has 9;.*\) \[VALUE_TOO_LARGE\]$/],
+    [
+      'SET 1 123456789',
+      /^-ERR value is larger than 8 bytes \(it has 9 bytes;.*\) \[VALUE_TOO_LARGE\]$/,
+    ],
     ['MSET 1 1 2 123456789', /^-ERR value is larger than 8 bytes/],
     ['SET 1234 12345678', /^\+OK$/],
     ['ECHO 123456789', /^123456789$/],

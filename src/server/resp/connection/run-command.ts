@@ -13,8 +13,8 @@ import { error, isError, type Reply } from '../protocol/reply.ts';
 import type { Call, Command } from '../session/command.ts';
 import { addsData, isBarrier, keysOf } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
-import { deniedTo } from '../session/denials.ts';
-import { noteRefusal, type OpenTransaction } from '../session/open-transaction.ts';
+import { checkPermission } from '../session/denials.ts';
+import { type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import type { Session } from '../session/session.ts';
 
@@ -31,15 +31,16 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   const pauseEnd = server.diagnostics.pauseOf(command, session);
   if (pauseEnd !== undefined) {
     // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
-    return pauseEnd.then(() => (session.isOver ? null : runCommand(command, call)));
+    return pauseEnd.then(() => (session.isClosed ? null : runCommand(command, call)));
   }
-  if (session.habit.isUndecided) {
-    for (const key of sampleKeys(command, call)) session.habit.note(slotOf(key), server.ownSlots);
+  if (session.clientDetector.isUndecided) {
+    for (const key of sampleKeys(command, call))
+      session.clientDetector.record(slotOf(key), server.ownSlots);
   }
-  const answer = answerWithoutRunning(command, call);
-  if (answer !== undefined) {
-    if (isError(answer)) callsOf(server.counters, command).rejected += 1;
-    return answer;
+  const earlyReply = replyWithoutRunning(command, call);
+  if (earlyReply !== undefined) {
+    if (isError(earlyReply)) callsOf(server.counters, command).rejected += 1;
+    return earlyReply;
   }
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
   const { limits } = call.store;
@@ -58,12 +59,12 @@ async function runWithRoom(command: Command, call: Call): Promise<Reply> {
 }
 
 /** Returns an error or QUEUED, or undefined if the command should run. */
-function answerWithoutRunning(command: Command, call: Call): Reply | undefined {
+function replyWithoutRunning(command: Command, call: Call): Reply | undefined {
   const { session } = call;
   if (!session.account.mayAll) {
-    const denied = deniedTo(command, call);
+    const denied = checkPermission(command, call);
     if (denied !== undefined) {
-      noteRefusal(session);
+      recordRejection(session);
       return denied;
     }
   }
@@ -72,26 +73,26 @@ function answerWithoutRunning(command: Command, call: Call): Reply | undefined {
     return queue(command, call, transaction);
   }
   if (session.listening !== undefined && session.protocol === 2) {
-    const refused = refusedWhileListening(command, session);
+    const refused = checkAllowedForSubscriber(command, session);
     if (refused !== undefined) return refused;
   }
-  const refused = refusedSelect(command, session);
+  const refused = checkFailedSelect(command, session);
   if (refused !== undefined) return refused;
   if (command.run === undefined) return error(`ERR ${command.name} needs a subcommand`);
   if (command.keys.first === 0) return undefined;
   const keys = keysOf(command, call.args);
-  return tooLong(command, call, keys) ?? maybeMoved(call, keys);
+  return checkKeyAndValueSizes(command, call, keys) ?? maybeMoved(call, keys);
 }
 
 /** Queues a command for EXEC, or rejects it, in which case EXEC executes nothing. */
 function queue(command: Command, call: Call, transaction: OpenTransaction): Reply {
   const keys = keysOf(command, call.args);
   const refused =
-    refusedSelect(command, call.session) ??
-    refusedInTransaction(command) ??
-    tooLong(command, call, keys) ??
+    checkFailedSelect(command, call.session) ??
+    checkAllowedInTransaction(command) ??
+    checkKeyAndValueSizes(command, call, keys) ??
     maybeMoved(call, keys) ??
-    refusedForMemory(command, call);
+    checkMemoryLimit(command, call);
   if (refused === undefined) return transaction.queue(command, call.args);
   transaction.isBroken = true;
   return refused;
@@ -105,14 +106,16 @@ export function needsRealStore(command: Command): boolean {
   return (isBarrier(command) && !NEEDS_NO_STORE.includes(name)) || name.startsWith('kv.');
 }
 
-function refusedForMemory(command: Command, { session, store }: Call): Reply | undefined {
+function checkMemoryLimit(command: Command, { session, store }: Call): Reply | undefined {
   const isRefused = addsData(command) && store.limits.isFull(session.keyspace);
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
-function refusedInTransaction(command: Command): Reply | undefined {
+function checkAllowedInTransaction(command: Command): Reply | undefined {
   if (!needsRealStore(command)) return undefined;
-  return error(`ERR ${textOf(command)} is not possible between MULTI and EXEC: send it before`);
+  return error(
+    `ERR ${displayNameOf(command)} is not allowed between MULTI and EXEC: send it before MULTI`,
+  );
 }
 
 /**
@@ -120,19 +123,21 @@ function refusedInTransaction(command: Command): Reply | undefined {
  * keyspace. Clients send further commands before they read the error, and scripts may not read it
  * at all.
  */
-function refusedSelect(command: Command, { refusedKeyspace }: Session): Reply | undefined {
+function checkFailedSelect(command: Command, { refusedKeyspace }: Session): Reply | undefined {
   if (refusedKeyspace === undefined) return undefined;
   const { group } = command.docs;
   if (group === 'connection' || group === 'transactions') return undefined;
-  const asked = refusedKeyspace.slice(0, SHOWN_CHARACTERS_MAX);
-  const why = `${textOf(command)} was not carried out, for SELECT ${asked} before it was refused`;
+  const keyspaceName = refusedKeyspace.slice(0, SHOWN_CHARACTERS_MAX);
+  const why =
+    `${displayNameOf(command)} was not executed because the earlier SELECT ` +
+    `${keyspaceName} failed`;
   return error(`ERR ${why}: SELECT a keyspace that exists [NO_SUCH_KEYSPACE]`);
 }
 
 /**
  * Rejects most commands of a RESP2 subscriber, which could not tell their replies from messages.
  */
-function refusedWhileListening({ name }: Command, session: Session): Reply | undefined {
+function checkAllowedForSubscriber({ name }: Command, session: Session): Reply | undefined {
   if (!isListening(session) || /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name)) {
     return undefined;
   }
@@ -140,12 +145,16 @@ function refusedWhileListening({ name }: Command, session: Session): Reply | und
   return error(`ERR Can't execute '${name}': only ${allowed} are allowed in this context`);
 }
 
-function textOf({ name }: Command): string {
+function displayNameOf({ name }: Command): string {
   return name.replace('|', ' ').toUpperCase();
 }
 
 /** Checks the sizes of keys and values before any of them is hashed, sent or stored. */
-export function tooLong(command: Command, call: Call, keys: readonly Buffer[]): Reply | undefined {
+export function checkKeyAndValueSizes(
+  command: Command,
+  call: Call,
+  keys: readonly Buffer[],
+): Reply | undefined {
   const { keyBytesMax, valueBytesMax } = call.server.limits;
   for (const key of keys) {
     if (key.length > keyBytesMax) return keyTooLong(key.length, keyBytesMax);
@@ -158,12 +167,12 @@ export function tooLong(command: Command, call: Call, keys: readonly Buffer[]): 
 }
 
 function keyTooLong(length: number, max: number): Reply {
-  const hint = `it has ${length}; name the object by a digest of the key instead`;
+  const hint = `it has ${length} bytes; use a hash of the key instead`;
   return error(`ERR key is longer than ${max} bytes (${hint}) [KEY_TOO_LONG]`);
 }
 
 function valueTooLarge(length: number, max: number): Reply {
-  const hint = `it has ${length}; compress it, or split it over several keys`;
+  const hint = `it has ${length} bytes; compress it, or split it over several keys`;
   return error(`ERR value is larger than ${max} bytes (${hint}) [VALUE_TOO_LARGE]`);
 }
 
@@ -191,28 +200,29 @@ const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot"
  */
 export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefined {
   const { session, store, server } = call;
-  if (keys.length === 0 || server.redirect === 'forward' || session.isVisit) return undefined;
+  if (keys.length === 0 || server.redirect === 'forward' || session.isHttp) return undefined;
   const isForced = server.redirect === 'moved';
-  if (!isForced && !session.isClusterAware && !mayBeMisled(session)) return undefined;
+  if (!isForced && !session.isClusterAware && !mayHaveStaleSlotMap(session)) return undefined;
   const slot = commonSlot(keys);
   if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
-  const isMisled = mayBeMisled(session) && session.habit.check(slot, server.ownSlots);
+  const hasStaleSlotMap =
+    mayHaveStaleSlotMap(session) && session.clientDetector.check(slot, server.ownSlots);
   const route = store.cluster.route(session.keyspace, slot);
-  if (route.isLocal && !isMisled) return undefined;
+  if (route.isLocal && !hasStaleSlotMap) return undefined;
   const { id, clientAddress } = route.target;
   if (!isForced) {
-    const said = `${session.keyspace}:${slot}@${id}`;
-    if (session.movedFrom.has(said)) return undefined;
+    const redirectId = `${session.keyspace}:${slot}@${id}`;
+    if (session.movedFrom.has(redirectId)) return undefined;
     if (session.movedFrom.size >= REMEMBERED_MAX) session.movedFrom.clear();
-    session.movedFrom.add(said);
+    session.movedFrom.add(redirectId);
   }
   server.counters.moved++;
   const { host, port } = splitAddress(clientAddress);
   return error(`MOVED ${slot} ${host}:${port}`);
 }
 
-function mayBeMisled({ habit, isAlone, transaction, watched }: Session): boolean {
-  return isAlone && habit.mayBeOutdated && transaction === undefined && watched.size === 0;
+function mayHaveStaleSlotMap({ clientDetector, isAlone, transaction, watched }: Session): boolean {
+  return isAlone && clientDetector.mayBeOutdated && transaction === undefined && watched.size === 0;
 }
 
 function commonSlot(keys: readonly Buffer[]): Slot | undefined {

@@ -27,15 +27,15 @@ test('subscribed clients are notified of the slots that moved and their new owne
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
   const silent = await listener(store, 'PING');
-  equal(notices.follow(), false, 'it has given up nothing since it started');
+  equal(notices.detectMovedSlots(), false, 'no slots have moved since startup');
   const own = store.owners.find(({ owner }) => owner === TEST_MEMBERS[0]?.id) as OwnedRange;
   const target = TEST_MEMBERS[1]?.id as OwnedRange['owner'];
   store.owners = store.owners.map((range) => (range === own ? { ...own, owner: target } : range));
-  equal(notices.follow(), true);
-  for (const each of [session, silent.session]) notices.tellOfMove(each);
+  equal(notices.detectMovedSlots(), true);
+  for (const each of [session, silent.session]) notices.notifyOfMove(each);
   deepEqual(heard[0]?.[2], [[self, next, `${own.from}-${own.to}`]]);
   deepEqual(silent.heard, []);
-  equal(notices.follow(), false, 'it is said once');
+  equal(notices.detectMovedSlots(), false, 'a move is reported once');
 });
 
 test('a stopping node gives up all slots, with unique notice numbers', async () => {
@@ -43,10 +43,10 @@ test('a stopping node gives up all slots, with unique notice numbers', async () 
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
   ok(notices.leave());
-  notices.tellOfMove(session);
+  notices.notifyOfMove(session);
   store.nowMs += 1;
   ok(notices.leave());
-  notices.tellOfMove(session);
+  notices.notifyOfMove(session);
   const [[name, number, moves] = [], [, second] = []] = heard;
   equal(name, 'SMIGRATED');
   ok(Number(second) > Number(number) && Number.isSafeInteger(second));
@@ -71,7 +71,7 @@ test('exactly one live node reports a dead node, once', async () => {
   const store = new TestStore();
   const notices = new SlotNotices(store);
   const { session, heard } = await listener(store, ON);
-  deepEqual(notices.followDeaths(), []);
+  deepEqual(notices.detectDeadNodes(), []);
   const [first, second, dead] = TEST_MEMBERS as [MemberStatus, MemberStatus, MemberStatus];
   const down = { ...dead, isAlive: false, health: { ...dead.health, state: 'down' as const } };
   store.members = [first, second, down];
@@ -79,17 +79,17 @@ test('exactly one live node reports a dead node, once', async () => {
     return range.owner === dead.id ? { ...range, owner: second.id } : range;
   });
   const another = new SlotNotices(store);
-  deepEqual(another.followDeaths(), [], 'it was dead before');
-  deepEqual(notices.followDeaths(), [dead.id]);
-  ok(notices.bury(dead.id));
-  notices.tellOfMove(session);
+  deepEqual(another.detectDeadNodes(), [], 'the node was already dead');
+  deepEqual(notices.detectDeadNodes(), [dead.id]);
+  ok(notices.giveUpSlotsOf(dead.id));
+  notices.notifyOfMove(session);
   const [[, , moves] = []] = heard;
-  const told = (moves as string[][]).map(([from, to]) => [from, to]);
-  deepEqual(told, [
+  const addressPairs = (moves as string[][]).map(([from, to]) => [from, to]);
+  deepEqual(addressPairs, [
     [last, self],
     [last, next],
   ]);
-  deepEqual(notices.followDeaths(), []);
+  deepEqual(notices.detectDeadNodes(), []);
 });
 
 test('a client is asked to reconnect unless its connection state would be lost', async () => {
@@ -100,7 +100,7 @@ test('a client is asked to reconnect unless its connection state would be lost',
   moved.session.keyspace = 1 as KeyspaceNumber;
   const watching = await listener(store, WAITING);
   await watching.connection.run('WATCH a');
-  for (const { session } of [plain, moved, watching]) notices.tellToReconnect(session);
+  for (const { session } of [plain, moved, watching]) notices.notifyToReconnect(session);
   deepEqual(plain.heard[0]?.slice(2), [0, null]);
   deepEqual([...moved.heard, ...watching.heard], []);
 });

@@ -16,7 +16,7 @@ import type { Reply } from '../protocol/reply.ts';
 import type { Session } from '../session/session.ts';
 
 /** An upper bound on the number of nodes in a cluster. */
-const NODES = 1_024;
+const NODES_MAX = 1_024;
 /**
  * When a node returns, several nodes hand it slots at the same time. node-redis fails if a second
  * notice names a node to which it is still connecting, so nodes take turns, based on cluster time.
@@ -40,10 +40,10 @@ export class SlotNotices {
   /** The slots for which clients contact this node. */
   #own: readonly OwnedRange[] = [];
   /** This node's index in the member list. */
-  #place = 0;
+  #memberIndex = 0;
   #lastMove: Move | undefined;
   /** The time used in the last notice number. Each notice uses a different time. */
-  #toldMs = 0;
+  #lastNoticeMs = 0;
   #tagOfAll = '';
   /** The whole ring at the time of the last check for dead nodes. */
   #all: readonly OwnedRange[] = [];
@@ -58,20 +58,20 @@ export class SlotNotices {
    */
   untilTurnMs(): number {
     const roundMs = TURNS * TURN_MS;
-    const ownMs = (this.#place % TURNS) * TURN_MS;
+    const ownMs = (this.#memberIndex % TURNS) * TURN_MS;
     return roundMs - ((this.#store.wallMs() - ownMs) % roundMs);
   }
 
   /** Whether this node has given up slots since the last call. */
-  follow(): boolean {
+  detectMovedSlots(): boolean {
     const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tag) return false;
     this.#tag = tag;
-    const before = this.#own;
+    const previous = this.#own;
     const status = this.#store.cluster.status();
-    this.#place = placeOf(status);
+    this.#memberIndex = memberIndexOf(status);
     this.#own = status.owners.filter(({ owner }) => owner === status.self);
-    return this.#giveUp(status, before, status.owners);
+    return this.#giveUp(status, previous, status.owners);
   }
 
   /**
@@ -79,18 +79,19 @@ export class SlotNotices {
    * announcing them: it is the first live member, a majority is alive, and the cluster has one data
    * center. A client of several nodes is thus notified once.
    */
-  followDeaths(): NodeId[] {
+  detectDeadNodes(): NodeId[] {
     const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tagOfAll) return [];
     this.#tagOfAll = tag;
     const { members, owners, self } = this.#store.cluster.status();
-    const before = new Set(this.#all.map(({ owner }) => owner));
+    const previous = new Set(this.#all.map(({ owner }) => owner));
     this.#all = owners;
     const alive = members.filter(({ isAlive }) => isAlive);
-    const isOnePlace = new Set(members.map(({ dataCenter }) => dataCenter)).size === 1;
-    if (!isOnePlace || 2 * alive.length <= members.length || alive[0]?.id !== self) return [];
+    const isSingleDataCenter = new Set(members.map(({ dataCenter }) => dataCenter)).size === 1;
+    if (!isSingleDataCenter || 2 * alive.length <= members.length || alive[0]?.id !== self)
+      return [];
     const isDead = ({ id, isAlive, health }: MemberStatus) => {
-      return !isAlive && health.state !== 'left' && before.has(id);
+      return !isAlive && health.state !== 'left' && previous.has(id);
     };
     return members.filter(isDead).map(({ id }) => id);
   }
@@ -99,7 +100,7 @@ export class SlotNotices {
    * Prepares a notice that gives up all slots on behalf of a dead node. Returns false if no node
    * has taken any over.
    */
-  bury(dead: NodeId): boolean {
+  giveUpSlotsOf(dead: NodeId): boolean {
     const status = this.#store.cluster.status();
     return this.#giveUp(status, ALL_SLOTS, status.owners, dead);
   }
@@ -125,8 +126,8 @@ export class SlotNotices {
     const slots = new Map<NodeId, string[]>();
     for (const { owner, ...range } of owners) {
       if (owner === from) continue;
-      for (const given of ranges) {
-        const [first, last] = [Math.max(given.from, range.from), Math.min(given.to, range.to)];
+      for (const givenUp of ranges) {
+        const [first, last] = [Math.max(givenUp.from, range.from), Math.min(givenUp.to, range.to)];
         if (first > last) continue;
         const texts = slots.get(owner) ?? [];
         texts.push(first === last ? `${first}` : `${first}-${last}`);
@@ -139,7 +140,7 @@ export class SlotNotices {
   }
 
   /** Sends the latest slot migration notice to a client that switches nodes on such notices. */
-  tellOfMove(session: Session): void {
+  notifyOfMove(session: Session): void {
     if (this.#lastMove === undefined || session.notices?.how !== 'asks-others') return;
     const { from, number, slots, status } = this.#lastMove;
     const addressOf = (id: NodeId): string => {
@@ -158,7 +159,7 @@ export class SlotNotices {
    * Asks the client to reconnect to the same address. A new connection would lose this connection's
    * state, so a connection with state gets no notice and is closed instead.
    */
-  tellToReconnect(session: Session): void {
+  notifyToReconnect(session: Session): void {
     const { keyspace, listening, notices, tracking, watched } = session;
     if (notices?.how !== 'reconnects' || notices.keyspace !== keyspace) return;
     if (listening !== undefined || tracking !== undefined || watched.size > 0) return;
@@ -166,11 +167,11 @@ export class SlotNotices {
   }
 
   #nextNumber(status: ClusterStatus): number {
-    this.#toldMs = Math.max(this.#toldMs + 1, this.#store.wallMs());
-    return this.#toldMs * NODES + (placeOf(status) % NODES);
+    this.#lastNoticeMs = Math.max(this.#lastNoticeMs + 1, this.#store.wallMs());
+    return this.#lastNoticeMs * NODES_MAX + (memberIndexOf(status) % NODES_MAX);
   }
 }
 
-function placeOf({ members, self }: ClusterStatus): number {
+function memberIndexOf({ members, self }: ClusterStatus): number {
   return members.findIndex(({ id }) => id === self);
 }

@@ -52,9 +52,14 @@ export function tcpListener(log: Log, guard?: (server: Server) => void): Listen 
 function listenError(address: Address, cause: unknown): KvorumError {
   const code = (cause as NodeJS.ErrnoException).code;
   if (code === 'EADDRINUSE') {
-    const fix = 'Stop the process that has it, or choose another with --listen.';
-    return new KvorumError('PORT_IN_USE', `something already listens on ${address}`, fix, cause);
+    const fix = 'Stop the process that uses the port, or choose another port with --listen.';
+    return new KvorumError(
+      'PORT_IN_USE',
+      `another process already listens on ${address}`,
+      fix,
+      cause,
+    );
   }
-  const fix = 'Choose an address of this machine and a port that you may bind with --listen.';
+  const fix = 'Set --listen to an address of this machine and a port that you are allowed to bind.';
   return new KvorumError('BAD_OPTION', `cannot listen on ${address}: ${code}`, fix, cause);
 }

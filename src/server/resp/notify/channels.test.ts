@@ -75,7 +75,7 @@ for (const [limit, { scope, others, names, message }] of Object.entries(CASES)) 
     equal(
       channels.joinAll(listener, scope, fitting).at(-1),
       fitting.length,
-      'a repetition is free',
+      'subscribing again uses no quota',
     );
   });
 }

@@ -208,7 +208,7 @@ export class Channels {
     const glob = parseClientGlob(name);
     const { stepsPerByteMax } = this.#limits;
     if (this.#stepsPerByte + glob.stepsPerByte > stepsPerByteMax) {
-      const what = `a node takes at most ${stepsPerByteMax} patterns with text between two stars`;
+      const what = `a node accepts at most ${stepsPerByteMax} patterns with text between two stars`;
       const fix = 'Nothing was subscribed to. Use patterns with a single star.';
       throw new KvorumError('VALUE_TOO_LARGE', `${what}, and fewer if that text is long`, fix);
     }

@@ -32,14 +32,14 @@ const ALL = 'g$lshzxetd';
  * Normalizes class letters to the canonical order. Returns undefined if `text` has an invalid
  * letter.
  */
-export function eventClassesIn(text: string): string | undefined {
-  const given = new Set(text.replaceAll('A', ALL));
-  if ([...given].some((letter) => !LETTERS.includes(letter))) return undefined;
-  const letters = [...LETTERS].filter((letter) => given.has(letter)).join('');
+export function parseEventClasses(text: string): string | undefined {
+  const requested = new Set(text.replaceAll('A', ALL));
+  if ([...requested].some((letter) => !LETTERS.includes(letter))) return undefined;
+  const letters = [...LETTERS].filter((letter) => requested.has(letter)).join('');
   return letters.replace(ALL, 'A');
 }
 
-export function isEventIn(classes: string, event: EventName): boolean {
+export function isEventEnabled(classes: string, event: EventName): boolean {
   const letter = CLASS_OF[event];
   return classes.includes(letter) || (classes.includes('A') && ALL.includes(letter));
 }

@@ -40,34 +40,34 @@ after(async () => {
 });
 
 /** A connection that sends lines and collects what it receives. */
-class Line {
+class LineClient {
   readonly #socket: Socket;
-  #heard = '';
+  #received = '';
   #onData: () => void = () => undefined;
 
   constructor(port: number) {
     this.#socket = connect(port, '127.0.0.1');
     this.#socket.on('data', (chunk) => {
-      this.#heard += chunk.toString('latin1');
+      this.#received += chunk.toString('latin1');
       this.#onData();
     });
   }
 
-  say(line: string): void {
+  send(line: string): void {
     this.#socket.write(`${line}\r\n`);
   }
 
   /** Waits for `word` and returns everything received before it. */
   async until(word: string): Promise<string> {
-    while (!this.#heard.includes(word)) {
+    while (!this.#received.includes(word)) {
       await new Promise<void>((resolve) => {
         this.#onData = resolve;
       });
     }
-    const end = this.#heard.indexOf(word);
-    const heard = this.#heard.slice(0, end);
-    this.#heard = this.#heard.slice(end + word.length);
-    return heard;
+    const end = this.#received.indexOf(word);
+    const received = this.#received.slice(0, end);
+    this.#received = this.#received.slice(end + word.length);
+    return received;
   }
 
   end(): void {
@@ -79,28 +79,28 @@ const EVENT = /__(keyspace|keyevent)@(\d+)__:(.*)\r\n.*\r\n(.*)/g;
 
 /** Returns the events that each line causes, such as `set k`. */
 async function eventsOf(port: number, classes: string, lines: readonly string[]) {
-  const speaker = new Line(port);
-  const listener = new Line(port);
-  speaker.say(`CONFIG SET notify-keyspace-events ${classes}`);
-  speaker.say('FLUSHALL');
-  speaker.say('PING ready');
-  await speaker.until('ready');
-  listener.say('PSUBSCRIBE __key*');
+  const writer = new LineClient(port);
+  const listener = new LineClient(port);
+  writer.send(`CONFIG SET notify-keyspace-events ${classes}`);
+  writer.send('FLUSHALL');
+  writer.send('PING ready');
+  await writer.until('ready');
+  listener.send('PSUBSCRIBE __key*');
   await listener.until(':1\r\n');
   const lists: { readonly line: string; readonly events: readonly string[] }[] = [];
-  for (const [place, line] of lines.entries()) {
-    speaker.say(line);
-    speaker.say(`PING done${place}.`);
-    await speaker.until(`done${place}.`);
-    speaker.say(`PUBLISH __keys end${place}.`);
-    const heard = (await listener.until(`end${place}.`)).matchAll(EVENT);
-    const all = [...heard].map((each) => each.slice(1).join(' '));
+  for (const [index, line] of lines.entries()) {
+    writer.send(line);
+    writer.send(`PING done${index}.`);
+    await writer.until(`done${index}.`);
+    writer.send(`PUBLISH __keys end${index}.`);
+    const received = (await listener.until(`end${index}.`)).matchAll(EVENT);
+    const all = [...received].map((each) => each.slice(1).join(' '));
     // Ignore expiry events: Redis emits them when a key is read, but Kvorum from the key's leader.
     const events = all.filter((event) => !event.includes('expired'));
     // The keys of one command are written in no particular order.
     lists.push({ line, events: line.startsWith('MSET') ? events.sort() : events });
   }
-  for (const each of [speaker, listener]) each.end();
+  for (const each of [writer, listener]) each.end();
   return lists;
 }
 

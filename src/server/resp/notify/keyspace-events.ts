@@ -6,12 +6,12 @@
 // subscribers on all nodes. The events of one event-loop tick go to the other nodes in one message.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { TurnEnd } from '../../../base/turn-end.ts';
+import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { Change, ServerLink, WriteOk } from '../../../node/store.ts';
 import type { Channels } from './channels.ts';
-import { type EventName, isEventIn } from './event-classes.ts';
-import { encodeQuestion, type Said } from './server-questions.ts';
+import { type EventName, isEventEnabled } from './event-classes.ts';
+import { type ChannelMessage, encodeServerRequest } from './server-requests.ts';
 
 /** The destination of the keyspace events that commands emit. */
 export interface EventSink {
@@ -19,7 +19,7 @@ export interface EventSink {
   readonly isOn: boolean;
   /** Whether this event is enabled. */
   wants(event: EventName): boolean;
-  tell(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
+  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void;
 }
 
 /**
@@ -30,23 +30,23 @@ const MESSAGE_BYTES = 64 * 1024;
 export class KeyspaceEvents implements EventSink {
   readonly #channels: Channels;
   readonly #servers: ServerLink;
-  readonly #turnEnd: TurnEnd<void>;
+  readonly #tickEnd: TickEndQueue<void>;
   #classes = '';
   #isOn = false;
-  #said: Said[] = [];
+  #pending: ChannelMessage[] = [];
   #bytes = 0;
 
-  constructor(channels: Channels, servers: ServerLink, clock: Pick<Clock, 'atTurnEnd'>) {
+  constructor(channels: Channels, servers: ServerLink, clock: Pick<Clock, 'atTickEnd'>) {
     this.#channels = channels;
     this.#servers = servers;
-    this.#turnEnd = new TurnEnd(clock, () => this.#send());
+    this.#tickEnd = new TickEndQueue(clock, () => this.#send());
   }
 
   get isOn(): boolean {
     return this.#isOn;
   }
 
-  /** As eventClassesIn() answers them. */
+  /** The enabled event classes, as normalized by parseEventClasses(). */
   get classes(): string {
     return this.#classes;
   }
@@ -54,41 +54,41 @@ export class KeyspaceEvents implements EventSink {
   set classes(classes: string) {
     this.#classes = classes;
     this.#isOn = /[KE]/.test(classes) && /[^KE]/.test(classes);
-    const tellEnded = (keyspace: KeyspaceNumber, key: Buffer) => {
-      this.tell('expired', keyspace, key);
+    const publishExpired = (keyspace: KeyspaceNumber, key: Buffer) => {
+      this.publish('expired', keyspace, key);
     };
-    this.#servers.hearEnded(this.wants('expired') ? tellEnded : undefined);
+    this.#servers.setExpiryListener(this.wants('expired') ? publishExpired : undefined);
   }
 
   wants(event: EventName): boolean {
-    return this.#isOn && isEventIn(this.#classes, event);
+    return this.#isOn && isEventEnabled(this.#classes, event);
   }
 
-  tell(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void {
+  publish(event: EventName, keyspace: KeyspaceNumber, key: Buffer): void {
     if (!this.wants(event)) return;
     // Copy the key, because it is a view of a receive buffer that is reused.
-    const kept = Buffer.from(key);
+    const keyCopy = Buffer.from(key);
     const name = Buffer.from(event);
     if (this.#classes.includes('K')) {
-      this.#say(Buffer.concat([Buffer.from(`__keyspace@${keyspace}__:`), kept]), name);
+      this.#enqueue(Buffer.concat([Buffer.from(`__keyspace@${keyspace}__:`), keyCopy]), name);
     }
     if (this.#classes.includes('E')) {
-      this.#say(Buffer.from(`__keyevent@${keyspace}__:${event}`), kept);
+      this.#enqueue(Buffer.from(`__keyevent@${keyspace}__:${event}`), keyCopy);
     }
   }
 
-  #say(channel: Buffer, message: Buffer): void {
-    if (this.#said.length === 0) this.#turnEnd.add();
+  #enqueue(channel: Buffer, message: Buffer): void {
+    if (this.#pending.length === 0) this.#tickEnd.add();
     this.#channels.publish('channels', channel, message);
-    this.#said.push({ channel, message });
+    this.#pending.push({ channel, message });
     this.#bytes += channel.length + message.length;
     if (this.#bytes >= MESSAGE_BYTES) this.#send();
   }
 
   #send(): void {
-    if (this.#said.length === 0) return;
-    this.#servers.ask(encodeQuestion({ kind: 'events', said: this.#said }));
-    this.#said = [];
+    if (this.#pending.length === 0) return;
+    this.#servers.broadcast(encodeServerRequest({ kind: 'events', messages: this.#pending }));
+    this.#pending = [];
     this.#bytes = 0;
   }
 }
@@ -96,7 +96,7 @@ export class KeyspaceEvents implements EventSink {
 /** Buffers the events of a transaction's commands until the transaction has committed. */
 export class HeldEvents implements EventSink {
   readonly #sink: EventSink;
-  readonly #held: Parameters<EventSink['tell']>[] = [];
+  readonly #held: Parameters<EventSink['publish']>[] = [];
 
   constructor(sink: EventSink) {
     this.#sink = sink;
@@ -110,12 +110,12 @@ export class HeldEvents implements EventSink {
     return this.#sink.wants(event);
   }
 
-  tell(...event: Parameters<EventSink['tell']>): void {
+  publish(...event: Parameters<EventSink['publish']>): void {
     this.#held.push(event);
   }
 
   release(): void {
-    for (const event of this.#held.splice(0)) this.#sink.tell(...event);
+    for (const event of this.#held.splice(0)) this.#sink.publish(...event);
   }
 }
 
@@ -128,13 +128,13 @@ export interface WrittenKey {
 }
 
 /** Publishes the events for an acknowledged write. */
-export function tellWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
+export function publishWrite(sink: EventSink, written: WrittenKey, { previous }: WriteOk): void {
   const { keyspace, key, change, as } = written;
   // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
   const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
   for (const each of change.kind === 'put-all' ? [key, ...keysOf(change)] : [key]) {
-    if (isNew) sink.tell('new', keyspace, each);
-    for (const event of eventsOf(change, as)) sink.tell(event, keyspace, each);
+    if (isNew) sink.publish('new', keyspace, each);
+    for (const event of eventsOf(change, as)) sink.publish(event, keyspace, each);
   }
 }
 

@@ -38,29 +38,29 @@ after(async () => {
   await kvorum.close();
 });
 
-class Talk {
+class LineClient {
   readonly #socket: Socket;
-  heard = '';
+  received = '';
 
   constructor(port: number) {
     this.#socket = connect(port, '127.0.0.1');
     this.#socket.on('data', (chunk) => {
-      this.heard += chunk.toString('latin1');
+      this.received += chunk.toString('latin1');
     });
   }
 
-  say(line: string): void {
+  send(line: string): void {
     this.#socket.write(`${line}\r\n`);
   }
 
   /** Resolves when everything has arrived that the server sent before it read this PING. */
   async flush(): Promise<void> {
-    this.say('PING barrier');
-    await this.hear('barrier\r\n');
+    this.send('PING barrier');
+    await this.waitFor('barrier\r\n');
   }
 
-  async hear(text: string): Promise<void> {
-    await until(`${text} arrives`, () => this.heard.includes(text), { everyMs: 1 });
+  async waitFor(text: string): Promise<void> {
+    await until(`${text} arrives`, () => this.received.includes(text), { everyMs: 1 });
   }
 
   async awaitClose(): Promise<void> {
@@ -73,31 +73,35 @@ class Talk {
 }
 
 /** Returns what both connections receive after each line. */
-async function heardFrom(port: number, hello: string, lines: readonly string[]): Promise<string[]> {
-  const talks = [new Talk(port), new Talk(port)] as const;
-  const [first, second] = talks;
-  const heard: string[] = [];
-  if (hello !== '') first.say(hello);
+async function runConversation(
+  port: number,
+  hello: string,
+  lines: readonly string[],
+): Promise<string[]> {
+  const clients = [new LineClient(port), new LineClient(port)] as const;
+  const [first, second] = clients;
+  const received: string[] = [];
+  if (hello !== '') first.send(hello);
   await first.flush();
   for (const line of lines) {
-    const [speaker, other] = line.startsWith('2> ') ? [second, first] : [first, second];
-    for (const talk of talks) talk.heard = '';
-    speaker.say(line.replace('2> ', ''));
-    await (line === 'QUIT' ? speaker.awaitClose() : speaker.flush());
+    const [sender, other] = line.startsWith('2> ') ? [second, first] : [first, second];
+    for (const client of clients) client.received = '';
+    sender.send(line.replace('2> ', ''));
+    await (line === 'QUIT' ? sender.awaitClose() : sender.flush());
     await other.flush();
-    heard.push(`${line}: ${first.heard} | ${second.heard}`);
+    received.push(`${line}: ${first.received} | ${second.received}`);
   }
-  for (const talk of talks) talk.end();
-  return heard;
+  for (const client of clients) client.end();
+  return received;
 }
 
 for (const hello of ['', 'HELLO 3']) {
   describe(hello === '' ? 'RESP2' : 'RESP3', () => {
     for (const lines of CONVERSATIONS) {
       it(lines.join(', '), requires('redis7'), async () => {
-        const theirs = await heardFrom(redis.port, hello, lines);
+        const theirs = await runConversation(redis.port, hello, lines);
         const port = Number(kvorum.address.split(':')[1]);
-        assert.deepEqual(await heardFrom(port, hello, lines), theirs);
+        assert.deepEqual(await runConversation(port, hello, lines), theirs);
       });
     }
   });

@@ -10,8 +10,8 @@ import { newSession } from '../session/session.ts';
 import { Tracking } from './tracking.ts';
 
 const keyspace = 0 as KeyspaceNumber;
-const account = testAccess({ clock: nodeClock() }).newcomer;
-const place = { account, remoteAddress: '', localAddress: '', connectedAtMs: 0 };
+const account = testAccess({ clock: nodeClock() }).initialAccount;
+const sessionOptions = { account, remoteAddress: '', localAddress: '', connectedAtMs: 0 };
 const TRACKER = {
   ...{ redirect: 0, choice: undefined, isNoLoop: false, caching: undefined },
   ...{ isBroken: false, hasNothing: false, known: new Map() },
@@ -21,7 +21,7 @@ const TRACKER = {
 class TestLink extends ServerLink {
   changed: ((change: CopyChange | undefined) => void) | undefined;
 
-  override hearChanges(onChange: TestLink['changed']): void {
+  override watchChanges(onChange: TestLink['changed']): void {
     this.changed = onChange;
   }
 }
@@ -33,10 +33,10 @@ test('disconnected clients are removed from a key that others keep reading', asy
     { clock, random: nodeRandom() },
   );
   const key = Buffer.from('settings');
-  const sessions = Array.from({ length: 100 }, (_, id) => newSession({ ...place, id }));
+  const sessions = Array.from({ length: 100 }, (_, id) => newSession({ ...sessionOptions, id }));
   for (const session of sessions) {
     await tracking.start(session, { ...TRACKER, prefixes: undefined });
-    tracking.reads(session, keyspace, key);
+    tracking.beforeRead(session, keyspace, key);
     if (session.id > 0) tracking.stop(session);
   }
   tracking.news.stop();
@@ -47,18 +47,18 @@ test('a BCAST client is notified every time that changes may have been missed', 
   const clock = nodeClock();
   const link = new TestLink();
   const tracking = new Tracking({ servers: link, keyspaces: [] }, { clock, random: nodeRandom() });
-  const heard: string[] = [];
+  const received: string[] = [];
   for (const [id, prefixes] of [undefined, ['']].entries()) {
-    const session = newSession({ ...place, id });
+    const session = newSession({ ...sessionOptions, id });
     session.protocol = 3;
-    session.push = (message) => heard.push(`${id} ${message.join(' ')}`);
+    session.push = (message) => received.push(`${id} ${message.join(' ')}`);
     await tracking.start(session, { ...TRACKER, prefixes, known: new Map() });
   }
   link.changed?.(undefined);
   // The second client may have read keys through other connections in between.
   link.changed?.(undefined);
   tracking.news.stop();
-  deepEqual(heard, ['0 invalidate ', '1 invalidate ', '1 invalidate ']);
+  deepEqual(received, ['0 invalidate ', '1 invalidate ', '1 invalidate ']);
 });
 
 test('beyond the key limit, the keys that were read first are invalidated', async () => {
@@ -67,17 +67,17 @@ test('beyond the key limit, the keys that were read first are invalidated', asyn
     { clock: nodeClock(), random: nodeRandom() },
   );
   tracking.keysMax = 1_000;
-  const session = newSession({ ...place, id: 1 });
+  const session = newSession({ ...sessionOptions, id: 1 });
   session.protocol = 3;
-  const heard: string[] = [];
-  session.push = (message) => heard.push(String(message[1]));
+  const received: string[] = [];
+  session.push = (message) => received.push(String(message[1]));
   await tracking.start(session, { ...TRACKER, prefixes: undefined, known: new Map() });
-  for (let n = 0; n < 3_000; n++) tracking.reads(session, keyspace, Buffer.from(`key ${n}`));
+  for (let n = 0; n < 3_000; n++) tracking.beforeRead(session, keyspace, Buffer.from(`key ${n}`));
   tracking.news.stop();
-  ok(heard.length >= 2_000 && heard.length <= 2_010);
+  ok(received.length >= 2_000 && received.length <= 2_010);
   deepEqual(
-    heard,
-    heard.map((_, n) => `key ${n}`),
+    received,
+    received.map((_, n) => `key ${n}`),
   );
 });
 
@@ -86,17 +86,17 @@ test('long keys fill the table by their bytes, and the oldest are invalidated', 
   const host = { clock: nodeClock(), random: nodeRandom() };
   const tracking = new Tracking({ servers: link, keyspaces: [] }, host);
   tracking.bytesMax = 100_000;
-  const session = newSession({ ...place, id: 1 });
+  const session = newSession({ ...sessionOptions, id: 1 });
   const invalidated: unknown[] = [];
   session.protocol = 3;
   session.push = ([, names]) => invalidated.push(...(names as Buffer[]));
   await tracking.start(session, { ...TRACKER, prefixes: undefined, known: new Map() });
   const keys = Array.from({ length: 30 }, (_, index) => Buffer.alloc(10_000, index));
-  for (const key of [...keys, ...keys.slice(21)]) tracking.reads(session, keyspace, key);
+  for (const key of [...keys, ...keys.slice(21)]) tracking.beforeRead(session, keyspace, key);
   deepEqual(invalidated, keys.slice(0, 21));
   // Keys that have changed leave the table, and their memory is free again.
   for (const key of keys.slice(21)) link.changed?.({ keyspace, key, actor: 1, counter: 1 });
-  for (const key of keys.slice(0, 9)) tracking.reads(session, keyspace, key);
+  for (const key of keys.slice(0, 9)) tracking.beforeRead(session, keyspace, key);
   tracking.news.stop();
   deepEqual(invalidated, keys);
 });

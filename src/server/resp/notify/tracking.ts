@@ -1,9 +1,9 @@
 // CLIENT TRACKING: notifies clients that cache values when those values become stale.
 //
 // This node records which keys its clients read, before it reads them. Every node that changes its
-// replica of a key reports the change (write-news.ts). So whichever replicas served a read, each of
-// them reports when it gets a newer version, and that report follows its response. Anything that
-// may have been missed counts as changed.
+// replica of a key reports the change (write-notifier.ts). So whichever replicas served a read,
+// each of them reports when it gets a newer version, and that report follows its response. Anything
+// that may have been missed counts as changed.
 //
 // A BCAST client may read through any connection, so its own reads say nothing about its cache. For
 // such clients the replicas also report the keys that expire, and change-merger.ts decides when to
@@ -20,20 +20,20 @@ import { fitToHeap } from '../protocol/limits.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Session, Tracker } from '../session/session.ts';
 import { ChangeMerger, type KeyChange } from './change-merger.ts';
-import { isExpiry, WriteNews } from './write-news.ts';
+import { isExpiry, WriteNotifier } from './write-notifier.ts';
 
 /** Default maximum number of tracked keys, as in Redis (tracking-table-max-keys). */
 const KEYS_MAX = 1_000_000;
 /** Maximum memory of the table of readers. A million keys of typical length fit. */
 const TABLE_BYTES_MAX = 256 * 1024 * 1024;
 /** A name longer than this counts as several entries towards the limits for known writes. */
-const USUAL_NAME_BYTES = 128;
+const TYPICAL_NAME_BYTES = 128;
 /** Maximum number of known writes per client. A forgotten write causes a duplicate invalidation. */
 const KNOWN_MAX = 10_000;
 /** Maximum number of known writes of all clients together. Each takes about 250 bytes. */
 const ALL_KNOWN_MAX = 1_000_000;
 /** Interval between checks for expired keys. */
-const LOOK_MS = 250;
+const EXPIRY_CHECK_MS = 250;
 /** The id of a write that has no dot. */
 const UNKNOWN = '';
 /**
@@ -53,7 +53,7 @@ export class Tracking {
   keysMax = KEYS_MAX;
   /** Maximum memory of the tracked keys; beyond it the oldest are invalidated. Always limited. */
   bytesMax = fitToHeap(TABLE_BYTES_MAX);
-  readonly news: WriteNews;
+  readonly news: WriteNotifier;
   readonly #sessionOf: (id: number) => Session | undefined;
   readonly #clients = new Map<number, Session>();
   /** The tracking clients that are in BCAST mode. */
@@ -63,7 +63,7 @@ export class Tracking {
   /** Memory of the table of readers. Invariant: the sum of entryBytes() over `#readers`. */
   #bytes = 0;
   /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
-  readonly #ends: EndsOfKeys;
+  readonly #expiries: KeyExpiries;
   readonly #merger: ChangeMerger;
 
   /** `sessionOf` looks up any connection of this node by its id. */
@@ -73,18 +73,18 @@ export class Tracking {
     sessionOf: (id: number) => Session | undefined = () => undefined,
   ) {
     this.#sessionOf = sessionOf;
-    this.#ends = new EndsOfKeys(host.clock, (name) => this.#tellOf(name, UNKNOWN));
+    this.#expiries = new KeyExpiries(host.clock, (name) => this.#invalidateReaders(name, UNKNOWN));
     this.#merger = new ChangeMerger(host.clock, (change) => this.#broadcastChange(change));
-    this.news = new WriteNews(store.servers, host, {
+    this.news = new WriteNotifier(store.servers, host, {
       changed: (change) => {
         const name = nameOf(change.keyspace, change.key);
         const write = writeOf(change.actor, change.counter);
-        this.#tellOf(name, write);
+        this.#invalidateReaders(name, write);
         if (!this.#broadcast.values().some((session) => isInterested(session, name))) return;
         const replicas = store.keyspaces.find(({ number }) => number === change.keyspace)?.n ?? 1;
         this.#merger.add({ name, write }, replicas, isExpiry(change));
       },
-      missed: () => this.#missed(),
+      missed: () => this.#invalidateAll(),
     });
   }
 
@@ -120,7 +120,7 @@ export class Tracking {
   }
 
   /** Records that a session reads a key. Call it before the key is read. */
-  reads({ id, tracking }: Session, keyspace: KeyspaceNumber, key: Buffer): void {
+  beforeRead({ id, tracking }: Session, keyspace: KeyspaceNumber, key: Buffer): void {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
     tracking.known.delete(name);
@@ -131,7 +131,7 @@ export class Tracking {
     else if (typeof readers !== 'number') this.#join(readers, id);
     else if (readers !== id) this.#readers.set(name, new Set([readers, id]));
     this.#bytes += entryBytes(name, this.#readers.get(name));
-    if (this.#exceeds(1)) this.#forgetSome();
+    if (this.#exceeds(1)) this.#evictOldest();
   }
 
   /** Whether the table of readers is larger than this share of one of its limits. */
@@ -147,20 +147,21 @@ export class Tracking {
   }
 
   /** Records the version that a session has read. `leftMs` is its remaining TTL, or 0 for none. */
-  hasRead({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange, leftMs: number) {
+  afterRead({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange, leftMs: number) {
     if (tracking === undefined || tracking.prefixes !== undefined) return;
     const name = nameOf(keyspace, key);
-    this.#know(tracking, name, writeOf(actor, counter));
+    this.#recordKnownWrite(tracking, name, writeOf(actor, counter));
     // If the key left the table during the read, its readers already get an invalidation.
-    if (leftMs > 0 && this.#readers.has(name)) this.#ends.add(name, leftMs);
+    if (leftMs > 0 && this.#readers.has(name)) this.#expiries.add(name, leftMs);
   }
 
   /** Records a write by a NOLOOP client, so that the client is not notified of it. */
-  wrote({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange): void {
-    if (tracking?.isNoLoop) this.#know(tracking, nameOf(keyspace, key), writeOf(actor, counter));
+  afterWrite({ tracking }: Session, { keyspace, key, actor, counter }: CopyChange): void {
+    if (tracking?.isNoLoop)
+      this.#recordKnownWrite(tracking, nameOf(keyspace, key), writeOf(actor, counter));
   }
 
-  #tellOf(name: string, write: string): void {
+  #invalidateReaders(name: string, write: string): void {
     const readers = idsOf(this.#readers.get(name));
     const left = readers.filter((id) => {
       const session = this.#clients.get(id);
@@ -168,7 +169,7 @@ export class Tracking {
       if (session === undefined || known === undefined) return false;
       if (write !== UNKNOWN && known.get(name) === write) return true;
       // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
-      this.#tell(session, name, isNoLoop ? write : UNKNOWN);
+      this.#invalidate(session, name, isNoLoop ? write : UNKNOWN);
       return isNoLoop;
     });
     if (left.length > 0) {
@@ -180,49 +181,49 @@ export class Tracking {
 
   #broadcastChange({ name, write }: KeyChange): void {
     for (const session of this.#broadcast) {
-      if (isInterested(session, name)) this.#tell(session, name, write);
+      if (isInterested(session, name)) this.#invalidate(session, name, write);
     }
   }
 
   #forget(name: string): void {
     this.#bytes -= entryBytes(name, this.#readers.get(name));
     this.#readers.delete(name);
-    this.#ends.delete(name);
+    this.#expiries.delete(name);
   }
 
   #forgetAll(): void {
     this.#bytes = 0;
     this.#readers.clear();
-    this.#ends.clear();
+    this.#expiries.clear();
   }
 
   /** Sends an invalidation for a key, unless the client knows of that write by then. */
-  #tell(session: Session, name: string, write: string): void {
+  #invalidate(session: Session, name: string, write: string): void {
     session.afterReplies(() => {
       const { tracking } = session;
       if (tracking === undefined) return;
       if (write !== UNKNOWN) {
         if (tracking.known.get(name) === write) return;
-        if (tracking.prefixes === undefined) this.#know(tracking, name, write);
+        if (tracking.prefixes === undefined) this.#recordKnownWrite(tracking, name, write);
       }
       this.#send(session, tracking, [Buffer.from(name.slice(1), 'latin1')]);
     });
   }
 
-  #know({ known }: Tracker, name: string, write: string): void {
+  #recordKnownWrite({ known }: Tracker, name: string, write: string): void {
     known.delete(name);
     known.set(name, write);
-    const weight = Math.ceil(name.length / USUAL_NAME_BYTES);
-    const most = Math.min(KNOWN_MAX, ALL_KNOWN_MAX / this.#clients.size) / weight;
-    if (known.size <= most) return;
+    const weight = Math.ceil(name.length / TYPICAL_NAME_BYTES);
+    const maximum = Math.min(KNOWN_MAX, ALL_KNOWN_MAX / this.#clients.size) / weight;
+    if (known.size <= maximum) return;
     for (const oldest of known.keys()) {
       known.delete(oldest);
-      if (known.size <= KEPT_SHARE * most) return;
+      if (known.size <= KEPT_SHARE * maximum) return;
     }
   }
 
   /** Invalidates all keys of all clients, because changes may have been missed. */
-  #missed(): void {
+  #invalidateAll(): void {
     this.#forgetAll();
     for (const session of this.#clients.values()) {
       const { tracking } = session;
@@ -244,77 +245,77 @@ export class Tracking {
     else if (target.listening?.channels.has(CHANNEL)) target.push(['message', CHANNEL, keys]);
   }
 
-  #forgetSome(): void {
+  #evictOldest(): void {
     for (const name of this.#readers.keys()) {
       if (!this.#exceeds(KEPT_SHARE)) return;
       const readers = idsOf(this.#readers.get(name));
       this.#forget(name);
       for (const id of readers) {
         const session = this.#clients.get(id);
-        if (session !== undefined) this.#tell(session, name, UNKNOWN);
+        if (session !== undefined) this.#invalidate(session, name, UNKNOWN);
       }
     }
   }
 }
 
 /** Tracks when the keys that clients have read expire. */
-class EndsOfKeys {
+class KeyExpiries {
   readonly #clock: Clock;
-  readonly #ended: (name: string) => void;
+  readonly #onExpired: (name: string) => void;
   /** Maps each key to the number of the check that will find it expired. */
-  readonly #looks = new Map<string, number>();
+  readonly #checkByName = new Map<string, number>();
   readonly #names = new Map<number, Set<string>>();
   #next = 0;
   #timer: Timer | undefined;
 
-  constructor(clock: Clock, ended: (name: string) => void) {
+  constructor(clock: Clock, onExpired: (name: string) => void) {
     this.#clock = clock;
-    this.#ended = ended;
+    this.#onExpired = onExpired;
   }
 
   add(name: string, leftMs: number): void {
-    const now = Math.floor(this.#clock.monotonicMs() / LOOK_MS);
-    const look = Math.ceil((this.#clock.monotonicMs() + leftMs) / LOOK_MS);
-    if ((this.#looks.get(name) ?? Number.POSITIVE_INFINITY) <= look) return;
+    const now = Math.floor(this.#clock.monotonicMs() / EXPIRY_CHECK_MS);
+    const check = Math.ceil((this.#clock.monotonicMs() + leftMs) / EXPIRY_CHECK_MS);
+    if ((this.#checkByName.get(name) ?? Number.POSITIVE_INFINITY) <= check) return;
     this.delete(name);
-    this.#looks.set(name, look);
-    const names = this.#names.get(look) ?? new Set();
-    this.#names.set(look, names.add(name));
+    this.#checkByName.set(name, check);
+    const names = this.#names.get(check) ?? new Set();
+    this.#names.set(check, names.add(name));
     if (this.#timer !== undefined) return;
     this.#next = now;
-    this.#lookLater();
+    this.#scheduleCheck();
   }
 
   delete(name: string): void {
-    const look = this.#looks.get(name);
-    if (look === undefined) return;
-    this.#looks.delete(name);
-    this.#names.get(look)?.delete(name);
+    const check = this.#checkByName.get(name);
+    if (check === undefined) return;
+    this.#checkByName.delete(name);
+    this.#names.get(check)?.delete(name);
   }
 
   clear(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
-    this.#looks.clear();
+    this.#checkByName.clear();
     this.#names.clear();
   }
 
-  #lookLater(): void {
-    this.#timer = this.#clock.after(LOOK_MS, () => {
+  #scheduleCheck(): void {
+    this.#timer = this.#clock.after(EXPIRY_CHECK_MS, () => {
       this.#timer = undefined;
-      this.#look();
-      if (this.#looks.size > 0 && this.#timer === undefined) this.#lookLater();
+      this.#checkExpiries();
+      if (this.#checkByName.size > 0 && this.#timer === undefined) this.#scheduleCheck();
     });
   }
 
-  #look(): void {
-    const now = Math.floor(this.#clock.monotonicMs() / LOOK_MS);
+  #checkExpiries(): void {
+    const now = Math.floor(this.#clock.monotonicMs() / EXPIRY_CHECK_MS);
     for (; this.#next <= now; this.#next++) {
       const names = this.#names.get(this.#next) ?? [];
       this.#names.delete(this.#next);
       for (const name of names) {
-        this.#looks.delete(name);
-        this.#ended(name);
+        this.#checkByName.delete(name);
+        this.#onExpired(name);
       }
     }
   }

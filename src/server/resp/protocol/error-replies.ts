@@ -12,9 +12,9 @@
 //                                            map and retry, which is safe for a read
 //   the node is busy           TRYAGAIN      ioredis, redis-py and go-redis pause and retry
 
-import { type ErrorCode, KvorumError, lineOf } from '../../../base/errors.ts';
-import type { ChangeOutcome, NoAnswer, WriteOutcome } from '../../../node/store.ts';
-import { placeText } from '../../explanation-text.ts';
+import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
+import type { ChangeOutcome, NoResponse, WriteOutcome } from '../../../node/store.ts';
+import { formatDataCenter } from '../../explanation-text.ts';
 import { type FailedWrite, type FailureCause, findCause } from '../../write-failure.ts';
 import { commonError, error, isError, OK, type Reply } from './reply.ts';
 
@@ -72,7 +72,7 @@ const refusals = new WeakMap<KvorumError, Reply>();
 export function replyOfRefusal(refusal: KvorumError): Reply {
   const known = refusals.get(refusal);
   if (known !== undefined) return known;
-  const reply = commonError(errorText(refusal.code, lineOf(refusal)));
+  const reply = commonError(errorText(refusal.code, formatErrorWithFix(refusal)));
   refusals.set(refusal, reply);
   return reply;
 }
@@ -82,7 +82,7 @@ export function replyOfRefusal(refusal: KvorumError): Reply {
  */
 export function replyOfThrown(thrown: unknown): Reply | undefined {
   if (!(thrown instanceof KvorumError)) return undefined;
-  return replyOf(thrown.code, lineOf(thrown));
+  return replyOf(thrown.code, formatErrorWithFix(thrown));
 }
 
 /** Builds an error reply. `text` says what happened and what to do. */
@@ -101,43 +101,43 @@ export function isUnserved(reply: Reply): boolean {
 }
 
 /** Returns the reply for a change made through consensus. `subject` names what changes: "users". */
-export function changeReply(outcome: ChangeOutcome, things: string): Reply {
+export function changeReply(outcome: ChangeOutcome, subject: string): Reply {
   if (outcome.kind === 'decided') return OK;
   if (outcome.kind === 'unknown-to') {
     const names = outcome.members.join(', ');
-    const what = `${names}: the release there knows no ${things}; nothing was changed`;
-    return replyOf('BAD_OPTION', `${what} (Update these nodes first.)`);
+    const what = `${names}: the release running there does not support ${subject}; nothing was changed`;
+    return replyOf('BAD_OPTION', `${what} (Upgrade these nodes first.)`);
   }
   const { needed, voters } = outcome;
   const what = `fewer than ${needed} of ${voters.join(', ')} agreed in time`;
-  return replyOf('INDETERMINATE', `${what}, and they decide (Ask again, which is safe.)`);
+  return replyOf('INDETERMINATE', `${what} (The command is safe to retry.)`);
 }
 
-export type Unwritten = FailedWrite;
+export type FailedWriteOutcome = FailedWrite;
 
-export function noAnswer(outcome: NoAnswer): Reply {
+export function readFailedReply(outcome: NoResponse): Reply {
   const { needed, got, isBehind, isRebuilding } = outcome;
   if (isBehind) {
-    const why = `${got} answered, but know less than the session has seen; safe to retry`;
+    const why = `${got} answered, but they are behind what the session has seen; safe to retry`;
     return replyOf('NO_ANSWER', `(${why})`);
   }
   // In a linearizable keyspace, enough nodes may be reachable while the leader is slow.
   if (got >= needed) return replyOf('NO_ANSWER', '(the leader of the key is slow; safe to retry)');
   const others = isRebuilding ? ', others are being rebuilt' : '';
-  const numbers = `R=${needed}${placeText(outcome)}, ${got} answered${others}; safe to retry`;
+  const numbers = `R=${needed}${formatDataCenter(outcome)}, ${got} answered${others}; safe to retry`;
   return replyOf('NO_ANSWER', `(${numbers})`);
 }
 
 /** Returns the error of a single-value command for siblings that could not be merged. */
-export function unmerged(why: string): Reply {
+export function mergeFailedReply(why: string): Reply {
   const advice = 'KV.GET shows them all; KV.PUT with its context resolves them';
   return replyOf('MERGE_FAILED', `the siblings could not be merged: ${why} (${advice})`);
 }
 
-export function unwritten(outcome: Unwritten): Reply {
-  const { code, message } = describeUnwritten(outcome);
+export function writeFailedReply(outcome: FailedWriteOutcome): Reply {
+  const { code, message } = describeFailedWrite(outcome);
   if (outcome.kind === 'indeterminate') {
-    const advice = 'it may or may not appear: read it back before writing again';
+    const advice = 'the write may or may not take effect: read it back before writing again';
     return replyOf(code, `indeterminate: ${advice} (${message})`);
   }
   if (outcome.why !== undefined) return replyOf(code, message);
@@ -145,9 +145,9 @@ export function unwritten(outcome: Unwritten): Reply {
 }
 
 /** Returns the cause of a failed write, without advice. */
-export function describeUnwritten(outcome: Unwritten): FailureCause {
+export function describeFailedWrite(outcome: FailedWriteOutcome): FailureCause {
   if (outcome.kind === 'not-applied' && outcome.why !== undefined) return outcome.why;
-  const counts = `W=${outcome.needed}${placeText(outcome)}, ${outcome.got}`;
+  const counts = `W=${outcome.needed}${formatDataCenter(outcome)}, ${outcome.got}`;
   const tooFew: FailureCause =
     outcome.kind === 'indeterminate'
       ? { code: 'INDETERMINATE', message: `${counts} confirmed in time` }
@@ -155,6 +155,6 @@ export function describeUnwritten(outcome: Unwritten): FailureCause {
   return findCause(outcome) ?? tooFew;
 }
 
-export function isUnwritten(outcome: WriteOutcome): outcome is Unwritten {
+export function isFailedWrite(outcome: WriteOutcome): outcome is FailedWriteOutcome {
   return outcome.kind === 'not-applied' || outcome.kind === 'indeterminate';
 }

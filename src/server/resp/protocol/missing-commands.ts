@@ -39,20 +39,20 @@ const KINDS: ReadonlyMap<string, string> = new Map(
 );
 
 /** Redis administration commands, with a hint on what to do instead in Kvorum. */
-const OTHERWISE: readonly (readonly [names: string, hint: string])[] = [
+const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
   [
     'backup bgrewriteaof bgsave lastsave save',
-    'writes go to the disk by themselves; for a copy: docs/operating/backup.md',
+    'writes are persisted automatically; for backups, see docs/operating/backup.md',
   ],
   [
     'failover psync replconf replicaof slaveof sync trimslots',
-    'nodes join and leave: docs/operating/scale.md',
+    'to add or remove nodes, see docs/operating/scale.md',
   ],
   ['role sentinel', 'all nodes are equal: connect to any of them'],
-  ['migrate', 'for a copy in another store: docs/guides/migration.md'],
+  ['migrate', 'to copy data to another store, see docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
-  ['shutdown', 'a node ends with SIGTERM: docs/operating/install.md'],
-  ['waitaof', 'WAIT counts the nodes that have it on disk'],
+  ['shutdown', 'stop a node with SIGTERM; see docs/operating/install.md'],
+  ['waitaof', 'WAIT counts the nodes that have the write on disk'],
 ];
 
 /** Further commands and subcommands of Redis 7, Redis 8 and Valkey 9, which need no hint. */
@@ -70,14 +70,16 @@ const WITHOUT_HINT = [
 /** All unsupported commands named in this file. A test compares them with those of real servers. */
 export const MISSING_COMMANDS: ReadonlySet<string> = new Set([
   ...KINDS.keys(),
-  ...[...OTHERWISE.map(([names]) => names), ...WITHOUT_HINT].flatMap((names) => names.split(' ')),
+  ...[...ALTERNATIVES.map(([names]) => names), ...WITHOUT_HINT].flatMap((names) =>
+    names.split(' '),
+  ),
 ]);
 
 /** The start of the hint for a command on a data type that Kvorum does not support. */
-export const LACKS = 'Kvorum has no';
+export const UNSUPPORTED_PREFIX = 'Kvorum has no';
 
 /** Matches module commands: JSON, search, Bloom and cuckoo filters, sketches and time series. */
-const OF_MODULES = /^(json|ft|bf|cf|cms|topk|tdigest|ts)\./i;
+const MODULE_COMMAND = /^(json|ft|bf|cf|cms|topk|tdigest|ts)\./i;
 
 /**
  * Returns the hint for an unsupported command's error: the missing feature or its replacement.
@@ -85,19 +87,19 @@ const OF_MODULES = /^(json|ft|bf|cf|cms|topk|tdigest|ts)\./i;
  */
 export function missingHint(name: string): string {
   const lower = name.toLowerCase();
-  const [, otherwise] = OTHERWISE.find(([names]) => names.split(' ').includes(lower)) ?? [];
-  if (otherwise !== undefined) return `(${otherwise})`;
-  const kind = OF_MODULES.test(name) ? 'modules' : KINDS.get(lower);
-  return kind === undefined ? '' : `(${LACKS} ${kind}: docs/reference/redis.md)`;
+  const [, alternative] = ALTERNATIVES.find(([names]) => names.split(' ').includes(lower)) ?? [];
+  if (alternative !== undefined) return `(${alternative})`;
+  const kind = MODULE_COMMAND.test(name) ? 'modules' : KINDS.get(lower);
+  return kind === undefined ? '' : `(${UNSUPPORTED_PREFIX} ${kind}: docs/reference/redis.md)`;
 }
 
 /**
  * Matches `redis.call('LPUSH', …)`, any other function name that ends in `call`, and `pcall(…)`.
  */
-const CALLED = /call\s*[(,]\s*['"]([\w.]+)/gi;
+const SCRIPT_CALL = /call\s*[(,]\s*['"]([\w.]+)/gi;
 
 /** Returns the first unsupported command that the text of a script calls. */
-export function missingInScript(text: string): string | undefined {
-  const names = [...text.matchAll(CALLED)].map(([, name = '']) => name);
+export function findUnsupportedCommand(text: string): string | undefined {
+  const names = [...text.matchAll(SCRIPT_CALL)].map(([, name = '']) => name);
   return names.find((name) => missingHint(name) !== '');
 }

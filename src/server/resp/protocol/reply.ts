@@ -117,7 +117,7 @@ export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pus
 }
 
 /** Collects all items of a streamed array and returns the reply as a client would receive it. */
-export async function wholeReply(reply: Reply): Promise<Reply> {
+export async function collectReply(reply: Reply): Promise<Reply> {
   if (reply === null || typeof reply !== 'object' || !('kind' in reply)) return reply;
   if (reply.kind !== 'streamed-array') return reply;
   const items: Reply[] = [];

@@ -20,9 +20,9 @@ interface Transcript {
 
 const HTTP = 'this is HTTP, and this port speaks the Redis protocol';
 const TOO_MANY_WORDS =
-  'ERR the command has 9 words, and 8 are the most; send it in parts [VALUE_TOO_LARGE]';
+  'ERR the command has 9 words, but the maximum is 8; send it in parts [VALUE_TOO_LARGE]';
 const TOO_MANY_BYTES =
-  'ERR the command has more than 150 bytes in all its words; send it in parts [VALUE_TOO_LARGE]';
+  'ERR the command is larger than 150 bytes; send it in parts [VALUE_TOO_LARGE]';
 const NO_COMMANDS: Transcript['commands'] = [];
 
 const TRANSCRIPTS: readonly (readonly [string, string, Transcript])[] = [
@@ -34,7 +34,7 @@ const TRANSCRIPTS: readonly (readonly [string, string, Transcript])[] = [
   ],
   ['empty arrays are skipped', '*0\r\n*-1\r\n*-10\r\n*1\r\n$1\r\nx\r\n', { commands: [['x']] }],
   [
-    'inline, with quotes, either line end, and empty lines',
+    'inline commands with quotes, both line endings, and empty lines',
     '\r\n\nPING\r\n  set k "a\\x41\\n\\q\\"" \'it\\\'s\\n\'\n',
     { commands: [['PING'], ['set', 'k', 'aA\nq"', "it's\\n"]] },
   ],
@@ -74,22 +74,22 @@ const TRANSCRIPTS: readonly (readonly [string, string, Transcript])[] = [
     ['host: a\r\n\r\nSET a b\r\n', HTTP],
   ]),
   [
-    'a command with too many words is refused, and the next one heard',
+    'a command with too many words is rejected, and the next is parsed',
     `*9\r\n${'$1\r\na\r\n'.repeat(9)}*1\r\n$4\r\nPING\r\n`,
     { commands: [[TOO_MANY_WORDS], ['PING']] },
   ],
   [
-    'a word that is too long is refused with its command, and the next one heard',
+    'a command with an oversized word is rejected, and the next is parsed',
     `*3\r\n$3\r\nSET\r\n$101\r\n${'*1\r\n'.repeat(25)}v\r\n$1\r\nx\r\n*1\r\n$4\r\nPING\r\n`,
     { commands: [[tooLongWord(101)], ['PING']] },
   ],
   [
-    'too many bytes in one command are refused, and the next one heard',
+    'a command with too many bytes is rejected, and the next is parsed',
     `*3\r\n$1\r\na\r\n$100\r\n${'b'.repeat(100)}\r\n$50\r\n${'c'.repeat(50)}\r\nPING\r\n`,
     { commands: [[TOO_MANY_BYTES], ['PING']] },
   ],
   [
-    'a GET of a browser, up to the line that gives it away',
+    'an HTTP GET from a browser, up to its Host line',
     'GET / HTTP/1.1\r\nHost: a\r\n\r\nSET a b\r\n',
     { commands: [['GET', '/', 'HTTP/1.1']], error: `ERR Protocol error: ${HTTP}` },
   ],
@@ -101,7 +101,7 @@ const TRANSCRIPTS: readonly (readonly [string, string, Transcript])[] = [
 ];
 
 function tooLongWord(bytes: number): string {
-  const hint = `it has ${bytes}; compress it, or split it over several keys`;
+  const hint = `it has ${bytes} bytes; compress it, or split it over several keys`;
   return `ERR value is larger than 100 bytes (${hint}) [VALUE_TOO_LARGE]`;
 }
 
@@ -404,12 +404,12 @@ describe('findPlain', () => {
     );
     const cuts = fc.array(fc.nat(100), { maxLength: 4 });
     fc.assert(
-      fc.property(mutants([sample]), cuts, (bytes, places) => {
+      fc.property(mutants([sample]), cuts, (bytes, offsets) => {
         const chunks: Buffer[] = [];
         let from = 0;
-        for (const place of [...places, bytes.length].sort((a, b) => a - b)) {
-          if (place > from && place <= bytes.length) chunks.push(bytes.subarray(from, place));
-          from = Math.max(from, Math.min(place, bytes.length));
+        for (const offset of [...offsets, bytes.length].sort((a, b) => a - b)) {
+          if (offset > from && offset <= bytes.length) chunks.push(bytes.subarray(from, offset));
+          from = Math.max(from, Math.min(offset, bytes.length));
         }
         const { commands, ...expected } = parse([bytes]);
         // A rejection appears in place of the command name, so it is lower-cased on both sides too.
@@ -440,7 +440,7 @@ describe('findPlain', () => {
         const words = (found.startsWith('set') ? [key, value] : [key]).map((word) => {
           return word.view().toString('latin1');
         });
-        if (found === 'setex') words.splice(1, 0, String(parser.plainLifeMs / 1000));
+        if (found === 'setex') words.splice(1, 0, String(parser.plainTtlMs / 1000));
         commands.push([found, ...words]);
         parser.skipPlain();
       }

@@ -48,15 +48,15 @@ const REFUSED: Buffer[] = [];
 const BLANK_LINE_BYTES_MAX = 32;
 
 /** The prefixes of fast-path requests. Clients may write the command name in upper case. */
-const GET = beginningOf('get', 2);
-const SET = beginningOf('set', 3);
-const SETEX = beginningOf('setex', 4);
-const KV_GET = beginningOf('kv.get', 2);
-const KV_PUT = beginningOf('kv.put', 3);
-const DEL = beginningOf('del', 2);
-const UNLINK = beginningOf('unlink', 2);
-const SET_WITH_LIFE = beginningOf('set', 5);
-const KV_PUT_WITH_LIFE = beginningOf('kv.put', 5);
+const GET = prefixOf('get', 2);
+const SET = prefixOf('set', 3);
+const SETEX = prefixOf('setex', 4);
+const KV_GET = prefixOf('kv.get', 2);
+const KV_PUT = prefixOf('kv.put', 3);
+const DEL = prefixOf('del', 2);
+const UNLINK = prefixOf('unlink', 2);
+const SET_WITH_TTL = prefixOf('set', 5);
+const KV_PUT_WITH_TTL = prefixOf('kv.put', 5);
 /** Offsets within a prefix of the word count, the name length, and the first letter of the name. */
 const WORDS_AT = 1;
 const LETTERS_AT = 5;
@@ -65,10 +65,10 @@ const NAME_AT = 8;
  * Maximum fast-path TTL: 31 years. A longer TTL may be a mistake and is left to the command
  * handler.
  */
-const LIFE_MS_MAX = 10 ** 12;
+const TTL_MS_MAX = 10 ** 12;
 /** Maps each TTL option to the milliseconds per unit. */
-const LIFE_UNITS: Readonly<Record<string, number | undefined>> = { EX: 1_000, PX: 1 };
-const KV_LIFE_UNITS: typeof LIFE_UNITS = { TTL: 1 };
+const TTL_UNITS: Readonly<Record<string, number | undefined>> = { EX: 1_000, PX: 1 };
+const KV_TTL_UNITS: typeof TTL_UNITS = { TTL: 1 };
 /** Maximum number of digits that a double represents exactly. */
 const MAX_SAFE_DIGITS = 15;
 const CAPITAL_BIT = 0x20;
@@ -80,7 +80,7 @@ const LOGIN_BYTES_MAX = 16 * 1024;
 
 export type PlainName = 'get' | 'set' | 'setex' | 'kv.get' | 'kv.put' | 'del' | 'unlink';
 
-function beginningOf(name: PlainName, words: number) {
+function prefixOf(name: PlainName, words: number) {
   return { name, head: Buffer.from(`*${words}\r\n$${name.length}\r\n${name}\r\n`) };
 }
 
@@ -95,7 +95,7 @@ export type ParserLimits = Pick<
 export class RespParser {
   readonly #limits: ParserLimits;
   readonly #names: CommandNameCache;
-  readonly #isKnown: () => boolean;
+  readonly #isAuthenticated: () => boolean;
   /** Unparsed bytes are `#bytes[#from … #end)`; after `#end` there may be room to append. */
   #bytes: Buffer = EMPTY;
   #from = 0;
@@ -118,14 +118,14 @@ export class RespParser {
   /** The end offset of the request that findPlain() found. */
   #plainEnd = 0;
   /** The TTL in milliseconds of the request that findPlain() found; 0 for none. */
-  #plainLifeMs = 0;
+  #plainTtlMs = 0;
   readonly #word = new ByteSpan();
 
-  /** While `isKnown` answers false, only commands are read that a login may need. */
-  constructor(limits: ParserLimits, names = new CommandNameCache(), isKnown = () => true) {
+  /** While `isAuthenticated` returns false, only commands small enough for a login are accepted. */
+  constructor(limits: ParserLimits, names = new CommandNameCache(), isAuthenticated = () => true) {
     this.#limits = limits;
     this.#names = names;
-    this.#isKnown = isKnown;
+    this.#isAuthenticated = isAuthenticated;
   }
 
   /** The error reply after a protocol error, including its first word. */
@@ -199,20 +199,20 @@ export class RespParser {
     // These bytes may not have arrived yet. Then only the prefix common to all commands is
     // compared.
     const words = this.#bytes[at + WORDS_AT];
-    const hasLife = words === SET_WITH_LIFE.head[WORDS_AT];
+    const hasTtl = words === SET_WITH_TTL.head[WORDS_AT];
     const isSetex = words === SETEX.head[WORDS_AT];
-    const isWrite = hasLife || isSetex || words === SET.head[WORDS_AT];
+    const isWrite = hasTtl || isSetex || words === SET.head[WORDS_AT];
     const isLong = this.#bytes[at + LETTERS_AT] === KV_GET.head[LETTERS_AT];
     const put = isLong ? KV_PUT : isSetex ? SETEX : SET;
     const plain = isWrite ? put : this.#commandWithoutValue(isLong);
-    const head = hasLife ? (isLong ? KV_PUT_WITH_LIFE : SET_WITH_LIFE).head : plain.head;
+    const head = hasTtl ? (isLong ? KV_PUT_WITH_TTL : SET_WITH_TTL).head : plain.head;
     if (!this.#startsWith(head)) return 'other';
     let end = at + head.length;
     end = end < this.#end ? this.#findBulk(end, key, bytesMax) : INCOMPLETE;
-    this.#plainLifeMs = 0;
-    if (isSetex && end >= 0) end = this.#findAmount(end, LIFE_UNITS.EX as number);
+    this.#plainTtlMs = 0;
+    if (isSetex && end >= 0) end = this.#findAmount(end, TTL_UNITS.EX as number);
     if (isWrite && end >= 0) end = this.#findBulk(end, value, bytesMax);
-    if (hasLife && end >= 0) end = this.#findLife(end, isLong);
+    if (hasTtl && end >= 0) end = this.#findTtl(end, isLong);
     if (end === INVALID) return 'other';
     if (end === INCOMPLETE) return this.#incomplete();
     this.#plainEnd = end;
@@ -234,8 +234,8 @@ export class RespParser {
   }
 
   /** The TTL in milliseconds of the value that findPlain() has just found; 0 for no expiry. */
-  get plainLifeMs(): number {
-    return this.#plainLifeMs;
+  get plainTtlMs(): number {
+    return this.#plainTtlMs;
   }
 
   /** Consumes the request that findPlain() has just found. */
@@ -244,12 +244,12 @@ export class RespParser {
   }
 
   /** Parses `EX seconds`, `PX ms`, or the `TTL ms` of KV.PUT. Has the same results as #findBulk. */
-  #findLife(at: number, isOfKv: boolean): number {
+  #findTtl(at: number, isKvPut: boolean): number {
     const word = this.#word;
     const unitEnd = this.#findBulk(at, word, MAX_SAFE_DIGITS);
     if (unitEnd < 0) return unitEnd;
     const unit = word.view().toString('latin1').toUpperCase();
-    const msPerUnit = (isOfKv ? KV_LIFE_UNITS : LIFE_UNITS)[unit];
+    const msPerUnit = (isKvPut ? KV_TTL_UNITS : TTL_UNITS)[unit];
     return msPerUnit === undefined ? INVALID : this.#findAmount(unitEnd, msPerUnit);
   }
 
@@ -263,8 +263,8 @@ export class RespParser {
       if (digit < 0 || digit > 9 || (i === from && digit === 0)) return INVALID;
       amount = amount * 10 + digit;
     }
-    this.#plainLifeMs = amount * msPerUnit;
-    return amount > 0 && this.#plainLifeMs <= LIFE_MS_MAX ? end : INVALID;
+    this.#plainTtlMs = amount * msPerUnit;
+    return amount > 0 && this.#plainTtlMs <= TTL_MS_MAX ? end : INVALID;
   }
 
   /** Whether the unparsed bytes begin with `head`, as far as they have arrived. */
@@ -359,14 +359,14 @@ export class RespParser {
     if (count === INCOMPLETE) return false;
     if (count === INVALID) return this.#fail('invalid multibulk length');
     if (count === HUGE) return this.#fail('invalid multibulk length');
-    if (count > LOGIN_ARGUMENTS_MAX && !this.#isKnown()) {
+    if (count > LOGIN_ARGUMENTS_MAX && !this.#isAuthenticated()) {
       return this.#fail('unauthenticated multibulk length');
     }
     this.#argumentsLeft = Math.max(0, count);
     this.#commandBytes = 0;
     const max = this.#limits.argumentsMax;
     if (count > max) {
-      this.refuse(tooLarge(`the command has ${count} words, and ${max} are the most`, IN_PARTS));
+      this.refuse(tooLarge(`the command has ${count} words, but the maximum is ${max}`, IN_PARTS));
     }
     return true;
   }
@@ -378,7 +378,7 @@ export class RespParser {
     if (length === INCOMPLETE) return false;
     if (first !== DOLLAR) return this.#fail(`expected '$', got '${printable(first)}'`);
     if (length < 0 || length > SKIPPED_BYTES_MAX) return this.#fail('invalid bulk length');
-    if (length > LOGIN_BYTES_MAX && !this.#isKnown()) {
+    if (length > LOGIN_BYTES_MAX && !this.#isAuthenticated()) {
       return this.#fail('unauthenticated bulk length');
     }
     this.#bulkLength = length;
@@ -386,10 +386,10 @@ export class RespParser {
     const { bulkBytesMax, commandBytesMax } = this.#limits;
     this.#commandBytes += length;
     if (length > bulkBytesMax) {
-      const hint = `it has ${length}; compress it, or split it over several keys`;
+      const hint = `it has ${length} bytes; compress it, or split it over several keys`;
       this.refuse(`ERR value is larger than ${bulkBytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`);
     } else if (this.#commandBytes > commandBytesMax) {
-      const what = `the command has more than ${commandBytesMax} bytes in all its words`;
+      const what = `the command is larger than ${commandBytesMax} bytes`;
       this.refuse(tooLarge(what, IN_PARTS));
     }
     return true;
@@ -413,9 +413,9 @@ export class RespParser {
 
   /** Like readBody(), but the bytes are skipped as they arrive. */
   #skipBody(): boolean {
-    const there = Math.min(this.#bulkLength, this.#end - this.#from);
-    this.#from += there;
-    this.#bulkLength -= there;
+    const available = Math.min(this.#bulkLength, this.#end - this.#from);
+    this.#from += available;
+    this.#bulkLength -= available;
     if (this.#bulkLength > 0 || this.#from + 2 > this.#end) return false;
     if (this.#bytes[this.#from] !== CR || this.#bytes[this.#from + 1] !== LF) {
       return this.#fail('invalid bulk length');
@@ -445,10 +445,10 @@ export class RespParser {
       this.#consume(at + 2 - this.#from);
       return value;
     }
-    return this.#readOddLength(tooBig);
+    return this.#readLengthSlowly(tooBig);
   }
 
-  #readOddLength(tooBig: string): number {
+  #readLengthSlowly(tooBig: string): number {
     const length = this.#lineLength(CR, tooBig);
     if (length < 0) return INCOMPLETE;
     const start = this.#from;

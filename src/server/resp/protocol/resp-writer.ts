@@ -59,9 +59,9 @@ const SPARES_MAX = 64;
 const spares: Buffer[] = [];
 
 /** Returns a buffer to the spare pool. Nothing may read the buffer afterwards. */
-function giveBack(bytes: Buffer): void {
-  const isUsual = bytes.length > 0 && bytes.length <= FIRST_CAPACITY_MAX;
-  if (isUsual && spares.length < SPARES_MAX) spares.push(bytes);
+function recycle(bytes: Buffer): void {
+  const isReusable = bytes.length > 0 && bytes.length <= FIRST_CAPACITY_MAX;
+  if (isReusable && spares.length < SPARES_MAX) spares.push(bytes);
 }
 
 export class RespWriter {
@@ -86,7 +86,7 @@ export class RespWriter {
       const bytes = this.#bytes;
       const sent = writeAtOnce(socket, bytes, this.#length);
       if (sent < this.#length) socket.write(bytes.subarray(sent, this.#length));
-      else giveBack(bytes);
+      else recycle(bytes);
       this.#beginBatch();
       return;
     }
@@ -155,7 +155,7 @@ export class RespWriter {
     this.#bytes.copyWithin(0, bytes, this.#length);
     this.#length -= bytes;
     if (this.#length > 0) return;
-    giveBack(this.#bytes);
+    recycle(this.#bytes);
     this.#bytes = EMPTY;
   }
 

@@ -15,11 +15,11 @@ import {
 import { apiError } from './redis-api.ts';
 import { FUNCTION_FLAGS } from './script-cache.ts';
 
-/** Strings have one character for each byte. */
+/** A function that a library registers. Its strings hold one byte per character. */
 export interface FunctionDeclaration {
   readonly name: string;
   readonly description: string | undefined;
-  /** In the order of FUNCTION_FLAGS. */
+  /** The function's flags, in the order of FUNCTION_FLAGS. */
   readonly flags: readonly string[];
 }
 
@@ -28,11 +28,11 @@ export const INVALID_NAME =
   'character long';
 const API_NAME = 'redis.register_function';
 
-/** What the library of the current run has registered. */
+/** The functions that the library of the current run has registered. */
 export const registry = new RunLocal(() => ({
   isOpen: true,
   declarations: [] as FunctionDeclaration[],
-  /** Maps a name to its function. */
+  /** Maps a function name to its Lua callback. */
   callbacks: retain(new LuaTable()),
 }));
 
@@ -107,11 +107,11 @@ function readFlags(list: LuaValue): string[] {
   if (!(list instanceof LuaTable)) {
     throw apiError(`flags argument to ${API_NAME} must be a table representing function flags`);
   }
-  const given = new Set<string>();
+  const requestedFlags = new Set<string>();
   for (let key = 1; list.get(key) !== undefined; key++) {
     const flag = keyword(list.get(key)) ?? '';
     if (!FUNCTION_FLAGS.includes(flag)) throw apiError('unknown flag given');
-    given.add(flag);
+    requestedFlags.add(flag);
   }
-  return FUNCTION_FLAGS.filter((flag) => given.has(flag));
+  return FUNCTION_FLAGS.filter((flag) => requestedFlags.has(flag));
 }

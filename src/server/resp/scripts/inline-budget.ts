@@ -1,13 +1,17 @@
-// How much a script may use on the server's own thread, where all other clients wait for it.
+// The time, work and memory limits for a script on the main thread, where it blocks all other
+// clients.
 
 import type { Clock } from '../../../host/host.ts';
 import type { Limits } from '../../../lua/lua.ts';
 
-/** Leaves room within 50 ms for the last operation, and for moving the script to a thread. */
+/**
+ * This time limit leaves room within 50 ms for the last operation and for moving the script to a
+ * worker thread.
+ */
 export const INLINE_MS_MAX = 30;
 /**
- * About as much as the time limit allows on a fast machine. It also stops a script where the clock
- * stands still during a run, as in the simulator.
+ * Maximum units of work, about what a fast machine does within the time limit. This limit also
+ * stops a script if the clock does not advance during a run, as in the simulator.
  */
 export const INLINE_WORK_MAX = 50_000_000;
 const INLINE_BYTES_MAX = 32 * 1024 * 1024;
@@ -18,7 +22,7 @@ export class BudgetExceeded extends Error {
   }
 }
 
-/** Adds up all attempts of one script. Its methods throw BudgetExceeded. */
+/** Tracks the resources used by all attempts of one script. Its methods throw BudgetExceeded. */
 export class InlineBudget implements Limits {
   readonly memoryBytesMax = INLINE_BYTES_MAX;
   readonly #clock: Clock | undefined;
@@ -26,14 +30,17 @@ export class InlineBudget implements Limits {
   #msLeft: number;
   #deadlineMs = 0;
 
-  /** The time runs from the start. Without a clock, only work and memory are limited. */
+  /** The timer starts immediately. Without a clock, only work and memory are limited. */
   constructor(clock: Clock | undefined, msMax = INLINE_MS_MAX) {
     this.#clock = clock;
     this.#msLeft = msMax;
     this.resume();
   }
 
-  /** The time for which a script waits is not counted, because other clients are served then. */
+  /**
+   * Pauses the timer. The time that a script spends waiting is not counted, because other clients
+   * are served meanwhile.
+   */
   pause(): void {
     this.#msLeft = this.#deadlineMs - this.#nowMs();
   }

@@ -1,5 +1,6 @@
-// Function libraries. The cluster keeps their texts in its topology, as it keeps its users, so they
-// are durable, equal on all nodes, and known to nodes that join. This file finds their functions.
+// Function libraries. The cluster stores their source code in the topology, like its users, so
+// libraries are durable, identical on all nodes, and known to nodes that join. This file looks up
+// their functions.
 
 import { printable } from '../../../base/byte-text.ts';
 import type { Clock, Log } from '../../../host/host.ts';
@@ -23,14 +24,14 @@ export interface LibraryFunction {
   readonly script: Script;
 }
 
-/** A library, or a change of the libraries, is invalid. */
+/** Thrown if a library, or a change to the set of libraries, is invalid. */
 export class LibraryError extends Error {}
 
-/** The limit for all libraries together, because every topology carries them. */
+/** Maximum total size of all libraries. It is small because every topology includes them. */
 const LIBRARIES_BYTES_MAX = 256 * 1024;
 /**
- * Counted work limits the top-level code of a library, so that all nodes accept the same libraries.
- * The time limit of Redis applies in addition.
+ * Time limit for the top-level code of a library, as in Redis. The main limit is the work counter,
+ * which makes all nodes accept the same libraries.
  */
 const LOAD_MS_MAX = 500;
 /** The size limit above already bounds the work of parsing a library. */
@@ -50,7 +51,7 @@ export class Libraries {
     this.#log = log;
   }
 
-  /** The libraries with these texts, which the cluster has committed. */
+  /** Returns the libraries for these source texts, which the cluster has committed. */
   list(texts: readonly string[]): readonly Library[] {
     this.#update(texts);
     return [...this.#byText.values()];
@@ -78,13 +79,14 @@ export class Libraries {
       return this.read(bytes);
     } catch (thrown) {
       if (!(thrown instanceof LibraryError)) throw thrown;
-      // Its top-level code succeeded on the node that loaded it, so it depends on the time.
+      // The library's top-level code succeeded on the node that loaded it, so this failure is
+      // time-dependent.
       this.#log.warn('library not read', { why: thrown.message });
       return { name: parseName(bytes), text: bytes, functions: [] };
     }
   }
 
-  /** Throws LibraryError. */
+  /** Compiles a library and runs its top-level code. Throws LibraryError. */
   read(text: Buffer): Library {
     checkTotalBytes(text.length);
     const name = parseName(text);
@@ -117,7 +119,7 @@ export class Libraries {
     throw new LibraryError(`Error registering functions: ${problem}`);
   }
 
-  /** The texts with a library added, or replaced by name. Throws LibraryError. */
+  /** Returns the source texts with a library added, or replaced by name. Throws LibraryError. */
   with(texts: readonly string[], library: Library, mayReplace: boolean): readonly string[] {
     const libraries = texts.map((text) => this.#committedLibrary(text));
     const others = libraries.filter(({ name }) => name !== library.name);
@@ -126,8 +128,8 @@ export class Libraries {
       throw new LibraryError(`Library '${library.name}' already exists`);
     }
     const namesOf = ({ functions }: Library) => functions.map(({ name }) => name.toLowerCase());
-    const taken = new Set(others.flatMap(namesOf));
-    const duplicate = library.functions.find(({ name }) => taken.has(name.toLowerCase()));
+    const usedNames = new Set(others.flatMap(namesOf));
+    const duplicate = library.functions.find(({ name }) => usedNames.has(name.toLowerCase()));
     if (duplicate !== undefined)
       throw new LibraryError(`Function ${duplicate.name} already exists`);
     const changed = index < 0 ? [...libraries, library] : libraries.with(index, library);
@@ -141,10 +143,10 @@ export class Libraries {
 export function checkTotalBytes(bytes: number): void {
   if (bytes <= LIBRARIES_BYTES_MAX) return;
   const limit = `the limit is ${LIBRARIES_BYTES_MAX}`;
-  throw new LibraryError(`all libraries together would take ${bytes} bytes, and ${limit}`);
+  throw new LibraryError(`the total size of all libraries would be ${bytes} bytes, but ${limit}`);
 }
 
-/** The name in the first line, `#!lua name=NAME`. Throws LibraryError. */
+/** Returns the library name from the first line, `#!lua name=NAME`. Throws LibraryError. */
 function parseName(text: Buffer): string {
   if (text.subarray(0, 2).toString('latin1') !== '#!') {
     throw new LibraryError('Missing library metadata');
@@ -182,7 +184,7 @@ class LoadHost extends InlineBudget implements ScriptHost {
   }
 
   call(): never {
-    throw new Error('a library cannot call commands while it is loaded');
+    throw new Error('a library cannot call commands while it is being loaded');
   }
 
   isAllowed(): undefined {

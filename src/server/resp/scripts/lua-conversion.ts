@@ -1,5 +1,6 @@
-// Converts between Lua values and the values of commands, by the rules of Redis. Types that Lua
-// lacks are tables with one field, such as `{ok = 'OK'}`, `{err = 'ERR …'}` or `{map = {…}}`.
+// Converts between Lua values and command replies, following the rules of Redis. Types that Lua
+// does not have are represented as tables with one field, such as `{ok = 'OK'}`, `{err = 'ERR …'}`
+// or `{map = {…}}`.
 
 import {
   allocateString,
@@ -22,7 +23,7 @@ import {
   ValueLimitError,
 } from './script-values.ts';
 
-/** Includes the work of turning the item into a reply afterwards. */
+/** Work units charged per result item, including its later conversion into a reply. */
 const WORK_PER_RESULT_ITEM = 300;
 
 export function toLua(value: ScriptValue): LuaValue {
@@ -93,7 +94,10 @@ export function errorValue(text: string): ScriptText {
   return { kind: 'error', text: toOneLine(trimLineEnds(`-${text}`)).slice(1) };
 }
 
-/** Throws ValueLimitError. `protocol` is the one that the script has chosen. */
+/**
+ * Converts a Lua value, using the protocol version that the script has chosen. Throws
+ * ValueLimitError.
+ */
 export function fromLua(value: LuaValue, protocol: Protocol): ScriptValue {
   return new ResultConverter(protocol).convert(value, 1);
 }
@@ -148,7 +152,10 @@ class ResultConverter {
   }
 }
 
-/** The reply that a table with a special field stands for; undefined for other tables. */
+/**
+ * Returns the reply that a table with a special field such as `err` represents, or undefined for
+ * other tables.
+ */
 function textOfTable(table: LuaTable): ScriptText | undefined {
   const error = table.get('err');
   if (typeof error === 'string') return errorValue(truncateAtNul(error));

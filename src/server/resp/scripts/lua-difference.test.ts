@@ -51,7 +51,7 @@ test('generated library calls behave as in redis-server', NEEDS, async () => {
   await assertSame(seedsFrom(1, 60).map((seed) => generateLibraryCalls(seed, 40)));
 });
 
-test('damaged programs get the syntax errors of redis-server', NEEDS, async () => {
+test('corrupted programs get the same syntax errors as in redis-server', NEEDS, async () => {
   const insertions = [...'()[]{}"\'=.,;:-\\\n\0\xe9e0', ' end ', ' local ', '[[', '--[=[', '...'];
   const checks = seedsFrom(1, 600).map((seed) => {
     const block = generateBlock(seed);

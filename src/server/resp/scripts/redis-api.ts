@@ -102,19 +102,20 @@ export const FULL_API: Members = {
     session.get().protocol = protocol;
     return NO_VALUES;
   },
-  // The effects of a script are always replicated, so these two only check their arguments.
+  // The effects of a script are always replicated, so replicate_commands and set_repl do nothing
+  // but check their arguments.
   replicate_commands: () => true,
   set_repl(args) {
     if (args.length !== 1) throw apiError('redis.set_repl() requires two arguments.');
     if ((toInteger(args[0]) & ~REPLICATE_ALL) === 0) return NO_VALUES;
     throw apiError('Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.');
   },
-  // The results that Redis gives outside its debugger.
+  // The debugger functions return what Redis returns outside its debugger.
   breakpoint: () => false,
   debug: () => NO_VALUES,
 };
 
-/** The globals for scripts that see `api` as the table `redis`. */
+/** Returns the globals for scripts, with `api` as the table `redis`. */
 export function redisGlobals(api: LuaTable): Members {
   return {
     redis: api,
@@ -126,7 +127,7 @@ export function redisGlobals(api: LuaTable): Members {
         return withStatus(outcome);
       }
       const message = index(outcome.value, 'err');
-      // For any other table, redis-server returns a third value, which is the field.
+      // For a table without a string in `err`, redis-server returns that field as a third value.
       return toText(message) === undefined ? [false, outcome.value, message] : [false, message];
     },
   };

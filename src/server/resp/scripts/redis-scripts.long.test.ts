@@ -6,7 +6,7 @@ import { after, before, test } from 'node:test';
 import { isAvailable, requires } from '../../../../test/support/tools.ts';
 import { seedsFrom } from '../../../base/test-repeats.ts';
 import { findCommand } from '../command-table.ts';
-import { drawCommand } from '../commands/test-drawn-commands.ts';
+import { generateCommand } from '../commands/test-generated-commands.ts';
 import { TestRedisServer } from '../commands/test-redis-server.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 import { TestConnection } from '../test-connection.ts';
@@ -95,11 +95,11 @@ function newPicker(seed: number): <Item>(items: readonly Item[]) => Item {
   };
 }
 
-/** Generated commands whose keys share a slot. */
+/** Returns an EVAL that runs generated commands whose keys share a slot. */
 function commandScript(seed: number): readonly string[] {
   const words: string[] = [];
   for (let at = 0; at < 6; at++) {
-    const generated = drawCommand(seed * 1_009 + at);
+    const generated = generateCommand(seed * 1_009 + at);
     const found = findCommand([Buffer.from(generated[0] as string)]);
     const { first, last } = found.kind === 'command' ? found.command.keys : { first: 1, last: 1 };
     const end = last < 0 ? generated.length + last : last;
@@ -115,22 +115,22 @@ function expressionScript(seed: number): readonly string[] {
   const pick = newPicker(seed);
   const generated = pick(EXPRESSIONS).replace('FMT', pick(FORMATS));
   const expression = generated.replaceAll('X', `(${pick(NUMBERS)})`).replaceAll('Y', pick(NUMBERS));
-  // The text of a table has its address.
+  // Avoids tostring() on tables, because the result contains a memory address.
   const forms = generated.startsWith('{') ? ['V', '{V}'] : ['V', 'tostring(V)', '{{V}}'];
   const shown = pick(forms);
   return ['EVAL', `return ${shown.replaceAll('V', expression)}`, '0'];
 }
 
 for (const seed of seedsFrom(1, 3)) {
-  test(`${SCRIPTS_PER_SEED} scripts as in redis-server, seed ${seed}`, NEEDS, async () => {
-    await redis.ask([Buffer.from('FLUSHALL')]);
+  test(`${SCRIPTS_PER_SEED} scripts behave as in redis-server, seed ${seed}`, NEEDS, async () => {
+    await redis.send([Buffer.from('FLUSHALL')]);
     const store = new NodeStore();
     const client = new TestConnection(store);
     const compare = async (line: readonly string[]) => {
       const words = line.map((word) => Buffer.from(word, 'latin1'));
       const writer = new RespWriter();
       writer.write(await client.runWords(words));
-      const theirs = await (redis as TestRedisServer).ask(words);
+      const theirs = await (redis as TestRedisServer).send(words);
       // JavaScript has no reliable sign for NaN, so negating NaN does not change its text here.
       const negatesNan = line[1]?.includes('-(0/0)');
       const [actual, expected] = [writer.take(), theirs].map((reply) => {

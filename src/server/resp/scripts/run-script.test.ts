@@ -9,11 +9,11 @@ beforeEach(() => {
 });
 afterEach(() => client.server.scripts.close());
 
-async function ask(...words: readonly string[]): Promise<unknown> {
+async function sendRequest(...words: readonly string[]): Promise<unknown> {
   return shown(await client.runWords(words.map((word) => Buffer.from(word))));
 }
 
-it('a script can use keys that it has not declared, again and again', async () => {
+it('a script can use many undeclared keys', async () => {
   const script = `
     local drawn = math.random(1e9)
     for i = 1, 50 do
@@ -22,54 +22,62 @@ it('a script can use keys that it has not declared, again and again', async () =
     end
     redis.call('SET', '{a}drawn', drawn)
     return {drawn, redis.call('GET', '{a}drawn')}`;
-  const [drawn, kept] = (await ask('EVAL', script, '0')) as [number, string];
+  const [drawn, kept] = (await sendRequest('EVAL', script, '0')) as [number, string];
   assert.equal(String(drawn), kept);
-  assert.equal(await ask('GET', '{a}50'), '50');
+  assert.equal(await sendRequest('GET', '{a}50'), '50');
 });
 
-it('keys of two slots are refused, and nothing is written', async () => {
-  assert.match(String(await ask('EVAL', 'return 1', '2', 'a', 'b')), /^-CROSSSLOT .*nothing was/);
+it('keys in two slots are rejected, and nothing is written', async () => {
+  assert.match(
+    String(await sendRequest('EVAL', 'return 1', '2', 'a', 'b')),
+    /^-CROSSSLOT .*nothing was/,
+  );
   const late = "redis.call('SET', 'a', 1) pcall(redis.call, 'SET', 'b', 1) return 'unseen'";
-  assert.match(String(await ask('EVAL', late, '1', 'a')), /^-CROSSSLOT .*nothing was done/);
-  assert.equal(await ask('EXISTS', 'a', 'b'), 0);
+  assert.match(String(await sendRequest('EVAL', late, '1', 'a')), /^-CROSSSLOT .*nothing was done/);
+  assert.equal(await sendRequest('EXISTS', 'a', 'b'), 0);
 });
 
 it('a script for Upstash runs, and the error for a missing command names it', async () => {
-  assert.equal(await ask('EVAL', '#!lua flags=allow-key-locking\nreturn 1', '0'), 1);
+  assert.equal(await sendRequest('EVAL', '#!lua flags=allow-key-locking\nreturn 1', '0'), 1);
   const push = `local rcall = redis.call
     rcall("SET", KEYS[1], 1)
     return rcall("LPUSH", KEYS[1], 1)`;
   const error =
     /^-ERR Unknown Redis .* script 'LPUSH' \(Kvorum has no lists: docs\/reference\/redis.md\)/;
-  assert.match(String(await ask('EVAL', push, '1', 'a')), error);
-  assert.match(String(await ask('EVAL', push, '2', 'a', 'b')), error, 'keys of several slots');
+  assert.match(String(await sendRequest('EVAL', push, '1', 'a')), error);
+  assert.match(
+    String(await sendRequest('EVAL', push, '2', 'a', 'b')),
+    error,
+    'keys of several slots',
+  );
 });
 
-it('in a transaction a refused script undoes only its own writes', async () => {
-  await ask('MULTI');
-  await ask('SET', 'a', '1');
-  await ask('EVAL', "redis.call('SET', 'a', 2) redis.call('SET', 'b', 2)", '1', 'a');
-  await ask('INCR', 'a');
-  const [, refused, last] = (await ask('EXEC')) as [string, string, bigint];
+it('in a transaction, a rejected script discards only its own writes', async () => {
+  await sendRequest('MULTI');
+  await sendRequest('SET', 'a', '1');
+  await sendRequest('EVAL', "redis.call('SET', 'a', 2) redis.call('SET', 'b', 2)", '1', 'a');
+  await sendRequest('INCR', 'a');
+  const [, refused, last] = (await sendRequest('EXEC')) as [string, string, bigint];
   assert.match(refused, /^-CROSSSLOT/);
   assert.equal(last, 2n);
 });
 
-it('an endless script moves to a thread, and SCRIPT KILL leaves nothing of it', async () => {
+it('an endless script moves to a thread, and SCRIPT KILL discards its writes', async () => {
   const endless = "redis.call('SET', KEYS[1], 1) while true do pcall(error) end";
-  const running = ask('EVAL', endless, '1', 'a');
-  while ((await ask('SCRIPT', 'KILL')) !== '+OK') await new Promise((done) => setTimeout(done, 5));
+  const running = sendRequest('EVAL', endless, '1', 'a');
+  while ((await sendRequest('SCRIPT', 'KILL')) !== '+OK')
+    await new Promise((done) => setTimeout(done, 5));
   assert.match(String(await running), /^-ERR Script killed by user/);
-  assert.equal(await ask('GET', 'a'), null);
-  assert.equal(await ask('EVAL', 'return 1', '0'), 1);
+  assert.equal(await sendRequest('GET', 'a'), null);
+  assert.equal(await sendRequest('EVAL', 'return 1', '0'), 1);
 });
 
 it('SCRIPT KILL also ends the scripts that wait for a thread', async () => {
   const endless = 'while true do pcall(error) end';
-  const running = Promise.all(Array.from({ length: 6 }, () => ask('EVAL', endless, '0')));
+  const running = Promise.all(Array.from({ length: 6 }, () => sendRequest('EVAL', endless, '0')));
   const { slow } = client.server.scripts;
   while (slow.busy < 6) await new Promise((done) => setTimeout(done, 5));
-  assert.equal(await ask('SCRIPT', 'KILL'), '+OK');
+  assert.equal(await sendRequest('SCRIPT', 'KILL'), '+OK');
   for (const reply of await running) assert.match(String(reply), /^-ERR Script killed by user/);
 });
 
@@ -79,23 +87,23 @@ it('a slow script calls commands, and returns the same as a fast script', async 
     for i = 1, 2e6 do before = before + 0 end
     redis.call('SET', '{a}other', before)
     return {before, redis.call('INCR', KEYS[1]), redis.call('GET', '{a}other')}`;
-  assert.deepEqual(await ask('EVAL', script, '1', 'a'), [1, 2, '1']);
-  assert.equal(await ask('GET', 'a'), '2');
+  assert.deepEqual(await sendRequest('EVAL', script, '1', 'a'), [1, 2, '1']);
+  assert.equal(await sendRequest('GET', 'a'), '2');
 });
 
-/** Whether other clients are served while the script runs. */
+/** Runs a script and returns whether other clients were served meanwhile. */
 async function yieldsToOthers(...words: readonly string[]): Promise<boolean> {
-  let isOver = false;
-  const running = ask('EVAL', ...words).finally(() => {
-    isOver = true;
+  let isFinished = false;
+  const running = sendRequest('EVAL', ...words).finally(() => {
+    isFinished = true;
   });
   await new Promise(setImmediate);
-  const hasYielded = !isOver;
+  const hasYielded = !isFinished;
   assert.equal(await running, 'done');
   return hasYielded;
 }
 
-it('commands that take long do not block other clients', async () => {
+it('slow commands in a script do not block other clients', async () => {
   let nowMs = 0;
   client.server.clock = {
     ...client.server.clock,
@@ -106,16 +114,16 @@ it('commands that take long do not block other clients', async () => {
   };
   const script = "for i = 1, 20 do redis.call('INCR', KEYS[1]) end return 'done'";
   assert.equal(await yieldsToOthers(script, '1', 'a'), true);
-  assert.equal(await ask('GET', 'a'), '20');
+  assert.equal(await sendRequest('GET', 'a'), '20');
 });
 
-it('digests of large texts do not block other clients', async () => {
+it('hashing large strings does not block other clients', async () => {
   const script = "local s = ('x'):rep(1e6) for i = 1, 80 do redis.sha1hex(s) end return 'done'";
   assert.equal(await yieldsToOthers(script, '0'), true);
 });
 
 it('large replies do not fill the memory', async () => {
-  await ask('SET', 'a', 'x'.repeat(1_000_000));
+  await sendRequest('SET', 'a', 'x'.repeat(1_000_000));
   const script = "for i = 1, 18 do redis.call('GET', KEYS[1]) end return 'done'";
   assert.equal(await yieldsToOthers(script, '1', 'a'), true);
 });
@@ -128,17 +136,20 @@ it('many keys that a script has not declared do not block other clients', async 
 it('a long script does not block other clients, and reports its syntax error', async () => {
   const long = '-- '.padEnd(600_000, 'x');
   assert.equal(await yieldsToOthers(`${long}\nreturn 'done'`, '0'), true);
-  assert.match(String(await ask('EVAL', `${long}\nreturn (`, '0')), /^-ERR Error compiling .*:2:/);
+  assert.match(
+    String(await sendRequest('EVAL', `${long}\nreturn (`, '0')),
+    /^-ERR Error compiling .*:2:/,
+  );
 });
 
-it('slow scripts draw other random numbers each time', async () => {
+it('slow scripts get different random numbers in each run', async () => {
   const script = 'for i = 1, 2e6 do end return math.random(1e9)';
-  const drawn = [await ask('EVAL', script, '0'), await ask('EVAL', script, '0')];
-  assert.notEqual(drawn[0], await ask('EVAL', script, '0'));
-  assert.notEqual(drawn[1], await ask('EVAL', script, '0'));
+  const drawn = [await sendRequest('EVAL', script, '0'), await sendRequest('EVAL', script, '0')];
+  assert.notEqual(drawn[0], await sendRequest('EVAL', script, '0'));
+  assert.notEqual(drawn[1], await sendRequest('EVAL', script, '0'));
 });
 
-it('a script that was slow once is fast again', async () => {
+it('a script that was slow once returns to the main thread', async () => {
   // No time passes, so only the counted work decides, and no time slice ends.
   client.server.clock = { ...client.server.clock, monotonicMs: () => 0 };
   const script = `
@@ -158,21 +169,22 @@ it('messages are sent when the script commits', async () => {
   client.server.channels.join(patterns, 'patterns', Buffer.from('n*'));
   const refused =
     "redis.call('PUBLISH', 'news', 'no') redis.call('GET', 'a') redis.call('GET', 'b')";
-  await ask('EVAL', refused, '0');
-  assert.equal(await ask('EVAL', "return redis.call('PUBLISH', 'news', 'yes')", '0'), 2);
+  await sendRequest('EVAL', refused, '0');
+  assert.equal(await sendRequest('EVAL', "return redis.call('PUBLISH', 'news', 'yes')", '0'), 2);
   assert.deepEqual(received, [['message', Buffer.from('news'), Buffer.from('yes')]]);
 });
 
-it('a user needs the rights to each command and key of a script', async () => {
-  await ask('ACL', 'SETUSER', 'ann', 'on', '>secret', '~mine*', '+eval', '+get', '+auth');
-  await ask('AUTH', 'ann', 'secret');
-  assert.equal(await ask('EVAL', "return redis.call('GET', 'mine')", '0'), null);
+it('a user needs permission for each command and key in a script', async () => {
+  await sendRequest('ACL', 'SETUSER', 'ann', 'on', '>secret', '~mine*', '+eval', '+get', '+auth');
+  await sendRequest('AUTH', 'ann', 'secret');
+  assert.equal(await sendRequest('EVAL', "return redis.call('GET', 'mine')", '0'), null);
   const cases = [
     ["return redis.call('SET', 'mine', 1)", /can't run this command/],
     ["return redis.call('GET', 'yours')", /can't access at least one of the keys/],
   ] as const;
-  for (const [script, why] of cases) assert.match(String(await ask('EVAL', script, '0')), why);
-  assert.match(String(await ask('EVAL', 'return 1', '1', 'yours')), /^-NOPERM/);
+  for (const [script, why] of cases)
+    assert.match(String(await sendRequest('EVAL', script, '0')), why);
+  assert.match(String(await sendRequest('EVAL', 'return 1', '1', 'yours')), /^-NOPERM/);
 });
 
 const OVERSIZED: Readonly<Record<string, readonly [body: string, error: RegExp]>> = {
@@ -190,22 +202,26 @@ const OVERSIZED: Readonly<Record<string, readonly [body: string, error: RegExp]>
 };
 
 for (const [what, [body, expected]] of Object.entries(OVERSIZED)) {
-  it(`a script that yields ${what} is refused, and writes nothing`, async () => {
-    const reply = String(await ask('EVAL', `redis.call('SET', 'a', 1) ${body}`, '1', 'a'));
+  it(`a script that yields ${what} is rejected and writes nothing`, async () => {
+    const reply = String(await sendRequest('EVAL', `redis.call('SET', 'a', 1) ${body}`, '1', 'a'));
     assert.match(reply, expected);
     assert.match(reply, /nothing was done \[VALUE_TOO_LARGE\]$/);
-    assert.equal(await ask('EVAL', "return redis.call('EXISTS', 'a')", '1', 'a'), 0);
+    assert.equal(await sendRequest('EVAL', "return redis.call('EXISTS', 'a')", '1', 'a'), 0);
   });
 }
 
 it('a reply may nest 1,000 tables', async () => {
-  const reply = await ask('EVAL', 'local t = 7 for i = 1, 1000 do t = {t} end return t', '0');
+  const reply = await sendRequest(
+    'EVAL',
+    'local t = 7 for i = 1, 1000 do t = {t} end return t',
+    '0',
+  );
   assert.equal(JSON.stringify(reply), `${'['.repeat(1_000)}7${']'.repeat(1_000)}`);
 });
 
-it('a script gets an error instead of a reply that names one large value many times', async () => {
-  await ask('SET', 'a', 'x'.repeat(1_000_000));
+it('a script gets an error if a reply repeats a large value too often', async () => {
+  await sendRequest('SET', 'a', 'x'.repeat(1_000_000));
   const script =
     "local t = {} for i = 1, 100 do t[i] = 'a' end return redis.call('MGET', unpack(t))";
-  assert.match(String(await ask('EVAL', script, '1', 'a')), /too many for a script/);
+  assert.match(String(await sendRequest('EVAL', script, '1', 'a')), /too many for a script/);
 });

@@ -30,16 +30,21 @@ export interface ScriptJob {
   readonly script: Script;
   readonly keys: readonly Buffer[];
   readonly args: readonly Buffer[];
-  /** Commands that write are refused. */
+  /** Whether write commands are rejected. */
   readonly isReadOnly: boolean;
   /** Whether `maxmemory` was reached when the script began. */
   readonly isOutOfMemory?: boolean;
 }
 
-/** The replies to a script's commands are kept while it runs on the server's thread. */
+/**
+ * Maximum total size of the command replies that are kept while a script runs on the main thread.
+ */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Abandons a run whose command has to wait. It is not an Error, which would capture a stack. */
+/**
+ * Thrown to abandon a run whose command has to wait. It is not an Error, to avoid capturing a stack
+ * trace.
+ */
 class PendingReply {
   readonly value: Promise<ScriptValue>;
 
@@ -48,7 +53,10 @@ class PendingReply {
   }
 }
 
-/** Throws or rejects with ScriptAborted, and as Store.get. The store of `call` is staged. */
+/**
+ * Runs a script on the staged store of `call`. Throws or rejects with ScriptAborted or the errors
+ * of Store.get.
+ */
 export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
   return new ScriptRun(call, find, job).attempt();
 }
@@ -57,13 +65,13 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   readonly #call: Call;
   readonly #calls: ScriptCalls;
   readonly #script: Script;
-  /** The same for all attempts. */
+  /** The script's input, which is identical for all attempts. */
   readonly #input: ScriptSource & ScriptInput;
   /** The replies to the commands of all attempts so far. */
   readonly #replies: ScriptValue[] = [];
   #replyBytes = 0;
   #loggedLineCount = 0;
-  /** How many commands and log lines the current attempt has reached. */
+  /** Number of commands and log lines that the current attempt has issued. */
   #commandCount = 0;
   #logLineCount = 0;
 

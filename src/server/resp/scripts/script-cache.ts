@@ -14,13 +14,19 @@ export interface Script {
   readonly flags: readonly string[];
   /** Set if the text is a library: the function to run. */
   readonly functionName?: string;
-  /** Whether it came with SCRIPT LOAD, in which case it is never evicted. */
+  /** Whether the script was added with SCRIPT LOAD, in which case it is never evicted. */
   isLoaded: boolean;
-  /** Whether its last run was too long for the main thread, so that it starts on a worker. */
+  /**
+   * Whether the script's last run was too long for the main thread, so that its next run starts on
+   * a worker.
+   */
   isSlow: boolean;
 }
 
-/** Limits of the scripts that came with EVAL. As in Redis 7.4, eviction is least recently used. */
+/**
+ * Cache limits for scripts sent with EVAL. As in Redis 7.4, the least recently used script is
+ * evicted.
+ */
 const EVALUATED_MAX = 500;
 const EVALUATED_BYTES_MAX = 16 * 1024 * 1024;
 const LOADED_BYTES_MAX = 64 * 1024 * 1024;
@@ -28,7 +34,7 @@ const LOADED_BYTES_MAX = 64 * 1024 * 1024;
 const ENTRY_BYTES = 400;
 const SHEBANG_BYTES_MAX = 1_024;
 const LONG_TEXT_BYTES = 512 * 1024;
-/** In the order in which FUNCTION LIST shows them. */
+/** The function flags, in the order in which FUNCTION LIST shows them. */
 export const FUNCTION_FLAGS = [
   ...['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys'],
 ];

@@ -1,21 +1,22 @@
-// The commands that a script calls. They use the same handlers as the commands of clients, on the
-// staged store of the script. Commands that Redis refuses in scripts are refused with its errors.
+// Runs the commands that a script calls. They use the same handlers as client commands, on the
+// script's staged store. Commands that Redis forbids in scripts are rejected with the same errors
+// as in Redis.
 
-import { lineOf } from '../../../base/errors.ts';
+import { formatErrorWithFix } from '../../../base/errors.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { isStreamed } from '../connection/pipeline.ts';
 import type { Found } from '../connection/refusal.ts';
-import { needsRealStore, tooLong } from '../connection/run-command.ts';
+import { checkKeyAndValueSizes, needsRealStore } from '../connection/run-command.ts';
 import { checkChannelName } from '../notify/channels.ts';
 import { errorText, replyOfThrown } from '../protocol/error-replies.ts';
 import { missingHint } from '../protocol/missing-commands.ts';
-import { error, isError, type Reply, wholeReply } from '../protocol/reply.ts';
+import { collectReply, error, isError, type Reply } from '../protocol/reply.ts';
 import type { Call, Command } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { checkCommandSize } from '../session/command-size.ts';
 import { callsOf } from '../session/counters.ts';
-import { denialOf, loggedDenial } from '../session/denials.ts';
+import { findAndLogDenial, findDenial } from '../session/denials.ts';
 import { countError, runRecorded } from '../session/recorded-call.ts';
 import type { StagedStore } from '../transactions/staged-store.ts';
 import { ScriptAborted } from './script-aborted.ts';
@@ -29,12 +30,12 @@ export const CROSS_SLOT = error(
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
 const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
-/** Messages are kept until the script is committed, and are then sent all at once. */
+/** Published messages are buffered until the script commits, and are then sent all at once. */
 const MESSAGES_MAX = 10_000;
 const MESSAGE_BYTES_MAX = 32 * 1024 * 1024;
 const TOO_MANY_MESSAGES = error(
-  `ERR a script publishes at most ${MESSAGES_MAX} messages, with ${MESSAGE_BYTES_MAX} bytes in ` +
-    'all; nothing was done [VALUE_TOO_LARGE]',
+  `ERR a script can publish at most ${MESSAGES_MAX} messages with ${MESSAGE_BYTES_MAX} bytes ` +
+    'in total; nothing was done [VALUE_TOO_LARGE]',
 );
 const DENIALS = {
   command: "can't run this command or subcommand",
@@ -53,12 +54,15 @@ export class ScriptCalls {
   readonly #store: StagedStore;
   readonly #find: FindCommand;
   readonly #isReadOnly: boolean;
-  /** Redis refuses to add data only until the script has written anything. */
+  /**
+   * As in Redis, commands that add data are rejected for lack of memory only until the script's
+   * first write.
+   */
   #isOutOfMemory: boolean;
   #messages = 0;
   #messageBytes = 0;
 
-  /** The store of `call` is staged. */
+  /** `call.store` must be a staged store. */
   constructor(call: Call, find: FindCommand, { isReadOnly, isOutOfMemory = false }: ScriptMode) {
     this.#call = call;
     this.#store = call.store as StagedStore;
@@ -72,18 +76,18 @@ export class ScriptCalls {
     const found = this.#find(words);
     if (found.kind !== 'command') return undefined;
     const { rights } = this.#call.session.account;
-    return denialOf(rights, found.command, { ...this.#call, args: words }) === undefined;
+    return findDenial(rights, found.command, { ...this.#call, args: words }) === undefined;
   }
 
-  /** Throws ScriptAborted. */
+  /** Runs a command for the script. Throws ScriptAborted. */
   run(words: readonly Buffer[]): Reply | Promise<Reply> {
     const found = this.#find(words);
     if (found.kind !== 'command') {
-      return this.#refuse(unknownCommand(String(words[0])));
+      return this.#reject(unknownCommand(String(words[0])));
     }
     const { command } = found;
-    const refused = this.#refusal(command, words);
-    if (refused !== undefined) return this.#refuse(refused, command);
+    const refused = this.#findRejection(command, words);
+    if (refused !== undefined) return this.#reject(refused, command);
     const call = { ...this.#call, args: words };
     try {
       const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
@@ -92,22 +96,22 @@ export class ScriptCalls {
         call,
         'script',
       );
-      if (reply instanceof Promise) return reply.then(wholeReply).catch(toErrorReply);
-      return isStreamed(reply) ? wholeReply(reply) : reply;
+      if (reply instanceof Promise) return reply.then(collectReply).catch(toErrorReply);
+      return isStreamed(reply) ? collectReply(reply) : reply;
     } catch (thrown) {
       return toErrorReply(thrown);
     }
   }
 
-  /** Counts a refusal for INFO. */
-  #refuse(reply: Reply, command?: Command): Reply {
+  /** Counts a rejected command for INFO. */
+  #reject(reply: Reply, command?: Command): Reply {
     const { counters } = this.#call.server;
     if (isError(reply)) countError(counters, reply.text, 1);
     if (command !== undefined) callsOf(counters, command).rejected += 1;
     return reply;
   }
 
-  #refusal(command: Command, words: readonly Buffer[]): Reply | undefined {
+  #findRejection(command: Command, words: readonly Buffer[]): Reply | undefined {
     const { arity, flags, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
@@ -116,23 +120,23 @@ export class ScriptCalls {
     if (tooLarge !== undefined) return tooLarge;
     if (needsRealStore(command)) {
       const name = command.name.replace('|', ' ').toUpperCase();
-      return error(`ERR ${name} is not possible in a script: send it by itself`);
+      return error(`ERR ${name} is not supported in a script: send it as a separate command`);
     }
     const call = { ...this.#call, args: words };
-    const denial = call.session.account.mayAll ? undefined : loggedDenial(command, call, 'lua');
+    const denial = call.session.account.mayAll ? undefined : findAndLogDenial(command, call, 'lua');
     if (denial !== undefined) {
       return error(`ERR The user executing the script ${DENIALS[denial.kind]}`);
     }
     const mayWrite = flags.includes('write') || isMessage(command);
     if (this.#isReadOnly && mayWrite) return READ_ONLY;
     if (this.#isOutOfMemory && flags.includes('denyoom'))
-      return error(errorText(OUT_OF_MEMORY.code, lineOf(OUT_OF_MEMORY)));
+      return error(errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY)));
     if (flags.includes('write')) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
     for (const key of keys) {
       if (!this.#store.mayUse(slotOf(key))) throw new ScriptAborted(CROSS_SLOT);
     }
-    return tooLong(command, call, keys);
+    return checkKeyAndValueSizes(command, call, keys);
   }
 
   /** The message is sent when the script commits. Returns the number of local subscribers. */
@@ -144,13 +148,16 @@ export class ScriptCalls {
     if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
       throw new ScriptAborted(TOO_MANY_MESSAGES);
     }
-    this.#store.later.push(() => command.run?.(call));
+    this.#store.afterCommit.push(() => command.run?.(call));
     const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
     return call.server.channels.reach(scope, channel);
   }
 }
 
-/** Unlike Redis, this names the command if Redis has it and Kvorum does not. */
+/**
+ * Returns the error for an unknown command. Unlike in Redis, the error names the command if Redis
+ * has it and Kvorum does not.
+ */
 export function unknownCommand(name: string): Reply {
   const hint = missingHint(name);
   const which = hint === '' ? '' : ` '${name}' ${hint}`;

@@ -63,7 +63,7 @@ it('`server` is another name for `redis`', () => {
   ]);
 });
 
-it('a run that is abandoned at any command leaves nothing behind, and can be repeated', () => {
+it('a run abandoned at any command leaves no state and can be repeated', () => {
   const source = `
     local seen = {cjson.encode(1 / 3), tostring({}), math.random(1e9), redis.call('A'), ARGV[1]}
     cjson.encode_number_precision(3) math.randomseed(1) redis.setresp(3) ARGV[1] = 'changed'

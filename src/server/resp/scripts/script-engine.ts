@@ -45,15 +45,18 @@ export interface ScriptSource {
   readonly luaFrom: number;
 }
 
-/** Strings have one character for each byte. */
+/** The input of one script run. Its strings hold one byte per character. */
 export interface ScriptInput {
   readonly keys: readonly string[];
   readonly args: readonly string[];
-  /** Runs with the same state draw the same random numbers. */
+  /** The RNG seed. Runs with the same seed get the same random numbers. */
   readonly randomState: number;
 }
 
-/** Some programs write their arguments into the script, so that every script is different. */
+/**
+ * The cache is bounded because some clients embed arguments in the script text, which makes every
+ * script unique.
+ */
 const CACHED_SCRIPTS_MAX = 1_000;
 const CACHED_BYTES_MAX = 32 * 1024 * 1024;
 
@@ -71,7 +74,7 @@ export class CompiledScripts {
   readonly #programs = new Map<string, Prototype>();
   #bytes = 0;
 
-  /** Returns the compiled script or its syntax error. Throws what `limits` throws. */
+  /** Returns the compiled script or its syntax error. Propagates exceptions from `limits`. */
   compile({ sha, text, luaFrom, functionName }: ScriptSource, limits: Limits): Prototype | string {
     const isLibrary = functionName !== undefined;
     const key = isLibrary ? `library ${sha}` : sha;
@@ -103,7 +106,10 @@ export class CompiledScripts {
   }
 }
 
-/** Returns the reply of a script, which may be an error. Throws ValueLimitError, and as `host`. */
+/**
+ * Returns the reply of a script, which may be an error. Throws ValueLimitError, and propagates
+ * exceptions from `host`.
+ */
 export function runProgram(
   program: Prototype,
   input: ScriptInput & Pick<ScriptSource, 'sha' | 'functionName'>,
@@ -125,7 +131,10 @@ export function runProgram(
   return reply instanceof LuaError ? engineFailure(reply) : reply;
 }
 
-/** Runs the top-level code of a library. Returns its functions or its error. Throws as `host`. */
+/**
+ * Runs the top-level code of a library. Returns its functions or its error. Propagates exceptions
+ * from `host`.
+ */
 export function listFunctions(
   program: Prototype,
   host: ScriptHost,

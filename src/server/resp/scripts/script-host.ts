@@ -1,4 +1,5 @@
-// What a running script can ask of the server. It has no other way to reach anything outside Lua.
+// The server operations that are available to a running script. A script has no other access to
+// anything outside Lua.
 
 import type { Limits } from '../../../lua/lua.ts';
 import type { Protocol, ScriptValue } from './script-values.ts';
@@ -7,7 +8,10 @@ import type { Protocol, ScriptValue } from './script-values.ts';
 export const LOG_LEVELS = ['debug', 'debug', 'info', 'warn'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
-/** Words have one character for each byte. An exception stops the script, which cannot catch it. */
+/**
+ * Command arguments hold one byte per character. An exception thrown by the host stops the script,
+ * which cannot catch it.
+ */
 export interface ScriptHost extends Limits {
   call(words: readonly string[], protocol: Protocol): ScriptValue;
   /** Whether the user may run the command; undefined if there is no such command. */

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import { ByteWriter } from '../../../base/bytes.ts';
-import { answerOf, mutants } from '../../../base/test-fuzz.ts';
+import { mutants, readOrExpectedError } from '../../../base/test-fuzz.ts';
 import { casesOf } from '../../../base/test-repeats.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
 import { silentLog } from '../../../host/node-log.ts';
@@ -17,11 +17,11 @@ const { sha } = script;
 
 /** A store whose only other server is `other`. */
 function storeWithPeer(other: Scripts): Store {
-  const ask = async (request: Buffer) => [handleScriptRequest(other, request)];
-  return { servers: { ask } } as unknown as Store;
+  const sendRequest = async (request: Buffer) => [handleScriptRequest(other, request)];
+  return { servers: { sendRequest } } as unknown as Store;
 }
 
-it('a node learns a script from another, and all forget it together', async () => {
+it('a node fetches a script from a peer, and a flush removes it on all nodes', async () => {
   const [here, there] = [new Scripts(nodeClock(), silentLog), new Scripts(nodeClock(), silentLog)];
   there.known.add(script);
   await learnScripts(here, storeWithPeer(there), ['f'.repeat(40), sha]);
@@ -30,12 +30,12 @@ it('a node learns a script from another, and all forget it together', async () =
   assert.deepEqual([here.known.find(sha), there.known.find(sha)], [undefined, undefined]);
 });
 
-it('a malformed request is refused', () => {
+it('a malformed request is rejected', () => {
   const w = new ByteWriter();
   w.u8(16);
   w.bytes(Buffer.from(sha));
   const property = fc.property(mutants([Buffer.from(w.view()), Buffer.from([17])]), (request) => {
-    answerOf(
+    readOrExpectedError(
       () => handleScriptRequest(new Scripts(nodeClock(), silentLog), request),
       ['BAD_BYTES'],
     );
@@ -43,7 +43,7 @@ it('a malformed request is refused', () => {
   fc.assert(property, casesOf(500));
 });
 
-it('large scripts are learned in several responses, each of which fits into a frame', async () => {
+it('large scripts are fetched in several responses that each fit into a frame', async () => {
   const [here, there] = [new Scripts(nodeClock(), silentLog), new Scripts(nodeClock(), silentLog)];
   const shas = [...'abc'].map((letter) => {
     const large = scriptOf(Buffer.alloc(3_000_000, letter), true);
@@ -51,12 +51,12 @@ it('large scripts are learned in several responses, each of which fits into a fr
     return large.sha;
   });
   const megabytes: number[] = [];
-  const ask = async (request: Buffer) => {
+  const sendRequest = async (request: Buffer) => {
     const response = handleScriptRequest(there, request) as Buffer;
     megabytes.push(Math.round(response.length / 1e6));
     return [response];
   };
-  await learnScripts(here, { servers: { ask } } as unknown as Store, [...shas, ...shas]);
+  await learnScripts(here, { servers: { sendRequest } } as unknown as Store, [...shas, ...shas]);
   assert.deepEqual(megabytes, [3, 3, 3]);
   assert.ok(shas.every((each) => here.known.find(each) !== undefined));
 });

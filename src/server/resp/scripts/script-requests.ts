@@ -1,5 +1,5 @@
 // The requests about scripts that the Redis servers of the nodes send each other, in addition to
-// those about channels (notify/server-questions.ts). They let a script that one node has received
+// those about channels (notify/server-requests.ts). They let a script that one node has received
 // run on all nodes.
 //
 //   u8 kind
@@ -57,7 +57,7 @@ export async function learnScripts(
   const w = new ByteWriter();
   w.u8(FIND);
   for (const sha of unknown) w.bytes(Buffer.from(sha, 'latin1'));
-  for (const response of (await store.servers.ask(w.view())) ?? []) {
+  for (const response of (await store.servers.broadcast(w.view())) ?? []) {
     const r = new ByteReader(response);
     while (r.left > 0) {
       const text = r.bytes();
@@ -79,25 +79,25 @@ export async function loadEverywhere(store: Store, text: Buffer): Promise<void> 
   const w = new ByteWriter();
   w.u8(LOAD);
   w.bytes(text);
-  await store.servers.ask(w.view(), 'shared-server-state');
+  await store.servers.broadcast(w.view(), 'shared-server-state');
 }
 
 export async function forgetEverywhere(scripts: Scripts, store: Store): Promise<void> {
   scripts.forgetAll();
-  await store.servers.ask(Buffer.from([FORGET]));
+  await store.servers.broadcast(Buffer.from([FORGET]));
 }
 
 /**
- * Names of live nodes that may be of an earlier release. Such a node would drop the libraries from
- * the next topology that it proposes.
+ * Returns the names of live nodes that may run an earlier release. Such a node would drop the
+ * libraries from the next topology that it proposes.
  */
 export function findNodesWithoutLibraries(store: Store): Promise<readonly string[]> {
-  return store.servers.silentTo(Buffer.from([LIBRARIES]));
+  return store.servers.findUnresponsive(Buffer.from([LIBRARIES]));
 }
 
-/** Returns whether a script was running somewhere. */
+/** Kills the running scripts on all nodes. Returns whether any script was running. */
 export async function killEverywhere(scripts: Scripts, store: Store): Promise<boolean> {
   const wasHere = scripts.slow.kill();
-  const others = (await store.servers.ask(Buffer.from([KILL]))) ?? [];
+  const others = (await store.servers.broadcast(Buffer.from([KILL]))) ?? [];
   return wasHere || others.some((response) => response[0] === 1);
 }

@@ -17,7 +17,7 @@ test('a thread that is woken too early keeps waiting for its response', async (t
   worker.postMessage({ sha: sha1Of(text), text, luaFrom: 0, ...input } satisfies ThreadJob);
   const [request] = (await once(worker, 'message')) as [ThreadRequest];
   equal(request.kind, 'call');
-  // It can only be woken twice if it has gone to sleep again.
+  // The thread can only be woken twice if it went back to sleep after the first wake-up.
   for (let woken = 0; woken < 2; await sleep(1)) woken += Atomics.notify(signal, 0);
   worker.postMessage('value');
   Atomics.store(signal, 0, 1);

@@ -24,7 +24,7 @@ port.on('message', (job: ThreadJob) => {
     },
     isAllowed: (words) => request({ kind: 'check', words }) as boolean | undefined,
     log(level, text) {
-      // It waits for the server, whose message queue would otherwise grow without a limit.
+      // Logging waits for the main thread, whose message queue would otherwise grow without limit.
       if (++logLineCount > job.loggedLineCount) request({ kind: 'log', level, text });
     },
     onWork(units) {

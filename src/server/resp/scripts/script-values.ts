@@ -14,7 +14,7 @@ export type ScriptValue =
   | string
   | readonly ScriptValue[]
   | ScriptText
-  /** The items of a map are keys and values in turn. */
+  /** The items of a map are alternating keys and values. */
   | { readonly kind: 'set' | 'map'; readonly items: readonly ScriptValue[] };
 
 export interface ScriptText {
@@ -29,7 +29,7 @@ export interface ScriptText {
  */
 export const VALUE_BYTES_MAX = 64 * 1024 * 1024;
 export const VALUE_ITEMS_MAX = 500_000;
-/** Replies are converted and written recursively. */
+/** Maximum nesting depth, needed because replies are converted and written recursively. */
 export const VALUE_DEPTH_MAX = 1_000;
 
 /** A value exceeds one of the limits above. The message is the text of the error reply. */
@@ -40,9 +40,13 @@ export class ValueLimitError extends Error {
 }
 
 const LIMIT_TEXTS = {
-  bytes: `a reply or command of a script has more than ${VALUE_BYTES_MAX} bytes: use smaller parts`,
+  bytes:
+    `a script's reply or command is larger than ${VALUE_BYTES_MAX} bytes: split it into ` +
+    'smaller parts',
   items: `the reply of the script has more than ${VALUE_ITEMS_MAX} items: return smaller parts`,
-  depth: `reached lua stack limit: the reply nests more than ${VALUE_DEPTH_MAX} tables, or itself`,
+  depth:
+    `reached lua stack limit: the reply nests more than ${VALUE_DEPTH_MAX} tables or ` +
+    'is cyclic',
 };
 
 const COMMAND_REPLY_TOO_LARGE: ScriptValue = {
@@ -55,9 +59,9 @@ const ITEM_BYTES = 16;
 const NOT_ASCII = /[^\0-\x7f]/;
 
 /**
- * The reply of a command as a script sees it with the protocol that it has chosen: in RESP2, null
- * is false, and maps and sets are arrays. A streamed reply must be complete. A reply that is too
- * large becomes an error.
+ * Converts a command's reply for a script, using the script's protocol version: in RESP2, null
+ * becomes false, and maps and sets become arrays. A streamed reply must be complete. An oversized
+ * reply becomes an error.
  */
 export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
   return bytesOf(reply) > VALUE_BYTES_MAX ? COMMAND_REPLY_TOO_LARGE : convert(reply, protocol);
@@ -111,7 +115,7 @@ export function toBuffer(byteString: string): Buffer {
   return Buffer.from(byteString, 'latin1');
 }
 
-/** The approximate memory of a value. */
+/** Returns the approximate memory size of a value in bytes. */
 export function sizeOf(value: ScriptValue): number {
   if (typeof value === 'string') return ITEM_BYTES + value.length;
   if (value === null || typeof value !== 'object') return ITEM_BYTES;
@@ -121,7 +125,7 @@ export function sizeOf(value: ScriptValue): number {
   return bytes;
 }
 
-/** The result of a script as the reply to its client. */
+/** Converts the result of a script into the reply to its client. */
 export function toReply(value: ScriptValue): Reply {
   if (value === null) return null;
   if (typeof value === 'string') return toBuffer(value);
@@ -144,7 +148,7 @@ function textToReply({ kind, text }: ScriptText): Reply {
     return isUtf8(bytes) ? { kind, text: bytes.toString() } : lineWithBytes(kind, text);
   }
   const content = bytes.subarray(4);
-  // A verbatim reply is text, so other bytes are sent as a plain string.
+  // A verbatim reply must be text, so content that is not UTF-8 is sent as a bulk string.
   if (!isUtf8(content) || NOT_ASCII.test(text.slice(0, 3))) return content;
   return { kind, format: text.slice(0, 3), text: content.toString() };
 }

@@ -21,7 +21,10 @@ export class Scripts {
     this.log = log;
   }
 
-  /** The syntax error of a script; undefined if it has none, or is too long to be checked here. */
+  /**
+   * Returns the syntax error of a script, or undefined if it is valid or too long to check on the
+   * main thread.
+   */
   findSyntaxError(script: Script): string | undefined {
     if (script.isSlow) return undefined;
     try {

@@ -1,6 +1,6 @@
-// Scripts that would block other clients run on worker threads. A thread can be terminated whatever
-// its script does. Nothing of the script remains then, because its commands run on a staged store
-// in the server's thread.
+// Runs scripts that would block other clients on worker threads. A thread can be terminated at any
+// point. A terminated script has no effect, because its commands run on a staged store in the main
+// thread.
 
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
@@ -14,7 +14,10 @@ import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 export interface ThreadJob extends ScriptSource, ScriptInput {
   /** The replies to the commands that the script called before it moved to the thread. */
   readonly replies: readonly ScriptValue[];
-  /** The number of lines that it logged until then, which are not logged again. */
+  /**
+   * Number of lines that the script logged before it moved to the thread. They are not logged
+   * again.
+   */
   readonly loggedLineCount: number;
 }
 
@@ -41,7 +44,7 @@ export interface ThreadResult {
 }
 
 export interface ThreadData {
-  /** 1 when a response is waiting in the port. */
+  /** Holds 1 while a response is waiting in the message port. */
   readonly signal: Int32Array;
   readonly memoryBytesMax: number;
 }
@@ -51,18 +54,21 @@ export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
   call(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue>;
 }
 
-/** The default of `lua-time-limit` in Redis. */
+/** Maximum run time of a script. Equals the default of `lua-time-limit` in Redis. */
 export const SCRIPT_MS_MAX = 5_000;
-/** A script that needs more gets the error "not enough memory". */
+/** Maximum memory of a script. Beyond it, the script gets the error "not enough memory". */
 export const SCRIPT_BYTES_MAX = 256 * 1024 * 1024;
-/** More threads would take the processors from other requests. */
+/** Maximum number of script threads. More would take CPU time from other requests. */
 const THREADS_MAX = 4;
 const IDLE_MS = 10_000;
-/** The last resort behind the engine's own accounting, with room for garbage and for the reply. */
+/**
+ * Heap limit of a worker thread. It backs up the Lua engine's own memory accounting, with room for
+ * garbage and for the reply.
+ */
 const HEAP_MB_MAX = 1_024;
 
 const TOO_LONG = error(
-  `ERR the script ran for more than ${SCRIPT_MS_MAX} ms and was ended; nothing was done`,
+  `ERR the script ran for more than ${SCRIPT_MS_MAX} ms and was terminated; nothing was done`,
 );
 const KILLED = error('ERR Script killed by user with SCRIPT KILL... (nothing was done)');
 const CRASHED = error('ERR the script ran out of memory or stack space; nothing was done');
@@ -74,13 +80,16 @@ export class SlowScripts {
   readonly #clock: Clock;
   readonly #running = new Set<ScriptThread>();
   #idle: ScriptThread[] = [];
-  #waiting: Waiting[] = [];
+  #waiting: WaitingScript[] = [];
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  /** Rejects with ScriptAborted if the script is stopped, or as `host` does. */
+  /**
+   * Runs a script on a worker thread. Rejects with ScriptAborted if the script is stopped, or with
+   * an error from `host`.
+   */
   async run(job: ThreadJob, host: ThreadHost): Promise<ThreadResult> {
     if (this.#running.size >= THREADS_MAX) await this.#waitForThread();
     const thread = this.#takeIdleThread() ?? new ScriptThread(this.#clock);
@@ -134,7 +143,7 @@ export class SlowScripts {
         this.#waiting = this.#waiting.filter((each) => each !== waiting);
         reject(new ScriptAborted(BUSY));
       });
-      const waiting: Waiting = {
+      const waiting: WaitingScript = {
         begin() {
           timer.cancel();
           resolve();
@@ -150,7 +159,7 @@ export class SlowScripts {
 }
 
 /** A script that waits for a thread. */
-interface Waiting {
+interface WaitingScript {
   begin(): void;
   abort(reply: Reply): void;
 }

@@ -1,7 +1,10 @@
 // Generates Lua scripts from a seed: whole programs, and calls of library functions with ordinary
 // and odd arguments. Every script ends, and none depends on the order of a table's hash part.
 
-/** Defines `emit(...)`, which appends its arguments to the reply, and `try(f)`, which emits. */
+/**
+ * Lua code that defines `emit(...)`, which appends its arguments to the reply, and `try(f)`, which
+ * emits the result of `pcall(f)`.
+ */
 export const PRELUDE = `local out = {} local function show(v, depth)
   if type(v) == 'string' then return '"' .. v .. '"' end
   if type(v) == 'function' or type(v) == 'thread' then return type(v) end
@@ -20,7 +23,10 @@ type Grammar = Readonly<Record<string, readonly string[]>>;
 const words = (text: string) => text.trim().split(/\s+/);
 const lines = (text: string) => text.trim().split(/\s*(?:\n| ¦ )\s*/);
 
-/** `<rule>` is replaced by one of the rule's alternatives. At the depth limit, by its first. */
+/**
+ * The grammar of programs. `<rule>` is replaced by one of the rule's alternatives; at the depth
+ * limit, the first alternative is used.
+ */
 const PROGRAM: Grammar = {
   number: words('1 2 3 5 7 10 0.5 100 255 1e3 0x10 3.25 1e15 2^31'),
   variable: words('a b c d up'),
@@ -147,7 +153,10 @@ class Generator {
   }
 }
 
-/** A block of statements. Some spaces are line ends, so that errors test their line numbers. */
+/**
+ * Generates a block of statements. Some spaces become line breaks, to test the line numbers in
+ * errors.
+ */
 export function generateBlock(seed: number): string {
   const generator = new Generator(seed);
   const block = generator.expand(PROGRAM, '<statement>; <block>', 4 + generator.below(3));

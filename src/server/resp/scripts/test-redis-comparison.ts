@@ -50,13 +50,13 @@ export function withoutNanSigns(reply: string): string {
 
 /** Describes each script whose replies differ. */
 export async function findDifferences(
-  redis: Pick<TestRedisServer, 'ask'>,
+  redis: Pick<TestRedisServer, 'send'>,
   sources: readonly string[],
 ): Promise<string[]> {
   const differences: string[] = [];
   for (const source of sources) {
     const ours = toResp(evaluate({ source }));
-    const theirs = (await redis.ask(['EVAL', source, '0'].map(toBuffer))).toString('latin1');
+    const theirs = (await redis.send(['EVAL', source, '0'].map(toBuffer))).toString('latin1');
     if (withoutNanSigns(ours) === withoutNanSigns(theirs)) continue;
     let from = 0;
     while (ours[from] === theirs[from]) from++;

@@ -8,7 +8,7 @@ import { nodeClock } from '../../../host/node-clock.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { startTestServer } from '../test-resp-server.ts';
 import { TEST_MEMBERS, TestStore } from '../test-store.ts';
-import { OwnSlots, SlotHabit } from './cluster-client-detection.ts';
+import { ClusterClientDetector, OwnSlots } from './cluster-client-detection.ts';
 
 /** Keys in this node's slots: up to slot 5460, a third of the ring. */
 const OWN_KEYS = Array.from({ length: 3_000 }, (_, i) => `k${i}`).filter((key) => {
@@ -17,11 +17,11 @@ const OWN_KEYS = Array.from({ length: 3_000 }, (_, i) => `k${i}`).filter((key) =
 
 /** Whether a client that accessed these slots is treated as a cluster client after a migration. */
 function isTakenForClusterClient(store: TestStore, slots: readonly number[]): boolean {
-  const habit = new SlotHabit();
+  const clientDetector = new ClusterClientDetector();
   const own = new OwnSlots(store);
-  for (const slot of slots) habit.note(slot as Slot, own);
-  habit.afterMove();
-  return habit.mayBeOutdated;
+  for (const slot of slots) clientDetector.record(slot as Slot, own);
+  clientDetector.afterMove();
+  return clientDetector.mayBeOutdated;
 }
 
 test('a client that uses many slots, all on this node, is a cluster client', () => {
@@ -46,7 +46,7 @@ test('a cluster client gets MOVED after a migration, on a non-pipelined command'
   pause();
   match(await say(`SET ${first} 3`), moved);
   pause();
-  equal(await say(`SET ${first} 3`), '+OK', 'it insists');
+  equal(await say(`SET ${first} 3`), '+OK', 'the retry is forwarded');
   pause();
   match(await say(`INCR ${second}`), moved);
   store.owners = new TestStore().owners;
@@ -85,7 +85,7 @@ async function clusterClient(t: TestContext) {
   for (const key of OWN_KEYS) await say(`GET ${key}`);
   const move = () => {
     store.owners = store.owners.map((range) => ({ ...range, owner: TEST_MEMBERS[1]!.id }));
-    for (const { habit } of server.info.sessions()) habit.afterMove();
+    for (const { clientDetector } of server.info.sessions()) clientDetector.afterMove();
   };
   const pause = () => {
     nowMs += 20;

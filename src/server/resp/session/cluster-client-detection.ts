@@ -11,11 +11,11 @@ import { SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import type { Store } from '../../../node/store.ts';
 
 /** Evidence threshold in nats. A non-cluster client reaches it once in 10^15 connections. */
-const SURE_NATS = 35;
+const THRESHOLD_NATS = 35;
 /**
  * Number of commands checked after a migration. If all are for local slots, the client is current.
  */
-const CHECKS = 50;
+const CHECKED_COMMANDS = 50;
 
 /** The slots for which clients should contact this node. */
 export class OwnSlots {
@@ -29,17 +29,17 @@ export class OwnSlots {
   }
 
   has(slot: Slot): boolean {
-    this.#follow();
+    this.#refresh();
     return this.#isOwn[slot] === 1;
   }
 
   /** The negative logarithm of the probability that a random key belongs to this node. */
   get nats(): number {
-    this.#follow();
+    this.#refresh();
     return this.#nats;
   }
 
-  #follow(): void {
+  #refresh(): void {
     const tag = this.#store.cluster.ownersTag();
     if (tag === this.#tag) return;
     this.#tag = tag;
@@ -54,7 +54,7 @@ export class OwnSlots {
 }
 
 /** The cluster-client detection state of one connection. */
-export class SlotHabit {
+export class ClusterClientDetector {
   /** The slots that the client has accessed; undefined once the client has been classified. */
   #slots: Set<Slot> | undefined = new Set();
   #nats = 0;
@@ -71,18 +71,18 @@ export class SlotHabit {
   }
 
   /** Records the slot of a key. Call it for each key until the client is classified. */
-  note(slot: Slot, own: OwnSlots): void {
+  record(slot: Slot, own: OwnSlots): void {
     if (this.#slots === undefined || this.#slots.has(slot)) return;
     this.#slots.add(slot);
     this.#nats += own.nats;
-    this.#isClusterClient = own.has(slot) && this.#nats >= SURE_NATS;
+    this.#isClusterClient = own.has(slot) && this.#nats >= THRESHOLD_NATS;
     // With a single node all slots are local, so nothing can be learned.
     if (this.#isClusterClient || !own.has(slot) || own.nats === 0) this.#slots = undefined;
   }
 
   /** Restarts the checks. Call it when this node has given up slots. */
   afterMove(): void {
-    if (this.#isClusterClient) this.#checksLeft = CHECKS;
+    if (this.#isClusterClient) this.#checksLeft = CHECKED_COMMANDS;
   }
 
   /**

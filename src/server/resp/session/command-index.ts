@@ -8,10 +8,10 @@ export type FoundCommand =
   /** `parent` is a command such as CLIENT that has no subcommand of this name. */
   | { readonly kind: 'unknown-subcommand'; readonly parent: CommandEntry };
 
-interface Known {
+interface IndexEntry {
   readonly command: FoundCommand;
   readonly noSubcommand: FoundCommand;
-  /** Undefined if the command has no subcommands. */
+  /** The subcommands by name, or undefined if the command has none. */
   readonly subcommands: ReadonlyMap<string, FoundCommand> | undefined;
 }
 
@@ -28,7 +28,7 @@ const UNKNOWN: FoundCommand = { kind: 'unknown-command' };
  * allocates only one short string.
  */
 export class CommandIndex {
-  readonly #known = new Map<string, Known>();
+  readonly #known = new Map<string, IndexEntry>();
   readonly #commands: CommandEntry[] = [];
 
   constructor(commands: readonly CommandEntry[]) {
@@ -45,7 +45,7 @@ export class CommandIndex {
         sub.name.slice(command.name.length + 1),
         { kind: 'command', command: sub },
       ]);
-      const known: Known = {
+      const known: IndexEntry = {
         command: { kind: 'command', command },
         noSubcommand: { kind: 'unknown-subcommand', parent: command },
         subcommands: subcommands && new Map(subcommands),

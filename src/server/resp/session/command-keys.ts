@@ -102,13 +102,13 @@ export class KeyGroups<Group extends Link<Group>> {
   remove(group: Group): void {
     this.#count--;
     const bucket = this.#bucketOf(group.hash);
-    let before = this.#buckets[bucket] as Group;
-    if (before === group) {
+    let previous = this.#buckets[bucket] as Group;
+    if (previous === group) {
       this.#buckets[bucket] = group.nextInBucket;
       return;
     }
-    while (before.nextInBucket !== group) before = before.nextInBucket as Group;
-    before.nextInBucket = group.nextInBucket;
+    while (previous.nextInBucket !== group) previous = previous.nextInBucket as Group;
+    previous.nextInBucket = group.nextInBucket;
   }
 
   #bucketOf(hash: number): number {

@@ -53,5 +53,5 @@ export function checkCommandSize(command: Command, args: readonly Buffer[]): Rep
 
 function tooLarge(name: string, size: string): Reply {
   const what = `this ${name.replace('|', ' ').toUpperCase()} has ${size}`;
-  return replyOf('VALUE_TOO_LARGE', `${what} (Nothing was done. Send smaller commands.)`);
+  return replyOf('VALUE_TOO_LARGE', `${what} (Nothing was executed. Send smaller commands.)`);
 }

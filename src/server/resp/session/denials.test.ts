@@ -23,12 +23,12 @@ test('a subscriber that loses its permission is disconnected', async () => {
     socket.write(`HELLO 3 AUTH ann x\r\n${begin}\r\nGET k\r\nECHO heard\r\n`);
     for (let heard = ''; !heard.includes('heard'); ) heard += (await once(socket, 'data'))[0];
     await access.setUser('ann', ['+ping']);
-    assert.equal(server.info.connectionCount(), 1, `${begin}: other changes cut nobody off`);
+    assert.equal(server.info.connectionCount(), 1, `${begin}: other changes keep it open`);
     await (lost === 'user' ? access.deleteUsers(['ann']) : access.setUser('ann', lost));
     for (let turns = 0; turns < 100 && server.info.connectionCount() > 0; turns++) {
       await new Promise((resolve) => setImmediate(resolve));
     }
-    assert.equal(server.info.connectionCount(), 0, `${begin}: without the right`);
+    assert.equal(server.info.connectionCount(), 0, `${begin}: permission revoked`);
     socket.destroy();
   }
   await server.close();

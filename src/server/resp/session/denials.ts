@@ -14,7 +14,7 @@ import type { KeyPositions } from './command-spec.ts';
 import type { Session } from './session.ts';
 
 const NO_LOGIN = error('NOAUTH Authentication required.');
-const NO_PLACE = {
+const ACCESS_ERRORS = {
   database: error('NOPERM No permissions to access database'),
   key: error('NOPERM this user has no permissions to access one of the keys used as arguments'),
   channel: error(
@@ -41,20 +41,28 @@ const KEYSPACE_COMMANDS = new Set([
 /**
  * Returns the error for a command that the connection's user may not run, or undefined if allowed.
  */
-export function deniedTo(command: Command, call: Call, context?: DeniedIn): Reply | undefined {
+export function checkPermission(
+  command: Command,
+  call: Call,
+  context?: DeniedIn,
+): Reply | undefined {
   if (command.flags.includes('no_auth')) return undefined;
   if (call.session.account.user === undefined) return NO_LOGIN;
-  const denial = loggedDenial(command, call, context);
+  const denial = findAndLogDenial(command, call, context);
   if (denial === undefined) return undefined;
-  if (denial.kind !== 'command') return NO_PLACE[denial.kind];
+  if (denial.kind !== 'command') return ACCESS_ERRORS[denial.kind];
   return error(`NOPERM this user has no permissions to run the '${command.name}' command`);
 }
 
 /** Returns the permission that the connection's user is missing, and records it for ACL LOG. */
-export function loggedDenial(command: Command, call: Call, context?: DeniedIn): Denial | undefined {
+export function findAndLogDenial(
+  command: Command,
+  call: Call,
+  context?: DeniedIn,
+): Denial | undefined {
   const { server, session } = call;
   const { name, rights } = session.account;
-  const denial = denialOf(rights, command, call);
+  const denial = findDenial(rights, command, call);
   if (denial === undefined) return undefined;
   server.access.denials.add({
     reason: denial.kind,
@@ -69,7 +77,7 @@ export function loggedDenial(command: Command, call: Call, context?: DeniedIn): 
 /**
  * Returns the permission that a user is missing for this command, or undefined if there is none.
  */
-export function denialOf(
+export function findDenial(
   rights: Rights,
   command: Command,
   call: Pick<Call, 'args' | 'session' | 'store'>,
@@ -140,18 +148,18 @@ function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
 function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
   const reads = access.includes('access');
   const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
-  const says = (option: RegExp, from: number) => {
+  const hasOption = (option: RegExp, from: number) => {
     return args.slice(from).some((word) => option.test(word.toString('latin1')));
   };
-  if (name === 'bitfield') return { reads, writes: says(/^(set|incrby)$/i, 2) };
-  return { reads: name === 'set' ? says(/^get$/i, 3) : reads, writes };
+  if (name === 'bitfield') return { reads, writes: hasOption(/^(set|incrby)$/i, 2) };
+  return { reads: name === 'set' ? hasOption(/^get$/i, 3) : reads, writes };
 }
 
 /**
  * Whether the connection's user has lost the permission for something that it still receives:
  * channel messages, key invalidations, or (with `isWatching`) the MONITOR stream.
  */
-export function hearsTooMuch(session: Session, isWatching: boolean): boolean {
+export function hasForbiddenSubscription(session: Session, isWatching: boolean): boolean {
   const { account, listening, tracking } = session;
   if (account.mayAll) return false;
   const commands = [
@@ -170,7 +178,7 @@ export function hearsTooMuch(session: Session, isWatching: boolean): boolean {
 }
 
 /** Whether the connection's user may run a fast-path read or write on the key in `span`. */
-export function mayRunPlain(session: Session, command: PlainName, span: ByteSpan): boolean {
+export function mayRunOnFastPath(session: Session, command: PlainName, span: ByteSpan): boolean {
   const writes = command !== 'get' && command !== 'kv.get';
   const keys = [{ key: span.view(), reads: !writes, writes }];
   const use = { command, keys, keyspaces: [session.keyspace] };

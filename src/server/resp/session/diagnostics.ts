@@ -108,7 +108,7 @@ export class Diagnostics {
   }
 
   /** Whether the fast path must be bypassed, so that diagnostics see every command. */
-  get isAttentive(): boolean {
+  get bypassesFastPath(): boolean {
     return this.#watchers.size > 0 || this.#pause !== undefined || this.slowLog.isExhaustive;
   }
 
@@ -124,9 +124,9 @@ export class Diagnostics {
 
   /** Sends a line to the connections that run MONITOR. */
   show(line: string): void {
-    for (const [watcher, tell] of this.#watchers) {
-      if (watcher.isOver) this.#watchers.delete(watcher);
-      else tell(line);
+    for (const [watcher, send] of this.#watchers) {
+      if (watcher.isClosed) this.#watchers.delete(watcher);
+      else send(line);
     }
   }
 
@@ -138,26 +138,31 @@ export class Diagnostics {
     return this.#watchers.has(session);
   }
 
-  watch(session: Session, tell: (line: string) => void): void {
-    this.#watchers.set(session, tell);
+  watch(session: Session, send: (line: string) => void): void {
+    this.#watchers.set(session, send);
   }
 
   /**
    * Pauses clients. A second pause can extend the first or make it stricter, but never shorten it.
    */
   pause(clock: Clock, ms: number, isForWrites: boolean): void {
-    const before = this.#pause;
+    const previous = this.#pause;
     const nowMs = clock.monotonicMs();
-    const untilMs = Math.max(nowMs + ms, before?.untilMs ?? 0);
+    const untilMs = Math.max(nowMs + ms, previous?.untilMs ?? 0);
     const { promise: over, resolve } = Promise.withResolvers<void>();
     const timer = clock.after(untilMs - nowMs, () => this.resume());
     const end = () => {
       timer.cancel();
       resolve();
     };
-    this.#pause = { isForWrites: isForWrites && before?.isForWrites !== false, untilMs, over, end };
+    this.#pause = {
+      isForWrites: isForWrites && previous?.isForWrites !== false,
+      untilMs,
+      over,
+      end,
+    };
     // Commands that waited for the previous pause are checked again.
-    before?.end();
+    previous?.end();
   }
 
   resume(): void {
@@ -188,7 +193,7 @@ export function monitorLine(args: readonly Buffer[], from: string, nowMs: number
   let leftBytes = MONITORED_BYTES_MAX;
   for (const word of redacted(args)) {
     if (leftBytes <= 0) break;
-    words.push(quoted(word.length > leftBytes ? cut(word, leftBytes) : word));
+    words.push(quoted(word.length > leftBytes ? truncate(word, leftBytes) : word));
     leftBytes -= word.length + '"" '.length;
   }
   if (words.length < args.length) words.push(quoted(moreArguments(args.length - words.length)));
@@ -244,12 +249,12 @@ function shortened(args: readonly Buffer[]): Buffer[] {
   const isLong = args.length > WORDS_MAX;
   const kept = isLong ? args.slice(0, WORDS_MAX - 1) : args;
   const words = kept.map((word) => {
-    return word.length > WORD_BYTES_MAX ? cut(word, WORD_BYTES_MAX) : Buffer.from(word);
+    return word.length > WORD_BYTES_MAX ? truncate(word, WORD_BYTES_MAX) : Buffer.from(word);
   });
   return isLong ? [...words, moreArguments(args.length - kept.length)] : words;
 }
 
-function cut(word: Buffer, bytes: number): Buffer {
+function truncate(word: Buffer, bytes: number): Buffer {
   const rest = Buffer.from(`... (${word.length - bytes} more bytes)`);
   return Buffer.concat([word.subarray(0, bytes), rest]);
 }

@@ -8,9 +8,9 @@ const FIRST = 0 as KeyspaceNumber;
 test('the most frequently requested keys are found among many other keys', () => {
   const hot = new HotKeys();
   for (let round = 0; round < 20_000; round++) {
-    hot.note(FIRST, Buffer.from(`key ${round}`));
-    if (round % 10 === 0) hot.note(FIRST, Buffer.from('\xff:hot', 'latin1'));
-    if (round % 20 === 0) hot.note(1 as KeyspaceNumber, Buffer.from('warm'));
+    hot.record(FIRST, Buffer.from(`key ${round}`));
+    if (round % 10 === 0) hot.record(FIRST, Buffer.from('\xff:hot', 'latin1'));
+    if (round % 20 === 0) hot.record(1 as KeyspaceNumber, Buffer.from('warm'));
   }
   const [first, second] = hot.take(2);
   deepEqual([first?.keyspace, first?.key.toString('latin1')], [0, '\xff:hot']);

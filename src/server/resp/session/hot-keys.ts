@@ -21,18 +21,18 @@ const KEY_BYTES_MAX = 1_024;
 export class HotKeys {
   #counts = new Map<string, number>();
 
-  note(keyspace: KeyspaceNumber, key: Buffer): void {
+  record(keyspace: KeyspaceNumber, key: Buffer): void {
     if (key.length > KEY_BYTES_MAX) return;
     const name = `${keyspace}:${key.toString('latin1')}`;
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
-    if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#most(KEPT, 2));
+    if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#topKeys(KEPT, 2));
   }
 
   /** Returns the keys with the most calls since the previous take(), and resets the counts. */
   take(count: number): readonly HotKey[] {
-    const most = this.#most(count);
+    const topKeys = this.#topKeys(count);
     this.#counts.clear();
-    return most.map(([name, calls]) => {
+    return topKeys.map(([name, calls]) => {
       const colon = name.indexOf(':');
       const keyspace = Number(name.slice(0, colon)) as KeyspaceNumber;
       return { keyspace, key: Buffer.from(name.slice(colon + 1), 'latin1'), count: calls };
@@ -43,7 +43,7 @@ export class HotKeys {
    * Returns the most frequent keys. `callsMin` skips rare keys, because usually almost all keys
    * have one call, and sorting them would cost more than counting them.
    */
-  #most(count: number, callsMin = 1): [name: string, count: number][] {
+  #topKeys(count: number, callsMin = 1): [name: string, count: number][] {
     const counted: [string, number][] = [];
     this.#counts.forEach((calls, name) => {
       if (calls >= callsMin) counted.push([name, calls]);

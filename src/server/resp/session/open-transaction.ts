@@ -3,7 +3,7 @@
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
-import { LACKS } from '../protocol/missing-commands.ts';
+import { UNSUPPORTED_PREFIX } from '../protocol/missing-commands.ts';
 import { error, isError, type Reply, simple } from '../protocol/reply.ts';
 import type { CommandSpec } from './command-spec.ts';
 
@@ -35,7 +35,9 @@ export interface TransactionState {
 }
 
 const QUEUED = simple('QUEUED');
-const FULL = error('ERR the commands since MULTI take too much memory: send them in several parts');
+const FULL = error(
+  'ERR the commands since MULTI use too much memory: send them in several transactions',
+);
 /** Memory overhead of a queued argument, in addition to its bytes. */
 const ARGUMENT_BYTES = 150;
 /** Maximum number of words in one transaction, because EXEC scans them without pausing. */
@@ -53,7 +55,7 @@ export class OpenTransaction {
    * The error of the first unsupported command, kept because some clients show only the error of
    * EXEC.
    */
-  lack = '';
+  unsupportedError = '';
   readonly #memory: SharedBudget;
   #bytes = 0;
   #words = 0;
@@ -109,8 +111,9 @@ export function unwatchAll({ watched }: TransactionState): void {
 /**
  * Marks the connection's transaction as broken after a rejected command, so that EXEC does nothing.
  */
-export function noteRefusal({ transaction }: TransactionState, refusal: Reply = null): void {
+export function recordRejection({ transaction }: TransactionState, refusal: Reply = null): void {
   if (transaction === undefined) return;
   transaction.isBroken = true;
-  if (isError(refusal) && refusal.text.includes(LACKS)) transaction.lack ||= refusal.text;
+  if (isError(refusal) && refusal.text.includes(UNSUPPORTED_PREFIX))
+    transaction.unsupportedError ||= refusal.text;
 }

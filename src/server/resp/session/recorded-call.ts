@@ -44,7 +44,7 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
   const isShownFirst = !diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
   if (isShownFirst) showToMonitors(command, call, caller);
   if (command.keys.first !== 0 && isNextTimed(callsOf(counters, command))) {
-    for (const key of sampleKeys(command, call)) diagnostics.hotKeys.note(session.keyspace, key);
+    for (const key of sampleKeys(command, call)) diagnostics.hotKeys.record(session.keyspace, key);
   }
   if (call.store.limits.isOn) touchKeys(command, call);
   const fromMs = clock.monotonicMs();
@@ -91,7 +91,7 @@ function showToMonitors(command: Command, call: Call, caller: Caller): void {
   const line = monitorLine(args, from, clock.wallMs());
   heldBytes.set(store, before + line.length);
   const rest = before + line.length > HELD_BYTES_MAX ? ' "... (more commands)"' : '';
-  store.later.push(() => diagnostics.show(line + rest));
+  store.afterCommit.push(() => diagnostics.show(line + rest));
 }
 
 /** Records the use of the keys of a command, for eviction. */

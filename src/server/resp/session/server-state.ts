@@ -14,7 +14,7 @@ import type { RespCounters } from './counters.ts';
 import type { Diagnostics } from './diagnostics.ts';
 import type { Session } from './session.ts';
 import type { SharedSettings } from './shared-settings.ts';
-import type { TransactionLines } from './transaction-lines.ts';
+import type { TransactionQueues } from './transaction-queues.ts';
 
 /** How to handle commands on keys for which this node is not a primary; see run-command.ts. */
 export type Redirect = 'auto' | 'moved' | 'forward';
@@ -38,7 +38,7 @@ export interface RespServerInfo {
   /** The settings that CONFIG SET has changed on any node. */
   readonly settings: SharedSettings;
   readonly access: AccessControl;
-  readonly transactions: TransactionLines;
+  readonly transactions: TransactionQueues;
   readonly scripts: Scripts;
   readonly ownSlots: OwnSlots;
   /** Returns false while the node is starting; most commands then get the error LOADING. */

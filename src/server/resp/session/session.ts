@@ -5,7 +5,7 @@ import type { WriteReceipt } from '../../../node/store.ts';
 import type { Account } from '../../access/access-control.ts';
 import type { Listener } from '../notify/channels.ts';
 import { error, type Reply } from '../protocol/reply.ts';
-import { SlotHabit } from './cluster-client-detection.ts';
+import { ClusterClientDetector } from './cluster-client-detection.ts';
 import type { TransactionState } from './open-transaction.ts';
 
 /**
@@ -32,11 +32,17 @@ export interface Session extends Listener, TransactionState {
   keyspace: KeyspaceNumber;
   /** The argument of the last SELECT if it was rejected. */
   refusedKeyspace: string | undefined;
-  /** `skipping` applies while the command runs whose reply CLIENT REPLY SKIP suppresses. */
+  /**
+   * The CLIENT REPLY mode. `skipping` applies during the command whose reply is suppressed by
+   * CLIENT REPLY SKIP.
+   */
   replyMode: 'on' | 'off' | 'skip-next' | 'skipping';
   isNoEvict: boolean;
   isNoTouch: boolean;
-  /** Undefined unless the client caches values and receives invalidations (CLIENT TRACKING). */
+  /**
+   * The CLIENT TRACKING state. Undefined unless the client caches values and receives
+   * invalidations.
+   */
   tracking: Tracker | undefined;
   /** Calls `run` when the replies to all commands so far are written. */
   afterReplies(run: () => void): void;
@@ -45,8 +51,8 @@ export interface Session extends Listener, TransactionState {
    * understands MOVED.
    */
   isClusterAware: boolean;
-  /** Detects whether the client routes by slots although it did not say so. */
-  readonly habit: SlotHabit;
+  /** Detects a cluster client that routes by slot without having sent a cluster command. */
+  readonly clientDetector: ClusterClientDetector;
   /**
    * Whether no other command is in flight on the connection and none arrived with the current one.
    */
@@ -57,7 +63,7 @@ export interface Session extends Listener, TransactionState {
    */
   readonly movedFrom: Set<string>;
   /** Whether this is an HTTP session, which cannot be redirected and so never gets MOVED. */
-  isVisit: boolean;
+  isHttp: boolean;
   /** Set if the client wants to be notified when it should switch nodes: see slot-notices.ts. */
   notices: Notices | undefined;
   /** The receipt of the last write of this connection, for WAIT. */
@@ -70,7 +76,7 @@ export interface Session extends Listener, TransactionState {
   /** Set by QUIT: the connection closes when the replies so far are sent. */
   isQuitting: boolean;
   /** Whether the connection is closed, in which case long-running commands may stop. */
-  isOver: boolean;
+  isClosed: boolean;
 }
 
 /**
@@ -106,10 +112,10 @@ export function newSession(
     tracking: undefined,
     afterReplies: (run) => run(),
     isClusterAware: false,
-    habit: new SlotHabit(),
+    clientDetector: new ClusterClientDetector(),
     isAlone: false,
     movedFrom: new Set(),
-    isVisit: false,
+    isHttp: false,
     notices: undefined,
     lastReceipt: undefined,
     lastCommand: '',
@@ -118,7 +124,7 @@ export function newSession(
     bytesIn: 0,
     bytesOut: 0,
     isQuitting: false,
-    isOver: false,
+    isClosed: false,
     listening: undefined,
     push: () => undefined,
   };

@@ -12,9 +12,9 @@
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
-import { eventClassesIn } from '../notify/event-classes.ts';
+import { parseEventClasses } from '../notify/event-classes.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
-import { encodeQuestion } from '../notify/server-questions.ts';
+import { encodeServerRequest } from '../notify/server-requests.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { Diagnostics } from './diagnostics.ts';
 
@@ -29,7 +29,7 @@ export const NOTIFY = 'notify-keyspace-events';
 /** Maps each parameter to the function that applies a valid value. */
 const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>> = {
   [NOTIFY]: ({ events }, value) => {
-    events.classes = eventClassesIn(value) ?? events.classes;
+    events.classes = parseEventClasses(value) ?? events.classes;
   },
   'slowlog-log-slower-than': ({ diagnostics }, value) => {
     diagnostics.slowLog.slowerThanUs = Number(value);
@@ -109,9 +109,9 @@ export class SharedSettings {
   }
 
   /** Handles a settings request from another node; undefined for other kinds. Throws BAD_BYTES. */
-  answer(question: Buffer): Buffer | undefined {
-    if (question[0] !== SETTINGS) return undefined;
-    this.#mergeAll(question.subarray(1));
+  respond(request: Buffer): Buffer | undefined {
+    if (request[0] !== SETTINGS) return undefined;
+    this.#mergeAll(request.subarray(1));
     return this.#encode(new ByteWriter());
   }
 
@@ -119,15 +119,15 @@ export class SharedSettings {
     const { servers } = this.#store;
     const inSync = this.#inSync;
     const classes = this.#registers.get(NOTIFY)?.value;
-    let question: Buffer;
+    let request: Buffer;
     if (servers.supports(number, 'shared-server-state')) {
       const w = new ByteWriter();
       w.u8(SETTINGS);
-      question = this.#encode(w);
-    } else if (classes !== undefined) question = encodeQuestion({ kind: 'notify', classes });
+      request = this.#encode(w);
+    } else if (classes !== undefined) request = encodeServerRequest({ kind: 'notify', classes });
     else return Promise.resolve();
     return new Promise((resolve) => {
-      servers.askNode(number, question, (answer) => {
+      servers.requestFromNode(number, request, (answer) => {
         if (answer !== undefined) {
           inSync.add(number);
           this.#firstRetriesLeft = 0;

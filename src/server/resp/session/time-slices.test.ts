@@ -7,7 +7,7 @@ import { type TestContext, test } from 'node:test';
 import type { Clock } from '../../../host/host.ts';
 import { nodeClock } from '../../../host/node-clock.ts';
 import { startTestServer } from '../test-resp-server.ts';
-import { SLICE_MS, TimeSlices, TurnWorkQuota } from './time-slices.ts';
+import { SLICE_MS, TickWorkQuota, TimeSlices } from './time-slices.ts';
 
 function tickingClock(t: TestContext): Clock {
   // The interval keeps the process alive, because the clock's timers do not.
@@ -18,16 +18,16 @@ function tickingClock(t: TestContext): Clock {
 }
 
 /** Returns the largest increase of `counter` within one event-loop tick while `work` runs. */
-async function maxPerTurn(counter: () => number, work: () => Promise<unknown>): Promise<number> {
-  let [before, maximum, isOver] = [counter(), 0, false];
+async function maxPerTick(counter: () => number, work: () => Promise<unknown>): Promise<number> {
+  let [before, maximum, isDone] = [counter(), 0, false];
   const done = work().finally(() => {
-    isOver = true;
+    isDone = true;
   });
   do {
     await new Promise((resolve) => setImmediate(resolve));
     maximum = Math.max(maximum, counter() - before);
     before = counter();
-  } while (!isOver);
+  } while (!isDone);
   await done;
   return maximum;
 }
@@ -46,8 +46,8 @@ test('a filter pauses after each slice, and keeps the order', async (t) => {
     deepEqual(await slices.filter(items, (item) => ++visited > 0 && item > 0), items.slice(1));
   };
   // The first sample may include both the first slice and the second.
-  const maximum = await maxPerTurn(() => visited, filter);
-  ok(maximum <= 2 * SLICE_MS, `${maximum} items in one turn`);
+  const maximum = await maxPerTick(() => visited, filter);
+  ok(maximum <= 2 * SLICE_MS, `${maximum} items in one tick`);
 });
 
 test('a pipeline of synchronous commands yields to other clients', async (t) => {
@@ -58,8 +58,8 @@ test('a pipeline of synchronous commands yields to other clients', async (t) => 
     const replies = await exchange(server.info.port, numbers.map((n) => `ECHO ${n}\n`).join(''));
     equal(replies, numbers.map((n) => `$4\r\n${n}\r\n`).join(''));
   };
-  const maximum = await maxPerTurn(() => server.info.counters.commands, pipeline);
-  ok(maximum <= 4 * SLICE_MS, `${maximum} commands in one turn`);
+  const maximum = await maxPerTick(() => server.info.counters.commands, pipeline);
+  ok(maximum <= 4 * SLICE_MS, `${maximum} commands in one tick`);
 });
 
 test('commands that waited behind another also yield, and keep their order', async (t) => {
@@ -74,16 +74,16 @@ test('commands that waited behind another also yield, and keep their order', asy
     match(replies, /:10\r\n(\$1\r\na\r\n){100}\+OK\r\n-ERR unknown.*\r\n-EXECABORT/);
   };
   const calls = () => server.info.counters.byCommand.get('echo')?.calls ?? 0;
-  const maximum = await maxPerTurn(calls, pipeline);
-  ok(maximum <= 6 * SLICE_MS, `${maximum} commands in one turn`);
+  const maximum = await maxPerTick(calls, pipeline);
+  ok(maximum <= 6 * SLICE_MS, `${maximum} commands in one tick`);
 });
 
 test('work that becomes ready together shares a quota, and runs in order', async (t) => {
-  const [clock, quota] = [tickingClock(t), new TurnWorkQuota()];
+  const [clock, quota] = [tickingClock(t), new TickWorkQuota()];
   const numbers = [...Array(40).keys()];
   const done: number[] = [];
   const runAll = () => Promise.all(numbers.map((n) => quota.run(clock, async () => done.push(n))));
-  const maximum = await maxPerTurn(() => done.length, runAll);
-  ok(maximum <= 2 * SLICE_MS, `${maximum} pieces in one turn`);
+  const maximum = await maxPerTick(() => done.length, runAll);
+  ok(maximum <= 2 * SLICE_MS, `${maximum} pieces in one tick`);
   deepEqual(done, numbers);
 });

@@ -9,7 +9,7 @@ export const SLICE_MS = 4;
 export class TimeSlices {
   readonly #clock: Clock;
   #sinceMs: number;
-  #turn: Promise<void> | undefined;
+  #tick: Promise<void> | undefined;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -18,21 +18,21 @@ export class TimeSlices {
 
   /** Returns undefined while the time slice lasts, and otherwise a promise for the next tick. */
   next(): Promise<void> | undefined {
-    if (this.#turn !== undefined) return this.#turn;
-    return this.#clock.monotonicMs() - this.#sinceMs >= SLICE_MS ? this.nextTurn() : undefined;
+    if (this.#tick !== undefined) return this.#tick;
+    return this.#clock.monotonicMs() - this.#sinceMs >= SLICE_MS ? this.nextTick() : undefined;
   }
 
   /** Ends the current slice. The next slice begins in a later event-loop tick. */
-  nextTurn(): Promise<void> {
+  nextTick(): Promise<void> {
     const clock = this.#clock;
-    this.#turn ??= new Promise((resolve) => {
+    this.#tick ??= new Promise((resolve) => {
       clock.after(0, () => {
         this.#sinceMs = clock.monotonicMs();
-        this.#turn = undefined;
+        this.#tick = undefined;
         resolve();
       });
     });
-    return this.#turn;
+    return this.#tick;
   }
 
   /** Like Array.filter, but waits for the next tick whenever the slice is used up. */
@@ -40,8 +40,8 @@ export class TimeSlices {
     const wanted: Item[] = [];
     for (const item of items) {
       if (isWanted(item)) wanted.push(item);
-      const turn = this.next();
-      if (turn !== undefined) await turn;
+      const tick = this.next();
+      if (tick !== undefined) await tick;
     }
     return wanted;
   }
@@ -54,21 +54,21 @@ export class TimeSlices {
  * Only the time of the work itself is charged. SharedTimeSlice counts all time that passes in a
  * tick, so with it the fast-path commands of a busy node would delay even the shortest transaction.
  */
-export class TurnWorkQuota {
+export class TickWorkQuota {
   #workedMs = 0;
-  #turnEnd: Promise<void> | undefined;
+  #tickEnd: Promise<void> | undefined;
 
   /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
   async run<Result>(clock: Clock, work: () => Promise<Result>): Promise<Result> {
     while (this.#workedMs >= SLICE_MS) {
-      this.#turnEnd ??= new Promise((resolve) => {
-        clock.atTurnEnd(() => {
+      this.#tickEnd ??= new Promise((resolve) => {
+        clock.atTickEnd(() => {
           this.#workedMs = 0;
-          this.#turnEnd = undefined;
+          this.#tickEnd = undefined;
           resolve();
         });
       });
-      await this.#turnEnd;
+      await this.#tickEnd;
     }
     const sinceMs = clock.monotonicMs();
     const result = work();

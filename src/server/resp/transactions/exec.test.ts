@@ -7,19 +7,19 @@ import { TestStore } from '../test-store.ts';
 
 function connect() {
   const client = new TestConnection(new TestStore());
-  const ask = async (line: string) => String(shown(await client.run(line)));
-  return { client, ask };
+  const run = async (line: string) => String(shown(await client.run(line)));
+  return { client, sendRequest: run };
 }
 
 test('a transaction is limited in words, however short they are', async () => {
-  const { client, ask } = connect();
-  await ask('MULTI');
+  const { client, sendRequest: run } = connect();
+  await run('MULTI');
   const word = Buffer.from('a');
   const words = [Buffer.from('EXISTS')].concat(Array(QUEUED_WORDS_MAX - 2).fill(word));
   equal(shown(await client.runWords(words)), '+QUEUED');
-  equal(await ask('PING'), '+QUEUED');
-  match(await ask('PING'), /more than 200000 words/);
-  match(await ask('EXEC'), /^-EXECABORT/);
+  equal(await run('PING'), '+QUEUED');
+  match(await run('PING'), /more than 200000 words/);
+  match(await run('EXEC'), /^-EXECABORT/);
   equal(client.server.transactions.memory.bytes, 0);
 });
 
@@ -28,41 +28,41 @@ for (const [unit, command] of [
   ['items', 'COMMAND DOCS'],
 ] as const) {
   test(`a transaction whose replies have too many ${unit} changes nothing`, async () => {
-    const { client, ask } = connect();
+    const { client, sendRequest: run } = connect();
     await client.runWords([Buffer.from('SET'), Buffer.from('a'), Buffer.alloc(1_000_000)]);
-    await ask('MULTI');
-    await ask('SET {a}b 1');
-    for (let count = 0; count < 200; count++) await ask(command);
-    match(await ask('EXEC'), /^-ERR the replies of EXEC have more than .*\[VALUE_TOO_LARGE\]$/);
-    equal(await ask('EXISTS {a}b'), '0');
+    await run('MULTI');
+    await run('SET {a}b 1');
+    for (let count = 0; count < 200; count++) await run(command);
+    match(await run('EXEC'), /^-ERR the replies of EXEC have more than .*\[VALUE_TOO_LARGE\]$/);
+    equal(await run('EXISTS {a}b'), '0');
   });
 }
 
 test('watched keys count toward the memory of the node until they are released', async () => {
-  const { client, ask } = connect();
+  const { client, sendRequest: run } = connect();
   const memory = new SharedBudget(2_000);
   Object.assign(client.server.transactions, { memory });
   const releases = [
-    () => ask('UNWATCH'),
-    () => ask('RESET'),
-    () => ask('MULTI').then(() => ask('EXEC')),
+    () => run('UNWATCH'),
+    () => run('RESET'),
+    () => run('MULTI').then(() => run('EXEC')),
     () => forgetTransaction(client.session),
   ];
   for (const release of releases) {
-    equal(await ask('WATCH a b a'), '+OK');
+    equal(await run('WATCH a b a'), '+OK');
     ok(memory.bytes > 0);
-    match(await ask('WATCH c d e f g h i j k'), /^-TRYAGAIN .*watched keys/);
+    match(await run('WATCH c d e f g h i j k'), /^-TRYAGAIN .*watched keys/);
     await release();
     equal(memory.bytes, 0);
   }
 });
 
 test('short commands that create large values end a transaction before the commit', async () => {
-  const { ask } = connect();
-  await ask('MULTI');
-  for (let key = 0; key < 500; key++) await ask(`SETRANGE {a}${key} 16000000 x`);
+  const { sendRequest: run } = connect();
+  await run('MULTI');
+  for (let key = 0; key < 500; key++) await run(`SETRANGE {a}${key} 16000000 x`);
   // After these deletes, the remaining writes would be small enough to commit.
-  for (let key = 1; key < 500; key++) await ask(`DEL {a}${key}`);
-  match(await ask('EXEC'), /^-ERR a transaction or script holds values of more than/);
-  equal(await ask('EXISTS {a}0'), '0');
+  for (let key = 1; key < 500; key++) await run(`DEL {a}${key}`);
+  match(await run('EXEC'), /^-ERR a transaction or script holds values of more than/);
+  equal(await run('EXISTS {a}0'), '0');
 });

@@ -3,10 +3,10 @@
 import { KvorumError } from '../../../base/errors.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
-import { bytesOf, error, type Reply, wholeReply } from '../protocol/reply.ts';
+import { bytesOf, collectReply, error, type Reply } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
 import { addsData, keysOf } from '../session/command-keys.ts';
-import { deniedTo } from '../session/denials.ts';
+import { checkPermission } from '../session/denials.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
 import { runRecorded } from '../session/recorded-call.ts';
 import { TimeSlices } from '../session/time-slices.ts';
@@ -28,16 +28,16 @@ const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing 
 /** Runs EXEC. Rejects with the errors of Store.get and Store.transact. */
 export async function exec(
   call: Call,
-  { commands, isBroken, lack }: OpenTransaction,
+  { commands, isBroken, unsupportedError }: OpenTransaction,
   watched: readonly WatchedKey[],
 ): Promise<Reply> {
-  if (isBroken) return error(`${ABORTED} ${lack}`.trimEnd());
+  if (isBroken) return error(`${ABORTED} ${unsupportedError}`.trimEnd());
   const { keyspace } = call.session;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
-  const named = commands.flatMap((each) => {
+  const commandKeys = commands.flatMap((each) => {
     return isMessage(each) ? [] : keysOf(each.command, each.args);
   });
-  const keys = [...named, ...watched.map(({ key }) => key)];
+  const keys = [...commandKeys, ...watched.map(({ key }) => key)];
   const [first] = keys;
   if (first === undefined) return publish(call, commands, await runAll(call, commands));
   const slot = slotOf(first);
@@ -101,8 +101,8 @@ async function publish(
   if (!commands.some(isMessage)) return replies;
   const all = [...replies];
   const slices = new TimeSlices(call.server.clock);
-  for (const [place, each] of commands.entries()) {
-    if (isMessage(each)) all[place] = await run(call, each);
+  for (const [index, each] of commands.entries()) {
+    if (isMessage(each)) all[index] = await run(call, each);
     await slices.next();
   }
   return all;
@@ -113,13 +113,15 @@ function isMessage({ command }: QueuedCommand): boolean {
 }
 
 async function run(call: Call, { command, args }: QueuedCommand): Promise<Reply> {
-  const here = { ...call, args };
+  const commandCall = { ...call, args };
   try {
     // The user may have lost a permission since the command was queued.
-    const denied = call.session.account.mayAll ? undefined : deniedTo(command, here, 'multi');
+    const denied = call.session.account.mayAll
+      ? undefined
+      : checkPermission(command, commandCall, 'multi');
     // Collect a streamed reply now, because it reads keys lazily and the next command may change
     // them.
-    return denied ?? (await wholeReply(await runRecorded(command, here, 'transaction')));
+    return denied ?? (await collectReply(await runRecorded(command, commandCall, 'transaction')));
   } catch (thrown) {
     const reply = replyOfThrown(thrown);
     if (reply === undefined) throw thrown;

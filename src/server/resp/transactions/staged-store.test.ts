@@ -23,25 +23,25 @@ test('a version changes with a new write and with concurrent counter increments'
 test('a key that was read does not expire within the transaction', async () => {
   const store = new NodeStore();
   const client = new TestConnection(store);
-  const ask = async (line: string) => String(shown(await client.run(line)));
-  await ask('SET lock held');
+  const run = async (line: string) => String(shown(await client.run(line)));
+  await run('SET lock held');
   const read = await store.get({ keyspace: 0 as KeyspaceNumber, key: Buffer.from('lock') });
   ok(read.kind === 'found');
   const values = read.values.map((each) => ({ ...each, expiresAt: store.nowMs - 1_000 }));
   store.nextRead = { ...read, values };
-  await ask('MULTI');
+  await run('MULTI');
   for (const line of ['SET lock stolen NX', 'GET lock', 'APPEND lock !', 'GET lock'])
-    await ask(line);
-  equal(await ask('EXEC'), ',held,5,held!');
+    await run(line);
+  equal(await run('EXEC'), ',held,5,held!');
 });
 
 test('a transaction whose writes are too large fails with an explanation', async () => {
   const client = new TestConnection(new NodeStore());
-  const ask = async (...words: readonly string[]) => {
+  const run = async (...words: readonly string[]) => {
     return String(shown(await client.runWords(words.map((word) => Buffer.from(word)))));
   };
-  await ask('MULTI');
-  for (const key of ['{a}1', '{a}2']) await ask('SET', key, 'x'.repeat(12_000_000));
-  match(await ask('EXEC'), /^-ERR .* 24000008 bytes, and "default" takes 20971520 .*fewer/);
-  equal(await ask('EXISTS', '{a}1'), '0');
+  await run('MULTI');
+  for (const key of ['{a}1', '{a}2']) await run('SET', key, 'x'.repeat(12_000_000));
+  match(await run('EXEC'), /^-ERR .* 24000008 bytes, and "default" takes 20971520 .*fewer/);
+  equal(await run('EXISTS', '{a}1'), '0');
 });

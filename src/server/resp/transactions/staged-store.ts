@@ -8,16 +8,16 @@ import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import {
   type Change,
+  consistentReadLevel,
   decide,
   type GetOutcome,
   type GetRequest,
   type Keyspace,
   type LiveValue,
   mayMissWrites,
-  NO_PLAIN_REQUESTS,
-  type NoAnswer,
+  NO_FAST_PATH,
+  type NoResponse,
   type Store,
-  sureLevel,
   type TransactionItem,
   type VersionVector,
   type WriteOutcome,
@@ -26,7 +26,7 @@ import {
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 
-type KnownOutcome = Exclude<GetOutcome, NoAnswer>;
+type KnownOutcome = Exclude<GetOutcome, NoResponse>;
 
 interface StagedKey {
   readonly key: Buffer;
@@ -61,7 +61,7 @@ function bytesOfValues(values: readonly LiveValue[]): number {
 }
 
 export class StagedStore implements Store {
-  readonly plain = NO_PLAIN_REQUESTS;
+  readonly plain = NO_FAST_PATH;
   readonly #store: Store;
   readonly #keyspace: Keyspace;
   #slot: Slot | undefined;
@@ -71,7 +71,7 @@ export class StagedStore implements Store {
   /** Size of the values in `#keys`. Once it exceeds its limit, the transaction is rejected. */
   #heldBytes = 0;
   /** Side effects that cannot be undone, to be run after the commit. */
-  readonly later: (() => void)[] = [];
+  readonly afterCommit: (() => void)[] = [];
 
   /** If `slot` is undefined, the first key determines it. */
   constructor(store: Store, keyspace: KeyspaceNumber, slot: Slot | undefined) {
@@ -84,25 +84,25 @@ export class StagedStore implements Store {
    * Reads keys concurrently, from a quorum even if the keyspace reads fewer replicas. Returns the
    * outcome of a key that could not be read, if any. Throws the errors of Store.get.
    */
-  async load(keys: Iterable<Buffer>): Promise<NoAnswer | undefined> {
+  async load(keys: Iterable<Buffer>): Promise<NoResponse | undefined> {
     const wanted = new Map([...keys].map((key) => [nameOf(key), key]));
     const outcomes = await Promise.all([...wanted.values()].map((key) => this.#load(key)));
     return outcomes.find((outcome) => outcome !== undefined);
   }
 
   /** Loads one key. Returns synchronously if the key is already loaded. */
-  #load(key: Buffer): MaybePromise<NoAnswer | undefined> {
+  #load(key: Buffer): MaybePromise<NoResponse | undefined> {
     const name = nameOf(key);
     if (this.#keys.has(name)) return undefined;
     const { number: keyspace } = this.#keyspace;
-    const own = Buffer.from(key);
-    const r = sureLevel(this.#keyspace);
-    return thenOrNow(this.#store.get({ keyspace, key: own, r }), (read) => {
+    const keyCopy = Buffer.from(key);
+    const r = consistentReadLevel(this.#keyspace);
+    return thenOrNow(this.#store.get({ keyspace, key: keyCopy, r }), (read) => {
       if (read.kind === 'no-answer') return read;
       const live = read.kind === 'found' ? read.values : [];
       if (!this.#keys.has(name)) this.#hold(bytesOfValues(live));
       const { context } = read;
-      const staged = { key: own, read, live, context, isChanged: false };
+      const staged = { key: keyCopy, read, live, context, isChanged: false };
       if (!this.#keys.has(name)) this.#keys.set(name, staged);
       return undefined;
     });
@@ -127,13 +127,13 @@ export class StagedStore implements Store {
   /** Returns a function that rolls back everything staged after this call. */
   checkpoint(): () => void {
     const before = new Map([...this.#keys].map(([name, staged]) => [name, { ...staged }]));
-    const { length } = this.later;
+    const { length } = this.afterCommit;
     return () => {
       for (const [name, staged] of before) this.#keys.set(name, staged);
       for (const [name, { isChanged }] of this.#keys) {
         if (isChanged && !before.has(name)) this.#keys.delete(name);
       }
-      this.later.length = length;
+      this.afterCommit.length = length;
     };
   }
 
@@ -143,7 +143,7 @@ export class StagedStore implements Store {
   }
 
   get(request: GetRequest): MaybePromise<GetOutcome> {
-    return thenOrNow(this.#loadHere(request), (failed) => failed ?? this.#get(request.key));
+    return thenOrNow(this.#loadInSlot(request), (failed) => failed ?? this.#get(request.key));
   }
 
   #get(key: Buffer): GetOutcome {
@@ -164,34 +164,35 @@ export class StagedStore implements Store {
    */
   #timeOf({ read }: StagedKey): number {
     const values = read.kind === 'found' ? read.values : [];
-    const ends = values.flatMap(({ expiresAt }) => (expiresAt === 0 ? [] : [expiresAt - 1]));
-    return Math.min(this.wallMs(), ...ends);
+    const expiries = values.flatMap(({ expiresAt }) => (expiresAt === 0 ? [] : [expiresAt - 1]));
+    return Math.min(this.wallMs(), ...expiries);
   }
 
   write(request: WriteRequest): MaybePromise<WriteOutcome> {
     const { change, key, keyspace } = request;
-    return thenOrNow(this.#loadHere(request), (failed) => {
+    return thenOrNow(this.#loadInSlot(request), (failed) => {
       if (failed !== undefined) return { ...failed, kind: 'not-applied' };
       if (change.kind !== 'put-all') return this.#write(request);
       return this.#putAll(keyspace, [{ key, ...change }, ...change.others]);
     });
   }
 
-  #write({ condition, context: known, ...asked }: WriteRequest): WriteOutcome {
+  #write({ condition, context: known, ...writeRequest }: WriteRequest): WriteOutcome {
     this.#hold(0);
-    const staged = this.#keys.get(nameOf(asked.key)) as StagedKey;
+    const staged = this.#keys.get(nameOf(writeRequest.key)) as StagedKey;
     const { context } = staged.read;
     // Staged writes do not appear in a context, so contexts are compared by identity.
     const isUnchanged = condition === 'unchanged' && known === staged.context;
     if (condition === 'unchanged' && !isUnchanged) {
       return { kind: 'condition-failed', previous: staged.live[0] };
     }
-    const request = { ...asked, condition: isUnchanged ? undefined : condition };
+    const request = { ...writeRequest, condition: isUnchanged ? undefined : condition };
     const siblings = staged.live.map((value) => ({ ...value, isTombstone: false }));
     const nowMs = this.#timeOf(staged);
     const decision = decide(this.#keyspace, { context, siblings }, request, nowMs);
     if (decision.kind === 'condition-failed') {
-      if (asked.change.kind === 'delete' && condition === undefined) staged.isDeletedInVain = true;
+      if (writeRequest.change.kind === 'delete' && condition === undefined)
+        staged.isDeletedInVain = true;
       return decision;
     }
     this.#writes += 1;
@@ -226,12 +227,16 @@ export class StagedStore implements Store {
    * Loads the request's key. Throws if it is in another slot, because a transaction covers one
    * slot.
    */
-  #loadHere({ keyspace, key }: GetRequest | WriteRequest): MaybePromise<NoAnswer | undefined> {
+  #loadInSlot({ keyspace, key }: GetRequest | WriteRequest): MaybePromise<NoResponse | undefined> {
     const slot = slotOf(key);
     this.#slot ??= slot;
     if (keyspace === this.#keyspace.number && slot === this.#slot) return this.#load(key);
-    const why = 'a transaction has named a key of another slot';
-    throw new KvorumError('BAD_OPTION', why, 'Put its keys into one slot: {user1}:name.');
+    const why = 'the transaction uses a key of another slot';
+    throw new KvorumError(
+      'BAD_OPTION',
+      why,
+      'Put its keys into one slot with a hash tag: {user1}:name.',
+    );
   }
 
   /**
@@ -241,12 +246,12 @@ export class StagedStore implements Store {
   async commit(willRetry: boolean): Promise<WriteOutcome | undefined> {
     this.#hold(0);
     const items = [...this.#keys.values()].map((staged) => this.#itemOf(staged));
-    this.#refuseTooMuch(items);
+    this.#checkIntentSize(items);
     const [first] = items;
     const keyspace = this.#keyspace.number;
-    const isAlone = items.length === 1;
-    if (first === undefined || (isAlone && first.change === undefined)) return undefined;
-    if (!isAlone || this.#keyspace.conflictRule === 'latest') {
+    const isSingleKey = items.length === 1;
+    if (first === undefined || (isSingleKey && first.change === undefined)) return undefined;
+    if (!isSingleKey || this.#keyspace.conflictRule === 'latest') {
       return await this.#store.transact({ keyspace, items }, willRetry);
     }
     // Keyspaces that keep siblings have no multi-key transactions, so use a conditional write.
@@ -257,7 +262,7 @@ export class StagedStore implements Store {
   /**
    * Throws if the changes are too large, because they are first stored as one value, the intent.
    */
-  #refuseTooMuch(items: readonly TransactionItem[]): void {
+  #checkIntentSize(items: readonly TransactionItem[]): void {
     const { limits, name } = this.#keyspace;
     const puts = items.flatMap(({ key, change }) => {
       return change?.kind === 'put' ? [key.length + change.value.length] : [];
@@ -308,7 +313,7 @@ export class StagedStore implements Store {
   }
 
   transact(): never {
-    throw new Error('a transaction has none inside');
+    throw new Error('transactions cannot be nested');
   }
 
   changeLibraries: Store['changeLibraries'] = (change) => this.#store.changeLibraries(change);

@@ -1,0 +1,16 @@
+import { deepEqual, equal } from 'node:assert/strict';
+import { test } from 'node:test';
+import { formatBlockingNodes, formatDurationMs, formatMigration } from './migration-format.ts';
+
+test('shows the migration progress and the dead node that slots wait for', () => {
+  const moves = {
+    ...{ slotsTotal: 8_190, slotsLeft: 5_179, slotsWaiting: 5_179, waitsFor: ['n3'] },
+    ...{ bytesLeft: undefined, bytesPerSecond: undefined, leftMs: 11_200 },
+  };
+  equal(formatMigration(moves), '3011 of 8190 slots moved, 12 s left');
+  deepEqual(formatBlockingNodes(moves), [
+    '  5179 slots wait for n3, down: start it, replace it, or kvorum leave n3 --lost',
+  ]);
+  deepEqual(formatBlockingNodes({ ...moves, slotsWaiting: 0, waitsFor: [] }), []);
+  deepEqual([formatDurationMs(119_000), formatDurationMs(130_000)], ['119 s', '3 min']);
+});

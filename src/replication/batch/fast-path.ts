@@ -1,0 +1,260 @@
+// The fast path for single-key reads and writes whose only option is a time to live. The requests
+// that all clients send in one event-loop tick are collected here and processed together: one log
+// batch, one frame to each peer, and almost no allocation per key.
+//
+//   this node is a primary   local copy ──► prepared reply ──► other replicas confirm or correct
+//   it is not                forwarded to a primary, which does the above (plain-forwarder.ts)
+//
+// A request that does not fit the fast path is declined and goes to the coordinator, for example if
+// the key has several siblings or too few replicas are alive. The fast path makes none of the
+// coordinator's decisions: a batch only recognizes that the replicas agree, and any item that
+// differs becomes an individual request.
+//
+// A client that sends a put and then a get of the same key reads its own write, because both use
+// the same copy in that order. The caller is responsible for the opposite order, because a retried
+// get could see a later put.
+
+import type { ByteSpan } from '../../base/bytes.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import { createFastPathCounters, type UnbatchedReason } from '../../protocol/fast-path-counters.ts';
+import type { FastPathRequests, FastPathValue, PreparedReplies } from '../../protocol/request.ts';
+import { slotOfBytes } from '../../ring/slot.ts';
+import { KeySpan } from '../../storage/engine.ts';
+import type { Coordinator } from '../coordinator/coordinator.ts';
+import { DISK_SLOW_MS } from '../quorum/hedger.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { FastPathCopies } from '../replica/fast-path-copies.ts';
+import type { Meters } from './batch-dependencies.ts';
+import { BatchScheduler } from './batch-scheduler.ts';
+import type { LocalRequests } from './forward-responder.ts';
+import { LinearizableRequests } from './linearizable-requests.ts';
+import { OpenPuts } from './pending-puts.ts';
+import { PlainDeletes } from './plain-deletes.ts';
+import { PlainForwarder } from './plain-forwarder.ts';
+import { PlainReads } from './plain-reads.ts';
+import { PlainWrites } from './plain-writes.ts';
+import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
+
+export class FastPath implements FastPathRequests {
+  readonly counters = createFastPathCounters();
+  readonly copies: FastPathCopies;
+  readonly #context: ReplicationContext;
+  readonly #coordinator: Coordinator;
+  readonly #sets: ReplicaSets;
+  readonly #reads: PlainReads;
+  readonly #writes: PlainWrites;
+  readonly #deletes: PlainDeletes;
+  readonly #forwarder: PlainForwarder;
+  readonly #linearizable: LinearizableRequests;
+  readonly #key = new KeySpan();
+  /** Accepts requests in a linearizable keyspace, but only for slots that this node leads. */
+  readonly led: FastPathRequests = {
+    get: (keyspace, span, replies) => {
+      const rules = this.#sets.rulesOf(keyspace);
+      if (this.#declineReason(rules, 'read') !== undefined) return false;
+      const key = this.#locate(keyspace, span);
+      return this.#linearizable.getLed(rules, key, replies) && this.#recordTraffic(key);
+    },
+    put: (keyspace, span, value, replies) => {
+      const rules = this.#sets.rulesOf(keyspace);
+      if (this.#declineReason(rules, 'write') !== undefined) return false;
+      const key = this.#locate(keyspace, span);
+      return this.#linearizable.putLed(rules, key, value, replies) && this.#recordTraffic(key);
+    },
+    delete: () => false,
+    load: () => undefined,
+  };
+  /** Accepts the requests that another node has forwarded and admitted as a batch. */
+  readonly forwarded: LocalRequests = {
+    get: (key, replies) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || !set.rules.hasReads) return false;
+      return this.#reads.get(set, key, replies) && this.#recordTraffic(key);
+    },
+    put: (key, value, replies) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || set.rules.w === undefined) return false;
+      return this.#writes.put(set, key, value, replies) && this.#recordTraffic(key);
+    },
+    delete: (key, replies) => {
+      const set = this.#setForForwarded(key);
+      if (set === undefined || !hasDeletes(set.rules)) return false;
+      return this.#deletes.delete(set, key, replies) && this.#recordTraffic(key);
+    },
+    load: (key) => this.#load(key),
+  };
+
+  constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
+    const { counters } = this;
+    const copies = new FastPathCopies(context, context.replica);
+    const scheduler = new BatchScheduler(context, () => {
+      this.#reads.endTick();
+      this.#linearizable.endTick();
+    });
+    const sets = new ReplicaSets(context, coordinator, scheduler);
+    const openPuts = new OpenPuts();
+    const dependencies = {
+      context,
+      coordinator,
+      meters,
+      counters,
+      copies,
+      openPuts,
+      sets,
+      scheduler,
+    };
+    this.copies = copies;
+    this.#context = context;
+    this.#coordinator = coordinator;
+    this.#sets = sets;
+    this.#reads = new PlainReads(dependencies);
+    this.#writes = new PlainWrites(dependencies);
+    this.#deletes = new PlainDeletes(dependencies);
+    this.#forwarder = new PlainForwarder(dependencies);
+    this.#linearizable = new LinearizableRequests(dependencies, this.#reads);
+  }
+
+  get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
+    const rules = this.#sets.rulesOf(keyspace);
+    const declineReason = this.#declineReason(rules, 'read');
+    if (declineReason !== undefined) return this.#decline(declineReason);
+    const key = this.#locate(keyspace, span);
+    if (rules.keyspace.isLinearizable) {
+      return this.#linearizable.get(rules, key, replies)
+        ? this.#accept('local')
+        : this.#decline('key');
+    }
+    const set = this.#setForClient(rules, key, replies);
+    if (set === undefined) {
+      const isForwarded = replies.mayForward && this.#forwarder.get(rules, key, replies);
+      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+    }
+    if (this.#reads.get(set, key, replies)) return this.#accept('local');
+    return this.#decline(set.readable.length < set.r - 1 ? 'replicas' : 'key');
+  }
+
+  put(
+    keyspace: KeyspaceNumber,
+    span: ByteSpan,
+    value: FastPathValue,
+    replies: PreparedReplies,
+  ): boolean {
+    const rules = this.#sets.rulesOf(keyspace);
+    const declineReason = this.#declineReason(rules, 'write');
+    if (declineReason !== undefined) return this.#decline(declineReason);
+    const { ttlMs } = rules.keyspace;
+    if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
+    const key = this.#locate(keyspace, span);
+    if (rules.keyspace.isLinearizable) {
+      const isAccepted = this.#linearizable.put(rules, key, value, replies);
+      return isAccepted ? this.#accept('local') : this.#decline('key');
+    }
+    const set = this.#setForClient(rules, key, replies);
+    if (set === undefined) {
+      const isForwarded = replies.mayForward && this.#forwarder.put(rules, key, value, replies);
+      return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+    }
+    if (this.#writes.put(set, key, value, replies)) return this.#accept('local');
+    return this.#decline(set.isWritable ? 'key' : 'replicas');
+  }
+
+  delete(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
+    const rules = this.#sets.rulesOf(keyspace);
+    const declineReason = hasDeletes(rules) ? this.#declineReason(rules, 'write') : 'keyspace';
+    if (declineReason !== undefined) return this.#decline(declineReason);
+    const { view } = this.#context;
+    const key = this.#locate(keyspace, span);
+    const set = this.#sets.setOf(rules, key);
+    if (set !== undefined && view.leader(set.keyspace, key.slot) === view.self) {
+      if (this.#deletes.delete(set, key, replies)) return this.#accept('local');
+      return this.#decline(set.isWritable ? 'key' : 'replicas');
+    }
+    // A client is never redirected from one primary to another.
+    const mayForward = set !== undefined || replies.mayForward;
+    const isForwarded = mayForward && this.#forwarder.delete(rules, key, replies);
+    return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+  }
+
+  load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {
+    return this.#load(this.#locate(keyspace, span));
+  }
+
+  /**
+   * Loads a key from disk. Does not wait long for a slow disk, because an individual request can
+   * use other replicas.
+   */
+  #load(key: KeySpan): Promise<void> | undefined {
+    const { clock, engine } = this.#context;
+    const { ownDisk } = this.#coordinator;
+    const loading = engine.load({ keyspace: key.keyspace, slot: key.slot, key: key.view() });
+    if (loading === undefined) return undefined;
+    return new Promise((resolve) => {
+      const waiting = { deadlineMs: clock.monotonicMs() + DISK_SLOW_MS, giveUp: resolve };
+      ownDisk.add(waiting);
+      loading.then(() => {
+        ownDisk.delete(waiting);
+        resolve();
+      });
+    });
+  }
+
+  /**
+   * Sends all queued batches and discards the replica sets. Call this before the topology changes.
+   */
+  renew(): void {
+    this.#sets.reset();
+    this.#coordinator.stores.sendAll();
+  }
+
+  /** Returns why no request of this kind can currently be batched, or undefined if it can be. */
+  #declineReason(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
+    const { admission, view } = this.#context;
+    const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
+    if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
+    return admission.isFull(kind) ? 'overload' : undefined;
+  }
+
+  /** Returns the key's replica set, or undefined if another node should coordinate the request. */
+  #setForClient(rules: Rules, key: KeySpan, replies: PreparedReplies): ReplicaSet | undefined {
+    const set = this.#sets.setOf(rules, key);
+    if (set === undefined || this.#context.rebuild.isRebuilding(key)) return undefined;
+    return this.#forwarder.hasOpenWrite(key, replies) ? undefined : set;
+  }
+
+  #setForForwarded(key: KeySpan): ReplicaSet | undefined {
+    const { rebuild, view } = this.#context;
+    const rules = this.#sets.rulesOf(key.keyspace);
+    if (rules.keyspace.isLinearizable || view.isOverruled(key.keyspace)) return undefined;
+    const set = this.#sets.setOf(rules, key);
+    // A node that has just started would skip live primaries and rely on its stale copy.
+    return set?.hasUnknownHolder || rebuild.isRebuilding(key) ? undefined : set;
+  }
+
+  #accept(route: 'local' | 'forwarded'): true {
+    this.counters.batched[route] += 1;
+    return this.#recordTraffic(this.#key);
+  }
+
+  /** Counts a declined request. The coordinator records its traffic. */
+  #decline(reason: UnbatchedReason): false {
+    this.counters.unbatched[reason] += 1;
+    return false;
+  }
+
+  #recordTraffic({ slot }: KeySpan): true {
+    this.#context.traffic.note(slot);
+    return true;
+  }
+
+  #locate(keyspace: KeyspaceNumber, { bytes, from, length }: ByteSpan): KeySpan {
+    const key = this.#key;
+    key.keyspace = keyspace;
+    key.slot = slotOfBytes(bytes, from, length);
+    key.pointAt(bytes, from, length);
+    return key;
+  }
+}
+
+function hasDeletes({ hasReads, keyspace, w }: Rules): boolean {
+  return hasReads && w !== undefined && !keyspace.isLinearizable;
+}

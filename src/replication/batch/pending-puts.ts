@@ -1,0 +1,157 @@
+// Tracks this node's fast-path puts that are still waiting for other replicas. A client may
+// pipeline several puts of one key, and the last put must win. So if a put leaves its batch,
+// because a replica knew of other writes or is unreachable, only the last pending put of that key
+// continues as an individual write, which may be repeated. That write replaces the earlier puts,
+// and they share its outcome. Until the outcome is known, batches accept no request for the key. A
+// put also shares the outcome of a later put that has overtaken it.
+
+import { SLOT_COUNT } from '../../base/ids.ts';
+import { compareDots, type Dot } from '../../causality/dot.ts';
+import type { PlainObject } from '../../causality/plain-object.ts';
+import type { WriteOutcome } from '../../protocol/request.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+
+/** The part of PutBatch that OpenPuts uses. */
+export interface OpenBatch {
+  readonly firstDot: Dot;
+  readonly firstSequence: number;
+  mayShareKeysWith(other: this): boolean;
+  resumeLast(names: ReadonlySet<string>): Iterable<string>;
+  whenFinished(): Promise<void>;
+}
+
+/** A put that has finished while earlier puts are still pending. */
+interface Overtaking {
+  readonly dot: Dot;
+  readonly outcome: Promise<WriteOutcome>;
+}
+
+export class OpenPuts {
+  /** The pending batches, in the order in which they were started. */
+  readonly #batches = new Set<OpenBatch>();
+  /** Maps a key to the outcome of its put that has left its batch. */
+  readonly #resumed = new Map<string, Promise<WriteOutcome>>();
+  /** The last overtaking put of each key, in order of completion. */
+  readonly #overtaking = new Map<string, Overtaking>();
+
+  /** For each slot, the sequence number of its latest put in any keyspace. */
+  readonly #lastSequences = new Float64Array(SLOT_COUNT);
+
+  /** Dot of the oldest pending put. */
+  #firstDot: Dot | undefined;
+
+  /** Registers a batch. Must be called when the batch gets its first put. */
+  add(batch: OpenBatch): void {
+    this.#batches.add(batch);
+    this.#firstDot ??= batch.firstDot;
+  }
+
+  delete(batch: OpenBatch): void {
+    this.#batches.delete(batch);
+    this.#firstDot = undefined;
+    for (const { firstDot } of this.#batches) this.#firstDot ??= firstDot;
+    for (const [name, { dot }] of this.#overtaking) {
+      if (this.#isOpenBefore(dot)) break;
+      this.#overtaking.delete(name);
+    }
+  }
+
+  /** Whether an earlier batch that may contain puts of the same keys is still pending. */
+  hasOpenBefore(batch: OpenBatch): boolean {
+    for (const earlier of this.#batches) {
+      if (earlier === batch) break;
+      if (earlier.mayShareKeysWith(batch)) return true;
+    }
+    return false;
+  }
+
+  /** Records a finished put. Must be called if earlier puts of its key may still be pending. */
+  recordFinished(name: string, put: Overtaking): void {
+    if (!this.#isOpenBefore(put.dot) || this.laterThan(name, put.dot) !== undefined) return;
+    this.#overtaking.delete(name);
+    this.#overtaking.set(name, put);
+  }
+
+  /** Returns the outcome of a finished put of the key that is later than the put with this dot. */
+  laterThan(name: string, dot: Dot): Promise<WriteOutcome> | undefined {
+    const put = this.#overtaking.get(name);
+    return put !== undefined && compareDots(put.dot, dot) > 0 ? put.outcome : undefined;
+  }
+
+  #isOpenBefore(dot: Dot): boolean {
+    return this.#firstDot !== undefined && compareDots(this.#firstDot, dot) < 0;
+  }
+
+  /**
+   * Whether a pending put of this copy may have lost to an older write with a later timestamp. Such
+   * a put will be repeated, and its client must not see the older value after the put.
+   */
+  mayHaveLost({ dotActor, actors, counters, entryCount }: PlainObject): boolean {
+    const first = this.#firstDot;
+    if (first === undefined || dotActor === first.actor) return false;
+    for (let i = 0; i < entryCount; i++) {
+      if (actors[i] === first.actor) return (counters[i] as number) >= first.counter;
+    }
+    return false;
+  }
+
+  recordWritten({ slot }: KeySpan, sequence: number): void {
+    this.#lastSequences[slot] = sequence;
+  }
+
+  /** Returns false if the key certainly has no pending put. */
+  mayBeOpen(key: KeySpan): boolean {
+    const last = this.#lastSequences[key.slot] as number;
+    if (last === 0) return false;
+    const [first] = this.#batches;
+    return (first !== undefined && first.firstSequence <= last) || this.isResumed(key);
+  }
+
+  isResumed(key: KeySpan): boolean {
+    return this.#resumed.size > 0 && this.#resumed.has(nameOf(key));
+  }
+
+  outcomeOf(name: string): Promise<WriteOutcome> | undefined {
+    return this.#resumed.get(name);
+  }
+
+  /**
+   * Continues the last pending put of each of these keys as an individual write, unless it already
+   * is one.
+   */
+  resume(names: Iterable<string>): void {
+    const wanted = new Set(names);
+    for (const name of this.#resumed.keys()) wanted.delete(name);
+    for (const batch of [...this.#batches].reverse()) {
+      if (wanted.size === 0) return;
+      for (const name of batch.resumeLast(wanted)) wanted.delete(name);
+    }
+  }
+
+  /**
+   * Records the outcome promise of a put that continues as an individual write. Must be called for
+   * each such put.
+   */
+  recordResumed(name: string, dot: Dot, outcome: Promise<WriteOutcome>): void {
+    this.#resumed.set(name, outcome);
+    const end = () => {
+      this.#resumed.delete(name);
+      this.recordFinished(name, { dot, outcome });
+    };
+    outcome.then(end, end);
+  }
+
+  /**
+   * Resolves when the puts with sequence numbers up to `sequence` have an outcome. A read that saw
+   * these puts could miss them if it were retried earlier.
+   */
+  async whenFinal(sequence: number, name: string): Promise<void> {
+    const seen = [...this.#batches].filter((batch) => batch.firstSequence <= sequence);
+    await Promise.all(seen.map((batch) => batch.whenFinished()));
+    await this.#resumed.get(name)?.catch(() => {});
+  }
+}
+
+export function nameOf(key: KeySpan): string {
+  return `${key.keyspace}:${key.view().toString('latin1')}`;
+}

@@ -1,0 +1,338 @@
+// Reads and writes local copies for fast-path requests (batch/fast-path.ts), directly on the
+// encoded bytes and without allocating an object per key. It handles the common cases: copies with
+// one sibling, and absent keys. A write to any other in-memory copy is decoded and applied by
+// Replica, but is still part of its batch.
+
+import { ByteSpan, ByteWriter } from '../../base/bytes.ts';
+import type { Actor, Dot } from '../../causality/dot.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import {
+  isReplacedBy,
+  PlainObject,
+  type PlainPut,
+  successorBytesMax,
+  writeSuccessor,
+} from '../../causality/plain-object.ts';
+import { hasEarlierIncarnations } from '../../causality/pruning.ts';
+import { EMPTY_OBJECT, type ObjectVersion } from '../../causality/siblings.ts';
+import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
+import type { BatchItems } from '../../protocol/batch-items.ts';
+import { DigestSum } from '../../protocol/hash-tree.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
+import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
+import type { Growth } from '../../storage/engine-key.ts';
+import type { Replica, VersionOptions } from './replica.ts';
+import type { ReplicaContext } from './replica-context.ts';
+
+const NOTHING = Buffer.alloc(0);
+
+/** Special results of compare(), which otherwise returns a sequence number. */
+export const DIFFERS = -1;
+export const ON_DISK = -2;
+/** A result of delete(): the key has no value, and nothing was written. */
+export const NOTHING_TO_DELETE = -1;
+
+export class FastPathCopies implements FoundCopy {
+  /** The copy found by the last peek(). It is valid until the next engine call. */
+  readonly copy = new PlainObject();
+  /** The value of the copy found by peek(), set by loadValue(). */
+  readonly value = new ByteSpan();
+  /** The context of the copy, set by loadValue() and by put(). */
+  readonly context = new ByteSpan();
+  /**
+   * Whether the context written by the last put() has several incarnations of a node (pruning.ts).
+   */
+  hasEarlierIncarnations = false;
+  /**
+   * A promise that the last put() must await in addition to its sequence number, because the engine
+   * may delay writes.
+   */
+  durable: Promise<void> | undefined;
+  /** Whether the key had a live value before the last delete(). */
+  hadValue = false;
+  /** Sequence number of the copy found by the last peek(); 0 if there is none. */
+  sequence = 0;
+  readonly #context: ReplicaContext;
+  readonly #replica: Replica;
+  readonly #digest = new DigestSum();
+  readonly #found = new StoredSpan();
+  readonly #incoming = new PlainObject();
+  readonly #watermark = new PlainObject();
+  readonly #change = new ChangeView();
+  /** Whether the last peek() needed the disk. */
+  #isOnDisk = false;
+  /** The last put, with its dot. */
+  readonly written: PlainPut = {
+    isDelete: false,
+    actor: 0 as Actor,
+    counter: 0,
+    time: 0,
+    expiresAt: 0,
+    value: NOTHING,
+    valueFrom: 0,
+    valueLength: 0,
+  };
+
+  constructor(context: ReplicaContext, replica: Replica) {
+    this.#context = context;
+    this.#replica = replica;
+  }
+
+  /**
+   * Looks up the local copy in memory. Returns `other` if the copy is on disk or not in the
+   * fast-path format, so that only Replica can read it.
+   */
+  peek(key: KeySpan): 'found' | 'absent' | 'other' {
+    const found = this.#found;
+    this.sequence = 0;
+    const peeked = this.#context.engine.peek(key, found);
+    this.#isOnDisk = peeked === 'on-disk';
+    if (peeked === 'absent') return peeked;
+    if (peeked === 'on-disk') return 'other';
+    this.sequence = found.sequence;
+    const { copy } = this;
+    return copy.read(found.bytes, found.from, found.length) ? 'found' : 'other';
+  }
+
+  get expiresAt(): number {
+    return this.copy.expiresAt;
+  }
+
+  get dot(): Dot {
+    return { actor: this.copy.dotActor as Actor, counter: this.copy.dotCounter };
+  }
+
+  get time(): HybridTime {
+    return this.copy.time;
+  }
+
+  /**
+   * Points `value` and `context` at the copy found by peek(). Returns whether the copy has a live
+   * value.
+   */
+  loadValue(): boolean {
+    const { copy } = this;
+    const { bytes, expiresAt, isTombstone, valueFrom, valueLength } = copy;
+    copy.pointAtContext(this.context);
+    if (isTombstone) return false;
+    this.value.pointAt(bytes, valueFrom, valueLength);
+    return expiresAt === 0 || expiresAt > this.#context.view.wallMs();
+  }
+
+  /**
+   * Writes a value that replaces all known siblings of the key, and appends the new object to
+   * `items`. Returns the sequence number of the write, or 0, with nothing changed, if
+   * Replica.write() must handle it. The leader of a slot passes `time`, which must be later than
+   * the copy's timestamp.
+   */
+  put(
+    keyspace: Keyspace,
+    key: KeySpan,
+    value: FastPathValue,
+    items: BatchItems,
+    time?: HybridTime,
+  ): number {
+    const { actor } = this.#context;
+    if (actor.isStale || !this.#replica.isFree(key)) return 0;
+    const put = this.#beginWrite(false);
+    put.expiresAt = value.expiresAt;
+    put.value = value.bytes;
+    put.valueFrom = value.from;
+    put.valueLength = value.length;
+    const sequence = this.#putEncoded(keyspace, key, items, time);
+    if (sequence > 0 || time !== undefined) return sequence;
+    return this.#writeDecoded(keyspace, key, items, {});
+  }
+
+  #putEncoded(
+    keyspace: Keyspace,
+    key: KeySpan,
+    items: BatchItems,
+    time: HybridTime | undefined,
+  ): number {
+    const { actor } = this.#context;
+    const before = this.#plainCopyOf(key);
+    if (before === null) return 0;
+    if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
+    if (time !== undefined && before !== undefined) {
+      if (before.isCounted) return 0;
+      // A watermark has no timestamp that the leader could compare with its own.
+      if (before === this.#watermark || before.time >= time) return 0;
+    }
+    const put = this.written;
+    put.actor = actor.current;
+    put.counter = actor.last.counter + 1;
+    put.time = time ?? this.#replica.nextTime();
+    const at = items.begin(key, successorBytesMax(before, put));
+    const end = writeSuccessor(items.buffer, at, before, put);
+    if (end === 0 || end - at > keyspace.limits.objectBytesMax) return 0;
+    actor.nextCounter();
+    const after = this.#incoming;
+    after.read(items.buffer, at, end - at);
+    const sequence = this.#store(key, before, after);
+    if (sequence === 0) return 0;
+    items.end(at, end);
+    after.pointAtContext(this.context);
+    return sequence;
+  }
+
+  /**
+   * Deletes a key on its leader, after a quorum has confirmed the leader's copy, and appends the
+   * tombstone to `items`. Returns the same results as put(), or NOTHING_TO_DELETE.
+   */
+  delete(keyspace: Keyspace, key: KeySpan, items: BatchItems, options: VersionOptions): number {
+    if (this.#context.actor.isStale || !this.#replica.isFree(key)) return 0;
+    const put = this.#beginWrite(true);
+    put.expiresAt = 0;
+    put.valueLength = 0;
+    const peeked = this.peek(key);
+    this.hadValue = peeked === 'found' && this.loadValue();
+    if (!this.hadValue) {
+      if (peeked !== 'other' && options.coverage === 'all') return NOTHING_TO_DELETE;
+    } else if (options.mayDerive && keyspace.conflictRule !== 'merge') {
+      const sequence = this.#putEncoded(keyspace, key, items, undefined);
+      if (sequence > 0) return sequence;
+    }
+    return this.#writeDecoded(keyspace, key, items, options);
+  }
+
+  #beginWrite(isDelete: boolean): PlainPut {
+    this.durable = undefined;
+    this.hasEarlierIncarnations = false;
+    this.written.isDelete = isDelete;
+    return this.written;
+  }
+
+  /**
+   * The general form of #putEncoded(). It handles counters, siblings, contexts with several
+   * incarnations of a node, and an engine that must seal a memtable or delay the write.
+   */
+  #writeDecoded(
+    keyspace: Keyspace,
+    key: KeySpan,
+    items: BatchItems,
+    options: VersionOptions,
+  ): number {
+    const { engine } = this.#context;
+    const found = this.#found;
+    const peeked = engine.peek(key, found);
+    if (peeked === 'on-disk') return 0;
+    const stored =
+      peeked === 'found'
+        ? { value: Buffer.from(found.view()), sequence: found.sequence }
+        : undefined;
+    const put = this.written;
+    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+    const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
+    const change: Change = put.isDelete
+      ? { kind: 'delete' }
+      : { kind: 'put', value, expiresAt: put.expiresAt };
+    const applied = this.#replica.tryWrite(keyspace, at, { change, stored, options });
+    if (applied === undefined) return 0;
+    if (applied.kind === 'condition-failed') return NOTHING_TO_DELETE;
+    this.hadValue = applied.previous !== undefined;
+    const { context, dot, durable, object } = applied;
+    const start = items.begin(key, object.length);
+    items.end(start, start + object.copy(items.buffer, start));
+    put.actor = dot.actor;
+    put.counter = dot.counter;
+    const encodedContext = new ByteWriter(64);
+    writeVector(encodedContext, context);
+    this.context.pointAt(encodedContext.view());
+    this.durable = durable;
+    this.hasEarlierIncarnations = hasEarlierIncarnations(context);
+    return engine.lastSequence();
+  }
+
+  /**
+   * Merges an object from another node into the local copy. Returns the sequence number of the
+   * write if the object replaces the copy, or 0, with nothing changed, if Replica.merge() must
+   * handle it.
+   */
+  merge(key: KeySpan, object: ByteSpan): number {
+    const replica = this.#replica;
+    const incoming = this.#incoming;
+    if (!incoming.read(object.bytes, object.from, object.length)) return 0;
+    if (!replica.isFree(key) || !this.#context.actor.knowsAllOf(incoming)) return 0;
+    const before = this.#plainCopyOf(key);
+    if (before === null || (before !== undefined && !isReplacedBy(before, incoming))) return 0;
+    replica.observeCopy(this.#context.view.keyspace(key.keyspace), incoming.time);
+    return this.#store(key, before, incoming);
+  }
+
+  /**
+   * Compares the local copy with another node's version, which is empty if that node has no copy.
+   * Returns the copy's sequence number if they are equal, 0 if neither node has a copy, ON_DISK if
+   * the copy must be read first, and DIFFERS if the versions differ or the copy is not in the
+   * fast-path format.
+   */
+  compare(key: KeySpan, version: ByteSpan): number {
+    const peeked = this.peek(key);
+    if (peeked === 'absent') return version.length === 0 ? 0 : DIFFERS;
+    if (peeked === 'other') return this.#isOnDisk ? ON_DISK : DIFFERS;
+    const { bytes, from, versionEnd } = this.copy;
+    if (version.length !== versionEnd - from) return DIFFERS;
+    for (let i = 0; i < version.length; i++) {
+      if (bytes[from + i] !== version.bytes[version.from + i]) return DIFFERS;
+    }
+    return this.sequence;
+  }
+
+  /**
+   * Returns the local copy, or `#watermark` for an absent key in a purged slot. Returns undefined
+   * if nothing is known about the key, and null if the copy is on disk or not in the fast-path
+   * format.
+   */
+  #plainCopyOf(key: KeySpan): PlainObject | undefined | null {
+    const peeked = this.peek(key);
+    if (peeked !== 'absent') return peeked === 'found' ? this.copy : null;
+    const absent = this.#context.watermarks.objectAt(key);
+    if (absent === EMPTY_OBJECT) return undefined;
+    return this.#watermark.readAbsent(absent.context) ? this.#watermark : null;
+  }
+
+  /**
+   * Writes `after` to the engine and returns its sequence number, or 0 if the fast path cannot
+   * write it. `known` is the result of #plainCopyOf().
+   */
+  #store(key: KeySpan, known: PlainObject | undefined, after: PlainObject): number {
+    const { dead } = this.#context;
+    const before = known === this.#watermark ? undefined : known;
+    const { expiresAt, isTombstone } = after;
+    const dies = isTombstone || expiresAt !== 0;
+    // Replica must write the first dead or expiring object of a slot, because the slot's mark is
+    // written with it.
+    if (dies && dead.missingMark(key).length > 0) return 0;
+    const change = this.#change;
+    change.kind = VALUE;
+    const wasLive = before !== undefined && !before.isTombstone;
+    change.growth = (Number(!isTombstone) - Number(wasLive)) as Growth;
+    change.key.keyspace = key.keyspace;
+    change.key.slot = key.slot;
+    change.key.pointAt(key.bytes, key.from, key.length);
+    change.value.pointAt(after.bytes, after.from, after.length);
+    const digest = this.#digest;
+    digest.begin(this.#context.digestSeed, key.keyspace, key);
+    if (before !== undefined) digest.add(before.bytes, before.from);
+    digest.add(after.bytes, after.from);
+    change.digestHigh = digest.high;
+    change.digestLow = digest.low;
+    const sequence = this.#context.engine.put(change, this.#replica.time);
+    if (sequence === 0) return 0;
+    this.#replica.noteWritten(key, before, after);
+    if (dies) dead.note(key, isTombstone ? 0 : expiresAt);
+    if (dies || (before !== undefined && before.expiresAt !== 0)) {
+      this.#context.expiring.note(key, versionOf(before), versionOf(after));
+    }
+    return sequence;
+  }
+}
+
+/** Returns the version metadata of a copy, for ExpiringKeys. */
+function versionOf(copy: PlainObject | undefined): ObjectVersion {
+  if (copy === undefined) return EMPTY_OBJECT;
+  const { dotActor, dotCounter, time, expiresAt, isTombstone } = copy;
+  const dot = { actor: dotActor as Actor, counter: dotCounter };
+  return { context: EMPTY_VECTOR, siblings: [{ dot, time, expiresAt, isTombstone }] };
+}

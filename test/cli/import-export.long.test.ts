@@ -1,0 +1,374 @@
+// Imports from real Redis 7, Redis 8 and Valkey 9 servers with every supported method, and compares
+// the data key by key. Then exports a cluster and imports the export.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { gunzipSync } from 'node:zlib';
+import {
+  fillWithEveryType,
+  LIBRARY,
+  type Listing,
+  listServer,
+  SOURCE_TOOLS,
+  startSourceCluster,
+  TestSource,
+} from '../../src/admin/transfer/test-source-server.ts';
+import { parseRead } from '../../src/client/kv-reply.ts';
+import type { RespConnection } from '../../src/client/resp-connection.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import {
+  PROGRAM,
+  type RunningCluster,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
+import { requires, toolPath } from '../support/tools.ts';
+
+const KEYS = 300;
+const EXPIRES_AT = 4_102_444_800_123;
+const PARTIAL = 6;
+const MIB = 1024 * 1024;
+
+let cluster: RunningCluster;
+let directory: string;
+let connection: RespConnection;
+
+before(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'kvorum-moving-'));
+  cluster = await startCluster({ nodes: 3 });
+  connection = await cluster.connect(1, { timeoutMs: 60_000 });
+});
+
+after(async () => {
+  await connection.close();
+  await cluster.stop();
+  await rm(directory, { recursive: true });
+});
+
+const path = (name: string) => join(directory, name);
+const urlFlags = () => ['--url', cluster.nodes[0]?.url ?? ''];
+const kvorum = (...args: string[]) => runKvorum([...args, ...urlFlags()]);
+const listTarget = () => listServer(connection, ['0', '3', '9']);
+
+/** Runs `kvorum import` and returns its exit code and the counts that are not 0. */
+async function runImport(args: string[], stdin?: Buffer): Promise<Record<string, unknown>> {
+  const { stdout, stderr, code } = await runKvorum(['import', '--json', ...args, ...urlFlags()], {
+    stdin,
+  });
+  ok(code === 0 || code === PARTIAL, stderr);
+  const { seconds, ...fields } = JSON.parse(stdout);
+  const isSet = (value: unknown) => value !== 0 && JSON.stringify(value) !== '{}';
+  return {
+    code,
+    ...Object.fromEntries(Object.entries(fields).filter(([, value]) => isSet(value))),
+  };
+}
+
+async function clearTarget(): Promise<void> {
+  equal(await connection.send('FLUSHALL'), 'OK');
+  equal(await connection.send('FUNCTION', 'FLUSH'), 'OK');
+}
+
+/** Splits a listing into its strings and the number of keys of each other type. */
+function split(listing: Listing) {
+  const strings: Listing = {};
+  const others: Record<string, number> = {};
+  for (const [name, content] of Object.entries(listing)) {
+    if (/@\d+$/.test(content)) strings[name] = content;
+    else others[content] = (others[content] ?? 0) + 1;
+  }
+  return { strings, others };
+}
+
+async function readSortedLines(file: string): Promise<string[]> {
+  return (await readFile(file, 'utf8')).trimEnd().split('\n').toSorted();
+}
+
+for (const tool of SOURCE_TOOLS) {
+  describe(`from ${tool}`, requires(tool), () => {
+    let source: TestSource;
+
+    before(async () => {
+      source = await TestSource.start(
+        tool,
+        '--appendonly',
+        'yes',
+        '--repl-diskless-sync-delay',
+        '0',
+      );
+      await fillWithEveryType(source, tool);
+      await source.runAll(Array.from({ length: KEYS }, (_, n) => `SET k${n} v${n}`));
+      await source.rewriteLog();
+      await source.runAll([
+        ...['DEL k0', 'APPEND k1 more', 'INCR counter', 'EXPIRE k2 100000', 'PERSIST expiring'],
+        ...['MULTI', 'RENAME k3 renamed', 'MOVE k4 3', 'EXEC', 'SUNIONSTORE k5 set', 'SADD k5 c'],
+        ...['SET list string', 'SWAPDB 3 9'],
+      ]);
+      await source.run('SAVE');
+    });
+    after(() => source.stop());
+
+    async function expectEverything(from: string, stdin?: Buffer): Promise<void> {
+      await clearTarget();
+      const { strings, others } = split(await source.list());
+      deepEqual(await runImport([from, '--skip-unsupported'], stdin), {
+        code: PARTIAL,
+        written: Object.keys(strings).length,
+        skipped: Object.values(others).reduce((sum, count) => sum + count),
+        functions: 1,
+        leftOut: others,
+      });
+      deepEqual(await listTarget(), strings);
+      equal(await connection.send('FCALL', 'hi', 0), 7);
+    }
+
+    it('imports the RDB file', () => expectEverything(join(source.directory, 'dump.rdb')));
+    it('imports the AOF directory', () =>
+      expectEverything(join(source.directory, 'appendonlydir')));
+    it('imports from the running server', () => expectEverything(source.url));
+
+    it('imports the output of redis-cli --rdb -', async () => {
+      // Valkey sends an older RDB version to its CLI, and then fails on hash fields with an expiry.
+      if (tool === 'valkey9') await source.run('DEL', 'expiring-fields', 'large-expiring-fields');
+      const cli = join(dirname(toolPath(tool)), 'redis-cli');
+      const args = ['-p', String(source.port), '--rdb', '-'];
+      const { stdout } = await promisify(execFile)(cli, args, {
+        encoding: 'buffer',
+      });
+      await expectEverything('-', stdout);
+    });
+
+    it('moves keys from a cluster with import and with MIGRATE', async (t) => {
+      const [low, high] = await startSourceCluster(tool);
+      t.after(() => Promise.all([low.stop(), high.stop()]));
+      const databases = tool === 'valkey9' ? [3, 0] : [0];
+      const ownerOf = (key: string) => (slotOf(Buffer.from(key)) < 8_192 ? low : high);
+      for (const database of databases) {
+        for (const node of [low, high]) await node.run('SELECT', database);
+        const keys = Array.from({ length: 200 }, (_, n) => `k${n}`);
+        const set = (key: string, n: number) => {
+          return ownerOf(key).run('SET', key, `${database}.${n}`, 'PXAT', EXPIRES_AT + n);
+        };
+        await Promise.all(keys.map(set));
+      }
+      await high.run('FUNCTION', 'LOAD', LIBRARY);
+      const expected = { ...(await low.list()), ...(await high.list()) };
+      await clearTarget();
+      if (tool === 'valkey9') {
+        deepEqual(await runImport([`${low.url}/3`]), { code: 0, written: 200, functions: 1 });
+        ok(Object.keys(await listTarget()).every((name) => name.startsWith('3:')));
+      }
+      const same = tool === 'valkey9' ? { same: 200 } : {};
+      deepEqual(await runImport([low.url]), { code: 0, written: 200, functions: 1, ...same });
+      deepEqual(await listTarget(), expected);
+
+      await ownerOf('moved').run('SET', 'moved', 'abc'.repeat(100));
+      const { hostname, port } = new URL(cluster.nodes[0]?.url ?? '');
+      equal(await ownerOf('moved').run('MIGRATE', hostname, port, 'moved', 0, 60_000), 'OK');
+      equal(String(await connection.send('GET', 'moved')), 'abc'.repeat(100));
+    });
+  });
+}
+
+describe('an import with unsupported or incomplete data', requires('redis7'), () => {
+  let source: TestSource;
+  before(async () => {
+    source = await TestSource.start('redis7', '--databases', '32');
+    await clearTarget();
+  });
+  after(() => source.stop());
+
+  it('lists unsupported keys, and writes nothing without --skip-unsupported', async () => {
+    await source.runAll(['MSET a 1 b 2 c 3', 'RPUSH queue a', `SET ${'k'.repeat(17_000)} v`]);
+    // Keyspace 1 keeps siblings, and accepts values of up to 7 MiB.
+    await source.runAll(['SELECT 20', 'SET far v', 'SELECT 1', `SETRANGE large ${8 * MIB} x`]);
+    const { code, stderr } = await kvorum('import', source.url);
+    equal(code, 2);
+    match(stderr, /list: 1 \(queue\)/);
+    equal(await connection.send('DBSIZE'), 0);
+    deepEqual(await runImport([source.url, '--skip-unsupported']), {
+      code: PARTIAL,
+      written: 3,
+      skipped: 4,
+      leftOut: {
+        list: 1,
+        'key of more than 16 KiB': 1,
+        'key for keyspace 20, which does not exist': 1,
+        'value over the object-max of its keyspace': 1,
+      },
+    });
+  });
+
+  it('keeps and lists keys that the source has deleted, unless --mirror is set', async () => {
+    await source.runAll(['FLUSHALL', 'SELECT 0', 'MSET a 1 b new']);
+    for (const words of ['SELECT 9', 'SET unrelated v', 'SELECT 0']) {
+      await connection.send(...words.split(' '));
+    }
+    const { code, stdout } = await kvorum('import', source.url, '--overwrite');
+    equal(code, 0);
+    match(stdout, /Remaining: 1 key .*--mirror.*\n {2}keyspace default: 1 \(c\)/);
+    match(
+      (await kvorum('import', source.url, '--mirror', '--dry-run')).stdout,
+      /Would be deleted: 1/,
+    );
+    deepEqual(await runImport([source.url, '--mirror']), { code: 0, written: 2, deleted: 1 });
+    deepEqual(await listTarget(), { '0:a': '1@0', '0:b': 'new@0', '9:unrelated': 'v@0' });
+  });
+
+  it('imports the intact part of a truncated log, and rejects --mirror', async () => {
+    await writeFile(path('cut.aof'), '*3\r\n$3\r\nSET\r\n$1\r\nd\r\n$1\r\n4\r\n*3\r\n$3\r\nSE');
+    equal((await kvorum('import', path('cut.aof'), '--mirror')).code, 2);
+    const leftOut = { 'truncated command or transaction': 1 };
+    deepEqual(await runImport([path('cut.aof')]), { code: PARTIAL, written: 1, leftOut });
+  });
+
+  it('deletes nothing if the source may be incomplete or wrong', async () => {
+    const before = await listTarget();
+    await source.run('FLUSHALL');
+    await writeFile(path('none.jsonl'), '\n');
+    await writeFile(path('nothing.jsonl'), '');
+    const refusals = [
+      [[], '{"key":"a","value":"1"}\n', /the writer of a pipe/],
+      [[], '*3\r\n$3\r\nSET\r\n$1\r\nd\r\n$1\r\n4\r\n', /the writer of a pipe/],
+      [[path('none.jsonl'), '--keyspace', '0'], '', /has no key to import/],
+      [[source.url, '--keyspace', '0'], '', /has no key to import/],
+      [[path('nothing.jsonl'), '--keyspace', '0'], '', /nothing.jsonl is empty/],
+    ] as const;
+    for (const [args, stdin, message] of refusals) {
+      const words = ['import', ...args, '--mirror', ...urlFlags()];
+      const { code, stderr } = await runKvorum(words, { stdin });
+      equal(code, 2);
+      match(stderr, message);
+    }
+    deepEqual(await listTarget(), before);
+    const { stdout } = await kvorum('import', `${source.url}/9`, '--mirror', '--dry-run');
+    match(stdout, /Would be deleted: 1 /);
+  });
+
+  it('loads an export back into Redis', async () => {
+    await source.run('FLUSHALL');
+    const { stdout: stdin } = await kvorum('export', '--keyspace', '0');
+    equal((await runKvorum(['import', '--url', `${source.url}/0`], { stdin })).code, 0);
+    deepEqual(await source.list(), await listServer(connection, ['0']));
+  });
+});
+
+describe('an export', () => {
+  before(async () => {
+    await clearTarget();
+    const client = await cluster.connect(0, { protocol: 3 });
+    await client.send('SELECT', 'siblings');
+    const { context } = parseRead(await client.send('KV.GET', 'cart'));
+    await client.send('KV.PUT', 'cart', 'milk', 'CONTEXT', context, 'PXAT', EXPIRES_AT);
+    await client.send('KV.PUT', 'cart', 'bread', 'CONTEXT', context);
+    await client.close();
+    await connection.send('SET', 'text', 'Grüße', 'PXAT', EXPIRES_AT);
+    await connection.send('SET', Buffer.from([255, 0]), Buffer.from([254]));
+  });
+
+  const lines = [
+    '{"keyspace":"default","key":"text","value":"Grüße","expiresAt":4102444800123}',
+    '{"keyspace":"default","key":{"base64":"/wA="},"value":{"base64":"/g=="}}',
+    '{"keyspace":"siblings","key":"cart","value":"bread",' +
+      '"siblings":[{"value":"milk","expiresAt":4102444800123}]}',
+  ];
+
+  it('has a line for each key, with siblings and expiry, and is private', async () => {
+    await writeFile(path('keys.jsonl'), 'older', { mode: 0o644 });
+    equal((await kvorum('export', path('keys.jsonl'))).code, 0);
+    deepEqual(await readSortedLines(path('keys.jsonl')), lines);
+    equal((await stat(path('keys.jsonl'))).mode & 0o777, 0o600);
+    const { stdout } = await kvorum('export', '--keyspace', 'siblings');
+    equal(stdout, `${lines[2]}\n`);
+    equal((await kvorum('export', path('keys.gz'))).code, 0);
+    const unpacked = gunzipSync(await readFile(path('keys.gz'))).toString();
+    deepEqual(unpacked.trimEnd().split('\n').toSorted(), lines);
+  });
+
+  it('is not mistaken for complete if it fails', async () => {
+    equal((await kvorum('export', path('failed.jsonl'), '--keyspace', 'missing')).code, 2);
+    deepEqual(
+      (await readdir(directory)).filter((name) => /failed|\.part$/.test(name)),
+      [],
+    );
+    const { stdout } = await kvorum('export', '--keyspace', 'missing');
+    const { stderr } = await runKvorum(['import', ...urlFlags()], { stdin: lines[0] + stdout });
+    match(stderr, /the export that wrote this file failed/);
+    const child = spawn(process.execPath, [PROGRAM, 'export', ...urlFlags()]);
+    child.stdout.destroy();
+    deepEqual(await once(child, 'exit'), [141, null]);
+  });
+
+  it('restores the same data into an empty cluster', async () => {
+    await connection.send('FLUSHALL');
+    deepEqual(await runImport([], Buffer.from((await kvorum('export')).stdout)), { code: 0 });
+    deepEqual(await runImport([path('keys.gz')]), { code: 0, written: 3 });
+    deepEqual(await runImport([path('keys.jsonl')]), { code: 0, same: 3 });
+    await kvorum('export', path('again.jsonl'));
+    deepEqual(await readSortedLines(path('again.jsonl')), lines);
+  });
+
+  it('reports siblings that the target keyspace cannot keep', async () => {
+    const leftOut = { 'siblings of a key whose keyspace keeps only the newest value': 1 };
+    const expected = { code: PARTIAL, written: 2, skipped: 1, leftOut };
+    deepEqual(await runImport([path('keys.jsonl'), '--keyspace', '3']), expected);
+  });
+
+  it('replaces existing keys only with --overwrite', async () => {
+    await connection.send('SET', 'text', 'newer');
+    const report = path('report.jsonl');
+    const counts = await runImport([path('keys.jsonl'), '--report', report]);
+    deepEqual(counts, { code: PARTIAL, same: 2, kept: 1 });
+    equal(
+      (await readSortedLines(report))[0],
+      '{"keyspace":"default","key":"text","outcome":"kept"}',
+    );
+    equal((await stat(report)).mode & 0o777, 0o600);
+    const nowhere = path('missing/report.jsonl');
+    const { code, stderr } = await kvorum('import', path('keys.jsonl'), '--report', nowhere);
+    deepEqual(
+      [code, stderr.split('\n')[0]],
+      [1, `error IO_ERROR: cannot write the report ${nowhere}`],
+    );
+    equal(String(await connection.send('GET', 'text')), 'newer');
+    await runImport([path('keys.jsonl'), '--overwrite']);
+    equal(String(await connection.send('GET', 'text')), 'Grüße');
+  });
+
+  it("is rejected with the invalid line's number before anything is written", async () => {
+    const faults = [
+      ['{"key":"second"}', /input:2: the entry has no "value"/],
+      ['{"key":"first","value":"2"}', /input:2: the key first is also in line 1/],
+      [
+        '{"keyspace":"default","key":"first","value":"2"}',
+        /first is in the keyspaces 0 and default/,
+      ],
+    ] as const;
+    for (const [line, message] of faults) {
+      const stdin = `{"key":"first","value":"1"}\r\n${line}\r\n`;
+      const { code, stderr } = await runKvorum(['import', ...urlFlags()], { stdin });
+      equal(code, 2);
+      match(stderr, message);
+    }
+    equal(await connection.send('GET', 'first'), null);
+  });
+
+  it('round-trips the longest key and a value that APPEND grew past 16 MiB', async () => {
+    await connection.send('FLUSHALL');
+    const key = Buffer.alloc(16 * 1024, 0xff);
+    const value = Buffer.alloc(17 * MIB, 'binary \xff\0', 'latin1');
+    equal(await connection.send('SET', key, value.subarray(0, 16 * MIB), 'PXAT', 2e15), 'OK');
+    equal(await connection.send('APPEND', key, value.subarray(16 * MIB)), value.length);
+    equal((await kvorum('export', path('large.jsonl'))).code, 0);
+    await connection.send('DEL', key);
+    deepEqual(await runImport([path('large.jsonl')]), { code: 0, written: 1 });
+    ok(value.equals((await connection.send('GET', key)) as Buffer));
+    equal(await connection.send('PEXPIRETIME', key), 2e15);
+  });
+});
