@@ -14,6 +14,13 @@ import type { FastPathCounters } from './fast-path-counters.ts';
 import type { Durability } from './keyspace.ts';
 import type { Progress } from './quorum-requirement.ts';
 
+/**
+ * Identifies a client connection; any object will do. The leader executes the commands of a stream
+ * that use the same slot, or the same unpartitioned keyspace, in the order of their submission,
+ * even if the caller does not wait for their outcomes.
+ */
+export type CommandStream = object;
+
 export interface GetRequest {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
@@ -29,6 +36,8 @@ export interface GetRequest {
    * gives read-your-writes and monotonic reads.
    */
   readonly after?: VersionVector;
+  /** If set, the leader executes the read, after the earlier commands of the stream. */
+  readonly stream?: CommandStream | undefined;
 }
 
 export type GetOutcome =
@@ -61,6 +70,8 @@ export interface NoResponse extends Progress {
    * disk loss.
    */
   readonly isRebuilding?: true;
+  /** See NotApplied.isSkipped. */
+  readonly isSkipped?: true;
 }
 
 /** A sibling that is neither deleted nor expired. */
@@ -98,6 +109,8 @@ export interface WriteRequest {
    * hybrid time. This keeps the retry of an indeterminate write from overwriting newer writes.
    */
   readonly before?: HybridTime;
+  /** If set, the leader executes even a plain put, after the earlier commands of the stream. */
+  readonly stream?: CommandStream | undefined;
 }
 
 /**
@@ -178,6 +191,8 @@ export interface NotApplied extends Progress {
    * write.
    */
   readonly why?: { readonly code: ErrorCode; readonly message: string };
+  /** Set if the only reason is that an earlier program of the stream was declined. */
+  readonly isSkipped?: true;
 }
 
 export interface WriteOk {

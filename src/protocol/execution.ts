@@ -1,0 +1,96 @@
+// The interface between the servers and the replicated log (replication/log/). A server submits a
+// program, such as a transaction or a script, as opaque bytes. The leader of the program's slot
+// passes these bytes to the runner that its own server has registered, and logs the writes.
+//
+// A program may run several times before it is logged, for example because a key was not in memory
+// or a follower had a newer version. Only the writes and the result of the last run count, so a
+// runner must have no other effects.
+
+import type { KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Keyspace } from './keyspace.ts';
+import type {
+  CommandStream,
+  GetOutcome,
+  NoResponse,
+  NotApplied,
+  WriteOutcome,
+  WriteReceipt,
+  WriteRequest,
+} from './request.ts';
+
+/** Maximum size of a program, and of the encoded objects that one program writes. */
+export const PROGRAM_BYTES_MAX = 21 * 1024 * 1024;
+
+export interface Programs {
+  /**
+   * Runs a program atomically on the leader of its slot. Rejects with NO_SUCH_KEYSPACE,
+   * VALUE_TOO_LARGE, and any KvorumError that the runner throws; nothing was written then.
+   */
+  submit(request: ProgramRequest): Promise<ProgramOutcome>;
+  /** Registers the function that runs programs when this node is the leader. */
+  setRunner(runner: ProgramRunner): void;
+}
+
+export interface ProgramRequest {
+  readonly keyspace: KeyspaceNumber;
+  /** The slot of the first key, which selects the leader. */
+  readonly slot: Slot;
+  /** Must not change until the outcome is known. */
+  readonly program: Buffer;
+  /** Time that the program may take in addition to the request timeout. */
+  readonly extraMs?: number | undefined;
+  readonly stream?: CommandStream | undefined;
+}
+
+export type ProgramOutcome =
+  | {
+      readonly kind: 'executed';
+      readonly result: Buffer;
+      /** Undefined if the program wrote nothing. */
+      readonly receipt: WriteReceipt | undefined;
+    }
+  | NotApplied
+  | Extract<WriteOutcome, { kind: 'indeterminate' }>;
+
+/**
+ * Runs a program and returns its result, which may have any size. If it throws or rejects with a
+ * KvorumError, its writes are undone. While a returned promise is pending, the group executes
+ * nothing else, and `execution` stays valid.
+ */
+export type ProgramRunner = (program: Buffer, execution: Execution) => MaybePromise<Buffer>;
+
+/** The keyspace as one run of a program sees it: with all earlier commands and its own writes. */
+export interface Execution {
+  readonly keyspace: Keyspace;
+  /** Cluster time in milliseconds since 1970. It does not advance during the run. */
+  readonly nowMs: number;
+  /**
+   * Whether a key had to be read from disk and was reported as missing instead. The run is then
+   * discarded, and repeated when all such keys are loaded, so the runner may return early.
+   */
+  readonly isIncomplete: boolean;
+  /** Reads a key. Throws the error of refusalOf(). */
+  get(key: Buffer): Exclude<GetOutcome, NoResponse>;
+  /**
+   * Writes a key, and copies what it keeps of the request. Each write gets its own dot. Throws
+   * VALUE_TOO_LARGE, TOO_MANY_SIBLINGS and the error of refusalOf(), and has then changed nothing.
+   */
+  write(request: WriteRequest): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
+  /** Returns the reason why the program cannot use keys of the slot, or undefined if it can. */
+  refusalOf(slot: Slot): KvorumError | undefined;
+  /**
+   * Loads keys so that reading them does not make the run incomplete. Returns undefined if they are
+   * in memory. Only a run that is too long to repeat needs this.
+   */
+  load(keys: Iterable<Buffer>): Promise<void> | undefined;
+  /** Returns a function that undoes the writes made after this call. Takes constant time. */
+  checkpoint(): () => void;
+  /**
+   * Undoes the program's writes, and marks it as one that the submitter will send again in another
+   * form. Its result is delivered. The commands of its stream that were submitted before that result
+   * arrived are not executed: their outcome is `not-applied` with `isSkipped`.
+   */
+  decline(): void;
+}
