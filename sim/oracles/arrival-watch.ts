@@ -46,8 +46,9 @@ export class ArrivalWatch {
     if (before === undefined || !areDisksIntact()) return;
     this.#compareNodes();
     const arriving = history.writes.filter((write) => {
-      const { slot } = slotAtOf(nameOf(write));
-      const isRead = before.stageOf(slot) <= FILLING && topology.stageOf(slot) > FILLING;
+      const { keyspace, slot } = slotAtOf(nameOf(write));
+      const isRead =
+        before.stageOf(keyspace, slot) <= FILLING && topology.stageOf(keyspace, slot) > FILLING;
       return isRead && write.outcome === 'ok' && !write.isSloppy && !history.mayBeFlushed(write);
     });
     if (arriving.length > 0) this.#checks.push(this.#check(arriving));

@@ -101,7 +101,7 @@ export function replicasOf(topology: PlacedTopology, key: string): string[] {
  */
 export function readSetsOf(topology: PlacedTopology, key: string): string[][] {
   const { keyspace, slot } = slotAtOf(key);
-  const isFilling = topology.stageOf(slot) === FILLING;
+  const isFilling = topology.stageOf(keyspace, slot) === FILLING;
   return replicaSetsOf(topology, keyspace, slot).slice(0, isFilling ? 1 : 2);
 }
 

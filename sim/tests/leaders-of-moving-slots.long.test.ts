@@ -91,7 +91,9 @@ test('a write that no read returned does not reappear from a pending replica', a
   const names = Array.from({ length: 60 }, (_, i) => `key-${i}`);
   const isFilling = (key: string) => {
     const { topology } = cluster.node(NEWCOMER) as Node;
-    return isForNewcomer(leader, key) && topology.isFilling(slotOf(Buffer.from(key)));
+    return (
+      isForNewcomer(leader, key) && topology.isFilling(DEFAULT_KEYSPACE, slotOf(Buffer.from(key)))
+    );
   };
   await world.runUntil(() => names.some(isFilling), 60_000);
   const key = Buffer.from(names.find(isFilling) as string);
@@ -124,7 +126,7 @@ test('a write that no read returned does not reappear from a pending replica', a
 test('a write is rejected while too few pending replicas seem alive', async () => {
   const { world, cluster } = await startGrowingCluster(1);
   const [node] = cluster.running() as [Node];
-  await world.runUntil(() => node.topology.isFilling(slotOf(KEY)), 60_000);
+  await world.runUntil(() => node.topology.isFilling(DEFAULT_KEYSPACE, slotOf(KEY)), 60_000);
   equal((await world.settle(node.write(put(KEY, 'first')))).kind, 'ok');
   cluster.crash(NEWCOMER);
   await world.runFor(3_000);

@@ -125,7 +125,8 @@ test('an increment during a leader change misses no acknowledged write', async (
     const change = { kind: 'put', value: Buffer.from(value), expiresAt: 0 } as const;
     return node.write({ keyspace: LATEST, key: Buffer.from(key), change });
   };
-  const isAt = (node: Node, stage: number) => () => node.topology.stageOf(0 as Slot) === stage;
+  const isAt = (node: Node, stage: number) => () =>
+    node.topology.stageOf(DEFAULT_KEYSPACE.number, 0 as Slot) === stage;
   await world.runUntil(isAt(former, FILLING), 60_000);
   const keys = Array.from({ length: 10_000 }, (_, i) => `key-${i}`).filter((key) => {
     return leaderAt(former, key) === late && !remainsPrimary(late, former, key);
@@ -236,7 +237,7 @@ function delay(
 }
 
 function stageAt({ topology }: Node, key: string): number {
-  return topology.stageOf(slotOf(Buffer.from(key)));
+  return topology.stageOf(DEFAULT_KEYSPACE.number, slotOf(Buffer.from(key)));
 }
 
 function leaderAt({ topology }: Node, key: string): string | undefined {

@@ -44,6 +44,8 @@ export const ERROR_CODES = [
   'NOT_PERMITTED',
   'CONFIRMATION_REQUIRED',
   'OUT_OF_MEMORY',
+  'CROSS_SLOT',
+  'KEYSPACE_GATHERING',
 ] as const;
 
 export type ErrorCode = (typeof ERROR_CODES)[number];

@@ -49,6 +49,11 @@ export class StartingStore implements Store {
     nodeDataCenter: (id) => this.node?.cluster.nodeDataCenter(id) ?? '',
   };
 
+  readonly partitioning: Store['partitioning'] = {
+    admit: (keyspace, command) => this.#requireNode().partitioning.admit(keyspace, command),
+    refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
+  };
+
   constructor(topology: Topology, self: Topology['members'][number], wallMs: () => number) {
     this.#topology = topology;
     this.#self = { ...self, isAlive: true, state: 'joining', health: HEALTHY, slots: 0 };

@@ -237,8 +237,12 @@ export class ClusterMap implements ClusterView {
     return this.topology.otherSide(keyspace, slot);
   }
 
-  isFilling(slot: Slot): boolean {
-    return this.topology.isFilling(slot);
+  isFilling(keyspace: Keyspace, slot: Slot): boolean {
+    return this.topology.isFilling(keyspace, slot);
+  }
+
+  movesAsOne(number: KeyspaceNumber): boolean {
+    return this.topology.movesAsOne(number);
   }
 
   ledSince(slot: Slot): number {

@@ -86,6 +86,11 @@ export class KeyspaceFingerprints {
     this.overruled = new Set(all.filter((number) => !this.#ownLinearizable.has(number)));
   }
 
+  /** Whether the member has reported the same definition of the keyspace. */
+  isSameOn(member: MemberIndex, number: number): boolean {
+    return this.#differing[member]?.includes(number) === false;
+  }
+
   differing(member: MemberIndex): readonly number[] {
     return this.#differing[member] ?? NONE;
   }
@@ -123,6 +128,10 @@ function fingerprintOf({ copies = {}, merge, limits, ...keyspace }: Keyspace): n
     merge?.limitMs,
   ];
   const otherSettings = [isSloppy, durability, ttlMs, siblingsWarned, siblingsMax, objectBytesMax];
-  const added = isLinearizable ? ['linearizable'] : [];
+  const { partition = 'auto' } = keyspace;
+  const added = [
+    ...(isLinearizable ? ['linearizable'] : []),
+    ...(partition === 'auto' ? [] : [`partition ${partition}`]),
+  ];
   return crc32(Buffer.from(JSON.stringify([...coreSettings, ...otherSettings, ...added])));
 }

@@ -53,6 +53,7 @@ import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import type { Outcome } from './control/controller.ts';
 import type { ChangeOutcome, MemberChanges } from './control/member-changes.ts';
+import { Partitioner } from './control/partitioner.ts';
 import type { ScaleReport } from './control/scaler.ts';
 import { StopReservations } from './control/stop-reservations.ts';
 import { TopologyFollower } from './control/topology-follower.ts';
@@ -140,6 +141,7 @@ export class Node implements Store {
   readonly cluster: ClusterInfo;
   readonly repairScheduler: RepairScheduler;
   readonly members: MemberChanges;
+  readonly partitioning: Partitioner;
   readonly plain: FastPath;
   readonly backup: Backup;
   readonly limits: SizeLimits;
@@ -180,6 +182,12 @@ export class Node implements Store {
     this.foreignClusters = new ForeignClusters({
       ...{ map, identity, clock, log, engine, onRejoin: options.onRejoin },
       requestTopology: (address) => peers.requestForeignTopology(address),
+    });
+    this.partitioning = new Partitioner({
+      map,
+      clock,
+      log,
+      change: (to) => this.changeTopology(to),
     });
     const traffic = new SlotTraffic();
     const context: ReplicationContext = { ...loaded, replica, peers, admission, traffic };
@@ -291,6 +299,7 @@ export class Node implements Store {
     this.#gossip.leave();
     const limitsClosed = this.limits.close();
     this.#follower.close();
+    this.partitioning.close();
     await this.#control.close();
     this.#delivery.close();
     this.repairScheduler.close();

@@ -42,10 +42,13 @@ export function servedRequests(topology: PlacedTopology, view: MemberView): Serv
   const writes: boolean[] = [];
   let hasQuorum = true;
   for (const layout of topology.layouts) {
-    // Unconfigured databases all have the same settings, so only one of them is checked.
-    const database = layout.keyspaces.find(isPlainDatabase);
+    // Unconfigured databases all have the same settings, so one is checked for each home.
+    const homes = new Set<number | undefined>();
     for (const keyspace of layout.keyspaces) {
-      if (isPlainDatabase(keyspace) && keyspace !== database) continue;
+      if (isPlainDatabase(keyspace)) {
+        if (homes.has(layout.homes[keyspace.number])) continue;
+        homes.add(layout.homes[keyspace.number]);
+      }
       const readRequirement = defaultRequirement(keyspace, 'R', view.home);
       const writeRequirement = defaultRequirement(keyspace, 'W', view.home);
       for (const list of layout.listsOf(keyspace)) {

@@ -4,6 +4,7 @@
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
+import type { Partitioning } from '../protocol/partitioning.ts';
 import type {
   FastPathRequests,
   GetOutcome,
@@ -43,6 +44,7 @@ export {
   type Keyspace,
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
+export type { Partitioning } from '../protocol/partitioning.ts';
 export { levelRule, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
 export type {
   Change,
@@ -136,6 +138,8 @@ export interface Store {
    * caller's immediate retry gets the key locks next. Rejects like Transactor.run.
    */
   transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome>;
+  /** Decides whether a transaction or script may span slots. */
+  readonly partitioning: Partitioning;
   /** The fast path, which batches simple reads and writes. */
   readonly plain: FastPathRequests;
   /** The function libraries that the cluster stores; see AgreedTopology. */

@@ -44,6 +44,8 @@ export const CAPABILITIES = {
   'group-purge': 14,
   /** The request `exchange-usage`. */
   'size-limits': 15,
+  /** Topologies with unpartitioned keyspaces (topology/partitions.ts). */
+  'unpartitioned-keyspaces': 23,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -62,7 +62,12 @@ export interface ClusterView {
    */
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined;
   /** Whether the slot is in the filling stage, in which its next primaries are receiving copies. */
-  isFilling(slot: Slot): boolean;
+  isFilling(keyspace: Keyspace, slot: Slot): boolean;
+  /**
+   * Whether the keyspace is unpartitioned: all its slots have the same replicas, though in different
+   * orders, and all have the migration stage of slot 0.
+   */
+  movesAsOne(number: KeyspaceNumber): boolean;
   /**
    * Returns the epoch since which a migrating slot has had its current primaries, or 0 if it had
    * them before the migration.

@@ -23,6 +23,14 @@ export type ConflictRule = 'latest' | 'siblings' | 'merge';
  */
 export type Durability = 'fsync' | 'interval';
 
+/**
+ * Whether the slots of a keyspace are spread over the cluster (`slots`) or all stay on the same N
+ * nodes (`none`). With `auto`, requests and operators decide; see topology/partitions.ts.
+ */
+export const PARTITION_SETTINGS = ['auto', 'slots', 'none'] as const;
+
+export type PartitionSetting = (typeof PARTITION_SETTINGS)[number];
+
 /** Maps a data center name to its number of copies, at least 1. */
 export type Copies = Readonly<Record<string, number>>;
 
@@ -63,6 +71,8 @@ export interface Keyspace {
   /** Whether fallbacks replace absent primaries; if not, enough primaries must be alive. */
   readonly isSloppy: boolean;
   readonly durability: Durability;
+  /** The configured setting; `auto` by default. The topology has the mode that is in effect. */
+  readonly partition?: PartitionSetting | undefined;
   /** Default time to live in milliseconds; 0: values do not expire. */
   readonly ttlMs: number;
   readonly limits: ObjectLimits;

@@ -212,7 +212,9 @@ export class Responder {
     const { rebuild, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     // While a slot is filling, its current primaries are responsible for earlier writes.
-    const isKnown = !rebuild.isRebuilding(request) || view.isFilling(request.slot);
+    const isKnown =
+      !rebuild.isRebuilding(request) ||
+      view.isFilling(view.keyspace(request.keyspace), request.slot);
     if (isKnown) return this.#merge(keyspace, request);
     // The reply reports which writes the coordinator was missing (see Coordinator.#repeatPut).
     const learned = this.#services.coordinator.learn(keyspace, request);
@@ -234,7 +236,7 @@ export class Responder {
     const at = { keyspace: number, slot };
     const { transactor } = this.#services.coordinator;
     if (leader !== 0 && !transactor.promise(at, leader, senderNode)) return leaseHeldReply();
-    if (rebuild.isRebuilding(at) && !view.isFilling(slot)) {
+    if (rebuild.isRebuilding(at) && !view.isFilling(view.keyspace(at.keyspace), slot)) {
       for (const { key } of copies) {
         await this.#services.coordinator.learn(keyspace, { ...at, key });
       }

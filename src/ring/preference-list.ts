@@ -31,6 +31,8 @@ export class PreferenceTable {
   readonly n: number;
   /** The distinct lists of all slots. */
   readonly lists: readonly PreferenceList[];
+  /** The primaries of all slots in ascending order; undefined if the slots have different sets. */
+  readonly commonPrimaries: readonly number[] | undefined;
   /** Maps each slot to the index of its list in `lists`. */
   readonly #listOf: Uint16Array;
 
@@ -38,6 +40,29 @@ export class PreferenceTable {
     this.n = n;
     this.lists = lists;
     this.#listOf = listOf;
+    const first = this.primaries(0 as Slot);
+    const areSame = lists.every(({ primaries }) => haveSameMembers(primaries, first));
+    this.commonPrimaries = areSame ? first.toSorted((a, b) => a - b) : undefined;
+  }
+
+  /**
+   * Returns the table in which every slot has the primaries of `home`. Their order still differs
+   * between slots, so that clients which contact the first primary use all of them. A slot that has
+   * these primaries anyway keeps its list.
+   */
+  gatheredAt(home: Slot): PreferenceTable {
+    const { primaries, fallbacks } = this.#list(home);
+    const rotations = primaries.map((_, by) => {
+      return { primaries: [...primaries.slice(by), ...primaries.slice(0, by)], fallbacks };
+    });
+    const replacements = this.lists.map((list, index) => {
+      const isKept = haveSameMembers(list.primaries, primaries);
+      return isKept ? list : (rotations[index % rotations.length] as PreferenceList);
+    });
+    const lists = [...new Set(replacements)];
+    const indices = replacements.map((list) => lists.indexOf(list));
+    const listOf = this.#listOf.map((index) => indices[index] as number);
+    return new PreferenceTable(this.n, lists, listOf);
   }
 
   /**
@@ -58,6 +83,10 @@ export class PreferenceTable {
   #list(slot: Slot): PreferenceList {
     return this.lists[this.#listOf[slot] as number] as PreferenceList;
   }
+}
+
+function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
+  return one.length === other.length && one.every((member) => other.includes(member));
 }
 
 /**

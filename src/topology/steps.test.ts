@@ -257,7 +257,7 @@ test('all slots of a span have the same stage and replicas as its first slot', (
       const sides = keyspaces.map((keyspace) => {
         return [placed.holders(keyspace, slot), placed.otherSide(keyspace, slot)?.primaries];
       });
-      return JSON.stringify([placed.stageOf(slot), sides]);
+      return JSON.stringify([placed.stageOf(DEFAULT_KEYSPACE.number, slot), sides]);
     };
     const slots = [...SlotSet.ALL];
     const bySpan = placed.spans.flatMap(({ fromSlot, toSlot }) => {

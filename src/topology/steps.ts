@@ -29,6 +29,8 @@ import {
   isPresent,
   type Membership,
   numberOf,
+  type PartitionChoice,
+  type Placement,
   RESTING,
   SWITCHING,
 } from './topology.ts';
@@ -78,7 +80,7 @@ export function nextMigrationStep(
   const { moving } = topology.placement;
   if (moving === undefined) return withoutDrainedMembers(topology, progress);
   if (slotsAt(moving.stages, ARRIVED).size === SLOT_COUNT) {
-    return next(topology, { placement: { owners: moving.owners } });
+    return next(topology, { placement: finalPlacement(topology) });
   }
   const stages = moving.stages.slice();
   for (const stage of [FILLING, SWITCHING]) {
@@ -89,6 +91,12 @@ export function nextMigrationStep(
   beginToFill(stages, progress);
   if (Buffer.compare(stages, moving.stages) === 0) return undefined;
   return next(topology, { placement: { ...topology.placement, moving: { ...moving, stages } } });
+}
+
+/** Returns the placement that is in effect once the current migration, if any, has finished. */
+export function finalPlacement({ placement }: AgreedTopology): Placement {
+  const { owners, homes } = placement.moving ?? placement;
+  return { owners, ...(homes && { homes }) };
 }
 
 /** Starts filling the next slots if there is room for half a wave. */
@@ -156,7 +164,8 @@ const PLANS_MAX = 4;
 
 /**
  * Plans the smallest slot migration that gives each member its share. Takes up to a second of CPU
- * time. Throws PLACEMENT_IMPOSSIBLE.
+ * time. The homes stay the same; withPlan() in partitions.ts improves on that. Throws
+ * PLACEMENT_IMPOSSIBLE.
  */
 export function withPlannedMigration(
   topology: AgreedTopology,
@@ -164,11 +173,9 @@ export function withPlannedMigration(
 ): AgreedTopology {
   const { members, placement, epoch } = topology;
   const owning = [...ownersIn(placement.owners)].sort((a, b) => a - b);
-  const stages = new Uint8Array(SLOT_COUNT);
   const inherited = ownersWithSuccessor(topology, owning);
   if (inherited !== undefined && isBalanced({ ...topology, placement: { owners: inherited } })) {
-    const moving = { owners: inherited, stages };
-    return next(topology, { placement: { ...placement, moving } });
+    return withMigrationTo(topology, inherited);
   }
   const ring: Ring = {
     epoch,
@@ -193,7 +200,13 @@ export function withPlannedMigration(
     const moved = hot.filter((slot) => drafted[slot] !== placement.owners[slot]).length;
     if (moved < leastMoved) [owners, leastMoved] = [drafted, moved];
   }
-  return next(topology, { placement: { ...placement, moving: { owners, stages } } });
+  return withMigrationTo(topology, owners);
+}
+
+/** Starts a migration to these owners, in which no slot has taken a step yet. */
+export function withMigrationTo(topology: AgreedTopology, owners: Uint16Array): AgreedTopology {
+  const moving = { ...finalPlacement(topology), owners, stages: new Uint8Array(SLOT_COUNT) };
+  return next(topology, { placement: { ...topology.placement, moving } });
 }
 
 /**
@@ -253,10 +266,12 @@ function ownersWithSuccessor(
 
 /**
  * Reverses the current migration. Members that were leaving stay, and members that were getting
- * their first slots leave. Throws BAD_OPTION.
+ * their first slots leave. Keyspaces that were being gathered or spread get their earlier mode
+ * back. Throws BAD_OPTION.
  */
 export function withCancelledMigration(topology: AgreedTopology): AgreedTopology {
-  const { owners, moving } = topology.placement;
+  const { moving, ...earlier } = topology.placement;
+  const { owners } = earlier;
   if (moving === undefined) {
     const fix = 'Run `kvorum status` to see which node owns which slots.';
     throw new KvorumError('BAD_OPTION', 'no slots are moving, so there is nothing to cancel', fix);
@@ -277,9 +292,23 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
   }
   return next(topology, {
     members,
-    placement: { owners: moving.owners, moving: { owners, stages } },
+    placement: { ...finalPlacement(topology), moving: { ...earlier, stages } },
+    partitions: topology.partitions?.flatMap((choice) => revertChoice(choice, topology.placement)),
     wanted: wantedWith(topology, members, 'cancelled'),
   });
+}
+
+/**
+ * Returns what replaces a choice if the migration is cancelled. An application may rely on the
+ * choice of a request, so that choice stays. Throws BAD_OPTION.
+ */
+function revertChoice(choice: PartitionChoice, { homes, moving }: Placement): PartitionChoice[] {
+  const { keyspace, partition, by } = choice;
+  const [had, gets] = [homes, moving?.homes].map((each) => each?.[keyspace] !== undefined);
+  if (had === gets || gets !== (partition === 'none') || by === 'request') return [choice];
+  if (by === 'operator') return had ? [{ ...choice, partition: 'none' }] : [];
+  const why = `the migration follows partition = "${partition}" of keyspace ${keyspace}`;
+  throw new KvorumError('BAD_OPTION', why, 'Change the configuration instead of cancelling.');
 }
 
 /**
@@ -453,9 +482,9 @@ function withMembership(member: ClusterMember, membership: Membership): ClusterM
 
 function next(topology: AgreedTopology, change: Partial<AgreedTopology>): AgreedTopology {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { libraries, users } = topology;
+  const { libraries, partitions, users } = topology;
   const kept = { clusterId, copies, libraries, members, placement, users, voters, wanted };
-  return { ...kept, ...change, epoch: epoch + 1 };
+  return { ...kept, partitions, ...change, epoch: epoch + 1 };
 }
 
 /**

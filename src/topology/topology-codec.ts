@@ -3,6 +3,8 @@
 //
 //   owners, next   [member, slot count, member, slot count, …]
 //   stages         [stage, slot count, stage, slot count, …]
+//   homes, nextHomes   { keyspace number: home slot, … }
+//   partitions     [{ keyspace, partition, by, command, atMs }, …]
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //
@@ -10,7 +12,7 @@
 
 import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
-import { asClusterId, asNodeId, SLOT_COUNT } from '../base/ids.ts';
+import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
@@ -18,7 +20,10 @@ import {
   ARRIVED,
   type CapacityReduction,
   type ClusterMember,
+  type Homes,
   MEMBERSHIPS,
+  PARTITION_CHOOSERS,
+  type PartitionChoice,
   type Placement,
   type Voter,
 } from './topology.ts';
@@ -27,11 +32,11 @@ const FORMAT = 1;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { libraries, users } = topology;
-  const { owners, moving } = placement;
+  const { libraries, partitions, users } = topology;
+  const { owners, homes, moving } = placement;
   const text = JSON.stringify({
     ...{ format: FORMAT, clusterId, epoch, wanted, voters, members, copies },
-    ...{ users, libraries },
+    ...{ users, libraries, partitions, homes, nextHomes: moving?.homes },
     owners: encodeRuns(owners),
     next: moving && encodeRuns(moving.owners),
     stages: moving && encodeRuns(moving.stages),
@@ -50,8 +55,9 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     throw badBytes('the topology has no valid voters');
   }
   const owners = decodeRuns(json, 'owners', isMember);
+  const current = { owners, ...parseHomes(json.homes) };
   const placement: Placement =
-    json.next === undefined ? { owners } : { owners, moving: parseMigration() };
+    json.next === undefined ? current : { ...current, moving: parseMigration() };
   const epoch = requireInteger(json.epoch, 'the epoch');
   const clusterId = asClusterId(requireString(json, 'clusterId'));
   const wanted = json.wanted === undefined ? undefined : requireInteger(json.wanted, 'a count');
@@ -60,13 +66,40 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
   const users = json.users === undefined ? undefined : requireList(json, 'users').map(parseUser);
   const libraries =
     json.libraries === undefined ? undefined : requireList(json, 'libraries').map(text);
-  const definitions = { users, libraries };
+  const partitions =
+    json.partitions === undefined ? undefined : requireList(json, 'partitions').map(parseChoice);
+  const definitions = { users, libraries, ...(partitions && { partitions }) };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 
   function parseMigration() {
     const stages = decodeRuns(json, 'stages', (stage) => stage <= ARRIVED);
-    return { owners: decodeRuns(json, 'next', isMember), stages: new Uint8Array(stages) };
+    const next = { owners: decodeRuns(json, 'next', isMember), ...parseHomes(json.nextHomes) };
+    return { ...next, stages: new Uint8Array(stages) };
   }
+}
+
+function parseHomes(value: unknown): { homes?: Homes } {
+  if (value === undefined) return {};
+  const entries = Object.entries(requireObject(value, 'the list of homes')).map(([name, slot]) => {
+    if (requireInteger(slot, 'a home') >= SLOT_COUNT) throw badBytes('a home is not a slot');
+    return [requireInteger(Number(name), 'the number of a keyspace'), slot as Slot] as const;
+  });
+  return { homes: Object.fromEntries(entries) };
+}
+
+function parseChoice(each: unknown): PartitionChoice {
+  const json = requireObject(each, 'a partition choice');
+  const { partition } = json;
+  const by = PARTITION_CHOOSERS.find((name) => name === json.by);
+  if (by === undefined || (partition !== 'slots' && partition !== 'none')) {
+    throw badBytes('a partition choice of a topology is unknown');
+  }
+  return {
+    keyspace: requireInteger(json.keyspace, 'the number of a keyspace') as KeyspaceNumber,
+    ...({ partition, by } as const),
+    ...(json.command === undefined ? {} : { command: requireString(json, 'command') }),
+    atMs: requireInteger(json.atMs, 'a time'),
+  };
 }
 
 function parseVoter(each: unknown): Voter {

@@ -15,6 +15,9 @@
 //   2 switching  R of the next primaries  W of the old and W of the next primaries
 //   3 arrived    R of the next primaries  W of the next primaries
 //
+// The slots of an unpartitioned keyspace (partitions.ts) all have the stage of slot 0, so they never
+// belong to different replicas.
+//
 // Source: scylladb `docs/dev/topology-over-raft.md`, with one stage fewer.
 
 import type { UserRecord } from '../access/user.ts';
@@ -96,13 +99,31 @@ export const ARRIVED = 3;
 /** The owner of each slot, as an index in the member list. */
 export interface Placement {
   readonly owners: Uint16Array;
+  readonly homes?: Homes | undefined;
   /** During a migration, the next owner and the stage of each slot. */
   readonly moving?: Moving | undefined;
 }
 
 export interface Moving {
   readonly owners: Uint16Array;
+  readonly homes?: Homes | undefined;
   readonly stages: Uint8Array;
+}
+
+/** Maps the number of each unpartitioned keyspace to the slot whose replicas all its slots use. */
+export type Homes = Readonly<Record<number, Slot>>;
+
+export const PARTITION_CHOOSERS = ['request', 'operator', 'configuration'] as const;
+
+/** The decision that a keyspace shall be partitioned by slots, or not at all. */
+export interface PartitionChoice {
+  readonly keyspace: KeyspaceNumber;
+  readonly partition: 'slots' | 'none';
+  readonly by: (typeof PARTITION_CHOOSERS)[number];
+  /** The command that spanned slots, if a request made the choice. */
+  readonly command?: string | undefined;
+  /** The time of the choice, in milliseconds since 1970. */
+  readonly atMs: number;
 }
 
 /** The topology as decided by the voters of the previous epoch. */
@@ -121,6 +142,8 @@ export interface AgreedTopology {
   readonly users?: readonly UserRecord[] | undefined;
   /** The source code of the function libraries (FUNCTION LOAD), one character per byte. */
   readonly libraries?: readonly string[] | undefined;
+  /** The choices that the homes follow. A keyspace without a choice is partitioned. */
+  readonly partitions?: readonly PartitionChoice[] | undefined;
 }
 
 export interface Voter {
@@ -159,6 +182,7 @@ export class PlacedTopology implements AgreedTopology {
   readonly copies: readonly KeyspaceCopies[];
   readonly users: readonly UserRecord[];
   readonly libraries: readonly string[];
+  readonly partitions: readonly PartitionChoice[] | undefined;
   /** The members that own slots, before or after the current migration. */
   readonly slotHolders: readonly MemberIndex[];
   /** Number of slots owned by each member, whether it is alive or not. */
@@ -193,6 +217,7 @@ export class PlacedTopology implements AgreedTopology {
     this.wanted = topology.wanted;
     this.users = topology.users ?? [];
     this.libraries = topology.libraries ?? [];
+    this.partitions = topology.partitions;
     this.copies = topology.copies ?? copiesOf(keyspaces);
     this.members =
       placement === undefined
@@ -201,12 +226,12 @@ export class PlacedTopology implements AgreedTopology {
     rejectDuplicateNumbers(this.members);
     this.placement = placement ?? { owners: assignInitialOwners(this.members, keyspaces) };
     const { owners, moving } = this.placement;
-    const layoutOf = (each: Uint16Array) => {
+    const layoutOf = (each: Placement) => {
       const known = before?.layouts.find((layout) => layout.matches(this.members, each, keyspaces));
       return known ?? new Layout(this.members, each, keyspaces);
     };
-    this.#layout = layoutOf(owners);
-    this.#next = moving && layoutOf(moving.owners);
+    this.#layout = layoutOf(this.placement);
+    this.#next = moving && layoutOf(moving);
     this.#stages = moving?.stages;
     this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
     this.#ledSince = moving && this.#computeLedSince(before);
@@ -217,7 +242,7 @@ export class PlacedTopology implements AgreedTopology {
     const slotHolders = ownersIn(owners);
     const slotCounts = this.members.map(() => 0);
     for (const { fromSlot, toSlot } of this.spans) {
-      const owner = this.#readLayout(fromSlot).owners[fromSlot] as number;
+      const owner = this.#ringLayout(fromSlot).owners[fromSlot] as number;
       slotCounts[owner] = (slotCounts[owner] as number) + toSlot + 1 - fromSlot;
       if (moving !== undefined) slotHolders.add(moving.owners[fromSlot] as number);
     }
@@ -229,25 +254,32 @@ export class PlacedTopology implements AgreedTopology {
    * Returns a keyspace with N, R and W capped for the primaries of `slot`. Throws NO_SUCH_KEYSPACE.
    */
   keyspace(number: KeyspaceNumber, slot?: Slot): Keyspace {
-    const layout = slot === undefined ? this.#layout : this.#readLayout(slot);
+    const layout = slot === undefined ? this.#layout : this.#readLayout(number, slot);
     return layout.keyspace(number);
   }
 
   /** Returns the members that coordinate the slot's requests and serve its reads. */
   primaries(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
-    return this.#readLayout(slot).tableOf(keyspace).primaries(slot);
+    return this.#readLayout(keyspace.number, slot).tableOf(keyspace).primaries(slot);
   }
 
   fallbacks(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
-    return this.#readLayout(slot).tableOf(keyspace).fallbacks(slot);
+    return this.#readLayout(keyspace.number, slot).tableOf(keyspace).fallbacks(slot);
   }
 
-  stageOf(slot: Slot): number {
-    return this.#stages?.[slot] ?? RESTING;
+  stageOf(number: KeyspaceNumber, slot: Slot): number {
+    if (this.#stages === undefined) return RESTING;
+    return this.#stages[this.movesAsOne(number) ? 0 : slot] as number;
   }
 
-  isFilling(slot: Slot): boolean {
-    return this.stageOf(slot) === FILLING;
+  isFilling({ number }: Keyspace, slot: Slot): boolean {
+    return this.stageOf(number, slot) === FILLING;
+  }
+
+  /** Whether the keyspace is unpartitioned in all layouts, so its slots have the stage of slot 0. */
+  movesAsOne(number: KeyspaceNumber): boolean {
+    if (this.#layout.homes[number] === undefined) return false;
+    return this.#next === undefined || this.#next.homes[number] !== undefined;
   }
 
   /**
@@ -264,7 +296,7 @@ export class PlacedTopology implements AgreedTopology {
     if (before === undefined) return since;
     for (const layout of this.layouts) {
       const readBy = (each: PlacedTopology) =>
-        each.slotsWhere((slot) => each.#readLayout(slot) === layout);
+        each.slotsWhere((slot) => each.#ringLayout(slot) === layout);
       for (const { fromSlot, toSlot } of readBy(before).intersection(readBy(this)).spans()) {
         if (before.#ledSince === undefined) since.fill(0, fromSlot, toSlot + 1);
         else since.set(before.#ledSince.subarray(fromSlot, toSlot + 1), fromSlot);
@@ -286,6 +318,7 @@ export class PlacedTopology implements AgreedTopology {
   blockingMembers(slot: Slot): readonly MemberIndex[] {
     if (this.#downMembers.length === 0 || this.#next === undefined) return NO_MEMBERS;
     const involved = this.configured.flatMap((keyspace) => {
+      if (slot !== 0 && this.movesAsOne(keyspace.number)) return [];
       const sides = this.layouts.map((layout) => layout.tableOf(keyspace).primaries(slot));
       return new Set(sides.map(String)).size === 1 ? [] : sides.flat();
     });
@@ -297,7 +330,7 @@ export class PlacedTopology implements AgreedTopology {
    * is migrating.
    */
   otherSide(keyspace: Keyspace, slot: Slot): OtherSide | undefined {
-    return this.#otherLayout(slot)?.sideOf(keyspace, slot);
+    return this.#otherLayout(keyspace.number, slot)?.sideOf(keyspace, slot);
   }
 
   /**
@@ -306,7 +339,7 @@ export class PlacedTopology implements AgreedTopology {
    */
   holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
     const primaries = this.primaries(keyspace, slot);
-    const others = this.#otherLayout(slot)?.tableOf(keyspace).primaries(slot);
+    const others = this.#otherLayout(keyspace.number, slot)?.tableOf(keyspace).primaries(slot);
     if (others === undefined) return primaries;
     let known = this.#holders.get(primaries);
     if (known === undefined) {
@@ -350,26 +383,35 @@ export class PlacedTopology implements AgreedTopology {
     return this.#next === undefined ? [this.#layout] : [this.#layout, this.#next];
   }
 
-  #otherLayout(slot: Slot): Layout | undefined {
-    const stage = this.stageOf(slot);
+  #otherLayout(number: KeyspaceNumber, slot: Slot): Layout | undefined {
+    const stage = this.stageOf(number, slot);
     if (stage === FILLING) return this.#next;
     return stage === SWITCHING ? this.#layout : undefined;
   }
 
-  #readLayout(slot: Slot): Layout {
-    return this.stageOf(slot) >= SWITCHING ? (this.#next as Layout) : this.#layout;
+  #readLayout(number: KeyspaceNumber, slot: Slot): Layout {
+    return this.stageOf(number, slot) >= SWITCHING ? (this.#next as Layout) : this.#layout;
+  }
+
+  /** Returns the layout by which partitioned keyspaces read the slot. */
+  #ringLayout(slot: Slot): Layout {
+    return (this.#stages?.[slot] ?? RESTING) >= SWITCHING ? (this.#next as Layout) : this.#layout;
   }
 }
 
-/** The primaries and fallbacks of all slots, derived from one list of owners. */
+/** The primaries and fallbacks of all slots, derived from one list of owners and the homes. */
 export class Layout {
   readonly owners: Uint16Array;
+  readonly homes: Homes;
   /** The keyspaces, with N, R and W capped to what these owners can serve. */
   readonly keyspaces: readonly Keyspace[];
   /**
-   * Preference tables by keyspace number. Keyspaces with the same replication factor share a table.
+   * Preference tables by keyspace number. Keyspaces with the same replication factor and the same
+   * home share a table.
    */
   readonly #tables: PreferenceTable[] = [];
+  /** The tables that the keyspaces would have if they were partitioned. */
+  readonly #ringTables: PreferenceTable[] = [];
   readonly #byNumber: Keyspace[] = [];
   /**
    * Cache for sideOf(), by keyspace number and primaries, because every write to a migrating slot
@@ -382,10 +424,11 @@ export class Layout {
 
   constructor(
     members: readonly ClusterMember[],
-    owners: Uint16Array,
+    { owners, homes = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ) {
     this.owners = owners;
+    this.homes = homes;
     this.#configured = keyspaces;
     for (const index of [...ownersIn(owners)].sort((a, b) => a - b)) {
       const member = members[index];
@@ -396,20 +439,25 @@ export class Layout {
     for (const keyspace of this.keyspaces) {
       const { number, n, copies = n } = keyspace;
       const name = JSON.stringify(copies);
-      const table = known.get(name) ?? preferenceLists({ epoch: 1, members, owners }, copies);
-      known.set(name, table);
+      const ring = known.get(name) ?? preferenceLists({ epoch: 1, members, owners }, copies);
+      const home = homes[number];
+      const table =
+        home === undefined ? ring : (known.get(`${name} ${home}`) ?? ring.gatheredAt(home));
+      known.set(name, ring).set(`${name} ${home}`, table);
+      this.#ringTables[number] = ring;
       this.#tables[number] = table;
       this.#byNumber[number] = keyspace;
       this.#sides[number] = new Map();
     }
   }
 
-  /** Returns whether these members, owners and keyspaces would produce this layout. */
+  /** Returns whether these members, owners, homes and keyspaces would produce this layout. */
   matches(
     members: readonly ClusterMember[],
-    owners: Uint16Array,
+    { owners, homes = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ): boolean {
+    if (JSON.stringify(homes) !== JSON.stringify(this.homes)) return false;
     if (keyspaces !== this.#configured || !areSameOwners(owners, this.owners)) return false;
     return [...this.#owning].every(([index, member]) => hasSamePlacement(members[index], member));
   }
@@ -433,6 +481,10 @@ export class Layout {
 
   tableOf({ number }: Keyspace): PreferenceTable {
     return this.#tables[number] as PreferenceTable;
+  }
+
+  ringTableOf({ number }: Keyspace): PreferenceTable {
+    return this.#ringTables[number] as PreferenceTable;
   }
 
   /** Returns the distinct preference lists, which are far fewer than the slots. */

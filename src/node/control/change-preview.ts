@@ -2,16 +2,16 @@
 
 import { type Address, asNodeId } from '../../base/ids.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { needsPlan, withPlan } from '../../topology/partitions.ts';
 import {
   assignContiguousOwners,
   changed,
+  finalPlacement,
   isBalanced,
   withJoinedMember,
-  withPlannedMigration,
 } from '../../topology/steps.ts';
 import {
   type AgreedTopology,
-  balancedCopies,
   type ClusterMember,
   isPresent,
   PlacedTopology,
@@ -69,14 +69,10 @@ export function withNextPlan(
   topology: AgreedTopology,
   keyspaces: readonly Keyspace[],
 ): PlacedTopology {
-  const { placement } = topology;
-  const afterMigration = {
-    ...topology,
-    placement: { owners: (placement.moving ?? placement).owners },
-  };
-  const next = isBalanced(afterMigration)
-    ? afterMigration
-    : withPlannedMigration(afterMigration, balancedCopies(keyspaces));
+  const afterMigration = { ...topology, placement: finalPlacement(topology) };
+  const next = needsPlan(afterMigration, keyspaces)
+    ? withPlan(afterMigration, keyspaces)
+    : afterMigration;
   return new PlacedTopology({ ...next, keyspaces });
 }
 
@@ -88,13 +84,9 @@ export function checkPlacementPossible(
   topology: AgreedTopology,
   keyspaces: readonly Keyspace[],
 ): void {
-  const { members, placement } = topology;
-  const afterMigration = {
-    ...topology,
-    placement: { owners: (placement.moving ?? placement).owners },
-  };
+  const afterMigration = { ...topology, placement: finalPlacement(topology) };
   const owners = isBalanced(afterMigration)
     ? afterMigration.placement.owners
-    : assignContiguousOwners(members);
+    : assignContiguousOwners(topology.members);
   new PlacedTopology({ ...topology, placement: { owners }, keyspaces });
 }

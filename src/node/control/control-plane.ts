@@ -61,6 +61,7 @@ export class ControlPlane {
       ...{ map, clock, log, follower },
       ...{ proposer: this.proposer, sendRequest: requestWithin(requestMs) },
       vote: () => voter.vote(),
+      supportsHomes: () => peers.allSupport('unpartitioned-keyspaces') === true,
       slotBytes: () => this.#moves.slotBytes,
     });
     this.controller = controller;

@@ -4,7 +4,8 @@
 //
 // In every round the controller polls the progress of all nodes. When all nodes with slots have
 // adopted the current topology, it proposes the next step of the slot migration. When no slot is
-// migrating and a member has too many or too few slots, it makes a plan.
+// migrating and a member has too many or too few slots, or a keyspace is to be gathered or spread,
+// it makes a plan.
 //
 // Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
 // take effect with the next change, perhaps months later, and name voters that are long gone.
@@ -17,21 +18,24 @@ import type { Clock, Log, Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
-import { slotsToTakeOver } from '../../replication/repair/handover.ts';
+import { slotsToTakeOver, slotsWaitingFor } from '../../replication/repair/handover.ts';
+import {
+  findConfiguredChoices,
+  needsPlan,
+  withChoice,
+  withPlan,
+} from '../../topology/partitions.ts';
 import {
   computeWaveSize,
-  isBalanced,
   nextMigrationStep,
   type Progress,
   withDownMembers,
   withLastIncarnations,
   withNextEpoch,
-  withPlannedMigration,
   withVoters,
 } from '../../topology/steps.ts';
 import {
   type AgreedTopology,
-  balancedCopies,
   isAwaited,
   isPresent,
   type PlacedTopology,
@@ -64,6 +68,8 @@ export interface ControllerDependencies {
   readonly vote: () => Promise<Vote | undefined>;
   /** Returns the average size of a slot on this node; undefined if it has no slots. */
   readonly slotBytes: () => number | undefined;
+  /** Whether all members support unpartitioned keyspaces. */
+  readonly supportsHomes: () => boolean;
   /** Sends a request to any member, including this node. */
   readonly sendRequest: (member: MemberIndex, request: TopologyRequest) => Promise<PeerResponse>;
 }
@@ -121,7 +127,9 @@ export class Controller {
    */
   follow(): void {
     this.#timer?.cancel();
-    if (hasWork(this.#dependencies.map.topology) || this.#isVoteMissing()) this.#scheduleRound();
+    const { topology } = this.#dependencies.map;
+    const hasChoices = findConfiguredChoices(topology, 0).length > 0;
+    if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#scheduleRound();
   }
 
   #scheduleRound(): void {
@@ -206,11 +214,27 @@ export class Controller {
     const { epoch } = map;
     try {
       if (this.#isVoteMissing()) await this.#renewVote();
-      if (this.isController) await this.#step();
+      if (this.isController) await this.#followConfiguration();
+      if (this.isController && this.hasWork && map.epoch === epoch) await this.#step();
     } catch (error) {
       log.warn('topology not changed', { why: messageOf(error) });
     }
     if (map.epoch === epoch) this.follow();
+  }
+
+  /**
+   * Records the `partition` settings in the topology. A setting waits until all members have it,
+   * because otherwise each new controller of a rolling restart could reverse the migration.
+   */
+  async #followConfiguration(): Promise<void> {
+    const { map, supportsHomes } = this.#dependencies;
+    const isAgreed = (keyspace: number, member: MemberIndex) =>
+      member === map.self || map.fingerprints.isSameOn(member, keyspace);
+    const choice = findConfiguredChoices(map.topology, map.wallMs()).find(({ keyspace }) => {
+      return map.present.every((member) => isAgreed(keyspace, member));
+    });
+    if (choice === undefined || !supportsHomes()) return;
+    await this.change((latest) => withChoice(latest, choice, map.topology.configured));
   }
 
   /** Whether the topology names this node as a voter, but with a different acceptor disk id. */
@@ -253,8 +277,8 @@ export class Controller {
     }
     const isIdle = topology.placement.moving === undefined;
     const next =
-      isIdle && !isBalanced(topology)
-        ? withPlannedMigration(topology, balancedCopies(topology.configured))
+      isIdle && needsPlan(topology, topology.configured)
+        ? withPlan(topology, topology.configured)
         : nextMigrationStep(topology, this.#progressOf(states));
     if (next !== undefined) await this.#propose(next, DECIDE_MS);
   }
@@ -348,7 +372,9 @@ export class Controller {
       const taken = bits === undefined ? SlotSet.NONE : SlotSet.ofBits(bits);
       for (const { number } of topology.configured) {
         if (topology.twinOf(number) !== number) continue;
-        open = open.union(slotsToTakeOver(map, number, member).without(taken));
+        open = open.union(
+          slotsWaitingFor(map, number, slotsToTakeOver(map, number, member)).without(taken),
+        );
       }
     }
     return {
@@ -424,10 +450,11 @@ function isLostIn({ members }: AgreedTopology, member: MemberIndex): boolean {
   return members[member]?.membership === 'lost';
 }
 
-/** Whether a member is leaving, or slots are migrating or unbalanced. */
-function hasWork(topology: AgreedTopology): boolean {
-  const isLeaving = topology.members.some(({ membership }) => membership === 'leaving');
-  return isLeaving || topology.placement.moving !== undefined || !isBalanced(topology);
+/** Whether a member is leaving, or slots are migrating or have to. */
+function hasWork(topology: PlacedTopology): boolean {
+  const { configured, members, placement } = topology;
+  const isLeaving = members.some(({ membership }) => membership === 'leaving');
+  return isLeaving || placement.moving !== undefined || needsPlan(topology, configured);
 }
 
 export type Outcome =

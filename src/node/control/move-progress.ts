@@ -175,7 +175,7 @@ function movesIn(topology: PlacedTopology): Move[] {
   for (const { fromSlot: slot, toSlot } of topology.spans) {
     const [before, after] = [now.primaries(slot), next.primaries(slot)];
     const newcomers = after.filter((member) => !before.includes(member));
-    const stage = topology.stageOf(slot);
+    const stage = topology.stageOf(widestOf(topology.configured).number, slot);
     const holdingUp = stage < ARRIVED ? topology.blockingMembers(slot) : [];
     const move = { slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
     if (newcomers.length > 0 || after.length < before.length) moves.push(move);

@@ -46,7 +46,7 @@ export function placementOf(view: ClusterView, number: SlotAt['keyspace'], slot:
   const primaries = view.primaries(keyspace, slot);
   const others = view.otherSide(keyspace, slot)?.primaries;
   const holders = view.holders(keyspace, slot);
-  const isFilling = view.isFilling(slot);
+  const isFilling = view.isFilling(keyspace, slot);
   const sides = others === undefined ? [primaries] : [primaries, others];
   const need =
     others === undefined

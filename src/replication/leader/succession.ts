@@ -90,7 +90,7 @@ export async function retryIfUnclaimed<Outcome extends GetOutcome | WriteOutcome
  */
 export function isContested(view: ClusterView, keyspace: Keyspace, slot: Slot): boolean {
   const isMoving = view.otherSide(keyspace, slot) !== undefined;
-  return isMoving && (view.isChanging || !view.isFilling(slot));
+  return isMoving && (view.isChanging || !view.isFilling(keyspace, slot));
 }
 
 /**

@@ -190,7 +190,7 @@ export class TermVoter {
     // While a slot is filling, its current primaries are responsible for earlier writes, so a
     // pending replica may count.
     const isPendingReplica =
-      view.isFilling(slot) && !view.primaries(keyspace, slot).includes(view.self);
+      view.isFilling(keyspace, slot) && !view.primaries(keyspace, slot).includes(view.self);
     const counts = isPendingReplica || this.#hasVote(request);
     return isLater || !counts ? refused() : { kind: 'stored-many', others: kept.merged.others };
   }

@@ -59,7 +59,7 @@ function sidesOf(
   const areSame =
     others.length === reading.length && others.every((member) => reading.includes(member));
   if (areSame) return NO_SIDES;
-  return view.isFilling(slot)
+  return view.isFilling(keyspace, slot)
     ? { receivers: others, sources: reading }
     : { receivers: reading, sources: others };
 }
@@ -78,6 +78,18 @@ export function slotsToTakeOver(
     const { sources, receivers } = sidesOf(view, view.keyspace(keyspace, slot), slot);
     return receivers.includes(member) && (source === undefined || sources.includes(source));
   });
+}
+
+/**
+ * Returns the slots whose next step depends on the handover of these slots of a keyspace. An
+ * unpartitioned keyspace takes its steps with slot 0.
+ */
+export function slotsWaitingFor(
+  view: ClusterView,
+  keyspace: KeyspaceNumber,
+  slots: SlotSet,
+): SlotSet {
+  return slots.size > 0 && view.movesAsOne(keyspace) ? SlotSet.ALL.first(1) : slots;
 }
 
 export class Handover {
@@ -121,7 +133,8 @@ export class Handover {
   #computePending(keyspace: KeyspaceNumber): PendingHandover {
     const { view } = this.#context;
     const slots = slotsToTakeOver(view, keyspace, view.self);
-    const filling = slots.intersection(view.slotsWhere((slot) => view.isFilling(slot)));
+    const isFilling = (slot: Slot) => view.isFilling(view.keyspace(keyspace), slot);
+    const filling = slots.intersection(view.slotsWhere(isFilling));
     const owed = new Map<MemberIndex, SlotSet>();
     for (let source = 0; source < view.memberCount && slots.size > 0; source++) {
       if (source !== view.self)
@@ -164,10 +177,10 @@ export class Handover {
     let [due, unfinished] = [SlotSet.NONE, SlotSet.NONE];
     for (const [keyspace, { filling, owed, switching }] of this.#expected) {
       const slots = filling.union(switching);
-      due = due.union(slots);
-      unfinished = unfinished.union(slots.intersection(rebuild.slotsIn(keyspace)));
-      for (const [member, of] of owed)
-        if (view.isPresent(member)) unfinished = unfinished.union(of);
+      let open = slots.intersection(rebuild.slotsIn(keyspace));
+      for (const [member, of] of owed) if (view.isPresent(member)) open = open.union(of);
+      due = due.union(slotsWaitingFor(view, keyspace, slots));
+      unfinished = unfinished.union(slotsWaitingFor(view, keyspace, open));
     }
     return due.size === 0 ? NO_BYTES : due.without(unfinished).toBits();
   }

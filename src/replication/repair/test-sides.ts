@@ -159,6 +159,7 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
     ...{ self, epoch: 1, memberCount: 2, otherSide: () => undefined },
     ...{
       isFilling: () => false,
+      movesAsOne: () => false,
       ledSince: () => 1,
       isPresent: () => true,
       isSettled: true,

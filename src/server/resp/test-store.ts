@@ -109,6 +109,7 @@ export class TestStore implements Store, ClusterInfo {
   readonly gate = new TestGate();
   readonly servers = new ServerLink();
   readonly limits = NO_LIMITS;
+  partitioning: Store['partitioning'] = { admit: () => undefined, refusal: () => undefined };
   libraries: readonly string[] = [];
   /** Whether all nodes are reachable for a flush. */
   isWhole = true;

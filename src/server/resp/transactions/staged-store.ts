@@ -312,6 +312,10 @@ export class StagedStore implements Store {
     return this.#store.gate;
   }
 
+  get partitioning() {
+    return this.#store.partitioning;
+  }
+
   transact(): never {
     throw new Error('transactions cannot be nested');
   }

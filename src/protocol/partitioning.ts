@@ -1,0 +1,18 @@
+// The check for transactions and scripts that span slots. The node implements it
+// (node/control/partitioner.ts).
+
+import type { KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber } from '../base/ids.ts';
+
+export interface Partitioning {
+  /**
+   * Admits an atomic request across slots. Returns CROSS_SLOT or KEYSPACE_GATHERING if it must be
+   * rejected. Otherwise all slots of the keyspace are in one replica group, and the request may run
+   * at once. A promise is returned while the cluster records that the keyspace must stay in one
+   * group; a reply that waits for it finds that in `kvorum status`. It resolves within a second.
+   * `command` names the request for operators, such as `EXEC`.
+   */
+  admit(keyspace: KeyspaceNumber, command: string): KvorumError | Promise<void> | undefined;
+  /** Returns the error with which admit() is certain to reject a request. Changes nothing. */
+  refusal(keyspace: KeyspaceNumber): KvorumError | undefined;
+}

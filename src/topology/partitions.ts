@@ -1,0 +1,188 @@
+// Partitioned and unpartitioned keyspaces. A transaction or script runs in one replica group, so it
+// can span slots only if all slots of its keyspace have the same replicas. An unpartitioned
+// keyspace has that property at every cluster size: all its slots use the replicas of one home
+// slot.
+//
+// The topology records two things. A *choice* says what a keyspace should be, and why. The *homes*
+// of a layout say what it is. The controller makes the homes follow the choices: at once if every
+// node already holds every slot, otherwise by an ordinary slot migration.
+
+import { KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
+import type { MemberIndex } from '../protocol/addressing.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
+import { isBalanced, withMigrationTo, withNextEpoch, withPlannedMigration } from './steps.ts';
+import {
+  type AgreedTopology,
+  balancedCopies,
+  type Homes,
+  type Layout,
+  type Moving,
+  type PartitionChoice,
+  PlacedTopology,
+  type Placement,
+} from './topology.ts';
+
+/** `gathering` and `spreading` last from a choice until the end of the migration that it causes. */
+export const PARTITION_STATES = ['partitioned', 'gathering', 'unpartitioned', 'spreading'] as const;
+
+export type PartitionState = (typeof PARTITION_STATES)[number];
+
+export function findChoice(
+  { partitions = [] }: AgreedTopology,
+  number: KeyspaceNumber,
+): PartitionChoice | undefined {
+  return partitions.find(({ keyspace }) => keyspace === number);
+}
+
+export function partitionStateOf(topology: PlacedTopology, number: KeyspaceNumber): PartitionState {
+  const hasHome = topology.layouts.map(({ homes }) => homes[number] !== undefined);
+  if (findChoice(topology, number)?.partition === 'none') {
+    return hasHome.includes(false) ? 'gathering' : 'unpartitioned';
+  }
+  return hasHome.includes(true) ? 'spreading' : 'partitioned';
+}
+
+/** Whether all slots of the keyspace have the same replicas, and will change them together. */
+export function isOneGroup(topology: PlacedTopology, keyspace: Keyspace): boolean {
+  return topology.movesAsOne(keyspace.number) || isOnAllOwners(topology.layouts, keyspace);
+}
+
+/** Whether the ring itself puts every slot of the keyspace on the same members in these layouts. */
+export function isOnAllOwners(layouts: readonly Layout[], keyspace: Keyspace): boolean {
+  const sets = layouts.map((layout) => layout.ringTableOf(keyspace).commonPrimaries);
+  return sets.every((set) => set !== undefined && String(set) === String(sets[0]));
+}
+
+/**
+ * Returns the next topology with this choice, or `topology` itself if the keyspace already has the
+ * chosen mode. A choice by a request never replaces another choice.
+ */
+export function withChoice(
+  topology: AgreedTopology,
+  choice: PartitionChoice,
+  keyspaces: readonly Keyspace[],
+): AgreedTopology {
+  const known = findChoice(topology, choice.keyspace);
+  if (known !== undefined && (choice.by === 'request' || known.partition === choice.partition)) {
+    return topology;
+  }
+  const others = (topology.partitions ?? []).filter((each) => each !== known);
+  const partitions = [...others, choice].sort((a, b) => a.keyspace - b.keyspace);
+  const next = { ...withNextEpoch(topology), partitions };
+  return { ...next, placement: withFreeChanges(placed(topology, keyspaces), next) };
+}
+
+/** Returns the choices that the `partition` settings call for and that the topology is missing. */
+export function findConfiguredChoices(topology: PlacedTopology, atMs: number): PartitionChoice[] {
+  return topology.configured.flatMap(({ number: keyspace, partition = 'auto' }) => {
+    const chosen = findChoice(topology, keyspace)?.partition ?? 'slots';
+    if (partition === 'auto' || partition === chosen) return [];
+    return { keyspace, partition, by: 'configuration', atMs } as const;
+  });
+}
+
+/** Throws BAD_OPTION if the controller would undo an operator's choice. */
+export function refuseAgainstConfiguration(
+  { name, partition = 'auto' }: Keyspace,
+  wanted: PartitionChoice['partition'],
+): void {
+  if (partition === 'auto' || partition === wanted) return;
+  const fix = `Set partition = "${wanted}" or "auto" on all nodes, and restart them one by one.`;
+  const why = `keyspace "${name}" is configured with partition = "${partition}"`;
+  throw new KvorumError('BAD_OPTION', why, fix);
+}
+
+/** Whether a topology without a migration needs one, to balance slots or to follow a choice. */
+export function needsPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[]): boolean {
+  return findUnfollowed(topology, keyspaces).length > 0 || !isBalanced(topology);
+}
+
+/**
+ * Returns the next topology for a topology that needsPlan(). Changes that move no data come first,
+ * so that a keyspace is never scattered by the migration that is meant to keep it together. Takes
+ * up to a second of CPU time. Throws PLACEMENT_IMPOSSIBLE or LEVEL_IMPOSSIBLE.
+ */
+export function withPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[]): AgreedTopology {
+  const current = placed(topology, keyspaces);
+  const placement = withFreeChanges(current, topology);
+  const ready = { ...withNextEpoch(topology), placement };
+  if (!needsPlan(ready, keyspaces)) return ready;
+  const planned = isBalanced(ready)
+    ? withMigrationTo(ready, placement.owners)
+    : withPlannedMigration(ready, balancedCopies(keyspaces));
+  const homes = chooseHomes(new PlacedTopology({ ...planned, keyspaces }, current));
+  const moving = { ...(planned.placement.moving as Moving), homes };
+  return { ...planned, epoch: ready.epoch, placement: { ...planned.placement, moving } };
+}
+
+function placed(topology: AgreedTopology, keyspaces: readonly Keyspace[]): PlacedTopology {
+  return topology instanceof PlacedTopology
+    ? topology
+    : new PlacedTopology({ ...topology, keyspaces });
+}
+
+/** Returns the keyspaces whose homes differ from their choices once the migration has finished. */
+function findUnfollowed(topology: AgreedTopology, keyspaces: readonly Keyspace[]): Keyspace[] {
+  const { homes = {} } = topology.placement.moving ?? topology.placement;
+  return keyspaces.filter(({ number }) => {
+    return (findChoice(topology, number)?.partition === 'none') !== (homes[number] !== undefined);
+  });
+}
+
+/** Returns the placement with those choices of `chosen` applied that change no slot's replicas. */
+function withFreeChanges(current: PlacedTopology, chosen: AgreedTopology): Placement {
+  let { placement } = current;
+  for (const keyspace of findUnfollowed(chosen, current.configured)) {
+    if (!isOnAllOwners(current.layouts, keyspace)) continue;
+    const { number } = keyspace;
+    const home = findChoice(chosen, number)?.partition === 'none' ? (0 as Slot) : undefined;
+    const { homes, moving } = placement;
+    placement = {
+      ...{ ...placement, homes: withHome(homes, number, home) },
+      ...(moving && { moving: { ...moving, homes: withHome(moving.homes, number, home) } }),
+    };
+  }
+  return placement;
+}
+
+function withHome(homes: Homes | undefined, number: KeyspaceNumber, home: Slot | undefined): Homes {
+  const { [number]: _, ...others } = homes ?? {};
+  return home === undefined ? others : { ...others, [number]: home };
+}
+
+/**
+ * Chooses the homes of the next layout. An unpartitioned keyspace keeps as many of its replicas as
+ * the new ring allows, because each new replica copies the whole keyspace. Among equal candidates
+ * it gets the members with the fewest other unpartitioned keyspaces.
+ */
+function chooseHomes(planned: PlacedTopology): Homes {
+  const [now, next] = planned.layouts as [Layout, Layout];
+  const homesHeld = planned.members.map(() => 0);
+  const hasHome = ({ number }: Keyspace) => now.homes[number] !== undefined;
+  const { configured } = planned;
+  let { homes } = next;
+  for (const keyspace of [
+    ...configured.filter(hasHome),
+    ...configured.filter((k) => !hasHome(k)),
+  ]) {
+    if (findChoice(planned, keyspace.number)?.partition !== 'none') {
+      homes = withHome(homes, keyspace.number, undefined);
+      continue;
+    }
+    const held = now.tableOf(keyspace).commonPrimaries ?? [];
+    const ring = next.ringTableOf(keyspace);
+    const costOf = (member: MemberIndex) =>
+      held.includes(member) ? 0 : NEW_REPLICA_COST + (homesHeld[member] as number);
+    const candidates = planned.spans.map(({ fromSlot: slot }) => {
+      return { slot, cost: ring.primaries(slot).reduce((sum, each) => sum + costOf(each), 0) };
+    });
+    const { slot } = candidates.reduce((best, each) => (each.cost < best.cost ? each : best));
+    for (const member of ring.primaries(slot)) (homesHeld[member] as number) += 1;
+    homes = withHome(homes, keyspace.number, slot);
+  }
+  return homes;
+}
+
+/** A new replica costs more than any number of unpartitioned keyspaces on all replicas together. */
+const NEW_REPLICA_COST = 10_000;
