@@ -245,8 +245,8 @@ export class ClusterMap implements ClusterView {
     return this.topology.movesAsOne(number);
   }
 
-  ledSince(slot: Slot): number {
-    return this.topology.ledSince(slot);
+  ledSince(keyspace: Keyspace, slot: Slot): number {
+    return this.topology.ledSince(keyspace, slot);
   }
 
   isPresent(member: MemberIndex): boolean {

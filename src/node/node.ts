@@ -190,7 +190,15 @@ export class Node implements Store {
       change: (to) => this.changeTopology(to),
     });
     const traffic = new SlotTraffic();
-    const context: ReplicationContext = { ...loaded, replica, peers, admission, traffic };
+    const { partitioning } = this;
+    const context: ReplicationContext = {
+      ...loaded,
+      replica,
+      peers,
+      admission,
+      partitioning,
+      traffic,
+    };
     this.#context = context;
     this.#peers = peers;
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });

@@ -45,7 +45,9 @@ export const CAPABILITIES = {
   /** The request `exchange-usage`. */
   'size-limits': 15,
   /** Topologies with unpartitioned keyspaces (topology/partitions.ts). */
-  'unpartitioned-keyspaces': 23,
+  'unpartitioned-keyspaces': 24,
+  /** The requests of the replicated log (replication/log/). */
+  'replicated-log': 25,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

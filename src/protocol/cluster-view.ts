@@ -69,10 +69,10 @@ export interface ClusterView {
    */
   movesAsOne(number: KeyspaceNumber): boolean;
   /**
-   * Returns the epoch since which a migrating slot has had its current primaries, or 0 if it had
+   * Returns the epoch since which a migrating slot has had its current set of primaries, or 0 if it had
    * them before the migration.
    */
-  ledSince(slot: Slot): number;
+  ledSince(keyspace: Keyspace, slot: Slot): number;
   /**
    * Whether the member is still part of the cluster: it has neither left permanently nor been
    * declared lost.

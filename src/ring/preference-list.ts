@@ -85,7 +85,7 @@ export class PreferenceTable {
   }
 }
 
-function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
+export function haveSameMembers(one: readonly number[], other: readonly number[]): boolean {
   return one.length === other.length && one.every((member) => other.includes(member));
 }
 

@@ -40,6 +40,7 @@ import { cappedTo, findKeyspaceByNumber, type Keyspace } from '../protocol/keysp
 import { defaultRequirement } from '../protocol/quorum-requirement.ts';
 import { placeTokens } from '../ring/placement.ts';
 import {
+  haveSameMembers,
   type PreferenceList,
   type PreferenceTable,
   preferenceLists,
@@ -192,8 +193,8 @@ export class PlacedTopology implements AgreedTopology {
   readonly #layout: Layout;
   readonly #next: Layout | undefined;
   readonly #stages: Uint8Array | undefined;
-  /** The value of ledSince() for each slot. */
-  readonly #ledSince: Uint32Array | undefined;
+  /** The values of ledSince(), by keyspace number and slot. */
+  readonly #ledSince: readonly Uint32Array[] | undefined;
   readonly #downMembers: Members;
   /**
    * Cache for heldBy(), by keyspace and member. Keyspaces with identical placement share an entry.
@@ -234,7 +235,6 @@ export class PlacedTopology implements AgreedTopology {
     this.#next = moving && layoutOf(moving);
     this.#stages = moving?.stages;
     this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
-    this.#ledSince = moving && this.#computeLedSince(before);
     this.#downMembers = [...this.members.keys()].filter((member) => this.isUnreachable(member));
     this.keyspaces = this.#layout.keyspaces;
     this.voters =
@@ -248,6 +248,7 @@ export class PlacedTopology implements AgreedTopology {
     }
     this.slotHolders = [...slotHolders];
     this.slotCounts = slotCounts;
+    this.#ledSince = moving && this.#computeLedSince(before);
   }
 
   /**
@@ -283,24 +284,45 @@ export class PlacedTopology implements AgreedTopology {
   }
 
   /**
-   * Returns the epoch since which a migrating slot has had its current primaries, as far as this
+   * Returns the epoch since which a migrating slot has had its current set of primaries, as far as this
    * node has observed; 0 if it had them before the migration. Cancelling a plan does not change a
    * slot's current primaries.
    */
-  ledSince(slot: Slot): number {
-    return this.#ledSince?.[slot] ?? 0;
+  ledSince({ number }: Keyspace, slot: Slot): number {
+    return this.#ledSince?.[number]?.[slot] ?? 0;
   }
 
-  #computeLedSince(before: PlacedTopology | undefined): Uint32Array {
+  #computeLedSince(before: PlacedTopology | undefined): Uint32Array[] {
+    const byTwins = new Map<string, Uint32Array>();
+    const byNumber: Uint32Array[] = [];
+    const known = before === undefined ? [] : (before.#ledSince ?? []);
+    for (const keyspace of this.keyspaces) {
+      const { number } = keyspace;
+      const earlier = known[number];
+      const history = earlier && known.indexOf(earlier);
+      const twins = `${this.twinOf(number)} ${before?.twinOf(number)} ${history}`;
+      const since = byTwins.get(twins) ?? this.#ledSinceIn(keyspace, before, earlier);
+      byTwins.set(twins, since);
+      byNumber[number] = since;
+    }
+    return byNumber;
+  }
+
+  #ledSinceIn(
+    keyspace: Keyspace,
+    before: PlacedTopology | undefined,
+    earlier: Uint32Array | undefined,
+  ): Uint32Array {
     const since = new Uint32Array(SLOT_COUNT).fill(this.epoch);
     if (before === undefined) return since;
-    for (const layout of this.layouts) {
-      const readBy = (each: PlacedTopology) =>
-        each.slotsWhere((slot) => each.#ringLayout(slot) === layout);
-      for (const { fromSlot, toSlot } of readBy(before).intersection(readBy(this)).spans()) {
-        if (before.#ledSince === undefined) since.fill(0, fromSlot, toSlot + 1);
-        else since.set(before.#ledSince.subarray(fromSlot, toSlot + 1), fromSlot);
-      }
+    const firsts = new Set([...before.spans, ...this.spans].map(({ fromSlot }) => fromSlot));
+    const starts = [...firsts].sort((a, b) => a - b);
+    for (const [at, from] of starts.entries()) {
+      const end = starts[at + 1] ?? SLOT_COUNT;
+      if (!haveSameMembers(before.primaries(keyspace, from), this.primaries(keyspace, from)))
+        continue;
+      if (earlier === undefined) since.fill(0, from, end);
+      else since.set(earlier.subarray(from, end), from);
     }
     return since;
   }

@@ -44,7 +44,7 @@ export class Succession {
       const { epoch } = view;
       // Do not wait for the latest epoch: the former leader's adoption of it may be blocked by a
       // request that it forwarded to this node.
-      const since = view.ledSince(slot);
+      const since = view.ledSince(keyspace, slot);
       if (former === undefined || (this.#adoptedEpochs.get(former) ?? 0) >= since) return true;
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0) return false;

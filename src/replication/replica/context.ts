@@ -2,6 +2,7 @@
 // steps. Each interface lists what exists after one step, and no step depends on a later step.
 
 import type { Peers } from '../../protocol/cluster-view.ts';
+import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { Replica } from './replica.ts';
@@ -12,5 +13,6 @@ export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;
   readonly admission: Admission;
+  readonly partitioning: Partitioning;
   readonly traffic: SlotTraffic;
 }
