@@ -1,7 +1,13 @@
 // The library `cmsgpack`: the MessagePack format, without the types `bin` and `ext`, which Redis
 // does not support either.
 
-import { argumentError, checkInt32, checkResultCount, checkString } from '../runtime/arguments.ts';
+import {
+  argumentError,
+  checkInt32,
+  checkResultCount,
+  checkString,
+  NATIVE_VALUES_MAX,
+} from '../runtime/arguments.ts';
 import { libraryError } from '../runtime/errors.ts';
 import { BYTES, spend } from '../runtime/meter.ts';
 import { hold } from '../runtime/run-state.ts';
@@ -38,7 +44,9 @@ export const CMSGPACK_FUNCTIONS: Members = {
   _VERSION: 'lua-cmsgpack 0.4.0',
   pack(args) {
     if (args.length === 0) throw argumentError(-1, 'MessagePack pack needs input.');
-    checkResultCount(args, args.length, 'too many values to pack');
+    if (2 * args.length > NATIVE_VALUES_MAX) {
+      throw argumentError(-1, 'Too many arguments for MessagePack pack.');
+    }
     const output = new StringBuilder();
     for (const value of args) packValue(value, output, 0);
     return output.finish();
