@@ -51,6 +51,8 @@ export const STRING_FUNCTIONS: Members = {
     const text = checkString(args, 0);
     const count = Math.max(0, checkInt32(args, 1));
     allocateString(text.length * count);
+    // V8 fills the string when it is first read, which cannot be interrupted.
+    spend(text.length * count);
     return text.repeat(count);
   },
   reverse(args) {

@@ -149,6 +149,7 @@ function tokenOf(reply: Reply): Token {
   if (Buffer.isBuffer(reply)) return { type: 'text', mark: '$', bytes: reply };
   if (!('kind' in reply)) return { type: 'array', items: reply };
   assert(reply.kind !== 'streamed-array' && reply.kind !== 'silence', 'a complete reply');
+  assert(reply.kind !== 'encoded', 'only Redis connections get encoded replies');
   switch (reply.kind) {
     case 'simple':
       return { type: 'text', mark: '+', bytes: Buffer.from(reply.text) };

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
 import { requires } from '../../../../test/support/tools.ts';
 import type { Reply } from '../protocol/reply.ts';
+import { Scripts } from '../scripts/scripts.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { TestRedisServer } from './test-redis-server.ts';
@@ -57,6 +58,38 @@ it('a slow function moves to a thread, shows in STATS, and can be killed', async
   assert.equal(await run('FUNCTION', 'KILL'), '+OK');
   assert.match(String(await running), /^-ERR Script killed by user/);
   assert.equal(await run('GET', 'a'), null);
+});
+
+it('the time that a node takes to read a library does not decide whether it is valid', async () => {
+  let nowMs = 0;
+  const { clock, log } = client.server.scripts;
+  const scripts = new Scripts({ ...clock, monotonicMs: () => (nowMs += 1_000) }, log);
+  const code = `${library('a', 'function() end')} for i = 1, 1e5 do end`;
+  const finding = scripts.libraries.find([code], 'a');
+  assert.equal(scripts.slow.busy, 1, 'the library has moved to a thread');
+  try {
+    assert.equal((await finding)?.name, 'a');
+    const endless = Buffer.from('#!lua name=b\nwhile true do end');
+    await assert.rejects(scripts.libraries.read(endless), /FUNCTION LOAD timeout/);
+  } finally {
+    scripts.close();
+  }
+});
+
+it('libraries that are loaded at the same time are checked against each other', async () => {
+  const replies = await Promise.all([
+    run('FUNCTION', 'LOAD', library('a', 'function() end', 'same')),
+    run('FUNCTION', 'LOAD', library('b', 'function() end', 'same')),
+    run('FUNCTION', 'LOAD', library('c', 'function() end')),
+  ]);
+  const refused = replies.filter((reply) => reply === '-ERR Function same already exists');
+  assert.equal(refused.length, 1);
+  assert.match((await namesOfLibraries()).join(), /^[ab],c$/);
+});
+
+it('the words of the first line may be quoted', async () => {
+  assert.equal(await run('FUNCTION', 'LOAD', library('"a"', 'function() end', 'f')), 'a');
+  assert.equal(await run('EVAL', '#!lua flags="no-writes" flags=\nreturn 1', '0'), 1);
 });
 
 it('the total size of all libraries is limited', async () => {

@@ -5,7 +5,13 @@ import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply, replyOf } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
-import { checkTotalBytes, type Library, LibraryError } from '../scripts/libraries.ts';
+import {
+  checkTotalBytes,
+  type Library,
+  LibraryError,
+  withLibraries,
+} from '../scripts/libraries.ts';
+import { ScriptAborted } from '../scripts/script-aborted.ts';
 import type { FindCommand } from '../scripts/script-calls.ts';
 import { findNodesWithoutLibraries, killEverywhere } from '../scripts/script-requests.ts';
 import type { RunningJob } from '../scripts/slow-scripts.ts';
@@ -16,6 +22,7 @@ import {
   type Handler,
   type Row,
 } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { integer64 } from './key-access.ts';
 import {
   CATEGORIES,
@@ -44,7 +51,7 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
   const complexity = 'Depends on the function and the commands that it calls';
   const syntax = 'function numkeys [key [key ...]] [arg [arg ...]]';
   const runs = (isReadOnly: boolean): Handler => {
-    return (call) => callFunction(call, find, isReadOnly);
+    return withErrorReplies((call) => callFunction(call, find, isReadOnly));
   };
   return commandGroup('scripting', [
     {
@@ -69,7 +76,10 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
       categories: '@slow',
       summary: 'Manages the function libraries that the cluster stores.',
       since: '7.0.0',
-      subcommands: SUBCOMMANDS,
+      subcommands: SUBCOMMANDS.map((row) => ({
+        ...row,
+        run: withErrorReplies(row.run as Handler),
+      })),
     },
   ]);
 }
@@ -97,15 +107,11 @@ const SUBCOMMANDS: readonly Row[] = [
       const options = call.args.slice(2, -1).map((word) => word.toString('latin1'));
       const unknown = options.find((option) => option.toLowerCase() !== 'replace');
       if (unknown !== undefined) return errorWithBytes(`ERR Unknown option given: ${unknown}`);
-      const { libraries } = call.server.scripts;
-      return await catchLibraryErrors(async () => {
-        const library = libraries.read(Buffer.from(call.args.at(-1) as Buffer));
-        const mayReplace = options.length > 0;
-        const reply = await changeLibraries(call, (texts) =>
-          libraries.with(texts, library, mayReplace),
-        );
-        return reply === OK ? Buffer.from(library.name) : reply;
-      });
+      const library = await call.server.scripts.libraries.read(
+        Buffer.from(call.args.at(-1) as Buffer),
+      );
+      const reply = await addLibraries(call, [library], options.length > 0);
+      return reply === OK ? Buffer.from(library.name) : reply;
     },
   }),
   writing({
@@ -115,9 +121,9 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Deletes a library on all nodes.',
     async run(call) {
       const name = (call.args[2] as Buffer).toString('latin1');
-      const library = librariesOf(call).find((each) => each.name === name);
+      const library = (await librariesOf(call)).find((each) => each.name === name);
       if (library === undefined) return NO_LIBRARY;
-      const libraryText = library.text.toString('latin1');
+      const libraryText = textOf(library);
       return await changeLibraries(call, (texts) => texts.filter((text) => text !== libraryText));
     },
   }),
@@ -146,7 +152,7 @@ const SUBCOMMANDS: readonly Row[] = [
     name: 'dump',
     arity: 2,
     summary: 'Serializes all libraries for FUNCTION RESTORE, in the format of Redis.',
-    run: (call) => dumpOfLibraries(librariesOf(call).map(({ text }) => text)),
+    run: ({ store }) => dumpOfLibraries(store.libraries.map((text) => Buffer.from(text, 'latin1'))),
   }),
   writing({
     name: 'restore',
@@ -178,7 +184,7 @@ const SUBCOMMANDS: readonly Row[] = [
 async function callFunction(call: Call, find: FindCommand, isReadOnly: boolean): Promise<Reply> {
   const { args, server, store } = call;
   const name = (args[1] as Buffer).toString('latin1');
-  const found = server.scripts.libraries.find(store.libraries, name);
+  const found = await server.scripts.libraries.find(store.libraries, name);
   if (found === undefined) return NOT_FOUND;
   const count = integer64(args[2] as Buffer);
   if (count === undefined) return BAD_COUNT;
@@ -191,7 +197,7 @@ async function callFunction(call: Call, find: FindCommand, isReadOnly: boolean):
   });
 }
 
-function librariesOf({ server, store }: Call): readonly Library[] {
+function librariesOf({ server, store }: Call): Promise<readonly Library[]> {
   return server.scripts.libraries.list(store.libraries);
 }
 
@@ -205,13 +211,52 @@ async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<
   return replyOf('BAD_OPTION', `${oldNodes.join(', ')}: ${what} ${fix}`);
 }
 
-async function catchLibraryErrors(run: () => Promise<Reply>): Promise<Reply> {
-  try {
-    return await run();
-  } catch (thrown) {
-    if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
-    throw thrown;
+/** A change has found libraries that another client added after this node read the libraries. */
+class UnreadLibraries extends Error {
+  readonly texts: readonly string[];
+
+  constructor(texts: readonly string[]) {
+    super('the libraries have changed');
+    this.texts = texts;
   }
+}
+
+/** Rejects with LibraryError or ScriptAborted. */
+async function addLibraries(
+  call: Call,
+  added: readonly Library[],
+  mayReplace: boolean,
+): Promise<Reply> {
+  for (let texts = call.store.libraries; ; ) {
+    const present = await call.server.scripts.libraries.list(texts);
+    const byText = new Map(present.map((library) => [textOf(library), library]));
+    try {
+      return await changeLibraries(call, (latest) => {
+        const libraries = latest.flatMap((text) => byText.get(text) ?? []);
+        if (libraries.length < latest.length) throw new UnreadLibraries(latest);
+        return withLibraries(libraries, added, mayReplace).map(textOf);
+      });
+    } catch (thrown) {
+      if (!(thrown instanceof UnreadLibraries)) throw thrown;
+      texts = thrown.texts;
+    }
+  }
+}
+
+function textOf({ text }: Library): string {
+  return text.toString('latin1');
+}
+
+function withErrorReplies(run: Handler): Handler {
+  return async (call) => {
+    try {
+      return await run(call);
+    } catch (thrown) {
+      if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
+      if (thrown instanceof ScriptAborted) return thrown.reply;
+      throw thrown;
+    }
+  };
 }
 
 async function restore(call: Call): Promise<Reply> {
@@ -223,19 +268,18 @@ async function restore(call: Call): Promise<Reply> {
   if (texts === 'seal') return BAD_CHECKSUM;
   if (texts === 'content') return BAD_CONTENT;
   if (texts === 'size') return TOO_LARGE;
-  const { libraries } = call.server.scripts;
-  return await catchLibraryErrors(async () => {
-    checkTotalBytes(texts.reduce((sum, { length }) => sum + length, 0));
-    const restored = texts.map((text) => libraries.read(text));
-    return await changeLibraries(call, (previous) => {
-      const kept = policy === 'flush' ? [] : previous;
-      const mayReplace = policy === 'replace';
-      return restored.reduce((all, each) => libraries.with(all, each, mayReplace), kept);
-    });
-  });
+  checkTotalBytes(texts.reduce((sum, { length }) => sum + length, 0));
+  const restored: Library[] = [];
+  const slices = new TimeSlices(call.server.clock);
+  for (const text of texts) {
+    restored.push(await call.server.scripts.libraries.read(text));
+    await slices.next();
+  }
+  if (policy !== 'flush') return await addLibraries(call, restored, policy === 'replace');
+  return await changeLibraries(call, () => withLibraries([], restored, false).map(textOf));
 }
 
-function list(call: Call): Reply {
+async function list(call: Call): Promise<Reply> {
   let withCode = false;
   let glob: Glob | undefined;
   for (let at = 2; at < call.args.length; at++) {
@@ -247,7 +291,7 @@ function list(call: Call): Reply {
       glob = parseClientGlob(Buffer.from(pattern.toLowerCase(), 'latin1'));
     } else return errorWithBytes(`ERR Unknown argument ${word}`);
   }
-  const libraries = librariesOf(call).filter(({ name }) => {
+  const libraries = (await librariesOf(call)).filter(({ name }) => {
     return glob === undefined || glob.matches(Buffer.from(name.toLowerCase()));
   });
   return libraries.map(({ name, functions, text }) => {
@@ -264,8 +308,8 @@ function list(call: Call): Reply {
   });
 }
 
-function stats(call: Call): Reply {
-  const libraries = librariesOf(call);
+async function stats(call: Call): Promise<Reply> {
+  const libraries = await librariesOf(call);
   const count = libraries.reduce((sum, { functions }) => sum + functions.length, 0);
   const running = call.server.scripts.slow.runningFunction;
   const counts = map([

@@ -8,7 +8,7 @@ import { findUnsupportedCommand } from '../protocol/missing-commands.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
-import { notCompiled, type Script, scriptOf } from '../scripts/script-cache.ts';
+import { type Script, scriptOf, sha1Of } from '../scripts/script-cache.ts';
 import { CROSS_SLOT, type FindCommand, unknownCommand } from '../scripts/script-calls.ts';
 import {
   forgetEverywhere,
@@ -17,6 +17,7 @@ import {
   loadEverywhere,
 } from '../scripts/script-requests.ts';
 import type { Scripts } from '../scripts/scripts.ts';
+import { checkScript } from '../scripts/source-check.ts';
 import {
   type Call,
   type CommandEntry,
@@ -25,6 +26,7 @@ import {
   type KeySpec,
   type Row,
 } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { atomically } from '../transactions/attempts.ts';
 import { StagedStore } from '../transactions/staged-store.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
@@ -130,8 +132,11 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Accepts only NO, because Kvorum has no script debugger.',
     since: '3.2.0',
     run({ args }) {
-      const isOff = (args[2] as Buffer).toString('latin1').toLowerCase() === 'no';
-      return isOff ? OK : error('ERR there is no debugger for scripts: use redis-server --ldb');
+      const mode = (args[2] as Buffer).toString('latin1').toLowerCase();
+      if (!['yes', 'sync', 'no'].includes(mode)) return error('ERR Use SCRIPT DEBUG YES/SYNC/NO');
+      return mode === 'no'
+        ? OK
+        : error('ERR there is no debugger for scripts: use redis-server --ldb');
     },
   }),
   part({
@@ -184,7 +189,7 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Caches a script for EVALSHA on any node and returns its SHA-1.',
     since: '2.6.0',
     async run({ args, server, store }) {
-      const added = addScript(server.scripts, args[2] as Buffer, true);
+      const added = await addScript(server.scripts, scriptOf(Buffer.from(args[2] as Buffer), true));
       if ('refused' in added) return added.refused;
       await loadEverywhere(store, added.text);
       return added.sha;
@@ -194,18 +199,30 @@ const SUBCOMMANDS: readonly Row[] = [
 
 type Added = Script | { readonly refused: Reply };
 
-/** Caches a copy of the script if it compiles. */
-function addScript(scripts: Scripts, text: Buffer, isLoaded: boolean): Added {
-  const script = scriptOf(Buffer.from(text), isLoaded);
+/** Caches a script if it compiles. A string is the problem of its first line. */
+async function addScript(scripts: Scripts, script: Script | string): Promise<Added> {
   if (typeof script === 'string') return { refused: error(`ERR ${script}`) };
-  const syntaxError = scripts.findSyntaxError(script);
-  if (syntaxError !== undefined) return { refused: notCompiled(syntaxError) };
-  return scripts.known.add(script) ? script : { refused: FULL };
+  const slices = new TimeSlices(scripts.clock);
+  // An EVALSHA may follow in the same pipeline, and must find the script during a slow check.
+  if (!scripts.known.add(script)) return { refused: FULL };
+  // Hashing and copying a long text have already taken a part of this tick.
+  if (script.isSlow) await slices.nextTick();
+  try {
+    const checked = await checkScript(scripts, script);
+    if ('problem' in checked) scripts.known.remove(script.sha);
+    // The check and the first run each have their own budget, so they must not share a tick.
+    await slices.next();
+    return 'problem' in checked ? { refused: error(`ERR ${checked.problem}`) } : script;
+  } catch (thrown) {
+    if (!(thrown instanceof ScriptAborted)) throw thrown;
+    return { refused: thrown.reply };
+  }
 }
 
-function resolveScriptByText({ args, server: { scripts } }: Call): Added {
+function resolveScriptByText({ args, server: { scripts } }: Call): Added | Promise<Added> {
   const text = args[1] as Buffer;
-  return scripts.known.findText(text) ?? addScript(scripts, text, false);
+  const sha = sha1Of(text);
+  return scripts.known.find(sha) ?? addScript(scripts, scriptOf(Buffer.from(text), false, sha));
 }
 
 function resolveScriptBySha({ args, server, store }: Call): Added | Promise<Added> {

@@ -185,7 +185,7 @@ function clientFields({ server }: Call): Fields {
  * worker threads. With a size limit, `used_memory` is what counts towards the limit, because tools
  * compare the two.
  */
-function memoryFields({ store }: Call): Fields {
+function memoryFields({ server, store }: Call): Fields {
   const [{ bytes, policy, usedBytes }] = store.limits.statuses();
   const rss = process.memoryUsage.rss();
   const used = bytes > 0 ? usedBytes : rss;
@@ -200,6 +200,7 @@ function memoryFields({ store }: Call): Fields {
     ['used_memory_peak_perc', `${((100 * rss) / peak).toFixed(2)}%`],
     ['total_system_memory', totalmem()],
     ['total_system_memory_human', humanBytes(totalmem())],
+    ['number_of_cached_scripts', server.scripts.known.size],
     ['maxmemory', bytes],
     ['maxmemory_human', humanBytes(bytes)],
     ['maxmemory_policy', policy],
@@ -229,7 +230,7 @@ function persistenceFields({ server }: Call): Fields {
 }
 
 function statsFields(
-  { server: { channels, counters, diagnostics } }: Call,
+  { server: { channels, counters, diagnostics, scripts } }: Call,
   _: ClusterStatus,
   { expired }: KeyFigures,
 ): Fields {
@@ -245,6 +246,7 @@ function statsFields(
     ['rejected_connections', counters.connectionsRefused],
     ['expired_keys', expired],
     ['evicted_keys', counters.evictedKeys],
+    ['evicted_scripts', scripts.known.evictedCount],
     ['evicted_clients', 0],
     ['keyspace_hits', counters.keyspaceHits],
     ['keyspace_misses', counters.keyspaceMisses],

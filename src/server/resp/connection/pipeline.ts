@@ -681,7 +681,7 @@ export class Pipeline {
       run();
       return;
     }
-    if (isError(reply)) countError(server.counters, reply.text, count);
+    if (isError(reply) && !reply.isCounted) countError(server.counters, reply.text, count);
     // As in Redis, CLIENT REPLY does not suppress messages or subscription confirmations.
     if (isSilent && !isPushes(reply)) return;
     writer.protocol = protocol;

@@ -12,7 +12,13 @@ export type ReplyNode =
    */
   | { readonly kind: 'simple'; readonly text: string; readonly encoded?: Buffer }
   /** `text` begins with the word that clients match: `ERR …`, `WRONGTYPE …`. */
-  | { readonly kind: 'error'; readonly text: string; readonly encoded?: Buffer }
+  | {
+      readonly kind: 'error';
+      readonly text: string;
+      readonly encoded?: Buffer;
+      /** Set if INFO errorstats has counted the error, when a script received it. */
+      readonly isCounted?: true;
+    }
   /** A map in RESP3, a flat array in RESP2. */
   | { readonly kind: 'map'; readonly entries: readonly (readonly [Reply, Reply])[] }
   /** A set in RESP3, an array in RESP2. */
@@ -26,10 +32,18 @@ export type ReplyNode =
   /** A null array: `*-1` in RESP2, null in RESP3. */
   | { readonly kind: 'null-array' }
   | StreamedArray
+  | EncodedReply
   /** Out-of-band messages: pushes in RESP3, arrays in RESP2. */
   | { readonly kind: 'pushes'; readonly messages: readonly (readonly Reply[])[] }
   /** No reply is sent (CLIENT REPLY OFF). */
   | { readonly kind: 'silence' };
+
+/** A large reply that a worker thread has encoded in both protocols. It is never an error. */
+export interface EncodedReply {
+  readonly kind: 'encoded';
+  readonly resp2: Uint8Array<ArrayBuffer>;
+  readonly resp3: Uint8Array<ArrayBuffer>;
+}
 
 /** An array of any size, whose items are produced as fast as the client reads them. */
 export interface StreamedArray {
@@ -67,6 +81,7 @@ export function bytesOf(reply: Reply): number {
   let bytes = 0;
   if (!('kind' in reply)) for (const item of reply) bytes += bytesOf(item);
   else if (reply.kind === 'map') for (const [, item] of reply.entries) bytes += bytesOf(item);
+  else if (reply.kind === 'encoded') bytes = reply.resp2.length;
   else if (reply.kind === 'simple') bytes = reply.text.length;
   else if (reply.kind === 'pushes') for (const item of reply.messages) bytes += bytesOf(item);
   return bytes;

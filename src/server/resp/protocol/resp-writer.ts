@@ -75,6 +75,20 @@ export class RespWriter {
   #fullPartsBytes = 0;
   #nextCapacity = FIRST_CAPACITY;
 
+  /** Encodes a reply into memory of its own, which can be transferred to another thread. */
+  static encode(reply: Reply, protocol: 2 | 3): Uint8Array<ArrayBuffer> {
+    const writer = new RespWriter();
+    writer.protocol = protocol;
+    writer.write(reply);
+    const bytes = new Uint8Array(writer.length);
+    let at = 0;
+    for (const part of [...writer.#fullParts, writer.take()]) {
+      bytes.set(part, at);
+      at += part.length;
+    }
+    return bytes;
+  }
+
   /** Number of bytes that are not sent yet. */
   get length(): number {
     return this.#fullPartsBytes + this.#length;
@@ -207,6 +221,9 @@ export class RespWriter {
         break;
       case 'null-array':
         this.append(isResp3 ? NULL : NULL_ARRAY);
+        break;
+      case 'encoded':
+        this.#appendWithoutCopy(isResp3 ? reply.resp3 : reply.resp2);
         break;
       case 'streamed-array':
       case 'silence':

@@ -14,7 +14,9 @@ export const INLINE_MS_MAX = 30;
  * stops a script if the clock does not advance during a run, as in the simulator.
  */
 export const INLINE_WORK_MAX = 50_000_000;
-const INLINE_BYTES_MAX = 32 * 1024 * 1024;
+const UNITS_PER_MS = 1_000_000;
+/** It also bounds what cannot be interrupted: copying one string, and collecting garbage. */
+const INLINE_BYTES_MAX = 16 * 1024 * 1024;
 
 export class BudgetExceeded extends Error {
   constructor() {
@@ -25,15 +27,14 @@ export class BudgetExceeded extends Error {
 /** Tracks the resources used by all attempts of one script. Its methods throw BudgetExceeded. */
 export class InlineBudget implements Limits {
   readonly memoryBytesMax = INLINE_BYTES_MAX;
-  readonly #clock: Clock | undefined;
+  readonly #clock: Clock;
   #work = 0;
-  #msLeft: number;
+  #msLeft = INLINE_MS_MAX;
   #deadlineMs = 0;
 
-  /** The timer starts immediately. Without a clock, only work and memory are limited. */
-  constructor(clock: Clock | undefined, msMax = INLINE_MS_MAX) {
+  /** The timer starts immediately. */
+  constructor(clock: Clock) {
     this.#clock = clock;
-    this.#msLeft = msMax;
     this.resume();
   }
 
@@ -49,14 +50,15 @@ export class InlineBudget implements Limits {
     this.#deadlineMs = this.#nowMs() + this.#msLeft;
   }
 
-  checkTime(): void {
-    if (this.#nowMs() > this.#deadlineMs) throw new BudgetExceeded();
+  checkTime(upcomingMs = 0): void {
+    if (this.#nowMs() + upcomingMs > this.#deadlineMs) throw new BudgetExceeded();
   }
 
   onWork(units: number): void {
     this.#work += units;
     if (this.#work > INLINE_WORK_MAX) throw new BudgetExceeded();
-    this.checkTime();
+    // Work is reported before it is done, so a long operation does not start near the deadline.
+    this.checkTime(units / UNITS_PER_MS);
   }
 
   onMemoryExhausted(): never {
@@ -64,6 +66,6 @@ export class InlineBudget implements Limits {
   }
 
   #nowMs(): number {
-    return this.#clock?.monotonicMs() ?? 0;
+    return this.#clock.monotonicMs();
   }
 }

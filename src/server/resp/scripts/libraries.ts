@@ -3,13 +3,11 @@
 // their functions.
 
 import { printable } from '../../../base/byte-text.ts';
-import type { Clock, Log } from '../../../host/host.ts';
-import { type FunctionDeclaration, INVALID_NAME } from './function-registry.ts';
-import { BudgetExceeded, InlineBudget } from './inline-budget.ts';
-import { type Script, sha1Of } from './script-cache.ts';
-import { type CompiledScripts, listFunctions } from './script-engine.ts';
-import type { LogLevel, ScriptHost } from './script-host.ts';
-import { toBuffer, ValueLimitError } from './script-values.ts';
+import { TimeSlices } from '../session/time-slices.ts';
+import { INVALID_NAME } from './function-registry.ts';
+import { type Script, sha1Of, shebangWords } from './script-cache.ts';
+import { toBuffer } from './script-values.ts';
+import { type CheckDependencies, checkScript } from './source-check.ts';
 
 export interface Library {
   readonly name: string;
@@ -29,72 +27,80 @@ export class LibraryError extends Error {}
 
 /** Maximum total size of all libraries. It is small because every topology includes them. */
 const LIBRARIES_BYTES_MAX = 256 * 1024;
-/**
- * Time limit for the top-level code of a library, as in Redis. The main limit is the work counter,
- * which makes all nodes accept the same libraries.
- */
-const LOAD_MS_MAX = 500;
-/** The size limit above already bounds the work of parsing a library. */
-const PARSE_LIMITS = { memoryBytesMax: 2 ** 30, onWork() {} };
 
+interface LibraryIndex {
+  readonly byText: ReadonlyMap<string, Library>;
+  /** Maps the name of a function, in lower case, to that function. */
+  readonly functions: ReadonlyMap<string, LibraryFunction>;
+}
+
+/** Reading a library may need a worker thread, so all methods can reject with ScriptAborted. */
 export class Libraries {
-  readonly #compiled: CompiledScripts;
-  readonly #clock: Clock;
-  readonly #log: Log;
-  #texts: readonly string[] = [];
-  #byText = new Map<string, Library>();
-  #functions = new Map<string, LibraryFunction>();
+  readonly #dependencies: CheckDependencies;
+  #latest: { readonly texts: readonly string[]; readonly index: Promise<LibraryIndex> } | undefined;
+  /** The libraries of the last complete index. */
+  #known: LibraryIndex['byText'] = new Map();
 
-  constructor(compiled: CompiledScripts, clock: Clock, log: Log) {
-    this.#compiled = compiled;
-    this.#clock = clock;
-    this.#log = log;
+  constructor(dependencies: CheckDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** Returns the libraries for these source texts, which the cluster has committed. */
-  list(texts: readonly string[]): readonly Library[] {
-    this.#update(texts);
-    return [...this.#byText.values()];
+  async list(texts: readonly string[]): Promise<readonly Library[]> {
+    return [...(await this.#indexOf(texts)).byText.values()];
   }
 
   /** Function names are case-insensitive, as in Redis. */
-  find(texts: readonly string[], name: string): LibraryFunction | undefined {
-    this.#update(texts);
-    return this.#functions.get(name.toLowerCase());
+  async find(texts: readonly string[], name: string): Promise<LibraryFunction | undefined> {
+    return (await this.#indexOf(texts)).functions.get(name.toLowerCase());
   }
 
-  #update(texts: readonly string[]): void {
-    if (texts === this.#texts) return;
-    this.#byText = new Map(texts.map((text) => [text, this.#committedLibrary(text)]));
-    const functions = [...this.#byText.values()].flatMap((library) => library.functions);
-    this.#functions = new Map(functions.map((each) => [each.name.toLowerCase(), each]));
-    this.#texts = texts;
+  #indexOf(texts: readonly string[]): Promise<LibraryIndex> {
+    if (this.#latest?.texts === texts) return this.#latest.index;
+    const index = this.#buildIndex(texts);
+    this.#latest = { texts, index };
+    // The callers get the rejection, and the next caller tries again.
+    index.catch(() => {
+      if (this.#latest?.index === index) this.#latest = undefined;
+    });
+    return index;
   }
 
-  #committedLibrary(text: string): Library {
-    const known = this.#byText.get(text);
-    if (known !== undefined) return known;
-    const bytes = Buffer.from(text, 'latin1');
+  async #buildIndex(texts: readonly string[]): Promise<LibraryIndex> {
+    const byText = new Map<string, Library>();
+    const slices = new TimeSlices(this.#dependencies.clock);
+    for (const text of texts) {
+      byText.set(text, this.#known.get(text) ?? (await this.#readCommitted(text)));
+      await slices.next();
+    }
+    this.#known = byText;
+    const all = [...byText.values()].flatMap((library) => library.functions);
+    return { byText, functions: new Map(all.map((each) => [each.name.toLowerCase(), each])) };
+  }
+
+  async #readCommitted(text: string): Promise<Library> {
+    const bytes = toBuffer(text);
     try {
-      return this.read(bytes);
+      return await this.read(bytes);
     } catch (thrown) {
       if (!(thrown instanceof LibraryError)) throw thrown;
-      // The library's top-level code succeeded on the node that loaded it, so this failure is
-      // time-dependent.
-      this.#log.warn('library not read', { why: thrown.message });
+      // The top-level code succeeded on the node that loaded the library, so it reads the clock.
+      this.#dependencies.log.warn('library not read', { why: thrown.message });
       return { name: parseName(bytes), text: bytes, functions: [] };
     }
   }
 
-  /** Compiles a library and runs its top-level code. Throws LibraryError. */
-  read(text: Buffer): Library {
+  /** Compiles a library and runs its top-level code. Rejects with LibraryError. */
+  async read(text: Buffer): Promise<Library> {
     checkTotalBytes(text.length);
     const name = parseName(text);
     const script: Script = {
       ...{ sha: sha1Of(text), text, luaFrom: text.indexOf('\n'), functionName: '', flags: [] },
-      ...{ isLoaded: true, isSlow: false },
+      ...{ isLoaded: true, isSlow: false, overrunCount: 0 },
     };
-    const functions = this.#load(script).map(({ name: functionName, description, flags }) => ({
+    const checked = await checkScript(this.#dependencies, script);
+    if ('problem' in checked) throw new LibraryError(checked.problem);
+    const functions = checked.functions.map(({ name: functionName, description, flags }) => ({
       name: functionName,
       description: description === undefined ? null : toBuffer(description),
       flags,
@@ -103,40 +109,34 @@ export class Libraries {
     if (functions.length === 0) throw new LibraryError('No functions registered');
     return { name, text, functions };
   }
+}
 
-  #load(script: Script): readonly FunctionDeclaration[] {
-    const program = this.#compiled.compile(script, PARSE_LIMITS);
-    if (typeof program === 'string') throw new LibraryError(`Error compiling function: ${program}`);
-    let problem: string;
-    try {
-      const listed = listFunctions(program, new LoadHost(this.#clock, this.#log));
-      if (!('kind' in listed)) return listed;
-      problem = toBuffer(listed.text).toString();
-    } catch (thrown) {
-      if (!(thrown instanceof BudgetExceeded || thrown instanceof ValueLimitError)) throw thrown;
-      problem = 'ERR FUNCTION LOAD timeout';
-    }
-    throw new LibraryError(`Error registering functions: ${problem}`);
-  }
-
-  /** Returns the source texts with a library added, or replaced by name. Throws LibraryError. */
-  with(texts: readonly string[], library: Library, mayReplace: boolean): readonly string[] {
-    const libraries = texts.map((text) => this.#committedLibrary(text));
-    const others = libraries.filter(({ name }) => name !== library.name);
-    const index = libraries.findIndex(({ name }) => name === library.name);
-    if (index >= 0 && !mayReplace) {
+/** Adds libraries, or replaces those with the same names. Throws LibraryError. */
+export function withLibraries(
+  present: readonly Library[],
+  added: readonly Library[],
+  mayReplace: boolean,
+): readonly Library[] {
+  const byName = new Map(present.map((library) => [library.name, library]));
+  for (const library of added) {
+    if (byName.has(library.name) && !mayReplace) {
       throw new LibraryError(`Library '${library.name}' already exists`);
     }
-    const namesOf = ({ functions }: Library) => functions.map(({ name }) => name.toLowerCase());
-    const usedNames = new Set(others.flatMap(namesOf));
-    const duplicate = library.functions.find(({ name }) => usedNames.has(name.toLowerCase()));
-    if (duplicate !== undefined)
-      throw new LibraryError(`Function ${duplicate.name} already exists`);
-    const changed = index < 0 ? [...libraries, library] : libraries.with(index, library);
-    const all = changed.map(({ text }) => text.toString('latin1'));
-    checkTotalBytes(all.reduce((sum, text) => sum + text.length, 0));
-    return all;
+    byName.set(library.name, library);
   }
+  const all = [...byName.values()];
+  const isAdded = new Set(added);
+  const namesOf = ({ functions }: Library) => functions.map(({ name }) => name.toLowerCase());
+  const usedNames = new Set(all.filter((library) => !isAdded.has(library)).flatMap(namesOf));
+  for (const library of all.filter((each) => isAdded.has(each))) {
+    const duplicate = library.functions.find(({ name }) => usedNames.has(name.toLowerCase()));
+    if (duplicate !== undefined) {
+      throw new LibraryError(`Function ${duplicate.name} already exists`);
+    }
+    for (const name of namesOf(library)) usedNames.add(name);
+  }
+  checkTotalBytes(all.reduce((sum, { text }) => sum + text.length, 0));
+  return all;
 }
 
 /** Throws LibraryError if this total size of all libraries exceeds the limit. */
@@ -152,8 +152,11 @@ function parseName(text: Buffer): string {
     throw new LibraryError('Missing library metadata');
   }
   const end = text.indexOf('\n');
-  if (end < 0) throw new LibraryError('Invalid library metadata');
-  const [engine, ...options] = text.toString('latin1', 2, end).match(/[^ \t-\r]+/g) ?? [];
+  const [first, ...options] = (end < 0 ? undefined : shebangWords(text.subarray(0, end))) ?? [];
+  if (first === undefined) throw new LibraryError('Invalid library metadata');
+  // Libraries that earlier releases stored may have a space before the engine.
+  const isSpaced = first === '#!' && options[0]?.toLowerCase() === 'lua';
+  const engine = isSpaced ? (options.shift() as string) : first.slice('#!'.length);
   const names: string[] = [];
   for (const option of options) {
     if (!/^name=/i.test(option)) {
@@ -167,35 +170,8 @@ function parseName(text: Buffer): string {
   const [name] = names;
   if (name === undefined) throw new LibraryError('Library name was not given');
   if (!/^\w+$/.test(name)) throw new LibraryError(INVALID_NAME);
-  if (engine?.toLowerCase() !== 'lua')
-    throw new LibraryError(`Engine '${printable(engine ?? '')}' not found`);
+  if (engine.toLowerCase() !== 'lua') {
+    throw new LibraryError(`Engine '${printable(engine)}' not found`);
+  }
   return name;
-}
-
-/** The top-level code of a library can write to the log, and has no API for commands. */
-class LoadHost extends InlineBudget implements ScriptHost {
-  readonly #clock: Clock;
-  readonly #log: Log;
-
-  constructor(clock: Clock, log: Log) {
-    super(clock, LOAD_MS_MAX);
-    this.#clock = clock;
-    this.#log = log;
-  }
-
-  call(): never {
-    throw new Error('a library cannot call commands while it is being loaded');
-  }
-
-  isAllowed(): undefined {
-    return undefined;
-  }
-
-  log(level: LogLevel, text: string): void {
-    this.#log[level]('script-says', { text });
-  }
-
-  seconds(): number {
-    return this.#clock.monotonicMs() / 1_000;
-  }
 }

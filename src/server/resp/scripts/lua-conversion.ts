@@ -23,8 +23,11 @@ import {
   ValueLimitError,
 } from './script-values.ts';
 
-/** Work units charged per result item, including its later conversion into a reply. */
-const WORK_PER_RESULT_ITEM = 300;
+const WORK_PER_RESULT_ITEM = 50;
+/** The work of turning an item into a reply and writing it, which follows the run. */
+const WORK_PER_REPLY_ITEM = 600;
+/** The field with which Redis marks the error of a command, which INFO has already counted. */
+const COUNTED_FIELD = 'ignore_error_stats_update';
 
 export function toLua(value: ScriptValue): LuaValue {
   if (typeof value === 'string') allocateString(value.length);
@@ -49,7 +52,7 @@ function textToLua({ kind, text }: ScriptText): LuaTable {
     case 'simple':
       return tagged('ok', text);
     case 'error':
-      return LuaTable.fromFields({ ignore_error_stats_update: true, err: withErrorCode(text) });
+      return LuaTable.fromFields({ [COUNTED_FIELD]: true, err: withErrorCode(text) });
     case 'double':
       return tagged('double', parseNumber(text));
     case 'big-number':
@@ -90,8 +93,11 @@ function toOneLine(text: string): string {
   return mapBytes(text, (code) => (code === 0x0a || code === 0x0d ? 0x20 : code));
 }
 
-export function errorValue(text: string): ScriptText {
-  return { kind: 'error', text: toOneLine(trimLineEnds(`-${text}`)).slice(1) };
+/** `origin` is the value that the script has returned or raised. */
+export function errorValue(text: string, origin?: LuaValue): ScriptText {
+  const line = toOneLine(trimLineEnds(`-${text}`)).slice(1);
+  const isCounted = origin instanceof LuaTable && origin.get(COUNTED_FIELD) === true;
+  return isCounted ? { kind: 'error', text: line, isCounted } : { kind: 'error', text: line };
 }
 
 /**
@@ -99,7 +105,10 @@ export function errorValue(text: string): ScriptText {
  * ValueLimitError.
  */
 export function fromLua(value: LuaValue, protocol: Protocol): ScriptValue {
-  return new ResultConverter(protocol).convert(value, 1);
+  const converter = new ResultConverter(protocol);
+  const result = converter.convert(value, 1);
+  spend(converter.replyWork);
+  return result;
 }
 
 class ResultConverter {
@@ -109,6 +118,10 @@ class ResultConverter {
 
   constructor(protocol: Protocol) {
     this.#protocol = protocol;
+  }
+
+  get replyWork(): number {
+    return WORK_PER_REPLY_ITEM * this.#items + 2 * this.#bytes;
   }
 
   convert(value: LuaValue, depth: number): ScriptValue {
@@ -147,7 +160,6 @@ class ResultConverter {
   #count(text: string): string {
     this.#bytes += text.length;
     if (this.#bytes > VALUE_BYTES_MAX) throw new ValueLimitError('bytes');
-    spend(text.length);
     return text;
   }
 }
@@ -158,7 +170,7 @@ class ResultConverter {
  */
 function textOfTable(table: LuaTable): ScriptText | undefined {
   const error = table.get('err');
-  if (typeof error === 'string') return errorValue(truncateAtNul(error));
+  if (typeof error === 'string') return errorValue(truncateAtNul(error), table);
   const status = table.get('ok');
   if (typeof status === 'string') return { kind: 'simple', text: toOneLine(truncateAtNul(status)) };
   const double = table.get('double');

@@ -31,6 +31,8 @@ import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
 import { type Protocol, toBuffer, VALUE_BYTES_MAX, ValueLimitError } from './script-values.ts';
 
 const WORK_PER_COMMAND = 1_000;
+/** The host keeps the readings for a restart, and this charge bounds their number. */
+const WORK_PER_CLOCK_READING = 1_000;
 const WORK_PER_LOG_LINE = 30_000;
 const LOG_LINE_BYTES_MAX = 16 * 1024;
 const REPLICATE_ALL = 3;
@@ -39,6 +41,8 @@ const REPLICATE_ALL = 3;
 export const session = new RunLocal(() => ({
   host: undefined as ScriptHost | undefined,
   protocol: 2 as Protocol,
+  /** Set while a call of a function repeats the top-level code of its library. */
+  isLogMuted: false,
 }));
 
 function host(): ScriptHost {
@@ -120,7 +124,7 @@ export function redisGlobals(api: LuaTable): Members {
   return {
     redis: api,
     server: api,
-    os: readOnlyLibrary({ clock: () => host().seconds() }),
+    os: readOnlyLibrary({ clock }),
     pcall(args) {
       const outcome = protectedCall(checkPresent(args, 0), args.slice(1));
       if (!(outcome instanceof LuaError && outcome.value instanceof LuaTable)) {
@@ -131,6 +135,11 @@ export function redisGlobals(api: LuaTable): Members {
       return toText(message) === undefined ? [false, outcome.value, message] : [false, message];
     },
   };
+}
+
+function clock(): number {
+  spend(WORK_PER_CLOCK_READING);
+  return host().seconds();
 }
 
 function toInteger(value: LuaValue): number {
@@ -180,6 +189,7 @@ function log(args: Values): Results {
     throw apiError('First argument must be a number (log level).');
   const level = LOG_LEVELS[toInteger(args[0])];
   if (level === undefined) throw apiError('Invalid debug level.');
+  if (session.get().isLogMuted) return NO_VALUES;
   spend(WORK_PER_LOG_LINE);
   let line = '';
   for (let at = 1; at < args.length && line.length < LOG_LINE_BYTES_MAX; at++) {

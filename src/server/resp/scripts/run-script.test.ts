@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
+import { sha1Of } from './script-cache.ts';
 
 let client: TestConnection;
 beforeEach(() => {
@@ -140,6 +142,53 @@ it('a long script does not block other clients, and reports its syntax error', a
     String(await sendRequest('EVAL', `${long}\nreturn (`, '0')),
     /^-ERR Error compiling .*:2:/,
   );
+});
+
+it('SCRIPT LOAD reports the syntax error of a long script, and does not keep it', async () => {
+  const broken = `${'-- '.padEnd(600_000, 'x')}\nreturn (`;
+  assert.match(String(await sendRequest('SCRIPT', 'LOAD', broken)), /^-ERR Error compiling .*:2:/);
+  assert.equal(client.server.scripts.known.size, 0);
+});
+
+it('EVALSHA finds a script whose EVAL is still being compiled', async () => {
+  const long = `${'-- '.padEnd(600_000, 'x')}\nreturn 1`;
+  const first = sendRequest('EVAL', long, '1', 'a');
+  assert.equal(await sendRequest('EVALSHA', sha1Of(Buffer.from(long)), '1', 'b'), 1);
+  assert.equal(await first, 1);
+});
+
+it('a thread encodes a large reply in both protocols', async () => {
+  const script = 'local t = {} for i = 1, 9e4 do t[i] = i end return {t, false}';
+  const reply = await client.runWords(['EVAL', script, '0'].map((word) => Buffer.from(word)));
+  assert.equal((reply as { kind: string }).kind, 'encoded');
+  const expected = [Array.from({ length: 9e4 }, (_, at) => at + 1), null];
+  for (const protocol of [2, 3] as const) {
+    const bytes = RespWriter.encode(reply, protocol);
+    assert.equal(Buffer.compare(bytes, RespWriter.encode(expected, protocol)), 0);
+  }
+});
+
+it('a script that restarts reads the same clock again', async () => {
+  for (const work of ['1', '5e6']) {
+    const script = `
+      local start = os.clock()
+      redis.call('SET', '{a}start', tostring(start))
+      redis.call('GET', '{a}undeclared')
+      for i = 1, ARGV[1] do end
+      local elapsed = os.clock() - start
+      return {redis.call('GET', '{a}start') == tostring(start), elapsed >= 0 and elapsed < 60}`;
+    assert.deepEqual(await sendRequest('EVAL', script, '0', work), [1, 1]);
+  }
+});
+
+it('INFO counts the error of a command once, also if the script passes it on', async () => {
+  await sendRequest('SET', 'a', 'text');
+  await sendRequest('MULTI');
+  await sendRequest('EVAL', "redis.call('INCR', 'a')", '1', 'a');
+  await sendRequest('EVAL', "return redis.pcall('INCR', 'a')", '1', 'a');
+  await sendRequest('EVAL', "return redis.error_reply('OWN error')", '1', 'a');
+  await sendRequest('EXEC');
+  assert.deepEqual(Object.fromEntries(client.server.counters.errors), { ERR: 2, OWN: 1 });
 });
 
 it('slow scripts get different random numbers in each run', async () => {

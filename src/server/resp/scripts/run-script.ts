@@ -2,9 +2,9 @@
 // the store returns at once what it has read before.
 //
 // A command may have to wait, for example for a key that the script has not declared. The run is
-// then abandoned, and the script restarts when the reply has arrived. It gets the same replies and
-// random numbers as before, so no command runs twice. A script that exceeds its budget on this
-// thread restarts in the same way on a worker thread (slow-scripts.ts).
+// then abandoned, and the script restarts when the reply has arrived. It gets the same replies,
+// random numbers and clock readings as before, so no command runs twice. A script that exceeds its
+// budget on this thread restarts in the same way on a worker thread (slow-scripts.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, type Reply } from '../protocol/reply.ts';
@@ -41,6 +41,9 @@ export interface ScriptJob {
  */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
 
+/** A script that always overruns starts on the main thread in one of 2^6 runs. */
+const BACKOFF_EXPONENT_MAX = 6;
+
 /**
  * Thrown to abandon a run whose command has to wait. It is not an Error, to avoid capturing a stack
  * trace.
@@ -69,10 +72,12 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   readonly #input: ScriptSource & ScriptInput;
   /** The replies to the commands of all attempts so far. */
   readonly #replies: ScriptValue[] = [];
+  readonly #clockReadings: number[] = [];
   #replyBytes = 0;
   #loggedLineCount = 0;
-  /** Number of commands and log lines that the current attempt has issued. */
+  /** Number of commands, clock readings and log lines that the current attempt has issued. */
   #commandCount = 0;
+  #clockReadingCount = 0;
   #logLineCount = 0;
 
   constructor(call: Call, find: FindCommand, job: ScriptJob) {
@@ -91,25 +96,32 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   attempt(): MaybePromise<Reply> {
     if (this.#script.isSlow) return this.#runOnThread();
     this.#commandCount = 0;
+    this.#clockReadingCount = 0;
     this.#logLineCount = 0;
     try {
       const program = this.#call.server.scripts.compiled.compile(this.#input, this);
       if (typeof program === 'string') return notCompiled(program);
-      return toReply(runProgram(program, this.#input, this));
+      const value = runProgram(program, this.#input, this);
+      this.#script.overrunCount = 0;
+      return toReply(value);
     } catch (thrown) {
       if (thrown instanceof PendingReply) return this.#restartAfter(thrown);
       if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
       if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
     this.#script.isSlow = true;
+    this.#script.overrunCount++;
     return this.#runOnThread();
   }
 
   async #restartAfter({ value }: PendingReply): Promise<Reply> {
     this.pause();
     this.#record(await value);
-    this.resume();
-    return this.attempt();
+    const { clock, transactions } = this.#call.server;
+    return transactions.quota.run(clock, async () => {
+      this.resume();
+      return this.attempt();
+    });
   }
 
   #record(value: ScriptValue): void {
@@ -118,8 +130,15 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   async #runOnThread(): Promise<Reply> {
-    const { clock, scripts } = this.#call.server;
-    const job = { ...this.#input, replies: this.#replies, loggedLineCount: this.#loggedLineCount };
+    const { clock, random, scripts } = this.#call.server;
+    const job = {
+      ...this.#input,
+      replies: this.#replies,
+      clockReadings: this.#clockReadings,
+      loggedLineCount: this.#loggedLineCount,
+      // The HTTP API turns replies into JSON.
+      mayEncode: !this.#call.session.isHttp,
+    };
     let commandMs = 0;
     const host: ThreadHost = {
       call: async (words, protocol) => {
@@ -137,7 +156,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     // A script that would have fit into the budget starts on the server's thread the next time.
     const isLong = work > INLINE_WORK_MAX || commandMs > INLINE_MS_MAX;
     const isLarge = this.#replyBytes > REPLIES_BYTES_MAX || isLongText(this.#script.text);
-    this.#script.isSlow = isLong || isLarge;
+    // Work is only an estimate of time, so a script that keeps overrunning tries less and less.
+    const exponent = Math.min(Math.max(this.#script.overrunCount - 1, 0), BACKOFF_EXPONENT_MAX);
+    this.#script.isSlow = isLong || isLarge || random.u32() % 2 ** exponent !== 0;
     return reply;
   }
 
@@ -170,6 +191,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   seconds(): number {
-    return this.#call.server.clock.monotonicMs() / 1_000;
+    const { clock } = this.#call.server;
+    return (this.#clockReadings[this.#clockReadingCount++] ??= clock.monotonicMs() / 1_000);
   }
 }

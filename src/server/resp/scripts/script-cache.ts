@@ -4,6 +4,7 @@
 import { createHash } from 'node:crypto';
 import { printable } from '../../../base/byte-text.ts';
 import { error, type Reply } from '../protocol/reply.ts';
+import { splitInlineWords } from '../protocol/resp-parser.ts';
 
 export interface Script {
   readonly sha: string;
@@ -21,6 +22,8 @@ export interface Script {
    * a worker.
    */
   isSlow: boolean;
+  /** How many runs in a row have exceeded the budget of the main thread. */
+  overrunCount: number;
 }
 
 /**
@@ -45,10 +48,16 @@ const FLAGS = [
 ];
 
 export class ScriptCache {
+  /** How many scripts of EVAL were dropped for lack of room. */
+  evictedCount = 0;
   readonly #loaded = new Map<string, Script>();
   readonly #evaluated = new Map<string, Script>();
   #loadedBytes = 0;
   #evaluatedBytes = 0;
+
+  get size(): number {
+    return this.#loaded.size + this.#evaluated.size;
+  }
 
   /** `sha` must be in lower case. */
   find(sha: string): Script | undefined {
@@ -57,10 +66,6 @@ export class ScriptCache {
     this.#evaluated.delete(sha);
     this.#evaluated.set(sha, evaluated);
     return evaluated;
-  }
-
-  findText(text: Buffer): Script | undefined {
-    return this.find(sha1Of(text));
   }
 
   /** Returns false if there is no room for the script. */
@@ -82,8 +87,16 @@ export class ScriptCache {
       const isFull = this.#evaluated.size > EVALUATED_MAX;
       if (!isFull && this.#evaluatedBytes <= EVALUATED_BYTES_MAX) break;
       this.#forget(oldest);
+      this.evictedCount++;
     }
     return true;
+  }
+
+  remove(sha: string): void {
+    const loaded = this.#loaded.get(sha);
+    if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_BYTES;
+    this.#loaded.delete(sha);
+    this.#forget(sha);
   }
 
   #forget(sha: string): void {
@@ -114,20 +127,27 @@ export function notCompiled(message: string): Reply {
   return error(`ERR Error compiling script (new function): ${message}`);
 }
 
+/** The words of a first line, which may be quoted; undefined if its quotes are not balanced. */
+export function shebangWords(line: Buffer): string[] | undefined {
+  return splitInlineWords(line)?.map((word) => word.toString('latin1'));
+}
+
 /** Parses the shebang line of a script. Returns a message if that line is invalid. */
-export function scriptOf(text: Buffer, isLoaded: boolean): Script | string {
+export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): Script | string {
   const script = {
-    ...{ sha: sha1Of(text), text, luaFrom: 0, flags: [] },
-    ...{ isLoaded, isSlow: isLongText(text) },
+    ...{ sha, text, luaFrom: 0, flags: [] },
+    ...{ isLoaded, isSlow: isLongText(text), overrunCount: 0 },
   };
   if (text.subarray(0, 2).toString('latin1') !== '#!') return script;
   const luaFrom = text.indexOf('\n');
   if (luaFrom < 0 || luaFrom > SHEBANG_BYTES_MAX) return 'Invalid script shebang';
-  const [engine = '', ...options] = text.toString('latin1', 0, luaFrom).match(/[^ \t-\r]+/g) ?? [];
+  const [engine, ...options] = shebangWords(text.subarray(0, luaFrom)) ?? [];
+  if (engine === undefined) return 'Invalid engine in script shebang';
   if (engine !== '#!lua') return `Unexpected engine in script shebang: ${printable(engine)}`;
   const flags: string[] = ['shebang'];
   for (const option of options) {
     if (!option.startsWith('flags=')) return `Unknown lua shebang option: ${printable(option)}`;
+    if (option === 'flags=') continue;
     for (const flag of option.slice('flags='.length).split(',')) {
       if (!FLAGS.includes(flag)) return `Unexpected flag in script shebang: ${printable(flag)}`;
       flags.push(flag);

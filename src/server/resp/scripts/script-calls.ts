@@ -89,6 +89,7 @@ export class ScriptCalls {
     const refused = this.#findRejection(command, words);
     if (refused !== undefined) return this.#reject(refused, command);
     const call = { ...this.#call, args: words };
+    const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
       const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
       const reply = runRecorded(
@@ -96,10 +97,10 @@ export class ScriptCalls {
         call,
         'script',
       );
-      if (reply instanceof Promise) return reply.then(collectReply).catch(toErrorReply);
+      if (reply instanceof Promise) return reply.then(collectReply).catch(toRefusal);
       return isStreamed(reply) ? collectReply(reply) : reply;
     } catch (thrown) {
-      return toErrorReply(thrown);
+      return toRefusal(thrown);
     }
   }
 

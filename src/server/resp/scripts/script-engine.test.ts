@@ -23,7 +23,7 @@ const leaf: fc.Arbitrary<Reply> = fc.oneof(
   fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes)),
   fc.boolean().map((value): Reply => ({ kind: 'boolean', value })),
   text.map((each): Reply => ({ kind: 'simple', text: each })),
-  text.map((each): Reply => ({ kind: 'error', text: `CODE ${each}` })),
+  text.map((each): Reply => ({ kind: 'error', text: `CODE ${each}`, isCounted: true })),
   fc.bigInt().map((each): Reply => ({ kind: 'big-number', text: `${each}` })),
   text.map((each): Reply => ({ kind: 'verbatim', format: 'txt', text: each })),
 );

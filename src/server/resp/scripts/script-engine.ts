@@ -34,7 +34,7 @@ import { type FunctionDeclaration, registerFunction, registry } from './function
 import { errorValue, fromLua } from './lua-conversion.ts';
 import { BASIC_API, FULL_API, redisGlobals, session } from './redis-api.ts';
 import type { ScriptHost } from './script-host.ts';
-import { type ScriptText, type ScriptValue, toBuffer } from './script-values.ts';
+import { type ScriptText, type ScriptValue, toBuffer, ValueLimitError } from './script-values.ts';
 
 export interface ScriptSource {
   readonly sha: string;
@@ -59,6 +59,10 @@ export interface ScriptInput {
  */
 const CACHED_SCRIPTS_MAX = 1_000;
 const CACHED_BYTES_MAX = 32 * 1024 * 1024;
+
+/** Work, not time, limits the top-level code of a library, so that all nodes come to one result. */
+const LOAD_WORK_MAX = 50_000_000;
+const LOAD_TIMEOUT = new Error('ERR FUNCTION LOAD timeout');
 
 const FULL_GLOBALS = redisGlobals(readOnlyLibrary(FULL_API));
 const LOAD_API = readOnlyLibrary({ ...BASIC_API, register_function: registerFunction });
@@ -126,27 +130,65 @@ export function runProgram(
         : callLibraryFunction(program, functionName, input);
     if (!(outcome instanceof UncaughtError)) return fromLua(firstResult(outcome), current.protocol);
     const position = `on ${outcome.source}:${outcome.line}.`;
-    return errorValue(`${errorText(outcome)} script: ${functionName ?? sha}, ${position}`);
+    const text = `${errorText(outcome)} script: ${functionName ?? sha}, ${position}`;
+    return errorValue(text, outcome.value);
   });
   return reply instanceof LuaError ? engineFailure(reply) : reply;
 }
 
+/** The functions that a library declares (a script has none), or the text of an error reply. */
+export type CheckResult =
+  | { readonly functions: readonly FunctionDeclaration[] }
+  | { readonly problem: string };
+
 /**
- * Runs the top-level code of a library. Returns its functions or its error. Propagates exceptions
+ * Compiles a script or a library, and runs the top-level code of a library. Propagates exceptions
  * from `host`.
  */
-export function listFunctions(
+export function checkSource(
+  compiled: CompiledScripts,
+  source: ScriptSource,
+  host: ScriptHost,
+): CheckResult {
+  const program = compiled.compile(source, host);
+  const isLibrary = source.functionName !== undefined;
+  if (typeof program === 'string') {
+    const what = isLibrary ? 'function' : 'script (new function)';
+    return { problem: `Error compiling ${what}: ${program}` };
+  }
+  if (!isLibrary) return { functions: [] };
+  const listed = listFunctions(program, host);
+  if (!('kind' in listed)) return { functions: listed };
+  return { problem: `Error registering functions: ${toBuffer(listed.text).toString()}` };
+}
+
+function listFunctions(
   program: Prototype,
   host: ScriptHost,
 ): readonly FunctionDeclaration[] | ScriptText {
-  const options = { globals: GLOBALS.libraryLoad, limits: host, randomState: 0 };
-  const listed = runSandboxed(options, () => {
-    session.get().host = host;
-    const outcome = callFunction(new Closure(program, []), NO_VALUES);
-    if (outcome instanceof UncaughtError) return errorValue(errorText(outcome));
-    return registry.get().declarations;
-  });
-  return listed instanceof LuaError ? engineFailure(listed) : listed;
+  let work = 0;
+  const limits: Limits = {
+    memoryBytesMax: host.memoryBytesMax,
+    onMemoryExhausted: () => host.onMemoryExhausted?.(),
+    onWork(units) {
+      host.onWork(units);
+      work += units;
+      if (work > LOAD_WORK_MAX) throw LOAD_TIMEOUT;
+    },
+  };
+  const options = { globals: GLOBALS.libraryLoad, limits, randomState: 0 };
+  try {
+    const listed = runSandboxed(options, () => {
+      session.get().host = host;
+      const outcome = callFunction(new Closure(program, []), NO_VALUES);
+      if (outcome instanceof UncaughtError) return errorValue(errorText(outcome));
+      return registry.get().declarations;
+    });
+    return listed instanceof LuaError ? engineFailure(listed) : listed;
+  } catch (thrown) {
+    if (thrown !== LOAD_TIMEOUT && !(thrown instanceof ValueLimitError)) throw thrown;
+    return { kind: 'error', text: LOAD_TIMEOUT.message };
+  }
 }
 
 function callScript(program: Prototype, { keys, args }: ScriptInput): Results | UncaughtError {
@@ -166,7 +208,10 @@ function callLibraryFunction(
   name: string,
   { keys, args }: ScriptInput,
 ): Results | UncaughtError {
+  const current = session.get();
+  current.isLogMuted = true;
   const loaded = callFunction(new Closure(program, []), NO_VALUES);
+  current.isLogMuted = false;
   if (loaded instanceof UncaughtError) return loaded;
   const registered = registry.get();
   registered.isOpen = false;

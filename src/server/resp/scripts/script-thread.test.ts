@@ -14,7 +14,8 @@ test('a thread that is woken too early keeps waiting for its response', async (t
   t.after(() => worker.terminate());
   const text = Buffer.from("return redis.call('GET', 'a')");
   const input = { keys: [], args: [], randomState: 0, replies: [], loggedLineCount: 0 };
-  worker.postMessage({ sha: sha1Of(text), text, luaFrom: 0, ...input } satisfies ThreadJob);
+  const job = { sha: sha1Of(text), text, luaFrom: 0, clockReadings: [], mayEncode: true, ...input };
+  worker.postMessage({ job, sinceMs: 0 } satisfies ThreadJob);
   const [request] = (await once(worker, 'message')) as [ThreadRequest];
   equal(request.kind, 'call');
   // The thread can only be woken twice if it went back to sleep after the first wake-up.

@@ -2,24 +2,38 @@
 // to the server's thread, and blocks until the reply arrives.
 
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
+import { isError } from '../protocol/reply.ts';
+import { RespWriter } from '../protocol/resp-writer.ts';
 import { notCompiled } from './script-cache.ts';
-import { CompiledScripts, runProgram } from './script-engine.ts';
+import { CompiledScripts, checkSource, runProgram } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';
-import { type ScriptValue, toScriptValue, ValueLimitError } from './script-values.ts';
+import {
+  type ScriptValue,
+  sizeOf,
+  toReply,
+  toScriptValue,
+  ValueLimitError,
+} from './script-values.ts';
 import type { ThreadData, ThreadJob, ThreadRequest, ThreadResponse } from './slow-scripts.ts';
+
+/** The main thread converts a result of this size, or 8,000 items, in a few milliseconds. */
+const UNENCODED_BYTES_MAX = 128 * 1024;
 
 const port = parentPort as NonNullable<typeof parentPort>;
 const { signal, memoryBytesMax } = workerData as ThreadData;
 const compiled = new CompiledScripts();
 
-port.on('message', (job: ThreadJob) => {
+port.on('message', ({ job, sinceMs }: ThreadJob) => {
+  const { replies = [], clockReadings = [] } = 'replies' in job ? job : {};
+  const originMs = performance.now() - sinceMs;
   let commandCount = 0;
+  let clockReadingCount = 0;
   let logLineCount = 0;
   let work = 0;
   const host: ScriptHost = {
     memoryBytesMax,
     call(words, protocol) {
-      if (commandCount < job.replies.length) return job.replies[commandCount++] as ScriptValue;
+      if (commandCount < replies.length) return replies[commandCount++] as ScriptValue;
       return request({ kind: 'call', words, protocol }) as ScriptValue;
     },
     isAllowed: (words) => request({ kind: 'check', words }) as boolean | undefined,
@@ -30,20 +44,41 @@ port.on('message', (job: ThreadJob) => {
     onWork(units) {
       work += units;
     },
-    seconds: () => Number(process.hrtime.bigint()) / 1e9,
+    seconds: () => clockReadings[clockReadingCount++] ?? (performance.now() - originMs) / 1_000,
   };
   try {
+    if (!('replies' in job)) {
+      send({ kind: 'checked', result: checkSource(compiled, job, host) });
+      return;
+    }
     const program = compiled.compile(job, host);
     const value =
       typeof program === 'string'
         ? toScriptValue(notCompiled(program), 2)
         : runProgram(program, job, host);
-    send({ kind: 'done', value, work });
+    const isLarge = job.mayEncode && sizeOf(value) > UNENCODED_BYTES_MAX;
+    if (!isLarge || !sendEncoded(value, work)) send({ kind: 'done', value, work });
   } catch (thrown) {
     if (!(thrown instanceof ValueLimitError)) throw thrown;
     send({ kind: 'refused', text: thrown.message });
   }
 });
+
+/** Hands over the bytes of a reply without a copy. Returns false for an error, which INFO counts. */
+function sendEncoded(value: ScriptValue, work: number): boolean {
+  const reply = toReply(value);
+  if (isError(reply)) return false;
+  const resp2 = RespWriter.encode(reply, 2);
+  const other = RespWriter.encode(reply, 3);
+  const resp3 = Buffer.compare(resp2, other) === 0 ? resp2 : other;
+  const message: ThreadRequest = {
+    kind: 'encoded',
+    reply: { kind: 'encoded', resp2, resp3 },
+    work,
+  };
+  port.postMessage(message, [...new Set([resp2.buffer, resp3.buffer])]);
+  return true;
+}
 
 function send(message: ThreadRequest): void {
   port.postMessage(message);

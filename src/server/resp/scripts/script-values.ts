@@ -3,7 +3,7 @@
 // byte, as in Lua.
 
 import { isUtf8 } from 'node:buffer';
-import { bytesOf, lineWithBytes, type Reply, type ReplyNode } from '../protocol/reply.ts';
+import { bytesOf, isError, lineWithBytes, type Reply, type ReplyNode } from '../protocol/reply.ts';
 
 export type Protocol = 2 | 3;
 
@@ -21,6 +21,8 @@ export interface ScriptText {
   readonly kind: 'simple' | 'error' | 'double' | 'big-number' | 'verbatim';
   /** A verbatim string begins with its format of three characters and a colon. */
   readonly text: string;
+  /** Set on the error of a command that a script passes on to its client. */
+  readonly isCounted?: true;
 }
 
 /**
@@ -132,7 +134,10 @@ export function toReply(value: ScriptValue): Reply {
   if (typeof value === 'number') return Number.isSafeInteger(value) ? value : BigInt(value);
   if (typeof value === 'boolean') return { kind: 'boolean', value };
   if (!('kind' in value)) return value.map(toReply);
-  if ('text' in value) return textToReply(value);
+  if ('text' in value) {
+    const reply = textToReply(value);
+    return value.isCounted && isError(reply) ? { ...reply, isCounted: true } : reply;
+  }
   const items = value.items.map(toReply);
   if (value.kind === 'set') return { kind: 'set', items };
   const entries = Array.from({ length: items.length / 2 }, (_, at) => {

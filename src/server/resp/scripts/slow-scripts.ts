@@ -5,26 +5,40 @@
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
-import { error, type Reply } from '../protocol/reply.ts';
+import { type EncodedReply, error, type Reply } from '../protocol/reply.ts';
 import { ScriptAborted } from './script-aborted.ts';
-import type { ScriptInput, ScriptSource } from './script-engine.ts';
+import type { CheckResult, ScriptInput, ScriptSource } from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';
 import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 
-export interface ThreadJob extends ScriptSource, ScriptInput {
-  /** The replies to the commands that the script called before it moved to the thread. */
-  readonly replies: readonly ScriptValue[];
-  /**
-   * Number of lines that the script logged before it moved to the thread. They are not logged
-   * again.
-   */
+/** A source to check. */
+export interface CheckJob extends ScriptSource {
+  /** The number of lines that the script logged on the main thread, which are not repeated. */
   readonly loggedLineCount: number;
 }
 
+/** A script to run, with what it received before it moved to the thread. */
+export interface RunJob extends CheckJob, ScriptInput {
+  readonly replies: readonly ScriptValue[];
+  readonly clockReadings: readonly number[];
+  /** Whether the result may be an EncodedReply. */
+  readonly mayEncode: boolean;
+}
+
+export interface ThreadJob {
+  readonly job: CheckJob | RunJob;
+  /** The server's clock, which `os.clock` continues. */
+  readonly sinceMs: number;
+}
+
 export interface RunningJob {
-  readonly job: ThreadJob;
+  readonly job: RunJob;
   readonly forMs: number;
 }
+
+type Done = { readonly kind: 'done'; readonly value: ScriptValue; readonly work: number };
+type Encoded = { readonly kind: 'encoded'; readonly reply: EncodedReply; readonly work: number };
+type Checked = { readonly kind: 'checked'; readonly result: CheckResult };
 
 export type ThreadRequest =
   | { readonly kind: 'call'; readonly words: readonly string[]; readonly protocol: Protocol }
@@ -32,7 +46,9 @@ export type ThreadRequest =
   | { readonly kind: 'log'; readonly level: LogLevel; readonly text: string }
   /** The script has exceeded a limit, and its thread must be terminated. */
   | { readonly kind: 'refused'; readonly text: string }
-  | { readonly kind: 'done'; readonly value: ScriptValue; readonly work: number };
+  | Done
+  | Encoded
+  | Checked;
 
 /** The response to `call`, `check` or `log`. */
 export type ThreadResponse = ScriptValue | undefined;
@@ -90,7 +106,18 @@ export class SlowScripts {
    * Runs a script on a worker thread. Rejects with ScriptAborted if the script is stopped, or with
    * an error from `host`.
    */
-  async run(job: ThreadJob, host: ThreadHost): Promise<ThreadResult> {
+  async run(job: RunJob, host: ThreadHost): Promise<ThreadResult> {
+    const outcome = (await this.#onThread(job, host)) as Done | Encoded;
+    const reply = outcome.kind === 'done' ? toReply(outcome.value) : outcome.reply;
+    return { reply, work: outcome.work };
+  }
+
+  /** Like checkSource(). Rejects with ScriptAborted if the check is stopped. */
+  async check(job: CheckJob, host: ThreadHost): Promise<CheckResult> {
+    return ((await this.#onThread(job, host)) as Checked).result;
+  }
+
+  async #onThread(job: CheckJob | RunJob, host: ThreadHost): Promise<Outcome> {
     if (this.#running.size >= THREADS_MAX) await this.#waitForThread();
     const thread = this.#takeIdleThread() ?? new ScriptThread(this.#clock);
     this.#running.add(thread);
@@ -164,11 +191,11 @@ interface WaitingScript {
   abort(reply: Reply): void;
 }
 
-interface Run {
-  readonly job: ThreadJob;
-  readonly sinceMs: number;
+type Outcome = Done | Encoded | Checked;
+
+interface Run extends ThreadJob {
   readonly host: ThreadHost;
-  settle(outcome: ThreadResult | Error): void;
+  settle(outcome: Outcome | Error): void;
 }
 
 class ScriptThread {
@@ -193,13 +220,14 @@ class ScriptThread {
     this.#worker.on('exit', () => this.terminate(CRASHED));
   }
 
-  async run(job: ThreadJob, host: ThreadHost): Promise<ThreadResult> {
+  async run(job: CheckJob | RunJob, host: ThreadHost): Promise<Outcome> {
     this.#timer?.cancel();
     this.#timer = this.#clock.after(SCRIPT_MS_MAX, () => this.terminate(TOO_LONG));
     this.#worker.ref();
-    const outcome = await new Promise<ThreadResult | Error>((settle) => {
-      this.#run = { job, sinceMs: this.#clock.monotonicMs(), host, settle };
-      this.#worker.postMessage(job);
+    const outcome = await new Promise<Outcome | Error>((settle) => {
+      const message: ThreadJob = { job, sinceMs: this.#clock.monotonicMs() };
+      this.#run = { ...message, host, settle };
+      this.#worker.postMessage(message);
     });
     this.#run = undefined;
     this.#timer.cancel();
@@ -210,7 +238,7 @@ class ScriptThread {
   get running(): RunningJob | undefined {
     if (this.#run === undefined) return undefined;
     const { job, sinceMs } = this.#run;
-    return { job, forMs: this.#clock.monotonicMs() - sinceMs };
+    return 'replies' in job ? { job, forMs: this.#clock.monotonicMs() - sinceMs } : undefined;
   }
 
   /** Terminates the thread. Its script, if any, gets this reply. */
@@ -231,13 +259,12 @@ class ScriptThread {
     if (run === undefined || this.isTerminated) return;
     const { host } = run;
     try {
-      if (request.kind === 'done')
-        run.settle({ reply: toReply(request.value), work: request.work });
-      else if (request.kind === 'refused') this.terminate(error(request.text));
+      if (request.kind === 'refused') this.terminate(error(request.text));
       else if (request.kind === 'log') {
         host.log(request.level, request.text);
         this.#send(undefined);
       } else if (request.kind === 'check') this.#send(host.isAllowed(request.words));
+      else if (request.kind !== 'call') run.settle(request);
       else this.#send(await host.call(request.words, request.protocol));
     } catch (thrown) {
       run.settle(thrown as Error);

@@ -55,7 +55,7 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
     countTime(counts, tookMs);
     if (reply === undefined || isError(reply)) counts.failed += 1;
     // The pipeline counts the errors that it sends.
-    if (caller !== 'client' && reply !== undefined && isError(reply)) {
+    if (caller !== 'client' && reply !== undefined && isError(reply) && !reply.isCounted) {
       countError(counters, reply.text, 1);
     }
     diagnostics.slowLog.offer(args, tookMs, session);
