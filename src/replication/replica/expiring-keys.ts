@@ -208,11 +208,11 @@ export class ExpiringKeys {
     const { keyspaces, view } = this.#context;
     const keyspace = keyspaces.find((each) => each.number === number);
     if (keyspace === undefined) return undefined;
-    const groups = (this.#groups[number] ??= new Map());
+    const groups = (this.#groups[number] ??= new Map<readonly MemberIndex[], Group>());
     const primaries = view.primaries(keyspace, slot);
     let group = groups.get(primaries);
     if (group === undefined) {
-      group = { slot, byMoment: new Map(), momentsMax: BUCKETS_MAX };
+      group = { slot, byExpiry: new Map(), bucketsMax: BUCKETS_MAX };
       groups.set(primaries, group);
     }
     return group;
