@@ -241,7 +241,7 @@ const OVERSIZED: Readonly<Record<string, readonly [body: string, error: RegExp]>
   'a map that contains itself': ['local t = {} t.map = {a = t} return t', /lua stack limit/],
   'one string many times': [
     "local s, t = ('x'):rep(1e6), {} for i = 1, 70 do t[i] = s end return t",
-    /more than 67108864 bytes/,
+    /larger than 67108864 bytes/,
   ],
   'one table many times': [
     'local t = {1} for i = 1, 18 do t = {t, t} end return t',
