@@ -255,7 +255,6 @@ class ModelNode {
       sendRequest: (member: MemberIndex, request: ConsensusRequest, budgetMs: number) => {
         return this.#sendRequest(member, request, budgetMs);
       },
-      supportsConsensus: () => true,
     };
     this.#repeatUntilCrash(start, 'find voters', 50, () => this.#findVoters());
     // Run two proposals concurrently, because a proposer must also tolerate competing with itself.
@@ -294,7 +293,7 @@ class ModelNode {
       JSON.stringify({ by: `${this.member}/${random.u32()}`, voters: next }),
     );
     const { decision: decree, voters } = this;
-    const proposal = { epoch: decree.epoch + 1, value, voters, followers: MEMBERS };
+    const proposal = { epoch: decree.epoch + 1, value, voters };
     const decision = await this.#proposer.decide(proposal, 300);
     if (decision.kind !== 'decided') return;
     this.#world.learn(decision);

@@ -32,8 +32,7 @@ export const CONSENSUS_MUTANTS: readonly Mutant[] = [
     becomes:
       'const { epoch } = proposal;\n' +
       '    const voters = proposal.voters.map(({ member }) => {\n' +
-      '      return { member: (member + this.#dependencies.number) % ' +
-      'proposal.followers.length, birth: 0 };\n' +
+      '      return { member: (member + this.#dependencies.number) % 5, birth: 0 };\n' +
       '    });',
   },
   {

@@ -1,15 +1,19 @@
 // Tests that a node tracks the capabilities of a peer that restarts with a different release.
 
-import { deepEqual } from 'node:assert/strict';
+import { deepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { CapabilitySet, OWN_CAPABILITIES } from '../../src/protocol/capabilities.ts';
+import {
+  CapabilitySet,
+  OWN_CAPABILITIES,
+  REQUIRED_CAPABILITIES,
+} from '../../src/protocol/capabilities.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-const PREVIOUS = CapabilitySet.of(['long-frames', 'batches', 'decrees', 'edits', 'transactions']);
+const PREVIOUS = CapabilitySet.of(REQUIRED_CAPABILITIES);
 
-test("a peer gets its release's frame format after a downgrade and an upgrade", async () => {
+test('a peer gets the frame format of its release, and no reply if that is too old', async () => {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
@@ -23,4 +27,10 @@ test("a peer gets its release's frame format after a downgrade and an upgrade", 
     await world.runFor(500);
   }
   deepEqual(peer.formats, [13, 14, 13]);
+
+  const message = { kind: 'request', requestId: 3, request: { kind: 'read-clock' } } as const;
+  await world.settle(peer.send('n1', message, CapabilitySet.of([])));
+  await world.runFor(500);
+  deepEqual(peer.formats, [13, 14, 13]);
+  ok(JSON.stringify(world.logLines()).includes('too old to share a cluster'));
 });

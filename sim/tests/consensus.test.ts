@@ -1,16 +1,12 @@
 // Real nodes make topology decisions over the simulated network and persist their votes on disk.
-// The safety properties are tested in models/decrees.test.ts.
+// The safety properties are tested in models/consensus.long.test.ts.
 
 import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ByteReader, ByteWriter } from '../../src/base/bytes.ts';
 import type { Voter } from '../../src/consensus/proposer.ts';
-import type { Endpoint, Host } from '../../src/host/host.ts';
 import type { Node } from '../../src/node/node.ts';
-import { CapabilitySet } from '../../src/protocol/capabilities.ts';
-import { readHeader, setTime, writeHeader } from '../../src/protocol/wire.ts';
 import { withWanted } from '../../src/topology/steps.ts';
-import { type Saboteur, SimCluster } from '../cluster/cluster.ts';
+import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const MEMBERS = [0, 1, 2];
@@ -19,11 +15,7 @@ const LIMIT_MS = 3_000;
 
 class Scenario {
   readonly world = new SimWorld(7);
-  readonly cluster: SimCluster;
-
-  constructor(saboteur: Saboteur = (host) => host) {
-    this.cluster = new SimCluster(this.world, 3, { saboteur });
-  }
+  readonly cluster = new SimCluster(this.world, 3);
 
   async start(...names: readonly string[]): Promise<this> {
     await this.world.settle(Promise.all(names.map((name) => this.cluster.start(name))));
@@ -44,7 +36,7 @@ class Scenario {
    * Proposes `text` for epoch 2. Returns the decided value, or the reason why nothing was decided.
    */
   async decide(name: string, text: string, voters: readonly Voter[]): Promise<string> {
-    const proposal = { epoch: 2, value: Buffer.from(text), voters, followers: MEMBERS };
+    const proposal = { epoch: 2, value: Buffer.from(text), voters };
     const decision = await this.world.settle(this.node(name).proposer.decide(proposal, LIMIT_MS));
     return decision.kind === 'decided' ? `${decision.epoch}: ${decision.value}` : decision.kind;
   }
@@ -147,42 +139,3 @@ test('all voters must be up while their disk ids are unknown', async () => {
   equal(await scenario.decide('n2', 'two', voters), '2: two');
   await scenario.world.settle(scenario.cluster.closeAll());
 });
-
-test('nothing is proposed while a member does not support topology decisions', async () => {
-  const scenario = await new Scenario(withOlderRelease).start(...NAMES);
-  const voters = await scenario.voters();
-  const unasked = voters.filter(({ birth }) => birth === 0);
-  deepEqual(unasked, [{ member: scenario.member('n3'), birth: 0 }]);
-  equal(await scenario.decide('n1', 'one', voters), 'unknown-to');
-  await scenario.world.settle(scenario.cluster.closeAll());
-});
-
-/**
- * Makes n3 imitate an older release whose frames do not advertise support for topology decisions.
- */
-function withOlderRelease(host: Host, name: string): Host {
-  if (name !== 'n3') return host;
-  const open: Host['network']['open'] = async (...where) => {
-    const endpoint = await host.network.open(...where);
-    const send: Endpoint['send'] = (to, frame, lane) => {
-      endpoint.send(to, downgradeFrame(frame), lane);
-    };
-    return {
-      address: endpoint.address,
-      send,
-      reconnect: (...which) => endpoint.reconnect(...which),
-      close: () => endpoint.close(),
-    };
-  };
-  return { ...host, network: { open } };
-}
-
-function downgradeFrame(frame: Uint8Array): Uint8Array {
-  const r = new ByteReader(Buffer.from(frame));
-  const header = readHeader(r);
-  const w = new ByteWriter();
-  writeHeader(w, { ...header, capabilities: CapabilitySet.of(['long-frames']) });
-  setTime(w, header.time);
-  w.raw(r.rest());
-  return w.view();
-}

@@ -13,7 +13,7 @@ import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import type { LogLevel } from '../host/node-log.ts';
 import type { SecurityOptions } from '../host/security.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
-import type { NodeOptions } from '../node/node.ts';
+import type { NodeOptions } from '../node/node-options.ts';
 import type { SizeLimit } from '../protocol/size-limit.ts';
 import { parseEventClasses } from '../server/resp/notify/event-classes.ts';
 import type { Redirect } from '../server/resp/session/server-state.ts';

@@ -9,7 +9,7 @@ import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-mes
 import { Proposer } from './proposer.ts';
 
 const VOTERS = [0, 1, 2].map((member) => ({ member, birth: member + 1 }));
-const PROPOSAL = { epoch: 2, value: Buffer.from('own'), voters: VOTERS, followers: [0, 1, 2] };
+const PROPOSAL = { epoch: 2, value: Buffer.from('own'), voters: VOTERS };
 
 /** Creates a proposer whose voters respond with the result of `reply`. */
 function proposerAmong(
@@ -18,7 +18,6 @@ function proposerAmong(
   return new Proposer({
     ...{ number: 7, clock: nodeClock(), random: nodeRandom(), answerMs: 1_000 },
     sendRequest: async (member, request) => reply(member, request),
-    supportsConsensus: () => true,
   });
 }
 

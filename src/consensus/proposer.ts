@@ -31,8 +31,6 @@ export interface Voter {
 export interface Proposal extends Decision {
   /** The voters named by the previous epoch's decision. */
   readonly voters: readonly Voter[];
-  /** All members that would have to apply the decision. */
-  readonly followers: readonly MemberIndex[];
 }
 
 export type ProposalOutcome =
@@ -44,9 +42,7 @@ export type ProposalOutcome =
    * The time limit passed because too few voters responded or other proposers were faster. The
    * value may still be decided, because the next proposer finds it on the voters that accepted it.
    */
-  | { readonly kind: 'no-majority' }
-  /** Nothing was proposed, because these members run a release without topology decisions. */
-  | { readonly kind: 'unknown-to'; readonly members: readonly MemberIndex[] };
+  | { readonly kind: 'no-majority' };
 
 export interface ProposerDependencies {
   /** This node's number, which makes its ballots unique. */
@@ -61,8 +57,6 @@ export interface ProposerDependencies {
     request: ConsensusRequest,
     budgetMs: number,
   ) => Promise<PeerResponse>;
-  /** Returns whether the member supports consensus requests; undefined if that is not known yet. */
-  readonly supportsConsensus: (member: MemberIndex) => boolean | undefined;
 }
 
 /** Maximum backoff after the first attempt, roughly the duration of one attempt. */
@@ -91,19 +85,12 @@ export class Proposer {
       ;
       backoffMsMax = Math.min(BACKOFF_MS_MAX, 2 * backoffMsMax)
     ) {
-      const members = this.findUnsupportedMembers(proposal.followers);
-      if (members.length > 0) return { kind: 'unknown-to', members };
       const decided = await this.#attempt(proposal, endMs);
       if (decided !== undefined) return decided;
       const backoffMs = (backoffMsMax * random.u32()) / 2 ** 32;
       if (clock.monotonicMs() + backoffMs >= endMs) return { kind: 'no-majority' };
       await new Promise<void>((resolve) => clock.after(backoffMs, resolve));
     }
-  }
-
-  /** Returns the members that run a release without topology decisions. */
-  findUnsupportedMembers(members: readonly MemberIndex[]): readonly MemberIndex[] {
-    return members.filter((member) => this.#dependencies.supportsConsensus(member) === false);
   }
 
   /**
@@ -113,7 +100,7 @@ export class Proposer {
   async fetchDiskIds(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>> {
     const diskIds = new Map<MemberIndex, number>();
     const requests = members.map(async (member) => {
-      const response = await this.#send(
+      const response = await this.#dependencies.sendRequest(
         member,
         { kind: 'read-birth' },
         this.#dependencies.answerMs,
@@ -167,22 +154,10 @@ export class Proposer {
         else if (granted.length + left < needed) resolve(undefined);
       };
       for (const voter of voters)
-        this.#send(voter.member, requestTo(voter), budgetMs).then(handleResponse);
+        this.#dependencies
+          .sendRequest(voter.member, requestTo(voter), budgetMs)
+          .then(handleResponse);
     });
-  }
-
-  /**
-   * Sends a request only to a member that has announced support for it, because any other member
-   * would skip the rest of the frame.
-   */
-  async #send(
-    member: MemberIndex,
-    request: ConsensusRequest,
-    budgetMs: number,
-  ): Promise<PeerResponse> {
-    if (this.#dependencies.supportsConsensus(member))
-      return await this.#dependencies.sendRequest(member, request, budgetMs);
-    return { kind: 'lost', wasSent: false };
   }
 }
 

@@ -224,7 +224,7 @@ export class NodeProcess {
     if (node === undefined) return false;
     const { membersAlive, members, slotsRebuilding } = node.metrics();
     // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
-    const isIdentified = node.status().clusterUuid !== undefined;
+    const isIdentified = node.cluster.status().clusterUuid !== undefined;
     if (membersAlive === members && slotsRebuilding === 0 && isIdentified) return true;
     if (waitedMs < ALL_MEMBERS_WAIT_MS) return false;
     if (membersAlive === members) return true;

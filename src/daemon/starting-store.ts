@@ -116,8 +116,6 @@ export class StartingStore implements Store {
     return this.node?.countKeysInSlot(keyspace, slot) ?? 0;
   }
 
-  nodeName: Store['nodeName'] = (id) => this.cluster.nodeName(id);
-
   wallMs(): number {
     return this.node?.wallMs() ?? this.#wallMs();
   }

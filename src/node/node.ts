@@ -7,7 +7,7 @@
 // order.
 
 import { KvorumError } from '../base/errors.ts';
-import type { Address, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import type { Address, KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
@@ -67,7 +67,7 @@ import { RepairScheduler } from './repair-scheduler.ts';
 import { RequestMeter } from './request-meter.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
-import type { ClusterInfo, ClusterStatus } from './status.ts';
+import type { ClusterInfo } from './status.ts';
 import type {
   ChangeLibraries,
   ClusterWarning,
@@ -82,9 +82,7 @@ import type {
   WriteRequest,
 } from './store.ts';
 import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
-import { RemotePeers } from './transport/remote-peers.ts';
-
-export type { NodeOptions };
+import { MESSAGE_BYTES_MAX, RemotePeers } from './transport/remote-peers.ts';
 
 const REQUEST_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
@@ -381,15 +379,12 @@ export class Node implements Store {
     });
   }
 
-  /**
-   * Rejects a value before it is written anywhere if some member could never receive a copy of it.
-   */
+  /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */
   #refuseTooLarge(bytes: number): void {
-    const member = this.#peers.tooSmallFor(bytes + MESSAGE_OVERHEAD_BYTES);
-    if (member === undefined) return;
-    const name = this.#map.members[member]?.name;
-    const message = `the value has ${bytes} bytes, and ${name} runs a release with a lower size limit`;
-    const fix = 'Nothing was written. Upgrade that node, or split the value over several keys.';
+    const bytesMax = MESSAGE_BYTES_MAX - MESSAGE_OVERHEAD_BYTES;
+    if (bytes <= bytesMax || this.#map.present.length === 1) return;
+    const message = `the write has ${bytes} bytes, but nodes can exchange at most ${bytesMax}`;
+    const fix = 'Nothing was written. Write less at a time, or split the value over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', message, fix);
   }
 
@@ -426,14 +421,6 @@ export class Node implements Store {
     const at = { keyspace: number, slot, key };
     const explained = await explainKey(this.#context, keyspace, at);
     return explanationOf(this.#map, keyspace, slot, explained);
-  }
-
-  status(): ClusterStatus {
-    return this.cluster.status();
-  }
-
-  nodeName(id: NodeId): string {
-    return this.cluster.nodeName(id);
   }
 
   wallMs(): number {

@@ -75,10 +75,10 @@ export class ServerLink {
     return members.map((member) => map.nodeNumber(member));
   }
 
-  /** The node numbers of the other live members that support server requests. */
+  /** The node numbers of the other live members. */
   get reachable(): readonly number[] {
     const map = this.#node?.map;
-    return map === undefined ? [] : this.#reachable('edits').map((each) => map.nodeNumber(each));
+    return map === undefined ? [] : this.#reachable().map((each) => map.nodeNumber(each));
   }
 
   /** Whether the member is known to have the capability. */
@@ -98,7 +98,7 @@ export class ServerLink {
   ): void {
     const { map, peers } = this.#node ?? {};
     const member = map?.memberNumbered(number);
-    if (peers === undefined || member === undefined || !peers.supports(member, 'edits')) {
+    if (peers === undefined || member === undefined) {
       onResponse(undefined);
       return;
     }
@@ -121,13 +121,10 @@ export class ServerLink {
   }
 
   /**
-   * Sends a request to all other live nodes that have the capability, and resolves with the
-   * responses that arrive. Returns undefined if there are no such nodes.
+   * Sends a request to all other live nodes (that have the capability, if one is given), and
+   * resolves with the responses that arrive. Returns undefined if there are no such nodes.
    */
-  broadcast(
-    call: Buffer,
-    capability: Capability = 'edits',
-  ): Promise<readonly Buffer[]> | undefined {
+  broadcast(call: Buffer, capability?: Capability): Promise<readonly Buffer[]> | undefined {
     const members = this.#reachable(capability);
     if (this.#node === undefined || members.length === 0) return undefined;
     const { peers } = this.#node;
@@ -166,14 +163,15 @@ export class ServerLink {
   }
 
   /**
-   * Returns the live members with a capability. Earlier releases reject frames with unknown
-   * requests.
+   * Returns the other live members, or only those with a capability: earlier releases reject frames
+   * with unknown requests.
    */
-  #reachable(capability: Capability): readonly MemberIndex[] {
+  #reachable(capability?: Capability): readonly MemberIndex[] {
     if (this.#node === undefined) return [];
     const { map, peers } = this.#node;
     return map.present.filter((member) => {
-      return member !== map.self && map.isAlive(member) && peers.supports(member, capability);
+      if (member === map.self || !map.isAlive(member)) return false;
+      return capability === undefined || peers.supports(member, capability);
     });
   }
 }

@@ -1,7 +1,7 @@
 // The interface of a node for its servers (Redis protocol, HTTP) and the command line. Functions
 // describe the whole cluster unless their comment says "this node".
 
-import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
@@ -172,7 +172,6 @@ export interface Store {
   /** Shows what each replica stores for a key, and what a read returns. Throws BAD_OPTION. */
   explain(keyspace: KeyspaceNumber, key: Buffer): Promise<Explanation>;
   readonly cluster: ClusterInfo;
-  nodeName(id: NodeId): string;
   /** Returns cluster time in Unix milliseconds, against which keys expire. */
   wallMs(): number;
 }

@@ -48,6 +48,18 @@ export const CAPABILITIES = {
 
 export type Capability = keyof typeof CAPABILITIES;
 
+/**
+ * The capabilities of release 967a4e78, the oldest that can share a cluster with this release.
+ * Frames from a node without them are rejected, so no other code checks for them.
+ */
+export const REQUIRED_CAPABILITIES = [
+  'long-frames',
+  'batches',
+  'decrees',
+  'edits',
+  'transactions',
+] as const satisfies readonly Capability[];
+
 /** Length of an encoded set: enough bytes for the capabilities of this release. */
 export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) + 1;
 
@@ -55,9 +67,12 @@ export const CAPABILITY_BYTES = (Math.max(...Object.values(CAPABILITIES)) >> 3) 
 export class CapabilitySet {
   /** The encoded set, CAPABILITY_BYTES long. */
   readonly bits: Buffer;
+  /** Whether the set includes all REQUIRED_CAPABILITIES. */
+  readonly isSupportedRelease: boolean;
 
   private constructor(bits: Buffer) {
     this.bits = bits;
+    this.isSupportedRelease = REQUIRED_CAPABILITIES.every((capability) => this.has(capability));
   }
 
   static of(capabilities: Iterable<Capability>): CapabilitySet {

@@ -11,13 +11,14 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { UUID_BYTES } from '../base/ids.ts';
-import { CapabilitySet } from './capabilities.ts';
+import { CapabilitySet, REQUIRED_CAPABILITIES } from './capabilities.ts';
 
 export const FORMAT_13 = 13;
 
-/** Each padding byte stands for the next of these capabilities. */
-const PADDED = ['long-frames', 'batches', 'decrees', 'edits', 'transactions'] as const;
-const SETS_BY_PADDING = [0, 1, 2, 3, 4, 5].map((bytes) => CapabilitySet.of(PADDED.slice(0, bytes)));
+/** The padding has one byte for each required capability. */
+const PADDING_BYTES = REQUIRED_CAPABILITIES.length;
+const PADDED = CapabilitySet.of(REQUIRED_CAPABILITIES);
+const UNPADDED = CapabilitySet.of([]);
 /** From this epoch on, the eight bytes of a varint have no room for the padding. */
 const EPOCH_PADDED_MAX = 2 ** 21;
 
@@ -49,7 +50,7 @@ export function writeFormat13(
     let rest = epoch;
     for (; rest >= 0x80; rest = Math.floor(rest / 0x80)) w.u8((rest % 0x80) + 0x80);
     w.u8(rest + 0x80);
-    for (let i = 1; i < PADDED.length; i++) w.u8(0x80);
+    for (let i = 1; i < PADDING_BYTES; i++) w.u8(0x80);
     w.u8(0);
   }
   w.raw(ANNOUNCEMENT);
@@ -73,6 +74,6 @@ export function readFormat13(r: ByteReader): HeaderEnd {
   }
   let padding = r.at - from - 1;
   for (let rest = epoch; rest >= 0x80; rest = Math.floor(rest / 0x80)) padding -= 1;
-  const capabilities = SETS_BY_PADDING[Math.min(padding, PADDED.length)] as CapabilitySet;
+  const capabilities = padding >= PADDING_BYTES ? PADDED : UNPADDED;
   return { epoch, capabilities, clusterUuid: undefined };
 }

@@ -142,23 +142,18 @@ test('a format 13 frame has the padding and a first message that old releases dr
   deepEqual(read(frame), { header: HEADER, messages: MESSAGES });
 });
 
-test('the capabilities of an earlier release follow from the padding of its epoch', () => {
+test('only a fully padded epoch stands for the capabilities of release 967a4e78', () => {
   for (const [epoch, bytes, padding] of [
     [3, '03', 0],
-    [3, '8300', 1],
-    [3, '838000', 2],
-    [3, '83808000', 3],
     [3, '8380808000', 4],
     [3, '838080808000', 5],
     [300, 'ac02', 0],
-    [300, 'ac8200', 1],
-    [300, 'ac828000', 2],
-    [300, 'ac82808000', 3],
+    [300, 'ac8280808000', 4],
+    [300, 'ac828080808000', 5],
     [0, '00', 0],
-    [0, '8000', 1],
   ] as const) {
     const { header } = read(frameEndingIn(13, bytes));
-    deepEqual([header.epoch, namesIn(header.capabilities)], [epoch, PREVIOUS.slice(0, padding)]);
+    deepEqual([header.epoch, namesIn(header.capabilities)], [epoch, padding === 5 ? PREVIOUS : []]);
   }
 });
 

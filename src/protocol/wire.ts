@@ -6,10 +6,10 @@
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
 //            varint epoch │ bytes capabilities (protocol/capabilities.ts)
 //            u8 6 │ 16 bytes cluster UUID, both only if the sender has one │ message*
-//   message  u8 direction: 1 request, 2 reply │ u32 question id │ message-codec.ts
+//   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
 //            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
-//            u8 direction: 4 relay │ u32 question id │ varint count │ u32 node number* │ request
-//            u8 direction: 5 relayed │ u32 question id │ u32 requester's node number │ request
+//            u8 direction: 4 relay │ u32 request id │ varint count │ u32 node number* │ request
+//            u8 direction: 5 relayed │ u32 request id │ u32 requester's node number │ request
 //
 // The receiver of a `relay` executes the request and forwards it, as `relayed`, to the members that
 // the relay lists. Each of them replies to the requester directly. Only copies to be stored are
@@ -58,7 +58,6 @@ const DIRECTIONS = {
 } as const;
 
 export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + FORMAT_13_EXTRA_BYTES;
-export const SHORT_FRAME_BYTES_MAX = 16 * 1024 * 1024;
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
 export interface SenderIdentity {
@@ -94,7 +93,7 @@ export interface Relay {
   readonly request: PassedRequest;
 }
 
-/** A forwarded request whose reply goes to the node with the number `asker`. */
+/** A forwarded request whose reply goes to the node with the number `requester`. */
 export interface Relayed {
   readonly kind: 'relayed';
   readonly requestId: number;
@@ -108,7 +107,7 @@ export function clusterTagOf(id: ClusterId): number {
 
 /**
  * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`, the
- * frame has the format that every release reads.
+ * frame has format 13, which release 967a4e78 also reads.
  */
 export function writeHeader(
   w: ByteWriter,

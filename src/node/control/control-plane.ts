@@ -55,7 +55,6 @@ export class ControlPlane {
     this.proposer = new Proposer({
       ...{ clock, random, number: map.selfNumber, answerMs: requestMs },
       sendRequest: (member, request, budgetMs) => requestWithin(budgetMs)(member, request),
-      supportsConsensus: (member) => peers.supports(member, 'decrees'),
     });
     const controller = new Controller({
       ...{ map, clock, log, follower },

@@ -72,7 +72,6 @@ export interface ControllerDependencies {
 export interface TopologyProposer {
   decide(proposal: Proposal, limitMs: number): Promise<ProposalOutcome>;
   fetchDiskIds(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
-  findUnsupportedMembers(members: readonly MemberIndex[]): readonly MemberIndex[];
 }
 
 export class Controller {
@@ -366,14 +365,11 @@ export class Controller {
     const { proposer, follower, map } = this.#dependencies;
     const { topology } = map;
     const voters = decidersOf(topology, next);
-    const followers = map.present.filter((member) => !isLostIn(next, member));
-    const members = proposer.findUnsupportedMembers(followers);
-    if (members.length > 0) return { kind: 'unknown-to', members };
     const diskIds = await this.#collectDiskIds(voters, limitMs);
     if (diskIds === undefined) return { kind: 'no-majority' };
     const complete = withLastIncarnations(withVoters(next, diskIds), map.beyondIncarnation);
     const value = encodeTopology(complete);
-    const proposal = { epoch: next.epoch, value, voters, followers };
+    const proposal = { epoch: next.epoch, value, voters };
     const decision = await proposer.decide(proposal, limitMs);
     if (decision.kind !== 'decided') return decision;
     const decided = decodeTopology(decision.value);

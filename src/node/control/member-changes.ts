@@ -368,9 +368,6 @@ export class MemberChanges {
     if (outcome.kind === 'decided') {
       return { kind: 'decided', topology: encodeTopology(outcome.topology) };
     }
-    if (outcome.kind === 'unknown-to') {
-      return { kind: 'unknown-to', members: outcome.members.map((each) => this.#nameOf(each)) };
-    }
     const isFirst = voters.some(({ birth }) => birth === UNKNOWN_DISK_ID);
     const needed = isFirst ? voters.length : Math.floor(voters.length / 2) + 1;
     const names = voters.map(({ member }) => this.#nameOf(member));

@@ -42,7 +42,6 @@ import {
   readHeader,
   readMessage,
   type SenderIdentity,
-  SHORT_FRAME_BYTES_MAX,
   setTime,
   writeHeader,
   writeMessage,
@@ -78,7 +77,8 @@ const OTHER_CLUSTER =
 
 const NO_MEMBER = 'the sender is not in the list of members';
 const LOST = 'the sender was declared lost';
-const OLD = 'the sender runs a release that does not support membership changes: upgrade it';
+const OLD_RELEASE =
+  'the sender runs a release that is too old to share a cluster with this node: upgrade it';
 
 export interface RemotePeersDependencies {
   readonly map: ClusterMap;
@@ -201,7 +201,7 @@ export class RemotePeers implements Peers, Receiver {
     for (const member of members) {
       const isReachable = this.#endpoint !== undefined && map.isAlive(member);
       if (isReachable && member === map.self) this.#sendToSelf(id, request);
-      else if (isReachable && length <= this.#messageBytesMax(member)) {
+      else if (isReachable && length <= MESSAGE_BYTES_MAX) {
         if (isBatch) this.counters.batchesSent += 1;
         this.#enqueue(member);
         if (call.leavesAtOnce) this.#flush(member);
@@ -256,8 +256,7 @@ export class RemotePeers implements Peers, Receiver {
     this.#message.clear();
     const { request } = call;
     writeMessage(this.#message, { kind: 'relay', requestId: id, targets, request });
-    const bytesMax = Math.min(...alive.map((member) => this.#messageBytesMax(member)));
-    const isSendable = this.#message.length <= bytesMax && this.#endpoint !== undefined;
+    const isSendable = this.#message.length <= MESSAGE_BYTES_MAX && this.#endpoint !== undefined;
     if (isSendable) this.#enqueue(delegate);
     if (isSendable && BATCHES.has(request.kind)) this.counters.batchesSent += 1;
     const unsent = isSendable ? members.filter((member) => !alive.includes(member)) : members;
@@ -384,12 +383,12 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const isOld = map.epoch > 1 && !capabilities.has('decrees');
+    const isOld = !capabilities.isSupportedRelease;
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
-    if (isSameCluster && !isLost && epoch > map.epoch) return 'unknown';
-    const why = isLost ? LOST : isOld ? OLD : isSameCluster ? NO_MEMBER : OTHER_CLUSTER;
+    if (isSameCluster && !isLost && !isOld && epoch > map.epoch) return 'unknown';
+    const why = isLost ? LOST : isOld ? OLD_RELEASE : isSameCluster ? NO_MEMBER : OTHER_CLUSTER;
     log.warn('frame of a stranger refused', { ...this.#nameOf(from), sender, why });
     return undefined;
   }
@@ -443,7 +442,7 @@ export class RemotePeers implements Peers, Receiver {
     for (const target of targets) {
       const member = map.memberNumbered(target);
       if (member === undefined || member === map.self || !map.isAlive(member)) continue;
-      if (this.#message.length <= this.#messageBytesMax(member)) this.#enqueue(member);
+      if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
     }
   }
 
@@ -461,7 +460,7 @@ export class RemotePeers implements Peers, Receiver {
     writeMessage(this.#message, { kind: 'request', requestId: id, request });
     for (const member of members) {
       if (!isWaitingFor(open, member)) continue;
-      const fits = this.#message.length <= this.#messageBytesMax(member);
+      const fits = this.#message.length <= MESSAGE_BYTES_MAX;
       if (fits && this.#dependencies.map.isAlive(member)) this.#enqueue(member);
       // Settle later, because the callback may immediately send to a fallback and overwrite
       // `#message`.
@@ -551,21 +550,8 @@ export class RemotePeers implements Peers, Receiver {
   #reply(member: MemberIndex, requestId: number, reply: Reply): void {
     this.#message.clear();
     writeMessage(this.#message, { kind: 'reply', requestId, reply });
-    if (this.#message.length <= this.#messageBytesMax(member)) this.#enqueue(member);
+    if (this.#message.length <= MESSAGE_BYTES_MAX) this.#enqueue(member);
     else this.#reply(member, requestId, tooLarge(this.#message.length));
-  }
-
-  #messageBytesMax(member: MemberIndex): number {
-    return this.supports(member, 'long-frames') ? MESSAGE_BYTES_MAX : SHORT_MESSAGE_BYTES_MAX;
-  }
-
-  /** Returns a live member that does not accept a message of this size, if there is one. */
-  tooSmallFor(bytes: number): MemberIndex | undefined {
-    if (bytes <= SHORT_MESSAGE_BYTES_MAX) return undefined;
-    const { map } = this.#dependencies;
-    return [...map.members.keys()].find((member) => {
-      return member !== map.self && map.isAlive(member) && bytes > this.#messageBytesMax(member);
-    });
   }
 
   /** Adds `#message` to the frame for `member`. */
@@ -723,8 +709,6 @@ const KEPT_BYTES = 1024 * 1024;
 
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
-/** The longest message for a node that accepts only short frames. */
-export const SHORT_MESSAGE_BYTES_MAX = SHORT_FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
 
 /**
  * Collects the messages for one node during an event-loop tick into one frame. A large frame is
@@ -734,8 +718,8 @@ export class Outbox {
   readonly #sender: SenderIdentity;
   #frame = new ByteWriter(1024);
 
-  constructor(speaker: SenderIdentity) {
-    this.#sender = speaker;
+  constructor(sender: SenderIdentity) {
+    this.#sender = sender;
   }
 
   get isEmpty(): boolean {

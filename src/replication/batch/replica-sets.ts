@@ -124,7 +124,7 @@ export class ReplicaSets {
     const { peers, view } = this.#context;
     const { absent, holders, primaries } = set;
     // An earlier release rejects a batch for a slot that is still migrating to it.
-    const capability = holders === primaries ? 'batches' : 'forwarded-batches';
+    const isMigrating = holders !== primaries;
     let hasAbsent = false;
     set.tick = this.#scheduler.tick;
     this.#scheduler.awaitTickEnd();
@@ -135,7 +135,7 @@ export class ReplicaSets {
       if (isAbsent !== absent.includes(member)) this.#resetLater();
       if (isAbsent) hasAbsent = true;
       if (!view.isAlive(member)) set.hasUnknownHolder ||= view.isUnknown(member);
-      else if (!peers.supports(member, capability)) set.isWritable = false;
+      else if (isMigrating && !peers.supports(member, 'forwarded-batches')) set.isWritable = false;
     }
     set.isWritable &&= !hasAbsent || this.#isWritableWithoutAbsent(set);
     set.readable = this.#chooseReadable(set);
@@ -241,12 +241,11 @@ export class ReplicaSets {
    * Returns the live readers in the next rotation. Readers that are late or rebuilding come last.
    */
   #chooseReadable({ keyspace, orders }: ReplicaSet): readonly MemberIndex[] {
-    const { clock, peers, view } = this.#context;
+    const { clock, view } = this.#context;
     const { reader } = this.#coordinator;
     const nowMs = clock.monotonicMs();
     const others = orders[reader.nextRotation() % orders.length] ?? NO_MEMBERS;
-    const isAvailable = (member: MemberIndex) =>
-      view.isAlive(member) && peers.supports(member, 'batches');
+    const isAvailable = (member: MemberIndex) => view.isAlive(member);
     const isImpaired = (member: MemberIndex) => {
       return reader.hedger.isLate(member, nowMs) || view.isRebuilding(member);
     };

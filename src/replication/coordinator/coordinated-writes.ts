@@ -25,7 +25,6 @@ import type {
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import type { EditSupport } from '../leader/edit-support.ts';
 import { Succession } from '../leader/succession.ts';
 import type { Coordination, TransactionTarget } from '../leader/transactor.ts';
 import { extraMs } from '../load/admission.ts';
@@ -49,7 +48,6 @@ import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../r
 export interface CoordinatedWriteDependencies {
   readonly merger: Merger;
   readonly placement: RequestPlacement;
-  readonly edits: EditSupport;
   readonly reader: QuorumReader;
   readonly ownDisk: DeadlineSweep;
   readonly stores: StoreBatches;
@@ -75,7 +73,6 @@ export class CoordinatedWrites {
   readonly #context: ReplicationContext;
   readonly #merger: Merger;
   readonly #placement: RequestPlacement;
-  readonly #edits: EditSupport;
   readonly #reader: QuorumReader;
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
@@ -87,7 +84,6 @@ export class CoordinatedWrites {
     this.#context = context;
     this.#merger = dependencies.merger;
     this.#placement = dependencies.placement;
-    this.#edits = dependencies.edits;
     this.#reader = reader;
     this.#ownDisk = ownDisk;
     this.#stores = dependencies.stores;
@@ -96,7 +92,18 @@ export class CoordinatedWrites {
   }
 
   /**
-   * This method is not async, because most writes do not have to wait before they are replicated.
+   * Whether writes may carry origins (causality/origin.ts), which release 967a4e78 cannot read. A
+   * member that has sent nothing since this node started counts as supporting origins only if
+   * another node has confirmed that.
+   */
+  mayDerive(): boolean {
+    const { peers, replica } = this.#context;
+    return peers.allSupport('origins') ?? replica.hasSeenOrigins;
+  }
+
+  /**
+   * Runs a write. This method is not async, because most writes do not have to wait before they are
+   * replicated.
    */
   write(
     request: WriteRequest,
@@ -117,7 +124,7 @@ export class CoordinatedWrites {
     }
     const options = { need, deadlineMs, targets: NO_TARGETS };
     if (!needsRead(request)) return this.#put(request, located, options);
-    const mayCount = request.change.kind === 'edit' && this.#edits.isEverywhere();
+    const mayCount = request.change.kind === 'edit';
     const outcome = this.#readAndWrite(request, located, { ...options, mayCount });
     return request.change.kind === 'delete' ? outcome.then(asDeleteOutcome) : outcome;
   }
@@ -267,7 +274,7 @@ export class CoordinatedWrites {
     const need = this.#placement.limitedToAlive(wanted, located);
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
-    const options = { ...baseOptions, coverage, mayDerive: this.#edits.mayDerive() };
+    const options = { ...baseOptions, coverage, mayDerive: this.mayDerive() };
     if (request.change.kind === 'put-all') {
       return this.#putAll(request, request.change, located, { ...options, read: need });
     }
@@ -402,7 +409,7 @@ export class CoordinatedWrites {
     };
     return {
       readIntoCopy: (place, key, options) => this.#readIntoCopy(locate(place, key), options),
-      mayDerive: () => this.#edits.mayDerive(),
+      mayDerive: () => this.mayDerive(),
       leadsAlone: ({ keyspace, slot }, deadlineMs) => {
         return this.#succession.waitForSoleLeadership(keyspace, slot, deadlineMs);
       },

@@ -33,7 +33,6 @@ import type {
 } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { editByTrial } from '../leader/edit-by-trial.ts';
-import { EditSupport } from '../leader/edit-support.ts';
 import type { Leaderships } from '../leader/leaderships.ts';
 import type { LinearSlot } from '../leader/linear-keys.ts';
 import { LinearRequests } from '../leader/linear-requests.ts';
@@ -58,7 +57,6 @@ export class Coordinator {
   readonly hedges = noHedges();
   readonly #context: ReplicationContext;
   readonly #merger: Merger;
-  readonly #edits: EditSupport;
   readonly #forwarder: Forwarder;
   readonly #placement: RequestPlacement;
   readonly #linear: LinearRequests;
@@ -72,14 +70,12 @@ export class Coordinator {
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
     this.#forwarder = new Forwarder(context, this.hedges);
-    this.#edits = new EditSupport(context);
     this.#placement = new RequestPlacement(context);
     this.#linear = new LinearRequests(context);
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
-    const [placement, edits] = [this.#placement, this.#edits];
-    const dependencies = { merger, placement, edits, reader, ownDisk, stores };
+    const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
     this.transactor = new Transactor(context, this.#writer.coordination());
   }
@@ -93,9 +89,9 @@ export class Coordinator {
     return this.#writer.checks;
   }
 
-  /** See EditSupport.mayDerive(). */
+  /** See CoordinatedWrites.mayDerive(). */
   mayDerive(): boolean {
-    return this.#edits.mayDerive();
+    return this.#writer.mayDerive();
   }
 
   get forwardHedger(): Hedger {
@@ -193,17 +189,9 @@ export class Coordinator {
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
     if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
     const need = this.#placement.needOfWrite(request, located);
-    const supportCheck = this.#whenEditsKnown(request, located);
-    if (supportCheck !== undefined) return supportCheck.then(() => this.write(request, endMs));
     const { change } = request;
-    if (change.kind === 'edit' || change.kind === 'put-all') {
-      // Check the current leader of the slot and every node that could take over after a failure.
-      const isKnown = this.#edits.isSupportedBy(this.#placement.coordinators(located));
-      if (change.kind === 'put-all') {
-        if (!isKnown) return { kind: 'not-applied', ...noProgress(need), why: OLD_RELEASE };
-      } else if (!isKnown || located.keyspace.merge !== undefined) {
-        return this.#editByTrial(request, change);
-      }
+    if (change.kind === 'edit' && located.keyspace.merge !== undefined) {
+      return this.#editByTrial(request, change);
     }
     if (
       !this.#placement.mayCoordinate(located) ||
@@ -221,15 +209,6 @@ export class Coordinator {
     } catch (error) {
       return this.#writeAtAnotherNode(request, located, need, error);
     }
-  }
-
-  /**
-   * Returns a promise if the write must wait until it is known which nodes support
-   * read-modify-writes.
-   */
-  #whenEditsKnown({ change }: WriteRequest, { at }: LocatedKey): Promise<unknown> | undefined {
-    const isEdit = change.kind === 'edit' || change.kind === 'put-all';
-    return isEdit ? this.#edits.whenKnown(at) : undefined;
   }
 
   #editByTrial(request: WriteRequest, change: Edit): Promise<WriteOutcome> {
@@ -253,9 +232,6 @@ export class Coordinator {
     const { isLinearizable } = located.keyspace;
     if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
     const need = this.#placement.needOfWrite(request, located);
-    const supportCheck = this.#whenEditsKnown(request, located);
-    if (supportCheck !== undefined)
-      return supportCheck.then(() => this.writeForwarded(request, lateMs));
     const { keyspace, at } = located;
     // The sender may consider this node the leader based on a topology that only one of the two
     // nodes has adopted.
@@ -368,8 +344,3 @@ export class Coordinator {
 function placeOf({ keyspace, at }: LocatedKey): LinearSlot {
   return { keyspace, slot: at.slot };
 }
-
-const OLD_RELEASE = {
-  code: 'NOT_ENOUGH_REPLICAS',
-  message: 'a node runs an older release without atomic multi-key writes: upgrade that node',
-} as const;

@@ -1,9 +1,7 @@
 // Applies a read-modify-write optimistically: reads the key, writes on the condition that it is
-// unchanged, and retries on a conflict. Every release supports such a conditional write, but if
-// fifty clients increment one key, only one succeeds per round. This path is therefore used only
-// when the leader cannot apply the operation alone: when it runs a release without
-// read-modify-write support, and in keyspaces with a merge function, where a user module may
-// compute the value.
+// unchanged, and retries on a conflict. If fifty clients increment one key, only one succeeds per
+// round. This path is therefore used only in keyspaces with a merge function, where the leader
+// cannot apply the operation alone because a user module may compute the value.
 
 import { type Edit, evaluateEdit } from '../../datatypes/edit.ts';
 import type { GetOutcome, GetRequest, WriteOutcome, WriteRequest } from '../../protocol/request.ts';

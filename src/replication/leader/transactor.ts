@@ -172,7 +172,6 @@ export class Transactor {
     request: TransactionRequest,
     at: TransactionTarget,
   ): Promise<WriteOutcome> {
-    this.#assertTransactionSupport([leader]);
     const build = (sentMs: number) =>
       ({ kind: 'coordinate-together', sentMs, ...request }) as const;
     const response = await this.#clocks.forward(leader, build, this.#context.requestMs + GRACE_MS);
@@ -189,17 +188,6 @@ export class Transactor {
     }
     const isUnknown = response.kind === 'lost' && response.wasSent && hasChanges(request);
     return isUnknown ? this.#indeterminate(at) : this.#notApplied(at);
-  }
-
-  /** Throws BAD_OPTION if a live member does not support transactions. */
-  #assertTransactionSupport(members: readonly MemberIndex[]): void {
-    const { peers, view } = this.#context;
-    const old = members.find((member) => {
-      return view.isAlive(member) && peers.supports(member, 'transactions') === false;
-    });
-    if (old === undefined) return;
-    const message = `node ${view.nodeId(old)} runs a release that does not support transactions`;
-    throw new KvorumError('BAD_OPTION', message, 'Nothing was written. Upgrade that node.');
   }
 
   /**
@@ -259,8 +247,7 @@ export class Transactor {
     at: TransactionTarget,
     deadlineMs: number,
   ): Promise<WriteOutcome> {
-    const { replica, view } = this.#context;
-    this.#assertTransactionSupport(view.holders(at.keyspace, at.slot));
+    const { replica } = this.#context;
     if (!(await this.#coordination.leadsAlone(at, deadlineMs)))
       return this.#notApplied(at, deadlineMs);
     if (!(await this.#acquireLease(at, deadlineMs))) return this.#notApplied(at, deadlineMs);

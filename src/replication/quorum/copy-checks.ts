@@ -64,7 +64,7 @@ export class CopyChecks {
    */
   #selectPeer(primaries: readonly MemberIndex[]): MemberIndex | undefined {
     const { context, reader } = this.#dependencies;
-    const { clock, peers, view } = context;
+    const { clock, view } = context;
     const count = primaries.length;
     const self = primaries.indexOf(view.self);
     if (self < 0 || !areLocal(view, primaries)) return undefined;
@@ -74,8 +74,7 @@ export class CopyChecks {
     for (let i = 0; i < count - 1; i++) {
       const index = (self + 1 + ((rotation + i) % (count - 1))) % count;
       const member = primaries[index] as MemberIndex;
-      const isAvailable = view.isAlive(member) && peers.supports(member, 'batches');
-      if (!isAvailable) continue;
+      if (!view.isAlive(member)) continue;
       if (!reader.hedger.isLate(member, nowMs)) return member;
       late ??= member;
     }

@@ -251,25 +251,6 @@ test('if the leader is overloaded, only blind writes go to another primary', asy
   }
 });
 
-test('a read-modify-write is sent only to nodes that support it', async () => {
-  const contacted: MemberIndex[] = [];
-  const peers = {
-    sendRequest: ([member = -1], { onResponse }) => {
-      contacted.push(member);
-      queueMicrotask(() => onResponse(member, WRITTEN));
-    },
-    supports: (member, capability) => member === 1 && capability === 'edits',
-  } satisfies RequestSender & Pick<Peers, 'supports'>;
-  const forwarder = new Forwarder(
-    contextWith({ view: viewOf(), peers, replica: REPLICA }),
-    noHedges(),
-  );
-  const change = { kind: 'edit', name: 'add', words: [Buffer.from('1')] } as const;
-  const request = { keyspace: 0 as KeyspaceNumber, key: Buffer.from('a'), change };
-  assert.equal((await forwarder.write(OPTIONS, request, [0, 1])).kind, 'ok');
-  assert.deepEqual(contacted, [1]);
-});
-
 const CLOCK: PeerResponse = { kind: 'clock', ms: 5_000_000 };
 const LATE_BEFORE: PeerResponse = {
   ...{ kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', fix: 'Send it again.' },

@@ -133,11 +133,8 @@ export class Forwarder {
    * except for writes that depend on the old value, which all nodes must send to the same primary.
    */
   #candidates(request: WriteRequest, primaries: readonly MemberIndex[]): MemberIndex[] {
-    const { peers, view } = this.#context;
+    const { view } = this.#context;
     const alive = primaries.filter((member) => view.isAlive(member));
-    const { kind } = request.change;
-    if (kind === 'edit' || kind === 'put-all')
-      return alive.filter((member) => peers.supports(member, 'edits') === true);
     if (needsRead(request)) return alive;
     const isUnfit = (member: MemberIndex) => view.isDiskFull(member) || view.isSlow(member);
     return alive.toSorted((a, b) => Number(isUnfit(a)) - Number(isUnfit(b)));

@@ -31,15 +31,14 @@ export class StoreBatches {
     this.#batches = new FillingBatches(context.clock);
   }
 
-  /** Like Peers.ask(), but batches the request and sends it at the end of the event-loop tick. */
+  /** Like Peers.sendRequest(), but batches the request and sends it at the end of the event-loop tick. */
   sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
     const { peers, requestMs } = this.#context;
     const { keyspace, key, object, slot } = call.request;
     const canBatch =
       Math.max(key.length, object.length) <= OBJECT_BYTES_MAX &&
       // A write that is close to its deadline must not shorten the timeout of the whole batch.
-      call.budgetMs > requestMs / 2 &&
-      members.every((member) => peers.supports(member, 'batches'));
+      call.budgetMs > requestMs / 2;
     if (!canBatch) {
       peers.sendRequest(members, call);
       return;

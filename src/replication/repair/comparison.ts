@@ -293,8 +293,7 @@ export class Comparison {
     const { peers, rebuild, requestMs } = this.#context;
     const slots = differing.map(([slot]) => slot);
     const complete = SlotSet.of(slots).without(rebuild.slotsIn(keyspace));
-    // A node running an earlier release does not bulk-copy slots.
-    if (complete.size === 0 || peers.supports(member, 'decrees') !== true) return NO_SLOTS;
+    if (complete.size === 0) return NO_SLOTS;
     const request = { kind: 'read-watermarks', keyspace, slots: complete.toBits() } as const;
     const response = await callPeer(peers, member, request, requestMs);
     return response.kind === 'watermarks' ? new Set(response.rebuilding) : NO_SLOTS;

@@ -108,12 +108,8 @@ export class SlotCopier {
 
   /** Maps each source member to the rebuilding slots that are to be copied from it. */
   #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
-    const { peers, rebuild, view } = this.#context;
-    const isAble = (member: MemberIndex) => {
-      return (
-        member !== view.self && view.isAlive(member) && peers.supports(member, 'decrees') === true
-      );
-    };
+    const { rebuild, view } = this.#context;
+    const isAble = (member: MemberIndex) => member !== view.self && view.isAlive(member);
     const sources = new Map<MemberIndex, SlotSet>();
     let left = rebuild.slotsIn(number);
     if (left.size === 0) return sources;

@@ -384,7 +384,7 @@ function setContextHeaders(reply: FastifyReply, at: KeyAddress, context: Version
 
 function formatReceipt(store: Store, receipt: Receipt, merge: MergeFields = {}): string {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
-  const names = (ids: Receipt['nodes']) => ids.map((id) => store.nodeName(id));
+  const names = (ids: Receipt['nodes']) => ids.map((id) => store.cluster.nodeName(id));
   const nodeNames = { nodes: names(nodes), fallbacks: names(fallbacks) };
   const dataCenters = dataCenterCounts(store, receipt);
   return asciiJson({ ...nodeNames, durability, epoch, dataCenters, token, ...merge });

@@ -324,8 +324,6 @@ export class StagedStore implements Store {
   countKeysInSlot: Store['countKeysInSlot'] = (...at) => this.#store.countKeysInSlot(...at);
   explain: Store['explain'] = (keyspace, key) => this.#store.explain(keyspace, key);
 
-  nodeName: Store['nodeName'] = (id) => this.cluster.nodeName(id);
-
   get cluster(): Store['cluster'] {
     return this.#store.cluster;
   }
