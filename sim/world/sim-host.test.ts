@@ -2,7 +2,7 @@ import { equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address } from '../../src/base/ids.ts';
 import { clockContract } from '../../src/host/clock.contract.ts';
-import type { DiskFile, Host } from '../../src/host/host.ts';
+import { type DiskFile, type Host, sleep } from '../../src/host/host.ts';
 import { Listener } from '../../src/host/network.contract.ts';
 import { WALL_MS_AT_START } from './sim-clock.ts';
 import { SimWorld } from './sim-host.ts';
@@ -41,7 +41,7 @@ async function busyNode(host: Host, self: Address, peers: readonly Address[]): P
       await file.close();
       file = await host.disk.create(`log-${turn}`);
     }
-    await new Promise<void>((resolve) => host.clock.after(host.random.u32() % 20, resolve));
+    await sleep(host.clock, host.random.u32() % 20);
   }
 }
 

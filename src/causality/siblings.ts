@@ -18,6 +18,7 @@
 // them; the facts of a dot never change; copies with equal contexts have equal siblings.
 
 import { assert } from '../base/assert.ts';
+import { hasExpired } from '../base/expiry.ts';
 import { hasCounter, mergeCounted } from './counter.ts';
 import { compareDots } from './dot.ts';
 import { compareOrigins, originOf } from './origin.ts';
@@ -152,7 +153,7 @@ export function liveSiblings<S extends SiblingFacts>(object: Versioned<S>, nowMs
 
 /** Whether the sibling is neither deleted nor expired. */
 export function isLive(sibling: SiblingFacts, nowMs: number): boolean {
-  return !sibling.isTombstone && (sibling.expiresAt === 0 || sibling.expiresAt > nowMs);
+  return !sibling.isTombstone && !hasExpired(sibling.expiresAt, nowMs);
 }
 
 /** Returns the object without its values, so that the values can be garbage-collected. */

@@ -10,7 +10,7 @@
 // therefore backs off for a random time before its next attempt.
 
 import { assert } from '../base/assert.ts';
-import type { Clock, Random } from '../host/host.ts';
+import { type Clock, type Random, sleep } from '../host/host.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { PeerResponse } from '../protocol/cluster-view.ts';
 import type {
@@ -89,7 +89,7 @@ export class Proposer {
       if (decided !== undefined) return decided;
       const backoffMs = (backoffMsMax * random.u32()) / 2 ** 32;
       if (clock.monotonicMs() + backoffMs >= endMs) return { kind: 'no-majority' };
-      await new Promise<void>((resolve) => clock.after(backoffMs, resolve));
+      await sleep(clock, backoffMs);
     }
   }
 

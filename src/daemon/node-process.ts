@@ -9,7 +9,7 @@ import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import type { NodeConfig } from '../config/node-config.ts';
-import type { Disk, Host } from '../host/host.ts';
+import { type Disk, type Host, sleep } from '../host/host.ts';
 import { nodeClock } from '../host/node-clock.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { nodeJobs } from '../host/node-jobs.ts';
@@ -195,7 +195,7 @@ export class NodeProcess {
     const { clock } = this.#host;
     const openedMs = clock.monotonicMs();
     while (this.stage === 'starting' && !this.#mayServe(clock.monotonicMs() - openedMs)) {
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+      await sleep(clock, POLL_MS);
     }
     if (this.stage === 'starting') await this.#resp?.info.settings.sync();
     if (this.stage !== 'starting') return;

@@ -51,6 +51,11 @@ export interface Clock {
   atTickEnd(run: () => void): void;
 }
 
+/** Resolves after at least `ms` milliseconds of `clock`. */
+export function sleep(clock: Pick<Clock, 'after'>, ms: number): Promise<void> {
+  return new Promise((resolve) => void clock.after(ms, resolve));
+}
+
 export interface Timer {
   /** Prevents the call of `run`. Idempotent. */
   cancel(): void;

@@ -4,7 +4,7 @@
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
-import type { Clock, Disk, Jobs } from './host.ts';
+import { type Clock, type Disk, type Jobs, sleep } from './host.ts';
 import type { TestRequest } from './test-job.ts';
 
 export interface JobsHost {
@@ -91,7 +91,7 @@ const guarantees: Record<string, (host: JobsHost) => Promise<void>> = {
     void job.done.then(() => {
       isDone = true;
     });
-    await new Promise<void>((resolve) => clock.after(300, resolve));
+    await sleep(clock, 300);
     equal(isDone, false);
     job.setPace(Number.POSITIVE_INFINITY);
     equal(await job.done, 'did 10');
@@ -101,7 +101,7 @@ const guarantees: Record<string, (host: JobsHost) => Promise<void>> = {
     await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
     const job = jobs.start('test', STEPS);
     job.setPace(0);
-    await new Promise<void>((resolve) => clock.after(300, resolve));
+    await sleep(clock, 300);
     job.cancel();
     job.cancel();
     equal(await job.done, 'cancelled after 1');

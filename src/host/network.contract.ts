@@ -6,8 +6,15 @@ import { deepEqual, equal, notEqual, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
-import type { Clock, Endpoint, Network, Receiver, Sender } from './host.ts';
-import { FRAME_BYTES_MAX } from './host.ts';
+import {
+  type Clock,
+  type Endpoint,
+  FRAME_BYTES_MAX,
+  type Network,
+  type Receiver,
+  type Sender,
+  sleep,
+} from './host.ts';
 
 /** Two nodes that can reach each other. */
 export interface NetworkPair {
@@ -51,7 +58,7 @@ export async function eventually(clock: Clock, condition: () => boolean): Promis
   const from = clock.monotonicMs();
   while (!condition()) {
     ok(clock.monotonicMs() - from < 5000, `within 5 s: ${condition}`);
-    await new Promise<void>((resolve) => clock.after(1, resolve));
+    await sleep(clock, 1);
   }
 }
 
@@ -95,7 +102,7 @@ const guarantees: Record<string, (pair: NetworkPair) => Promise<void>> = {
     const count = 600;
     for (let n = 0; n < count; n++) {
       here.send(there.address, Buffer.alloc(50_000 + n, n));
-      if (n % 20 === 0) await new Promise<void>((resolve) => pair.clock.after(0, resolve));
+      if (n % 20 === 0) await sleep(pair.clock, 0);
     }
     await eventually(pair.clock, () => b.frames.length === count);
     for (const frame of b.frames) {

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { hasCode } from '../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../base/ids.ts';
 import { frameOf, preambleOf } from './frame-stream.ts';
-import type { Clock, Endpoint, LogFields } from './host.ts';
+import { type Clock, type Endpoint, type LogFields, sleep } from './host.ts';
 import { eventually, Listener, networkContract } from './network.contract.ts';
 import { nodeClock } from './node-clock.ts';
 import { silentLog } from './node-log.ts';
@@ -207,7 +207,7 @@ test('reconnects back off when a peer closes the connection immediately', () =>
     const startMs = clock.monotonicMs();
     while (dials < 4) {
       endpoint.send(address, Buffer.from('hello'));
-      await new Promise<void>((resolve) => clock.after(1, resolve));
+      await sleep(clock, 1);
     }
     // The back-off is 50, 100 and 200 ms. A slow machine can only make it longer.
     const elapsedMs = clock.monotonicMs() - startMs;
@@ -226,7 +226,7 @@ test('a peer that connects after an outage ends the back-off', () =>
     await gone.close();
     // Fail repeatedly until the back-off reaches its maximum.
     for (const backOffMs of [0, 50, 100, 200, 400, 800]) {
-      await new Promise<void>((resolve) => clock.after(backOffMs + 5, resolve));
+      await sleep(clock, backOffMs + 5);
       const losses = heard.lost.length;
       node.send(gone.address, Buffer.from('anybody there?'));
       await eventually(clock, () => heard.lost.length > losses);

@@ -3,6 +3,7 @@
 // long as it has worked.
 
 import type { KeyspaceNumber } from '../base/ids.ts';
+import { sleep } from '../host/host.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import {
   type CopiesPage,
@@ -61,6 +62,6 @@ export class Backup {
 
   async #waitUntilNotBusy(): Promise<void> {
     const { admission, clock } = this.#context;
-    while (admission.isBusy) await new Promise<void>((resolve) => clock.after(PAUSE_MS, resolve));
+    while (admission.isBusy) await sleep(clock, PAUSE_MS);
   }
 }

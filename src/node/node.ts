@@ -11,7 +11,7 @@ import type { Address, KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
-import type { DiskSpace, Host } from '../host/host.ts';
+import { type DiskSpace, type Host, sleep } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
@@ -334,7 +334,7 @@ export class Node implements Store {
   async #drainForwarded(): Promise<void> {
     const { admission, clock, requestMs } = this.#context;
     const endMs = clock.monotonicMs() + requestMs;
-    do await new Promise<void>((resolve) => clock.after(LEAVE_GRACE_MS, resolve));
+    do await sleep(clock, LEAVE_GRACE_MS);
     while (admission.inFlight > 0 && clock.monotonicMs() < endMs);
     await this.#coordinator.transactor.close(LEAVE_GRACE_MS);
   }

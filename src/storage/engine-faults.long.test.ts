@@ -6,7 +6,7 @@ import { SimRandom } from '../../sim/world/sim-random.ts';
 import { type ErrorCode, hasCode, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { isThorough } from '../base/test-repeats.ts';
-import type { Disk, DiskFile, Host } from '../host/host.ts';
+import { type Disk, type DiskFile, type Host, sleep } from '../host/host.ts';
 import { diskError } from '../host/node-disk-file.ts';
 import { runJob as compaction } from './compaction/compaction-job.ts';
 import type { Engine, SlotRange } from './engine.ts';
@@ -131,7 +131,7 @@ class Trace {
       if (n % 7 === 0) await this.#read(engine, n);
       if (n === 30) engine.snapshot().release();
     }
-    await new Promise<void>((resolve) => host.clock.after(5, resolve));
+    await sleep(host.clock, 5);
     for (let n = 1; n <= keys; n++) await this.#read(engine, n);
     await engine.close();
   }

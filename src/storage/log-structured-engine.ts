@@ -11,7 +11,7 @@ import { assert } from '../base/assert.ts';
 import { crc32 } from '../base/checksum.ts';
 import type { KvorumError } from '../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import type { DiskLock, Host, Timer } from '../host/host.ts';
+import { type DiskLock, type Host, sleep, type Timer } from '../host/host.ts';
 import { Compactor, type CompactorOptions } from './compaction/compactor.ts';
 import { paceOfWrites } from './compaction/paced-job.ts';
 import { Reclaimer } from './compaction/reclaimer.ts';
@@ -467,9 +467,7 @@ export class LogStructuredEngine implements Engine {
   #delayAcknowledgement({ sequence, durable }: Written, delayMs: number): Written {
     this.#counts.writesDelayed += 1;
     if (this.#delay?.durable !== durable) {
-      const later = durable.then(
-        () => new Promise<void>((resolve) => this.#host.clock.after(delayMs, resolve)),
-      );
+      const later = durable.then(() => sleep(this.#host.clock, delayMs));
       // Callers need not await the promise, so prevent an unhandled rejection from ending the
       // process.
       later.catch((reason) => reason);

@@ -5,9 +5,10 @@
 // and may run while applications already use the cluster.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { ARGUMENT_BYTES_MAX, type Entry, hasExpired, type MovedValue } from './entry.ts';
+import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
 import { type ImportTarget, isUnknownCommand, type TargetRequest } from './import-target.ts';
 
 /**
@@ -101,7 +102,7 @@ export class EntryWriter {
 
   async #store(entry: Entry): Promise<Outcome> {
     const nowMs = Date.now();
-    const values = entry.values.filter((value) => !hasExpired(value, nowMs));
+    const values = entry.values.filter((value) => !hasExpired(value.expiresAt, nowMs));
     const [newest] = values;
     if (newest === undefined) return 'expired';
     try {

@@ -37,10 +37,6 @@ export function isUnsupportedKey(found: SourceItem): found is UnsupportedKey {
   return 'misfit' in found;
 }
 
-export function hasExpired({ expiresAt }: { readonly expiresAt: number }, nowMs: number): boolean {
-  return expiresAt !== 0 && expiresAt <= nowMs;
-}
-
 /**
  * Clamps a 64-bit Redis expiry time to Kvorum's range, where 0 means "never" and a time has 53
  * bits.

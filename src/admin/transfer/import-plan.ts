@@ -1,10 +1,11 @@
 // Decides, before the first write, where each key of a source goes and which keys are left out.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { badOption } from '../../config/bad-option.ts';
 import { formatInteger } from '../progress.ts';
 import type { ListedKeyspace } from './cluster-reader.ts';
-import { hasExpired, isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
+import { isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
@@ -129,6 +130,6 @@ export class ImportPlan {
 /** Returns whether all values of the key have expired. */
 export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
   return (isUnsupportedKey(found) ? [found] : found.values).every((each) =>
-    hasExpired(each, nowMs),
+    hasExpired(each.expiresAt, nowMs),
   );
 }

@@ -13,7 +13,7 @@ import { messageOf } from '../../base/errors.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { UNKNOWN_DISK_ID, type Vote } from '../../consensus/acceptor.ts';
 import { type Proposal, type ProposalOutcome, quorumOf } from '../../consensus/proposer.ts';
-import type { Clock, Log, Timer } from '../../host/host.ts';
+import { type Clock, type Log, sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
@@ -195,7 +195,7 @@ export class Controller {
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;
       if (nowMs - fromMs >= SILENCE_CHECK_MS_MAX) return false;
-      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+      await sleep(clock, ROUND_MS);
     }
     return false;
   }
@@ -399,7 +399,7 @@ export class Controller {
         return diskIds;
       }
       if (clock.monotonicMs() + ROUND_MS >= endMs) return undefined;
-      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+      await sleep(clock, ROUND_MS);
     }
   }
 }

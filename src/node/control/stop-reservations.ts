@@ -10,7 +10,7 @@
 // Reservations are kept in memory only: the members that stay up remember them. A reservation ends
 // when its member has restarted, or after RESERVATION_MS.
 
-import type { Clock, Random } from '../../host/host.ts';
+import { type Clock, type Random, sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type Peers } from '../../protocol/cluster-view.ts';
 import type { ReservationReply, ReservationRequest } from '../../protocol/messages.ts';
@@ -77,7 +77,7 @@ export class StopReservations {
       const isConflict = !advice.isSafe && advice !== NO_REPLY && judge(new Set()).isSafe;
       if (!isConflict || attempt === ATTEMPTS_MAX) return advice;
       const pauseMs = (PAUSE_MS_MAX * random.u32()) / 2 ** 32;
-      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+      await sleep(clock, pauseMs);
     }
   }
 

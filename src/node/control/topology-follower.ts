@@ -11,7 +11,7 @@
 // steps apart.
 
 import { messageOf } from '../../base/errors.ts';
-import type { Host, Timer } from '../../host/host.ts';
+import { type Host, sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Decision } from '../../protocol/consensus-messages.ts';
@@ -96,7 +96,7 @@ export class TopologyFollower {
     const endMs = host.clock.monotonicMs() + context.requestMs;
     while (this.#recorded < epoch) {
       if (this.#isClosed || host.clock.monotonicMs() >= endMs) return false;
-      await new Promise<void>((resolve) => void host.clock.after(RECORD_MS, resolve));
+      await sleep(host.clock, RECORD_MS);
     }
     return true;
   }
@@ -222,7 +222,7 @@ export class TopologyFollower {
       return;
     }
     while (admission.hasEarlier && clock.monotonicMs() < endMs && map.epoch === epoch) {
-      await new Promise<void>((resolve) => clock.after(CHECK_MS, resolve));
+      await sleep(clock, CHECK_MS);
     }
     if (map.epoch !== epoch || this.#isClosed) return;
     this.#taken = epoch;

@@ -9,6 +9,7 @@
 
 import { ByteReader, ByteSpan } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import { readVector } from '../../causality/version-vector.ts';
@@ -244,7 +245,7 @@ function outcomeOf(
   copy.pointAtContext(encodedContext);
   const context = readVector(new ByteReader(bytes, encodedContext.from));
   const { expiresAt, time, valueFrom, valueLength } = copy;
-  const isLive = !copy.isTombstone && (expiresAt === 0 || expiresAt > wallMs);
+  const isLive = !copy.isTombstone && !hasExpired(expiresAt, wallMs);
   if (!isLive) return { kind: 'missing', context, receipt };
   const dot = { actor: copy.dotActor as Actor, counter: copy.dotCounter };
   const value = bytes.subarray(valueFrom, valueFrom + valueLength);

@@ -6,6 +6,7 @@
 // yet. Otherwise it is an ordinary tombstone: it reaches all replicas, by hints or repair if
 // necessary.
 
+import { hasExpired } from '../../base/expiry.ts';
 import { latestOf } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { majority } from '../../protocol/consistency-level.ts';
@@ -18,7 +19,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import { KeyFacts } from './key-lists.ts';
-import { describeObject, hasExpired } from './slot-ledger.ts';
+import { describeObject } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
 /**
@@ -85,7 +86,7 @@ export class KeyEvictor {
     facts.key.pointAt(victim.key);
     describeObject(facts, object);
     const isUnchanged = facts.bytes === victim.bytes && facts.writtenMs === victim.writtenMs;
-    return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts, view.wallMs());
+    return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts.expiresAt, view.wallMs());
   }
 
   #writeTombstone(turn: MultiKeyLock): LocallyAppliedWrite {

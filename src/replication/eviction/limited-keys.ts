@@ -4,6 +4,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import { KEY_OVERHEAD_BYTES, NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
 import type { Usage } from '../../protocol/usage-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -359,6 +360,6 @@ export class LimitedKeys {
   }
 
   #pause(ms: number): Promise<void> {
-    return new Promise((resolve) => void this.#context.clock.after(ms, resolve));
+    return sleep(this.#context.clock, ms);
   }
 }

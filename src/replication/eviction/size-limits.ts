@@ -12,6 +12,7 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { sleep } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { sharesSizeLimit } from '../../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT, type SizeLimit } from '../../protocol/size-limit.ts';
@@ -317,7 +318,7 @@ export class SizeLimits implements Limits, SizeListener {
     const endMs = clock.monotonicMs() + EVICTION_WAIT_MS;
     while (!keys.admitWaiting()) {
       if (clock.monotonicMs() >= endMs) return EVICTION_IS_BEHIND;
-      await new Promise<void>((resolve) => void clock.after(EVICTION_POLL_MS, resolve));
+      await sleep(clock, EVICTION_POLL_MS);
       await this.#exchange.refresh();
     }
     return undefined;

@@ -9,11 +9,13 @@
 // larger than it is. A restart or a flush therefore never causes an eviction.
 
 import { KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { sleep } from '../../host/host.ts';
 import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from '../replica/base-context.ts';
@@ -63,10 +65,6 @@ export function describePlain(facts: KeyFacts, copy: PlainObject | undefined): v
   facts.bytes = isLive ? facts.key.length + copy.valueLength + KEY_OVERHEAD_BYTES : 0;
   facts.writtenMs = isLive ? millisOf(copy.time) : 0;
   facts.expiresAt = isLive ? copy.expiresAt : 0;
-}
-
-export function hasExpired({ expiresAt }: KeyFacts, nowMs: number): boolean {
-  return expiresAt !== 0 && expiresAt <= nowMs;
 }
 
 /** The result of measuring a slot. */
@@ -153,8 +151,8 @@ export class SlotLedger {
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
     (this.#expectedKeys[slot] as number) += Math.sign(after.bytes) - Math.sign(before.bytes);
     const measuredAt = this.#measuredAt[slot] as number;
-    const removed = hasExpired(before, measuredAt) ? 0 : before.bytes;
-    const added = hasExpired(after, measuredAt) ? 0 : after.bytes;
+    const removed = hasExpired(before.expiresAt, measuredAt) ? 0 : before.bytes;
+    const added = hasExpired(after.expiresAt, measuredAt) ? 0 : after.bytes;
     const volatileGrowth = (after.expiresAt && added) - (before.expiresAt && removed);
     const bytes = (this.#bytes[slot] as number) + added - removed;
     this.#set(slot, bytes, (this.#volatileBytes[slot] as number) + volatileGrowth);
@@ -230,7 +228,7 @@ export class SlotLedger {
     const nowMs = this.#context.view.wallMs();
     const tally = new Tally();
     this.#lists.filter(slot, (facts) => {
-      if (hasExpired(facts, nowMs)) return false;
+      if (hasExpired(facts.expiresAt, nowMs)) return false;
       tally.add(facts);
       visit?.(facts);
       return true;
@@ -255,7 +253,7 @@ export class SlotLedger {
         for (const { key, value } of page.entries) {
           work += ENTRY_WORK + value.length / BYTES_PER_WORK;
           this.#describe(key, value);
-          if (facts.bytes === 0 || hasExpired(facts, nowMs)) continue;
+          if (facts.bytes === 0 || hasExpired(facts.expiresAt, nowMs)) continue;
           facts.hash = hashKey(keyspace, facts.key);
           tally.add(facts);
           this.#lists.update(slot, facts);
@@ -280,7 +278,7 @@ export class SlotLedger {
   }
 
   #yield(): Promise<void> {
-    return new Promise((resolve) => void this.#context.clock.after(0, resolve));
+    return sleep(this.#context.clock, 0);
   }
 
   #describe(key: Buffer, object: Buffer): void {

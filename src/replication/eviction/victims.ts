@@ -4,6 +4,7 @@
 // first.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { EvictionPolicy, SizeLimit } from '../../protocol/size-limit.ts';
 import type { BaseContext } from '../replica/base-context.ts';
@@ -85,7 +86,7 @@ export class VictimSampler {
       work += measured instanceof Promise ? await measured : measured;
       if (work - workAtPause < SAMPLE_WORK) continue;
       workAtPause = work;
-      await new Promise<void>((resolve) => void clock.after(0, resolve));
+      await sleep(clock, 0);
     }
     return lowest(found, wanted(keys)).reverse();
   }

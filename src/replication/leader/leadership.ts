@@ -1,6 +1,7 @@
 // A leadership is the period in which one node leads a slot of a linearizable keyspace under one
 // term. See leaderships.ts.
 
+import { hasExpired } from '../../base/expiry.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import type { SiblingFacts, StoredObject } from '../../causality/stored-object.ts';
@@ -180,9 +181,9 @@ export class Leadership {
   isCurrent(latest: Omit<SiblingFacts, 'dot'> | undefined, nowMs: number): boolean {
     if (latest === undefined) return this.isSettled;
     const { expiresAt, isTombstone, time } = latest;
-    const hasExpired = !isTombstone && expiresAt !== 0 && expiresAt <= nowMs;
+    const isExpired = !isTombstone && hasExpired(expiresAt, nowMs);
     const term = termIn(time);
-    return !hasExpired && (term === this.term || (this.isSettled && term < this.term));
+    return !isExpired && (term === this.term || (this.isSettled && term < this.term));
   }
 
   /** Whether the key has a write in flight. */

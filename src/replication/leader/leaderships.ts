@@ -17,6 +17,7 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
 import { majority } from '../../protocol/consistency-level.ts';
@@ -181,7 +182,7 @@ export class Leaderships {
       // take the leadership from that node.
       if (!this.#isPreferredLeader(placement)) return undefined;
       const waitMs = pauseMs * (1 + (random.u32() % 1024) / 1024);
-      await new Promise<void>((resolve) => void clock.after(waitMs, resolve));
+      await sleep(clock, waitMs);
     }
     return undefined;
   }

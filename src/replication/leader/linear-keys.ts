@@ -18,6 +18,7 @@ import type { Slot } from '../../base/ids.ts';
 import { latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { covers, descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import { sleep } from '../../host/host.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -226,7 +227,7 @@ export class LinearKeys {
       const { got, needed } = this.reachable(place);
       if (got < needed) return undefined;
       // Yield to the event loop, because otherwise no state could change before the retry.
-      await new Promise<void>((resolve) => void clock.after(PAUSE_MS, resolve));
+      await sleep(clock, PAUSE_MS);
     }
     return undefined;
   }

@@ -3,6 +3,7 @@
 // write that may have been delivered is never sent twice.
 
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Request } from '../../protocol/messages.ts';
@@ -267,7 +268,7 @@ export class LinearRequests {
       const { got, needed } = none();
       const mayWait = got >= needed && clock.monotonicMs() + PAUSE_MS < deadlineMs;
       if (!mayWait) return last ?? none();
-      await new Promise<void>((resolve) => void clock.after(PAUSE_MS, resolve));
+      await sleep(clock, PAUSE_MS);
     }
   }
 

@@ -9,6 +9,7 @@
 
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -51,7 +52,7 @@ export class Succession {
       const response = await callPeer(peers, former, { kind: 'exchange-topology', epoch }, leftMs);
       if (response.kind === 'topology') this.#adoptedEpochs.set(former, response.taken);
       if (response.kind === 'topology' && response.taken >= since) continue;
-      await new Promise<void>((resolve) => clock.after(POLL_INTERVAL_MS, resolve));
+      await sleep(clock, POLL_INTERVAL_MS);
     }
   }
 }
@@ -80,7 +81,7 @@ export async function retryIfUnclaimed<Outcome extends GetOutcome | WriteOutcome
       isContested(view, led.keyspace, led.slot) &&
       view.leader(led.keyspace, led.slot) !== undefined;
     if (!(view.isChanging || isUnclaimed) || outcome.got > 0) return outcome;
-    await new Promise<void>((resolve) => void clock.after(RETRY_DELAY_MS, resolve));
+    await sleep(clock, RETRY_DELAY_MS);
   }
   return retry(endMs);
 }

@@ -21,7 +21,7 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { latestOf } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
-import type { Timer } from '../../host/host.ts';
+import { sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -342,7 +342,7 @@ export class Transactor {
           (await this.#replicate(at, asked, deadlineMs, self).run()));
       if (isPromised)
         this.#heldLeases.set(nameOf(at), { at, untilMs: requestedMs + this.leases.leaseMs });
-      else await new Promise<void>((resolve) => void clock.after(LEASE_RETRY_MS, resolve));
+      else await sleep(clock, LEASE_RETRY_MS);
     }
     return true;
   }

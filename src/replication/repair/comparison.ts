@@ -15,6 +15,7 @@ import { assert } from '../../base/assert.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
+import { sleep } from '../../host/host.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
@@ -241,7 +242,7 @@ export class Comparison {
     const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
     onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
     if (first.size === 0) return IN_SYNC;
-    await new Promise<void>((resolve) => clock.after(CONFIRM_MS, resolve));
+    await sleep(clock, CONFIRM_MS);
     const second = await this.#findDifferingSlots(compared, [...first.keys()].map(leafOf));
     if (second === undefined || second === 'not-there' || this.#isClosed) return undefined;
     const confirmed = [...second].filter(([slot, digests]) => {

@@ -8,6 +8,7 @@
 
 import type { Slot } from '../../base/ids.ts';
 import { SlotSet } from '../../base/slot-set.ts';
+import { sleep } from '../../host/host.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
@@ -58,7 +59,7 @@ async function dropInKeyspace(
       });
       dropSlots(context, rounds, keyspace, slots, 'giveUp');
       dropped += slots.length;
-      await new Promise<void>((resolve) => clock.after(0, resolve));
+      await sleep(clock, 0);
     }
     return dropped;
   } finally {

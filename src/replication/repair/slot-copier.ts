@@ -10,6 +10,7 @@
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
@@ -221,7 +222,7 @@ export class SlotCopier {
     while (!this.#isClosed) {
       const leftMs = admission.isBusy ? PAUSE_MS : this.#nextMs - clock.monotonicMs();
       if (leftMs <= 0) return;
-      await new Promise<void>((resolve) => clock.after(Math.min(leftMs, PAUSE_MS), resolve));
+      await sleep(clock, Math.min(leftMs, PAUSE_MS));
     }
   }
 

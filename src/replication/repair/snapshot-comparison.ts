@@ -16,6 +16,7 @@
 // replica never forgets a write.
 
 import type { Slot } from '../../base/ids.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
@@ -80,7 +81,7 @@ export class SnapshotComparison {
     for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
       if (differing.size === 0) break;
       if (pauseMs === LARGE_SLOT_PAUSE_MS && ![...differing.keys()].some(isLarge)) break;
-      await new Promise<void>((resolve) => clock.after(pauseMs, resolve));
+      await sleep(clock, pauseMs);
       const keys = await this.#excludeChanges(differing, excluded);
       if (keys === undefined) break;
       differingKeys.push(...keys);

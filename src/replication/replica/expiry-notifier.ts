@@ -12,6 +12,7 @@
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { type KeyspaceNumber, SLOT_COUNT } from '../../base/ids.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
@@ -127,7 +128,7 @@ export class ExpiryNotifier {
     const oldExpiryMs = deadFrom(before);
     const newExpiryMs = deadFrom(after);
     const nowMs = this.#context.view.wallMs();
-    if (oldExpiryMs !== 0 && oldExpiryMs <= nowMs) {
+    if (hasExpired(oldExpiryMs, nowMs)) {
       const slot = this.#slots.get(numberOf(at));
       const key = at instanceof KeySpan ? at.view() : at.key;
       if (slot !== undefined) this.#reportOnce(slot, key, oldExpiryMs);

@@ -10,7 +10,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { SlotSet } from '../../base/slot-set.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
-import type { Clock } from '../../host/host.ts';
+import { type Clock, sleep } from '../../host/host.ts';
 import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
 import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
@@ -99,7 +99,7 @@ async function* keysBySlot(
     }
     range = page.next;
     if (clock.monotonicMs() - steppedMs < STEP_MS) continue;
-    await new Promise<void>((resolve) => clock.after(0, resolve));
+    await sleep(clock, 0);
     steppedMs = clock.monotonicMs();
   }
   if (smallest !== undefined) yield smallest.keys();

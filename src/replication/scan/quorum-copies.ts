@@ -11,6 +11,7 @@
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import { ALL_SLOTS, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { decodeObject, encodeObject } from '../../causality/object-format.ts';
@@ -285,7 +286,7 @@ export class QuorumCopies {
     const nowMs = this.#context.view.wallMs();
     const plain = this.#plain;
     if (plain.read(value.bytes, value.from, value.length)) {
-      return !plain.isTombstone && (plain.expiresAt === 0 || plain.expiresAt > nowMs);
+      return !plain.isTombstone && !hasExpired(plain.expiresAt, nowMs);
     }
     return decodeObject(value.view()).siblings.some((sibling) => isLive(sibling, nowMs));
   }

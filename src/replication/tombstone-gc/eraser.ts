@@ -9,6 +9,7 @@ import { nodeNumberOf } from '../../causality/dot.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { CUT, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
+import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -191,6 +192,6 @@ export class Eraser {
     await Promise.all(pass.pending.splice(0));
     if (pass.keys < STEP_KEYS) return;
     pass.keys = 0;
-    await new Promise<void>((resolve) => this.#context.clock.after(0, resolve));
+    await sleep(this.#context.clock, 0);
   }
 }

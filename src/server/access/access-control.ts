@@ -13,7 +13,7 @@ import { effectiveUsers, overwriteRecords, toRecord } from '../../access/user-pr
 import { applyAclRules, type CommandCatalog } from '../../access/user-rules.ts';
 import { printable } from '../../base/byte-text.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
-import type { Clock, Log, Timer } from '../../host/host.ts';
+import { type Clock, type Log, sleep, type Timer } from '../../host/host.ts';
 import type { ChangeOutcome } from '../../node/store.ts';
 import { AccessLog } from './access-log.ts';
 import { FailedLogins } from './failed-logins.ts';
@@ -296,7 +296,7 @@ export class AccessControl {
       const why = `too many failed logins from ${loginSource.host}`;
       throw new KvorumError('OVERLOADED', why, 'Try again in a few seconds.');
     }
-    if (waitMs > 0) await new Promise<void>((resolve) => clock.after(waitMs, resolve));
+    if (waitMs > 0) await sleep(clock, waitMs);
     for (const { name, password } of candidates) {
       const secret = await this.passwords.findMatchingSecret(
         password,

@@ -3,10 +3,10 @@
 import { STATUS_CODES } from 'node:http';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
-import { KvorumError } from '../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../base/ids.ts';
 import type { Log } from '../../host/host.ts';
 import type { AccessControl } from '../access/access-control.ts';
+import { listenError } from '../listen-error.ts';
 import { newHttpApp } from './http-app.ts';
 import {
   DEFAULT_HTTP_CONNECTION_LIMITS,
@@ -62,7 +62,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   try {
     await app.listen({ host, port });
   } catch (cause) {
-    throw listenError(options.address, cause);
+    throw listenError(options.address, '--http', cause);
   }
   const bound = app.server.address();
   const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
@@ -126,19 +126,4 @@ function rejectMalformedRequest(code: string | undefined, socket: Socket): void 
   socket.end(`${head.join('\r\n')}\r\n\r\n${body}`);
   // A client that never closes its side would otherwise keep the connection open.
   setTimeout(() => socket.destroy(), LINGER_MS).unref();
-}
-
-function listenError(address: Address, cause: unknown): KvorumError {
-  const code = cause instanceof Error && 'code' in cause ? cause.code : undefined;
-  if (code === 'EADDRINUSE') {
-    const fix = 'Stop the process that uses the port, or choose another port with --http.';
-    return new KvorumError(
-      'PORT_IN_USE',
-      `another process already listens on ${address}`,
-      fix,
-      cause,
-    );
-  }
-  const fix = 'Set --http to an address of this machine and a port that you are allowed to bind.';
-  return new KvorumError('BAD_OPTION', `cannot listen on ${address}: ${code}`, fix, cause);
 }

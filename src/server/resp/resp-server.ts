@@ -8,7 +8,7 @@ import type { Server, Socket } from 'node:net';
 import { getHeapStatistics } from 'node:v8';
 import { type Address, splitAddress } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
-import type { Clock, Log, Random, Timer } from '../../host/host.ts';
+import { type Clock, type Log, type Random, sleep, type Timer } from '../../host/host.ts';
 import type { Store } from '../../node/store.ts';
 import type { AccessControl } from '../access/access-control.ts';
 import { findCommand } from './command-table.ts';
@@ -317,7 +317,7 @@ class ListeningServer implements RespServer, RespServerInfo {
         isAnyoneBusy ||= nowMs - (lastActivity.get(session)?.atMs ?? 0) < SILENCE_MS[how];
       }
       if (!isAnyoneBusy || nowMs >= endMs) return;
-      await new Promise<void>((resolve) => this.clock.after(LEAVE_POLL_MS, resolve));
+      await sleep(this.clock, LEAVE_POLL_MS);
     }
   }
 

@@ -1,6 +1,7 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and
 // DEBUG. The replies have the same shape as in Redis, because exporters and consoles parse them.
 
+import { sleep } from '../../../host/host.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
@@ -316,7 +317,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
         return errorWithBytes(`ERR ${what}. Try DEBUG HELP.`);
       }
       const ms = 1_000 * Math.min(Number.parseFloat(seconds) || 0, SLEEP_SECONDS_MAX);
-      await new Promise<void>((resolve) => server.clock.after(Math.max(0, ms), resolve));
+      await sleep(server.clock, Math.max(0, ms));
       return OK;
     },
   },

@@ -7,6 +7,7 @@
 
 import { hasCode, KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { sleep } from '../../../host/host.ts';
 import type { Change, GetOutcome, WriteOk, WriteOutcome } from '../../../node/store.ts';
 import {
   type FailedWriteOutcome,
@@ -200,7 +201,7 @@ export class ManyKeys {
         return await (outcome ?? run());
       } catch (thrown) {
         if (!hasCode(thrown, 'OVERLOADED') || clock.monotonicMs() >= endMs) throw thrown;
-        await new Promise<void>((resolve) => void clock.after(RETRY_MS, resolve));
+        await sleep(clock, RETRY_MS);
       }
     }
   }

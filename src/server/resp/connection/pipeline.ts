@@ -19,7 +19,7 @@
 
 import type { ByteSpan } from '../../../base/bytes.ts';
 import { messageOf } from '../../../base/errors.ts';
-import type { Clock, Log } from '../../../host/host.ts';
+import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 import { isUnserved, replyOf, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
@@ -517,7 +517,7 @@ export class Pipeline {
     const { clock, isReady, session } = this.#dependencies;
     const endMs = clock.monotonicMs() + START_MS_MAX;
     while (!isReady() && !session.isClosed && clock.monotonicMs() <= endMs) {
-      await new Promise<void>((resolve) => clock.after(READY_POLL_MS, resolve));
+      await sleep(clock, READY_POLL_MS);
     }
   }
 

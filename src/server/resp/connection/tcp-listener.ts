@@ -2,10 +2,11 @@
 // simulator can hand it connections that run on virtual time.
 
 import { createServer, type Server, type Socket } from 'node:net';
-import { KvorumError, messageOf } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/errors.ts';
 import { type Address, joinAddress, splitAddress } from '../../../base/ids.ts';
 import { withCheapReads } from '../../../host/cheap-sockets.ts';
 import type { Log } from '../../../host/host.ts';
+import { listenError } from '../../listen-error.ts';
 
 /** Binds `address`, and calls `accept` with each connection that arrives there. */
 export type Listen = (address: Address, accept: (socket: Socket) => void) => Promise<Listening>;
@@ -36,7 +37,7 @@ export function tcpListener(log: Log, guard?: (server: Server) => void): Listen 
     guard?.(server);
     const { host, port } = splitAddress(address);
     await new Promise<void>((resolve, reject) => {
-      server.once('error', (cause) => reject(listenError(address, cause)));
+      server.once('error', (cause) => reject(listenError(address, '--listen', cause)));
       server.listen({ host, port }, resolve);
     });
     server.removeAllListeners('error');
@@ -47,19 +48,4 @@ export function tcpListener(log: Log, guard?: (server: Server) => void): Listen 
       close: () => new Promise((resolve) => server.close(() => resolve())),
     };
   };
-}
-
-function listenError(address: Address, cause: unknown): KvorumError {
-  const code = (cause as NodeJS.ErrnoException).code;
-  if (code === 'EADDRINUSE') {
-    const fix = 'Stop the process that uses the port, or choose another port with --listen.';
-    return new KvorumError(
-      'PORT_IN_USE',
-      `another process already listens on ${address}`,
-      fix,
-      cause,
-    );
-  }
-  const fix = 'Set --listen to an address of this machine and a port that you are allowed to bind.';
-  return new KvorumError('BAD_OPTION', `cannot listen on ${address}: ${code}`, fix, cause);
 }

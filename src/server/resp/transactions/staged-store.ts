@@ -4,6 +4,7 @@
 // command code runs inside and outside of transactions.
 
 import { KvorumError } from '../../../base/errors.ts';
+import { hasExpired } from '../../../base/expiry.ts';
 import type { KeyspaceNumber, Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import {
@@ -151,7 +152,7 @@ export class StagedStore implements Store {
     const { context, live, read } = staged;
     const { receipt } = read;
     const nowMs = this.#timeOf(staged);
-    const values = live.filter(({ expiresAt }) => expiresAt === 0 || expiresAt > nowMs);
+    const values = live.filter(({ expiresAt }) => !hasExpired(expiresAt, nowMs));
     if (values.length === 0) return { kind: 'missing', context, receipt };
     const merge = read.kind === 'found' && values === read.values ? read.merge : undefined;
     return { kind: 'found', values, merge, context, receipt };
