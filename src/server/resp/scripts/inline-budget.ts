@@ -14,6 +14,9 @@ export const INLINE_MS_MAX = 30;
  * stops a script if the clock does not advance during a run, as in the simulator.
  */
 export const INLINE_WORK_MAX = 50_000_000;
+/** A script that runs out of time with less work has probably been paused by the machine. */
+const RENEWAL_WORK_MAX = INLINE_WORK_MAX / 10;
+const RENEWALS_MAX = 2;
 const UNITS_PER_MS = 1_000_000;
 /** It also bounds what cannot be interrupted: copying one string, and collecting garbage. */
 const INLINE_BYTES_MAX = 16 * 1024 * 1024;
@@ -29,6 +32,7 @@ export class InlineBudget implements Limits {
   readonly memoryBytesMax = INLINE_BYTES_MAX;
   readonly #clock: Clock;
   #work = 0;
+  #renewalCount = 0;
   #msLeft = INLINE_MS_MAX;
   #deadlineMs = 0;
 
@@ -48,6 +52,17 @@ export class InlineBudget implements Limits {
 
   resume(): void {
     this.#deadlineMs = this.#nowMs() + this.#msLeft;
+  }
+
+  /**
+   * Grants the whole time again, for a later tick, if the script has done little work. A pause of
+   * the process then does not send a short script to a worker thread, which is expensive to start.
+   */
+  renew(): boolean {
+    if (this.#work > RENEWAL_WORK_MAX || this.#renewalCount === RENEWALS_MAX) return false;
+    this.#renewalCount++;
+    this.#msLeft = INLINE_MS_MAX;
+    return true;
   }
 
   checkTime(upcomingMs = 0): void {

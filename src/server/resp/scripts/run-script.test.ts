@@ -191,6 +191,17 @@ it('INFO counts the error of a command once, also if the script passes it on', a
   assert.deepEqual(Object.fromEntries(client.server.counters.errors), { ERR: 2, OWN: 1 });
 });
 
+it('a pause of the process does not move a short script to a thread', async (t) => {
+  const { server } = client;
+  const threadRuns = t.mock.method(server.scripts.slow, 'run');
+  let nowMs = 0;
+  server.clock = { ...server.clock, monotonicMs: () => nowMs };
+  t.mock.method(server.scripts.log, 'warn', () => (nowMs += 1_000));
+  const script = "redis.call('INCR', 'a') redis.log(3, 'pause') return redis.call('INCR', 'a')";
+  assert.equal(await sendRequest('EVAL', script, '1', 'a'), 2);
+  assert.deepEqual([nowMs, threadRuns.mock.callCount()], [1_000, 0]);
+});
+
 it('slow scripts get different random numbers in each run', async () => {
   const script = 'for i = 1, 2e6 do end return math.random(1e9)';
   const drawn = [await sendRequest('EVAL', script, '0'), await sendRequest('EVAL', script, '0')];

@@ -9,6 +9,7 @@
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
 import { isLongText, notCompiled, type Script } from './script-cache.ts';
@@ -109,6 +110,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
       if (!(thrown instanceof BudgetExceeded)) throw thrown;
     }
+    if (this.renew()) {
+      return new TimeSlices(this.#call.server.clock).nextTick().then(() => this.#restart());
+    }
     this.#script.isSlow = true;
     this.#script.overrunCount++;
     return this.#runOnThread();
@@ -117,6 +121,10 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   async #restartAfter({ value }: PendingReply): Promise<Reply> {
     this.pause();
     this.#record(await value);
+    return this.#restart();
+  }
+
+  #restart(): Promise<Reply> {
     const { clock, transactions } = this.#call.server;
     return transactions.quota.run(clock, async () => {
       this.resume();
