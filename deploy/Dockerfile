@@ -1,9 +1,9 @@
-# An image of one node. From the root of a checkout:
+# The image of one node. Build it from the root of a checkout:
 #
 #   docker build -f deploy/Dockerfile -t kvorum .
 #   docker run --init -e KVORUM_PASSWORD -p 7001:7001 -v kvorum:/data kvorum
 #
-# It needs no network to start and writes to /data only, so its root may be read-only.
+# The container starts without downloads and writes only to /data, so its root may be read-only.
 
 FROM node:26-slim AS build
 WORKDIR /build

@@ -1,5 +1,4 @@
-# Alerts for Prometheus 2 and later, tested by deploy/alerts.test.yaml. Scrape /metrics of all nodes
-# with the job name `kvorum`:
+# Alerts for Prometheus 2 and later. Scrape /metrics of all nodes with the job name `kvorum`:
 #
 #   rule_files: [alerts.yaml]
 #   scrape_configs:
@@ -7,7 +6,7 @@
 #       authorization: { credentials_file: password }
 #       static_configs: [{ targets: ['n1:8001', 'n2:8001', 'n3:8001'] }]
 #
-# `docs` names the page that tells more.
+# `docs` names the page with details.
 
 groups:
   - name: kvorum
@@ -19,45 +18,45 @@ groups:
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: Reads or writes of some keys are refused by every node.
-          remedy: Bring back the nodes that are down, or make room on full disks.
+          summary: No node can serve reads or writes of some keys.
+          remedy: Restart the nodes that are down, or free space on full disks.
           docs: docs/operating/monitor.md#readiness
       - alert: KvorumNodeSilent
         expr: up{job="kvorum"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} answers no scrape."
-          remedy: Start it again. If its disk or machine is gone, replace it.
+          summary: "{{ $labels.instance }} does not respond to scrapes."
+          remedy: Restart the node. If its disk or machine is gone, replace it.
           docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumNodeNotServing
         expr: kvorum_serving == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} serves no requests."
-          remedy: Ask its /readyz for the reason.
+          summary: "{{ $labels.instance }} is not serving requests."
+          remedy: Its /readyz endpoint reports the reason.
           docs: docs/operating/monitor.md#readiness
       - alert: KvorumNodeDown
         expr: max by (job) (kvorum_members_by_state{state="down"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} members are down, and the other nodes keep their writes."
-          remedy: kvorum status names them. Start them again, or replace them.
+          summary: "{{ $value }} members are down, and other nodes store hints for them."
+          remedy: Find them with kvorum status. Restart or replace them.
           docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumStorageFailed
         expr: kvorum_engine_state{state="poisoned"} == 1
         labels: { severity: critical }
         annotations:
-          summary: The disk of {{ $labels.instance }} failed, and the node takes no more writes.
+          summary: The disk of {{ $labels.instance }} failed, and the node rejects writes.
           remedy: Read its log, check the disk, and restart the node.
           docs: docs/reference/errors.md#log_poisoned
       - alert: KvorumDiskFull
         expr: kvorum_engine_state{state="disk-full"} == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} takes no writes, because its disk is full."
+          summary: "{{ $labels.instance }} rejects writes because its disk is full."
           remedy: Delete keys or other files, make the disk larger, or add a node.
           docs: docs/operating/troubleshoot.md#a-full-disk
       - alert: KvorumDiskNearlyFull
@@ -65,7 +64,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} will soon take no writes for want of space."
+          summary: "{{ $labels.instance }} is low on disk space and will soon reject writes."
           remedy: Make the disk larger, or add a node.
           docs: docs/operating/troubleshoot.md#a-full-disk
       - alert: KvorumDataDamaged
@@ -74,7 +73,7 @@ groups:
           or increase(kvorum_engine_corrupt_reads_total[1d]) > 0
         labels: { severity: warning }
         annotations:
-          summary: The disk of {{ $labels.instance }} returned damaged data; other nodes replace it.
+          summary: The disk of {{ $labels.instance }} returned corrupt data; replicas repair it.
           remedy: Replace the disk if it happens again.
           docs: docs/operating/troubleshoot.md#a-lost-disk
       - alert: KvorumDataUnchecked
@@ -82,16 +81,16 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} has not checked all of its data for two weeks."
-          remedy: Give it a faster disk, or a longer scrub-period and this rule a longer time.
+          summary: "{{ $labels.instance }} has not completed a scrub for two weeks."
+          remedy: Use a faster disk, or raise both scrub-period and this rule's threshold.
           docs: docs/reference/configuration.md#settings-of-a-node
       - alert: KvorumCopiesMissing
         expr: kvorum_refilling_slots > 0
         for: 2h
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} still rebuilds {{ $value }} slots of a lost disk."
-          remedy: Start the nodes that are down, because they have the copies.
+          summary: "{{ $labels.instance }} is still rebuilding {{ $value }} slots after a disk loss."
+          remedy: Start the nodes that are down, because they hold the other replicas.
           docs: docs/operating/troubleshoot.md#a-lost-disk
       - alert: KvorumTooFewHosts
         expr: >-
@@ -100,15 +99,15 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "Each key of {{ $labels.keyspace }} lacks {{ $value }} of its copies."
-          remedy: Let more nodes join, each on a host of its own.
+          summary: "Each key of {{ $labels.keyspace }} is missing {{ $value }} replicas."
+          remedy: Add nodes, each on its own host.
           docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
       - alert: KvorumDeletesNotPurged
         expr: kvorum_reaping_waits > 0
         for: 2d
         labels: { severity: warning }
         annotations:
-          summary: Deleted keys take space, because {{ $labels.node }} is away or not upgraded.
+          summary: Tombstones are not purged because {{ $labels.node }} is down or not upgraded.
           remedy: Start or upgrade that node, or declare it lost.
           docs: docs/operating/scale.md#replacing-a-dead-node
       - alert: KvorumOverloaded
@@ -116,16 +115,16 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} refuses {{ $value | humanize }} requests a second."
-          remedy: Add nodes, and let clients ask all of them.
+          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second."
+          remedy: Add nodes, and spread the clients over all nodes.
           docs: docs/operating/monitor.md#capacity
       - alert: KvorumBusy
         expr: max by (job, member) (avg_over_time(kvorum_member_busy_ratio[10m])) > 0.7
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.member }} has little left for a peak."
-          remedy: Add nodes, and let clients ask all of them.
+          summary: "{{ $labels.member }} is more than 70 % busy."
+          remedy: Add nodes, and spread the clients over all nodes.
           docs: docs/operating/monitor.md#capacity
       - alert: KvorumWritesSlow
         expr: >-
@@ -134,15 +133,15 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: One write in a hundred takes longer than {{ $value | humanizeDuration }}.
+          summary: The p99 write latency is {{ $value | humanizeDuration }}.
           remedy: Look for a slow disk, a slow network, or a busy node.
           docs: docs/operating/monitor.md#capacity
       - alert: KvorumCertificateEnds
         expr: kvorum_certificate_ends_timestamp_seconds - time() < 14 * 86400
         labels: { severity: warning }
         annotations:
-          summary: The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
-          remedy: Replace its file. The node takes the new one without a restart.
+          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          remedy: Replace the certificate file. The node reloads it without a restart.
           docs: docs/operating/tls.md#renewing
       - alert: KvorumClockWrong
         expr: max by (job, member) (abs(kvorum_member_clock_ahead_seconds)) > 3
@@ -150,7 +149,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off.
-          remedy: Set it right, and keep it so with NTP.
+          remedy: Correct the clock, and synchronize it with NTP.
           docs: docs/operating/troubleshoot.md#a-clock-is-wrong
       - alert: KvorumSettingsDiffer
         expr: max by (job, member) (kvorum_member_keyspaces_differing) > 0
@@ -165,5 +164,5 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} refused {{ $value | humanize }} logins in ten minutes."
-          remedy: Read who tries in its log, or with ACL LOG. It may be a program with an old password.
+          remedy: Find the client in the node's log or with ACL LOG. It may have an old password.
           docs: docs/operating/access.md#auditing

@@ -5,7 +5,7 @@
 #   docker compose -f deploy/compose.yaml up --build --wait
 #   redis-cli -p 7001 -a "$(cat deploy/password.secret)"
 #
-# For three machines, give each of them one of the services and real names in KVORUM_CLUSTER.
+# For three machines, run one service on each, and put their host names in KVORUM_CLUSTER.
 
 name: kvorum
 

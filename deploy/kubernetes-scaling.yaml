@@ -1,11 +1,10 @@
-# Lets the nodes of deploy/kubernetes.yaml decide how many of them the traffic needs, and change the
-# scale of their StatefulSet (docs/operating/scale.md#autoscaling):
+# Lets the nodes of deploy/kubernetes.yaml scale their own StatefulSet according to the
+# traffic (docs/operating/scale.md#autoscaling):
 #
 #   kubectl apply -f deploy/kubernetes-scaling.yaml && kubectl rollout restart statefulset kvorum
 #
-# Leave the number to them from then on: no other autoscaler, and no `replicas` in what you apply.
-# When you have removed that line from kubernetes.yaml, have kubectl forget it. Otherwise the next
-# `apply` takes its absence for a change to one pod, and stops the others:
+# Do not use another autoscaler, and remove `replicas` from kubernetes.yaml. Then run the following
+# command. Without it, the next `apply` resets the StatefulSet to one pod and stops the others:
 #
 #   kubectl apply set-last-applied -f deploy/kubernetes.yaml
 

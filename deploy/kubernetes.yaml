@@ -1,15 +1,15 @@
-# Three nodes in Kubernetes 1.30 or newer, and more when they are wanted. Build and push an image
-# (deploy/Dockerfile), write its name below, and:
+# A cluster of three or more nodes for Kubernetes 1.30 or newer. Build and push an image
+# (deploy/Dockerfile), enter its name below, and run:
 #
 #   kubectl create secret generic kvorum --from-literal=cluster=$(openssl rand -hex 32) \
 #     --from-literal=password=$(openssl rand -hex 32)
 #   kubectl apply -f deploy/kubernetes.yaml
 #   kubectl exec kvorum-0 -- kvorum status
 #
-# Clients in the cluster use redis://kvorum:7001 and that password. The first three pods begin the cluster, later ones
-# join it, so another node is `kubectl scale statefulset kvorum --replicas=4`. For one node less let
-# the last one leave before: `kubectl exec kvorum-0 -- kvorum leave kvorum-3 --wait`. Write the new
-# number below as well, because the next `kubectl apply` sets it.
+# Clients inside Kubernetes use redis://kvorum:7001 and that password. The first three pods form the
+# cluster, and later pods join it. To add a node, run `kubectl scale statefulset kvorum --replicas=4`.
+# Before you scale down, run `kubectl exec kvorum-0 -- kvorum leave kvorum-3 --wait` for the last
+# pod. Update `replicas` below as well, because the next `kubectl apply` sets it.
 
 apiVersion: v1
 kind: Service
@@ -22,8 +22,8 @@ spec:
     - { name: redis, port: 7001 }
     - { name: http, port: 8001 }
 ---
-# The names by which nodes know each other: kvorum-0.kvorum-nodes. They must have addresses before
-# they are ready, because they get ready together.
+# Gives the nodes their DNS names, such as kvorum-0.kvorum-nodes. The names must resolve before the
+# pods are ready, because a node needs its peers to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -38,7 +38,7 @@ spec:
     - { name: http, port: 8001 }
     - { name: peer, port: 9001 }
 ---
-# Of three copies of a key two must be there.
+# Two of a key's three replicas must stay available.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -78,8 +78,8 @@ spec:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      # Copies of a key are on distinct pods, so these go to distinct machines and zones. With more
-      # than three nodes two copies of a key may be in one zone, unless nodes know theirs:
+      # Spread the pods, and so the replicas of a key, over machines and zones. With more than three
+      # nodes, two replicas of a key may share a zone unless each node knows its zone:
       # docs/operating/install.md#zones-in-kubernetes
       topologySpreadConstraints:
         - maxSkew: 1
@@ -107,7 +107,7 @@ spec:
             - { name: KVORUM_CLUSTER_SECRET_FILE, value: /run/secrets/kvorum/cluster }
             - { name: KVORUM_HTTP_NAMES, value: "*.svc,*.svc.cluster.local" }
           envFrom:
-            # Of deploy/kubernetes-scaling.yaml, if it is there.
+            # Defined by deploy/kubernetes-scaling.yaml, if that file is applied.
             - configMapRef: { name: kvorum-scaling, optional: true }
           ports:
             - { name: redis, containerPort: 7001 }
@@ -135,7 +135,7 @@ spec:
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
-            # New connections go elsewhere by then, and the others can do without this node.
+            # Wait until new connections go elsewhere and it is safe to stop this node.
             preStop:
               exec:
                 command: [sh, -c, 'sleep 5; kvorum safe-to-stop "$KVORUM_NODE_ID" --wait']
