@@ -7,11 +7,11 @@
 // order.
 
 import { KvorumError } from '../base/errors.ts';
-import type { Address, KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import type { Address, KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
-import type { DiskSpace, Host } from '../host/host.ts';
+import { type DiskSpace, type Host, sleep } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
 import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
@@ -68,7 +68,7 @@ import { RepairScheduler } from './repair-scheduler.ts';
 import { RequestMeter } from './request-meter.ts';
 import { type ServedRequests, servedRequests } from './served-requests.ts';
 import { ServerLink } from './server-link.ts';
-import type { ClusterInfo, ClusterStatus } from './status.ts';
+import type { ClusterInfo } from './status.ts';
 import type {
   ChangeLibraries,
   ClusterWarning,
@@ -83,9 +83,7 @@ import type {
   WriteRequest,
 } from './store.ts';
 import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
-import { RemotePeers } from './transport/remote-peers.ts';
-
-export type { NodeOptions };
+import { MESSAGE_BYTES_MAX, RemotePeers } from './transport/remote-peers.ts';
 
 const REQUEST_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
@@ -353,7 +351,7 @@ export class Node implements Store {
   async #drainForwarded(): Promise<void> {
     const { admission, clock, requestMs } = this.#context;
     const endMs = clock.monotonicMs() + requestMs;
-    do await new Promise<void>((resolve) => clock.after(LEAVE_GRACE_MS, resolve));
+    do await sleep(clock, LEAVE_GRACE_MS);
     while (admission.inFlight > 0 && clock.monotonicMs() < endMs);
     await this.#coordinator.transactor.close(LEAVE_GRACE_MS);
   }
@@ -398,15 +396,12 @@ export class Node implements Store {
     });
   }
 
-  /**
-   * Rejects a value before it is written anywhere if some member could never receive a copy of it.
-   */
+  /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */
   #refuseTooLarge(bytes: number): void {
-    const member = this.#peers.tooSmallFor(bytes + MESSAGE_OVERHEAD_BYTES);
-    if (member === undefined) return;
-    const name = this.#map.members[member]?.name;
-    const message = `the value has ${bytes} bytes, and ${name} runs a release with a lower size limit`;
-    const fix = 'Nothing was written. Upgrade that node, or split the value over several keys.';
+    const bytesMax = MESSAGE_BYTES_MAX - MESSAGE_OVERHEAD_BYTES;
+    if (bytes <= bytesMax || this.#map.present.length === 1) return;
+    const message = `the write has ${bytes} bytes, but nodes can exchange at most ${bytesMax}`;
+    const fix = 'Nothing was written. Write less at a time, or split the value over several keys.';
     throw new KvorumError('VALUE_TOO_LARGE', message, fix);
   }
 
@@ -443,14 +438,6 @@ export class Node implements Store {
     const at = { keyspace: number, slot, key };
     const explained = await explainKey(this.#context, keyspace, at);
     return explanationOf(this.#map, keyspace, slot, explained);
-  }
-
-  status(): ClusterStatus {
-    return this.cluster.status();
-  }
-
-  nodeName(id: NodeId): string {
-    return this.cluster.nodeName(id);
   }
 
   wallMs(): number {

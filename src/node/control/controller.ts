@@ -14,7 +14,7 @@ import { messageOf } from '../../base/errors.ts';
 import { SlotSet } from '../../base/slot-set.ts';
 import { UNKNOWN_DISK_ID, type Vote } from '../../consensus/acceptor.ts';
 import { type Proposal, type ProposalOutcome, quorumOf } from '../../consensus/proposer.ts';
-import type { Clock, Log, Timer } from '../../host/host.ts';
+import { type Clock, type Log, sleep, type Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
@@ -78,7 +78,6 @@ export interface ControllerDependencies {
 export interface TopologyProposer {
   decide(proposal: Proposal, limitMs: number): Promise<ProposalOutcome>;
   fetchDiskIds(members: readonly MemberIndex[]): Promise<ReadonlyMap<MemberIndex, number>>;
-  findUnsupportedMembers(members: readonly MemberIndex[]): readonly MemberIndex[];
 }
 
 export class Controller {
@@ -204,7 +203,7 @@ export class Controller {
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;
       if (nowMs - fromMs >= SILENCE_CHECK_MS_MAX) return false;
-      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+      await sleep(clock, ROUND_MS);
     }
     return false;
   }
@@ -392,14 +391,11 @@ export class Controller {
     const { proposer, follower, map } = this.#dependencies;
     const { topology } = map;
     const voters = decidersOf(topology, next);
-    const followers = map.present.filter((member) => !isLostIn(next, member));
-    const members = proposer.findUnsupportedMembers(followers);
-    if (members.length > 0) return { kind: 'unknown-to', members };
     const diskIds = await this.#collectDiskIds(voters, limitMs);
     if (diskIds === undefined) return { kind: 'no-majority' };
     const complete = withLastIncarnations(withVoters(next, diskIds), map.beyondIncarnation);
     const value = encodeTopology(complete);
-    const proposal = { epoch: next.epoch, value, voters, followers };
+    const proposal = { epoch: next.epoch, value, voters };
     const decision = await proposer.decide(proposal, limitMs);
     if (decision.kind !== 'decided') return decision;
     const decided = decodeTopology(decision.value);
@@ -429,7 +425,7 @@ export class Controller {
         return diskIds;
       }
       if (clock.monotonicMs() + ROUND_MS >= endMs) return undefined;
-      await new Promise<void>((resolve) => clock.after(ROUND_MS, resolve));
+      await sleep(clock, ROUND_MS);
     }
   }
 }

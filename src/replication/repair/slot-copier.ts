@@ -10,6 +10,7 @@
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { SlotSet, type SlotSpan } from '../../base/slot-set.ts';
+import { sleep } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { callPeer } from '../../protocol/cluster-view.ts';
@@ -108,12 +109,8 @@ export class SlotCopier {
 
   /** Maps each source member to the rebuilding slots that are to be copied from it. */
   #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
-    const { peers, rebuild, view } = this.#context;
-    const isAble = (member: MemberIndex) => {
-      return (
-        member !== view.self && view.isAlive(member) && peers.supports(member, 'decrees') === true
-      );
-    };
+    const { rebuild, view } = this.#context;
+    const isAble = (member: MemberIndex) => member !== view.self && view.isAlive(member);
     const sources = new Map<MemberIndex, SlotSet>();
     let left = rebuild.slotsIn(number);
     if (left.size === 0) return sources;
@@ -225,7 +222,7 @@ export class SlotCopier {
     while (!this.#isClosed) {
       const leftMs = admission.isBusy ? PAUSE_MS : this.#nextMs - clock.monotonicMs();
       if (leftMs <= 0) return;
-      await new Promise<void>((resolve) => clock.after(Math.min(leftMs, PAUSE_MS), resolve));
+      await sleep(clock, Math.min(leftMs, PAUSE_MS));
     }
   }
 

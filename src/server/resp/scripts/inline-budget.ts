@@ -14,7 +14,12 @@ export const INLINE_MS_MAX = 30;
  * stops a script if the clock does not advance during a run, as in the simulator.
  */
 export const INLINE_WORK_MAX = 50_000_000;
-const INLINE_BYTES_MAX = 32 * 1024 * 1024;
+/** A script that runs out of time with less work has probably been paused by the machine. */
+const RENEWAL_WORK_MAX = INLINE_WORK_MAX / 10;
+const RENEWALS_MAX = 2;
+const UNITS_PER_MS = 1_000_000;
+/** It also bounds what cannot be interrupted: copying one string, and collecting garbage. */
+const INLINE_BYTES_MAX = 16 * 1024 * 1024;
 
 export class BudgetExceeded extends Error {
   constructor() {
@@ -25,15 +30,15 @@ export class BudgetExceeded extends Error {
 /** Tracks the resources used by all attempts of one script. Its methods throw BudgetExceeded. */
 export class InlineBudget implements Limits {
   readonly memoryBytesMax = INLINE_BYTES_MAX;
-  readonly #clock: Clock | undefined;
+  readonly #clock: Clock;
   #work = 0;
-  #msLeft: number;
+  #renewalCount = 0;
+  #msLeft = INLINE_MS_MAX;
   #deadlineMs = 0;
 
-  /** The timer starts immediately. Without a clock, only work and memory are limited. */
-  constructor(clock: Clock | undefined, msMax = INLINE_MS_MAX) {
+  /** The timer starts immediately. */
+  constructor(clock: Clock) {
     this.#clock = clock;
-    this.#msLeft = msMax;
     this.resume();
   }
 
@@ -49,14 +54,26 @@ export class InlineBudget implements Limits {
     this.#deadlineMs = this.#nowMs() + this.#msLeft;
   }
 
-  checkTime(): void {
-    if (this.#nowMs() > this.#deadlineMs) throw new BudgetExceeded();
+  /**
+   * Grants the whole time again, for a later tick, if the script has done little work. A pause of
+   * the process then does not send a short script to a worker thread, which is expensive to start.
+   */
+  renew(): boolean {
+    if (this.#work > RENEWAL_WORK_MAX || this.#renewalCount === RENEWALS_MAX) return false;
+    this.#renewalCount++;
+    this.#msLeft = INLINE_MS_MAX;
+    return true;
+  }
+
+  checkTime(upcomingMs = 0): void {
+    if (this.#nowMs() + upcomingMs > this.#deadlineMs) throw new BudgetExceeded();
   }
 
   onWork(units: number): void {
     this.#work += units;
     if (this.#work > INLINE_WORK_MAX) throw new BudgetExceeded();
-    this.checkTime();
+    // Work is reported before it is done, so a long operation does not start near the deadline.
+    this.checkTime(units / UNITS_PER_MS);
   }
 
   onMemoryExhausted(): never {
@@ -64,6 +81,6 @@ export class InlineBudget implements Limits {
   }
 
   #nowMs(): number {
-    return this.#clock?.monotonicMs() ?? 0;
+    return this.#clock.monotonicMs();
   }
 }
