@@ -18,7 +18,7 @@ export interface HttpFlags {
   readonly json?: boolean;
 }
 
-type Method = 'GET' | 'POST' | 'PATCH' | 'DELETE';
+type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 
 export interface NodeRequest {
   readonly url: URL;

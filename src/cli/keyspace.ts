@@ -17,6 +17,7 @@ import {
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
+import { definePartitionCommands } from './keyspace-partition.ts';
 import { type Column, printData, printJson, textTable } from './output.ts';
 
 const HELP = `
@@ -28,6 +29,7 @@ Examples:
   Redis databases with the defaults: 2-15
   $ kvorum keyspace describe siblings
   $ kvorum keyspace describe 1 --json
+  $ kvorum keyspace gather jobs          so that transactions can span slots on any cluster
   $ kvorum keyspace check kvorum.toml    before a node starts with it
 
 Keyspaces are defined in the configuration file (kvorum start --help) and selected in Redis with
@@ -63,6 +65,7 @@ export function defineKeyspace(command: Command): void {
       if (flags.json) printJson(keyspace);
       else printData(`${describe(keyspace)}\n`);
     });
+  definePartitionCommands(command);
   defineKeyspaceCheck(
     command.command('check').description('check a configuration or a merge function before use'),
   );
@@ -102,6 +105,7 @@ function describe(keyspace: Keyspace): string {
     `Quorum:      ${QUORUMS[quorumModeOf(rules)]}`,
     `Conflicts:   ${formatConflictRule(rules)}`,
     `Durability:  ${DURABILITIES[rules.durability]}`,
+    `Partition:   ${PARTITIONS[rules.partition ?? 'auto']}`,
     `Default TTL: ${ttlMs === 0 ? 'none' : `${ttlMs} ms`}`,
     `Limits:      ${siblingsMax} siblings (${siblingsWarned}: warned), ${objectBytesMax} bytes`,
   ].join('\n');
@@ -135,6 +139,12 @@ const QUORUMS = {
   linearizable: 'linearizable: each request takes effect at a single point in time',
   sloppy: 'sloppy: fallback nodes count in place of unreachable primaries',
   strict: 'strict: only the primaries of a key count',
+} as const;
+
+const PARTITIONS = {
+  auto: 'auto: by slots, unless kvorum status lists the keyspace as not partitioned',
+  slots: 'slots: spread over all nodes; a transaction or script stays in one slot',
+  none: 'none: all keys on the same N nodes; transactions and scripts may span slots',
 } as const;
 
 const CONFLICTS: Readonly<Record<Keyspace['conflictRule'], string>> = {

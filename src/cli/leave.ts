@@ -2,11 +2,11 @@
 // it may be stopped.
 
 import type { Command } from 'commander';
-import { deleteJson, fetchJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
+import { deleteJson, type HttpFlags, queryOf } from '../admin/http-request.ts';
 import type { MemberReport, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
-import { formatBlockingNodes, formatMigration } from './migration-format.ts';
-import { printData, printJson, printNote } from './output.ts';
+import { CHANGE_TIMEOUT, waitForMigration } from './migration-wait.ts';
+import { printData, printJson } from './output.ts';
 
 const HELP = `
 Examples:
@@ -26,14 +26,6 @@ interface LeaveFlags extends HttpFlags {
   readonly force?: boolean;
 }
 
-/** Default request timeout. It exceeds the 10 seconds that the voters have to decide. */
-const CHANGE_TIMEOUT = '15s';
-/** Interval between progress polls. */
-const POLL_MS = 500;
-const RETRY_MS = 5_000;
-/** Interval between progress messages. */
-const PROGRESS_PERIOD_MS = 2_000;
-
 export function defineLeave(command: Command): void {
   addHttpOptions(command, CHANGE_TIMEOUT)
     .argument('<node>', 'node name, as shown by kvorum status')
@@ -45,35 +37,11 @@ export function defineLeave(command: Command): void {
       const query = queryOf({ lost: flags.lost, force: flags.force });
       const path = `/v1/members/${encodeURIComponent(name)}${query}`;
       let topology = (await deleteJson(flags, path)) as TopologyReport;
-      if (flags.wait) topology = await waitForRemoval(flags, name, topology);
+      const isFinished = (each: TopologyReport) => isRemovalFinished(findMember(name, each), each);
+      if (flags.wait) topology = await waitForMigration(flags, topology, isFinished);
       if (flags.json) printJson(topology);
       else printData(`${formatOutcome(name, topology)}\n`);
     });
-}
-
-async function waitForRemoval(flags: LeaveFlags, name: string, initial: TopologyReport) {
-  let topology = initial;
-  let printedMs = performance.now();
-  while (!isRemovalFinished(findMember(name, topology), topology)) {
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    topology = (await retryOnce(() => fetchJson(flags, '/v1/topology'))) as TopologyReport;
-    const { moves } = topology;
-    if (flags.json || moves === undefined) continue;
-    if (performance.now() - printedMs < PROGRESS_PERIOD_MS) continue;
-    printedMs = performance.now();
-    printNote([formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'));
-  }
-  return topology;
-}
-
-/** Retries a failed request once, because the node may be overloaded or restarting. */
-async function retryOnce<Answer>(request: () => Promise<Answer>): Promise<Answer> {
-  try {
-    return await request();
-  } catch {
-    await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
-    return await request();
-  }
 }
 
 /**

@@ -7,8 +7,11 @@ import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
 import type { MemberReport, MovePreview, ProposedChange, TopologyReport } from '../node/store.ts';
 import { addHttpOptions } from './http-options.ts';
+import { setPartition } from './keyspace-partition.ts';
 import { formatDurationMs } from './migration-format.ts';
+import { CHANGE_TIMEOUT } from './migration-wait.ts';
 import { printData, printJson } from './output.ts';
+import { formatPlannedPartitions } from './partition-format.ts';
 
 const HELP = `
 Examples:
@@ -21,6 +24,7 @@ Examples:
   9882 slots would move, about 25 MB in 9 s
   It joins with: kvorum start --node-id n5 --listen HOST:PORT --join 127.0.0.1:7001
   $ kvorum plan --add n5 --replace n3        n5 gets the slots of n3, which is dead or leaves
+  $ kvorum plan --gather jobs        what kvorum keyspace gather would move
   $ kvorum plan --cancel
   the slot migration is being reverted: kvorum status shows the progress
 
@@ -33,6 +37,8 @@ interface PlanFlags extends HttpFlags {
   readonly replace?: string;
   readonly remove?: string;
   readonly capacity?: string;
+  readonly gather?: string;
+  readonly spread?: string;
   readonly rack?: string;
   readonly dc?: string;
   readonly host?: string;
@@ -41,19 +47,18 @@ interface PlanFlags extends HttpFlags {
   readonly cancel?: boolean;
 }
 
-/** Default request timeout. It exceeds the 10 seconds that the voters have to decide. */
-const CHANGE_TIMEOUT = '15s';
-
 export function definePlan(command: Command): void {
   addHttpOptions(command, CHANGE_TIMEOUT)
     .option('--add <name>', 'a node that would join')
     .option('--replace <node>', 'the node that the --add node would replace')
     .option('--remove <node>', 'a node that would leave')
     .option('--capacity <node=number>', "change a node's relative share of the keys")
+    .option('--gather <keyspace>', 'a keyspace that would move to the same N nodes')
+    .option('--spread <keyspace>', 'an unpartitioned keyspace that would spread over all nodes')
     .option('--rack <name>', 'rack of the --add node')
     .option('--dc <name>', 'data center of the --add node')
     .option('--host <name>', 'physical server of the --add node')
-    .option('--yes', 'apply the --remove or --capacity change')
+    .option('--yes', 'apply the change, unless it is --add')
     .option(
       '--force',
       'with --yes: proceed even if keys end up with fewer replicas than configured',
@@ -75,8 +80,8 @@ export function definePlan(command: Command): void {
 }
 
 async function cancel(flags: PlanFlags): Promise<void> {
-  const { add, remove, capacity } = flags;
-  if (add !== undefined || remove !== undefined || capacity !== undefined) {
+  const { add, remove, capacity, gather, spread } = flags;
+  if ([add, remove, capacity, gather, spread].some((change) => change !== undefined)) {
     throw badOption('--cancel cannot be combined with a new change', 'Use it alone.');
   }
   const topology = await deleteJson(flags, '/v1/plan');
@@ -98,7 +103,7 @@ async function memberToReplace(flags: PlanFlags): Promise<MemberReport | undefin
 }
 
 function parseChange(flags: PlanFlags, old: MemberReport | undefined): ProposedChange {
-  const { add, replace, remove, capacity } = flags;
+  const { add, replace, remove, capacity, gather, spread } = flags;
   const changes: ProposedChange[] = [];
   if (add !== undefined) {
     const { host = add, rack = old?.rack ?? 'rack1', dc = old?.dataCenter ?? 'dc1' } = flags;
@@ -106,6 +111,8 @@ function parseChange(flags: PlanFlags, old: MemberReport | undefined): ProposedC
     changes.push({ add: { name: add, host, rack, dataCenter: dc }, ...leaving });
   }
   if (remove !== undefined) changes.push({ remove });
+  if (gather !== undefined) changes.push({ gather });
+  if (spread !== undefined) changes.push({ spread });
   if (capacity !== undefined) {
     const [, node, share] = /^(.+)=(\d+(?:\.\d+)?)$/.exec(capacity) ?? [];
     if (node === undefined)
@@ -119,14 +126,16 @@ function parseChange(flags: PlanFlags, old: MemberReport | undefined): ProposedC
   if (change !== undefined && changes.length === 1) return change;
   throw badOption(
     'a plan covers exactly one change',
-    'Specify one of --add, --remove and --capacity.',
+    'Specify one of --add, --remove, --capacity, --gather and --spread.',
   );
 }
 
 async function applyChange(
   flags: PlanFlags,
-  { remove, capacity = {} }: ProposedChange,
+  { remove, capacity = {}, gather, spread }: ProposedChange,
 ): Promise<void> {
+  if (gather !== undefined) await setPartition(flags, gather, 'none');
+  if (spread !== undefined) await setPartition(flags, spread, 'slots');
   const pathOf = (name: string) => `/v1/members/${encodeURIComponent(name)}`;
   if (remove !== undefined)
     await deleteJson(flags, `${pathOf(remove)}${queryOf({ force: flags.force })}`);
@@ -140,6 +149,7 @@ function formatPreview(preview: MovePreview, isApplied: boolean): string {
   const { slots, bytes, durationMs, slotsWaiting = 0, waitsFor = [], warnings = [] } = preview;
   const needsForce = !isApplied && preview.copyLoss?.length > 0;
   const problems = [
+    ...formatPlannedPartitions(preview.partitions ?? []).map((line) => `\n${line}`),
     ...warnings.map((warning) => `\nafterwards ${warning}`),
     ...(needsForce ? [`\n${preview.copyLoss.join('; ')}: that needs --force`] : []),
   ].join('');

@@ -10,6 +10,7 @@ import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { type Column, printData, printJson, styled, textTable } from './output.ts';
+import { formatPartitions } from './partition-format.ts';
 
 const HELP = `
 Examples:
@@ -27,6 +28,9 @@ Examples:
 During a slot migration, a node that is down blocks the slots that it holds:
   Moving: 3011 of 8190 slots moved, 13 MB left
     5179 slots wait for n3, down for 14min: start it, replace it, or kvorum leave n3 --lost
+
+A keyspace that is not partitioned is listed with its nodes and the reason:
+  Keyspace jobs is not partitioned and stays on n1, n2, n3, because of partition = "none"
 
 With several data centers the nodes are sorted by data center, and the summary counts each:
   Degraded: 3 of 6 nodes up (east 3 of 3, west 0 of 3), some slots lack a quorum
@@ -110,6 +114,7 @@ function formatStatus(page: StatusPage): string {
       ? []
       : [`Moving: ${formatMigration(page.moves)}`, ...formatBlockedMigration(page)]),
     ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
+    ...formatPartitions(page.partitions),
     ...storageLines(page),
     ...syncLines(page),
     ...(members.length === 1 ? [`Copies: one of each key, on ${self.name} alone`] : []),
@@ -165,7 +170,7 @@ const IN = { state: 'in' } as const;
 function withDefaults(page: StatusPage): StatusPage {
   const known = page.hasQuorum ? 'all' : 'some';
   const members = page.members.map((member) => ({ ...IN, ...member }));
-  return { ...{ reads: known, writes: known, warnings: [] }, ...page, members };
+  return { ...{ reads: known, writes: known, warnings: [], partitions: [] }, ...page, members };
 }
 
 function healthLine(page: StatusPage): string {

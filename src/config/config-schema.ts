@@ -9,7 +9,13 @@
 
 import Type, { type Static } from 'typebox';
 import { LEVEL_NAMES, type LevelName } from '../node/store.ts';
-import { COPIES_MAX, KEYSPACE_NUMBER_MAX, PRESETS, type Preset } from '../protocol/keyspace.ts';
+import {
+  COPIES_MAX,
+  KEYSPACE_NUMBER_MAX,
+  PARTITION_SETTINGS,
+  PRESETS,
+  type Preset,
+} from '../protocol/keyspace.ts';
 import { EVICTION_POLICIES, type EvictionPolicy } from '../protocol/size-limit.ts';
 import { NODE_SETTINGS, type SettingName } from './node-setting.ts';
 
@@ -51,6 +57,7 @@ const KeyspaceSchema = Type.Object(
     consistency: Type.Optional(Type.Enum(['eventual', 'linearizable'])),
     quorum: Type.Optional(Type.Enum(['sloppy', 'strict'])),
     durability: Type.Optional(Type.Enum(['fsync', 'interval'])),
+    partition: Type.Optional(Type.Enum([...PARTITION_SETTINGS])),
     ttl: Type.Optional(Text),
     'siblings-warned': Type.Optional(Count),
     'siblings-max': Type.Optional(Count),

@@ -102,7 +102,7 @@ export function parseKeyspaces(
 type Where = (key?: keyof KeyspaceTable) => string;
 
 function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspace {
-  const { number, ttl } = table;
+  const { number, partition = 'auto', ttl } = table;
   const {
     copies,
     conflicts,
@@ -128,6 +128,7 @@ function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspa
     ...conflicts,
     ...others,
     ...(sizeLimit && { sizeLimit }),
+    ...(partition !== 'auto' && { partition }),
     isLinearizable,
     isSloppy: !isLinearizable && (table.quorum ?? 'sloppy') === 'sloppy',
     durability: table.durability ?? DEFAULT_KEYSPACE.durability,

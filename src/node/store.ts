@@ -95,6 +95,8 @@ export { countValues, readCopies } from '../replication/scan/part-contents.ts';
 export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
 export { copiesOf, type KeyspaceCopies } from '../topology/keyspace-copies.ts';
+export { PARTITION_STATES } from '../topology/partitions.ts';
+export { PARTITION_CHOOSERS } from '../topology/topology.ts';
 export type { Backup } from './backup.ts';
 export type { ProposedChange } from './control/change-preview.ts';
 export type {
@@ -105,6 +107,7 @@ export type {
   TopologyReport,
 } from './control/member-changes.ts';
 export type { MovePreview, Moves } from './control/move-progress.ts';
+export type { PartitionReport } from './control/partition-report.ts';
 export type { ScaleReport } from './control/scaler.ts';
 export type { StopAdvice } from './control/stop-advice.ts';
 export type { Explanation } from './explanation.ts';

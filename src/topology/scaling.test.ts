@@ -321,3 +321,25 @@ test('a node is needed if its host is, for the copies of any keyspace', () => {
   equal(needed(on('a', 'b', 'c', 'd@dc2', 'e@dc2'), copies), 5);
   equal(needed(on('a', 'd@dc2', 'e@dc2', 'b', 'c'), copies), 4);
 });
+
+test('the load of an unpartitioned keyspace adds one node, and no more', () => {
+  const countsWith = (partitioned: number) => {
+    const counts = [3];
+    let memory: ScaleState | undefined;
+    for (let nowMs = 0; nowMs < 3 * HOUR; nowMs += TICK_MS) {
+      const wanted = counts.at(-1) as number;
+      const busyPercent = Math.min(100, Math.round(partitioned / wanted));
+      const members = membersWith(wanted, { busyPercent }).map((member, index): ScaledMember => {
+        const load = { ...member.load, busyPercent: 100 };
+        return index < 3 ? { ...member, holdsUnpartitioned: true, load } : member;
+      });
+      const cluster = { nowMs, members, wanted, needed: 3, isMoving: false };
+      const decision = decideScale(memory, cluster, RULES);
+      memory = decision.memory;
+      if (decision.wanted !== wanted) counts.push(decision.wanted);
+    }
+    return counts;
+  };
+  deepEqual(countsWith(0), [3, 4]);
+  deepEqual(countsWith(320), [3, 4, 6], 'partitioned load still adds nodes');
+});

@@ -8,6 +8,10 @@
 //   wait     while slots migrate or a member is down or rebuilding, because the load will differ
 //            afterwards; and during the cooldown after each change
 //
+// More nodes do not relieve an unpartitioned keyspace. So the two figures are those of the members
+// that hold none. If every member holds one, the cluster grows by a single node, whose load then
+// shows how much of the load is partitioned.
+//
 // A growing cluster gets enough nodes to bring the two figures to 55 % and 60 %, but at most
 // doubles. With one node less it would be above these goals, so growing never triggers shrinking,
 // nor vice versa: the direction reverses only when the load does.
@@ -40,6 +44,8 @@ export const DEFAULT_SCALE_DELAYS = { upAfterMs: 2 * 60_000, downAfterMs: 30 * 6
 export interface ScaledMember {
   readonly name: string;
   readonly isAlive: boolean;
+  /** Whether the member is a replica of an unpartitioned keyspace. */
+  readonly holdsUnpartitioned?: boolean;
   readonly load: Load;
 }
 
@@ -81,7 +87,7 @@ export interface ScaleState {
   readonly trend?: Trend | undefined;
 }
 
-/** The smoothed load of all members together, as fractions from 0 to 1. */
+/** The smoothed load of the members that more nodes would relieve, as fractions from 0 to 1. */
 interface Trend {
   readonly atMs: number;
   readonly busy: number;
@@ -202,7 +208,8 @@ function nextCount(
   // are hit one at a time, so more nodes would not help.
   if (isHigh || (refusing > REFUSING && busy > BUSY.goal)) {
     const enough = Math.ceil(count * Math.max(busy / BUSY.goal, full / FULL.goal));
-    const grown = Math.min(GROWTH_MAX * count, Math.max(count + 1, enough));
+    const most = members.every((each) => each.holdsUnpartitioned) ? count + 1 : GROWTH_MAX * count;
+    const grown = Math.min(most, Math.max(count + 1, enough));
     return Math.max(wanted, grown);
   }
   const isLow = lowSinceMs !== undefined && nowMs - lowSinceMs >= downAfterMs;
@@ -215,11 +222,12 @@ function updateTrend(
   { upAfterMs, requestsMax }: ScaleRules,
 ): Trend {
   assert(members.length > 0, 'a cluster must have at least one member');
-  const loads = members.map(({ load }) => load);
+  const others = members.filter(({ holdsUnpartitioned }) => !holdsUnpartitioned);
+  const loads = (others.length > 0 ? others : members).map(({ load }) => load);
   const busyShare = ({ busyPercent = 0, requestsPerSecond }: Load) => {
     return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
   };
-  const peaks = loads.map((load) => {
+  const peaks = members.map(({ load }) => {
     return Math.max(busyShare(load) / BUSY.high, fullShare([load]) / FULL.high);
   });
   const sample = {

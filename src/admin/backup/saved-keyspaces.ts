@@ -66,6 +66,7 @@ function toTable(keyspace: ClusterKeyspace): KeyspaceTable {
   return {
     ...{ number, name, n: copies },
     ...(keyspace.isLinearizable ? { consistency: 'linearizable' } : eventual),
+    ...(keyspace.partition && { partition: keyspace.partition }),
     ttl: ttlMs === 0 ? 'never' : `${ttlMs}ms`,
     'siblings-warned': limits.siblingsWarned,
     'siblings-max': limits.siblingsMax,

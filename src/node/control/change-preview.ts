@@ -18,12 +18,15 @@ import {
 } from '../../topology/topology.ts';
 
 /**
- * A change that an operator is considering: adding a node, removing one, or new capacities by name.
+ * A change that an operator is considering: adding a node, removing one, new capacities by name,
+ * or gathering or spreading a keyspace.
  */
 export interface ProposedChange {
   readonly add?: Pick<ClusterMember, 'name' | 'host' | 'rack' | 'dataCenter'>;
   readonly remove?: string;
   readonly capacity?: Readonly<Record<string, number>>;
+  readonly gather?: string;
+  readonly spread?: string;
 }
 
 /** Placeholders for a node that has not joined yet. Plans depend on neither ids nor addresses. */
@@ -31,7 +34,7 @@ const NEWCOMER_ID = asNodeId('0'.repeat(40));
 const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
 
 /**
- * Returns the topology with these changes, before any slot moves. Throws like joined() and
+ * Returns the topology with these changes of members, before any slot moves. Throws like joined() and
  * changed().
  */
 export function withProposedChange(

@@ -11,7 +11,9 @@ import { KvorumError } from '../../base/errors.ts';
 import type { ClusterId, ClusterUuid } from '../../base/ids.ts';
 import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
+import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
+import { refuseAgainstConfiguration, withChoice } from '../../topology/partitions.ts';
 import {
   changed,
   withCancelledMigration,
@@ -29,6 +31,7 @@ import {
   type ClusterMember,
   isPresent,
   type Layout,
+  type PartitionChoice,
 } from '../../topology/topology.ts';
 import { encodeTopology } from '../../topology/topology-codec.ts';
 import { standingOf } from '../cluster-info.ts';
@@ -46,6 +49,7 @@ import {
 import { type Controller, decidersOf } from './controller.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
 import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
+import { type PartitionReport, reportPartitions } from './partition-report.ts';
 import { type StopAdvice, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
 
@@ -59,6 +63,7 @@ export interface TopologyReport {
   readonly voters: readonly string[];
   /** The progress of slot migration; undefined if no slot is migrating. */
   readonly moves: Moves | undefined;
+  readonly partitions: readonly PartitionReport[];
 }
 
 type MemberDescription = Omit<
@@ -145,6 +150,7 @@ export class MemberChanges {
       members: described,
       voters: names,
       moves: this.#progress.moves,
+      partitions: reportPartitions(this.#map.topology),
     };
   }
 
@@ -284,6 +290,29 @@ export class MemberChanges {
     return await this.#change((latest) => withCapacity(latest, known.id, capacity));
   }
 
+  /** Gathers (`none`) or spreads a keyspace. Rejects with NO_SUCH_KEYSPACE or BAD_OPTION. */
+  async setPartition(
+    name: string,
+    partition: PartitionChoice['partition'],
+  ): Promise<ChangeOutcome> {
+    const change = this.#choose(name, partition);
+    const older = this.#map.present.filter((member) => {
+      return this.#peers.supports(member, 'unpartitioned-keyspaces') !== true;
+    });
+    if (older.length === 0) return await this.#change(change);
+    return { kind: 'unknown-to', members: older.map((member) => this.#nameOf(member)) };
+  }
+
+  /** Returns the change for an operator's choice. Throws like setPartition(). */
+  #choose(name: string, partition: PartitionChoice['partition']) {
+    const { configured } = this.#map.topology;
+    const keyspace = findKeyspace(configured, name);
+    refuseAgainstConfiguration(keyspace, partition);
+    const atMs = this.#map.wallMs();
+    const choice = { keyspace: keyspace.number, partition, by: 'operator', atMs } as const;
+    return (latest: AgreedTopology) => withChoice(latest, choice, configured);
+  }
+
   /** Changes the cluster's users. Rejects with any error that `change` throws. */
   async changeUsers(
     change: (users: readonly UserRecord[]) => readonly UserRecord[],
@@ -324,6 +353,8 @@ export class MemberChanges {
       const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
       next = changed(next, (this.#map.members[index] as ClusterMember).id, { membership });
     }
+    if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
+    if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
     const planned = withNextPlan(withDownMembers(next, down), topology.configured);
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);
@@ -331,7 +362,8 @@ export class MemberChanges {
       .map(({ message }) => message)
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);
-    return { ...this.#progress.previewOf(planned), warnings, copyLoss };
+    const partitions = reportPartitions(planned);
+    return { ...this.#progress.previewOf(planned), warnings, copyLoss, partitions };
   }
 
   /** Returns whether a member may stop temporarily, given the reserved stops. Throws BAD_OPTION. */

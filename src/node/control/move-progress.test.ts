@@ -35,7 +35,8 @@ test('a node reports the remaining work, the rate and the ETA of a migration', (
   // Each of three nodes has all slots, with 64 KiB in each.
   const stats = { liveBytes: 900 * MIB, memoryBytes: 100 * MIB, valueLiveBytes: 24 * MIB };
   let nowMs = 5_000;
-  const progress = new MoveProgress(map, { monotonicMs: () => nowMs }, { stats: () => stats });
+  const engine = { stats: () => stats, countOf: () => 0, digests: () => undefined };
+  const progress = new MoveProgress(map, { monotonicMs: () => nowMs }, engine);
   deepEqual([progress.moves, progress.slotBytes], [undefined, 64 * 1024]);
 
   const follow = (topology: AgreedTopology) => {

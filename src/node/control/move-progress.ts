@@ -1,15 +1,17 @@
 // The progress of slot migration, as this node sees it.
 //
 // A plan moves replicas of all keyspaces. Progress is measured on the keyspace with the most
-// replicas, whose primaries change wherever those of any other keyspace do.
+// replicas, whose primaries change wherever those of any other partitioned keyspace do. A keyspace
+// that is unpartitioned before or after the plan moves differently, so its slots count separately.
 
+import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { PreferenceTable } from '../../ring/preference-list.ts';
-import type { EngineStats } from '../../storage/engine.ts';
+import type { Engine, EngineStats } from '../../storage/engine.ts';
 import { ARRIVED, areSameOwners, FILLING, type PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
+import type { PartitionReport } from './partition-report.ts';
 
 /** The progress of the current slot migration. */
 export interface Moves {
@@ -42,6 +44,8 @@ export interface MovePreview {
   readonly warnings: readonly string[];
   /** The replicas that the change would discard. If there are any, the change must be confirmed. */
   readonly copyLoss: readonly string[];
+  /** The keyspaces with a chosen mode, and their nodes after the plan. */
+  readonly partitions: readonly PartitionReport[];
 }
 
 /** Duration of a plan that moves almost no data, measured with `npm run bench -- rebuild`. */
@@ -49,7 +53,7 @@ const BASE_DURATION_MS = 6_000;
 /** The rate at which a node receives data if values have 100 bytes. Larger values are faster. */
 const COPIED_BYTES_PER_SECOND = 10_000_000;
 
-interface Sized {
+interface Sized extends Pick<Engine, 'countOf' | 'digests'> {
   stats(): Pick<EngineStats, 'liveBytes' | 'memoryBytes' | 'valueLiveBytes'>;
 }
 
@@ -57,8 +61,7 @@ interface Plan {
   readonly owners: Uint16Array;
   /** The time at which this node learned of the plan, and the work that was left then. */
   readonly sinceMs: number;
-  readonly initialSlots: number;
-  readonly initialCopies: number;
+  readonly initialMoves: readonly Move[];
 }
 
 export class MoveProgress {
@@ -84,39 +87,38 @@ export class MoveProgress {
     const owners = topology.placement.moving?.owners;
     if (owners === undefined) this.#plan = undefined;
     else if (this.#plan === undefined || !areSameOwners(this.#plan.owners, owners)) {
-      const moves = movesIn(topology);
-      const [initialSlots, initialCopies] = [slotsLeftOf(moves), copiesLeftOf(moves)];
-      this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), initialSlots, initialCopies };
+      this.#plan = { owners, sinceMs: this.#clock.monotonicMs(), initialMoves: movesIn(topology) };
     }
   }
 
   /** The migration progress; undefined if no slot is migrating. */
   get moves(): Moves | undefined {
     if (this.#plan === undefined) return undefined;
-    const { initialCopies, sinceMs, initialSlots } = this.#plan;
-    const moves = movesIn(this.#map.topology);
-    const [slotsLeft, copiesLeft] = [slotsLeftOf(moves), copiesLeftOf(moves)];
-    const { slotBytes } = this;
+    const { initialMoves, sinceMs } = this.#plan;
+    const { topology } = this.#map;
+    const moves = movesIn(topology);
+    const slotsLeft = slotsLeftOf(moves);
+    const sizes = this.#slotSizes(topology);
+    const bytesLeft = sizes && bytesLeftOf(moves, sizes);
+    const bytesDone = sizes && bytesLeftOf(initialMoves, sizes) - bytesLeftOf(moves, sizes);
     const tookMs = this.#clock.monotonicMs() - sinceMs;
-    const done = initialSlots - slotsLeft;
+    const done = slotsLeftOf(initialMoves) - slotsLeft;
     return {
-      ...waitingIn(moves, this.#map.topology),
+      ...waitingIn(moves, topology),
       slotsTotal: slotsIn(moves),
       slotsLeft,
-      bytesLeft: slotBytes === undefined ? undefined : Math.round(copiesLeft * slotBytes),
+      bytesLeft,
       bytesPerSecond:
-        slotBytes === undefined || done <= 0
-          ? undefined
-          : Math.round((1_000 * (initialCopies - copiesLeft) * slotBytes) / tookMs),
+        bytesDone === undefined || done <= 0 ? undefined : Math.round((1_000 * bytesDone) / tookMs),
       leftMs: done > 0 ? Math.round((tookMs * slotsLeft) / done) : undefined,
     };
   }
 
   /** Estimates what the plan of a hypothetical topology would migrate. */
-  previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss'> {
+  previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss' | 'partitions'> {
     const moves = movesIn(topology);
-    const { slotBytes } = this;
-    const bytes = slotBytes && Math.round(copiesLeftOf(moves) * slotBytes);
+    const sizes = this.#slotSizes(topology);
+    const bytes = sizes && bytesLeftOf(moves, sizes);
     const waiting = waitingIn(moves, topology);
     const receivers = new Set(moves.flatMap(({ newcomers }) => newcomers)).size;
     const copyMs =
@@ -126,19 +128,53 @@ export class MoveProgress {
     return { slots: slotsIn(moves), bytes, durationMs, ...waiting };
   }
 
-  /** Average size of a slot on this node; undefined if the node has no slots. */
+  /**
+   * Average size of a slot on this node, in the keyspaces that migrate in waves; undefined if the
+   * node has no slots.
+   */
   get slotBytes(): number | undefined {
+    const { topology } = this.#map;
+    const sizes = this.#slotSizes(topology);
+    if (sizes === undefined) return undefined;
+    const inWaves = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
+    return inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
+  }
+
+  /**
+   * Returns the average size of a slot for each measured keyspace of `planned`; undefined if this
+   * node has no slots. The engine knows only its total size, which is divided by numbers of keys.
+   */
+  #slotSizes(planned: PlacedTopology): SlotSizes | undefined {
     const { self, topology } = this.#map;
-    const widest = widestOf(topology.configured);
-    const held = topology.heldBy(widest, self).size;
-    if (held === 0) return undefined;
+    const groups = measuredKeyspaces(planned).map(({ keyspace, represented }, _, all) => {
+      const keys = all.length === 1 ? 1 : this.#countKeys(represented);
+      return { keyspace, keys, held: topology.heldBy(keyspace, self).size };
+    });
+    if (groups.every(({ held }) => held === 0)) return undefined;
     const { liveBytes, memoryBytes, valueLiveBytes } = this.#engine.stats();
-    return (liveBytes + memoryBytes + valueLiveBytes) / held;
+    const keysTotal = groups.reduce((sum, { keys }) => sum + keys, 0);
+    const bytesPerKey = (liveBytes + memoryBytes + valueLiveBytes) / Math.max(1, keysTotal);
+    return new Map(
+      groups.map(({ keyspace, keys, held }) => [keyspace, held && (keys * bytesPerKey) / held]),
+    );
+  }
+
+  #countKeys(keyspaces: readonly Keyspace[]): number {
+    let keys = 0;
+    for (const { number } of keyspaces) {
+      if (this.#engine.digests(number) === undefined) continue;
+      for (let slot = 0; slot < SLOT_COUNT; slot++)
+        keys += this.#engine.countOf(number, slot as Slot);
+    }
+    return keys;
   }
 }
 
+type SlotSizes = ReadonlyMap<Keyspace, number>;
+
 /** A group of slots that migrate from the same nodes to the same nodes. */
 interface Move {
+  readonly keyspace: Keyspace;
   readonly slots: number;
   readonly stage: number;
   /** The nodes that will get a replica and have none yet. */
@@ -162,31 +198,42 @@ function slotsLeftOf(moves: readonly Move[]): number {
   return slotsIn(moves.filter(({ stage }) => stage !== ARRIVED));
 }
 
-function copiesLeftOf(moves: readonly Move[]): number {
+function bytesLeftOf(moves: readonly Move[], sizes: SlotSizes): number {
   const open = moves.filter(({ stage }) => stage <= FILLING);
-  return open.reduce((sum, { newcomers, slots }) => sum + newcomers.length * slots, 0);
+  const bytes = open.reduce((sum, { keyspace, newcomers, slots }) => {
+    return sum + newcomers.length * slots * (sizes.get(keyspace) ?? 0);
+  }, 0);
+  return Math.round(bytes);
 }
 
 /** Returns the groups of slots whose replicas are on different nodes after the plan. */
 function movesIn(topology: PlacedTopology): Move[] {
-  const [now, next] = tablesOf(topology);
-  if (now === undefined || next === undefined) return [];
   const moves: Move[] = [];
-  for (const { fromSlot: slot, toSlot } of topology.spans) {
-    const [before, after] = [now.primaries(slot), next.primaries(slot)];
-    const newcomers = after.filter((member) => !before.includes(member));
-    const stage = topology.stageOf(widestOf(topology.configured).number, slot);
-    const holdingUp = stage < ARRIVED ? topology.blockingMembers(slot) : [];
-    const move = { slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
-    if (newcomers.length > 0 || after.length < before.length) moves.push(move);
+  for (const { keyspace } of measuredKeyspaces(topology)) {
+    const [now, next] = topology.layouts.map((layout) => layout.tableOf(keyspace));
+    if (now === undefined || next === undefined) return [];
+    const isOne = topology.movesAsOne(keyspace.number);
+    for (const { fromSlot: slot, toSlot } of topology.spans) {
+      const [before, after] = [now.primaries(slot), next.primaries(slot)];
+      const newcomers = after.filter((member) => !before.includes(member));
+      const stage = topology.stageOf(keyspace.number, slot);
+      const holdingUp = stage < ARRIVED ? topology.blockingMembers(isOne ? (0 as Slot) : slot) : [];
+      const move = { keyspace, slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
+      if (newcomers.length > 0 || after.length < before.length) moves.push(move);
+    }
   }
   return moves;
 }
 
-/** Returns the preference tables before and after the plan. */
-function tablesOf({ configured, layouts }: PlacedTopology): PreferenceTable[] {
-  const widest = widestOf(configured);
-  return layouts.map((layout) => layout.tableOf(widest));
+/** Returns the keyspaces on which progress is measured, each with the keyspaces it stands for. */
+function measuredKeyspaces({ configured, layouts }: PlacedTopology) {
+  const hasHome = ({ number }: Keyspace) =>
+    layouts.some(({ homes }) => homes[number] !== undefined);
+  const partitioned = configured.filter((keyspace) => !hasHome(keyspace));
+  const groups = [partitioned, ...configured.filter(hasHome).map((keyspace) => [keyspace])];
+  return groups
+    .filter((group) => group.length > 0)
+    .map((represented) => ({ keyspace: widestOf(represented), represented }));
 }
 
 function widestOf(keyspaces: readonly Keyspace[]): Keyspace {

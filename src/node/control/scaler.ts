@@ -92,6 +92,11 @@ export class Scaler {
         members: staying.map((member) => ({
           name: members[member]?.name ?? '',
           isAlive: map.isAlive(member),
+          holdsUnpartitioned: topology.keyspaces.some((keyspace) => {
+            return (
+              topology.movesAsOne(keyspace.number) && topology.heldBy(keyspace, member).size > 0
+            );
+          }),
           load: map.gossip.heartbeat(member).load,
         })),
         wanted,

@@ -28,6 +28,7 @@ import {
   ClusterUuidResponse,
   type Described,
   MovesResponse,
+  PartitionsResponse,
   problems,
   SERIALIZE_UNCHANGED,
 } from './response-schemas.ts';
@@ -61,6 +62,7 @@ const TopologyResponse = Type.Object({
   ),
   voters: Type.Array(Type.String(), { description: 'The members that decide the next topology.' }),
   moves: Type.Optional(MovesResponse),
+  partitions: PartitionsResponse,
 } satisfies Described<TopologyReport>);
 
 const ScaleResponse = Type.Object({
@@ -145,6 +147,15 @@ const LeaveQuery = Type.Object(
 
 const ChangeBody = Type.Object({ capacity: Member.capacity }, { additionalProperties: false });
 
+const PartitionBody = Type.Object(
+  {
+    partition: Type.Enum(['none', 'slots'], {
+      description: '`none` gathers all keys on the same N nodes; `slots` spreads them.',
+    }),
+  },
+  { additionalProperties: false },
+);
+
 const RecoveryQuery = Type.Object(
   {
     force,
@@ -164,6 +175,8 @@ const PlanBody = Type.Object(
     capacity: Type.Optional(
       Type.Record(Type.String(), capacity, { description: 'New capacities, by node name.' }),
     ),
+    gather: Type.Optional(Type.String({ description: 'A keyspace to make unpartitioned.' })),
+    spread: Type.Optional(Type.String({ description: 'A keyspace to make partitioned.' })),
   } satisfies Described<ProposedChange>,
   { additionalProperties: false, minProperties: 1 },
 );
@@ -186,6 +199,7 @@ const PlanResponse = Type.Object({
   copyLoss: Type.Array(Type.String(), {
     description: 'Replicas that would be discarded. If there are any, the change needs force=true.',
   }),
+  partitions: PartitionsResponse,
 } satisfies Described<MovePreview>);
 
 const NameParams = Type.Object({ name: Type.String() });
@@ -213,6 +227,7 @@ export function addMemberRoutes(app: FastifyInstance, view: NodeView): void {
     addJoin(api, view);
     addLeave(api, view);
     addCapacity(api, view);
+    addPartition(api, view);
     addPreview(api, view);
     addCancel(api, view);
     addRecovery(api, view);
@@ -329,10 +344,31 @@ function addCapacity(app: FastifyInstance, view: NodeView): void {
   });
 }
 
+function addPartition(app: FastifyInstance, view: NodeView): void {
+  const description = 'The mode is chosen, and slots migrate if they have to.';
+  const schema = {
+    operationId: 'setPartition',
+    summary: 'Gather a keyspace on the same N nodes, or spread it over all nodes',
+    description: 'Transactions and scripts can span slots only in a gathered keyspace.',
+    tags: TAGS,
+    params: Type.Object({ keyspace: Type.String({ description: 'Name or number.' }) }),
+    body: PartitionBody,
+    response: {
+      ...changeResponses(description),
+      ...problems({ ...FAILURES, 404: 'There is no such keyspace.' }),
+    },
+  };
+  type Route = { Params: { keyspace: string }; Body: Static<typeof PartitionBody> };
+  app.put<Route>('/v1/keyspaces/:keyspace/partition', { schema }, ({ params, body }, reply) => {
+    const { members } = requireRunningNode(view);
+    return respondToChange(view, reply, members.setPartition(params.keyspace, body.partition));
+  });
+}
+
 function addPreview(app: FastifyInstance, view: NodeView): void {
   const schema = {
     operationId: 'previewPlan',
-    summary: 'Preview the migration caused by adding or removing a node or changing its capacity',
+    summary: 'Preview the migration that a change of nodes, capacities or partitioning would cause',
     description:
       'Nothing is changed. The preview is rejected for the same reasons as the ' + 'change itself.',
     tags: TAGS,

@@ -58,6 +58,7 @@ export interface RunningNode {
     | 'join'
     | 'leave'
     | 'setCapacity'
+    | 'setPartition'
     | 'cancelPlan'
     | 'adviceToStop'
     | 'reserveStop'

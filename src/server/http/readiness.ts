@@ -2,7 +2,14 @@
 // kvorum_serving.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
-import type { ClusterWarning, Extent, MemberStatus, Moves, SyncState } from '../../node/store.ts';
+import type {
+  ClusterWarning,
+  Extent,
+  MemberStatus,
+  Moves,
+  PartitionReport,
+  SyncState,
+} from '../../node/store.ts';
 import type { NodeView, RunningNode, Stage } from './node-view.ts';
 
 /** The values of `for` in /readyz?for=. If it is omitted, both kinds are checked. */
@@ -76,6 +83,7 @@ export interface StatusPage {
    */
   readonly slotsRefilling: number;
   readonly moves: Moves | undefined;
+  readonly partitions: readonly PartitionReport[];
 }
 
 type StatusView = Pick<NodeView, 'name' | 'stage' | 'security' | 'directoryWarnings'>;
@@ -84,6 +92,7 @@ export function statusPage(node: RunningNode, view: StatusView): StatusPage {
   const { name, security } = view;
   const status = node.cluster.status();
   const { engine, sync, slotsRebuilding } = node.metrics();
+  const { moves, partitions } = node.members.report();
   const names = new Map(status.members.map(({ id, name }) => [id, name]));
   return {
     clusterId: status.clusterId,
@@ -104,6 +113,7 @@ export function statusPage(node: RunningNode, view: StatusView): StatusPage {
     engine,
     sync: Object.fromEntries(sync),
     slotsRefilling: slotsRebuilding,
-    moves: node.members.report().moves,
+    moves,
+    partitions,
   };
 }

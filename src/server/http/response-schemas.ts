@@ -8,6 +8,9 @@ import {
   type MemberHealth,
   type MemberStatus,
   type Moves,
+  PARTITION_CHOOSERS,
+  PARTITION_STATES,
+  type PartitionReport,
   STANDINGS,
 } from '../../node/store.ts';
 import type { Readiness, StatusPage } from './readiness.ts';
@@ -140,6 +143,20 @@ export const MovesResponse = Type.Object(
   { description: 'Slot migration progress; absent if no slot is migrating.' },
 );
 
+export const PartitionsResponse = Type.Array(
+  Type.Object({
+    keyspace: Type.String(),
+    state: Type.Enum([...PARTITION_STATES]),
+    by: Type.Enum([...PARTITION_CHOOSERS], { description: 'Who chose the mode.' }),
+    atMs: Type.Integer({ description: 'When the mode was chosen, in Unix milliseconds.' }),
+    command: Type.Optional(Type.String({ description: 'The command that spanned slots.' })),
+    nodes: Type.Array(Type.String(), {
+      description: 'The nodes that hold the whole keyspace after the current migration.',
+    }),
+  } satisfies Described<PartitionReport>),
+  { description: 'The keyspaces for which a mode was chosen. All others are partitioned.' },
+);
+
 export const ClusterUuidResponse = Type.Optional(
   Type.String({
     description: 'Unique to the cluster; absent until all members have connected once.',
@@ -178,6 +195,7 @@ export const StatusResponse = Type.Object({
   ),
   slotsRefilling: Count,
   moves: Type.Optional(MovesResponse),
+  partitions: PartitionsResponse,
 } satisfies Described<StatusPage>);
 
 /**

@@ -182,6 +182,9 @@ export const KeyspaceResponse = Type.Object({
     }),
   ),
   durability: Type.String({ description: 'Durability that each of the W replicas must reach.' }),
+  partition: Type.Optional(
+    Type.String({ description: 'The configured setting, `slots` or `none`; absent for `auto`.' }),
+  ),
   ttlMs: Type.Integer({ description: 'Default time to live of values; 0 means no expiry.' }),
   limits: Type.Object({
     siblingsWarned: Type.Integer(),

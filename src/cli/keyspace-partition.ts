@@ -1,0 +1,85 @@
+// `kvorum keyspace gather` and `spread` make a keyspace unpartitioned or partitioned, by an ordinary
+// slot migration.
+
+import type { Command } from 'commander';
+import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';
+import { KvorumError } from '../base/errors.ts';
+import type { Keyspace, PartitionReport, TopologyReport } from '../node/store.ts';
+import { addHttpOptions } from './http-options.ts';
+import { CHANGE_TIMEOUT, waitForMigration } from './migration-wait.ts';
+import { printData, printJson, printNote } from './output.ts';
+import { formatPartition } from './partition-format.ts';
+
+const MODES = {
+  gather: {
+    partition: 'none',
+    description:
+      'put all keys on the same N nodes, so that transactions and scripts can span slots',
+    help: `
+Examples:
+  $ kvorum plan --gather jobs        how much data would move, and to which nodes
+  $ kvorum keyspace gather jobs --wait
+  Keyspace jobs is not partitioned and stays on n1, n3, n4, because an operator asked for that …
+
+Each of these nodes needs disk space for the whole keyspace. Until the migration has finished,
+requests across slots get TRYAGAIN; all other requests are served.`,
+  },
+  spread: {
+    partition: 'slots',
+    description: 'spread the keys over all nodes; transactions and scripts must stay in one slot',
+    help: `
+Examples:
+  $ kvorum keyspace spread default --wait
+  Keyspace default is partitioned, because an operator asked for that at 2026-11-20T04:10Z
+
+From this moment, transactions and scripts across slots get CROSSSLOT, until the keyspace is
+gathered again.`,
+  },
+} as const;
+
+interface PartitionFlags extends HttpFlags {
+  readonly wait?: boolean;
+}
+
+export function definePartitionCommands(parent: Command): void {
+  for (const [verb, { description, help, partition }] of Object.entries(MODES)) {
+    addHttpOptions(parent.command(verb).description(description), CHANGE_TIMEOUT)
+      .argument('<name>', 'keyspace name or number')
+      .option('--wait', 'wait until its slots have migrated, showing progress')
+      .addHelpText('after', `${help} kvorum plan --cancel reverts a running migration.`)
+      .action((name: string, flags: PartitionFlags) => changePartition(flags, name, partition));
+  }
+}
+
+/** Chooses the mode of a keyspace. Rejects like sendJson(). */
+export async function setPartition(flags: HttpFlags, name: string, partition: 'none' | 'slots') {
+  const path = `/v1/keyspaces/${encodeURIComponent(name)}/partition`;
+  return (await sendJson(flags, 'PUT', path, { partition })) as TopologyReport;
+}
+
+async function changePartition(
+  flags: PartitionFlags,
+  nameOrNumber: string,
+  partition: 'none' | 'slots',
+): Promise<void> {
+  const path = `/v1/keyspaces/${encodeURIComponent(nameOrNumber)}`;
+  const { name } = (await fetchJson(flags, path)) as Keyspace;
+  const reportIn = ({ partitions }: TopologyReport) =>
+    partitions.find(({ keyspace }) => keyspace === name);
+  const isFinished = (topology: TopologyReport) => !isMoving(reportIn(topology));
+  let topology = await setPartition(flags, name, partition);
+  if (flags.wait) topology = await waitForMigration(flags, topology, isFinished);
+  const report = reportIn(topology);
+  const isTogether = report?.state === 'gathering' || report?.state === 'unpartitioned';
+  if (report === undefined || isTogether !== (partition === 'none')) {
+    const why = `the change of keyspace ${name} was cancelled or reversed by another request`;
+    throw new KvorumError('BAD_OPTION', why, 'See kvorum status, and repeat it if you want it.');
+  }
+  if (flags.json) return printJson(topology);
+  printData(`${formatPartition(report)}\n`);
+  if (isMoving(report)) printNote('kvorum status shows the progress');
+}
+
+function isMoving(report: PartitionReport | undefined): boolean {
+  return report?.state === 'gathering' || report?.state === 'spreading';
+}

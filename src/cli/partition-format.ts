@@ -1,0 +1,38 @@
+// Formats which keyspaces are unpartitioned and why, for `kvorum status`, `plan` and `keyspace`.
+
+import type { PartitionReport } from '../node/store.ts';
+
+/** Returns one line for each keyspace that is not simply partitioned. */
+export function formatPartitions(reports: readonly PartitionReport[]): string[] {
+  return reports.filter(({ state }) => state !== 'partitioned').map(formatPartition);
+}
+
+export function formatPartition(report: PartitionReport): string {
+  const { keyspace, nodes, state } = report;
+  const where = nodes.length === 0 ? '' : ` on ${nodes.join(', ')}`;
+  const what = {
+    partitioned: 'is partitioned',
+    spreading: 'is being spread over all nodes',
+    gathering: `is being gathered${where}`,
+    unpartitioned: `is not partitioned and stays${where}`,
+  }[state];
+  return `Keyspace ${keyspace} ${what}, because ${formatReason(report)}`;
+}
+
+/** Returns one line for each keyspace that is unpartitioned after a plan. */
+export function formatPlannedPartitions(reports: readonly PartitionReport[]): string[] {
+  return reports
+    .filter(({ nodes }) => nodes.length > 0)
+    .map((report) => {
+      const where = `${report.keyspace} is on ${report.nodes.join(', ')} alone`;
+      return `afterwards keyspace ${where}, because ${formatReason(report)}`;
+    });
+}
+
+function formatReason({ atMs, by, command, keyspace, state }: PartitionReport): string {
+  const time = `${new Date(atMs).toISOString().slice(0, 16)}Z`;
+  const isTogether = state === 'gathering' || state === 'unpartitioned';
+  if (by === 'configuration') return `of partition = "${isTogether ? 'none' : 'slots'}"`;
+  if (by === 'operator') return `an operator asked for that at ${time}`;
+  return `${command} spanned slots at ${time} (to undo: kvorum keyspace spread ${keyspace})`;
+}
