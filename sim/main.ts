@@ -8,6 +8,7 @@
 //   npm run sim -- --moves              members come and go in every run
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
+//   npm run sim -- --serial             strict serializability under all faults; with --moves too
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
 //   npm run sim -- --mutants --write    also records in mutants/killers.json what noticed it
@@ -34,6 +35,7 @@ interface Options {
   readonly moves?: boolean;
   readonly short?: boolean;
   readonly redis?: boolean;
+  readonly serial?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
   readonly test?: string;
@@ -54,6 +56,7 @@ const program = new Command('sim')
   .option('--moves', 'add membership changes to the random faults of every run')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
+  .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
   .option('--test <file>', 'with --mutant: look for a failing test in this file first')
@@ -70,6 +73,7 @@ const order: WorkerRequest = {
   scenario: options.powerCuts ? POWER_CUTS : options.moves ? MOVES : undefined,
   isShort: options.short,
   isRedis: options.redis,
+  isSerial: options.serial,
   ...(options.mutant === undefined ? {} : orderFor(mutantNamed(options.mutant))),
 };
 if (options.mutants) await runMutants(MUTANTS);
@@ -107,9 +111,10 @@ function print(report: Report): void {
   for (const finding of report.findings) console.log(`  ${finding}`);
   if (report.findings.length === 0) return;
   process.exitCode = 1;
-  const { powerCuts, moves, redis, short } = options;
+  const { powerCuts, moves, redis, serial, short } = options;
   const kinds = [
     redis && '--redis',
+    serial && '--serial',
     short && '--short',
     moves ? '--moves' : powerCuts && '--power-cuts',
   ];

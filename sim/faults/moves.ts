@@ -1,5 +1,6 @@
 // Changes the membership while clients are running: members join, leave, are replaced, fail
-// permanently or change their capacity, and plans are cancelled. The cluster decides each change
+// permanently or change their capacity, keyspaces are gathered and spread, and plans are
+// cancelled. The cluster decides each change
 // and migrates the slots itself. This module plays the operator, who requests a change and retries
 // until it is decided.
 //
@@ -10,7 +11,8 @@
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/node/node.ts';
-import { changed, isBalanced, withCancelledMigration } from '../../src/topology/steps.ts';
+import { needsPlan } from '../../src/topology/partitions.ts';
+import { changed, withCancelledMigration } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
@@ -28,6 +30,7 @@ export interface MoveCounts {
   lost: number;
   resized: number;
   cancelled: number;
+  repartitioned: number;
 }
 
 export interface MoveDependencies {
@@ -63,7 +66,7 @@ type Change = (topology: AgreedTopology) => AgreedTopology;
 
 export class Moves {
   readonly counts: MoveCounts = {
-    ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0 },
+    ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0, repartitioned: 0 },
   };
   readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
@@ -132,7 +135,7 @@ export class Moves {
     return cluster.names.every((name) => {
       const topology = cluster.node(name)?.topology;
       if (topology?.epoch !== epoch || topology.placement.moving !== undefined) return false;
-      return isBalanced(topology) && !topology.members.some(isLeaving);
+      return !needsPlan(topology, topology.configured) && !topology.members.some(isLeaving);
     });
   }
 
@@ -142,6 +145,7 @@ export class Moves {
       return !this.#pending.has(name) && stays(cluster.topology, name);
     });
     const changes = [() => this.#join(), () => this.#join(), () => this.#cancel()];
+    changes.push(() => this.#repartition());
     if (free.length > 0) {
       const name = this.#random.pick(free);
       changes.push(() => this.#resize(name));
@@ -227,6 +231,19 @@ export class Moves {
     this.#begin(name, async () => {
       await this.#decide(name, { capacity });
       this.counts.resized += 1;
+    });
+  }
+
+  /** Gathers or spreads a keyspace, unless its configuration sets its mode. */
+  #repartition(): void {
+    const free = this.#dependencies.cluster.topology.configured.filter((each) => !each.partition);
+    if (free.length === 0) return;
+    const { name } = this.#random.pick(free);
+    const partition = this.#random.pick(['none', 'none', 'slots'] as const);
+    this.#begin(`keyspace ${name}`, async () => {
+      const request = (node: Node) => node.members.setPartition(name, partition);
+      const outcome = await this.#requestFromAnyNode(request);
+      if (outcome?.kind === 'decided') this.counts.repartitioned += 1;
     });
   }
 

@@ -30,6 +30,8 @@ export interface Mutant {
    * Whether the mutant is tested with redis/redis-run.ts, which ignores `faultProfile` and `load`.
    */
   readonly isRedis?: boolean;
+  /** Whether the mutant is tested with redis/serial-run.ts, which ignores `load`. */
+  readonly isSerial?: boolean;
   /**
    * Restricts the mutant's runs to these faults, for bugs that runs with all kinds of faults rarely
    * reach.

@@ -13,7 +13,7 @@ import { createHash } from 'node:crypto';
 import type { SimRandom } from '../world/sim-random.ts';
 import { type RedisClient, ReplyError, type Value } from './redis-client.ts';
 import type { RedisCluster } from './redis-cluster.ts';
-import { type Outcome, outcomeOf, type Workload } from './workload.ts';
+import { connectToAny, type Outcome, outcomeOf, type Workload } from './workload.ts';
 
 const CLIENTS = 3;
 const SCRIPT = `local seen = redis.call('MGET', KEYS[1], KEYS[2])
@@ -110,10 +110,8 @@ export class LedgerWorkload implements Workload {
     if (missed !== undefined) report('not serializable', `missed ${missed.id}`);
   }
 
-  async #connect(): Promise<RedisClient> {
-    const client = this.#cluster.connect(this.#random.pick(this.#cluster.names));
-    if ((await client.send('SELECT', this.#database)) !== 'OK') client.close();
-    return client;
+  #connect(): Promise<RedisClient> {
+    return connectToAny(this.#cluster, this.#random, this.#database);
   }
 
   async #operate(client: RedisClient, kind: Operation['kind']): Promise<Operation> {

@@ -99,6 +99,7 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a member is declared lost': ({ moves }) => moves.lost,
   'a member gets another capacity': ({ moves }) => moves.resized,
   'a plan is cancelled': ({ moves }) => moves.cancelled,
+  'a keyspace is gathered or spread': ({ moves }) => moves.repartitioned,
   'a wiped node is rebuilt': ({ disks, wiped }) =>
     [...wiped].filter((name) => disks.get(name)?.objects.size !== 0).length,
   'a fallback counts for W': ({ history }) => history.writes.filter((w) => w.isSloppy).length,

@@ -88,7 +88,8 @@ async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly 
 }
 
 /** Returns the worker options for the kind of run that should detect the mutant. */
-export function orderFor({ faultProfile, isShort, isRedis, load, nodes }: Mutant): WorkerRequest {
+export function orderFor(mutant: Mutant): WorkerRequest {
+  const { faultProfile, isShort, isRedis, isSerial, load, nodes } = mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
-  return { scenario, isShort, isRedis };
+  return { scenario, isShort, isRedis, isSerial };
 }

@@ -14,6 +14,8 @@ export interface WorkerRequest {
   readonly isShort?: boolean | undefined;
   /** Whether to use the Redis runs of redis/redis-run.ts. */
   readonly isRedis?: boolean | undefined;
+  /** Whether to use the runs of redis/serial-run.ts. */
+  readonly isSerial?: boolean | undefined;
 }
 
 const order = JSON.parse(process.argv[2] as string) as WorkerRequest;
@@ -22,6 +24,10 @@ const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   if (order.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
+  if (order.isSerial) {
+    const { runSerial } = await import('../redis/serial-run.ts');
+    return (seed) => runSerial(seed, order.scenario);
+  }
   if (order.isShort) {
     const { ShortRun } = await import('./short-run.ts');
     return (seed) => new ShortRun(seed, order.scenario?.faultProfile?.hasMoves).report();

@@ -1,0 +1,79 @@
+// Transactions and scripts across slots, and the keyspaces that they need: see
+// topology/partitions.ts.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { ReplyError, type Value } from './redis-client.ts';
+import { PartitionScenario } from './test-partition-scenario.ts';
+
+function textOf(reply: Value): string {
+  return reply instanceof ReplyError ? reply.text : `no error: ${reply}`;
+}
+
+test('an application that spans slots keeps working while the cluster grows', async () => {
+  const scenario = await PartitionScenario.start(3);
+  const { cluster } = scenario;
+  await scenario.send('n1', 'MSET', '{a}x', 1, '{b}x', 2);
+  deepEqual(scenario.reports('n1'), [], 'MSET is not atomic, so it decides nothing');
+  deepEqual(await scenario.transfer('n2'), [-1, 1]);
+  const chosen = { keyspace: 'default', state: 'unpartitioned', by: 'request', command: 'EXEC' };
+  await scenario.world.runUntil(() => scenario.reports('n1').length > 0);
+  deepEqual(scenario.reports('n1'), [{ ...chosen, nodes: ['n1', 'n2', 'n3'] }]);
+
+  const add = { name: 'n4', host: 'n4', rack: 'r1', dataCenter: 'dc1' };
+  deepEqual(cluster.node('n1')?.members.preview({ add }).partitions[0]?.nodes, ['n1', 'n2', 'n3']);
+  ok(await scenario.world.settle(cluster.join('n4')));
+  let transfers = 1;
+  while (!scenario.isAtRest()) {
+    transfers += 1;
+    deepEqual(await scenario.transfer(`n${1 + (transfers % 4)}`), [-transfers, transfers]);
+    await scenario.world.runFor(200);
+  }
+  deepEqual(await scenario.transfer('n4'), [-transfers - 1, transfers + 1]);
+  deepEqual(scenario.reports('n4'), [{ ...chosen, nodes: ['n1', 'n2', 'n3'] }]);
+  const refusal = textOf(await scenario.transfer('n4', SIBLINGS_KEYSPACE.number));
+  match(refusal, /^CROSSSLOT .*kvorum keyspace gather siblings/);
+});
+
+test('an operator gathers and spreads a keyspace, and no key is lost', async () => {
+  const scenario = await PartitionScenario.start(5);
+  const keys = Array.from({ length: 40 }, (_, n) => `key${n}`);
+  await scenario.send('n1', 'MSET', ...keys.flatMap((key) => [key, key]));
+  const holders = () => keys.map((key) => String(scenario.cluster.holders(`0/${key}`).sort()));
+  const spread = holders();
+  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);
+
+  await scenario.setPartition('none');
+  match(textOf(await scenario.transfer('n1')), /^TRYAGAIN .*KEYSPACE_GATHERING/);
+  await scenario.world.runUntil(() => scenario.isAtRest(), 60_000);
+  deepEqual([...new Set(holders())], [String(scenario.reports('n1')[0]?.nodes)]);
+  for (const [at, name] of scenario.cluster.names.entries()) {
+    deepEqual(await scenario.transfer(name), [-at - 1, at + 1]);
+  }
+  deepEqual(await scenario.send('n5', 'MGET', ...keys), keys);
+  equal(await scenario.send('n4', 'DBSIZE'), keys.length + 2);
+
+  await scenario.setPartition('slots');
+  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);
+  await scenario.world.runUntil(() => scenario.isAtRest(), 60_000);
+  deepEqual(holders(), spread);
+  deepEqual(await scenario.send('n2', 'MGET', '{a}balance', ...keys), ['-5', ...keys]);
+});
+
+test('the setting `partition` decides without a request or an operator', async () => {
+  const keyspaces = [
+    { ...DEFAULT_KEYSPACE, partition: 'slots' },
+    { ...SIBLINGS_KEYSPACE, partition: 'none' },
+  ] as const;
+  const scenario = await PartitionScenario.start(3, { keyspaces });
+  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT .*partition = "slots"/);
+  await scenario.world.runUntil(() => scenario.reports('n1').length > 0);
+  const [report] = scenario.reports('n1');
+  deepEqual(
+    [report?.keyspace, report?.state, report?.by],
+    ['siblings', 'unpartitioned', 'configuration'],
+  );
+  const refusal = await scenario.setPartition('none').catch((error: Error) => error.message);
+  equal(refusal, 'keyspace "default" is configured with partition = "slots"');
+});

@@ -1,0 +1,141 @@
+// A simulation run for the replicated log. Redis clients run the workloads of serial-workload.ts
+// and sequence-workload.ts in an eventual and a linearizable keyspace, under the faults of a random
+// profile, membership changes included. The final values are read while one node is down, so the
+// remaining majority must have every acknowledged change and must serve it.
+
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import { TINY_STORAGE } from '../cluster/cluster.ts';
+import { DiskLossGuard, isHealthy } from '../faults/disk-loss-guard.ts';
+import {
+  describeFaults,
+  type FaultProfile,
+  generateFaultProfile,
+} from '../faults/fault-profile.ts';
+import { Faults } from '../faults/faults.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { Coverage } from '../runs/coverage.ts';
+import { heal, type RecoveredNodes } from '../runs/recovery.ts';
+import type { Report, ScenarioOptions } from '../runs/scenario.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { RedisCluster } from './redis-cluster.ts';
+import { SequenceWorkload } from './sequence-workload.ts';
+import { SerialWorkload } from './serial-workload.ts';
+
+const FAULTS_MS = 10_000;
+const SAMPLE_MS = 700;
+const REBUILD_MS_MAX = 60_000;
+/** Tiny memtables and tables double the run time, but make the executor read from the disk. */
+const TINY_CHANCE = 0.3;
+/**
+ * A node cannot know that it has lost acknowledged entries through a restored disk or a damaged end
+ * of its commit log. Like Raft, the log does not tolerate that.
+ */
+const EXCLUDED: Partial<FaultProfile> = { hasOldDisks: false, hasRot: false };
+
+export type SerialRunOptions = Pick<ScenarioOptions, 'faultProfile' | 'nodes'>;
+
+export async function runSerial(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const coverage = new Coverage();
+  let lossGuard: DiskLossGuard | undefined;
+  const world = new SimWorld(seed, {
+    hear: (line) => {
+      coverage.addLogLine(line);
+      if (line.event === 'damaged slots dropped') lossGuard?.recordCorruption(line.node);
+    },
+  });
+  const random = world.random.fork('scenario');
+  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
+  const conflictRule = random.pick(['latest', 'latest', 'siblings'] as const);
+  const keyspaces: Keyspace[] = [{ ...DEFAULT_KEYSPACE, conflictRule, isSloppy: false }, LINEAR];
+  const size = random.pick([3, 3, 3, 4, 5]);
+  const cluster = await RedisCluster.started(world, options.nodes ?? size, {
+    keyspaces,
+    storage: random.chance(TINY_CHANCE) ? { ...TINY_STORAGE, sealedMax: 6 } : {},
+    onEnd: (node, name) => {
+      coverage.addMetrics(node.metrics());
+      if (node.metrics().slotsRebuilding > 0) lossGuard?.noteRebuilding(name);
+    },
+  });
+  const history = new History();
+  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
+  lossGuard = new DiskLossGuard(parts);
+  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  const areDisksIntact = () => !faults.hasDestroyed;
+  const serial = keyspaces.map(
+    (keyspace) => new SerialWorkload(cluster, { keyspace, areDisksIntact }),
+  );
+  const sequence = new SequenceWorkload(cluster, {
+    keyspace: keyspaces[0] as Keyspace,
+    areDisksIntact,
+  });
+  const workloads = [...serial, sequence];
+  const findings: string[] = [];
+  try {
+    // On more than three nodes a keyspace stays partitioned unless an operator gathers it.
+    for (const { name } of keyspaces) {
+      if (cluster.names.length === 3 || random.chance(0.3)) continue;
+      await world.settle(Promise.resolve(cluster.running()[0]?.members.setPartition(name, 'none')));
+    }
+    faults.start();
+    const endMs = world.nowMs + FAULTS_MS;
+    const isFinished = () => world.nowMs >= endMs;
+    const running = Promise.all([
+      ...workloads.map((each) => each.run(isFinished)),
+      sampleDisks(cluster, serial, isFinished),
+      world.sleep(FAULTS_MS).then(() => faults.stop()),
+    ]);
+    await world.settle(running);
+    const nodes = { world, cluster, history, names: cluster.names };
+    await heal(nodes);
+    await faults.moves.settle();
+    await waitUntilRebuilt(nodes);
+    cluster.crash(random.pick(cluster.names));
+    await world.settle(Promise.all(workloads.map((each) => each.check())));
+    await world.settle(cluster.closeAll());
+  } catch (error) {
+    findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
+  }
+  findings.push(...workloads.flatMap((each) => each.findings));
+  findings.push(...history.violations, ...cluster.topologyHistory.violations);
+  const { counts, moves, wiped } = faults;
+  coverage.addEvidence({ history, faults: counts, disks: new Map(), wiped, moves: moves.counts });
+  const transactions = serial.flatMap((each) => each.history);
+  return {
+    ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },
+    nodes: cluster.names.length,
+    acknowledged: transactions.filter(({ outcome }) => outcome === 'ok').length,
+    writes: transactions.length,
+    ...{ reads: sequence.checked, readsFailed: 0, sessionReads: 0, inspections: 0 },
+    faults: counts,
+    coverage: coverage.counts,
+    events: world.eventCount(),
+    virtualMs: world.nowMs,
+    tail: findings.length === 0 ? [] : world.traceLines(),
+  };
+}
+
+/** Shows the workloads what the disks hold, one random disk at a time. */
+async function sampleDisks(
+  cluster: RedisCluster,
+  workloads: readonly SerialWorkload[],
+  isFinished: () => boolean,
+): Promise<void> {
+  const random = cluster.world.random.fork('samples');
+  while (!isFinished()) {
+    await cluster.world.sleep(random.exponential(SAMPLE_MS));
+    const name = random.pick(cluster.names);
+    const image = await cluster.durableContents(name);
+    for (const workload of workloads) workload.sample(name, image);
+  }
+}
+
+async function waitUntilRebuilt(nodes: RecoveredNodes): Promise<void> {
+  const { cluster, names, world } = nodes;
+  const endMs = world.nowMs + REBUILD_MS_MAX;
+  while (!names.every((name) => isHealthy(cluster, world, name))) {
+    if (world.nowMs > endMs) throw new Error('not rebuilt');
+    await heal(nodes);
+  }
+}
