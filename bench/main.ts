@@ -23,6 +23,7 @@ import { soak } from './cluster/soak.ts';
 import { run as engine } from './engine/engine.ts';
 import { run as growth } from './engine/growth.ts';
 import { run as etcd } from './etcd.ts';
+import { run as failover } from './failover.ts';
 import { run as filters } from './filters.ts';
 import { run as gossip } from './gossip.ts';
 import { run as idle } from './idle.ts';
@@ -57,6 +58,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
   etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },
+  failover: { run: failover, summary: 'the stall of INCR when its leader is killed', usage: '' },
   profile: { run: profile, summary: 'the CPU time of a request by subsystem' },
   idle: { run: idle, summary: 'the CPU time of three nodes without clients' },
   overload: { run: overload, summary: 'goodput and latency beyond the peak rate' },

@@ -27,6 +27,7 @@ const LOADS = {
   get: { label: '`GET`, P=1', pipeline: 1, workload: uniformReads },
   del: { label: '`SET` + `DEL`, P=1', pipeline: 1, workload: () => mixed().setAndDelete },
   incr: { label: '`INCR`, P=1', pipeline: 1, workload: () => mixed().increment },
+  hot: { label: '`INCR` of one key, P=16', pipeline: 16, workload: () => mixed().incrementOneKey },
   multi: { label: '`MULTI`, P=1', pipeline: 1, workload: () => mixed().transaction },
   eval: { label: '`EVAL`, P=1', pipeline: 1, workload: () => mixed().script },
 } satisfies Record<string, Load>;

@@ -7,7 +7,7 @@ import { elementOf, type Step } from '../models/serial-history.ts';
  * Runs the commands in ARGV, each as a word count and its words. Only the first key is declared,
  * as in the scripts of job queues.
  */
-export const STEP_SCRIPT = `local replies, at = {}, 1
+const STEP_SCRIPT = `local replies, at = {}, 1
 while at <= #ARGV do
   local count = tonumber(ARGV[at])
   replies[#replies + 1] = redis.call(unpack(ARGV, at + 1, at + count))
@@ -52,13 +52,10 @@ export function commandOf({ kind, key }: Step, id: number): string[] {
   return [kind === 'increment' ? 'INCR' : 'GET', key];
 }
 
-/** Returns the EVAL command that runs the steps. */
-export function scriptCallOf(steps: readonly Step[], id: number): string[] {
-  const words = steps.flatMap((step) => {
-    const command = commandOf(step, id);
-    return [String(command.length), ...command];
-  });
-  return ['EVAL', STEP_SCRIPT, '1', (steps[0] as Step).key, ...words];
+/** Returns the EVAL command that runs commands, each of which names a key first. */
+export function scriptCallOf(commands: readonly (readonly string[])[]): string[] {
+  const words = commands.flatMap((command) => [String(command.length), ...command]);
+  return ['EVAL', STEP_SCRIPT, '1', commands[0]?.[1] as string, ...words];
 }
 
 /** Returns the step with the result in its reply. Throws if the reply has the wrong type. */

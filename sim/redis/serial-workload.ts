@@ -164,7 +164,7 @@ export class SerialWorkload implements Workload {
 function send(client: RedisClient, form: Form, { id, steps }: Pick<Transaction, 'id' | 'steps'>) {
   const commands = steps.map((step) => commandOf(step, id));
   if (form === 'multi') return transact(client, commands);
-  return client.send(...(form === 'script' ? scriptCallOf(steps, id) : (commands[0] as string[])));
+  return client.send(...(form === 'script' ? scriptCallOf(commands) : (commands[0] as string[])));
 }
 
 function transact(client: RedisClient, commands: readonly (readonly string[])[]): Promise<Value> {

@@ -1,17 +1,17 @@
-// Tests MULTI and EXEC with popular clients on three real nodes, while the nodes are killed. Money
-// is transferred between accounts in one slot, and the total must never change.
+// Tests MULTI and EXEC with popular clients on three real nodes. Then money is transferred between
+// accounts in different slots while nodes fail and are replaced, and the total must never change.
 
-import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
-import { after, test } from 'node:test';
-import { Cluster, Redis, type RedisOptions } from 'ioredis';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { after, type TestContext, test } from 'node:test';
+import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
-import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts';
+import type { TopologyReport } from '../../src/node/store.ts';
+import { BankClients } from '../support/bank-clients.ts';
+import { type RunningCluster, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { PeerRelay, RELAYED_SITE } from '../support/peer-relay.ts';
+import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const ACCOUNTS = Array.from({ length: 5 }, (_, n) => `{bank}${n}`);
-const OPENING = 1_000;
-const SUM = OPENING * ACCOUNTS.length;
-const MOVERS = 12;
 const COUNTERS = 50;
 const ROUNDS = 4;
 /** Number of transfers between two faults. */
@@ -21,8 +21,10 @@ after(() => {
   for (const client of clients) client.disconnect();
 });
 
-test('transactions on three real nodes', async (t) => {
-  const cluster = await startCluster({ nodes: 3, owner: t });
+test('transactions on three real nodes', requires('linux'), async (t) => {
+  const cluster = await startCluster({ nodes: 3, sites: Array(3).fill(RELAYED_SITE), owner: t });
+  const relays = await Promise.all(cluster.nodes.map((node) => PeerRelay.open(t, node)));
+  await Promise.all(cluster.nodes.map((node) => node.sees(3)));
   await t.test('ioredis', () => testIoredis(connect(urlOf(cluster, 0)), 'io'));
   await t.test('ioredis Cluster', () => {
     const roots = cluster.nodes.map(({ port }) => ({ host: '127.0.0.1', port }));
@@ -48,13 +50,13 @@ test('transactions on three real nodes', async (t) => {
     return testContention(cluster);
   });
   await t.test('WATCH', () => testWatch(cluster));
-  await t.test('the total is preserved while nodes are killed', (t) =>
-    testTransfers(cluster, t.diagnostic.bind(t)),
+  await t.test('the total is preserved through cut links, pauses, kills and a join', (t) =>
+    testTransfers(t, cluster, relays),
   );
 });
 
-function connect(url: string, options: RedisOptions = {}): Redis {
-  const client = new Redis(url, options).on('error', () => undefined);
+function connect(url: string): Redis {
+  const client = new Redis(url).on('error', () => undefined);
   clients.push(client);
   return client;
 }
@@ -72,9 +74,8 @@ async function testIoredis(client: Redis | Cluster, tag: string): Promise<void> 
     [null, '2'],
   ]);
   if (client instanceof Redis) {
-    const apart = client.multi().set('a', '1').set('b', '1').exec();
-    await rejects(apart, /CROSSSLOT/);
-    equal(await client.get('b'), null);
+    await client.multi().set('a', '1').set('b', '2').exec();
+    deepEqual(await client.mget('a', 'b'), ['1', '2']);
   }
 }
 
@@ -119,65 +120,57 @@ async function testWatch(cluster: RunningCluster): Promise<void> {
 }
 
 async function testTransfers(
+  t: TestContext,
   cluster: RunningCluster,
-  report: (text: string) => void,
-): Promise<void> {
-  const first = connect(urlOf(cluster, 0));
-  await first
-    .multi()
-    .mset(ACCOUNTS.flatMap((account) => [account, OPENING]))
-    .exec();
-  let isRunning = true;
-  let done = 0;
-  const errors: string[] = [];
-  const movers = Array.from({ length: MOVERS }, async (_, n) => {
-    const options = { maxRetriesPerRequest: 0, retryStrategy: () => 100, commandTimeout: 5_000 };
-    const client = connect(urlOf(cluster, n % 3), options);
-    for (let step = n; isRunning; step++) {
-      const from = ACCOUNTS[step % ACCOUNTS.length] as string;
-      const to = ACCOUNTS[(step * 3 + 1) % ACCOUNTS.length] as string;
-      if (from === to) continue;
-      try {
-        const replies = await client.multi().decrby(from, 7).incrby(to, 7).mget(ACCOUNTS).exec();
-        const seen = replies?.[2]?.[1] as string[];
-        equal(sumOf(seen), SUM, `a transaction saw ${seen}`);
-        done += 1;
-      } catch (error) {
-        const text = String(error);
-        if (text.includes('saw')) throw error;
-        errors.push(text.slice(0, 60));
-        await new Promise((resolve) => setTimeout(resolve, 100));
-      }
-    }
-  });
-  const moving = Promise.all(movers);
-  const moreTransfers = () => {
-    const wanted = done + TRANSFERS;
-    return Promise.race([moving, until(`${TRANSFERS} more transfers`, () => done >= wanted)]);
+  relays: readonly PeerRelay[],
+) {
+  const bank = new BankClients(cluster);
+  t.after(() => bank.stop());
+  await bank.start();
+  const during = async (begin: () => unknown, end: () => unknown) => {
+    await begin();
+    await bank.transferMore(TRANSFERS);
+    await end();
+    await Promise.all(cluster.nodes.map((node) => node.sees(cluster.nodes.length)));
+    await bank.transferMore(TRANSFERS);
   };
-  for (const victim of [0, 1, 2]) {
-    await moreTransfers();
-    await cluster.kill(victim);
-    await moreTransfers();
-    await cluster.restart(victim);
+  // Each fault hits every node in turn, and so the leader at least once.
+  for (const [index, relay] of relays.entries()) {
+    await during(
+      () => relay.cut(),
+      () => relay.heal(),
+    );
+    const signal = (name: NodeJS.Signals) =>
+      process.kill(cluster.nodes[index]?.pid as number, name);
+    await during(
+      () => signal('SIGSTOP'),
+      () => signal('SIGCONT'),
+    );
+    await during(
+      () => cluster.kill(index),
+      () => cluster.restart(index),
+    );
   }
   await Promise.all([0, 1, 2].map((node) => cluster.kill(node)));
   await Promise.all([0, 1, 2].map((node) => cluster.restart(node)));
-  await moreTransfers();
-  isRunning = false;
-  await moving;
-  report(`${done} transfers, ${errors.length} rejected or with unknown outcome`);
-  // The next transaction completes the transactions that the killed leaders started. After that,
-  // all nodes return the result.
-  const last = await connect(urlOf(cluster, 0)).multi().mget(ACCOUNTS).exec();
-  equal(sumOf(last?.[0]?.[1] as string[]), SUM);
-  for (const { url } of cluster.nodes) {
-    equal(sumOf(await connect(url).mget(ACCOUNTS)), SUM);
-  }
-  ok(done >= 7 * TRANSFERS);
-  for (const text of errors) match(text, /^\w*Error: /);
-}
+  await bank.transferMore(TRANSFERS);
 
-function sumOf(values: readonly (string | null)[]): number {
-  return values.reduce((sum, value) => sum + Number(value), 0);
+  // A node that replaces another takes over the whole keyspace.
+  const joined = await cluster.join(0, '--replace', 'n3');
+  const url = ['--url', joined.httpUrl];
+  await until('n3 has left', async () => {
+    await bank.transferMore(1);
+    const topology = await fetch(`${joined.httpUrl}/v1/topology`);
+    const { members } = (await topology.json()) as TopologyReport;
+    return members.some(({ state }) => state === 'gone');
+  });
+  await bank.transferMore(TRANSFERS);
+  await bank.stop();
+  await bank.check();
+  t.diagnostic(`${bank.done} transfers`);
+  const { stdout } = await runKvorum(['status', ...url]);
+  match(
+    stdout,
+    /Keyspace default is not partitioned and stays on n1, n2, n4, because EXEC spanned/,
+  );
 }

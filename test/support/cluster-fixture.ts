@@ -75,6 +75,8 @@ export interface NodeSite {
   readonly host: string;
   /** Address of the peer port. */
   readonly peerHost: string;
+  /** Address that the peer port binds, if a relay listens at `peerHost` (peer-relay.ts). */
+  readonly peerBindHost?: string;
   /** Command prefix that runs a program at this site, such as `ip netns exec …`. */
   readonly launcher: readonly string[];
   /** Data directory. Defaults to a temporary directory. */
@@ -142,7 +144,9 @@ export class RunningNode {
     this.httpPort = port + HTTP_OFFSET;
     this.peerPort = port + PEER_OFFSET;
     this.directory = site.directory ?? join(directory, name);
-    this.#flags = ['--node-id', name, '--data', this.directory, ...(options.flags ?? [])];
+    const { peerBindHost } = site;
+    const bind = peerBindHost ? ['--peer', joinAddress(peerBindHost, this.peerPort)] : [];
+    this.#flags = ['--node-id', name, '--data', this.directory, ...bind, ...(options.flags ?? [])];
     this.#runtimeFlags = options.runtimeFlags ?? [];
     this.env = options.env ?? {};
     this.#readyMsMax = options.readyMsMax ?? READY_MS_MAX;
