@@ -1,5 +1,5 @@
-// `kvorum keyspace gather` and `spread` make a keyspace unpartitioned or partitioned, by an ordinary
-// slot migration.
+// `kvorum keyspace gather` and `spread` make a keyspace unpartitioned or partitioned, by an
+// ordinary slot migration.
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags, sendJson } from '../admin/http-request.ts';

@@ -5,7 +5,9 @@ import type { TopologyReport } from '../node/store.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
 import { printNote } from './output.ts';
 
-/** Default timeout of a topology change. It exceeds the 10 seconds that the voters have to decide. */
+/**
+ * Default timeout of a topology change. It exceeds the 10 seconds that the voters have to decide.
+ */
 export const CHANGE_TIMEOUT = '15s';
 /** Interval between progress polls. */
 const POLL_MS = 500;

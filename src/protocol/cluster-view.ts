@@ -64,13 +64,13 @@ export interface ClusterView {
   /** Whether the slot is in the filling stage, in which its next primaries are receiving copies. */
   isFilling(keyspace: Keyspace, slot: Slot): boolean;
   /**
-   * Whether the keyspace is unpartitioned: all its slots have the same replicas, though in different
-   * orders, and all have the migration stage of slot 0.
+   * Whether the keyspace is unpartitioned: all its slots have the same replicas, though in
+   * different orders, and all have the migration stage of slot 0.
    */
   movesAsOne(number: KeyspaceNumber): boolean;
   /**
-   * Returns the epoch since which a migrating slot has had its current set of primaries, or 0 if it had
-   * them before the migration.
+   * Returns the epoch since which a migrating slot has had its current set of primaries, or 0 if it
+   * had them before the migration.
    */
   ledSince(keyspace: Keyspace, slot: Slot): number;
   /**

@@ -9,7 +9,7 @@ export interface Partitioning {
    * Admits an atomic request across slots. Returns CROSS_SLOT or KEYSPACE_GATHERING if it must be
    * rejected. Otherwise all slots of the keyspace are in one replica group, and the request may run
    * at once. A promise is returned while the cluster records that the keyspace must stay in one
-   * group; a reply that waits for it finds that in `kvorum status`. It resolves within a second.
+   * group; a reply that waits for it finds that in `kvorum status`. It resolves within 500 ms.
    * `command` names the request for operators, such as `EXEC`.
    */
   admit(keyspace: KeyspaceNumber, command: string): KvorumError | Promise<void> | undefined;

@@ -15,8 +15,8 @@
 //   2 switching  R of the next primaries  W of the old and W of the next primaries
 //   3 arrived    R of the next primaries  W of the next primaries
 //
-// The slots of an unpartitioned keyspace (partitions.ts) all have the stage of slot 0, so they never
-// belong to different replicas.
+// The slots of an unpartitioned keyspace (partitions.ts) all have the stage of slot 0, so they
+// never belong to different replicas.
 //
 // Source: scylladb `docs/dev/topology-over-raft.md`, with one stage fewer.
 
@@ -277,16 +277,18 @@ export class PlacedTopology implements AgreedTopology {
     return this.stageOf(number, slot) === FILLING;
   }
 
-  /** Whether the keyspace is unpartitioned in all layouts, so its slots have the stage of slot 0. */
+  /**
+   * Whether the keyspace is unpartitioned in all layouts, so its slots have the stage of slot 0.
+   */
   movesAsOne(number: KeyspaceNumber): boolean {
     if (this.#layout.homes[number] === undefined) return false;
     return this.#next === undefined || this.#next.homes[number] !== undefined;
   }
 
   /**
-   * Returns the epoch since which a migrating slot has had its current set of primaries, as far as this
-   * node has observed; 0 if it had them before the migration. Cancelling a plan does not change a
-   * slot's current primaries.
+   * Returns the epoch since which a migrating slot has had its current set of primaries, as far as
+   * this node has observed; 0 if it had them before the migration. Cancelling a plan does not
+   * change a slot's current primaries.
    */
   ledSince({ number }: Keyspace, slot: Slot): number {
     return this.#ledSince?.[number]?.[slot] ?? 0;

@@ -1,6 +1,6 @@
 // Clients of real nodes that transfer money between accounts in different slots, by transactions
-// and by scripts. Every transfer reads all balances, whose sum must never change. It also runs steps
-// of the strict-serializability oracle, whose history is checked at the end.
+// and by scripts. Every transfer reads all balances, whose sum must never change. It also runs
+// steps of the strict-serializability oracle, whose history is checked at the end.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';

@@ -34,8 +34,8 @@ const NEWCOMER_ID = asNodeId('0'.repeat(40));
 const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
 
 /**
- * Returns the topology with these changes of members, before any slot moves. Throws like joined() and
- * changed().
+ * Returns the topology with these changes of members, before any slot moves. Throws like joined()
+ * and changed().
  */
 export function withProposedChange(
   topology: AgreedTopology,

@@ -16,7 +16,7 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { Outcome } from './controller.ts';
 
 /** How long the first requests wait for the decision, which usually takes a few syncs. */
-const WAIT_MS = 1_000;
+const WAIT_MS = 500;
 /** Pause between attempts while the voters cannot decide. */
 const RETRY_MS = 2_000;
 
