@@ -17,6 +17,7 @@ import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type Peers } from '../protocol/cluster-view.ts';
+import type { ProgramOutcome, ProgramRequest, Programs } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
@@ -141,6 +142,7 @@ export class Node implements Store {
   readonly members: MemberChanges;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
+  readonly programs: Programs;
   readonly backup: Backup;
   readonly limits: SizeLimits;
   readonly servers: ServerLink;
@@ -202,7 +204,12 @@ export class Node implements Store {
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
     this.#writes = new RequestMeter(context, 'write', { ...NO_WRITES });
     this.#merger = new Merger(host);
-    this.#coordinator = new Coordinator(context, this.#merger);
+    this.#coordinator = new Coordinator(context, this.#merger, (member) => map.nameOf(member));
+    const replicatedLog = this.#coordinator.log;
+    this.programs = {
+      setRunner: (runner) => replicatedLog.setRunner(runner),
+      submit: (request) => this.#submit(request),
+    };
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);
     this.#delivery = new HintDelivery(context);
@@ -210,7 +217,7 @@ export class Node implements Store {
       periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
-    this.#rounds = new RoundMember(context);
+    this.#rounds = new RoundMember(context, (at) => replicatedLog.appliedIn(at));
     this.#corruptionRepairer = new CorruptionRepairer(context, this.#rounds);
     const { comparison } = this.repairScheduler;
     this.#follower = new TopologyFollower({
@@ -218,6 +225,7 @@ export class Node implements Store {
       onSwap: { before: () => this.plain.renew(), after: () => this.#followTopology() },
       handedOver: () => comparison.handOver.handedOver(),
       onSettled: () => comparison.handOver.settle(),
+      passBarriers: () => replicatedLog.passBarriers(),
     });
     this.servers = options.servers ?? new ServerLink();
     this.servers.open({ map, peers, replica, ended: loaded.expiring.ended });
@@ -232,6 +240,7 @@ export class Node implements Store {
       servers: this.servers,
       limits: this.limits,
       coordinator: this.#coordinator,
+      log: replicatedLog,
       led: this.plain.led,
       forwarded: this.plain.forwarded,
       ...{ comparison, rounds: this.#rounds },
@@ -292,6 +301,7 @@ export class Node implements Store {
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
     this.#gossip.start();
     this.limits.start();
+    this.#coordinator.log.start();
     this.#follower.start();
     this.#control.start();
     this.#delivery.start();
@@ -302,6 +312,7 @@ export class Node implements Store {
 
   /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
+    await this.#coordinator.log.stop();
     this.#gossip.leave();
     const limitsClosed = this.limits.close();
     this.#follower.close();
@@ -323,6 +334,7 @@ export class Node implements Store {
     const { expiring, keyspaces } = this.#context;
     this.repairScheduler.comparison.follow();
     this.#coordinator.extend();
+    this.#coordinator.log.followTopology();
     for (const { number } of keyspaces) expiring.recount(number);
     this.#control.followTopology();
     this.#onUsers?.(this.topology.users);
@@ -381,9 +393,19 @@ export class Node implements Store {
     const bytes = valueBytesOf(request);
     return this.#writes.measure(carried, () => {
       this.#refuseTooLarge(bytes);
-      if (bytes === carried) return this.#coordinator.write(request);
+      // A command of a stream must not wait here, because later commands would overtake it.
+      if (bytes === carried || request.stream) return this.#coordinator.write(request);
       return this.#growingEdits.run(bytes, () => this.#coordinator.write(request));
     });
+  }
+
+  /** Counts a program as one write. */
+  async #submit(request: ProgramRequest): Promise<ProgramOutcome> {
+    const { outcome } = await this.#writes.measure(request.program.length, async () => {
+      const outcome = await this.#coordinator.log.submit(request);
+      return { kind: outcome.kind === 'executed' ? 'ok' : outcome.kind, outcome } as const;
+    });
+    return outcome;
   }
 
   async transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome> {
@@ -421,7 +443,8 @@ export class Node implements Store {
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
     const members = this.#map.present;
     if (!members.every((member) => this.#map.isAlive(member))) return false;
-    return await flushKeyspace(this.#sendRequest, members, keyspace, this.#map.formerWrites());
+    const writers = { former: this.#map.formerWrites(), hasLog: this.#coordinator.log.isEnabled };
+    return await flushKeyspace(this.#sendRequest, members, keyspace, writers);
   }
 
   keyFigures(): KeyFigures {

@@ -7,6 +7,7 @@ import type { Host } from '../host/host.ts';
 import { PURGE_KEYSPACE } from '../protocol/keyspace.ts';
 import { NO_SIZE_LIMIT } from '../protocol/size-limit.ts';
 import { LimitSettings } from '../replication/eviction/limit-settings.ts';
+import { LOG_SLOT, type LogStore } from '../replication/log/log-store.ts';
 import type { BaseContext } from '../replication/replica/base-context.ts';
 import { type HintLimits, HintStore } from '../replication/replica/hint-store.ts';
 import { OwnActor } from '../replication/replica/own-actor.ts';
@@ -64,7 +65,7 @@ export async function loadContext(
   const { unreadable, ...purging } = await loadPurgeState(context);
   const rebuild = new RebuildState(context);
   await rebuild.load();
-  forgetUnreadableTerms(context, rebuild, unreadable);
+  discardUnreadableLogs(engine, purging.logs, unreadable);
   const actor = new OwnActor(engine, view.nodeNumber(view.self), rebuild);
   return { ...context, ...purging, hints, rebuild, actor };
 }
@@ -78,23 +79,13 @@ export async function loadLimitSettings(
   return new LimitSettings(configured, { saved, save: (content) => writeLimitFile(disk, content) });
 }
 
-/**
- * Marks slots whose promised leader terms are unreadable for rebuild. Until then they have no vote.
- */
-function forgetUnreadableTerms(
-  { engine, keyspaces, view }: BaseContext,
-  rebuild: RebuildState,
-  unreadable: ReadonlySet<Slot>,
-): void {
-  const slots = [...engine.damagedSlots(PURGE_KEYSPACE).union(unreadable)];
-  if (slots.length === 0) return;
-  for (const { isLinearizable, number } of keyspaces) {
-    if (!isLinearizable) continue;
-    try {
-      rebuild.begin(view.keyspace(number), slots);
-    } catch (error) {
-      // The disk is full. The slots still have no vote, and the next start detects them again.
-      if (!(error instanceof KvorumError)) throw error;
-    }
+/** Discards the stored logs if a part of them is unreadable. This node then recovers them. */
+function discardUnreadableLogs(engine: Engine, logs: LogStore, unreadable: ReadonlySet<Slot>) {
+  if (!unreadable.has(LOG_SLOT) && !engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT)) return;
+  try {
+    logs.discardLoaded();
+  } catch (error) {
+    // The disk is full. The logs are still not used, and the next start detects the damage again.
+    if (!(error instanceof KvorumError)) throw error;
   }
 }

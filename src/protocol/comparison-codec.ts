@@ -187,6 +187,7 @@ export function writePurgeReply(w: ByteWriter, reply: PurgeReply): void {
   else {
     w.u32(reply.token);
     writeDot(w, reply.last);
+    w.varint(reply.position);
     w.varint(reply.erasableMs);
     writeSlotVectors(w, reply.slots);
     writeSlots(w, reply.unindexed);
@@ -197,9 +198,18 @@ export function writePurgeReply(w: ByteWriter, reply: PurgeReply): void {
 export function readPurgeReply(r: ByteReader, kind: PurgeReply['kind']): PurgeReply {
   if (kind === 'digest-list') return { kind, digests: r.bytes() };
   if (kind === 'changed-keys') return { kind, keys: readMany(r, readKey) };
-  const [token, last, erasableMs] = [r.u32(), readDot(r), r.varint()];
+  const [token, last, position, erasableMs] = [r.u32(), readDot(r), r.varint(), r.varint()];
   const [slots, unindexed] = [readSlotVectors(r), readMany(r, readSlot)];
-  return { kind, token, last, erasableMs, slots, unindexed, outsiders: readSlotVectors(r) };
+  return {
+    kind,
+    token,
+    last,
+    position,
+    erasableMs,
+    slots,
+    unindexed,
+    outsiders: readSlotVectors(r),
+  };
 }
 
 function writeSlots(w: ByteWriter, slots: readonly Slot[]): void {

@@ -260,6 +260,7 @@ const REPLIES: Reply[] = [
   { kind: 'listing', next: undefined, entries: [], isRebuilding: true },
   {
     ...{ kind: 'purge-opened', token: 7, last: dot, erasableMs: 2 ** 45, unindexed: [slot] },
+    position: 2 ** 50,
     slots: [{ slot, watermark: [] }],
     outsiders: [{ slot, watermark: context }],
   },

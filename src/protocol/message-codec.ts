@@ -45,6 +45,7 @@ import {
   writeSlotAt,
 } from './field-codec.ts';
 import { readCoordinatedMany, writeCoordinatedMany } from './forwarded-items.ts';
+import { readLogReply, readLogRequest, writeLogReply, writeLogRequest } from './log-messages.ts';
 import type { ItemsRequest, Listing, Reply, Request, Sent } from './messages.ts';
 import {
   readGetOutcome,
@@ -116,6 +117,13 @@ const REQUEST_KINDS = [
   'coordinate-many',
   'store-hints',
   'read-many',
+  'log-vote',
+  'log-append',
+  'log-check',
+  'log-execute',
+  'log-results',
+  'log-state',
+  'log-fence',
 ] as const satisfies readonly (Request['kind'] | undefined)[];
 
 const REPLY_KINDS = [
@@ -157,6 +165,12 @@ const REPLY_KINDS = [
   'changed-keys',
   'coordinated-many',
   'read-copies',
+  'log-voted',
+  'log-appended',
+  'log-checked',
+  'log-executed',
+  'log-states',
+  'log-fenced',
 ] as const satisfies readonly (Reply['kind'] | undefined)[];
 
 /** The numbers of the kinds that carry batches. */
@@ -274,6 +288,15 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'read-terms':
     case 'read-clock':
       writeTermRequest(w, request);
+      return;
+    case 'log-vote':
+    case 'log-append':
+    case 'log-check':
+    case 'log-execute':
+    case 'log-results':
+    case 'log-state':
+    case 'log-fence':
+      writeLogRequest(w, request);
       return;
     case 'exchange-usage':
       writeUsageRequest(w, request);
@@ -413,6 +436,14 @@ export function readRequest(r: ByteReader): Request {
     case 'read-terms':
     case 'read-clock':
       return readTermRequest(r, kind);
+    case 'log-vote':
+    case 'log-append':
+    case 'log-check':
+    case 'log-execute':
+    case 'log-results':
+    case 'log-state':
+    case 'log-fence':
+      return readLogRequest(r, kind);
     case 'exchange-usage':
       return readUsageRequest(r);
     case 'reserve-stop':
@@ -499,6 +530,14 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'clock':
       writeTermReply(w, reply);
       return;
+    case 'log-voted':
+    case 'log-appended':
+    case 'log-checked':
+    case 'log-executed':
+    case 'log-states':
+    case 'log-fenced':
+      writeLogReply(w, reply);
+      return;
     case 'usage':
       writeUsageReply(w, reply);
       return;
@@ -573,6 +612,13 @@ export function readReply(r: ByteReader): Reply {
     case 'kept-many':
     case 'clock':
       return readTermReply(r, kind);
+    case 'log-voted':
+    case 'log-appended':
+    case 'log-checked':
+    case 'log-executed':
+    case 'log-states':
+    case 'log-fenced':
+      return readLogReply(r, kind);
     case 'usage':
       return readUsageReply(r);
     case 'reserved':
@@ -608,7 +654,7 @@ function readGetRequest(r: ByteReader): GetRequest {
   };
 }
 
-function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
+export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   w.u8(request.keyspace);
   w.bytes(request.key);
   w.u8(CONDITIONS.indexOf(request.condition));
@@ -638,7 +684,7 @@ function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   }
 }
 
-function readWriteRequest(r: ByteReader): WriteRequest {
+export function readWriteRequest(r: ByteReader): WriteRequest {
   return {
     keyspace: readKeyspace(r),
     key: r.bytes(),

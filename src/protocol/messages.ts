@@ -13,6 +13,7 @@ import type { KeyAt, SlotAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
 import type { MultiKeyCopy, OtherCopy } from './copies.ts';
 import type { NodeDigests } from './hash-tree.ts';
+import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
 import type {
   GetOutcome,
@@ -139,6 +140,7 @@ export type Request =
   | HintsRequest
   | ReservationRequest
   | UsageRequest
+  | LogRequest
   | TermRequest;
 
 /** Records that a node may stop (node/control/stop-reservations.ts). Reply: `reserved`. */
@@ -398,6 +400,7 @@ export type Reply =
   | { readonly kind: 'server-says'; readonly response: Buffer }
   | ReservationReply
   | UsageReply
+  | LogReply
   | TermReply
   | Refused;
 

@@ -130,7 +130,7 @@ export function readValue(r: ByteReader): LiveValue {
   return { expiresAt: r.varint(), dot: readDot(r), time: r.varint(), value: r.bytes() };
 }
 
-function writeReceipt(w: ByteWriter, receipt: Receipt): void {
+export function writeReceipt(w: ByteWriter, receipt: Receipt): void {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
   writeNodes(w, nodes);
   writeNodes(w, fallbacks);
@@ -139,7 +139,7 @@ function writeReceipt(w: ByteWriter, receipt: Receipt): void {
   if (token !== undefined) w.varint(token);
 }
 
-function readReceipt(r: ByteReader): Receipt {
+export function readReceipt(r: ByteReader): Receipt {
   const nodes = readNodes(r);
   const fallbacks = readNodes(r);
   const kind = r.u8();

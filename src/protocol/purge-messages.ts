@@ -27,6 +27,8 @@ export interface PurgeOpened {
   readonly token: number;
   /** A dot that is not older than the last write of this node in any slot. */
   readonly last: Dot;
+  /** The position up to which the node has applied or skipped the log of the slots. */
+  readonly position: number;
   /** Values that expired before this time may be erased, in milliseconds since 1970. */
   readonly erasableMs: number;
   /** The slots for which the node participates in the round, each with its watermark. */

@@ -33,6 +33,7 @@ import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
 import { TermVoter } from './leader/term-voter.ts';
 import { carriedBytesOf, transactionBytes } from './load/admission.ts';
+import type { ReplicatedLog } from './log/replicated-log.ts';
 import type { Comparison } from './repair/comparison.ts';
 import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
@@ -48,6 +49,7 @@ export interface Services {
   readonly led: FastPathRequests;
   /** Handles fast-path requests forwarded by other nodes. */
   readonly forwarded: LocalRequests;
+  readonly log: ReplicatedLog;
   readonly comparison: Comparison;
   readonly rounds: RoundMember;
   readonly flushes: FlushMember;
@@ -102,7 +104,8 @@ export class Responder {
 
   #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
     const { admission, replica, view } = this.#context;
-    const { comparison, coordinator, flushes, rounds, servers, topologies, voter } = this.#services;
+    const { comparison, coordinator, flushes, log, rounds, servers, topologies, voter } =
+      this.#services;
     switch (request.kind) {
       case 'store-copy':
         return this.#store(request);
@@ -156,7 +159,15 @@ export class Responder {
       case 'begin-flush':
         return flushes.begin(request);
       case 'flush':
-        return flushes.flush(request);
+        return flushes.flush(request).finally(() => log.endFlush(request.keyspace));
+      case 'log-vote':
+      case 'log-append':
+      case 'log-check':
+      case 'log-execute':
+      case 'log-results':
+      case 'log-state':
+      case 'log-fence':
+        return log.respond(request, view.memberNumbered(senderNode) ?? view.self, lateMs);
       case 'prepare':
       case 'accept':
       case 'read-birth':

@@ -3,7 +3,8 @@
 //
 //   arrived  → all new requests are routed by the topology
 //   recorded → it is in the data directory, and incoming slots are marked as being rebuilt
-//   taken → all requests that began under an earlier topology have finished; heartbeats report it
+//   taken → all requests that began under an earlier topology have finished, and the logs with
+//              migrating slots have settled their earlier entries; heartbeats report it
 //   settled  → all nodes with slots have taken it, except those that are away: comparisons count
 //              for the hand-over of slots, and this node drops the slots that it has given up
 //
@@ -56,6 +57,8 @@ export interface FollowerDependencies {
   /** Returns the slots that were handed over to this node, as in TopologyReply. */
   readonly handedOver: () => Buffer;
   readonly onSettled: () => void;
+  /** See HandOver.passBarriers() in replication/log/. */
+  readonly passBarriers: () => Promise<boolean>;
 }
 
 export class TopologyFollower {
@@ -75,7 +78,9 @@ export class TopologyFollower {
     this.#dependencies = dependencies;
     const { topology } = dependencies.map;
     this.#encoded = encodeTopology(topology);
-    this.#taken = topology.epoch;
+    // The barriers of a migration may not have been passed before the restart.
+    this.#taken = topology.epoch - Number(topology.placement.moving !== undefined);
+    dependencies.map.gossip.setEpoch(this.#taken);
     this.#recorded = topology.epoch;
   }
 
@@ -107,7 +112,9 @@ export class TopologyFollower {
   }
 
   start(): void {
-    this.#check();
+    const { epoch } = this.#dependencies.map;
+    if (this.#taken < epoch) void this.#take(epoch);
+    else this.#check();
   }
 
   close(): void {
@@ -224,7 +231,14 @@ export class TopologyFollower {
     while (admission.hasEarlier && clock.monotonicMs() < endMs && map.epoch === epoch) {
       await sleep(clock, CHECK_MS);
     }
-    if (map.epoch !== epoch || this.#isClosed) return;
+    await this.#take(epoch);
+  }
+
+  async #take(epoch: number): Promise<void> {
+    const { host, map, passBarriers } = this.#dependencies;
+    const isCurrent = () => map.epoch === epoch && !this.#isClosed;
+    while (isCurrent() && !(await passBarriers())) await sleep(host.clock, CHECK_MS);
+    if (!isCurrent()) return;
     this.#taken = epoch;
     map.gossip.setEpoch(epoch);
     this.#check();

@@ -58,7 +58,7 @@ export class LateWrites {
       ? this.clockMs() - write.sentMs
       : this.#lags.lateMs(member, write.sentMs, clock.monotonicMs());
     if (lateMs >= 0 && lateMs <= requestMs) return { lateMs };
-    if (usesOurClock && !isLinearizable) {
+    if (sender.has('receiver-clock')) {
       return { lateMs, refusal: { kind: 'clock', ms: Math.floor(this.clockMs()) } };
     }
     const late = `the write arrived ${Math.round(lateMs)} ms late, after its sender had given up`;

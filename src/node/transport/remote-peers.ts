@@ -629,6 +629,7 @@ export class RemotePeers implements Peers, Receiver {
 const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   ...(['exchange-topology', 'prepare', 'accept', 'read-birth', 'ask-server'] as const),
   'read-clock',
+  'log-state',
   'reserve-stop',
   'exchange-usage',
 ]);
@@ -643,10 +644,11 @@ const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
   ...(['compare-many', 'read-many', 'list-slots', 'count-keys'] as const),
 ]);
 
-/** Requests that change a keyspace without going through the leader of the slot. */
+/** Requests that a node must not send if only the receiver takes the keyspace for linearizable. */
 const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
   ...(['store-copy', 'store-many', 'store-hint', 'store-together'] as const),
   ...(['store-hints', 'open-purge', 'begin-flush'] as const),
+  ...(['log-vote', 'log-append', 'log-check', 'log-execute'] as const),
 ]);
 
 const BATCHES: ReadonlySet<Request['kind']> = new Set([

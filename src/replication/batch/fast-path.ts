@@ -210,7 +210,8 @@ export class FastPath implements FastPathRequests {
   #declineReason(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
-    if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
+    if (!isServed || rules.keyspace.isLinearizable || view.isOverruled(rules.keyspace.number))
+      return 'keyspace';
     return admission.isFull(kind) ? 'overload' : undefined;
   }
 
@@ -256,5 +257,5 @@ export class FastPath implements FastPathRequests {
 }
 
 function hasDeletes({ hasReads, keyspace, w }: Rules): boolean {
-  return hasReads && w !== undefined && !keyspace.isLinearizable;
+  return hasReads && w !== undefined && keyspace.n < 0;
 }

@@ -16,11 +16,13 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
+import { tick } from '../../causality/hybrid-clock.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { Edit } from '../../datatypes/edit.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { localFirst } from '../../protocol/cluster-view.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
   GetOutcome,
@@ -39,7 +41,8 @@ import { LinearRequests } from '../leader/linear-requests.ts';
 import { isContested, retryIfUnclaimed } from '../leader/succession.ts';
 import { Transactor } from '../leader/transactor.ts';
 import { extraMs } from '../load/admission.ts';
-import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
+import { type LogDependencies, ReplicatedLog, type Routing } from '../log/replicated-log.ts';
+import { Forwarder, isRequestError, mayRepeat } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';
@@ -48,7 +51,7 @@ import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { DeadlineSweep } from '../quorum/replicated-write.ts';
 import { RequestPlacement } from '../quorum/request-placement.ts';
 import { StoreBatches } from '../quorum/store-batches.ts';
-import { needsRead } from '../replica/change.ts';
+import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
 
@@ -64,14 +67,16 @@ export class Coordinator {
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
   readonly transactor: Transactor;
+  readonly log: ReplicatedLog;
 
-  constructor(context: ReplicationContext, merger: Merger) {
+  constructor(context: ReplicationContext, merger: Merger, nameOf: LogDependencies['nameOf']) {
     this.#context = context;
     this.#merger = merger;
     this.reader = new QuorumReader(context, this.hedges);
     this.#forwarder = new Forwarder(context, this.hedges);
     this.#placement = new RequestPlacement(context);
     this.#linear = new LinearRequests(context);
+    this.log = new ReplicatedLog(context, { merger, nameOf, clocks: this.#linear.clocks });
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
@@ -115,8 +120,13 @@ export class Coordinator {
    */
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
-    if (located.keyspace.isLinearizable) return this.#linear.get(request, placeOf(located));
+    if (located.keyspace.isLinearizable) return this.#getLinearizable(request, located);
     const need = this.#placement.needOfRead(request, located);
+    if (request.stream !== undefined) {
+      const direct = () => this.get({ ...request, stream: undefined });
+      const isDirect = request.r !== undefined || request.after !== undefined;
+      return this.log.get(request, { slot: located.at.slot, direct, isDirect });
+    }
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
     const forwarded = this.#forwarder.get(need, { home: this.#placement.home, ...request }, near);
@@ -135,11 +145,16 @@ export class Coordinator {
   getForwarded(request: GetRequest): MaybePromise<GetOutcome | undefined> {
     const located = this.#placement.locate(request);
     const { isLinearizable } = located.keyspace;
-    if (isLinearizable) return this.#linear.getForwarded(request, placeOf(located));
+    if (isLinearizable) return this.#getLinearizable(request, located);
     const need = this.#placement.needOfRead(request, located);
     return this.#placement.acceptsForwarded(located)
       ? this.#getLocally(request, located, need)
       : undefined;
+  }
+
+  async #getLinearizable(request: GetRequest, { at, keyspace }: LocatedKey): Promise<GetOutcome> {
+    rejectConsistencyLevel(keyspace, 'R', request.r);
+    return await this.log.get(request, { slot: at.slot });
   }
 
   #getLocally(
@@ -179,15 +194,51 @@ export class Coordinator {
    * (for W), BAD_CONTEXT, TOO_MANY_SIBLINGS, VALUE_TOO_LARGE and MERGE_FAILED (for changes that use
    * the old value).
    *
-   * A write whose outcome depends on the old value runs on the first live primary, so that two such
-   * writes of a key run one after the other. SET NX therefore succeeds once, as long as the nodes
-   * agree on which of them are alive.
+   * A write whose outcome depends on the old value goes through the log while a majority of the
+   * primaries seems alive.
    */
   write(request: WriteRequest, endMs?: number): MaybePromise<WriteOutcome> {
     const located = this.#placement.locate(request);
     const { clock } = this.#context;
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
-    if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
+    if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
+    const direct = () => this.#writeDirectly(request, this.#placement.locate(request, true));
+    return this.#writeLogged(request, located, { direct });
+  }
+
+  async #writeLogged(
+    request: WriteRequest,
+    { keyspace, at: { slot } }: LocatedKey,
+    { direct, lateMs }: Pick<Routing<WriteOutcome>, 'direct' | 'lateMs'>,
+  ): Promise<WriteOutcome> {
+    const { clock, replica, requestMs } = this.#context;
+    if (keyspace.isLinearizable) {
+      rejectConsistencyLevel(keyspace, 'W', request.w);
+      return await this.log.write(request, { slot, lateMs });
+    }
+    // This throws if the consistency level is impossible.
+    this.#placement.needOfSide(request, keyspace);
+    if (!mayRepeat(keyspace, request))
+      return await this.log.write(request, { slot, direct, lateMs });
+    const [startMs, before] = [clock.monotonicMs(), tick(replica.time, clock.wallMs())];
+    const outcome = await this.log.write(request, { slot, direct, lateMs });
+    const spentMs = (lateMs ?? 0) + clock.monotonicMs() - startMs;
+    if (outcome.kind !== 'indeterminate' || spentMs >= requestMs) return outcome;
+    // The leader was lost. A second attempt is harmless if nothing has been written since.
+    const again = { ...request, before: request.before ?? before, stream: undefined };
+    const second = await this.log.write(again, { slot, lateMs: spentMs });
+    return second.kind === 'ok' ? second : outcome;
+  }
+
+  /**
+   * Writes a key without the log. A write that depends on the old value then runs on the first live
+   * primary, so that SET NX succeeds once among the nodes that agree on which of them are alive.
+   */
+  #writeDirectly(
+    request: WriteRequest,
+    located: LocatedKey,
+    endMs?: number,
+  ): MaybePromise<WriteOutcome> {
     const need = this.#placement.needOfWrite(request, located);
     const { change } = request;
     if (change.kind === 'edit' && located.keyspace.merge !== undefined) {
@@ -199,7 +250,9 @@ export class Coordinator {
     ) {
       const forwarded = this.#forward(request, located, need);
       const led = needsRead(request) ? placeOf(located) : undefined;
-      const again = (untilMs: number) => this.write(request, untilMs);
+      const again = (untilMs: number) => {
+        return this.#writeDirectly(request, this.#placement.locate(request), untilMs);
+      };
       return retryIfUnclaimed(this.#context, forwarded, again, endMs, led);
     }
     try {
@@ -215,7 +268,7 @@ export class Coordinator {
     const deadlineMs = this.#placement.deadline() + extraMs(request);
     return editByTrial(request, change, {
       get: async (each) => this.get(each),
-      write: async (each) => this.write(each),
+      write: async (each) => this.write({ ...each, stream: undefined }),
       isPastDeadline: () => this.#context.clock.monotonicMs() >= deadlineMs,
       throwUnmerged: (why) => {
         throw mergeFailed(why);
@@ -229,10 +282,13 @@ export class Coordinator {
    */
   writeForwarded(request: WriteRequest, lateMs: number): MaybePromise<WriteOutcome | undefined> {
     const located = this.#placement.locate(request);
-    const { isLinearizable } = located.keyspace;
-    if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
-    const need = this.#placement.needOfWrite(request, located);
     const { keyspace, at } = located;
+    const need = this.#placement.needOfWrite(request, located);
+    // The sender sees no majority, but this node may.
+    if (isLogged(request, keyspace) && this.log.isAvailableFor(request, at.slot)) {
+      return this.#writeLogged(request, located, { lateMs });
+    }
+    if (keyspace.isLinearizable) return undefined;
     // The sender may consider this node the leader based on a topology that only one of the two
     // nodes has adopted.
     const isOpen = isContested(this.#context.view, keyspace, at.slot);
@@ -308,7 +364,9 @@ export class Coordinator {
     );
     if (outcome.kind !== 'not-applied' || candidates !== located.primaries) return outcome;
     // If the primaries have turned out to be down, retry with fallbacks as coordinators.
-    return this.#placement.coordinators(located) === candidates ? outcome : this.write(request);
+    return this.#placement.coordinators(located) === candidates
+      ? outcome
+      : this.write({ ...request, stream: undefined });
   }
 
   /**
@@ -339,6 +397,23 @@ export class Coordinator {
     );
     return outcome.kind === 'not-applied' ? { why, ...outcome } : outcome;
   }
+}
+
+/**
+ * Whether a write needs the leader. One that only replaces the siblings of its context does not,
+ * because concurrent writes remain as siblings.
+ */
+function isLogged(request: WriteRequest, { conflictRule, isLinearizable }: Keyspace): boolean {
+  if (isLinearizable || request.stream !== undefined) return true;
+  const isSiblingWrite = conflictRule !== 'latest' && isUnconditionalPut(request);
+  return needsRead(request) && !isSiblingWrite;
+}
+
+function rejectConsistencyLevel({ name }: Keyspace, letter: 'R' | 'W', level: unknown): void {
+  if (level === undefined) return;
+  const why = `keyspace "${name}" is linearizable and does not accept the ${letter} option`;
+  const fix = `Omit ${letter}, or use a keyspace that is not linearizable.`;
+  throw new KvorumError('BAD_OPTION', why, fix);
 }
 
 function placeOf({ keyspace, at }: LocatedKey): LinearSlot {

@@ -419,7 +419,12 @@ const OFFSET_EDITS: readonly EditName[] = ['set-range', 'set-bit', 'bit-field'];
 
 /** Returns the extra timeout for a write with a large value, in milliseconds. */
 export function extraMs(request: WriteRequest): number {
-  return Math.floor(valueBytesOf(request) / BYTES_PER_MS);
+  return transferMs(valueBytesOf(request));
+}
+
+/** Returns the time that the slowest link or disk may take for so many bytes, in milliseconds. */
+export function transferMs(bytes: number): number {
+  return Math.floor(bytes / BYTES_PER_MS);
 }
 
 /** Size of the values that the transaction carries. */

@@ -156,7 +156,10 @@ export class Forwarder {
  * Whether two attempts leave the same state as one. A repeated put would leave two siblings, and so
  * would a repeated expiry in a keyspace that keeps siblings. Two tombstones are equivalent to one.
  */
-function mayRepeat({ conflictRule }: Keyspace, { change, returnPrevious }: WriteRequest): boolean {
+export function mayRepeat(
+  { conflictRule }: Keyspace,
+  { change, returnPrevious }: WriteRequest,
+): boolean {
   if (returnPrevious) return false;
   return change.kind === 'delete' || (change.kind === 'expire' && conflictRule === 'latest');
 }

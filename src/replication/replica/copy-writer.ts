@@ -149,6 +149,8 @@ export interface ObjectChange {
   readonly after: StoredObject;
   /** `after` in encoded form. */
   readonly encoded: Buffer;
+  /** Overrides which disk space the change may use. */
+  readonly use?: SpaceUse | undefined;
 }
 
 /**
@@ -177,7 +179,8 @@ export function removalOf(digestSeed: number, at: KeyAt, object: StoredObject): 
  * Returns which disk space a change may use. A change that adds no value may use the reserve for
  * maintenance (`upkeep`) because, like a delete, it allows old values to be freed.
  */
-export function spaceUseOf({ before, after }: ObjectChange): SpaceUse {
+export function spaceUseOf({ before, after, use }: ObjectChange): SpaceUse {
+  if (use !== undefined) return use;
   for (const sibling of after.siblings) {
     if (!sibling.isTombstone && !isIn(before, sibling)) return 'data';
   }

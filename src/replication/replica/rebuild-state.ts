@@ -54,6 +54,8 @@ interface SyncedSlots {
 }
 
 export class RebuildState {
+  /** Called when the data directory has turned out to be rolled back. */
+  onDistrust: (() => void) | undefined;
   readonly #context: BaseContext;
   /** Rebuild progress, indexed by keyspace number. */
   readonly #progress: (RebuildProgress | undefined)[] = [];
@@ -232,6 +234,7 @@ export class RebuildState {
    */
   distrust(): void {
     const { keyspaces } = this.#context;
+    this.onDistrust?.();
     for (const keyspace of keyspaces) {
       const progress = this.#progress[keyspace.number] as RebuildProgress;
       this.#requireSync(keyspace, progress, SlotSet.ALL);

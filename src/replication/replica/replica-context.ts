@@ -1,5 +1,6 @@
 // The base context with the state that a node has loaded from its data directory.
 
+import type { LogStore } from '../log/log-store.ts';
 import type { BaseContext } from './base-context.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import type { ExpiringKeys } from './expiring-keys.ts';
@@ -17,5 +18,6 @@ export interface ReplicaContext extends BaseContext {
   readonly expiring: ExpiringKeys;
   readonly rebuild: RebuildState;
   readonly terms: TermStore;
+  readonly logs: LogStore;
   readonly actor: OwnActor;
 }

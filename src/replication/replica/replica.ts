@@ -18,19 +18,12 @@ import { withoutOldActors } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-format.ts';
-import { originOf } from '../../causality/origin.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { closed, trimmed } from '../../causality/pruning.ts';
-import {
-  EMPTY_OBJECT,
-  liveSiblings,
-  mergeObjects,
-  writeSibling,
-} from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { type SuccessorOptions, successorOf } from '../../causality/successor.ts';
 import {
-  covers,
   descends,
   EMPTY_VECTOR,
   type VersionVector,
@@ -43,15 +36,8 @@ import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
-import type { Stored } from '../../storage/engine-key.ts';
-import {
-  checkObjectGrowth,
-  type Decision,
-  decide,
-  decideOnStaleCopy,
-  orderOf,
-  type ReadCoverage,
-} from './change.ts';
+import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
+import { type Decision, decide, decideOnStaleCopy, orderOf, type ReadCoverage } from './change.ts';
 import {
   CopyWriter,
   isUnwritten,
@@ -69,6 +55,7 @@ import {
   MultiKeyLock,
   type MultiKeyLockDependencies,
 } from './multi-key-lock.ts';
+import { type Author, mayOrder, nextObject } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -92,8 +79,6 @@ interface PreparedWrite {
   readonly previous: LiveValue | undefined;
   readonly step: ObjectChange;
 }
-
-type NewExpiry = Pick<Extract<Decision, { kind: 'write' }>, 'seen' | 'expiresAt'>;
 
 export type Refusal = Extract<Decision, { kind: 'condition-failed' }>;
 
@@ -177,6 +162,10 @@ export class Replica {
   readonly #keyLocks = new KeyLocks();
   readonly #watch: ObjectSizeMonitor;
   readonly #writtenSlots = new WrittenSlots();
+  readonly #author: Author = {
+    nextDot: () => this.#actor.nextDot(),
+    nextTime: () => this.nextTime(),
+  };
   #time: HybridTime = 0;
 
   constructor(context: ReplicaContext) {
@@ -357,10 +346,12 @@ export class Replica {
 
   /**
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
-   * wait for durability.
+   * wait for durability. `use` overrides which disk space the write may take.
    */
-  merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
-    return this.#withKeyLock(at, (before) => this.#mergeInto(keyspace, at, incoming, before));
+  merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer, use?: SpaceUse): MaybePromise<Merged> {
+    return this.#withKeyLock(at, (before) => {
+      return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, use);
+    });
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */
@@ -631,46 +622,21 @@ export class Replica {
     const decision = decideOn(keyspace, known, request, this.#view.wallMs());
     if (decision.kind === 'condition-failed') return decision;
 
-    const { effect, expiresAt, isTombstone, previous, value } = decision;
-    const hasOrder = keyspace.conflictRule !== 'merge' && (mayDerive || hasOrigins(known));
-    const kept =
-      effect === 'expire' ? this.#rewriteOlderSiblings(known, decision, hasOrder) : known;
-    const dot = this.#actor.nextDot();
-    const plain: Sibling = { dot, time: this.nextTime(), expiresAt, isTombstone, value };
+    const { effect, previous } = decision;
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
-    const order = hasOrder && !isInputMissing ? orderOf(request, previous, coverage) : 'blind';
-    const sibling = this.#successor(keyspace, at, known, plain, { order, effect, mayCount });
-    // With `latest`, the writer counts as having seen only this copy: keepLatest explains why.
-    const seen = keyspace.conflictRule === 'latest' ? known.context : decision.seen;
-    const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
-    const encoded = encodeObject(object);
-    const sizeBefore = { siblings: known.siblings.length, bytes: stored?.value.length ?? 0 };
-    const sizeAfter = { siblings: object.siblings.length, bytes: encoded.length };
-    checkObjectGrowth(keyspace, sizeBefore, sizeAfter);
+    const order = isInputMissing ? 'blind' : orderOf(request, previous, coverage);
+    const { dot, object, encoded } = nextObject(keyspace, known, decision, {
+      author: this.#author,
+      order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
+      mayCount,
+      purgedTime: this.#watermarks.coveredTime(at),
+      nowMs: this.#view.wallMs(),
+      bytesBefore: stored?.value.length ?? 0,
+    });
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
-  }
-
-  /**
-   * Returns the object with every value except the newest rewritten with the new expiry. These
-   * values then survive the rewrite of the newest value, which supersedes all previous siblings.
-   */
-  #rewriteOlderSiblings(
-    known: StoredObject,
-    { seen, expiresAt }: NewExpiry,
-    keepsOrigins: boolean,
-  ): StoredObject {
-    if (known.siblings.length < 2) return known;
-    const [, ...others] = liveSiblings(known, this.#view.wallMs());
-    const replaced = others.filter(({ dot }) => covers(seen, dot)).reverse();
-    return replaced.reduce((object, old) => {
-      const [dot, time] = [this.#actor.nextDot(), this.nextTime()];
-      const sibling = { dot, time, expiresAt, isTombstone: false, value: old.value };
-      const origin = keepsOrigins && { origin: originOf(old) };
-      return writeSibling(object, EMPTY_VECTOR, { ...sibling, ...origin });
-    }, known);
   }
 
   #successor(
@@ -690,7 +656,8 @@ export class Replica {
     at: KeyAt,
     incoming: Buffer,
     stored: Stored | undefined,
-    neededHints: readonly NeededHint[] = NO_HINTS,
+    neededHints: readonly NeededHint[],
+    use?: SpaceUse,
   ): Merged {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
@@ -708,7 +675,7 @@ export class Replica {
     if (stored === undefined && merged !== theirs) this.onWidened?.(at);
     const encoded = merged === theirs ? incoming : encodeObject(merged);
     const before = stored === undefined ? EMPTY_OBJECT : ours;
-    const step = { before, after: merged, encoded };
+    const step = { before, after: merged, encoded, use };
     const { sequence, durable } = isNew
       ? this.#put(keyspace, at, step, neededHints)
       : this.#writer.putHints(this.#time, neededHints);

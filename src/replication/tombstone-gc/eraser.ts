@@ -7,6 +7,7 @@ import { messageOf } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import { nodeNumberOf } from '../../causality/dot.ts';
 import { readVersion } from '../../causality/object-format.ts';
+import { LOG } from '../../causality/position.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
 import { CUT, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
 import { sleep } from '../../host/host.ts';
@@ -179,7 +180,7 @@ export class Eraser {
     const watermark = watermarks.watermarkOf(slot);
     const primaries = view.primaries(view.keyspace(slot.keyspace, slot.slot), slot.slot);
     const outsiders = context.filter((entry) => {
-      if (entry.actor === CUT || descends(watermark, [entry])) return false;
+      if (entry.actor === CUT || entry.actor === LOG || descends(watermark, [entry])) return false;
       return !primaries.some((member) => view.nodeNumber(member) === nodeNumberOf(entry.actor));
     });
     // The next round can cover dots of primaries, so only outsiders are a reason to back off.

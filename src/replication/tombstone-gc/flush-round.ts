@@ -6,6 +6,7 @@
 //   1. begin   every member starts to record the slots that are written to
 //   2. again   every member reports its last dot; a member that receives a later write records its
 //              slot, because all members were recording before any member reported
+//      fence   if the keyspace has a log, every member ends all its terms so far
 //   3. flush   every member raises the watermarks of all slots and drops the slots, except the
 //              recorded slots, in which it keeps the later writes
 //
@@ -17,6 +18,7 @@
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
+import { contextUpTo, lastPositionOf } from '../../causality/position.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
@@ -135,7 +137,7 @@ export async function flushKeyspace(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
-  former: VersionVector,
+  { former, hasLog }: { readonly former: VersionVector; readonly hasLog: boolean },
 ): Promise<boolean> {
   const begun = await collectPositions(sendRequest, members, () => ({
     kind: 'begin-flush',
@@ -148,7 +150,9 @@ export async function flushKeyspace(
     return { kind: 'begin-flush', keyspace, token: token(index) };
   });
   if (reached === undefined) return false;
-  const positioned = reached.map(({ last }) => ({ last, watermark: EMPTY_VECTOR }));
+  const logged = hasLog ? await fenceLog(sendRequest, members, keyspace) : EMPTY_VECTOR;
+  if (logged === undefined) return false;
+  const positioned = reached.map(({ last }) => ({ last, watermark: logged }));
   const watermark = mergeVectors(raisedWatermark(positioned), former);
   const answers = await Promise.all(
     members.map((member, index) => {
@@ -156,6 +160,27 @@ export async function flushKeyspace(
     }),
   );
   return answers.every((response) => response.kind === 'flushed');
+}
+
+/**
+ * Returns a context that covers all logged writes of the keyspace and no future ones, or undefined if
+ * a member does not respond. The groups have different positions, so all continue in a later term.
+ */
+async function fenceLog(
+  sendRequest: SendRequest,
+  members: readonly MemberIndex[],
+  keyspace: KeyspaceNumber,
+): Promise<VersionVector | undefined> {
+  const fence = async (term: number) => {
+    const request = { kind: 'log-fence', keyspace, term } as const;
+    const answers = await Promise.all(members.map((member) => sendRequest(member, request)));
+    const terms = answers.flatMap((each) => (each.kind === 'log-fenced' ? [each.term] : []));
+    return terms.length < answers.length ? undefined : Math.max(...terms);
+  };
+  const term = await fence(0);
+  if (term === 0) return EMPTY_VECTOR;
+  if (term === undefined || (await fence(term)) === undefined) return undefined;
+  return contextUpTo(lastPositionOf(term));
 }
 
 /** Returns the last dot of each member, or undefined if any member does not respond. */

@@ -22,12 +22,15 @@
 // copy. So all primaries have the write after step 2. If a copy no longer had the key, the
 // watermark that its primary reported covers the write, because a slot is in only one round at a
 // time.
+//
+// The watermark also covers the log up to the highest position that a primary has applied or
+// skipped, because some primary has then applied every entry up to it. It must not cover a position
+// that is only logged: that write would be taken for obsolete when it is applied.
 
 import { assert } from '../../base/assert.ts';
-import { fanOut } from '../../base/fan-out.ts';
 import type { Slot } from '../../base/ids.ts';
-import { SlotSet } from '../../base/slot-set.ts';
 import { type Dot, nodeNumberOf } from '../../causality/dot.ts';
+import { contextUpTo } from '../../causality/position.ts';
 import {
   descends,
   EMPTY_VECTOR,
@@ -40,8 +43,6 @@ import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { PurgeOpened, SlotWatermark } from '../../protocol/purge-messages.ts';
-import { intentKeyOf } from '../leader/intent.ts';
-import { leadersOf } from '../leader/leadership.ts';
 import { SLOTS_PER_MESSAGE } from '../repair/slot-repair.ts';
 import {
   SnapshotComparison,
@@ -76,8 +77,6 @@ const LARGE_SLOT_MISMATCHES = 12;
  */
 const REPAIR_MS_MAX = 1_000;
 
-const TERM_READ_CONCURRENCY = 64;
-
 export class PurgeRound {
   readonly #dependencies: RoundDependencies;
   readonly #task: RoundTask;
@@ -101,17 +100,15 @@ export class PurgeRound {
 
   async #decide(): Promise<Decision> {
     const { context, member } = this.#dependencies;
-    const termsBefore = await this.#readAgreedTerms(this.#task.slots);
-    const opened = await this.#open([...termsBefore.keys()]);
+    const opened = await this.#open(this.#task.slots);
     if (opened === undefined) return NOTHING;
     // No reported dot is later than this time, and step 2 gives this node every earlier write.
     const openedTime = context.replica.time;
     const watermarks = watermarksAfter(opened);
-    const termsAfter = await this.#readAgreedTerms([...watermarks.keys()]);
     // All primaries must erase the same keys, or their digests would differ. So if any primary has
     // to scan a slot, the slot waits until all primaries scan it.
     const unindexed = new Set(opened.flatMap((each) => each.unindexed));
-    const open = [...termsAfter.keys()].filter((at) => termsAfter.get(at) === termsBefore.get(at));
+    const open = [...watermarks.keys()];
     const { number } = this.#task.keyspace;
     const swept = member.sweeps.choose(number, unindexed.intersection(new Set(open)));
     const agreed = await this.#compare(open.filter((at) => swept.has(at) || !unindexed.has(at)));
@@ -148,42 +145,6 @@ export class PurgeRound {
       }),
     );
     await member.whenErased(keyspace.number, decision.slots);
-  }
-
-  /**
-   * Returns the slots for which all primaries of a linearizable keyspace have promised the same
-   * term, mapped to that term. After that promise, no node can create a write in an earlier term.
-   * Otherwise the round could miss such a write, and a late copy of it would undo a delete that the
-   * round has erased.
-   */
-  async #readAgreedTerms(slots: readonly Slot[]): Promise<Map<Slot, number>> {
-    const { sendRequest, context } = this.#dependencies;
-    const { keyspace, primaries } = this.#task;
-    const terms = new Map(slots.map((slot) => [slot, 0]));
-    if (!keyspace.isLinearizable || slots.length === 0) return terms;
-    const bits = SlotSet.of(slots).toBits();
-    const request = { kind: 'read-terms', keyspace: keyspace.number, slots: bits } as const;
-    const promised: Map<Slot, number>[] = [];
-    for (const response of await Promise.all(
-      primaries.map((member) => sendRequest(member, request)),
-    )) {
-      if (response.kind !== 'promises') return new Map();
-      promised.push(new Map(response.terms.map(({ slot, term }) => [slot, term])));
-    }
-    const unequal: Slot[] = [];
-    for (const slot of slots) {
-      const [first = 0, ...others] = promised.map((each) => each.get(slot) ?? 0);
-      terms.set(slot, first);
-      if (others.some((term) => term !== first)) unequal.push(slot);
-    }
-    for (const slot of unequal) terms.delete(slot);
-    // A read propagates the leader's term to all primaries that have missed it.
-    await fanOut(unequal, TERM_READ_CONCURRENCY, (slot) => {
-      const [leader] = leadersOf(context.view, keyspace, slot) as [MemberIndex];
-      const key = intentKeyOf(slot);
-      return sendRequest(leader, { kind: 'coordinate-get', keyspace: keyspace.number, key });
-    });
-    return terms;
   }
 
   /**
@@ -304,7 +265,9 @@ const NOTHING: Decision = { slots: [], swept: [], nowMs: 0 };
 
 /** Returns the new watermarks of the slots that all primaries have opened. */
 function watermarksAfter(opened: readonly PurgeOpened[]): Map<Slot, VersionVector> {
-  const dots = raisedWatermark(opened.map(({ last }) => ({ last, watermark: EMPTY_VECTOR })));
+  const dots = raisedWatermark(
+    opened.map(({ last, position }) => ({ last, watermark: contextUpTo(position) })),
+  );
   let watermarks: Map<Slot, VersionVector> | undefined;
   for (const { slots } of opened) {
     const common = new Map<Slot, VersionVector>();

@@ -58,14 +58,17 @@ export class RoundMember {
   readonly sweeps: SweepPace;
   readonly #context: ReplicationContext;
   readonly #eraser: Eraser;
+  readonly #appliedIn: (at: SlotAt) => number;
   /** Maps keyspace × SLOT_COUNT + slot to the round that the slot is in. */
   readonly #rounds = new Map<number, OpenRound>();
   readonly #byToken = new Map<number, OpenRound>();
   /** The slots whose watermarks are being raised or whose keys are being erased. */
   readonly #busy = new Map<number, Promise<void>>();
 
-  constructor(context: ReplicationContext) {
+  /** `appliedIn` is ReplicatedLog.appliedIn(). */
+  constructor(context: ReplicationContext, appliedIn: (at: SlotAt) => number) {
     this.#context = context;
+    this.#appliedIn = appliedIn;
     this.sweeps = new SweepPace(context);
     this.#eraser = new Eraser(context, this.counters, this.sweeps);
   }
@@ -82,10 +85,6 @@ export class RoundMember {
     replica.learnContext(request.watermark);
     if (actor.isStale) await actor.renewed();
     const last = actor.skipAhead();
-    // A transaction whose intent has an earlier dot may not have written its keys yet. The round
-    // must see those writes, because it erases the intent.
-    const lockedSlots = replica.lockedSlots(keyspace).intersection(new Set(request.slots));
-    await Promise.all([...lockedSlots].map((slot) => replica.whenWritten({ keyspace, slot })));
     const own: SlotAt[] = [];
     const confirmed: SlotAt[] = [];
     for (const slot of request.slots) {
@@ -119,7 +118,9 @@ export class RoundMember {
       return { slot: at.slot, watermark: watermarks.watermarkOf(at) };
     });
     const opened = { kind: 'purge-opened', token: round.token, last, erasableMs } as const;
-    return { ...opened, slots: reported, unindexed, outsiders };
+    // All slots of a round have the same primaries, and therefore the same log.
+    const position = slots[0] === undefined ? 0 : this.#appliedIn(slots[0]);
+    return { ...opened, position, slots: reported, unindexed, outsiders };
   }
 
   /**

@@ -10,6 +10,7 @@ import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import { fallbackCoordinators } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
+import { LogStore } from '../log/log-store.ts';
 import type { DigestSnapshots } from '../repair/digest-snapshots.ts';
 import { PacedWindow } from '../repair/paced-window.ts';
 import { SlotRepair } from '../repair/slot-repair.ts';
@@ -349,6 +350,7 @@ export interface PurgeState {
   readonly expiring: ExpiringKeys;
   /** The promised terms, which are stored in the same keyspace as the purge records. */
   readonly terms: TermStore;
+  readonly logs: LogStore;
   /** The slots for which some of this state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
 }
@@ -365,14 +367,16 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
   const terms = new TermStore(engine);
+  const logs = new LogStore(engine);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
+    if (record === undefined) logs.load(entry);
     if (record === undefined) terms.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
     else if (record.kind === 'mark') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
-  return { watermarks, dead, expiring: new ExpiringKeys(context, dead), terms, unreadable };
+  return { watermarks, dead, expiring: new ExpiringKeys(context, dead), terms, logs, unreadable };
 }
 
 /**

@@ -1,0 +1,193 @@
+// The commands that a leader executes and their results, with the encoding in which `log-execute`
+// and `log-executed` carry them (log-messages.ts).
+
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { ERROR_CODES, KvorumError } from '../base/errors.ts';
+import type { Slot } from '../base/ids.ts';
+import type { ProgramOutcome } from './execution.ts';
+import { oneOf, readMany, readSlot } from './field-codec.ts';
+import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
+import {
+  readGetOutcome,
+  readReceipt,
+  readWriteOutcome,
+  writeGetOutcome,
+  writeReceipt,
+  writeWriteOutcome,
+} from './outcome-codec.ts';
+import type { GetOutcome, NoResponse, WriteOutcome, WriteRequest } from './request.ts';
+
+export type Command =
+  | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
+  | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
+  | { readonly kind: 'program'; readonly slot: Slot; readonly program: Buffer }
+  | Barrier;
+
+/**
+ * Waits until the group has settled an entry whose epoch is at least `epoch` and whose position is
+ * greater than `above`. All earlier entries are then settled too, and no later leader acts on an
+ * earlier topology.
+ */
+export interface Barrier {
+  readonly kind: 'barrier';
+  readonly epoch: number;
+  readonly above: number;
+}
+
+export type Result =
+  | Exclude<GetOutcome, NoResponse>
+  | Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>
+  | (Extract<ProgramOutcome, { kind: 'executed' }> & { readonly isDeclined: boolean })
+  /** The barrier was passed by an entry with this position. */
+  | { readonly kind: 'passed'; readonly position: number }
+  /** The command was rejected, and nothing was written. */
+  | { readonly kind: 'failed'; readonly error: KvorumError }
+  | { readonly kind: Unfinished };
+
+/**
+ * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
+ * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect.
+ */
+type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown';
+
+export interface ForwardedCommand {
+  readonly command: Command;
+  /** Commands with the same number are executed in order. They are adjacent in their message. */
+  readonly stream: number;
+  /** The time after `sentMs` at which the command must no longer be logged. */
+  readonly leftMs: number;
+  /** The highest term in which the command may be executed. */
+  readonly termMax: number;
+  /** The data center of the node that the client is connected to. */
+  readonly home: string;
+}
+
+const COMMANDS = ['get', 'write', 'program', 'barrier'] as const;
+const RESULTS = [
+  ...(['read', 'wrote', 'executed', 'passed', 'failed'] as const),
+  ...(['refused', 'late', 'skipped', 'unknown'] as const),
+] as const;
+const HAS_RECEIPT = 1;
+const IS_DECLINED = 2;
+const SETTLED = Promise.resolve();
+
+export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
+  const w = new ByteWriter(128 * commands.length);
+  w.varint(commands.length);
+  let lastHome = '';
+  for (const { command, stream, leftMs, termMax, home } of commands) {
+    w.varint(stream);
+    w.varint(leftMs);
+    w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
+    // Nearly all commands of a message have the same home.
+    w.u8(Number(home !== lastHome));
+    if (home !== lastHome) w.text(home);
+    lastHome = home;
+    writeCommand(w, command);
+  }
+  return w.view();
+}
+
+/** Throws BAD_BYTES. The commands contain views of `bytes`. */
+export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
+  const r = new ByteReader(bytes);
+  let home = '';
+  const commands = readMany(r, () => {
+    const [stream, leftMs, term] = [r.varint(), r.varint(), r.varint()];
+    if (r.u8() === 1) home = r.text();
+    const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
+    return { stream, leftMs, termMax, home, command: readCommand(r) };
+  });
+  r.end();
+  return commands;
+}
+
+function writeCommand(w: ByteWriter, command: Command): void {
+  w.u8(COMMANDS.indexOf(command.kind));
+  if (command.kind === 'barrier') {
+    w.varint(command.epoch);
+    w.varint(command.above);
+    return;
+  }
+  w.u16(command.slot);
+  if (command.kind === 'write') writeWriteRequest(w, command.request);
+  else w.bytes(command.kind === 'get' ? command.key : command.program);
+}
+
+function readCommand(r: ByteReader): Command {
+  const kind = oneOf(COMMANDS, r.u8(), 'command');
+  if (kind === 'barrier') return { kind, epoch: r.varint(), above: r.varint() };
+  const slot = readSlot(r);
+  if (kind === 'write') return { kind, slot, request: readWriteRequest(r) };
+  return kind === 'get' ? { kind, slot, key: r.bytes() } : { kind, slot, program: r.bytes() };
+}
+
+export function encodeResults(results: readonly Result[]): Buffer {
+  const w = new ByteWriter(160 * results.length);
+  w.varint(results.length);
+  for (const result of results) writeResult(w, result);
+  return w.view();
+}
+
+/** Throws BAD_BYTES. The results contain views of `bytes`. */
+export function decodeResults(bytes: Buffer): Result[] {
+  const r = new ByteReader(bytes);
+  const results = readMany(r, readResult);
+  r.end();
+  return results;
+}
+
+function writeResult(w: ByteWriter, result: Result): void {
+  switch (result.kind) {
+    case 'found':
+    case 'missing':
+      w.u8(RESULTS.indexOf('read'));
+      writeGetOutcome(w, result);
+      return;
+    case 'ok':
+    case 'condition-failed':
+      w.u8(RESULTS.indexOf('wrote'));
+      writeWriteOutcome(w, result);
+      return;
+  }
+  w.u8(RESULTS.indexOf(result.kind));
+  if (result.kind === 'passed') w.varint(result.position);
+  else if (result.kind === 'executed') {
+    w.u8((result.receipt ? HAS_RECEIPT : 0) | (result.isDeclined ? IS_DECLINED : 0));
+    if (result.receipt) writeReceipt(w, result.receipt);
+    w.bytes(result.result);
+  } else if (result.kind === 'failed') {
+    w.u8(ERROR_CODES.indexOf(result.error.code));
+    w.text(result.error.message);
+    w.text(result.error.fix);
+  }
+}
+
+function readResult(r: ByteReader): Result {
+  const kind = oneOf(RESULTS, r.u8(), 'result');
+  switch (kind) {
+    case 'read': {
+      const outcome = readGetOutcome(r);
+      return outcome.kind === 'no-answer' ? { kind: 'late' } : outcome;
+    }
+    case 'wrote': {
+      const outcome = readWriteOutcome(r);
+      if (outcome.kind === 'condition-failed') return outcome;
+      if (outcome.kind !== 'ok') return { kind: 'unknown' };
+      return { ...outcome, receipt: { ...outcome.receipt, settled: SETTLED } };
+    }
+    case 'executed': {
+      const flags = r.u8();
+      const receipt = flags & HAS_RECEIPT ? { ...readReceipt(r), settled: SETTLED } : undefined;
+      return { kind, receipt, isDeclined: (flags & IS_DECLINED) !== 0, result: r.bytes() };
+    }
+    case 'passed':
+      return { kind, position: r.varint() };
+    case 'failed': {
+      const code = oneOf(ERROR_CODES, r.u8(), 'error');
+      return { kind, error: new KvorumError(code, r.text(), r.text()) };
+    }
+    default:
+      return { kind };
+  }
+}

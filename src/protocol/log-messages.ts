@@ -1,0 +1,285 @@
+// The messages of the replicated log (replication/log/), with the encoding of their fields.
+// message-codec.ts encodes their kinds. They require the capability `replicated-log`.
+
+import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
+import type { KeyspaceNumber } from '../base/ids.ts';
+import type { MemberIndex } from './addressing.ts';
+import { readKeyspace, readMany } from './field-codec.ts';
+
+/** Names a replica group: the slots of a keyspace that have this set of primaries. */
+export interface GroupId {
+  readonly keyspace: KeyspaceNumber;
+  /** In ascending order. */
+  readonly members: readonly MemberIndex[];
+}
+
+export interface LogEntry {
+  /** The position of the entry's last write. An entry without writes has a position of its own. */
+  readonly position: number;
+  /** The epoch of the topology in which the group had the entry's slots. It never decreases. */
+  readonly epoch: number;
+  /** The written keys with their complete objects, in the format of batch-items.ts. */
+  readonly items: Buffer;
+}
+
+export type LogRequest =
+  | VoteRequest
+  | AppendRequest
+  | CheckRequest
+  | ExecuteRequest
+  /** Fetches the next part of a long `log-executed`. Reply: `log-executed`. */
+  | { readonly kind: 'log-results'; readonly token: number }
+  /** Reads the state of the groups that sender and receiver share. Reply: `log-states`. */
+  | { readonly kind: 'log-state' }
+  /**
+   * Ends all terms of the keyspace up to `term` on the receiver. With 0 it only reads. Reply:
+   * `log-fenced`, once the receiver durably refuses these terms and leads in none of them.
+   */
+  | { readonly kind: 'log-fence'; readonly keyspace: KeyspaceNumber; readonly term: number };
+
+/** Requests a vote, or asks whether the receiver would give it. Reply: `log-voted`. */
+export interface VoteRequest extends GroupId {
+  readonly kind: 'log-vote';
+  /** 0 for a pre-vote, which changes nothing. */
+  readonly term: number;
+  /** The last position in the candidate's log. */
+  readonly last: number;
+}
+
+/** Replicates entries. Reply: `log-appended`, once they and all applied objects are durable. */
+export interface AppendRequest extends GroupId {
+  readonly kind: 'log-append';
+  readonly term: number;
+  /** The position that precedes the entries. */
+  readonly previous: number;
+  /** Whether the leader has trimmed what precedes the entries, so that the follower may skip it. */
+  readonly maySkip: boolean;
+  /** The epoch of the leader's last entry, which a follower that skips entries must not miss. */
+  readonly epoch: number;
+  readonly committed: number;
+  /** The position up to which a majority has durably applied the log. */
+  readonly settled: number;
+  readonly entries: readonly LogEntry[];
+}
+
+/** Confirms the term, and asks for writes that the leader is missing. Reply: `log-checked`. */
+export interface CheckRequest extends GroupId {
+  readonly kind: 'log-check';
+  readonly term: number;
+  /** Keys with the contexts that the leader has read, in the format of batch-items.ts. */
+  readonly items: Buffer;
+}
+
+/** Forwards commands towards the leader. It is executed at most once. Reply: `log-executed`. */
+export interface ExecuteRequest extends GroupId {
+  readonly kind: 'log-execute';
+  /** See Sent in messages.ts. */
+  readonly sentMs: number;
+  /** How many nodes have relayed the commands so far. */
+  readonly hops: number;
+  /** The encoding is in log-commands.ts. */
+  readonly commands: Buffer;
+}
+
+export type LogReply =
+  | VoteReply
+  | AppendReply
+  | CheckReply
+  | ExecuteReply
+  | { readonly kind: 'log-states'; readonly groups: readonly GroupState[] }
+  /** `term` is the highest term of the keyspace that the node knows. */
+  | { readonly kind: 'log-fenced'; readonly term: number };
+
+interface MemberReply {
+  /** The highest term that the member has promised. */
+  readonly term: number;
+  /** False if the member may have lost promises or data; see log/majority.ts. */
+  readonly isTrusted: boolean;
+}
+
+export interface VoteReply extends MemberReply {
+  readonly kind: 'log-voted';
+  readonly isGranted: boolean;
+  /** The live leader, as far as the member knows. */
+  readonly leader: MemberIndex | undefined;
+}
+
+export interface AppendReply extends MemberReply {
+  readonly kind: 'log-appended';
+  /** Whether the follower's log agrees with the leader's up to the last of the sent entries. */
+  readonly isMatched: boolean;
+  readonly applied: number;
+}
+
+export interface CheckReply extends MemberReply {
+  readonly kind: 'log-checked';
+  /** How many of the items were checked. The leader sends the others again. */
+  readonly count: number;
+  /** The objects whose contexts the leader's do not cover, in the format of batch-items.ts. */
+  readonly newer: Buffer;
+}
+
+export interface ExecuteReply {
+  readonly kind: 'log-executed';
+  /** The leader and its term, as far as the node knows. */
+  readonly leader: MemberIndex | undefined;
+  readonly term: number;
+  /** The results (log-commands.ts), or a part of them. */
+  readonly results: Buffer;
+  /** The token with which `log-results` fetches the next part; 0 after the last part. */
+  readonly token: number;
+}
+
+export interface GroupState extends GroupId {
+  readonly term: number;
+  readonly last: number;
+}
+
+export function writeLogRequest(w: ByteWriter, request: LogRequest): void {
+  if (request.kind === 'log-state') return;
+  if (request.kind === 'log-results') {
+    w.u32(request.token);
+    return;
+  }
+  if (request.kind === 'log-fence') {
+    w.u8(request.keyspace);
+    w.varint(request.term);
+    return;
+  }
+  writeGroupId(w, request);
+  if (request.kind === 'log-execute') {
+    w.varint(request.sentMs);
+    w.u8(request.hops);
+    w.bytes(request.commands);
+    return;
+  }
+  w.varint(request.term);
+  if (request.kind === 'log-vote') {
+    w.varint(request.last);
+    return;
+  }
+  if (request.kind === 'log-check') {
+    w.bytes(request.items);
+    return;
+  }
+  w.varint(request.previous);
+  w.u8(Number(request.maySkip));
+  w.varint(request.epoch);
+  w.varint(request.committed);
+  w.varint(request.settled);
+  w.varint(request.entries.length);
+  for (const entry of request.entries) writeEntry(w, entry);
+}
+
+export function readLogRequest(r: ByteReader, kind: LogRequest['kind']): LogRequest {
+  if (kind === 'log-state') return { kind };
+  if (kind === 'log-results') return { kind, token: r.u32() };
+  if (kind === 'log-fence') return { kind, keyspace: readKeyspace(r), term: r.varint() };
+  const { keyspace, members } = readGroupId(r);
+  if (kind === 'log-execute') {
+    return { kind, keyspace, members, sentMs: r.varint(), hops: r.u8(), commands: r.bytes() };
+  }
+  const term = r.varint();
+  if (kind === 'log-vote') return { kind, keyspace, members, term, last: r.varint() };
+  if (kind === 'log-check') return { kind, keyspace, members, term, items: r.bytes() };
+  return {
+    kind,
+    keyspace,
+    members,
+    term,
+    previous: r.varint(),
+    maySkip: r.u8() === 1,
+    epoch: r.varint(),
+    committed: r.varint(),
+    settled: r.varint(),
+    entries: readMany(r, readEntry),
+  };
+}
+
+export function writeLogReply(w: ByteWriter, reply: LogReply): void {
+  if (reply.kind === 'log-states') {
+    w.varint(reply.groups.length);
+    for (const group of reply.groups) {
+      writeGroupId(w, group);
+      w.varint(group.term);
+      w.varint(group.last);
+    }
+    return;
+  }
+  w.varint(reply.term);
+  if (reply.kind === 'log-fenced') return;
+  if (reply.kind === 'log-executed') {
+    writeMember(w, reply.leader);
+    w.u32(reply.token);
+    w.bytes(reply.results);
+    return;
+  }
+  w.u8(Number(reply.isTrusted));
+  if (reply.kind === 'log-voted') {
+    w.u8(Number(reply.isGranted));
+    writeMember(w, reply.leader);
+    return;
+  }
+  if (reply.kind === 'log-appended') {
+    w.u8(Number(reply.isMatched));
+    w.varint(reply.applied);
+    return;
+  }
+  w.varint(reply.count);
+  w.bytes(reply.newer);
+}
+
+export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
+  if (kind === 'log-states') {
+    const groups = readMany(r, () => ({ ...readGroupId(r), term: r.varint(), last: r.varint() }));
+    return { kind, groups };
+  }
+  const term = r.varint();
+  if (kind === 'log-fenced') return { kind, term };
+  if (kind === 'log-executed') {
+    return { kind, term, leader: readMember(r), token: r.u32(), results: r.bytes() };
+  }
+  const isTrusted = r.u8() === 1;
+  if (kind === 'log-voted') {
+    return { kind, term, isTrusted, isGranted: r.u8() === 1, leader: readMember(r) };
+  }
+  if (kind === 'log-appended') {
+    return { kind, term, isTrusted, isMatched: r.u8() === 1, applied: r.varint() };
+  }
+  return { kind, term, isTrusted, count: r.varint(), newer: r.bytes() };
+}
+
+export function writeGroupId(w: ByteWriter, { keyspace, members }: GroupId): void {
+  w.u8(keyspace);
+  w.varint(members.length);
+  for (const member of members) w.varint(member);
+}
+
+/** Throws BAD_BYTES. */
+export function readGroupId(r: ByteReader): GroupId {
+  const keyspace = readKeyspace(r);
+  const members = readMany(r, (each) => each.varint());
+  if (members.length === 0 || members.some((each, i) => i > 0 && each <= members[i - 1]!)) {
+    throw badBytes('the members of a replica group are missing or not in ascending order');
+  }
+  return { keyspace, members };
+}
+
+export function writeEntry(w: ByteWriter, { position, epoch, items }: LogEntry): void {
+  w.varint(position);
+  w.varint(epoch);
+  w.bytes(items);
+}
+
+export function readEntry(r: ByteReader): LogEntry {
+  return { position: r.varint(), epoch: r.varint(), items: r.bytes() };
+}
+
+function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {
+  w.varint(member === undefined ? 0 : member + 1);
+}
+
+function readMember(r: ByteReader): MemberIndex | undefined {
+  const number = r.varint();
+  return number === 0 ? undefined : number - 1;
+}

@@ -1,0 +1,322 @@
+// One run of a turn: the writes of its commands on top of what the turn has read. Nothing leaves a
+// draft until the executor logs it, so a draft can be thrown away and made again.
+
+import { ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import type { Dot } from '../../causality/dot.ts';
+import { encodeObject } from '../../causality/object-format.ts';
+import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
+import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import type { WriteOrder } from '../../causality/successor.ts';
+import type { Merger } from '../../merge/merger.ts';
+import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type {
+  GetOutcome,
+  NoResponse,
+  Receipt,
+  WriteOutcome,
+  WriteReceipt,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
+import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { type Author, type DecidedWrite, mayOrder, nextObject } from '../replica/next-object.ts';
+import { ITEM_HEAD_BYTES, writeItem } from './items.ts';
+import {
+  type KeyRead,
+  nameOfKey,
+  type TurnReads,
+  type Writes,
+  type Written,
+} from './turn-reads.ts';
+
+/** Maximum size of the objects that one turn has read. */
+export const READ_BYTES_MAX = 256 * 1024 * 1024;
+/** The servers accept shorter keys. This is the limit of the format. */
+const KEY_BYTES_MAX = 2 ** 16 - 1;
+const NO_VALUE = Buffer.alloc(0);
+
+export interface DraftOptions {
+  readonly context: ReplicationContext;
+  readonly merger: Merger;
+  readonly keyspace: Keyspace;
+  readonly reads: TurnReads;
+  /** The last position in the log. */
+  readonly position: number;
+  /** Which acknowledged writes the check is certain to find. */
+  readonly coverage: ReadCoverage;
+  /** The error for writes that need disk space, if the group has none. */
+  readonly diskFull: KvorumError | undefined;
+  /** The receipts are completed when the turn is checked and applied. */
+  readonly readReceipt: Receipt;
+  readonly writeReceipt: WriteReceipt;
+}
+
+export class Draft implements Author {
+  readonly nowMs: number;
+  /** The position of the last write. */
+  position: number;
+  /** Size of the entry. */
+  bytes = 0;
+  /** Whether the draft rests on a key that is not known yet, and must be made again. */
+  isIncomplete = false;
+  /** Why the current command must fail as a whole, even if it goes on. */
+  failure: KvorumError | undefined;
+  readonly #options: DraftOptions;
+  readonly #writes = new Map<string, Written>();
+  /** The writes of the current command, each with what it has replaced. */
+  #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
+  #bytesBefore = 0;
+
+  constructor(options: DraftOptions) {
+    this.#options = options;
+    this.nowMs = options.context.view.wallMs();
+    this.position = options.position;
+  }
+
+  get writes(): Writes {
+    return this.#writes;
+  }
+
+  get writeReceipt(): WriteReceipt {
+    return this.#options.writeReceipt;
+  }
+
+  /** Whether the current command has written anything. */
+  get hasWritten(): boolean {
+    return this.#undo.length > 0;
+  }
+
+  beginCommand(): void {
+    this.#undo = [];
+    this.#bytesBefore = this.bytes;
+    this.failure = undefined;
+  }
+
+  /** Undoes the writes of the current command after the first `count`. */
+  undoTo(count: number): void {
+    for (const { name, before } of this.#undo.splice(count).reverse()) this.#put(name, before);
+  }
+
+  checkpoint(): () => void {
+    const { length } = this.#undo;
+    return () => this.undoTo(length);
+  }
+
+  nextDot(): Dot {
+    if (this.position === lastPositionOf(termOf(this.#options.position))) {
+      throw this.#fail('makes too many writes');
+    }
+    this.position += 1;
+    return { actor: LOG, counter: this.position };
+  }
+
+  nextTime(): number {
+    const { context, keyspace } = this.#options;
+    return keyspace.isLinearizable ? this.position : context.replica.nextTime();
+  }
+
+  /** Starts to read a key, and returns whether it is known already. */
+  prefetch(slot: Slot, key: Buffer): boolean {
+    const read = this.#options.reads.read(nameOfKey(key), slot, key);
+    return read.object !== undefined && this.#mergedOf(read) !== undefined;
+  }
+
+  /** Returns the current object of a key. */
+  objectOf(slot: Slot, key: Buffer): StoredObject {
+    return this.#current(this.#read(slot, key));
+  }
+
+  get(slot: Slot, key: Buffer): Exclude<GetOutcome, NoResponse> {
+    const { keyspace, readReceipt } = this.#options;
+    const read = this.#read(slot, key);
+    const object = this.#settled(read);
+    const { context } = object;
+    const token = keyspace.isLinearizable ? latestOf(object)?.time : undefined;
+    const receipt = token === undefined ? readReceipt : { ...readReceipt, token };
+    const shown = this.#shown(read, object);
+    if (shown.values.length === 0) return { kind: 'missing', context, receipt };
+    return { kind: 'found', context, receipt, ...shown };
+  }
+
+  /**
+   * Applies a write. The writes of a program depend on everything that it has read, so none of them
+   * is blind. Throws the errors of decide() and nextObject(), and has then changed nothing.
+   */
+  write(
+    slot: Slot,
+    request: WriteRequest,
+    isInProgram: boolean,
+  ): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }> {
+    const { coverage, keyspace, writeReceipt } = this.#options;
+    const read = this.#read(slot, request.key);
+    const known = this.#settled(read);
+    const isExact = coverage === 'all' || (isInProgram && coverage === 'all-but-sloppy');
+    const decideOn = isExact ? decide : decideOnStaleCopy;
+    const shown = this.#asDecidedOn(read, known, request);
+    const decision = decideOn(keyspace, shown, request, this.nowMs);
+    if (decision.kind === 'condition-failed') return decision;
+    const { previous } = decision;
+    const isMiss = request.change.kind === 'delete' && previous === undefined;
+    const order = isInProgram && !isMiss ? 'derived' : orderOf(request, previous, coverage);
+    // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
+    const effect = shown === known ? decision.effect : undefined;
+    // The value of a put may be a view of a buffer that its caller reuses.
+    const value = request.change.kind === 'put' ? Buffer.from(decision.value) : decision.value;
+    const { dot, object } = this.#store(read, { ...decision, effect, value }, order);
+    // A delete that found no value has deleted nothing, even if it has written a tombstone.
+    if (isMiss) return { kind: 'condition-failed', previous };
+    const receipt = keyspace.isLinearizable
+      ? { ...writeReceipt, token: dot.counter }
+      : writeReceipt;
+    return { kind: 'ok', dot, context: object.context, previous, receipt };
+  }
+
+  /** Replaces the value of a key, or deletes it if `put` is undefined. */
+  replace(
+    slot: Slot,
+    key: Buffer,
+    put: { readonly value: Buffer; readonly expiresAt: number } | undefined,
+    order: WriteOrder,
+  ): void {
+    const read = this.#read(slot, key);
+    const { context: seen } = this.#current(read);
+    const { value = NO_VALUE, expiresAt = 0 } = put ?? {};
+    const isTombstone = put === undefined;
+    this.#store(
+      read,
+      { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined },
+      order,
+    );
+  }
+
+  /** Adds a key to the entry as it is, so that a majority gets it. */
+  replicate(slot: Slot, key: Buffer): void {
+    const read = this.#read(slot, key);
+    const object = this.#current(read);
+    if (object.siblings.length === 0) return;
+    this.#record(read.name, { at: read.at, object, encoded: encodeObject(object) });
+  }
+
+  /** Returns the items of the entry. */
+  encode(): Buffer {
+    const w = new ByteWriter(this.bytes);
+    for (const { at, encoded } of this.#writes.values()) writeItem(w, at.slot, at.key, encoded);
+    return w.view();
+  }
+
+  #read(slot: Slot, key: Buffer): KeyRead {
+    const { position, reads } = this.#options;
+    if (key.length > KEY_BYTES_MAX) {
+      throw new KvorumError('KEY_TOO_LONG', `a key has ${key.length} bytes`, 'Use a shorter key.');
+    }
+    if (reads.bytes > READ_BYTES_MAX) throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
+    const read = reads.read(nameOfKey(key), slot, key);
+    if (read.object === undefined || reads.highestPosition > position) this.isIncomplete = true;
+    return read;
+  }
+
+  #current({ name, object }: KeyRead): StoredObject {
+    const { position, reads } = this.#options;
+    // An object that has seen later positions cannot be written in this term.
+    const before = reads.highestPosition > position ? undefined : object;
+    return this.#writes.get(name)?.object ?? before ?? EMPTY_OBJECT;
+  }
+
+  /**
+   * Returns the current object. In a linearizable keyspace, what a client learns must never be
+   * undone, so two kinds of state are first written to the log: an expiry, because the next leader's
+   * clock may be slower, and a version from before the log, which only a minority may have.
+   */
+  #settled(read: KeyRead): StoredObject {
+    const object = this.#current(read);
+    const latest = this.#options.keyspace.isLinearizable ? latestOf(object) : undefined;
+    if (latest === undefined) return object;
+    const isAlive = isLive(latest, this.nowMs);
+    if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;
+    this.replace(read.at.slot, read.at.key, isAlive ? latest : undefined, 'blind');
+    return this.#current(read);
+  }
+
+  /** Returns the values that clients see: the live siblings, after the keyspace's merge function. */
+  #shown(read: KeyRead, object: StoredObject): MergedValues {
+    if (this.#options.keyspace.merge !== undefined && object === read.object) {
+      const merged = this.#mergedOf(read);
+      if (merged !== undefined) return merged;
+      this.isIncomplete = true;
+    }
+    return { values: liveSiblings(object, this.nowMs) };
+  }
+
+  /** Returns undefined while the merge function runs on another thread. */
+  #mergedOf(read: KeyRead): MergedValues | undefined {
+    const { keyspace, merger, reads } = this.#options;
+    if (read.merged !== undefined) return read.merged;
+    const values = liveSiblings(read.object ?? EMPTY_OBJECT, this.nowMs);
+    if (values.length === 0 || keyspace.merge === undefined) return { values };
+    const merged = mergedValues(merger, keyspace, read.at, values);
+    if (merged instanceof Promise) reads.waitFor(merged.then((each) => (read.merged = each)));
+    else read.merged = merged;
+    return read.merged;
+  }
+
+  /** Returns the object on which a write is decided. Throws MERGE_FAILED. */
+  #asDecidedOn(read: KeyRead, known: StoredObject, request: WriteRequest): StoredObject {
+    const { change, condition, returnPrevious } = request;
+    const usesValue = change.kind === 'edit' || change.kind === 'expire' || returnPrevious === true;
+    if (this.#options.keyspace.merge === undefined || !usesValue) return known;
+    if (condition === 'unchanged') return known;
+    const { values, merge } = this.#shown(read, known);
+    if (merge?.kind === 'unmerged') throw mergeFailed(merge.why);
+    const siblings = values.map((value) => ({ ...value, isTombstone: false }));
+    return siblings.length === 0 ? known : { context: known.context, siblings };
+  }
+
+  #store(read: KeyRead, decision: DecidedWrite, order: WriteOrder) {
+    const { context, diskFull, keyspace } = this.#options;
+    const { at, name } = read;
+    if (diskFull !== undefined && !decision.isTombstone) throw (this.failure = diskFull);
+    const known = this.#current(read);
+    const hasOrder = !keyspace.isLinearizable && mayOrder(keyspace, known, true);
+    const next = nextObject(keyspace, known, decision, {
+      author: this,
+      order: hasOrder ? order : undefined,
+      mayCount: !keyspace.isLinearizable,
+      purgedTime: context.watermarks.coveredTime(at),
+      nowMs: this.nowMs,
+      bytesBefore: this.#writes.get(name)?.encoded.length ?? read.bytes,
+    });
+    this.#record(name, { at, object: next.object, encoded: next.encoded });
+    return next;
+  }
+
+  #record(name: string, written: Written): void {
+    const before = this.#writes.get(name);
+    if (this.bytes + sizeOf(written) - sizeOf(before) - this.#bytesBefore > PROGRAM_BYTES_MAX) {
+      throw this.#fail(`writes more than ${PROGRAM_BYTES_MAX} bytes`);
+    }
+    this.#undo.push({ name, before });
+    this.#put(name, written);
+  }
+
+  #put(name: string, written: Written | undefined): void {
+    this.bytes += sizeOf(written) - sizeOf(this.#writes.get(name));
+    if (written === undefined) this.#writes.delete(name);
+    else this.#writes.set(name, written);
+  }
+
+  #fail(what: string): KvorumError {
+    const fix = 'Nothing was written. Use fewer keys at a time.';
+    this.failure ??= new KvorumError('VALUE_TOO_LARGE', `a transaction or script ${what}`, fix);
+    return this.failure;
+  }
+}
+
+function sizeOf(written: Written | undefined): number {
+  if (written === undefined) return 0;
+  return ITEM_HEAD_BYTES + written.at.key.length + written.encoded.length;
+}

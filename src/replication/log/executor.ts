@@ -1,0 +1,294 @@
+// The leader of a group. It executes the queued jobs in turns (turn.ts) and logs one entry for each
+// turn. The next turn begins at once, on top of the entries that are not applied yet, so while one
+// turn is being checked, earlier turns are being committed and applied.
+//
+// Invariants:
+//
+// - Nothing is executed before this node has applied an entry of its own term, and thereby all
+//   entries of earlier leaders.
+// - No result leaves, not even that of a read or an error, before all entries that it may have seen
+//   are visible (replicator.ts).
+
+import { assert } from '../../base/assert.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { LogEntry } from '../../protocol/log-messages.ts';
+import {
+  countsTowardShare,
+  defaultRequirement,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import { Checker } from './check.ts';
+import type { Draft } from './draft.ts';
+import { type Group, type Leadership, LOG_BYTES_MAX } from './group.ts';
+import type { Job } from './job.ts';
+import { epochOf, lastOf } from './log-state.ts';
+import { Replicator } from './replicator.ts';
+import { type ExecutedJob, Turn, type TurnDependencies } from './turn.ts';
+import type { Writes } from './turn-reads.ts';
+
+/** Maximum number of jobs in a turn, which bounds the time for which it blocks the event loop. */
+const TURN_JOBS_MAX = 1_024;
+/** A turn begins only while fewer entries than this are uncommitted. Meanwhile the queue grows. */
+const UNCOMMITTED_MAX = 2;
+const UNSETTLED_MAX = 512;
+const NO_ITEMS = Buffer.alloc(0);
+
+/** A turn whose results wait for the log. */
+interface LoggedTurn {
+  readonly turn: Turn;
+  /** The last position that the turn may have seen. */
+  readonly position: number;
+  readonly entry: LogEntry | undefined;
+  waiting: readonly ExecutedJob[];
+}
+
+export class Executor implements Leadership {
+  readonly term: number;
+  /** Resolves when the leadership has ended. */
+  readonly ended: Promise<void>;
+  readonly #dependencies: TurnDependencies;
+  readonly #group: Group;
+  readonly #replicator: Replicator;
+  readonly #checker: Checker;
+  readonly #end = Promise.withResolvers<void>();
+  readonly #cleanSlots = new Set<Slot>();
+  #queue: Job[] = [];
+  /** The writes of the entries that are not applied yet, the newest first. */
+  #overlay: { readonly position: number; readonly writes: Writes }[] = [];
+  #logged: LoggedTurn[] = [];
+  #turn: Turn | undefined;
+  #isScheduled = false;
+  /** Why the leadership ends as soon as its entries are settled. */
+  #retirement: string | undefined;
+
+  /** Begins the leadership. Throws the errors of Engine.write. */
+  constructor(dependencies: TurnDependencies, group: Group, term: number) {
+    const { context, handOver } = dependencies;
+    assert(group.leadership === undefined && group.log.term === term, 'a term has one leader');
+    this.term = term;
+    this.ended = this.#end.promise;
+    this.#dependencies = dependencies;
+    this.#group = group;
+    this.#checker = new Checker(context, group, term);
+    this.#replicator = new Replicator(
+      context,
+      { group, term, handOver },
+      {
+        onProgress: () => this.#onProgress(),
+        resign: (why) => this.resign(why),
+        awaitedPosition: () => {
+          return this.#logged.find(({ waiting }) => waiting.length > 0)?.position ?? Infinity;
+        },
+      },
+    );
+    const epoch = Math.max(context.view.epoch, epochOf(group.log));
+    this.#replicator.append({ position: firstPositionOf(term), epoch, items: NO_ITEMS }, 'drop');
+    group.leadership = this;
+    group.leader = context.view.self;
+    context.log.debug('leading a group', { keyspace: group.id.keyspace, term });
+  }
+
+  get isLeading(): boolean {
+    return this.#group.leadership === this;
+  }
+
+  enqueue(jobs: readonly Job[]): void {
+    if (this.isLeading && this.#retirement === undefined) {
+      for (const job of jobs) this.#queue.push(job);
+      this.#schedule();
+    } else for (const job of jobs) job.refuse();
+  }
+
+  /** See Replicator.resync(). */
+  resync(member: MemberIndex): void {
+    this.#replicator.resync(member);
+  }
+
+  onApplied(): void {
+    this.#overlay = this.#overlay.filter(({ position }) => position > this.#group.applied);
+    this.#replicator.onApplied();
+    this.#schedule();
+  }
+
+  /** Ends the leadership in order, so that no outcome becomes unknown. */
+  retire(why: string): Promise<void> {
+    const { clock, requestMs } = this.#dependencies.context;
+    if (this.isLeading && this.#retirement === undefined) {
+      this.#retirement = why;
+      const timer = clock.after(requestMs, () => this.resign(why));
+      void this.ended.then(() => timer.cancel());
+      this.#onProgress();
+    }
+    return this.ended;
+  }
+
+  resign(why: string): void {
+    if (!this.isLeading) return;
+    const { log, view } = this.#dependencies.context;
+    const group = this.#group;
+    group.leadership = undefined;
+    if (group.leader === view.self) group.leader = undefined;
+    this.#replicator.close();
+    log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
+    for (const { turn, waiting } of this.#logged.splice(0)) {
+      for (const { job } of waiting) job.abandon();
+      turn.settled.resolve();
+    }
+    // The jobs of a running turn are refused when it returns, and those behind them must wait.
+    if (this.#turn === undefined) this.#refuseQueue();
+    this.#end.resolve();
+  }
+
+  #refuseQueue(): void {
+    for (const job of this.#queue.splice(0)) job.refuse();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled || !this.#mayBeginTurn()) return;
+    this.#isScheduled = true;
+    this.#dependencies.context.clock.atTickEnd(() => {
+      this.#isScheduled = false;
+      if (this.#mayBeginTurn()) void this.#runTurn();
+    });
+  }
+
+  #mayBeginTurn(): boolean {
+    if (this.#queue.length === 0 || this.#turn !== undefined) return false;
+    const { applied, committed, log, logBytes } = this.#group;
+    if (!this.isLeading || this.#retirement !== undefined) return false;
+    if (termOf(applied) !== this.term) return false;
+    if (log.entries.length >= UNSETTLED_MAX || logBytes >= LOG_BYTES_MAX) return false;
+    return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
+  }
+
+  async #runTurn(): Promise<void> {
+    const group = this.#group;
+    if (lastOf(group.log) - firstPositionOf(this.term) > POSITIONS_PER_TERM / 2) {
+      return void this.retire('the positions of its term are running out');
+    }
+    const diskFull = this.#diskFullError();
+    if (diskFull === 'only-here') return void this.retire('its disk is full');
+    const overlay = this.#overlay.map(({ writes }) => writes);
+    const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
+    const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
+    const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull }, jobs);
+    this.#turn = turn;
+    const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
+    this.#turn = undefined;
+    const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
+    if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
+    if (end === 'unconfirmed') this.resign('no majority confirms its term');
+    if (end === 'outranked') {
+      group.seenTerm = Math.max(group.seenTerm, termOf(turn.requiredPosition));
+      void this.retire('its data has later positions than its log');
+    }
+    if (this.isLeading) this.#onProgress();
+    else this.#refuseQueue();
+  }
+
+  /** Returns the error for writes that need space, or `only-here` if another leader would do. */
+  #diskFullError(): KvorumError | 'only-here' | undefined {
+    const { engine, view } = this.#dependencies.context;
+    const roomy = this.#group.liveOthers().filter((member) => !view.isDiskFull(member)).length;
+    const isFull = engine.condition().state !== 'open';
+    if (roomy >= this.#group.majority) return isFull ? 'only-here' : undefined;
+    const hasFullMember = this.#group.liveOthers().length > roomy;
+    if (!isFull && (roomy + 1 >= this.#group.majority || !hasFullMember)) return undefined;
+    const fix = 'Nothing was written. Delete keys, or give the nodes more disk space.';
+    return new KvorumError('DISK_FULL', 'too few replicas of the key have free disk space', fix);
+  }
+
+  #log(turn: Turn, draft: Draft, executed: readonly ExecutedJob[]): void {
+    const { view } = this.#dependencies.context;
+    const group = this.#group;
+    let entry: LogEntry | undefined;
+    if (draft.writes.size > 0 || executed.some(({ result }) => result.kind === 'passed')) {
+      const position = Math.max(draft.position, lastOf(group.log) + 1);
+      entry = { position, epoch: Math.max(view.epoch, epochOf(group.log)), items: draft.encode() };
+      try {
+        // Whether there is room for the data was decided before the turn.
+        this.#replicator.append(entry, 'upkeep');
+      } catch (error) {
+        if (!(error instanceof KvorumError)) throw error;
+        for (const { job } of executed) job.finish({ kind: 'failed', error });
+        if (error.code !== 'OVERLOADED') void this.retire(error.message);
+        return;
+      }
+      this.#overlay.unshift({ position, writes: draft.writes });
+    }
+    turn.noteLogged();
+    for (const { hasWritten, job, result } of executed) {
+      job.state = 'logged';
+      job.hasWritten = hasWritten;
+      if (result.kind === 'executed' && result.isDeclined) job.lane.decline(job);
+    }
+    this.#logged.push({ turn, position: lastOf(group.log), entry, waiting: executed });
+  }
+
+  #onProgress(): void {
+    if (!this.isLeading) return;
+    if (this.#logged.length > 0) this.#logged = this.#logged.filter((each) => !this.#reply(each));
+    this.#schedule();
+    if (this.#retirement === undefined || this.#turn !== undefined) return;
+    const isWaiting = this.#logged.some(({ waiting }) => waiting.length > 0);
+    if (!isWaiting && this.#group.settled === lastOf(this.#group.log))
+      this.resign(this.#retirement);
+  }
+
+  /** Delivers the results that are due. Returns whether nothing is left to do for the turn. */
+  #reply(logged: LoggedTurn): boolean {
+    const { view } = this.#dependencies.context;
+    const replicator = this.#replicator;
+    const { entry, position, turn } = logged;
+    if (replicator.visible < position || (entry && !replicator.isCopied(entry))) return false;
+    const members = replicator.membersWith(position);
+    if (members.length !== turn.appliedBy.length) {
+      turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
+    }
+    const isMet = (need: QuorumRequirement) => {
+      return need.every((share) => {
+        const count = members.filter((member) => countsTowardShare(share, view, member)).length;
+        return count >= share.needed;
+      });
+    };
+    const isEverywhere = members.length === this.#group.id.members.length;
+    let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
+    logged.waiting = logged.waiting.filter(({ hasWritten, job, result }) => {
+      if (result.kind === 'passed') {
+        if (this.#group.settled >= position) job.finish({ kind: 'passed', position });
+        return !job.isDone;
+      }
+      const need = hasWritten && !isEverywhere ? this.#needOf(job) : undefined;
+      if (need !== undefined && need !== lastNeed) [lastNeed, isLastMet] = [need, isMet(need)];
+      if (need === undefined || isLastMet) job.finish(result);
+      return !job.isDone;
+    });
+    if (logged.waiting.length > 0 || (entry && !replicator.isEverywhere(position))) return false;
+    turn.settled.resolve();
+    return true;
+  }
+
+  /** Returns the copies that the job's client wants in addition to a majority. */
+  #needOf({ command, options: { home, keyspace: number } }: Job): QuorumRequirement | undefined {
+    if (command.kind === 'barrier') return undefined;
+    const keyspace = this.#dependencies.context.view.keyspace(number, command.slot);
+    const w = command.kind === 'write' ? command.request.w : undefined;
+    const { length } = this.#group.id.members;
+    try {
+      const need =
+        w === undefined
+          ? defaultRequirement(keyspace, 'W', home)
+          : requirementOf(keyspace, { letter: 'W', level: w, home });
+      // During a migration, N may differ between the two sides.
+      return keyspace.n === length ? need : undefined;
+    } catch (error) {
+      // The level was possible in the topology in which the job began.
+      if (!(error instanceof KvorumError)) throw error;
+      return undefined;
+    }
+  }
+}

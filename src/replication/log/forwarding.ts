@@ -1,0 +1,197 @@
+// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes send.
+// A request that may have arrived is never sent again, so no command is executed twice.
+
+import { KvorumError } from '../../base/errors.ts';
+import { lastPositionOf } from '../../causality/position.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
+import {
+  decodeResults,
+  encodeCommands,
+  encodeResults,
+  type Result,
+} from '../../protocol/log-commands.ts';
+import type { ExecuteReply } from '../../protocol/log-messages.ts';
+import type { Reply } from '../../protocol/messages.ts';
+import { transferMs } from '../load/admission.ts';
+import { GRACE_MS } from '../quorum/forwarder.ts';
+import type { LeaderClocks } from '../quorum/leader-clocks.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Group } from './group.ts';
+import type { PassBarrier } from './hand-over.ts';
+import type { Job, Lane } from './job.ts';
+import type { Leaders } from './leaders.ts';
+
+/** Results are sent in parts of this size. */
+const PART_BYTES = 8 * 1024 * 1024;
+/** How long a node that gossip reports as down may still respond, because it may be stopping. */
+const FAREWELL_MS = 500;
+
+interface ForwardingDependencies {
+  readonly context: ReplicationContext;
+  readonly clocks: LeaderClocks;
+  readonly leaders: Leaders;
+  readonly pass: PassBarrier;
+}
+
+interface InFlight {
+  readonly member: MemberIndex;
+  readonly sentMs: number;
+  readonly giveUp: () => void;
+}
+
+export class Forwarding {
+  readonly #dependencies: ForwardingDependencies;
+  readonly #inFlight = new Set<InFlight>();
+  /** The parts of long results that their nodes have not fetched yet, by token. */
+  readonly #unfetched = new Map<number, Buffer>();
+
+  constructor(dependencies: ForwardingDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /** Stops waiting for members that are down, although their connections have not broken. */
+  sweep(nowMs: number): void {
+    const { view } = this.#dependencies.context;
+    for (const { giveUp, member, sentMs } of this.#inFlight) {
+      if (!view.isAlive(member) && nowMs - sentMs >= FAREWELL_MS) giveUp();
+    }
+  }
+
+  /** Sends jobs of one group, whose lanes must not interleave. Every job ends or is refused. */
+  async send(group: Group, member: MemberIndex, jobs: readonly Job[]): Promise<void> {
+    const { context, leaders } = this.#dependencies;
+    const { isLinearizable } = context.view.keyspace(group.id.keyspace);
+    const termMax = isLinearizable ? Math.max(group.seenTerm, group.log.term) : Infinity;
+    for (const job of jobs) job.state = 'sent';
+    const response = await this.#request(group, member, jobs, termMax);
+    const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
+    if (response.kind === 'log-executed' && results && results.length === jobs.length) {
+      this.#learn(group, member, response);
+      for (const [index, result] of results.entries()) {
+        if (result.kind === 'refused') jobs[index]?.refuse();
+        else jobs[index]?.finish(result);
+      }
+      return;
+    }
+    leaders.forget(group, member);
+    const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
+    if (wasSent && isLinearizable && jobs.some((job) => job.mayHaveWritten)) {
+      await this.#outlast(group, termMax, jobs);
+    }
+    for (const job of jobs) {
+      if (wasSent) job.abandon();
+      else job.refuse();
+    }
+  }
+
+  #request(group: Group, member: MemberIndex, jobs: readonly Job[], termMax: number) {
+    const { clocks, context } = this.#dependencies;
+    const sentMs = context.clock.monotonicMs();
+    let [stream, longestMs, hops] = [0, 0, 0];
+    let lane: Lane | undefined;
+    const commands = encodeCommands(
+      jobs.map(({ command, lane: own, options }) => {
+        const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
+        if (own !== lane) [stream, lane] = [stream + 1, own];
+        longestMs = Math.max(longestMs, leftMs);
+        hops = Math.max(hops, options.hops ?? 0);
+        const ownMax =
+          options.termMax ??
+          (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
+        return { command, stream, leftMs, termMax: ownMax, home: options.home };
+      }),
+    );
+    const { keyspace, members } = group.id;
+    const build = (theirMs: number) => {
+      return { kind: 'log-execute', keyspace, members, sentMs: theirMs, hops, commands } as const;
+    };
+    const { promise, resolve } = Promise.withResolvers<PeerResponse>();
+    const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
+    this.#inFlight.add(inFlight);
+    void clocks.forward(member, build, longestMs + GRACE_MS).then(resolve);
+    return promise.finally(() => this.#inFlight.delete(inFlight));
+  }
+
+  /** Returns undefined if a part is lost. */
+  async #resultsOf(member: MemberIndex, first: ExecuteReply): Promise<Result[] | undefined> {
+    const { peers, requestMs } = this.#dependencies.context;
+    const parts = [first.results];
+    for (let { token } = first; token !== 0; ) {
+      const request = { kind: 'log-results', token } as const;
+      const next = await callPeer(peers, member, request, requestMs + transferMs(PART_BYTES));
+      if (next.kind !== 'log-executed') return undefined;
+      parts.push(next.results);
+      token = next.token;
+    }
+    try {
+      return decodeResults(parts.length === 1 ? first.results : Buffer.concat(parts));
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      return undefined;
+    }
+  }
+
+  #learn(group: Group, member: MemberIndex, { leader, term }: ExecuteReply): void {
+    const { context, leaders } = this.#dependencies;
+    const { view } = context;
+    group.seenTerm = Math.max(group.seenTerm, term);
+    if (group.leadership !== undefined) return;
+    if (leader === undefined || leader === view.self) leaders.forget(group, member);
+    // If the leader cannot be reached from here, the member goes on relaying.
+    else group.leader = group.id.members.includes(leader) && view.isAlive(leader) ? leader : member;
+  }
+
+  /**
+   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term has
+   * begun. In a linearizable keyspace, the next read must settle a write whose outcome is unknown.
+   */
+  async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<void> {
+    const { context, pass } = this.#dependencies;
+    const { clock } = context;
+    const term = Math.max(termMax, ...jobs.map(({ options }) => options.termMax ?? 0));
+    const endMs = Math.max(...jobs.map(({ options }) => options.deadlineMs));
+    if (clock.monotonicMs() >= endMs) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const timer = clock.after(endMs - clock.monotonicMs(), resolve);
+    if (Number.isFinite(term)) {
+      const passing = pass(group, { kind: 'barrier', epoch: 0, above: lastPositionOf(term) });
+      void passing.then((position) => position !== undefined && resolve());
+    }
+    await promise;
+    timer.cancel();
+  }
+
+  /** Returns the reply to `log-execute`. */
+  reply(group: Group, results: readonly Result[]): Reply {
+    const { view } = this.#dependencies.context;
+    const leader = group.leadership === undefined ? group.liveLeader() : view.self;
+    const term = group.leadership?.term ?? Math.max(group.seenTerm, group.log.term);
+    return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encodeResults(results)) };
+  }
+
+  /** Returns the reply to `log-results`. */
+  nextPart(token: number): Reply {
+    const rest = this.#unfetched.get(token);
+    if (rest === undefined) {
+      const why = 'the results have been discarded';
+      return {
+        kind: 'refused',
+        code: 'NO_ANSWER',
+        why,
+        fix: 'Read the keys to learn the outcome.',
+      };
+    }
+    this.#unfetched.delete(token);
+    return { kind: 'log-executed', leader: undefined, term: 0, ...this.#firstPartOf(rest) };
+  }
+
+  #firstPartOf(results: Buffer): Pick<ExecuteReply, 'results' | 'token'> {
+    if (results.length <= PART_BYTES) return { results, token: 0 };
+    const { clock, random, requestMs } = this.#dependencies.context;
+    const token = random.u32() || 1;
+    this.#unfetched.set(token, results.subarray(PART_BYTES));
+    clock.after(requestMs + transferMs(PART_BYTES), () => this.#unfetched.delete(token));
+    return { results: results.subarray(0, PART_BYTES), token };
+  }
+}

@@ -1,0 +1,164 @@
+// Finds the leader of a group, and makes this node the leader if there is none.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { sleep, type Timer } from '../../host/host.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { localFirst } from '../../protocol/cluster-view.ts';
+import { campaign } from './election.ts';
+import { Executor } from './executor.ts';
+import { type Group, LOYALTY_MS } from './group.ts';
+import { isUpToDate, lastOf } from './log-state.ts';
+import type { Recovery } from './recovery.ts';
+import type { TurnDependencies } from './turn.ts';
+
+/** Upper bound of the random pause after an election without a result. */
+const BACKOFF_MS = 40;
+/** How long a follower with unsettled entries waits for its leader before it looks for one. */
+const ORPHAN_MS = 2 * LOYALTY_MS;
+
+/** Where the commands of a group go; undefined if that cannot be said at the moment. */
+export type Destination = Executor | MemberIndex | undefined;
+
+export class Leaders {
+  /** Whether this node is shutting down, and leads nothing. */
+  isStopping = false;
+  readonly #dependencies: TurnDependencies;
+  readonly #recovery: Recovery;
+  readonly #elections = new Map<Group, Promise<Destination>>();
+  /** When this node last failed as a candidate or leader, and could be the cause. */
+  readonly #failedMs = new Map<Group, number>();
+  readonly #watched = new Map<Group, Timer>();
+  /** Maps a keyspace to the monotonic time until which it has no election, during a flush. */
+  readonly #heldMs = new Map<number, number>();
+  #rotation = 0;
+
+  constructor(dependencies: TurnDependencies, recovery: Recovery) {
+    this.#dependencies = dependencies;
+    this.#recovery = recovery;
+  }
+
+  executorOf({ leadership }: Group): Executor | undefined {
+    return leadership instanceof Executor ? leadership : undefined;
+  }
+
+  /** `sender` has forwarded the commands, so it cannot be the way to the leader. */
+  find(group: Group, sender?: MemberIndex): MaybePromise<Destination> {
+    const known = this.executorOf(group) ?? group.liveLeader();
+    if (known !== undefined && known !== sender) return known;
+    const running = this.#elections.get(group);
+    if (running !== undefined) return running;
+    const better = this.#betterCandidates(group).filter((member) => member !== sender);
+    if (better.length > 0) return better[this.#rotation % better.length];
+    return this.#mayLead(group) ? this.#elect(group) : undefined;
+  }
+
+  /** Records that a member did not get commands executed, so that the next attempt goes elsewhere. */
+  forget(group: Group, member: MemberIndex): void {
+    if (group.leader === member) group.leader = undefined;
+    this.#rotation += 1;
+  }
+
+  /** Keeps this node from leading the keyspace for `ms`; 0 ends that. */
+  hold(keyspace: number, ms: number): void {
+    this.#heldMs.set(keyspace, this.#dependencies.context.clock.monotonicMs() + ms);
+  }
+
+  #mayLead({ id, isMember }: Group): boolean {
+    const { clock, view } = this.#dependencies.context;
+    if (!isMember || this.isStopping || !view.isPresent(view.self)) return false;
+    return clock.monotonicMs() >= (this.#heldMs.get(id.keyspace) ?? 0);
+  }
+
+  /** Returns the live members that should lead rather than this node. */
+  #betterCandidates(group: Group): readonly MemberIndex[] {
+    const { clock, engine, requestMs, view } = this.#dependencies.context;
+    const live = group.liveOthers();
+    const roomy = live.filter((member) => !view.isDiskFull(member));
+    const others = roomy.length >= group.majority ? roomy : live;
+    // A leader in a data center that has a majority commits without crossing a slow link.
+    const isCentral = (member: MemberIndex) => {
+      const where = view.dataCenterOf(member);
+      const near = [view.self, ...live].filter((each) => view.dataCenterOf(each) === where);
+      return near.filter((each) => group.id.members.includes(each)).length >= group.majority;
+    };
+    const central = others.filter(isCentral);
+    const hasFailed = clock.monotonicMs() < (this.#failedMs.get(group) ?? -Infinity) + requestMs;
+    const isFit =
+      group.isMember &&
+      !this.isStopping &&
+      !hasFailed &&
+      isUpToDate(group.log, lastOf(group.log)) &&
+      (engine.condition().state === 'open' || roomy.length < group.majority);
+    if (isFit) return isCentral(view.self) ? [] : central;
+    const candidates = central.length > 0 ? central : others;
+    const near = candidates.filter(
+      (each) => view.dataCenterOf(each) === view.dataCenterOf(view.self),
+    );
+    return near.length > 0 ? near : localFirst(view, candidates);
+  }
+
+  #elect(group: Group): Promise<Destination> {
+    const election = this.#campaign(group).finally(() => this.#elections.delete(group));
+    this.#elections.set(group, election);
+    return election;
+  }
+
+  async #campaign(group: Group): Promise<Destination> {
+    const { clock, random, requestMs } = this.#dependencies.context;
+    const fromMs = clock.monotonicMs();
+    this.#recovery.hurry(group.id.members);
+    const result = await campaign(this.#dependencies.context, group);
+    if (result.kind === 'won' && this.#mayLead(group)) return this.#lead(group, result.term);
+    // An election that times out suggests that the local disk hangs.
+    if (clock.monotonicMs() - fromMs >= requestMs) this.#failedMs.set(group, clock.monotonicMs());
+    if (result.kind === 'lost' && result.next !== undefined) {
+      group.leader = result.next;
+      return result.next;
+    }
+    await sleep(clock, random.u32() % BACKOFF_MS);
+    return group.liveLeader();
+  }
+
+  #lead(group: Group, term: number): Destination {
+    const { clock } = this.#dependencies.context;
+    try {
+      const executor = new Executor(this.#dependencies, group, term);
+      void executor.ended.then(() => this.watch(group));
+      return executor;
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#failedMs.set(group, clock.monotonicMs());
+      return undefined;
+    }
+  }
+
+  /**
+   * Makes sure that the unsettled entries of a group get a leader even if no command follows. Their
+   * writes would otherwise stay on some replicas only, and their slots could not move.
+   */
+  watch(group: Group): void {
+    if (this.isStopping || this.#watched.has(group) || group.log.entries.length === 0) return;
+    const { clock } = this.#dependencies.context;
+    const timer = clock.about(ORPHAN_MS, () => {
+      this.#watched.delete(group);
+      if (group.leadership !== undefined) return;
+      void group.apply();
+      const isOrphaned = clock.monotonicMs() - group.heardMs >= ORPHAN_MS;
+      const hasMajority = 1 + group.liveOthers().length >= group.majority;
+      const isUseful = group.log.entries.length > 0 && hasMajority && this.#recovery.isEnabled;
+      if (isOrphaned && isUseful && this.#mayLead(group) && !this.#elections.has(group)) {
+        void this.#elect(group);
+      }
+      this.watch(group);
+    });
+    this.#watched.set(group, timer);
+  }
+
+  /** Ends all leaderships in order. */
+  async stop(groups: Iterable<Group>): Promise<void> {
+    this.isStopping = true;
+    for (const timer of this.#watched.values()) timer.cancel();
+    await Promise.all([...groups].map((group) => this.executorOf(group)?.retire('it is stopping')));
+  }
+}

@@ -1,0 +1,91 @@
+// One member's copy of a group's log, and Raft's rules for changing it. All functions are pure.
+//
+//   … trimmed … base │ entry │ entry │ entry
+//
+// The log is short, because an entry is trimmed as soon as it is settled (a majority has durably
+// applied it) and this member has applied it. An entry holds complete objects, so a member that has
+// missed trimmed entries can skip them: its copies are then stale like those of any replica that was
+// down, and repair brings them up to date. That takes the place of Raft's snapshots.
+//
+// Source: Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm" (ATC 2014).
+// A position contains its term and is never used twice, so it replaces Raft's pair (term, index).
+
+import { assert } from '../../base/assert.ts';
+import { termOf } from '../../causality/position.ts';
+import type { AppendRequest, LogEntry } from '../../protocol/log-messages.ts';
+
+export interface LogState {
+  /** The highest term that this member has promised. It rejects the leaders of earlier terms. */
+  readonly term: number;
+  /** The position of the last trimmed entry. */
+  readonly base: number;
+  /** At least the epoch of the last trimmed entry. */
+  readonly baseEpoch: number;
+  /** In ascending order of position. */
+  readonly entries: readonly LogEntry[];
+  /** After the loss of a disk, a position that the lost log may have reached; otherwise 0. */
+  readonly lost: number;
+}
+
+type SentEntries = Pick<AppendRequest, 'previous' | 'entries' | 'maySkip' | 'epoch' | 'settled'>;
+
+export const EMPTY_LOG: LogState = { term: 0, base: 0, baseEpoch: 0, entries: [], lost: 0 };
+
+export function lastOf({ base, entries }: LogState): number {
+  return entries.at(-1)?.position ?? base;
+}
+
+export function epochOf({ baseEpoch, entries }: LogState): number {
+  return Math.max(entries.at(-1)?.epoch ?? 0, baseEpoch);
+}
+
+/** Whether a log that ends at `last` has every entry that this member may have helped to commit. */
+export function isUpToDate(log: LogState, last: number): boolean {
+  return last >= Math.max(lastOf(log), log.lost);
+}
+
+export function withTerm(log: LogState, term: number): LogState {
+  return term > log.term ? { ...log, term } : log;
+}
+
+/** Appends an entry on the leader. */
+export function withEntry(log: LogState, entry: LogEntry): LogState {
+  assert(termOf(entry.position) === log.term, 'a leader appends only in its own term');
+  assert(entry.position > lastOf(log), 'positions ascend');
+  assert(entry.epoch >= epochOf(log), 'the epochs of a log never decrease');
+  return { ...log, entries: [...log.entries, entry] };
+}
+
+/** Removes the entries up to `position`. */
+export function trimmedTo(log: LogState, position: number): LogState {
+  const count = log.entries.findLastIndex((entry) => entry.position <= position) + 1;
+  if (count === 0) return log;
+  const { position: base, epoch } = log.entries[count - 1] as LogEntry;
+  const baseEpoch = Math.max(log.baseEpoch, epoch);
+  return { ...log, base, baseEpoch, entries: log.entries.slice(count) };
+}
+
+/**
+ * Returns a follower's log with the entries of the leader, or undefined if it is missing what
+ * precedes them. `committed` is the position up to which the follower knows its log to be final.
+ */
+export function withLeadersEntries(
+  log: LogState,
+  { previous, entries, maySkip, epoch, settled }: SentEntries,
+  committed: number,
+): LogState | undefined {
+  const start = log.entries.findIndex(({ position }) => position === previous) + 1;
+  if (start === 0 && previous > log.base) {
+    if (!maySkip) return undefined;
+    assert(previous <= settled, 'only settled entries are skipped');
+    return { ...log, base: previous, baseEpoch: epoch, entries };
+  }
+  const sent =
+    previous < log.base ? entries.filter(({ position }) => position > log.base) : entries;
+  const known = sent.findIndex(({ position }, i) => log.entries[start + i]?.position !== position);
+  // A late or repeated message must not remove the entries that followed it.
+  if (known < 0) return log;
+  const replaced = log.entries[start + known];
+  assert(replaced === undefined || replaced.position > committed, 'a committed entry is final');
+  return { ...log, entries: [...log.entries.slice(0, start + known), ...sent.slice(known)] };
+}

@@ -1,0 +1,42 @@
+// Decides whether the members that have responded speak for their group. Votes, commits and checks
+// all use this one rule. All functions are pure.
+//
+// A member is untrusted if it may have lost promises, entries or objects together with its disk. Its
+// response counts only if nothing more can be learned: all members have responded, or a majority is
+// untrusted, as in a new cluster, and all live members have responded.
+
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import { majority } from '../../protocol/consistency-level.ts';
+
+export interface Membership {
+  isPresent(member: MemberIndex): boolean;
+  isAlive(member: MemberIndex): boolean;
+}
+
+/** Maps each member that agrees to whether it is trusted. */
+export type Responses = ReadonlyMap<MemberIndex, boolean>;
+
+/**
+ * Returns the number of members that form a majority. If an operator has declared so many members
+ * lost that fewer remain, all remaining members are needed.
+ */
+export function majorityOf(members: readonly MemberIndex[], view: Membership): number {
+  let present = 0;
+  for (const member of members) if (view.isPresent(member)) present += 1;
+  return Math.max(1, Math.min(majority(members.length), present));
+}
+
+export function isMajority(
+  members: readonly MemberIndex[],
+  responses: Responses,
+  view: Membership,
+): boolean {
+  const needed = majorityOf(members, view);
+  if (responses.size < needed) return false;
+  let trusted = 0;
+  for (const isTrusted of responses.values()) if (isTrusted) trusted += 1;
+  if (trusted >= needed) return true;
+  const silent = members.filter((member) => view.isPresent(member) && !responses.has(member));
+  if (silent.length === 0) return true;
+  return responses.size - trusted >= needed && !silent.some((member) => view.isAlive(member));
+}

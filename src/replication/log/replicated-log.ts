@@ -1,0 +1,362 @@
+// The replicated log: the one path for everything that depends on the previous value of a key, such
+// as counters, conditions, deletes, transactions and scripts, and for all requests in linearizable
+// keyspaces. docs/internals/replicated-log.md explains it.
+//
+//   router ──► leader: execute ──► check ──► log ──► commit ──► apply ──► reply
+//   router.ts  turn.ts, draft.ts   check.ts  replicator.ts      apply.ts  executor.ts
+//
+// This file assembles the parts, and translates between client requests and jobs.
+
+import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
+import {
+  PROGRAM_BYTES_MAX,
+  type ProgramOutcome,
+  type ProgramRequest,
+  type ProgramRunner,
+  type Programs,
+} from '../../protocol/execution.ts';
+import type { Barrier, Command } from '../../protocol/log-commands.ts';
+import type { LogRequest } from '../../protocol/log-messages.ts';
+import type { Reply } from '../../protocol/messages.ts';
+import {
+  defaultRequirement,
+  type Progress,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type {
+  CommandStream,
+  GetOutcome,
+  GetRequest,
+  NotApplied,
+  WriteOutcome,
+  WriteRequest,
+} from '../../protocol/request.ts';
+import { extraMs, transferMs } from '../load/admission.ts';
+import type { LeaderClocks } from '../quorum/leader-clocks.ts';
+import { countAlive } from '../quorum/located-key.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { Applier } from './apply.ts';
+import { respondToCheck } from './check.ts';
+import { Forwarding } from './forwarding.ts';
+import type { Group } from './group.ts';
+import { Groups } from './groups.ts';
+import { HandOver } from './hand-over.ts';
+import type { JobOptions, JobResult } from './job.ts';
+import { Leaders } from './leaders.ts';
+import { Recovery } from './recovery.ts';
+import { Router } from './router.ts';
+
+/** Maximum time for which a flush keeps a keyspace without leaders. */
+const FLUSH_HOLD_MS = 1_000;
+
+export interface LogDependencies {
+  readonly merger: Merger;
+  readonly clocks: LeaderClocks;
+  readonly nameOf: (member: MemberIndex) => string;
+}
+
+/** How a single-key request runs. */
+export interface Routing<Outcome> {
+  readonly slot: Slot;
+  /** How long the client has already waited. */
+  readonly lateMs?: number | undefined;
+  /** Runs the request without the log. Undefined if it must fail while there is no majority. */
+  readonly direct?: (() => MaybePromise<Outcome>) | undefined;
+  /** Whether `direct` must be used, after the earlier commands of the request's stream. */
+  readonly isDirect?: boolean | undefined;
+}
+
+type Submission = Pick<
+  JobOptions,
+  'command' | 'keyspace' | 'group' | 'runDirectly' | 'isDirect'
+> & {
+  readonly home?: string | undefined;
+  readonly extraMs?: number | undefined;
+  readonly stream?: CommandStream | undefined;
+};
+
+export class ReplicatedLog implements Programs {
+  readonly #context: ReplicationContext;
+  readonly #nameOf: LogDependencies['nameOf'];
+  readonly #recovery: Recovery;
+  readonly #groups: Groups;
+  readonly #handOver: HandOver;
+  readonly #leaders: Leaders;
+  readonly #forwarding: Forwarding;
+  readonly #router: Router;
+  #runner: ProgramRunner | undefined;
+
+  constructor(context: ReplicationContext, { clocks, merger, nameOf }: LogDependencies) {
+    const recovery = new Recovery(context);
+    const groups = new Groups({ context, recovery, applier: new Applier(context) });
+    const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);
+    const handOver = new HandOver(context, groups, pass);
+    const runner = () => this.#runner;
+    const leaders = new Leaders({ context, merger, groups, handOver, runner }, recovery);
+    const forwarding = new Forwarding({ context, clocks, leaders, pass });
+    this.#router = new Router({
+      ...{ context, groups, leaders, forwarding },
+      isAvailable: ({ command, options }, group) => {
+        return recovery.isEnabled && this.#shortage(group, command, options.home) === undefined;
+      },
+    });
+    this.#context = context;
+    this.#nameOf = nameOf;
+    this.#recovery = recovery;
+    this.#groups = groups;
+    this.#handOver = handOver;
+    this.#leaders = leaders;
+    this.#forwarding = forwarding;
+    context.rebuild.onDistrust = () => {
+      recovery.distrust();
+      for (const group of groups.all) group.leadership?.resign('its disk was rolled back');
+    };
+  }
+
+  start(): void {
+    this.#recovery.start();
+    this.followTopology();
+  }
+
+  /** Looks after the stored logs, whose groups this node may know only from a later topology. */
+  followTopology(): void {
+    for (const { id, state } of [...this.#context.logs.logs]) {
+      const isOpen = state.entries.length > 0 && this.#groups.isKnown(id);
+      if (isOpen) this.#leaders.watch(this.#groups.named(id));
+    }
+  }
+
+  /** Ends this node's leaderships in order. It goes on following and forwarding. */
+  async stop(): Promise<void> {
+    this.#recovery.close();
+    await this.#leaders.stop(this.#groups.all);
+  }
+
+  /** See HandOver.passBarriers(). */
+  async passBarriers(): Promise<boolean> {
+    return !this.#recovery.isEnabled || (await this.#handOver.passBarriers());
+  }
+
+  /** Returns the position up to which this node has applied or skipped the log of the slot. */
+  appliedIn({ keyspace, slot }: SlotAt): number {
+    return this.#groups.ofSlot(keyspace, slot).applied;
+  }
+
+  /** Whether all members take part in the log, as far as this node knows. */
+  get isEnabled(): boolean {
+    return this.#recovery.isEnabled;
+  }
+
+  /** Whether enough members seem alive to log the write. */
+  isAvailableFor(request: WriteRequest, slot: Slot): boolean {
+    const { view } = this.#context;
+    const group = this.#groups.ofSlot(request.keyspace, slot);
+    const home = request.home ?? view.dataCenterOf(view.self);
+    return this.isEnabled && !this.#shortage(group, { kind: 'write', slot, request }, home);
+  }
+
+  setRunner(runner: ProgramRunner): void {
+    this.#runner = runner;
+  }
+
+  async submit({ keyspace, slot, program, ...request }: ProgramRequest): Promise<ProgramOutcome> {
+    this.#context.view.keyspace(keyspace);
+    this.#context.view.refuseOverruled(keyspace);
+    if (program.length > PROGRAM_BYTES_MAX) {
+      const why = `a transaction or script has more than ${PROGRAM_BYTES_MAX} bytes`;
+      throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Send less at a time.');
+    }
+    this.#context.traffic.note(slot);
+    const command = { kind: 'program', slot, program } as const;
+    const moreMs = (request.extraMs ?? 0) + transferMs(program.length);
+    const submission = { command, keyspace, stream: request.stream, extraMs: moreMs };
+    const result = await this.#run(submission);
+    return result.kind === 'executed' ? result : this.#failureOf(submission, result);
+  }
+
+  /** Reads a key on its leader. Rejects like `routing.direct`. */
+  async get(request: GetRequest, routing: Routing<GetOutcome>): Promise<GetOutcome> {
+    const { keyspace, key, home, stream } = request;
+    const command = { kind: 'get', slot: routing.slot, key } as const;
+    const submission = { command, keyspace, home, stream };
+    const result = await this.#route(submission, routing);
+    if (result.kind === 'found' || result.kind === 'missing' || result.kind === 'no-answer') {
+      return result;
+    }
+    const { kind: _, ...progress } = this.#failureOf(submission, result);
+    return { kind: 'no-answer', ...progress };
+  }
+
+  /** Writes a key on its leader. Rejects with errors in the request, and like `routing.direct`. */
+  async write(request: WriteRequest, routing: Routing<WriteOutcome>): Promise<WriteOutcome> {
+    const { keyspace, home, stream } = request;
+    const command = { kind: 'write', slot: routing.slot, request } as const;
+    const moreMs = extraMs(request) - (routing.lateMs ?? 0);
+    const submission = { command, keyspace, home, stream, extraMs: moreMs };
+    const result = await this.#route(submission, routing);
+    switch (result.kind) {
+      case 'ok':
+      case 'condition-failed':
+      case 'not-applied':
+      case 'indeterminate':
+        return result;
+      default:
+        return this.#failureOf(submission, result);
+    }
+  }
+
+  #route<Outcome>(submission: Submission, { direct, isDirect }: Routing<Outcome>) {
+    return new Promise<Outcome | JobResult>((resolve, reject) => {
+      const runDirectly = direct && (() => Promise.resolve().then(direct).then(resolve, reject));
+      this.#enqueue({ ...submission, runDirectly, isDirect }, resolve);
+    });
+  }
+
+  #run(submission: Submission): Promise<JobResult> {
+    return new Promise((resolve) => this.#enqueue(submission, resolve));
+  }
+
+  #enqueue(submission: Submission, onResult: JobOptions['onResult']): void {
+    const { clock, requestMs, view } = this.#context;
+    const { command, keyspace, group, runDirectly, isDirect, stream } = submission;
+    const deadlineMs = clock.monotonicMs() + requestMs + (submission.extraMs ?? 0);
+    const home = submission.home ?? view.dataCenterOf(view.self);
+    const options = { command, keyspace, home, deadlineMs, group, runDirectly, isDirect, onResult };
+    this.#router.submit(options, stream);
+  }
+
+  async #pass(group: Group, command: Barrier): Promise<number | undefined> {
+    const result = await this.#run({ command, keyspace: group.id.keyspace, group });
+    return result.kind === 'passed' ? result.position : undefined;
+  }
+
+  /** Returns the outcome of a command that did not succeed. Throws errors in the request. */
+  #failureOf(
+    { command, home, keyspace }: Submission,
+    result: JobResult,
+  ): Extract<WriteOutcome, { kind: 'not-applied' | 'indeterminate' }> {
+    const { view } = this.#context;
+    const group = this.#groups.ofSlot(keyspace, 'slot' in command ? command.slot : (0 as Slot));
+    const shortage = this.#shortage(group, command, home ?? view.dataCenterOf(view.self));
+    const live = group.liveOthers().length + Number(group.isMember);
+    const progress = shortage ?? { needed: group.majority, got: live };
+    if (result.kind === 'unknown')
+      return { kind: 'indeterminate', needed: progress.needed, got: 0 };
+    if (result.kind === 'skipped') return { kind: 'not-applied', ...progress, isSkipped: true };
+    if (result.kind !== 'failed') {
+      const why = shortage === undefined ? this.#whyUnavailable() : undefined;
+      return { kind: 'not-applied', ...progress, ...(why && { why }) };
+    }
+    const { error } = result;
+    if (!NODE_FAILURES.includes(error.code)) throw error;
+    const why = { code: error.code, message: formatErrorWithFix(error) };
+    return { kind: 'not-applied', ...progress, why };
+  }
+
+  #whyUnavailable(): NotApplied['why'] {
+    const { peers, view } = this.#context;
+    const code = 'NOT_ENOUGH_REPLICAS';
+    if (this.#recovery.isEnabled) {
+      return { code, message: 'no leader executed the request in time; it is safe to retry' };
+    }
+    const members = Array.from({ length: view.memberCount }, (_, member) => member);
+    const old = members.filter((member) => {
+      return view.isPresent(member) && peers.supports(member, 'replicated-log') !== true;
+    });
+    const names = old.map(this.#nameOf).join(', ');
+    const what = 'transactions, scripts and linearizable keyspaces';
+    return { code, message: `${what} wait until all nodes run this release: upgrade ${names}` };
+  }
+
+  /**
+   * Returns the first requirement of the command that the live members cannot meet: a majority of
+   * its group, W, or a majority on the other side of a migration.
+   */
+  #shortage(group: Group, command: Command, home: string): Progress | undefined {
+    const { view } = this.#context;
+    const { keyspace: number, members } = group.id;
+    const lacking = this.#shortageOfMajority(group);
+    if (lacking !== undefined || command.kind === 'get' || command.kind === 'barrier')
+      return lacking;
+    const keyspace = view.keyspace(number, command.slot);
+    const level = command.kind === 'write' ? command.request.w : undefined;
+    const w = typeof level === 'number' ? Math.min(level, keyspace.n) : level;
+    const need =
+      w === undefined
+        ? defaultRequirement(keyspace, 'W', home)
+        : requirementOf(keyspace, { letter: 'W', level: w, home });
+    for (const share of need ?? []) {
+      const got = countAlive(view, members, share);
+      if (got < share.needed && !members.some((each) => view.isUnknown(each)))
+        return { ...share, got };
+    }
+    const other = this.#groups.otherSideOf(number, command.slot);
+    const isGone = other === undefined || !other.id.members.some((each) => view.isPresent(each));
+    return isGone ? undefined : this.#shortageOfMajority(other);
+  }
+
+  /** Members that this node has had no time to hear from count as alive. */
+  #shortageOfMajority({ id, majority: needed }: Group): Progress | undefined {
+    const { view } = this.#context;
+    let got = 0;
+    for (const member of id.members) if (view.isAlive(member) || view.isUnknown(member)) got += 1;
+    return got < needed ? { needed, got } : undefined;
+  }
+
+  /** Handles a request from the member `sender`. Throws or rejects with a KvorumError. */
+  respond(request: LogRequest, sender: MemberIndex, lateMs: number): MaybePromise<Reply> {
+    if (request.kind === 'log-state') return this.#recovery.report(sender);
+    if (request.kind === 'log-results') return this.#forwarding.nextPart(request.token);
+    if (request.kind === 'log-fence') return this.#fence(request.keyspace, request.term);
+    const isRefused = this.#context.peers.allSupport('replicated-log') === false;
+    const group = this.#groups.isKnown(request) ? this.#groups.named(request) : undefined;
+    if (isRefused || !group?.isMember || this.#context.view.isOverruled(request.keyspace)) {
+      const why = 'this node does not take part in the replica group yet';
+      return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
+    }
+    switch (request.kind) {
+      case 'log-execute':
+        return this.#router.receive(group, request, lateMs, sender);
+      case 'log-check':
+        return respondToCheck(this.#context, group, request, sender);
+      case 'log-vote':
+        this.#recovery.hurry(group.id.members);
+        this.#leaders.executorOf(group)?.resync(sender);
+        return group.vote(request, sender);
+      case 'log-append': {
+        const reply = group.append(request, sender);
+        this.#leaders.watch(group);
+        return reply;
+      }
+    }
+  }
+
+  /** Prepares a flush (flush-round.ts). The keyspace then has no leader here until endFlush(). */
+  async #fence(keyspace: KeyspaceNumber, term: number): Promise<Reply> {
+    const { logs } = this.#context;
+    if (term > 0) {
+      logs.raiseFence(keyspace, term);
+      this.#leaders.hold(keyspace, FLUSH_HOLD_MS);
+      const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
+      const retiring = groups.map((group) => this.#leaders.executorOf(group)?.retire('a flush'));
+      await Promise.all([logs.saveNode(), ...retiring]);
+    }
+    const terms = [...logs.logs].map(({ id, state }) =>
+      id.keyspace === keyspace ? state.term : 0,
+    );
+    return { kind: 'log-fenced', term: terms.reduce((a, b) => Math.max(a, b), 0) };
+  }
+
+  endFlush(keyspace: KeyspaceNumber): void {
+    this.#leaders.hold(keyspace, 0);
+  }
+}
+
+/** Errors of the leader's disk. A request that meets them is not wrong, and may be retried. */
+const NODE_FAILURES: readonly KvorumError['code'][] = [
+  ...(['CLOSED', 'CORRUPTION', 'DISK_FULL', 'IO_ERROR', 'LOG_POISONED', 'OVERLOADED'] as const),
+];

@@ -1,0 +1,219 @@
+// The keys that one turn of the executor has read, as they were before the turn. Each key is read
+// once: from the local copy, from the entries that are logged but not applied yet, and from what the
+// check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer ones
+// that a follower has reported, and needs no second check for them.
+
+import { ByteWriter } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { hasCounter } from '../../causality/counter.ts';
+import { isSameDot } from '../../causality/dot.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import { LOG, positionIn, termOf } from '../../causality/position.ts';
+import { EMPTY_OBJECT, latestOf, mergeObjects } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { writeVector } from '../../causality/version-vector.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
+import { ItemReader } from '../../protocol/batch-items.ts';
+import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import type { Stored } from '../../storage/engine-key.ts';
+import type { MergedValues } from '../quorum/merged-values.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { readCopy } from './check.ts';
+import { writeItem } from './items.ts';
+
+/** A part of a check takes no further key once it has this size. */
+const PART_BYTES = 1024 * 1024;
+/** Limits of the disk reads that one turn has in progress. */
+const READS_AT_ONCE = 64;
+
+/** A key with the object that a turn has written. */
+export interface Written {
+  readonly at: KeyAt;
+  readonly object: StoredObject;
+  readonly encoded: Buffer;
+}
+
+/** The writes of one turn, by nameOfKey(). */
+export type Writes = ReadonlyMap<string, Written>;
+
+export interface KeyRead {
+  readonly at: KeyAt;
+  readonly name: string;
+  /** Undefined while the copy is being read from disk. */
+  object: StoredObject | undefined;
+  /** Approximate size of the encoded object. */
+  bytes: number;
+  /** The result of the keyspace's merge function for `object`, once that is known. */
+  merged: MergedValues | undefined;
+}
+
+export function nameOfKey(key: Buffer): string {
+  return key.toString('latin1');
+}
+
+export class TurnReads {
+  /** The highest position that any object or watermark claims to have seen. */
+  highestPosition = 0;
+  /** Whether the local copies of all keys count (majority.ts). */
+  isTrusted = true;
+  /** The local write that must be durable before anybody learns what the turn has read. */
+  sequence = 0;
+  bytes = 0;
+  readonly #context: ReplicationContext;
+  readonly #keyspace: Keyspace;
+  readonly #term: number;
+  readonly #overlay: readonly Writes[];
+  readonly #keys = new Map<string, KeyRead>();
+  #unchecked: KeyRead[] = [];
+  /** Work that must finish before the turn runs again. */
+  #fetches: (() => Promise<unknown>)[] = [];
+  #inProgress: Promise<unknown>[] = [];
+
+  /** `overlay` has the writes of the entries that are not applied yet, the newest first. */
+  constructor(
+    context: ReplicationContext,
+    { keyspace, term }: { readonly keyspace: Keyspace; readonly term: number },
+    overlay: readonly Writes[],
+  ) {
+    this.#context = context;
+    this.#keyspace = keyspace;
+    this.#term = term;
+    this.#overlay = overlay;
+  }
+
+  get hasUnchecked(): boolean {
+    return this.#unchecked.length > 0;
+  }
+
+  get isFetching(): boolean {
+    return this.#inProgress.length > 0;
+  }
+
+  /** Returns the key. If it has no object yet, fetch() completes it. */
+  read(name: string, slot: Slot, key: Buffer): KeyRead {
+    const known = this.#keys.get(name);
+    if (known !== undefined) return known;
+    const at = { keyspace: this.#keyspace.number, slot, key: Buffer.from(key) };
+    const read: KeyRead = { at, name, object: undefined, bytes: 0, merged: undefined };
+    this.#keys.set(name, read);
+    if (this.#inProgress.length >= READS_AT_ONCE) {
+      this.#fetches.push(async () => this.#complete(read, await readCopy(this.#context, at)));
+      return read;
+    }
+    const stored = readCopy(this.#context, at);
+    if (stored instanceof Promise) this.waitFor(stored.then((each) => this.#complete(read, each)));
+    else this.#complete(read, stored);
+    return read;
+  }
+
+  /** Makes fetch() wait for the promise, which must not reject. */
+  waitFor(work: Promise<unknown>): void {
+    this.#inProgress.push(work);
+  }
+
+  /** Resolves when all keys have their objects, or the objects have grown beyond `bytesMax`. */
+  async fetch(bytesMax: number): Promise<void> {
+    let next = 0;
+    while (this.#inProgress.length > 0) {
+      await Promise.all(this.#inProgress);
+      const batch = this.bytes > bytesMax ? [] : this.#fetches.slice(next, (next += READS_AT_ONCE));
+      this.#inProgress = batch.map((start) => start());
+    }
+    this.#fetches = [];
+    // The keys that were left out are read again if the next run needs them.
+    if (this.bytes <= bytesMax) return;
+    for (const { name, object } of this.#keys.values()) if (!object) this.#keys.delete(name);
+  }
+
+  #complete(read: KeyRead, found: Stored | undefined | 'unreadable'): void {
+    const { rebuild, replica, watermarks } = this.#context;
+    const { at, name } = read;
+    const stored = found === 'unreadable' ? undefined : found;
+    let object = found === 'unreadable' ? EMPTY_OBJECT : replica.objectOf(at, stored?.value);
+    this.isTrusted &&= found !== 'unreadable' && !rebuild.isRebuilding(at);
+    const isPlain = object.siblings.some(({ dot }) => dot.actor !== LOG);
+    if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
+    read.bytes = stored?.value.length ?? 0;
+    const logged = this.#overlay.find((writes) => writes.has(name))?.get(name);
+    if (logged !== undefined) {
+      object = applyConflictRule(this.#keyspace, mergeObjects(logged.object, object));
+      read.bytes = Math.max(read.bytes, logged.encoded.length);
+    }
+    this.bytes += at.key.length + read.bytes;
+    this.highestPosition = Math.max(this.highestPosition, positionIn(watermarks.watermarkOf(at)));
+    this.#set(read, object);
+    if (!this.#isOwnWrite(object)) this.#unchecked.push(read);
+  }
+
+  #set(read: KeyRead, object: StoredObject): void {
+    read.object = object;
+    read.merged = undefined;
+    // In a linearizable keyspace, a later write must also get a greater timestamp.
+    const time = this.#keyspace.isLinearizable ? (latestOf(object)?.time ?? 0) : 0;
+    this.highestPosition = Math.max(this.highestPosition, positionIn(object.context), time);
+  }
+
+  /** Whether only this leader can have written the key since it wrote this object. */
+  #isOwnWrite({ siblings: [sibling] }: StoredObject): boolean {
+    if (!this.#keyspace.isLinearizable || sibling?.dot.actor !== LOG) return false;
+    // Another group may have used the same term while it had the slot.
+    return termOf(sibling.dot.counter) === this.#term && this.#context.view.epoch === 1;
+  }
+
+  /** Returns the items of a check for the keys that were read since the last call. */
+  takeUnchecked(): Buffer[] {
+    const parts: Buffer[] = [];
+    const context = new ByteWriter(128);
+    let w = new ByteWriter(64 * Math.min(this.#unchecked.length, 1024));
+    for (const { at, object = EMPTY_OBJECT } of this.#unchecked) {
+      if (w.length >= PART_BYTES) {
+        parts.push(w.view());
+        w = new ByteWriter();
+      }
+      context.clear();
+      writeVector(context, object.context);
+      writeItem(w, at.slot, at.key, context.view());
+    }
+    this.#unchecked = [];
+    return [...parts, w.view()];
+  }
+
+  /** Merges the objects that followers have reported. Returns whether any value has changed. */
+  learn(newer: readonly Buffer[]): boolean {
+    let hasChanged = false;
+    for (const items of newer) {
+      for (const reader = new ItemReader(this.#keyspace.number, items); reader.next(); ) {
+        const read = this.#keys.get(nameOfKey(reader.key.view()));
+        if (read?.object === undefined) continue;
+        const encoded = reader.value.view();
+        const theirs = decodeObject(encoded);
+        const object = applyConflictRule(this.#keyspace, mergeObjects(read.object, theirs));
+        this.highestPosition = Math.max(this.highestPosition, positionIn(theirs.context));
+        if (haveSameValues(read.object, object)) continue;
+        hasChanged = true;
+        this.bytes += encoded.length;
+        read.bytes = Math.max(read.bytes, encoded.length);
+        this.#set(read, object);
+        void this.#repair(read.at, encoded);
+      }
+    }
+    return hasChanged;
+  }
+
+  /** Updates the local copy, so that the next turn need not run twice. That may fail. */
+  async #repair(at: KeyAt, encoded: Buffer): Promise<void> {
+    try {
+      await this.#context.replica.merge(this.#keyspace, at, encoded);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+    }
+  }
+}
+
+/** Whether a merge has at most extended the context, as a follower's later watermark does. */
+function haveSameValues(before: StoredObject, after: StoredObject): boolean {
+  if (before === after) return true;
+  if (hasCounter(after) || before.siblings.length !== after.siblings.length) return false;
+  return before.siblings.every(({ dot }, index) => isSameDot(dot, after.siblings[index]!.dot));
+}

@@ -1,0 +1,412 @@
+// One turn of the executor: runs some jobs in order until their results rest on checked reads.
+//
+//   run all jobs on a draft ──► a key was on disk: load it ────────────────► run again
+//                           └─► a majority checks the keys ──► a newer value ──► run again
+//                                                          └─► ready to be logged
+//
+// Each repetition knows more keys than the one before, and no key is checked twice, so a key that is
+// written all the time cannot hold up a turn.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { NodeId, Slot } from '../../base/ids.ts';
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { Merger } from '../../merge/merger.ts';
+import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
+import {
+  defaultRequirement,
+  fromAny,
+  intersects,
+  type QuorumRequirement,
+} from '../../protocol/quorum-requirement.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { countAlive } from '../quorum/located-key.ts';
+import { coverageOf } from '../quorum/read-coverage.ts';
+import type { ReadCoverage } from '../replica/change.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { Checker } from './check.ts';
+import { Draft, READ_BYTES_MAX } from './draft.ts';
+import type { Group } from './group.ts';
+import type { Groups } from './groups.ts';
+import type { HandOver } from './hand-over.ts';
+import type { Job, Lane } from './job.ts';
+import { epochOf, lastOf } from './log-state.ts';
+import { findIntent, finishIntent, intentKeyOf } from './old-intents.ts';
+import { TurnReads, type Writes } from './turn-reads.ts';
+
+/** A turn takes no further job once it has written or read this much. */
+const TURN_BYTES = 1024 * 1024;
+const TURN_READ_BYTES = 16 * 1024 * 1024;
+
+export interface TurnDependencies {
+  readonly context: ReplicationContext;
+  readonly merger: Merger;
+  readonly groups: Groups;
+  readonly handOver: HandOver;
+  /** Undefined until a server has registered its runner. */
+  readonly runner: () => ProgramRunner | undefined;
+}
+
+/** The state of a leadership that its turns share. */
+export interface TurnSetting {
+  readonly group: Group;
+  readonly term: number;
+  readonly checker: Checker;
+  /** The slots that are known to have no unfinished transaction (old-intents.ts). */
+  readonly cleanSlots: Set<Slot>;
+  readonly overlay: readonly Writes[];
+  readonly diskFull: KvorumError | undefined;
+}
+
+export interface ExecutedJob {
+  readonly job: Job;
+  readonly result: Result;
+  readonly hasWritten: boolean;
+}
+
+/** What the executor does with a draft that is complete and checked. */
+export type LogDraft = (draft: Draft, executed: readonly ExecutedJob[]) => void;
+
+/**
+ * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`. `unconfirmed`:
+ * too few members have confirmed the term.
+ */
+export type TurnEnd = 'logged' | 'outranked' | 'unconfirmed';
+
+export class Turn {
+  /** The jobs of the turn, and the jobs that it has left for the next turn. */
+  jobs: readonly Job[];
+  left: readonly Job[] = [];
+  /** The position that the log must have reached before these jobs can be executed. */
+  requiredPosition = 0;
+  /** The members that have applied the turn's entry. The executor keeps this up to date. */
+  readonly appliedBy: NodeId[] = [];
+  readonly settled = Promise.withResolvers<void>();
+  readonly #dependencies: TurnDependencies;
+  readonly #setting: TurnSetting;
+  readonly #keyspace: Keyspace;
+  readonly #reads: TurnReads;
+  readonly #checkedBy: NodeId[];
+  readonly #need: QuorumRequirement;
+  /** The slots that the current draft has used, and the slots that have an intent. */
+  #slots = new Set<Slot>();
+  readonly #intents = new Set<Slot>();
+  #isConfirmed = false;
+
+  constructor(dependencies: TurnDependencies, setting: TurnSetting, jobs: readonly Job[]) {
+    const { context } = dependencies;
+    const { view } = context;
+    const { group, overlay, term } = setting;
+    const first = jobs.find(({ command }) => command.kind !== 'barrier')?.command;
+    this.jobs = jobs;
+    this.#dependencies = dependencies;
+    this.#setting = setting;
+    this.#keyspace = view.keyspace(
+      group.id.keyspace,
+      first && 'slot' in first ? first.slot : undefined,
+    );
+    this.#reads = new TurnReads(context, { keyspace: this.#keyspace, term }, overlay);
+    this.#checkedBy = [view.nodeId(view.self)];
+    this.#need = this.#readNeed();
+  }
+
+  /** Runs the jobs, and calls `log` in the same tick in which it has last validated them. */
+  async run(log: LogDraft): Promise<TurnEnd> {
+    const { checker, group, term } = this.#setting;
+    const reads = this.#reads;
+    for (;;) {
+      if (group.leadership?.term !== term) return 'unconfirmed';
+      const draft = this.#newDraft();
+      const running = this.#runJobs(draft, [], new Set());
+      const executed = running instanceof Promise ? await running : running;
+      if (this.#isOutranked()) return 'outranked';
+      if (reads.isFetching) await reads.fetch(READ_BYTES_MAX);
+      if (draft.isIncomplete) continue;
+      // The commit of an entry confirms the term, too.
+      const hasEntry = draft.writes.size > 0 || this.#slots.size === 0;
+      if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {
+        const parts = reads.takeUnchecked();
+        const checked = await checker.run({ parts, isTrusted: reads.isTrusted, need: this.#need });
+        if (checked === undefined) return 'unconfirmed';
+        this.#noteChecked(checked.members);
+        const hasChanged = reads.learn(checked.newer);
+        if (this.#isOutranked()) return 'outranked';
+        if (hasChanged) continue;
+      }
+      const durable = this.#whenReadsAreDurable();
+      if (durable !== undefined && !(await durable)) return 'unconfirmed';
+      if (group.leadership?.term !== term) return 'unconfirmed';
+      if (!this.#isStillValid(executed)) continue;
+      log(draft, executed);
+      return 'logged';
+    }
+  }
+
+  /** Records that the turn's entry is in the log. */
+  noteLogged(): void {
+    for (const slot of this.#slots) this.#setting.cleanSlots.add(slot);
+  }
+
+  #isOutranked(): boolean {
+    this.requiredPosition = Math.max(this.requiredPosition, this.#reads.highestPosition);
+    return this.requiredPosition > lastOf(this.#setting.group.log);
+  }
+
+  #noteChecked(members: readonly number[]): void {
+    const { view } = this.#dependencies.context;
+    this.#isConfirmed = true;
+    this.#checkedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
+  }
+
+  #whenReadsAreDurable(): Promise<boolean> | undefined {
+    const { engine } = this.#dependencies.context;
+    const { sequence } = this.#reads;
+    if (this.#keyspace.durability !== 'fsync' || sequence <= engine.durableSequence()) return;
+    return engine.whenDurable(sequence).then(
+      () => true,
+      () => false,
+    );
+  }
+
+  /** Whether no client has given up, and no slot has moved, while the turn was waiting. */
+  #isStillValid(executed: readonly ExecutedJob[]): boolean {
+    const nowMs = this.#dependencies.context.clock.monotonicMs();
+    if (executed.some(({ job }) => job.isDone || job.options.deadlineMs <= nowMs)) return false;
+    for (const slot of this.#slots) if (!this.#mayExecuteIn(slot)) return false;
+    return !this.#isOutranked();
+  }
+
+  #mayExecuteIn(slot: Slot): boolean {
+    const { context, groups, handOver } = this.#dependencies;
+    const { group } = this.#setting;
+    if (context.view.epoch < epochOf(group.log)) return false;
+    if (groups.ofSlot(group.id.keyspace, slot) !== group) return false;
+    const position = handOver.positionBefore(group, slot);
+    this.requiredPosition = Math.max(this.requiredPosition, position ?? 0);
+    return position !== undefined;
+  }
+
+  #newDraft(): Draft {
+    const { context, merger } = this.#dependencies;
+    const { diskFull, group } = this.#setting;
+    const [keyspace, reads] = [this.#keyspace, this.#reads];
+    const receipt = { fallbacks: [], durability: keyspace.durability, epoch: context.view.epoch };
+    const draft = new Draft({
+      ...{ context, merger, keyspace, reads, diskFull, position: lastOf(group.log) },
+      coverage: this.#coverage(),
+      readReceipt: { ...receipt, nodes: this.#checkedBy },
+      writeReceipt: { ...receipt, nodes: this.appliedBy, settled: this.settled.promise },
+    });
+    this.#slots = new Set();
+    for (const slot of this.#intents) {
+      if (!this.#mayExecuteIn(slot)) continue;
+      this.#slots.add(slot);
+      draft.beginCommand();
+      try {
+        finishIntent(
+          draft,
+          slot,
+          context.watermarks.watermarkOf({ keyspace: keyspace.number, slot }),
+        );
+      } catch (error) {
+        // The disks are full, for example. No command may see half of the transaction.
+        if (!(error instanceof KvorumError)) throw error;
+        for (const job of this.jobs) job.finish({ kind: 'failed', error });
+        draft.undoTo(0);
+        this.#slots.delete(slot);
+      }
+    }
+    return draft;
+  }
+
+  /** Runs the jobs that follow those in `executed`. */
+  #runJobs(
+    draft: Draft,
+    executed: ExecutedJob[],
+    declined: Set<Lane>,
+  ): MaybePromise<ExecutedJob[]> {
+    const { jobs } = this;
+    const end = (next: number) => {
+      this.jobs = executed.map(({ job }) => job);
+      this.left = [...jobs.slice(next), ...this.left];
+      return executed;
+    };
+    for (const [index, job] of jobs.entries()) {
+      const isFull = draft.bytes >= TURN_BYTES || this.#reads.bytes >= TURN_READ_BYTES;
+      if (isFull && executed.length > 0) return end(index);
+      if (!this.#admit(job)) continue;
+      draft.beginCommand();
+      const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job.command);
+      const note = (result: Result) => {
+        if (result.kind === 'executed' && result.isDeclined) declined.add(job.lane);
+        executed.push({ job, result, hasWritten: draft.hasWritten });
+      };
+      // The time of a draft stands still, so a long program ends the turn.
+      if (running instanceof Promise) return running.then(note).then(() => end(index + 1));
+      note(running);
+    }
+    return end(jobs.length);
+  }
+
+  /** Returns whether the job may be executed now. Otherwise it has been ended or refused. */
+  #admit(job: Job): boolean {
+    const { context, runner } = this.#dependencies;
+    const { command, lane, options } = job;
+    if (options.deadlineMs <= context.clock.monotonicMs()) job.finish({ kind: 'late' });
+    if (lane.isBehindDecline(job)) job.finish(SKIPPED);
+    if (job.isDone) return false;
+    const isAdmitted =
+      !lane.isBehindRefusal(job) &&
+      this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
+      (command.kind !== 'program' || runner() !== undefined) &&
+      (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));
+    if (!isAdmitted) job.refuse();
+    return isAdmitted;
+  }
+
+  #mayPass({ above, epoch }: Barrier): boolean {
+    this.requiredPosition = Math.max(this.requiredPosition, above);
+    return this.#dependencies.context.view.epoch >= epoch;
+  }
+
+  #runJob(draft: Draft, command: Command): MaybePromise<Result> {
+    const fail = (error: unknown): Result => {
+      if (!(error instanceof KvorumError)) throw error;
+      draft.undoTo(0);
+      return { kind: 'failed', error };
+    };
+    // The executor fills in the position of the entry.
+    if (command.kind === 'barrier') return { kind: 'passed', position: 0 };
+    try {
+      this.#enter(draft, command.slot);
+      if (command.kind === 'get') return draft.get(command.slot, command.key);
+      if (command.kind === 'write') return draft.write(command.slot, command.request, false);
+      const running = this.#runProgram(draft, command);
+      return running instanceof Promise ? running.catch(fail) : running;
+    } catch (error) {
+      return fail(error);
+    }
+  }
+
+  /** Records that the draft uses a slot. */
+  #enter(draft: Draft, slot: Slot): void {
+    if (this.#slots.has(slot)) return;
+    this.#slots.add(slot);
+    if (this.#setting.cleanSlots.has(slot) || findIntent(draft, slot) === undefined) return;
+    this.#intents.add(slot);
+    draft.isIncomplete = true;
+  }
+
+  #runProgram(draft: Draft, { slot: home, program }: Extract<Command, { kind: 'program' }>) {
+    const { context, runner } = this.#dependencies;
+    const [keyspace, reads, { cleanSlots }] = [this.#keyspace, this.#reads, this.#setting];
+    let isDeclined = false;
+    let admission: ReturnType<typeof context.partitioning.admit> | 'unasked' = 'unasked';
+    const refusalOf = (slot: Slot) => {
+      if (slot === home) return undefined;
+      if (admission === 'unasked')
+        admission = context.partitioning.admit(keyspace.number, 'EXEC or a script');
+      if (admission instanceof KvorumError) return admission;
+      return this.#slots.has(slot) || this.#mayExecuteIn(slot) ? undefined : slotsMoving(keyspace);
+    };
+    const enter = (key: Buffer) => {
+      const slot = slotOf(key);
+      const refusal = refusalOf(slot);
+      if (refusal !== undefined) throw refusal;
+      this.#enter(draft, slot);
+      return slot;
+    };
+    const execution: Execution = {
+      keyspace,
+      nowMs: draft.nowMs,
+      get isIncomplete() {
+        return draft.isIncomplete;
+      },
+      get: (key) => draft.get(enter(key), key),
+      write: (request) => draft.write(enter(request.key), request, true),
+      refusalOf,
+      load: (keys) =>
+        loadKeys(
+          draft,
+          reads,
+          [...keys].flatMap((key) => {
+            const slot = slotOf(key);
+            if (refusalOf(slot) !== undefined) return [];
+            return cleanSlots.has(slot)
+              ? [{ slot, key }]
+              : [
+                  { slot, key },
+                  { slot, key: intentKeyOf(slot) },
+                ];
+          }),
+        ),
+      checkpoint: () => draft.checkpoint(),
+      decline: () => {
+        isDeclined = true;
+      },
+    };
+    return thenOrNow(
+      (runner() as ProgramRunner)(program, execution),
+      (result): MaybePromise<Result> => {
+        if (draft.failure !== undefined) throw draft.failure;
+        if (isDeclined) draft.undoTo(0);
+        const receipt = draft.hasWritten ? draft.writeReceipt : undefined;
+        const executed = { kind: 'executed', result, receipt, isDeclined } as const;
+        // The first request across slots waits until the cluster has recorded its consequence.
+        return admission instanceof Promise ? admission.then(() => executed) : executed;
+      },
+    );
+  }
+
+  /**
+   * Returns what a check needs beyond a majority to find every acknowledged plain write, as far as
+   * the live members allow: with `local-quorum`, for example, a quorum near each client.
+   */
+  #readNeed(): QuorumRequirement {
+    const { view } = this.#dependencies.context;
+    const keyspace = this.#keyspace;
+    const { members } = this.#setting.group.id;
+    const homes = new Set(this.jobs.map(({ options }) => options.home));
+    const shares = [...homes].flatMap((home) => {
+      const r = defaultRequirement(keyspace, 'R', home) ?? [];
+      const w = defaultRequirement(keyspace, 'W', home) ?? [];
+      return intersects(r, w, keyspace) ? r : w;
+    });
+    return shares.map((share) => {
+      return { ...share, needed: Math.min(share.needed, countAlive(view, members, share)) };
+    });
+  }
+
+  #coverage(): ReadCoverage {
+    const { view } = this.#dependencies.context;
+    const keyspace = this.#keyspace;
+    const command = this.jobs.find((job) => job.command.kind !== 'barrier')?.command;
+    if (keyspace.isLinearizable || command === undefined || !('slot' in command)) return 'all';
+    const place = { keyspace, at: { keyspace: keyspace.number, slot: command.slot } };
+    const coverage = coverageOf(view, place, fromAny(this.#setting.group.majority));
+    const [only, ...others] = this.#need;
+    if (coverage !== 'some' || only === undefined || others.length > 0) return coverage;
+    return coverageOf(view, place, [only]);
+  }
+}
+
+const SKIPPED: Result = { kind: 'skipped' };
+
+/** Loads keys, and then what the keyspace's merge function makes of them. */
+function loadKeys(
+  draft: Draft,
+  reads: TurnReads,
+  keys: readonly { readonly slot: Slot; readonly key: Buffer }[],
+): Promise<void> | undefined {
+  const missing = keys.filter(
+    ({ slot, key }) => reads.bytes <= READ_BYTES_MAX && !draft.prefetch(slot, key),
+  );
+  if (missing.length === 0) return undefined;
+  return reads.fetch(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
+}
+
+function slotsMoving({ name }: Keyspace): KvorumError {
+  const why = `the slots of keyspace "${name}" are moving to other nodes`;
+  return new KvorumError('KEYSPACE_GATHERING', why, 'Nothing was done. Retry the request.');
+}

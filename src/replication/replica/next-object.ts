@@ -1,0 +1,94 @@
+// Builds the object that results from a write. A coordinator calls this under the key lock with its
+// own dots, and the leader of a log with positions as dots.
+
+import type { Dot } from '../../causality/dot.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { encodeObject, hasOrigins } from '../../causality/object-format.ts';
+import { originOf } from '../../causality/origin.ts';
+import { limitPosition, positionIn } from '../../causality/position.ts';
+import { liveSiblings, writeSibling } from '../../causality/siblings.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import { successorOf, type WriteOrder } from '../../causality/successor.ts';
+import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import { checkObjectGrowth, type Decision } from './change.ts';
+
+export type DecidedWrite = Extract<Decision, { kind: 'write' }>;
+
+/** The source of dots and timestamps. */
+export interface Author {
+  nextDot(): Dot;
+  /** Returns the timestamp of the write with the last dot. */
+  nextTime(): HybridTime;
+}
+
+export interface NextObjectOptions {
+  readonly author: Author;
+  /** Undefined if the write must not get an origin, so that it is ordered by its time. */
+  readonly order: WriteOrder | undefined;
+  /** See SuccessorOptions. */
+  readonly mayCount: boolean;
+  readonly purgedTime: HybridTime;
+  readonly nowMs: number;
+  /** Size of the encoded previous object; 0 if the key was absent. */
+  readonly bytesBefore: number;
+}
+
+export interface NextObject {
+  readonly dot: Dot;
+  readonly object: StoredObject;
+  readonly encoded: Buffer;
+}
+
+/** Whether a write over `known` may get an origin (causality/origin.ts). */
+export function mayOrder({ conflictRule }: Keyspace, known: StoredObject, mayDerive: boolean) {
+  return conflictRule !== 'merge' && (mayDerive || hasOrigins(known));
+}
+
+/** Throws the errors of checkObjectGrowth(). */
+export function nextObject(
+  keyspace: Keyspace,
+  known: StoredObject,
+  decision: DecidedWrite,
+  options: NextObjectOptions,
+): NextObject {
+  const { author, mayCount, nowMs, order = 'blind', purgedTime } = options;
+  const { effect, expiresAt, isTombstone, value } = decision;
+  const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
+  const dot = author.nextDot();
+  const plain: Sibling = { dot, time: author.nextTime(), expiresAt, isTombstone, value };
+  const keepsLatest = keyspace.conflictRule === 'latest';
+  const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
+  const sibling = successorOf(known, plain, successor);
+  // With `latest`, the writer counts as having seen only this copy: keepLatest explains why. A
+  // client's context must never cover logged writes that are still to come.
+  const seen = keepsLatest
+    ? known.context
+    : limitPosition(decision.seen, positionIn(known.context));
+  const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
+  const encoded = encodeObject(object);
+  const sizeBefore = { siblings: known.siblings.length, bytes: options.bytesBefore };
+  const sizeAfter = { siblings: object.siblings.length, bytes: encoded.length };
+  checkObjectGrowth(keyspace, sizeBefore, sizeAfter);
+  return { dot, object, encoded };
+}
+
+/**
+ * Returns the object with every value except the newest rewritten with the new expiry. These values
+ * then survive the rewrite of the newest value, which supersedes all previous siblings.
+ */
+function rewriteOlderSiblings(
+  known: StoredObject,
+  { seen, expiresAt }: DecidedWrite,
+  { author, nowMs, order }: NextObjectOptions,
+): StoredObject {
+  if (known.siblings.length < 2) return known;
+  const [, ...others] = liveSiblings(known, nowMs);
+  const replaced = others.filter(({ dot }) => covers(seen, dot)).reverse();
+  return replaced.reduce((object, old) => {
+    const [dot, time] = [author.nextDot(), author.nextTime()];
+    const sibling = { dot, time, expiresAt, isTombstone: false, value: old.value };
+    const origin = order !== undefined && { origin: originOf(old) };
+    return writeSibling(object, EMPTY_VECTOR, { ...sibling, ...origin });
+  }, known);
+}
