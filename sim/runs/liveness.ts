@@ -84,7 +84,7 @@ async function waitUntilMarkedDown(
     if (stillAsking().length === 0) return;
     await world.runFor(NOTICE_STEP_MS);
   }
-  const what = `[${stillAsking()}] still send requests to ${broken}, which does not respond to them`;
+  const what = `[${stillAsking()}] still send requests to ${broken}, which does not respond`;
   history.violations.push(`not noticed: ${what}`);
 }
 

@@ -21,6 +21,6 @@ test('suggests the nearest name if at most a third of the letters differ', () =>
 
 test('lists all names when none is close', () => {
   equal(didYouMean('htpp', KNOWN), 'Did you mean http?');
-  equal(didYouMean('zebra', ['a1', 'b2']), 'Known are: a1, b2.');
-  equal(didYouMean('on', ['off', 'required']), 'Known are: off, required.');
+  equal(didYouMean('zebra', ['a1', 'b2']), 'Valid names: a1, b2.');
+  equal(didYouMean('on', ['off', 'required']), 'Valid names: off, required.');
 });

@@ -8,7 +8,8 @@ class ConfigErrors extends KvorumError {
   readonly all: readonly KvorumError[];
 
   constructor(all: readonly KvorumError[]) {
-    const why = `${all.length} faults\n${all.map((each) => `  ${formatErrorWithFix(each)}`).join('\n')}`;
+    const lines = all.map((each) => `  ${formatErrorWithFix(each)}`);
+    const why = `${all.length} faults\n${lines.join('\n')}`;
     super('BAD_OPTION', why, 'Correct each of them.');
     this.all = all;
   }

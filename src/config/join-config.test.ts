@@ -84,16 +84,13 @@ test('contradictory or incomplete join settings are rejected', async () => {
   await assertRejected({ join: '127.0.0.1:7001' }, /--join: .* a unique name[\s\S]*--node-id/);
   await assertRejected({ ...JOIN, join: '127.0.0.1' }, /--join: "127\.0\.0\.1" is not an address/);
   await assertRejected({ advertise: 'n1.example.org' }, /--advertise requires --join/);
-  await assertRejected(
-    { ...JOIN, advertise: 'n4.example.org:7001' },
-    /with a port\nWrite n4.* alone/,
-  );
+  await assertRejected({ ...JOIN, advertise: 'n4.example.org:7001' }, /with a port\nWrite only n4/);
   await assertRejected(
     { ...JOIN, nodeId: 'n2', cluster: THREE, rack: 'b' },
     /--rack would be known/,
   );
   await assertRejected(
     { nodeId: 'n4', cluster: THREE },
-    /not in the list[\s\S]*starts with --join/,
+    /not in the list[\s\S]*restarted with --join/,
   );
 });

@@ -469,7 +469,7 @@ test('a file with a wrong key, type or number is refused', async (t) => {
   const cases = [
     ['[[members]]\nname = "n1"\nlistn = "x"', /members\[0\]\.listn/],
     ['capacity = "much"', /capacity in .*\.toml:1 is "much", not a number above 0/],
-    ['[[members]]\nname = "n1"', /members\[0\] of .* lacks listen/],
+    ['[[members]]\nname = "n1"', /members\[0\] of .* is missing listen/],
     ['data = \n', /is not TOML, line 1/],
     [`${keyspace}n = 3\nw = 4`, /keyspace "default" has w = 4 but n = 3/],
     [`${keyspace}r = 0`, /keyspaces\[0\]\.r in .* must be >= 1/],

@@ -439,7 +439,8 @@ function ownMember(members: readonly ClusterMember[], id: Setting | undefined): 
   const own = members.find(({ name }) => name === id.value);
   if (own !== undefined) return own;
   const why = `${id.from} is "${id.value}", which is not in the list of members`;
-  const fix = `${didYouMean(id.value, names)} A node that has joined must be restarted with --join.`;
+  const suggestion = didYouMean(id.value, names);
+  const fix = `${suggestion} A node that has joined must be restarted with --join.`;
   throw badOption(why, fix);
 }
 

@@ -78,7 +78,8 @@ function createProvider(
 ): MachineProvider | undefined {
   const providerSettings = PROVIDERS.flatMap((name) => settings.get(name) ?? []);
   if (providerSettings.length > 1) {
-    const why = `machines are started by ${providerSettings.map(({ from }) => from).join(' and by ')}`;
+    const sources = providerSettings.map(({ from }) => from);
+    const why = `machines are started by ${sources.join(' and by ')}`;
     throw badOption(why, 'Keep one of them.');
   }
   const tokenFile = settings.get('scale-token-file')?.value;

@@ -223,7 +223,8 @@ test('a foreign, misnamed or missing certificate is refused with the reason', as
   const bare = tlsConnect({ ...splitAddress(ours.endpoint.address), rejectUnauthorized: false });
   bare.on('error', () => undefined).write(preambleOf('127.0.0.1:1' as Address));
   bare.write(frameOf(Buffer.from('hello')));
-  await once(bare.resume(), 'close');
+  // The node may reset the connection, and once() would reject on that error.
+  await new Promise((resolve) => bare.resume().on('close', resolve));
   match(String(ours.lines.at(-1)?.why), /it has no certificate/);
   deepEqual(ours.heard.frames, []);
 });

@@ -202,7 +202,8 @@ export class ClusterMap implements ClusterView {
     const { name } = this.keyspace(number);
     const nameOf = (member: MemberIndex) => this.nameOf(member);
     const others = this.fingerprints.linearizableOn(number).map(nameOf).join(', ');
-    const where = `on ${others}, but not on ${nameOf(this.self)}, which therefore rejects requests for it`;
+    const self = nameOf(this.self);
+    const where = `on ${others}, but not on ${self}, which therefore rejects requests for it`;
     const why = `keyspace ${number} ("${name}") is linearizable ${where}`;
     const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
     throw new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);

@@ -92,7 +92,7 @@ test('levels are parsed from numbers and from names in any case, and from nothin
     'each-quorum',
   ]);
   const wrong = ['0', '256', '-1', '1.5', '', 'each_quorum', ' 1', '1e1', 'constructor'];
-  deepEqual(wrong.map(parseConsistencyLevel), wrong.map(() => undefined)); // biome-ignore format: one line each
+  for (const text of wrong) deepEqual(parseConsistencyLevel(text), undefined, text);
 });
 
 test('a limited requirement has smaller shares, and needs at least one response', () => {

@@ -75,8 +75,8 @@ test('impossible placements are refused with the numbers', () => {
     [{ moon: 1 }, /"moon" has 0 hosts for 1 replicas/],
     [{ e: 0 }, /replica count 0 for data center "e"/],
     [{}, /no data center is specified/],
-    [0, /0 replicas/],
-    [1.5, /1.5 replicas/],
+    [0, /replica count 0 /],
+    [1.5, /replica count 1.5 /],
   ];
   for (const [replication, why] of cases) {
     assert.throws(

@@ -215,10 +215,12 @@ export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean)
  * writes.
  */
 export function diskLow(space: DiskSpace, reserved: number): KvorumError {
-  const kept = `the last ${formatByteSize(reserved)} are reserved for deletes, flushes and compaction`;
+  const reserve = formatByteSize(reserved);
+  const kept = `the last ${reserve} are reserved for deletes, flushes and compaction`;
   const message = `${formatFreeSpace(space)}, and ${kept}: it accepts deletes, but no other writes`;
   const resumesAt = formatByteSize(resumesAtBytes(reserved));
-  const fix = `Delete keys, free space or enlarge the disk. Writes resume when ${resumesAt} are free.`;
+  const resumption = `Writes resume when ${resumesAt} are free.`;
+  const fix = `Delete keys, free space or enlarge the disk. ${resumption}`;
   return new KvorumError('DISK_FULL', message, fix);
 }
 
@@ -237,5 +239,6 @@ export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
 }
 
 function formatFreeSpace({ freeBytes, totalBytes }: DiskSpace): string {
-  return `${formatByteSize(freeBytes)} of ${formatByteSize(totalBytes)} are free on this node's disk`;
+  const [free, total] = [freeBytes, totalBytes].map((bytes) => formatByteSize(bytes));
+  return `${free} of ${total} are free on this node's disk`;
 }

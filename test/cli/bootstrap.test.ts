@@ -98,9 +98,9 @@ test('process 1 exits like its child', requires('process namespaces'), () => {
 });
 
 test('process 1 exits on SIGTERM during startup', requires('process namespaces'), () => {
-  const program = script(`import { hearSignalsAsFirst } from '${BIN}/parent.js';
+  const program = script(`import { handleSignalsAsInit } from '${BIN}/parent.js';
     import { spawn } from 'node:child_process';
-    hearSignalsAsFirst();
+    handleSignalsAsInit();
     spawn('kill', ['1']);
     setTimeout(() => {}, 5_000);`);
   const [command = '', ...args] = [...FIRST, process.execPath, ...program];
@@ -179,7 +179,7 @@ test('an image without dev tools is not reinstalled, and reports the required No
 
 test('a failed installation is explained', async () => {
   const explained = async (output: string) => {
-    const text = `import { explain } from '${SCRIPTS}/install-trouble.js';
+    const text = `import { explain } from '${SCRIPTS}/install-failure.js';
       console.log(explain(${JSON.stringify(output)}));`;
     return (await node(script(text))).stdout;
   };

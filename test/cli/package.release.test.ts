@@ -131,7 +131,8 @@ test('the package, installed into an empty project', async (t) => {
   await t.test('the client can be imported, required and bundled', async () => {
     const names = '{ connect, KvorumError }';
     const imported = `import ${names} from 'kvorum/client';${CLIENT_PROGRAM}`;
-    const required = `const ${names} = require('kvorum/client');(async () => {${CLIENT_PROGRAM}})();`;
+    const main = `(async () => {${CLIENT_PROGRAM}})();`;
+    const required = `const ${names} = require('kvorum/client');${main}`;
     await writeFile(join(project, 'visit.mjs'), imported);
     await writeFile(join(project, 'visit.cjs'), required);
     const bundler = await rolldown({ input: join(project, 'visit.mjs'), platform: 'node' });

@@ -157,7 +157,7 @@ export class Transactor {
     const slot = slotOf((items[0] as TransactionItem).key);
     const keyspace = view.keyspace(number, slot);
     if (keyspace.conflictRule !== 'latest') {
-      const message = `keyspace "${keyspace.name}" keeps siblings and does not support transactions`;
+      const message = `keyspace "${keyspace.name}" keeps siblings, so it has no transactions`;
       throw new KvorumError(
         'BAD_OPTION',
         message,

@@ -31,7 +31,7 @@ export class StoreBatches {
     this.#batches = new FillingBatches(context.clock);
   }
 
-  /** Like Peers.sendRequest(), but batches the request and sends it at the end of the event-loop tick. */
+  /** Like Peers.sendRequest(), but sends the request in a batch at the end of the tick. */
   sendRequest(members: readonly MemberIndex[], call: BatchableStore): void {
     const { peers, requestMs } = this.#context;
     const { keyspace, key, object, slot } = call.request;

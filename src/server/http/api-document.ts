@@ -130,7 +130,8 @@ function apiPage({ info, tags, paths, components }: ApiDocument): string {
   });
   const sections = groups.map((group) => {
     const operations = group.places.map(operationHtml).join('\n');
-    return `<h2>${escapeHtml(group.name)}</h2>\n<p>${proseHtml(group.description)}</p>\n${operations}`;
+    const heading = `<h2>${escapeHtml(group.name)}</h2>`;
+    return `${heading}\n<p>${proseHtml(group.description)}</p>\n${operations}`;
   });
   const schemas = Object.entries(components.schemas).map(([name, schema]) => {
     return `<h3 id="${escapeHtml(name)}">${escapeHtml(name)}</h3>${schemaHtml(schema)}`;

@@ -203,7 +203,8 @@ export function readFailed(outcome: NoResponse): Problem {
 
 export function writeFailed(outcome: FailedWrite): Problem {
   const { kind, needed, got } = outcome;
-  const replicas = `${got} of the ${needed} replicas${formatDataCenter(outcome)} that the write needs`;
+  const where = formatDataCenter(outcome);
+  const replicas = `${got} of the ${needed} replicas${where} that the write needs`;
   if (kind === 'not-applied') {
     const tooFew = { code: 'NOT_ENOUGH_REPLICAS', message: `${replicas} are reachable` } as const;
     const { code, message } = outcome.why ?? findCause(outcome) ?? tooFew;
@@ -240,7 +241,7 @@ export function conditionFailed(): Problem {
 
 /** Returns the error for a topology change that the named nodes do not support. */
 export function olderRelease(names: readonly string[]): Problem {
-  const message = `${names.join(', ')}: the release running there does not support membership changes`;
+  const message = `${names.join(', ')}: the running release does not support membership changes`;
   const fix = 'Upgrade these nodes first (docs/operating/upgrade.md), then retry.';
   return { status: 409, code: 'OLDER_RELEASE', message, fix };
 }

@@ -61,7 +61,7 @@ class TestNode {
       watchChanges: (onChange: TestNode['onChange']) => {
         this.onChange = onChange;
       },
-      hearExpiredCopies: () => undefined,
+      setCopyExpiryListener: () => undefined,
       requestFromNode: (
         to: number,
         request: Buffer,

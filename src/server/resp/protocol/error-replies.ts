@@ -105,7 +105,7 @@ export function changeReply(outcome: ChangeOutcome, subject: string): Reply {
   if (outcome.kind === 'decided') return OK;
   if (outcome.kind === 'unknown-to') {
     const names = outcome.members.join(', ');
-    const what = `${names}: the release running there does not support ${subject}; nothing was changed`;
+    const what = `${names}: the running release does not support ${subject}; nothing was changed`;
     return replyOf('BAD_OPTION', `${what} (Upgrade these nodes first.)`);
   }
   const { needed, voters } = outcome;
@@ -124,7 +124,8 @@ export function readFailedReply(outcome: NoResponse): Reply {
   // In a linearizable keyspace, enough nodes may be reachable while the leader is slow.
   if (got >= needed) return replyOf('NO_ANSWER', '(the leader of the key is slow; safe to retry)');
   const others = isRebuilding ? ', others are being rebuilt' : '';
-  const numbers = `R=${needed}${formatDataCenter(outcome)}, ${got} answered${others}; safe to retry`;
+  const where = formatDataCenter(outcome);
+  const numbers = `R=${needed}${where}, ${got} answered${others}; safe to retry`;
   return replyOf('NO_ANSWER', `(${numbers})`);
 }
 

@@ -18,7 +18,7 @@ const { sha } = script;
 /** A store whose only other server is `other`. */
 function storeWithPeer(other: Scripts): Store {
   const sendRequest = async (request: Buffer) => [handleScriptRequest(other, request)];
-  return { servers: { sendRequest } } as unknown as Store;
+  return { servers: { broadcast: sendRequest } } as unknown as Store;
 }
 
 it('a node fetches a script from a peer, and a flush removes it on all nodes', async () => {
@@ -56,7 +56,10 @@ it('large scripts are fetched in several responses that each fit into a frame', 
     megabytes.push(Math.round(response.length / 1e6));
     return [response];
   };
-  await learnScripts(here, { servers: { sendRequest } } as unknown as Store, [...shas, ...shas]);
+  await learnScripts(here, { servers: { broadcast: sendRequest } } as unknown as Store, [
+    ...shas,
+    ...shas,
+  ]);
   assert.deepEqual(megabytes, [3, 3, 3]);
   assert.ok(shas.every((each) => here.known.find(each) !== undefined));
 });

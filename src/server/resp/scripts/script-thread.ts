@@ -64,7 +64,7 @@ port.on('message', ({ job, sinceMs }: ThreadJob) => {
   }
 });
 
-/** Hands over the bytes of a reply without a copy. Returns false for an error, which INFO counts. */
+/** Transfers the bytes of a reply without a copy. Returns false for an error, which INFO counts. */
 function sendEncoded(value: ScriptValue, work: number): boolean {
   const reply = toReply(value);
   if (isError(reply)) return false;

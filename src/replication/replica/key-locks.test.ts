@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
-import { KeyLocks } from './replica.ts';
+import { KeyLocks } from './key-locks.ts';
 
 const [A, B] = ['a', 'b'].map((key) => {
   return { keyspace: 0 as KeyspaceNumber, slot: 0 as Slot, key: Buffer.from(key) };

@@ -1,0 +1,67 @@
+// Serializes the writers of each key on this node. If the old value is in memory, a
+// read-modify-write finishes synchronously and never waits. Only a writer that must read from disk
+// creates a queue for its key, which later writers join. Without a queue, a lock costs nothing.
+
+import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import { slotOf } from '../../ring/slot.ts';
+import type { KeySpan } from '../../storage/engine.ts';
+
+export class KeyLocks {
+  readonly #queueTails = new Map<string, Promise<unknown>>();
+
+  /** Whether the key has no running or queued operation. */
+  isFree(key: KeySpan): boolean {
+    if (this.#queueTails.size === 0) return true;
+    return !this.#queueTails.has(
+      nameOf({ keyspace: key.keyspace, slot: key.slot, key: key.view() }),
+    );
+  }
+
+  /** Runs `operation` after all earlier operations on the same key have finished. */
+  take<T>(at: KeyAt, operation: () => MaybePromise<T>): MaybePromise<T> {
+    const before = this.#queueTails.size === 0 ? undefined : this.#queueTails.get(nameOf(at));
+    const result = before === undefined ? operation() : before.then(operation, operation);
+    if (result instanceof Promise) this.#queue(nameOf(at), result);
+    return result;
+  }
+
+  /** Runs `operation` after all earlier operations on any of these keys have finished. */
+  takeAll<T>(ats: readonly KeyAt[], operation: () => MaybePromise<T>): MaybePromise<T> {
+    const before = ats.flatMap((at) => this.#queueTails.get(nameOf(at)) ?? []);
+    const result = before.length === 0 ? operation() : Promise.all(before).then(operation);
+    if (result instanceof Promise) for (const at of ats) this.#queue(nameOf(at), result);
+    return result;
+  }
+
+  /** Yields the keys of the keyspace that have unfinished operations. */
+  *inFlight(keyspace: KeyspaceNumber): Iterable<Buffer> {
+    const prefix = `${keyspace}:`;
+    for (const name of this.#queueTails.keys()) {
+      if (name.startsWith(prefix)) yield Buffer.from(name.slice(prefix.length), 'latin1');
+    }
+  }
+
+  /** Resolves when all operations that have started on keys of the slot have finished. */
+  whenFinished({ keyspace, slot }: SlotAt): Promise<unknown> {
+    const keys = [...this.inFlight(keyspace)].filter((key) => slotOf(key) === slot);
+    return Promise.all(keys.map((key) => this.#queueTails.get(nameOf({ keyspace, slot, key }))));
+  }
+
+  #queue(name: string, operation: Promise<unknown>): void {
+    const finished: Promise<void> = operation.then(
+      () => this.#leave(name, finished),
+      () => this.#leave(name, finished),
+    );
+    this.#queueTails.set(name, finished);
+  }
+
+  #leave(name: string, finished: Promise<unknown>): void {
+    if (this.#queueTails.get(name) === finished) this.#queueTails.delete(name);
+  }
+}
+
+function nameOf({ keyspace, key }: KeyAt): string {
+  return `${keyspace}:${key.toString('latin1')}`;
+}
