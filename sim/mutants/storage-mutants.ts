@@ -124,7 +124,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'two writers work on a key at the same time',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/key-locks.ts',
     text:
       'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
     becomes: 'const result = operation();',

@@ -186,5 +186,5 @@ test('a failed installation is explained', async () => {
   match(await explained('npm error code ENOTFOUND'), /ENOTFOUND[\s\S]*offline[\s\S]*What to do/);
   match(await explained('npm error code ENOSPC'), /the disk is full/);
   match(await explained('npm error code EUSAGE'), /package-lock.json disagree/);
-  match(await explained('something else'), /something else[\s\S]*by hand/);
+  match(await explained('something else'), /something else[\s\S]*manually/);
 });
