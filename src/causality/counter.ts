@@ -17,6 +17,10 @@
 //   a blind base does not count, as in the serial order "INCR, then SET". A share that grew long
 //   after the SET, on the other side of a partition, counts on top of the new base.
 // - Changing only the expiry leaves the base unchanged. The later of two expiry changes wins.
+// - A text (a value that is not an integer) that was written without a table never takes over the
+//   expiry of a concurrent counter. If that expiry is the later one, the text counts as deleted and
+//   the increments remain. A merge therefore never needs the bytes of an expired text, which a
+//   replica may have removed (expired-values.ts).
 // - If an entry is missing from a copy whose context covers it, that copy has dropped the entry
 //   (see withoutOldActors()), so a merge does not bring it back.
 //
@@ -40,7 +44,7 @@ import {
 } from './origin.ts';
 import { trimmed } from './pruning.ts';
 import type { Counter, CounterOrder, Share, Sibling, StoredObject } from './stored-object.ts';
-import { isStub, STUB_EXPIRY } from './stub.ts';
+import { isStub } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
 
 /** Maximum length of a value that is parsed as an integer. No counter sum is longer. */
@@ -60,6 +64,8 @@ export interface CountedWrite {
   /** Undefined for a blind write. */
   readonly origin?: Origin | undefined;
   readonly expiresAt: number;
+  /** Whether the written value is not an integer. False for a tombstone. */
+  readonly isText?: boolean;
   readonly effect: Effect;
   /** The hybrid time at which the previous value expired; undefined if it has not expired. */
   readonly expired: HybridTime | undefined;
@@ -77,11 +83,15 @@ export function counterAfter(
   if (table === undefined || write.origin === undefined) return table;
   const node = nodeNumberOf(write.dot.actor);
   const old = before === undefined ? NO_ORDER : counterOrderOf(before);
-  const baseNode = write.effect === 'replace' ? node : old.baseNode;
-  const isNewExpiry = table.expiryTime === write.time;
-  const expiry = isNewExpiry ? { expiryOrigin: write.origin, expiryNode: node } : old;
-  const { expiryOrigin, expiryNode } = expiry;
-  return { ...table, order: { baseNode, expiryOrigin, expiryNode } };
+  const { isText = false } = write;
+  const isCounting = () => table.shares.some((share) => shareCounts(share, baseOriginOf(before!)));
+  // If no increment counts, an expiry change rewrites the value, as it does without a table.
+  const isRewritten = write.effect === 'expire' && (isText || !isCounting());
+  const isNewBase = write.effect === 'replace' || isRewritten;
+  const [baseTime, baseNode] = isNewBase ? [write.time, node] : [table.baseTime, old.baseNode];
+  const own = { expiryOrigin: write.origin, expiryNode: isText ? NO_NODE : node };
+  const { expiryOrigin, expiryNode } = table.expiryTime === write.time ? own : old;
+  return { ...table, baseTime, order: { baseNode, expiryOrigin, expiryNode } };
 }
 
 function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter | undefined {
@@ -208,7 +218,8 @@ export function mergeCounted(a: StoredObject, b: StoredObject): StoredObject {
   if (descends(a.context, b.context)) return a;
   if (descends(b.context, a.context)) return b;
   const parts = [...componentsOf(a, b), ...componentsOf(b, a)];
-  const siblings = parts.length === 0 ? [] : [buildSibling(parts.reduce(mergeComponents))];
+  const siblings =
+    parts.length === 0 ? [] : [buildSibling(withoutOutdatedText(parts.reduce(mergeComponents)))];
   const context = trimmed(mergeVectors(a.context, b.context), siblings);
   return { context, siblings };
 }
@@ -225,7 +236,9 @@ interface Components extends CounterOrder {
   readonly baseTime: HybridTime;
   /** Undefined if the key was deleted. */
   readonly base: bigint | Buffer | undefined;
-  /** Whether the base was a string that expired and was stripped (expired-values.ts). */
+  /** Whether the base is a text that accepts only the expiry with which it was written. */
+  readonly ownsExpiry: boolean;
+  /** Whether the base is a text that expired and was stripped (expired-values.ts). */
   readonly isStripped: boolean;
   readonly deleted: Origin | undefined;
   readonly expiryTime: HybridTime;
@@ -250,25 +263,45 @@ function componentsOf(own: StoredObject, other: StoredObject): Components[] {
     if (isErased && !shares.some((share) => shareCounts(share, origin))) return [];
     // If the other copy's context is closed, the shares missing from it were folded into its base,
     // so they are folded into this base too.
+    const base = isErased ? undefined : baseOf(sibling, shares);
+    const { baseTime = time, expiryTime = time } = counter ?? {};
+    const order = counterOrderOf(sibling);
+    const isText = Buffer.isBuffer(base);
     const parts: Components = {
       dot,
       time,
       newestOrigin: newestOriginIn(sibling),
       hasOrigins: sibling.origin !== undefined,
       baseOrigin: isErased ? NO_ORIGIN : origin,
-      baseTime: isErased ? 0 : (counter?.baseTime ?? time),
-      base: isErased ? undefined : baseOf(sibling, shares),
+      baseTime: isErased ? 0 : baseTime,
+      base,
+      ownsExpiry: isText && isOneWrite({ baseTime, expiryTime, ...order }),
       isStripped: !isErased && isStub(sibling),
       deleted: isErased ? undefined : sibling.deleted,
-      ...counterOrderOf(sibling),
+      ...order,
+      ...(isText && order.expiryNode === NO_NODE && { expiryNode: order.baseNode }),
       ...(isErased && { baseNode: NO_NODE }),
-      expiryTime: counter?.expiryTime ?? time,
-      // siblingOf() has overwritten the expiry of this counter, which must not end a later base.
-      expiresAt: counter !== undefined && isStub(sibling) ? 0 : expiresAt,
+      expiryTime,
+      expiresAt,
       shares,
     };
     return [parts];
   });
+}
+
+/** Whether the same write set the base and the expiry. */
+function isOneWrite(parts: CounterOrder & Pick<Counter, 'baseTime' | 'expiryTime'>): boolean {
+  return parts.baseTime === parts.expiryTime && parts.baseNode === parts.expiryNode;
+}
+
+/**
+ * Deletes a text base if a concurrent counter has set a later expiry. Objects without origins keep
+ * the text, as they do on nodes of release 967a4e78, unless its bytes are gone.
+ */
+function withoutOutdatedText(parts: Components): Components {
+  const { hasOrigins, isStripped, ownsExpiry } = parts;
+  const isOutdated = (isStripped || (ownsExpiry && hasOrigins)) && !isOneWrite(parts);
+  return isOutdated ? { ...parts, base: undefined } : parts;
 }
 
 function baseOf(sibling: Sibling, shares: readonly Share[]) {
@@ -321,11 +354,12 @@ function mergeComponents(a: Components, b: Components): Components {
     a.expiryNode - b.expiryNode ||
     a.expiresAt - b.expiresAt;
   const { dot, time, newestOrigin } = isNewer >= 0 ? a : b;
-  const { base, baseOrigin, baseTime, baseNode, isStripped, deleted } = isBase >= 0 ? a : b;
+  const { base, baseOrigin, baseTime, baseNode, ownsExpiry, isStripped, deleted } =
+    isBase >= 0 ? a : b;
   const { expiryOrigin, expiryTime, expiryNode, expiresAt } = isExpiry >= 0 ? a : b;
   return {
     ...{ dot, time, newestOrigin, hasOrigins: a.hasOrigins || b.hasOrigins },
-    ...{ base, baseOrigin, baseTime, baseNode, isStripped, deleted },
+    ...{ base, baseOrigin, baseTime, baseNode, ownsExpiry, isStripped, deleted },
     ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
     shares: mergeShareLists(a.shares, b.shares),
   };
@@ -363,8 +397,9 @@ function mergeShares(a: Share, b: Share): Share {
 
 function buildSibling(parts: Components): Sibling {
   const { dot, time, base, baseOrigin, baseTime, deleted, expiryTime, shares } = parts;
-  const { baseNode, expiryOrigin, expiryNode } = parts;
-  const order = { baseNode, expiryOrigin, expiryNode };
+  const { baseNode, expiryOrigin, expiryNode, ownsExpiry } = parts;
+  const hadTable = Buffer.isBuffer(base) && !ownsExpiry && isOneWrite(parts);
+  const order = { baseNode, expiryOrigin, expiryNode: hadTable ? NO_NODE : expiryNode };
   const table = { baseTime, hasBase: base !== undefined, expiryTime, shares };
   const facts = {
     ...{ dot, time, counter: table, ...(deleted && { deleted }) },
@@ -376,9 +411,7 @@ function buildSibling(parts: Components): Sibling {
   const number = typeof base === 'bigint' ? base : 0n;
   const sum = number + sumOf(shares, baseOrigin);
   const value = Buffer.isBuffer(base) ? base : Buffer.from(String(sum));
-  // A later expiry of the counter must not make a stub look like a live, empty value.
-  const expiresAt = parts.isStripped ? STUB_EXPIRY : parts.expiresAt;
-  return { ...facts, expiresAt, isTombstone: false, value };
+  return { ...facts, expiresAt: parts.expiresAt, isTombstone: false, value };
 }
 
 /** False if the newest write is blind and has replaced everything: it is its own origin. */

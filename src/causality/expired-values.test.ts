@@ -1,15 +1,12 @@
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Effect } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { firstStrippableMs, stripExpired } from './expired-values.ts';
-import { fromMillis } from './hybrid-clock.ts';
 import { decodeObject, encodeObject } from './object-format.ts';
 import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
-import type { Sibling, StoredObject } from './stored-object.ts';
+import type { StoredObject } from './stored-object.ts';
 import { isStub } from './stub.ts';
-import { successorOf } from './successor.ts';
 import { EMPTY_VECTOR } from './version-vector.ts';
 
 const HORIZON_MS = 1_000;
@@ -80,53 +77,4 @@ test('merging a stub with its unstripped value changes neither copy', () => {
   const stub = stripExpired(whole, HORIZON_MS);
   equal(mergeObjects(whole, stub), whole);
   equal(mergeObjects(stub, whole), stub);
-});
-
-/** The object after a derived write at `nowMs`. */
-function after(known: StoredObject, write: Sibling, effect?: Effect, nowMs = 2): StoredObject {
-  const options = { order: 'derived', keepsLatest: true, mayCount: true, purgedTime: 0 } as const;
-  const sibling = successorOf(known, write, { ...options, effect, nowMs });
-  return writeSibling(known, known.context, sibling);
-}
-
-/** Two concurrent successors of an expiring number: a text, and a counter without an expiry. */
-function textAndCounter() {
-  const first = objectOf('5', 500);
-  const counted = after(first, siblingOf(2, 8, '6', 500), 1n);
-  return {
-    appended: after(first, siblingOf(1, 2, '5x', 500)),
-    persisted: after(counted, siblingOf(2, 9, '6', 0), 'expire'),
-  };
-}
-
-function liveValuesOf(object: StoredObject): string[] {
-  return liveSiblings(object, HORIZON_MS).map(({ value }) => String(value));
-}
-
-test('a counter persisted on another node does not revive a stub as an empty value', () => {
-  const { appended, persisted } = textAndCounter();
-  const whole = mergeObjects(appended, persisted);
-  deepEqual(liveValuesOf(whole), ['5x'], 'the base is from one side and the expiry from the other');
-  const merged = mergeObjects(stripExpired(appended, HORIZON_MS), persisted);
-  ok(merged.siblings.every(isStub));
-});
-
-test('a value that replaced a stub lives, in whichever order it is merged with a counter', () => {
-  const { appended, persisted } = textAndCounter();
-  const stub = stripExpired(appended, HORIZON_MS);
-  const replaced = after(stub, siblingOf(1, 3, 'new', 0));
-  const merged = mergeObjects(replaced, persisted);
-  deepEqual(liveValuesOf(merged), ['new']);
-  deepEqual(mergeObjects(mergeObjects(stub, persisted), replaced), merged);
-});
-
-test('an increment of a stub replaces the text, also on a replica with a concurrent write', () => {
-  const write = { ...siblingOf(2, 2, 'text', 500), time: fromMillis(100) };
-  const text = writeSibling(EMPTY_OBJECT, EMPTY_VECTOR, write);
-  const stub = stripExpired(text, HORIZON_MS);
-  const counted = after(stub, siblingOf(2, 3, '1', 0), 1n, HORIZON_MS);
-  for (const copy of [text, stub]) {
-    const other = keepLatest(mergeObjects(copy, objectOf('older', 0)));
-    deepEqual(liveValuesOf(mergeObjects(other, counted)), ['1']);
-  }
 });

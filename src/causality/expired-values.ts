@@ -5,13 +5,13 @@
 //   context a2 b1: a2 "a long value" until 12:00   ──►   context a2 b1: a2 "" until 1970
 //
 // The context is kept, so digests do not change and an older copy is never resurrected. A stub is
-// not a tombstone, so key counts do not change either, and every release accepts it as a valid
-// sibling.
+// not a tombstone, so key counts do not change either.
 //
 // A stub and the full sibling with the same dot represent the same expired write. A merge keeps
 // whichever form its result already has, so neither form causes a write or a repair, and stripping
-// commutes with merging. With either form a node reports the value as expired, provided that the
-// horizon lags behind every clock that the nodes use (node/expiry/expiry-horizon.ts).
+// commutes with merging, also with a counter (counter.ts). With either form a node reports the
+// value as expired, provided that the horizon lags behind every clock that the nodes use
+// (node/expiry/expiry-horizon.ts).
 //
 // Three kinds of values are kept until their key is purged. Integers and objects with a counter may
 // be the base of increments made on another replica. Values written with the expiry of a stub are

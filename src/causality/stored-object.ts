@@ -51,6 +51,11 @@ export interface CounterOrder {
   /** The number of the node that wrote the base, which breaks ties as its dot would. */
   readonly baseNode: number;
   readonly expiryOrigin: Origin;
+  /**
+   * The number of the node that set the expiry. NO_NODE if a derived write set it together with a
+   * text in a sibling that already had a table. Such a text is never stripped, so it may take over
+   * the expiry of a concurrent write.
+   */
   readonly expiryNode: number;
 }
 

@@ -7,6 +7,7 @@ import {
   type Effect,
   hasCounter,
   newestOriginIn,
+  parseIntegerValue,
   shareCounts,
 } from './counter.ts';
 import { NODE_NUMBER_MAX } from './dot.ts';
@@ -73,7 +74,8 @@ export function successorOf(
   const expired =
     previousExpiryMs !== 0 && previousExpiryMs <= nowMs ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
-  const counter = counterAfter(before, { dot, time, origin, expiresAt, effect, expired });
+  const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
+  const counter = counterAfter(before, { dot, time, origin, expiresAt, isText, effect, expired });
   if (origin === undefined) return { ...sibling, counter };
   if (effect === 'replace') return { ...sibling, counter, origin };
   // The counter's base is unchanged, so keep the sibling's metadata about the base too.
