@@ -242,7 +242,7 @@ export class Node implements Store {
       snapshots: comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
-    startExpiryHorizon(loaded, map.time, options.expiryGraceMs);
+    startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
     const send = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
       context.admission.recordTick(nowMs);
