@@ -11,6 +11,24 @@ export const RECLAIM_MUTANTS: readonly Mutant[] = [
     becomes: 'time.wallMs() - graceMs',
   },
   {
+    name: 'values are stripped beside a node of the previous release',
+    file: 'src/node/expiry/expiry-horizon.ts',
+    text: '    if (!isUpgraded) return 0;\n',
+    becomes: '',
+  },
+  {
+    name: 'an expired text takes over the expiry of a counter unless it is a stub',
+    file: 'src/causality/counter.ts',
+    text: '(isStripped || (ownsExpiry && hasOrigins))',
+    becomes: 'isStripped',
+  },
+  {
+    name: 'a small store is merged together with its dead bytes',
+    file: 'src/storage/compaction/compactor.ts',
+    text: 'reclaimer.planBefore(plan)',
+    becomes: 'undefined',
+  },
+  {
     name: 'a stub keeps the expiry of its value',
     file: 'src/causality/expired-values.ts',
     text: 'expiresAt: STUB_EXPIRY, value: NO_VALUE',

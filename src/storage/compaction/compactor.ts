@@ -10,8 +10,8 @@
 // A compaction that may not fit on the disk is not started, because it would take the remaining
 // space from the log and flushes, and then fail anyway. While space is low, or if no planned step
 // fits, the compactor runs small steps that free space instead (freeing-plan.ts). Tables with many
-// dead bytes are rewritten (reclaim-plan.ts) when nothing else is due, or with top priority while
-// space is low.
+// dead bytes are rewritten (reclaim-plan.ts) when nothing else is due, before a small store is
+// merged, or with top priority while space is low.
 
 import { hasCode } from '../../base/errors.ts';
 import type { Clock, Host, Job, Jobs } from '../../host/host.ts';
@@ -177,7 +177,7 @@ export class Compactor {
     const suspects = tables.set.suspects.map(({ info }) => info);
     const plan = planCompaction({ sound, suspects, drops: tables.drops.settled }, options);
     const relocation = planRelocation(sound, suspects, tables.values.readable);
-    const usual = stepsOf(plan, relocation);
+    const usual = [...stepsOf(reclaimer.planBefore(plan), undefined), ...stepsOf(plan, relocation)];
     const reclaim = stepsOf(reclaimer.plan(), undefined);
     return isSpaceLow() ? [...reclaim, ...usual] : [...usual, ...reclaim];
   }

@@ -161,6 +161,29 @@ for (const bytes of [SMALL, LARGE]) {
   });
 }
 
+test('a small store of overwritten values never holds three copies of its data', async () => {
+  const store = new Store();
+  await store.restart({ ...OPTIONS, memtableBytesMax: 110 * KIB });
+  const { directory } = store.server.machine;
+  const keysCount = 110;
+  let peakBytes = 0;
+  const sample = () => {
+    const tables = directory.durableFiles().filter(([name]) => name.endsWith('.kvtable'));
+    peakBytes = Math.max(
+      peakBytes,
+      tables.reduce((sum, [, file]) => sum + file.length, 0),
+    );
+    return store.engine.stats().compactionsRunning === 0;
+  };
+  for (let write = 0; write < 5 * keysCount; write++) {
+    await store.write(write % keysCount, SMALL, NEVER);
+    await store.runFor(5);
+    await store.server.world.runUntil(sample, 10_000);
+  }
+  const copies = peakBytes / (keysCount * SMALL);
+  ok(copies > 1.5 && copies < 2.5, `${copies} copies`);
+});
+
 test('nothing expires or is rewritten while the expiry horizon is unknown', async () => {
   const store = await Store.opened();
   store.isClockKnown = false;

@@ -63,6 +63,8 @@ const REPLACED_PER_LOGGED_BYTE = 2;
 const REPLACED_SHARE_MIN = 1 / 8;
 /**
  * Compaction runs at least fast enough to free the dead bytes in this many seconds, up to PACE_MAX.
+ * An idle node uses PACE_MAX, because its remaining work is finite, and a slow merge would keep its
+ * inputs and its output on the disk for minutes.
  */
 const RECLAIM_SECONDS = 10;
 const PACE_MAX = 32 * 1024 * 1024;
@@ -94,6 +96,20 @@ export class Reclaimer {
     return planReclaim({ sound, dead: this.estimator.estimates, isIdle: this.#isIdle }, options);
   }
 
+  /**
+   * Returns a step that should precede `merge`, if any. A small store merges all its tables at
+   * once, so it holds the inputs and the output at the same time. Removing the dead bytes from the
+   * inputs first lowers that peak from three times the live data to about twice.
+   */
+  planBefore(merge: CompactionPlan | undefined): CompactionPlan | undefined {
+    const { horizonMs, options, tables } = this.#dependencies;
+    if (merge?.kind !== 'bottom' || tables.set.level0.length >= options.fanOut) return undefined;
+    if (tables.set.sound.length > TABLES_PER_SLICE) return undefined;
+    // A merge becomes due with a flush, which has just outdated the estimates.
+    this.estimator.update(this.estimator.outdated(horizonMs()), horizonMs());
+    return this.plan();
+  }
+
   stop(): void {
     this.#timer.cancel();
   }
@@ -115,7 +131,8 @@ export class Reclaimer {
     const { dead, unflushed } = this.estimator.totals();
     if (clock.monotonicMs() - this.#window.startMs >= WINDOW_MS) this.#endWindow(unflushed);
     const isDue = this.plan() !== undefined;
-    this.#leastPace = isDue ? Math.min(PACE_MAX, dead / RECLAIM_SECONDS) : 0;
+    const pace = isDue ? Math.min(PACE_MAX, dead / RECLAIM_SECONDS) : 0;
+    this.#leastPace = this.#isIdle ? PACE_MAX : pace;
     if (isDue) onDue();
   }
 
