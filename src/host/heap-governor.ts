@@ -9,6 +9,8 @@
 // malloc keeps most of the memory that was once in use, so these peaks add up. Flags for heap sizes
 // take effect only when a process starts. The governor uses flags that V8 reads while it runs, so
 // it works however the node was started. If a later V8 ignores them, the node takes more memory.
+// The governor can only stop the young generation from growing. Loading the modules leaves it at
+// 32 MiB (64 MiB when they run from source), and V8 shrinks it in a later quiet period.
 
 import { constants, PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';

@@ -363,19 +363,12 @@ export function keyspaceWatermarkPut(
 }
 
 function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): Put {
-  let value = encodedVectors.get(watermark);
-  if (value === undefined) {
-    const w = new ByteWriter(64);
-    writeVector(w, watermark);
-    value = w.view();
-    encodedVectors.set(watermark, value);
-  }
-  const { keyspace, slot } = at;
-  return { kind: 'put', keyspace, slot, key: at.key, value, growth: isFirst ? 1 : 0 };
+  // The bytes are not cached with the watermark: each would keep a buffer pool of 64 KiB in memory.
+  const w = new ByteWriter(64);
+  writeVector(w, watermark);
+  const { keyspace, slot, key } = at;
+  return { kind: 'put', keyspace, slot, key, value: w.view(), growth: isFirst ? 1 : 0 };
 }
-
-/** Caches encoded watermarks, because the slots of a round share one watermark. */
-const encodedVectors = new WeakMap<VersionVector, Buffer>();
 
 export function watermarkRemoval(at: SlotAt): Removal {
   return { ...keyOf(WATERMARK, at), kind: 'removal', growth: -1 };
