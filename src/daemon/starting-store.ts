@@ -28,6 +28,7 @@ import type { Topology } from '../topology/topology.ts';
 const OPEN_GATE: Gate = {
   isFull: () => false,
   afterStop: undefined,
+  isBacklogged: false,
   refusal: () => undefined,
   whenFree: () => undefined,
 };

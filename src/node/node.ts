@@ -29,6 +29,7 @@ import {
   valueBytesOf,
 } from '../replication/load/admission.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
+import { WriteStalls } from '../replication/load/write-stalls.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
 import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
@@ -172,7 +173,8 @@ export class Node implements Store {
     this.#map = map;
     this.#identity = identity;
     this.#onUsers = options.onUsers;
-    const admission = new Admission(clock);
+    const admission = new Admission(clock, engine);
+    const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ map, identity, clock, requestMs, random, log, replica });
     this.foreignClusters = new ForeignClusters({
@@ -180,7 +182,7 @@ export class Node implements Store {
       requestTopology: (address) => peers.requestForeignTopology(address),
     });
     const traffic = new SlotTraffic();
-    const context: ReplicationContext = { ...loaded, replica, peers, admission, traffic };
+    const context: ReplicationContext = { ...loaded, replica, peers, admission, stalls, traffic };
     this.#context = context;
     this.#peers = peers;
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });

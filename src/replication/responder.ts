@@ -101,7 +101,7 @@ export class Responder {
   }
 
   #respond(request: Request, lateMs: number, senderNode: number): MaybePromise<Reply> {
-    const { admission, replica, view } = this.#context;
+    const { admission, replica, stalls, view } = this.#context;
     const { comparison, coordinator, flushes, rounds, servers, topologies, voter } = this.#services;
     switch (request.kind) {
       case 'store-copy':
@@ -115,7 +115,7 @@ export class Responder {
       case 'read-many':
         return handleDirectReads(this.#context, request);
       case 'store-hints':
-        return storeHints(this.#context, request);
+        return stalls.run(request.items.length, () => storeHints(this.#context, request));
       case 'coordinate-many':
         return coordinateMany(this.#services.forwarded, admission, request);
       case 'compare-digests':
@@ -220,10 +220,10 @@ export class Responder {
   }
 
   #merge(keyspace: Keyspace, request: StoreRequest): MaybePromise<Reply> {
-    return this.#replyWhenStored(
-      keyspace,
-      this.#context.replica.merge(keyspace, request, request.object),
-    );
+    const { replica, stalls } = this.#context;
+    const { object } = request;
+    const merging = stalls.run(object.length, () => replica.merge(keyspace, request, object));
+    return this.#replyWhenStored(keyspace, merging);
   }
 
   /** Stores the copies atomically, so that either all or none of them survive a power failure. */
@@ -246,10 +246,11 @@ export class Responder {
   }
 
   #storeHint(request: HintRequest): MaybePromise<Reply> {
-    const { replica, view } = this.#context;
+    const { replica, stalls, view } = this.#context;
     const keyspace = view.keyspace(request.keyspace);
     const { object, target } = request;
-    return this.#replyWhenStored(keyspace, replica.mergeFor(target, keyspace, request, object));
+    const merge = () => replica.mergeFor(target, keyspace, request, object);
+    return this.#replyWhenStored(keyspace, stalls.run(object.length, merge));
   }
 
   #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<Merged>): MaybePromise<Reply> {

@@ -125,6 +125,10 @@ export interface Engine extends Reader {
    * DISK_FULL, OVERLOADED or CLOSED, in which case nothing has changed.
    */
   write(changes: readonly Change[], time?: number, use?: SpaceUse): Written;
+  /** Whether flushes are so far behind that the last memtable is in use. */
+  readonly isBacklogged: boolean;
+  /** Whether a write was rejected with OVERLOADED and no flush has finished since. */
+  readonly isStalled: boolean;
   /**
    * Removes all keys in these slot ranges, at a cost that does not depend on the number of keys.
    * Throws the same errors as write(), except OVERLOADED. Because a drop frees space, it is

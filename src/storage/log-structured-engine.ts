@@ -84,6 +84,7 @@ const FREEING_FLUSH_MS = 2_000;
 
 export class LogStructuredEngine implements Engine {
   onChange: Engine['onChange'];
+  isStalled = false;
   readonly #host: EngineHost;
   readonly #recovered: RecoveredState;
   readonly #limits: EngineLimits;
@@ -140,6 +141,7 @@ export class LogStructuredEngine implements Engine {
       horizonMs,
       leastPace: leastPaceUnless(() => this.#memtables.sealedCount + this.#memtables.fill >= 1.5),
       onFlushed: () => {
+        this.isStalled = false;
         this.#renewView();
         this.#compactor.poke();
       },
@@ -193,6 +195,10 @@ export class LogStructuredEngine implements Engine {
 
   get memory(): MemoryBudget {
     return this.#recovered.memory;
+  }
+
+  get isBacklogged(): boolean {
+    return this.#memtables.sealedCount >= this.#limits.sealedMax;
   }
 
   write(changes: readonly Change[], time = 0, use: SpaceUse = 'data'): Written {
@@ -419,6 +425,7 @@ export class LogStructuredEngine implements Engine {
     const pressure = this.#pressureAt(hasRoom ? this.#memtables.fill : 1);
     if (pressure.kind === 'refuse') {
       this.#counts.writesRefused += 1;
+      this.isStalled = true;
       throw this.#rejections.overloaded;
     }
     if (!hasRoom) this.#seal();
@@ -646,9 +653,9 @@ const NONE: Pressure = { kind: 'none' };
 const REFUSE: Pressure = { kind: 'refuse' };
 
 /**
- * Computes the backpressure that slows writes down when flushing cannot keep up. A client that
- * waits for acknowledgements is slowed to the speed of the disk well before the limit. Writes from
- * a client that does not wait are rejected at the limit.
+ * Computes the backpressure that slows writes down when flushing cannot keep up. The delay is
+ * enough for small values. Large values reach the limit, at which the engine rejects writes and the
+ * node holds them until a flush has finished (replication/load/write-stalls.ts).
  *
  * The backlog is the memory of the memtables that are waiting for the disk. The limit is
  * `sealedMax` full memtables plus the active memtable. With b as the fraction of the limit in use,

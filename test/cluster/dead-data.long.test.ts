@@ -10,8 +10,7 @@ import { LONG_TIMEOUT } from '../support/load.ts';
 const TOTAL_BYTES = 20_000_000;
 
 test('expired values are removed from disk while a node is down', async (t) => {
-  // The memtables hold all values, so that no write waits for a flush on a busy machine.
-  const cluster = await startCluster({ nodes: 3, flags: ['--memory', '192mb'], owner: t });
+  const cluster = await startCluster({ nodes: 3, flags: ['--memory', '12mb'], owner: t });
   await cluster.kill(2);
   const redis = await cluster.connect(0, LONG_TIMEOUT);
   t.after(() => redis.close());

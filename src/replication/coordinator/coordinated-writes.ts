@@ -27,7 +27,7 @@ import type {
 } from '../../protocol/request.ts';
 import { Succession } from '../leader/succession.ts';
 import type { Coordination, TransactionTarget } from '../leader/transactor.ts';
-import { extraMs } from '../load/admission.ts';
+import { carriedBytesOf, extraMs } from '../load/admission.ts';
 import { CopyChecks } from '../quorum/copy-checks.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
@@ -76,7 +76,7 @@ export class CoordinatedWrites {
   readonly #reader: QuorumReader;
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
-  readonly #succession: Succession;
+  readonly succession: Succession;
   readonly checks: CopyChecks;
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
@@ -87,7 +87,7 @@ export class CoordinatedWrites {
     this.#reader = reader;
     this.#ownDisk = ownDisk;
     this.#stores = dependencies.stores;
-    this.#succession = new Succession(context);
+    this.succession = new Succession(context);
     this.checks = new CopyChecks({ context, ownDisk, reader });
   }
 
@@ -247,7 +247,9 @@ export class CoordinatedWrites {
   ): Promise<ReadResult> {
     const read = await this.#reader.read(keyspace, at, options);
     if (read.kind === 'no-answer' || read.isOwn) return read;
-    const merged = this.#context.replica.merge(keyspace, at, encodeObject(read.object));
+    const { replica, stalls } = this.#context;
+    const object = encodeObject(read.object);
+    const merged = stalls.run(object.length, () => replica.merge(keyspace, at, object));
     if (merged instanceof Promise) await this.#beforeDeadline(merged, options.deadlineMs);
     return read;
   }
@@ -260,7 +262,7 @@ export class CoordinatedWrites {
     const { keyspace } = located;
     const { deadlineMs } = baseOptions;
     const { home } = request;
-    if (!(await this.#succession.waitForSoleLeadership(keyspace, located.at.slot, deadlineMs))) {
+    if (!(await this.succession.waitForSoleLeadership(keyspace, located.at.slot, deadlineMs))) {
       return { kind: 'not-applied', ...noProgress(baseOptions.need) };
     }
     // The read must see every acknowledged write, so its quorum must intersect every write quorum.
@@ -328,7 +330,9 @@ export class CoordinatedWrites {
         { ...request, key, change, condition: 'absent' },
       ] as const;
     });
-    const writing = this.#context.replica.writeAll(keyspace, writes, options);
+    const { replica, stalls } = this.#context;
+    const writeAll = () => replica.writeAll(keyspace, writes, options);
+    const writing = Promise.resolve(stalls.run(carriedBytesOf(request), writeAll));
     const applied = await this.#beforeDeadline(writing, deadlineMs);
     if (applied === undefined || 'kind' in applied)
       return this.#replicate(applied, located, options);
@@ -360,7 +364,9 @@ export class CoordinatedWrites {
     options: CoordinatedWriteOptions,
   ): MaybePromise<WriteOutcome> {
     const { deadlineMs } = options;
-    const turn = this.#context.replica.write(located.keyspace, located.at, request, options);
+    const { replica, stalls } = this.#context;
+    const write = () => replica.write(located.keyspace, located.at, request, options);
+    const turn = stalls.run(carriedBytesOf(request), write);
     const applied = turn instanceof Promise ? this.#beforeDeadline(turn, deadlineMs) : turn;
     return thenOrNow(applied, (each) => this.#replicate(each, located, options));
   }
@@ -411,7 +417,7 @@ export class CoordinatedWrites {
       readIntoCopy: (place, key, options) => this.#readIntoCopy(locate(place, key), options),
       mayDerive: () => this.mayDerive(),
       leadsAlone: ({ keyspace, slot }, deadlineMs) => {
-        return this.#succession.waitForSoleLeadership(keyspace, slot, deadlineMs);
+        return this.succession.waitForSoleLeadership(keyspace, slot, deadlineMs);
       },
       needs: (place) => {
         const located = locate(place, NO_KEY);

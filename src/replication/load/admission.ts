@@ -73,6 +73,8 @@ export interface Gate {
    * pause.
    */
   readonly afterStop: KvorumError | undefined;
+  /** Whether flushes are behind. If so, a connection should run one write at a time. */
+  readonly isBacklogged: boolean;
   /**
    * Whether no permit is free for this request class. If so, requests that can wait should wait.
    */
@@ -118,6 +120,7 @@ export class Admission implements Gate {
   /** Number of rejected requests per class. */
   readonly refused: Record<RequestClass, number> = { write: 0, read: 0, comparison: 0, scan: 0 };
   readonly #clock: Clock;
+  readonly #engine: Pick<Gate, 'isBacklogged'>;
   readonly #limit = new ConcurrencyLimit();
   /** Number of permits in use. */
   #inFlight = 0;
@@ -137,8 +140,13 @@ export class Admission implements Gate {
   #earlier = 0;
   #earlierMs = Number.NEGATIVE_INFINITY;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, engine: Pick<Gate, 'isBacklogged'> = { isBacklogged: false }) {
     this.#clock = clock;
+    this.#engine = engine;
+  }
+
+  get isBacklogged(): boolean {
+    return this.#engine.isBacklogged;
   }
 
   /** Number of requests in flight. Eight batched requests count as one. */

@@ -4,6 +4,7 @@
 import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
+import type { WriteStalls } from '../load/write-stalls.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -12,5 +13,6 @@ export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;
   readonly admission: Admission;
+  readonly stalls: WriteStalls;
   readonly traffic: SlotTraffic;
 }

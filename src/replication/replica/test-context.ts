@@ -9,6 +9,7 @@ import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { Admission } from '../load/admission.ts';
 import { SlotTraffic } from '../load/slot-traffic.ts';
+import { WriteStalls } from '../load/write-stalls.ts';
 import type { ReplicationContext } from './context.ts';
 
 /**
@@ -24,7 +25,8 @@ export function testContext(
   const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
   const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
   const settings = { keyspaces: [DEFAULT_KEYSPACE], requestMs: 1_000, digestSeed: 7 };
-  return { ...machine, ...settings, ...overrides } as ReplicationContext;
+  const context = { ...machine, ...settings, ...overrides } as ReplicationContext;
+  return { ...context, stalls: new WriteStalls(context) };
 }
 
 /** Builds the slot queries of a ClusterView from a function that returns the replicas of a slot. */

@@ -66,7 +66,7 @@ const STATE_ROWS: readonly MetricRow[] = [
   ),
   counter(
     'kvorum_engine_stalls_total',
-    'Writes that were delayed or rejected because the disk could not keep up.',
+    'Writes that were delayed, or refused until the next flush, because the disk was behind.',
     labelledCounts('result', ({ writesDelayed, writesRefused }) => {
       return { delayed: writesDelayed, refused: writesRefused };
     }),

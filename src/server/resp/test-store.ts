@@ -77,6 +77,7 @@ interface StoredEntry {
 export class TestGate implements Gate {
   isShut = false;
   readonly afterStop = undefined;
+  readonly isBacklogged = false;
   #onFree: (() => void) | undefined;
 
   isFull(_kind: 'read' | 'write'): boolean {

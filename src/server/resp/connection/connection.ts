@@ -12,6 +12,7 @@
 // - Admission control: parsing also stops while the node cannot admit the next command
 //   (admission-queue.ts). If that takes too long, the command is rejected, with everything that
 //   arrived in the same chunk.
+// - While the disk is behind with flushes, a connection runs one write at a time.
 // - Fairness: parsing also stops after a few milliseconds of work, until the end of the event-loop
 //   tick. Otherwise a pipeline of commands that reply immediately would starve other clients.
 // - Memory: all connections share one budget for unfinished and large commands (limits.ts). Beyond
@@ -119,6 +120,8 @@ export class Connection implements Waiter {
    * redirect.
    */
   #isFirstAfterPause = false;
+  /** Whether the last regular command was a write that started while flushes were behind. */
+  #isWriteThrottled = false;
   #isQueued = false;
   #isFlushRequested = false;
   /**
@@ -345,7 +348,7 @@ export class Connection implements Waiter {
   #execute(): void {
     const { inFlightMax } = this.#dependencies.server.limits;
     const pipeline = this.#pipeline;
-    const { clock } = this.#dependencies;
+    const { clock, store } = this.#dependencies;
     /** The start time of the current regular command. Fast-path commands do not read the clock. */
     let sinceMs: number | undefined;
     while (!this.#isEnding) {
@@ -380,6 +383,8 @@ export class Connection implements Waiter {
       this.#isFirstAfterPause = false;
       pipeline.execute(args, this.#isRejecting, this.#reservedBytes);
       this.session.isAlone = false;
+      this.#isWriteThrottled =
+        store.gate.isBacklogged && pipeline.admissionClassOf(args) === 'write';
       this.#reservedBytes = 0;
       if (this.session.isQuitting) this.#isEnding = true;
       if (this.session.isLoggingIn) {
@@ -505,6 +510,8 @@ export class Connection implements Waiter {
     const plain = this.#fastPath;
     if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
     if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
+    const isWriting = plain.hasOpenWrite || (this.#isWriteThrottled && unfinished > 0);
+    if (isWriting && this.#dependencies.store.gate.isBacklogged) return true;
     if (unfinished >= Math.min(window, inFlightMax)) return true;
     return inFlight >= REPLIES_PER_COMMAND * inFlightMax;
   }

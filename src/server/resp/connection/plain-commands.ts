@@ -164,6 +164,10 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     return this.#count;
   }
 
+  get hasOpenWrite(): boolean {
+    return this.#open > this.#openReads;
+  }
+
   get nextNumber(): number {
     return this.#first + this.#count;
   }

@@ -1,0 +1,40 @@
+import { deepEqual, equal, rejects, throws } from 'node:assert/strict';
+import { test } from 'node:test';
+import { openEngine } from '../../storage/open-engine.ts';
+import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
+import { STALLED_BYTES_MAX, WriteStalls } from './write-stalls.ts';
+
+const OVERLOADED = { code: 'OVERLOADED' };
+
+/** Returns an engine whose memtables are full, on a disk whose syncs take `syncMs`. */
+async function startStalled(syncMs: number) {
+  const server = new TestServer();
+  const host = server.machine.boot();
+  const options = { memtableBytesMax: 600, sealedMax: 2 };
+  const engine = await server.settle(openEngine(host, OWNER, options));
+  server.machine.directory.setPace({ syncMs });
+  const write = (key: string) => engine.write([put(key, 'v'.repeat(80))]).sequence;
+  throws(() => {
+    for (;;) write('filler');
+  }, OVERLOADED);
+  const stalls = new WriteStalls({ clock: host.clock, engine, requestMs: 3_000 });
+  return { server, stalls, write };
+}
+
+test('stalled writes succeed in order, across several flushes', async () => {
+  const { server, stalls, write } = await startStalled(10);
+  const writes = Array.from({ length: 30 }, (_, n) => stalls.run(80, () => write(`k${n}`)));
+  const sequences = await server.settle(Promise.all(writes));
+  deepEqual(
+    sequences,
+    sequences.toSorted((one, other) => one - other),
+  );
+  equal(new Set(sequences).size, 30);
+});
+
+test('the wait for a hung disk is bounded in bytes and in time', async () => {
+  const { server, stalls, write } = await startStalled(1e9);
+  const stalled = Promise.resolve(stalls.run(STALLED_BYTES_MAX, () => write('large')));
+  throws(() => stalls.run(1, () => write('small')), OVERLOADED);
+  await server.world.settle(rejects(stalled, OVERLOADED), 3_000);
+});

@@ -1,0 +1,112 @@
+// Holds the writes that the storage engine has no room for, and retries them in order when a
+// memtable has been flushed. A burst that outpaces the disk therefore slows its clients down
+// instead of failing. A stalled write has changed nothing and holds no lock, so it is equivalent to
+// a request that the network has delayed.
+//
+// The wait is bounded in time and in bytes. The limit on bytes matters on a slow replica, because
+// coordinators do not wait for more than W replicas and keep sending. They store hints for the
+// writes that it rejects.
+
+import { hasCode } from '../../base/errors.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { Clock } from '../../host/host.ts';
+import type { Engine } from '../../storage/engine.ts';
+
+export interface WriteStallsDependencies {
+  readonly clock: Clock;
+  readonly engine: Pick<Engine, 'condition' | 'isStalled'>;
+  /** The deadline of a request in milliseconds. */
+  readonly requestMs: number;
+}
+
+/** The share of a request's deadline that it may wait. The rest is for replicas and fallbacks. */
+const WAIT_SHARE = 0.8;
+/** Twice the size of the large values that the Redis connections of one node keep in flight. */
+export const STALLED_BYTES_MAX = 32 * 1024 * 1024;
+/** Memory of a stalled request in addition to its value. */
+const REQUEST_BYTES = 1_024;
+/** Interval between checks for room. A flush takes at least ten times as long. */
+const POLL_MS = 2;
+
+interface StalledWrite extends PromiseWithResolvers<unknown> {
+  readonly write: () => unknown;
+  readonly bytes: number;
+  /** The monotonic time of the last attempt. */
+  readonly untilMs: number;
+}
+
+export class WriteStalls {
+  readonly #dependencies: WriteStallsDependencies;
+  /** The stalled writes, oldest first. */
+  readonly #queue: StalledWrite[] = [];
+  #bytes = 0;
+  #isPolling = false;
+
+  constructor(dependencies: WriteStallsDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  /**
+   * Calls `write`, and calls it again if the engine has rejected it with OVERLOADED. Throws or
+   * rejects with the error of the last attempt. `bytes` is the size of the data that it carries.
+   */
+  run<T>(bytes: number, write: () => MaybePromise<T>): MaybePromise<T> {
+    try {
+      const result = write();
+      if (!(result instanceof Promise)) return result;
+      return result.catch((error) => this.#stall(error, bytes, write));
+    } catch (error) {
+      return this.#stall(error, bytes, write);
+    }
+  }
+
+  #stall<T>(error: unknown, carriedBytes: number, write: () => MaybePromise<T>): Promise<T> {
+    if (!this.#mayRetry(error) || this.#bytes >= STALLED_BYTES_MAX) throw error;
+    const { clock, requestMs } = this.#dependencies;
+    const bytes = REQUEST_BYTES + carriedBytes;
+    const untilMs = clock.monotonicMs() + WAIT_SHARE * requestMs;
+    const stalled = { ...Promise.withResolvers<unknown>(), write, bytes, untilMs };
+    this.#queue.push(stalled);
+    this.#bytes += bytes;
+    this.#pollLater();
+    return stalled.promise as Promise<T>;
+  }
+
+  /** Waiting is useless if the disk is full or has failed, because no flush will finish. */
+  #mayRetry(error: unknown): boolean {
+    return hasCode(error, 'OVERLOADED') && this.#dependencies.engine.condition().state === 'open';
+  }
+
+  #pollLater(): void {
+    if (this.#isPolling || this.#queue.length === 0) return;
+    this.#isPolling = true;
+    this.#dependencies.clock.after(POLL_MS, () => {
+      this.#retryAll();
+      this.#isPolling = false;
+      this.#pollLater();
+    });
+  }
+
+  #retryAll(): void {
+    const { clock, engine } = this.#dependencies;
+    const nowMs = clock.monotonicMs();
+    for (let first = this.#queue[0]; first !== undefined; first = this.#queue[0]) {
+      const isLast = nowMs >= first.untilMs;
+      if (engine.isStalled && !isLast) return;
+      this.#queue.shift();
+      this.#bytes -= first.bytes;
+      void this.#retry(first, isLast);
+    }
+  }
+
+  async #retry(stalled: StalledWrite, isLast: boolean): Promise<void> {
+    try {
+      stalled.resolve(await stalled.write());
+    } catch (error) {
+      if (isLast || !this.#mayRetry(error)) return stalled.reject(error);
+      this.#queue.unshift(stalled);
+      this.#bytes += stalled.bytes;
+      this.#pollLater();
+    }
+  }
+}
