@@ -19,6 +19,12 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     becomes: 'return order !== 0 ? order < 0 : one.head.sequence < other.head.sequence;',
   },
   {
+    name: 'a write that the memtables have no room for is rejected at once',
+    file: 'src/replication/load/write-stalls.ts',
+    text: 'this.#bytes >= STALLED_BYTES_MAX) throw error;',
+    becomes: 'true) throw error;',
+  },
+  {
     name: 'a read asks the oldest memtable first',
     file: 'src/storage/memtable/memtable-stack.ts',
     text: 'return [this.#active, ...this.#sealed.map(({ memtable }) => memtable).reverse()];',
