@@ -125,7 +125,7 @@ test('deletes are accepted down to half of the reserve, and let writes resume', 
   }
   const refused: unknown = await remove(1).catch((error) => error);
   ok(isLow(refused), String(refused));
-  match(refused.message, /the last 39 KB are kept .* it serves reads but rejects all writes$/);
+  match(refused.message, /the last 39 KB are reserved .* it serves reads but rejects all writes$/);
   match(refused.fix, /Deletes resume when 49 KB are free/);
 });
 

@@ -224,7 +224,7 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   );
   process.kill(events[0].nodes[0].pid, 'SIGKILL');
   await until('the restart command is printed', () => dev.stderr().includes('kvorum start '));
-  match(dev.stderr(), /error node n1 ended with signal SIGKILL; 2 go on\n {2}fix: /);
+  match(dev.stderr(), /error node n1 ended with signal SIGKILL; 2 still running\n {2}fix: /);
   await until('n2 considers n1 down', async () => {
     const page = (await (await fetch(`${http}/v1/status`)).json()) as ClusterStatus;
     return page.members.some(({ isAlive }) => !isAlive);
@@ -276,7 +276,7 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
   equal(code, 0);
   match(
     stdout,
-    /\nHealthy: 2 of 2 nodes up\n(Moving.*\n)? {2}keys have [12] of 3 copies: let more/,
+    /\nHealthy: 2 of 2 nodes up\n(Moving.*\n)? {2}keys have [12] of 3 copies: add more/,
   );
   equal(await stopWithSignal(pair, 'SIGINT'), 0);
   const again = await startDev(t, ['--nodes', '1'], alone);

@@ -138,7 +138,7 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
     const { stdout } = await runKvorum(['status', ...http]);
     match(
       stdout,
-      /\nDisk of n1: \d+ MB of 110 MB free, not .*\n( {2}full: it keeps 30 MB free, .*\n)?/,
+      /\nDisk of n1: \d+ MB of 110 MB free, not .*\n( {2}full: the node keeps 30 MB free, .*\n)?/,
     );
     const { engine } = JSON.parse((await runKvorum(['status', '--json', ...http])).stdout);
     equal(engine.diskReservedBytes, 30 * MIB);

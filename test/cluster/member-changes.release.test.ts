@@ -113,7 +113,8 @@ test('a node is added, and another one removed', async (t) => {
     equal((await kvorum('plan', '--remove', 'n2', '--yes')).code, 0);
     await until('slots of n2 move', async () => (await report()).moves !== undefined);
     const back = await kvorum('plan', '--cancel');
-    deepEqual([back.code, back.stdout.slice(0, 35)], [0, 'the slot migration is being reverte']);
+    equal(back.code, 0);
+    match(back.stdout, /^the slot migration is being reverted/);
     await until('n2 stays', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);
     const { code, stdout, stderr } = await kvorum('plan', '--remove', 'n3', '--yes');
     equal(code, 0, stderr);
