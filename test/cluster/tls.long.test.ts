@@ -218,7 +218,7 @@ longTest('a cluster migrates to TLS and a secret node by node under load', async
 test('a node does not start with an unusable certificate or key', async () => {
   const old = authority.issue('old', { days: -1 });
   const cases = [
-    [old.cert, old.key, /has expired: CN=old ended on/],
+    [old.cert, old.key, /has expired: CN=old was valid until/],
     [old.cert, MOVED.KVORUM_TLS_KEY, /does not belong to the certificate of CN=old/],
   ] as const;
   for (const [cert, key, why] of cases) {
