@@ -143,7 +143,11 @@ function parseErrorResponse(url: string, status: number, body: string): KvorumEr
   const { code, message, fix } = parseProblem(body);
   if (code === 'NO_SUCH_PATH') {
     const release = `${url} runs a release that cannot do this: ${message}`;
-    return new NodeError('BAD_OPTION', release, 'Update that node, or ask an updated one.');
+    return new NodeError(
+      'BAD_OPTION',
+      release,
+      'Upgrade that node, or use a node that is upgraded.',
+    );
   }
   if (message !== undefined && code === 'LOGIN_REFUSED') {
     const how =

@@ -110,8 +110,8 @@ function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter |
   };
   const { baseTime, expiryTime } = old;
   if (expired !== undefined) {
-    // The value was gone when it expired. Nobody can say so in time, so the next write does.
-    // A stub has lost the time of its expiry, and its end must still be ordered after its base.
+    // No write records the expiry of a value when it happens, so the next write records it. A stub
+    // has lost the time of its expiry, and its end must still be ordered after its base.
     const goneTime = Math.max(baseTime + 1, Math.min(expired, time));
     const shares = withAdded(old.shares.map(asSeen), { ...write, effect }, NO_ORIGIN);
     return { baseTime: goneTime, hasBase: false, expiryTime: time, shares };

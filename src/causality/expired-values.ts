@@ -1,6 +1,6 @@
-// Removes the values of expired siblings, which a node may do on its own. What remains of such a
-// sibling is a stub: the same dot, time and origin, an empty value, and an expiry so early that it
-// has expired on every clock.
+// Removes the values of expired siblings, which a node may do without coordination. What remains of
+// such a sibling is a stub: the same dot, time and origin, an empty value, and an expiry so early
+// that it has expired on every clock.
 //
 //   context a2 b1: a2 "a long value" until 12:00   ──►   context a2 b1: a2 "" until 1970
 //

@@ -92,9 +92,9 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
     return isSuperseded && siblings.every(({ dot }) => dot.actor !== entry.actor);
   });
   const cut = Math.max(cutBefore, cutFor(old, entries.length - ACTORS_MAX));
-  const gone = new Set(old.filter(({ actor }) => incarnationOf(actor) < cut));
-  if (cut === cutBefore && gone.size === 0) return whole;
-  return [{ actor: CUT, counter: cut }, ...entries.filter((entry) => !gone.has(entry))];
+  const removed = new Set(old.filter(({ actor }) => incarnationOf(actor) < cut));
+  if (cut === cutBefore && removed.size === 0) return whole;
+  return [{ actor: CUT, counter: cut }, ...entries.filter((entry) => !removed.has(entry))];
 }
 
 /**

@@ -141,7 +141,7 @@ function formatPreview(preview: MovePreview, isApplied: boolean): string {
   const needsForce = !isApplied && preview.copyLoss?.length > 0;
   const problems = [
     ...warnings.map((warning) => `\nafterwards ${warning}`),
-    ...(needsForce ? [`\n${preview.copyLoss.join('; ')}: that needs --force`] : []),
+    ...(needsForce ? [`\n${preview.copyLoss.join('; ')}: this requires --force`] : []),
   ].join('');
   // A capacity change may only reorder the replicas of some keys, which moves no data.
   if (slots === 0) {

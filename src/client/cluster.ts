@@ -25,7 +25,7 @@ export interface ClusterOptions {
 }
 
 export interface ClusterRequest {
-  /** The request goes to the owner of this key; undefined if any node will do. */
+  /** The request goes to the owner of this key; undefined if any node may receive it. */
   readonly key: Buffer | undefined;
   readonly words: readonly (string | Buffer | number)[];
   readonly isRead: boolean;

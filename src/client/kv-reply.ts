@@ -19,7 +19,7 @@ export type CancelSignal = typeof globalThis extends {
   ? Signal
   : undefined;
 
-/** Identifies what was read. Pass it unchanged to the write that replaces it. */
+/** Identifies the versions that were read. Pass it unchanged to the write that replaces them. */
 export type Context = string & { readonly brand: 'Context' };
 
 export interface Read {

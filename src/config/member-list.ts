@@ -40,7 +40,8 @@ export function parseClusterFlag({ value, from }: Setting): MemberTable[] {
   const parts = value.split(',').filter((part, index) => index === 0 || part.trim() !== '');
   return parts.map((part) => {
     const [, name, listen, dc, rack] = MEMBER.exec(part.trim()) ?? [];
-    const parseLocation = (place?: string) => place && parseName({ value: place.trim(), from });
+    const parseLocation = (location?: string) =>
+      location && parseName({ value: location.trim(), from });
     if (name && listen) {
       return {
         name: name.trim(),

@@ -157,7 +157,7 @@ export async function readConfiguration(
   const path = (flags.config as string | undefined) ?? environment.KVORUM_CONFIG;
   const { config, at, ...file } = path === undefined ? NO_FILE : await loadFile(path);
   const faults = [...file.faults];
-  const told = (read: () => Settings): Settings => {
+  const readOrReport = (read: () => Settings): Settings => {
     try {
       return read();
     } catch (error) {
@@ -166,9 +166,11 @@ export async function readConfiguration(
     }
   };
   const settings = mergedSettings(
-    told(() => settingsFromFlags(flags)),
-    told(() => settingsFromEnvironment(environment)),
-    ...NODE_SETTINGS.map((name) => told(() => settingsFromFile({ [name]: config[name] }, at))),
+    readOrReport(() => settingsFromFlags(flags)),
+    readOrReport(() => settingsFromEnvironment(environment)),
+    ...NODE_SETTINGS.map((name) =>
+      readOrReport(() => settingsFromFile({ [name]: config[name] }, at)),
+    ),
   );
   const password = environment.KVORUM_PASSWORD;
   return { settings, file: config, path, at, password, faults };
@@ -309,7 +311,7 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
     const fix = `Write only ${host}: the advertised ports are the ports on which the node listens.`;
     throw badOption(`${advertised.from} is "${advertised.value}", with a port`, fix);
   }
-  const told = (address: Address): Address => {
+  const readOrReport = (address: Address): Address => {
     const { host, port } = splitAddress(address);
     if (advertised !== undefined) {
       const value = joinAddress(advertised.value, port);
@@ -322,9 +324,9 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
   const { clientAddress, httpAddress, peerAddress } = member;
   return {
     ...member,
-    clientAddress: told(clientAddress),
-    httpAddress: told(httpAddress),
-    peerAddress: told(peerAddress),
+    clientAddress: readOrReport(clientAddress),
+    httpAddress: readOrReport(httpAddress),
+    peerAddress: readOrReport(peerAddress),
   };
 }
 
@@ -575,10 +577,10 @@ export function parseMemory(setting: Setting): number {
  * `limitBytes`.
  */
 export function defaultMemoryFor(limitBytes: number): number {
-  const [least, most] = DEFAULT_MEMORY_BYTES;
+  const [minimum, maximum] = DEFAULT_MEMORY_BYTES;
   const share = limitBytes * MEMORY_FRACTION;
-  const bytes = Math.max(Math.min(limitBytes - PROCESS_BYTES, least), share, MEMORY_BYTES_MIN);
-  return Math.floor(Math.min(bytes, most));
+  const bytes = Math.max(Math.min(limitBytes - PROCESS_BYTES, minimum), share, MEMORY_BYTES_MIN);
+  return Math.floor(Math.min(bytes, maximum));
 }
 
 /** Returns the container's memory limit, or else the machine's memory. */
@@ -596,8 +598,8 @@ function parseReserve(setting: Setting): NonNullable<StorageOptions['reserve']> 
   if (!value.endsWith('%')) return { kind: 'bytes', bytes: byteSize(setting, 0) };
   const share = /^\d+(\.\d+)?\s*%$/.test(value) ? Number.parseFloat(value) / 100 : Number.NaN;
   if (share <= RESERVE_SHARE_MAX) return { kind: 'share', share };
-  const most = `a share of the disk from 0% to ${RESERVE_SHARE_MAX * 100}%`;
-  throw badOption(`${from} is "${value}", not ${most}`, 'Write 2gb or 5%.');
+  const maximum = `a share of the disk from 0% to ${RESERVE_SHARE_MAX * 100}%`;
+  throw badOption(`${from} is "${value}", not ${maximum}`, 'Write 2gb or 5%.');
 }
 
 /** Parses a period into milliseconds, `never` into Infinity; throws BAD_OPTION. */

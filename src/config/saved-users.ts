@@ -1,6 +1,6 @@
-// The file `users` of a data directory: the users of the settings as the node last read them, with
-// hashes instead of passwords. The next start compares its settings with this file to find out what
-// has changed (access/user-precedence.ts).
+// The file `users` in the data directory stores the configured users as the node last read them,
+// with hashes instead of passwords. The next start compares its settings with this file to find out
+// what has changed (access/user-precedence.ts).
 //
 //   { "format": 1, "users": [{ "name": "app", "rules": "on #scrypt:… ~app:* …" }] }
 

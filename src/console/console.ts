@@ -65,7 +65,7 @@ interface ReceivedStatus {
 function Console(): ComponentChild {
   const [received, setReceived] = useState<ReceivedStatus>();
   const [error, setError] = useState<unknown>();
-  const [place, setRoute] = useState(parseRoute(location.hash));
+  const [route, setRoute] = useState(parseRoute(location.hash));
   const [round, setRound] = useState(0);
   const mustReload = useRef(false);
   useEffect(() => {
@@ -110,7 +110,7 @@ function Console(): ComponentChild {
       error === undefined ? h('p', null, 'Loading …') : renderError(error),
     );
   }
-  const [page = '', ...rest] = place;
+  const [page = '', ...rest] = route;
   const ageMs = performance.now() - received.atMs;
   const isOld = error !== undefined && ageMs > STALE_MS;
   const verdict = isOld ? 'bad' : verdictOf(status);
@@ -123,7 +123,7 @@ function Console(): ComponentChild {
       'main',
       null,
       isOld && renderOutage(error, ageMs),
-      h(Page, { address: place.join('/') }, renderPage(page, rest, status, isOld)),
+      h(Page, { address: route.join('/') }, renderPage(page, rest, status, isOld)),
     ),
   );
 }
@@ -171,11 +171,11 @@ function Page({
 
 function renderPage(
   page: string,
-  place: readonly string[],
+  route: readonly string[],
   status: Status,
   isOld: boolean,
 ): ComponentChild {
-  if (page === 'data') return h(DataPage, { place });
+  if (page === 'data') return h(DataPage, { route });
   if (page === 'traffic') return h(TrafficPage, { status });
   if (page === 'ring') return h(RingPage, { status });
   if (page === 'copies') return h(CopiesPage, { status });

@@ -23,8 +23,8 @@ interface SearchResult {
 
 const NOTHING: SearchResult = { keys: [], seen: 0, next: undefined };
 
-export function DataPage({ place }: { readonly place: readonly string[] }): ComponentChild {
-  const [keyspace = 'default', code] = place;
+export function DataPage({ route }: { readonly route: readonly string[] }): ComponentChild {
+  const [keyspace = 'default', code] = route;
   const [listRound, setListRound] = useState(0);
   const known = useLatest(
     () => requestJson<{ readonly keyspaces: readonly Keyspace[] }>('/v1/keyspaces'),

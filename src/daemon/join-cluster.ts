@@ -209,7 +209,11 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
   const [, http] = /^http_address:(.+)$/m.exec(info) ?? [];
   if (http !== undefined) return asAddress(http.trim());
   const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';
-  throw new KvorumError('BAD_OPTION', `${address} does not say where its node serves HTTP`, fix);
+  throw new KvorumError(
+    'BAD_OPTION',
+    `${address} does not report the HTTP address of its node`,
+    fix,
+  );
 }
 
 /** Whether the server responded in a protocol other than HTTP. */

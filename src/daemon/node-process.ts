@@ -283,14 +283,14 @@ function differencesBetween(
   members: readonly ClusterMember[],
 ): string[] {
   const present = members.filter(isPresent);
-  const gone = listed.filter(({ name }) => !present.some((each) => each.name === name));
+  const departed = listed.filter(({ name }) => !present.some((each) => each.name === name));
   const changed = present.flatMap((member) => {
     const own = listed.find(({ name }) => name === member.name);
     if (own === undefined) return [`${member.name} has joined`];
     const fields = LISTED_FIELDS.filter((field) => own[field] !== member[field]);
     return fields.map((field) => `${member.name}: ${field} ${member[field]}, not ${own[field]}`);
   });
-  return [...gone.map(({ name }) => `${name} has left`), ...changed];
+  return [...departed.map(({ name }) => `${name} has left`), ...changed];
 }
 
 const LOCATION_FIELDS = ['host', 'rack', 'dataCenter'] as const;

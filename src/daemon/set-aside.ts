@@ -1,5 +1,5 @@
-// The subdirectories in which a node keeps what it had stored before it rejoined its cluster
-// (node/identity/rejoin.ts). Only an operator deletes them, and status warns until then.
+// The subdirectories in which a node keeps the data that it had stored before it rejoined its
+// cluster (node/identity/rejoin.ts). Only an operator deletes them, and status warns until then.
 
 import { existsSync } from 'node:fs';
 import { readdir, rename } from 'node:fs/promises';

@@ -136,14 +136,14 @@ test('a peer with a missing or different secret is rejected in both directions',
     secret: secretFile('other', 'b'.repeat(32)),
     tls: 'off',
   });
-  const stranger = await TestEndpoint.open('plain');
+  const outsider = await TestEndpoint.open('plain');
   equal(await refusal(other, ours), 'it has a different cluster secret');
   equal(ours.logged('connection-refused')?.sender, other.endpoint.address);
   ours.lines.length = 0;
-  equal(await refusal(stranger, ours), 'it does not prove that it knows the cluster secret');
-  equal(ours.logged('connection-refused')?.sender, stranger.endpoint.address);
+  equal(await refusal(outsider, ours), 'it does not prove that it knows the cluster secret');
+  equal(ours.logged('connection-refused')?.sender, outsider.endpoint.address);
   ours.lines.length = 0;
-  equal(await refusal(ours, stranger), 'it does not prove that it knows the cluster secret');
+  equal(await refusal(ours, outsider), 'it does not prove that it knows the cluster secret');
 });
 
 test('a replayed handshake is rejected', async () => {

@@ -5,7 +5,7 @@
 //   unheard ───> alive <──> suspect ─────────────────────────────────────> down
 //                  ^  a newer heartbeat; after a broken connection an answer │
 //                  └─────────────────────────────────────────────────────────┘
-//   left: the member announced that it was stopping; it is alive again once it starts anew
+//   left: the member announced that it was stopping; it is alive again after a restart
 //
 // phi is the suspicion level of `ArrivalWindow`, plus one for each round with a failed request
 // since the last response. A member is therefore also down if other nodes relay its heartbeats but

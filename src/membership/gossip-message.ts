@@ -49,7 +49,7 @@ export type GossipMessage =
  * received.
  */
 export interface Stamp {
-  /** The 21-bit number of the node, as in its dots (node/topology.ts). */
+  /** The 21-bit number of the node, as in its dots (topology/topology.ts). */
   readonly member: number;
   readonly generation: number;
   readonly version: number;

@@ -1,5 +1,5 @@
-// How often nodes gossip, and how long a silence they tolerate, for three kinds of network. All
-// nodes of a cluster must use the same preset.
+// The gossip intervals and failure detection thresholds for three kinds of network. All nodes of a
+// cluster must use the same preset.
 //
 // A node that dies without closing its connections (an unplugged cable, a frozen machine) is
 // considered down about `intervalMs + pauseMs + 6 · deviationMsMin` after its last message.

@@ -166,8 +166,8 @@ export class Gossip {
       return [{ to: from, exchange, message: { kind: 'answer', ...compared } }];
     }
     for (const heartbeat of message.heartbeats) this.#merge(heartbeat, nowMs);
-    const asked = message.kind === 'answer' ? this.#pendingExchanges.get(exchange) : undefined;
-    const tookMs = asked?.to === from ? nowMs - asked.startedMs : undefined;
+    const pending = message.kind === 'answer' ? this.#pendingExchanges.get(exchange) : undefined;
+    const tookMs = pending?.to === from ? nowMs - pending.startedMs : undefined;
     if (tookMs !== undefined) this.#pendingExchanges.delete(exchange);
     this.detector.recordResponse(from, nowMs, tookMs);
     if (message.kind === 'closing' || message.wanted.length === 0) return [];
@@ -430,10 +430,10 @@ export class MemberTable {
     }
     // Wanted stamps get at most half of the bytes, so that there is always room for heartbeats.
     const wanted = this.#mostOutOfDate(wants, this.#bytesMax / 2, stampBytes).map(stampOf);
-    const asked = wanted.reduce((sum, stamp) => sum + stampBytes(stamp), 0);
+    const pending = wanted.reduce((sum, stamp) => sum + stampBytes(stamp), 0);
     return {
       wanted,
-      heartbeats: this.#mostOutOfDate(news, this.#bytesMax - asked, heartbeatBytes),
+      heartbeats: this.#mostOutOfDate(news, this.#bytesMax - pending, heartbeatBytes),
     };
   }
 

@@ -121,8 +121,9 @@ export class ClusterMap implements ClusterView {
   }
 
   /**
-   * Records where a member is that has moved: this node, or one that said so itself. The cluster
-   * decides it later (address-updater.ts), which it can only when its voters have found each other.
+   * Records the new addresses of this node, or of a member that has reported them itself. They
+   * enter the topology later (address-updater.ts), because the voters must reach each other before
+   * they can decide.
    */
   recordAddresses(member: MemberIndex, to: Partial<Addresses>): void {
     const known = this.topology.members[member];

@@ -1,6 +1,6 @@
-// Lets the Redis servers of the nodes ask each other, about publish and subscribe. What they say is
-// bytes here: server/resp/notify/server-requests.ts has its form. It also tells the server of this
-// node what happens to keys without a command.
+// Carries requests between the Redis servers of the nodes, such as those for pub/sub. The requests
+// are opaque bytes here; server/resp/notify/server-requests.ts defines their format. The link also
+// notifies this node's server of expired and evicted keys.
 //
 // A node that does not respond in time is skipped: its clients miss the message, as if they were
 // disconnected from it themselves.

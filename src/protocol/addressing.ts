@@ -1,4 +1,4 @@
-// How messages address a member, a slot or a key.
+// The types with which messages address a member, a slot or a key.
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 

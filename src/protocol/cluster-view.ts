@@ -1,6 +1,6 @@
-// The cluster as replication sees it: which nodes own a slot, which seem alive, and how to ask the
-// others. The node implements ClusterView with the ring and its member table (node/cluster-map.ts),
-// and Peers over the network (node/transport/remote-peers.ts).
+// The cluster as replication sees it: which nodes own a slot, which seem alive, and how to send
+// them requests. The node implements ClusterView with the ring and its member table
+// (node/cluster-map.ts), and Peers over the network (node/transport/remote-peers.ts).
 
 import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
 import type { SlotSet } from '../base/slot-set.ts';
@@ -243,7 +243,8 @@ export interface PeerCall {
   /** Timeout in milliseconds, after which members that have not responded count as lost. */
   readonly budgetMs: number;
   /**
-   * Called once for each member that the request was sent to, and never synchronously within ask().
+   * Called once for each member that the request was sent to, and never synchronously within
+   * sendRequest().
    */
   readonly onResponse: (member: MemberIndex, response: PeerResponse) => void;
   /**
@@ -292,9 +293,9 @@ export interface Peers extends RequestSender {
    */
   allSupport(capability: Capability): boolean | undefined;
   /**
-   * Like ask(), for members behind a link that the request should cross only once. One member
-   * receives the request and relays it to the other members, and each responds directly. If a
-   * member does not respond in the usual time, or its relay is lost, the request is sent to it
+   * Like sendRequest(), for members behind a link that the request should cross only once. One
+   * member receives the request and relays it to the other members, and each responds directly. If
+   * a member does not respond in the usual time, or its relay is lost, the request is sent to it
    * directly.
    */
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;

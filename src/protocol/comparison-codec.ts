@@ -72,7 +72,7 @@ export function writeCompared(w: ByteWriter, reply: ComparedReply): void {
   else if (reply.kind === 'buckets') w.u32(reply.differing);
   else {
     w.varint(reply.parts.length);
-    for (const part of reply.parts) writeAnswered(w, part);
+    for (const part of reply.parts) writeComparedPart(w, part);
   }
 }
 
@@ -80,7 +80,7 @@ export function readCompared(r: ByteReader, kind: ComparedReply['kind']): Compar
   if (kind === 'digests') return { kind, nodes: readMany(r, readNode) };
   return kind === 'buckets'
     ? { kind, differing: r.u32() }
-    : { kind, parts: readMany(r, readAnswered) };
+    : { kind, parts: readMany(r, readComparedPart) };
 }
 
 function writeNodes(w: ByteWriter, nodes: readonly NodeDigests[]): void {
@@ -113,13 +113,13 @@ function readFingerprintedPart(r: ByteReader): FingerprintedPart {
   return { slot, fromHash, toHash, fingerprints: r.raw(r.varint() * FINGERPRINT_BYTES) };
 }
 
-function writeAnswered(w: ByteWriter, { toHash, digest, places, keys }: ComparedPart): void {
+function writeComparedPart(w: ByteWriter, { toHash, digest, unmatched, keys }: ComparedPart): void {
   w.u32(toHash);
   w.u32(digest.high >>> 0);
   w.u32(digest.low >>> 0);
-  w.varint(places.length);
+  w.varint(unmatched.length);
   let next = 0;
-  for (const index of places) {
+  for (const index of unmatched) {
     w.varint(index - next);
     next = index + 1;
   }
@@ -130,16 +130,16 @@ function writeAnswered(w: ByteWriter, { toHash, digest, places, keys }: Compared
   }
 }
 
-function readAnswered(r: ByteReader): ComparedPart {
+function readComparedPart(r: ByteReader): ComparedPart {
   const toHash = r.u32();
   const digest = { high: r.u32() | 0, low: r.u32() | 0 };
   let next = 0;
-  const places = readMany(r, (each) => {
+  const unmatched = readMany(r, (each) => {
     const index = next + each.varint();
     next = index + 1;
     return index;
   });
-  return { toHash, digest, places, keys: readMany(r, readKeyVersion) };
+  return { toHash, digest, unmatched, keys: readMany(r, readKeyVersion) };
 }
 
 function readKeyVersion(r: ByteReader): KeyVersion {

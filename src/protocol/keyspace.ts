@@ -17,9 +17,9 @@ import type { SizeLimit } from './size-limit.ts';
 export type ConflictRule = 'latest' | 'siblings' | 'merge';
 
 /**
- * What each of the W copies of a write must have reached. `fsync`: the disk. `interval`: the memory
- * of the node, which syncs its log at intervals. The write is lost if all nodes that hold it crash
- * within that interval.
+ * When a replica acknowledges a write. With `fsync`, the write must be on disk. With `interval`, it
+ * must be in the memory of the node, which syncs its log at intervals. The write is lost if all
+ * nodes that hold it crash within that interval.
  */
 export type Durability = 'fsync' | 'interval';
 

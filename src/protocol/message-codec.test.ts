@@ -275,7 +275,7 @@ const REPLIES: Reply[] = [
     kind: 'keys',
     parts: [
       {
-        ...{ toHash: 2 ** 32 - 1, digest: { high: -2, low: 3 }, places: [0, 1, 300] },
+        ...{ toHash: 2 ** 32 - 1, digest: { high: -2, low: 3 }, unmatched: [0, 1, 300] },
         keys: [{ key, version }],
       },
     ],

@@ -277,7 +277,7 @@ export interface ComparedPart {
   /** The digests of all keys that the receiver has up to `toHash`, combined with XOR. */
   readonly digest: Digest;
   /** Indexes of the fingerprints that match no key of the receiver. */
-  readonly places: readonly number[];
+  readonly unmatched: readonly number[];
   /** Keys of the receiver that match no fingerprint. */
   readonly keys: readonly KeyVersion[];
 }

@@ -49,7 +49,7 @@ export interface Progress {
   readonly dataCenter?: string | undefined;
 }
 
-/** A consistency level, and what is needed to turn it into numbers. */
+/** A consistency level, with the inputs that are needed to compute its replica counts. */
 export interface RequestedLevel {
   readonly letter: 'R' | 'W';
   readonly level: ConsistencyLevel;

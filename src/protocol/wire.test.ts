@@ -204,7 +204,7 @@ test('the fingerprint request and reply match docs/internals/wire-protocol.md', 
   const requestPart = { slot: 7 as Slot, fromHash: 0, toHash, fingerprints };
   const { keyspace } = AT;
   const request = { kind: 'compare-keys', keyspace, salt: 3, parts: [requestPart] } as const;
-  const replyPart = { toHash, digest: { high: 0, low: 0 }, places: [0], keys: [] };
+  const replyPart = { toHash, digest: { high: 0, low: 0 }, unmatched: [0], keys: [] };
   equal(
     bytesOf({ kind: 'request', requestId: 258, request }),
     '01 00000102 0e 00 00000003 01 0007 00000000 ffffffff 01 a1b2c3'.replaceAll(' ', ''),

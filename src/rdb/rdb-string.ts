@@ -6,7 +6,7 @@ import { badBytes } from '../base/bytes.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { decompressLzf } from './lzf.ts';
 
-/** How a string is stored. */
+/** The encoding of a string in an RDB file. */
 type StringForm =
   | { readonly kind: 'plain'; readonly length: number }
   | { readonly kind: 'integer'; readonly bytes: 1 | 2 | 4 }

@@ -63,7 +63,7 @@ export interface ConsensusVoter {
   handleRequest(request: ConsensusRequest): Promise<ConsensusReply>;
 }
 
-/** What this node knows of the topology (node/control/topology-follower.ts). */
+/** This node's topology state (node/control/topology-follower.ts). */
 export interface Topologies {
   exchange(request: TopologyRequest): MaybePromise<Reply>;
 }

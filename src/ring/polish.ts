@@ -110,8 +110,8 @@ function exchangeOf({ runs }: Draft, a: number, b: number, rng: SeededRng): Tran
   const ownerA = runs.owner[a] as number;
   const ownerB = runs.owner[b] as number;
   if (ownerA === ownerB) return [];
-  const most = Math.min(runs.length(a), runs.length(b));
-  const length = rng(4) === 0 ? 1 + rng(most) : most;
+  const lengthMax = Math.min(runs.length(a), runs.length(b));
+  const length = rng(4) === 0 ? 1 + rng(lengthMax) : lengthMax;
   const atEnd = rng(2);
   const startIn = (first: number) => first + atEnd * (runs.length(first) - length);
   return [

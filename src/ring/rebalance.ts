@@ -202,8 +202,9 @@ function transfersFrom(
 ): Transfer[] {
   const from = runs.owner[first] as number;
   const all = runs.length(first);
-  const most = Math.min(offer.spare(from), offer.room(to), all);
-  const length = all <= most && all < piece * (1 + SHORT_REST) ? all : Math.min(piece, most);
+  const lengthMax = Math.min(offer.spare(from), offer.room(to), all);
+  const length =
+    all <= lengthMax && all < piece * (1 + SHORT_REST) ? all : Math.min(piece, lengthMax);
   const starts = [first];
   if (length < all) starts.push(first + all - length);
   if (2 * length < all) starts.push(first + rng(all - length));

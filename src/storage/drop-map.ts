@@ -1,13 +1,13 @@
 // Maps each slot to the sequence of its last drop, or to 0 if it was never dropped. An entry that
 // is older than the last drop of its slot is hidden, in both memtables and tables.
 //
-//   places 3 to 5: 812 · places 81,920 to 98,303: 901
+//   slots 3 to 5: 812 · slots 81,920 to 98,303: 901
 //
 // Slots are dropped in ranges, and a later drop replaces an earlier drop. Checking an entry
 // therefore costs one binary search over non-overlapping ranges, however many drops there were.
 //
-// A map is immutable, so a reader keeps the map that it started with. A place is the global slot
-// index from key-region.ts: keyspace · 2^14 + slot.
+// A map is immutable, so a reader keeps the map that it started with. The slot index is defined in
+// key-region.ts: keyspace · 2^14 + slot.
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
@@ -53,13 +53,13 @@ export class DropMap {
    * span if there is none.
    */
   firstKept(span: Span, sequence: number): number {
-    let place = span.from;
-    for (let at = firstEndingAfter(this.#runs, place); place < span.to; at++) {
+    let slotIndex = span.from;
+    for (let at = firstEndingAfter(this.#runs, slotIndex); slotIndex < span.to; at++) {
       const run = this.#runs[at];
-      if (run === undefined || run.from > place || run.sequence <= sequence) break;
-      place = Math.min(run.to, span.to);
+      if (run === undefined || run.from > slotIndex || run.sequence <= sequence) break;
+      slotIndex = Math.min(run.to, span.to);
     }
-    return place;
+    return slotIndex;
   }
 
   /**
@@ -79,8 +79,8 @@ export class DropMap {
   visibleSlots(table: TableExtent, keyspace: KeyspaceNumber): Slot[] {
     const { from, to } = partIn(spanOf(table), keyspace);
     const slots: Slot[] = [];
-    for (let place = from; place < to; place++) {
-      if (this.#sequenceOf(place) <= table.sequenceMax) slots.push(slotAt(place));
+    for (let slotIndex = from; slotIndex < to; slotIndex++) {
+      if (this.#sequenceOf(slotIndex) <= table.sequenceMax) slots.push(slotAt(slotIndex));
     }
     return slots;
   }
@@ -140,9 +140,9 @@ export class DropMap {
     });
   }
 
-  #sequenceOf(place: number): number {
-    const run = this.#runs[firstEndingAfter(this.#runs, place)];
-    return run !== undefined && run.from <= place ? run.sequence : 0;
+  #sequenceOf(slotIndex: number): number {
+    const run = this.#runs[firstEndingAfter(this.#runs, slotIndex)];
+    return run !== undefined && run.from <= slotIndex ? run.sequence : 0;
   }
 
   /** Returns the parts of the span that have drops after the sequence `after`. */
@@ -174,12 +174,14 @@ export class DropMap {
   }
 }
 
-/** Returns the index of the run that contains the slot index `place`, or else of the next run. */
-function firstEndingAfter(runs: readonly Run[], place: number): number {
+/**
+ * Returns the index of the run that contains the slot index `slotIndex`, or else of the next run.
+ */
+function firstEndingAfter(runs: readonly Run[], slotIndex: number): number {
   let low = 0;
   for (let high = runs.length; low < high; ) {
     const middle = (low + high) >>> 1;
-    if ((runs[middle] as Run).to <= place) low = middle + 1;
+    if ((runs[middle] as Run).to <= slotIndex) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -198,12 +200,12 @@ function mergeAdjacent(runs: readonly Run[]): Run[] {
   return all;
 }
 
-function keyspaceOf(place: number): KeyspaceNumber {
-  return Math.floor(place / SLOT_COUNT) as KeyspaceNumber;
+function keyspaceOf(slotIndex: number): KeyspaceNumber {
+  return Math.floor(slotIndex / SLOT_COUNT) as KeyspaceNumber;
 }
 
-function slotAt(place: number): Slot {
-  return (place % SLOT_COUNT) as Slot;
+function slotAt(slotIndex: number): Slot {
+  return (slotIndex % SLOT_COUNT) as Slot;
 }
 
 function countSlots(spans: readonly Span[]): number {

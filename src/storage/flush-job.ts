@@ -152,13 +152,13 @@ export class SortedKeys {
 
   constructor(arena: RecordArena) {
     this.#arena = arena;
-    const { buckets, places } = countKeys(arena);
+    const { buckets, slotIndexes } = countKeys(arena);
     let start = 0;
     // Replace each slot's key count with its start index (prefix sum).
-    this.#ends = places.map((place) => {
-      const bucket = buckets[Math.floor(place / SLOT_COUNT)] as Int32Array;
-      const count = bucket[place % SLOT_COUNT] as number;
-      bucket[place % SLOT_COUNT] = start;
+    this.#ends = slotIndexes.map((slotIndex) => {
+      const bucket = buckets[Math.floor(slotIndex / SLOT_COUNT)] as Int32Array;
+      const count = bucket[slotIndex % SLOT_COUNT] as number;
+      bucket[slotIndex % SLOT_COUNT] = start;
       start += count;
       return start;
     });
@@ -166,9 +166,9 @@ export class SortedKeys {
     for (let key = arena.firstKey; key !== 0; key = arena.keyAfter(key)) {
       const bucket = buckets[arena.keyspaceAt(key)] as Int32Array;
       const slot = arena.slotAt(key);
-      const place = bucket[slot] as number;
-      this.#keys[place] = key;
-      bucket[slot] = place + 1;
+      const slotIndex = bucket[slot] as number;
+      this.#keys[slotIndex] = key;
+      bucket[slot] = slotIndex + 1;
     }
   }
 
@@ -190,13 +190,13 @@ export class SortedKeys {
 }
 
 /**
- * Counts the keys by keyspace and slot. `places` lists keyspace × SLOT_COUNT + slot for each
+ * Counts the keys by keyspace and slot. `slotIndexes` lists keyspace × SLOT_COUNT + slot for each
  * non-empty slot, in ascending order.
  */
 function countKeys(arena: RecordArena) {
   const none = new Int32Array(0);
   const buckets = new Array<Int32Array>(KEYSPACES).fill(none);
-  const places: number[] = [];
+  const slotIndexes: number[] = [];
   for (let key = arena.firstKey; key !== 0; key = arena.keyAfter(key)) {
     const keyspace = arena.keyspaceAt(key);
     let bucket = buckets[keyspace] as Int32Array;
@@ -205,8 +205,8 @@ function countKeys(arena: RecordArena) {
       buckets[keyspace] = bucket;
     }
     const slot = arena.slotAt(key);
-    if (bucket[slot] === 0) places.push(keyspace * SLOT_COUNT + slot);
+    if (bucket[slot] === 0) slotIndexes.push(keyspace * SLOT_COUNT + slot);
     bucket[slot] = (bucket[slot] as number) + 1;
   }
-  return { buckets, places: Int32Array.from(places).sort() };
+  return { buckets, slotIndexes: Int32Array.from(slotIndexes).sort() };
 }

@@ -3,7 +3,7 @@
 // memory of the memtable. The steps are ordered so that a crash between any two of them is
 // harmless:
 //
-//   1 the log is durable up to the memtable's last write: no table has a write that it lacks
+//   1 the log is durable up to the memtable's last write: no table is ahead of the log
 //   2 the table is written and synced, and so is its name in the directory
 //   3 the manifest names the table and the first log segment that is still needed
 //   4 readers see the table instead of the memtable

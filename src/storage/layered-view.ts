@@ -187,14 +187,14 @@ export class LayeredView implements Reader {
    */
   #firstVisible({ info }: LiveTable, range: ScanRange): number | undefined {
     const span = intersection(spanOf(info), spanOfSlots(range));
-    const place = this.#drops.firstKept(span, info.sequenceMax);
-    return place < span.to ? place : undefined;
+    const slotIndex = this.#drops.firstKept(span, info.sequenceMax);
+    return slotIndex < span.to ? slotIndex : undefined;
   }
 
   #gapsOf(table: LiveTable, range: ScanRange): Gap[] {
-    const place = this.#firstVisible(table, range);
-    if (!(table.content instanceof Error) || place === undefined) return [];
-    const keys = [table.info.firstKey, keyAt(place)].sort(Buffer.compare);
+    const slotIndex = this.#firstVisible(table, range);
+    if (!(table.content instanceof Error) || slotIndex === undefined) return [];
+    const keys = [table.info.firstKey, keyAt(slotIndex)].sort(Buffer.compare);
     return [{ firstKey: keys[1] as TableKey, error: table.content }];
   }
 

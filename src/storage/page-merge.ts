@@ -300,7 +300,7 @@ export class LargeValueReads {
   readonly #files: ValueFiles;
   readonly #range: ScanRange;
   readonly #skipsCorrupt: boolean;
-  readonly #waiting: { readonly place: number; readonly pointer: ValuePointer }[] = [];
+  readonly #waiting: { readonly index: number; readonly pointer: ValuePointer }[] = [];
 
   /**
    * `range` is the range of the page. With `skipsCorrupt`, entries with unreadable values are
@@ -313,11 +313,11 @@ export class LargeValueReads {
   }
 
   /**
-   * Records that the page entry at index `place` needs its value read. Calls must be in ascending
-   * index order.
+   * Records that the page entry at `index` needs its value read. Calls must be in ascending index
+   * order.
    */
-  add(place: number, pointer: ValuePointer): void {
-    this.#waiting.push({ place, pointer });
+  add(index: number, pointer: ValuePointer): void {
+    this.#waiting.push({ index, pointer });
   }
 
   /**
@@ -333,20 +333,20 @@ export class LargeValueReads {
     const outcomes = await Promise.allSettled(reads);
     const whole = [...entries];
     const skipped = new Set<number>();
-    for (const [n, { place }] of this.#waiting.entries()) {
+    for (const [n, { index }] of this.#waiting.entries()) {
       const outcome = outcomes[n] as PromiseSettledResult<Buffer>;
       if (outcome.status === 'fulfilled') {
-        whole[place] = { ...(whole[place] as Entry), value: outcome.value };
+        whole[index] = { ...(whole[index] as Entry), value: outcome.value };
       } else if (this.#skipsCorrupt && isCorruption(outcome.reason)) {
-        skipped.add(place);
+        skipped.add(index);
       } else {
-        const last = whole[place - 1];
+        const last = whole[index - 1];
         if (last === undefined) throw outcome.reason;
-        const before = whole.slice(0, place).filter((_, at) => !skipped.has(at));
+        const before = whole.slice(0, index).filter((_, at) => !skipped.has(at));
         return { entries: before, next: rangeAfter(this.#range, last) };
       }
     }
     if (skipped.size === 0) return { entries: whole, next };
-    return { entries: whole.filter((_, place) => !skipped.has(place)), next };
+    return { entries: whole.filter((_, index) => !skipped.has(index)), next };
   }
 }

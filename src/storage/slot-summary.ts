@@ -177,15 +177,15 @@ export class SlotDigests {
     words[2 * slot] = (words[2 * slot] as number) ^ high;
     words[2 * slot + 1] = (words[2 * slot + 1] as number) ^ low;
     const changes = this.#changesOf(keyspace);
-    const place = Math.floor(slot / CHANGES_SLOTS);
-    changes[place] = (changes[place] as number) + 1;
+    const index = Math.floor(slot / CHANGES_SLOTS);
+    changes[index] = (changes[index] as number) + 1;
   }
 
   clear(range: SlotRange): void {
     this.#table.clear(range);
     const changes = this.#changesOf(range.keyspace);
-    for (let place = 0; place < changes.length; place++) {
-      changes[place] = (changes[place] as number) + 1;
+    for (let index = 0; index < changes.length; index++) {
+      changes[index] = (changes[index] as number) + 1;
     }
   }
 

@@ -1,6 +1,5 @@
-// From one topology to the next. All of these are functions of values: what they return, the voters
-// of the present topology decide (consensus/), and the steward asks them to
-// (node/control/controller.ts).
+// Pure functions that compute the next topology. The controller (node/control/controller.ts)
+// proposes their result, and the voters of the current topology decide it (consensus/).
 //
 // Members may join and leave at any time. They gain and lose slots according to a plan, and a new
 // plan is made only while no slots are migrating. Slots start filling in waves, so that a new node
@@ -57,7 +56,7 @@ const WAVES = 16;
 const WAVE_BYTES_MIN = 64 * 1024 * 1024;
 
 /**
- * The number of slots that should fill at the same time: all of them, if there is little data.
+ * Returns how many slots should be copied at the same time; with little data, that is all slots.
  * `slotBytes` is the average size of a slot on one node.
  */
 export function computeWaveSize(slotBytes: number): number {
@@ -406,9 +405,9 @@ export function withVoters(
 ): AgreedTopology {
   const { members } = topology;
   const known = new Map(topology.voters.map(({ member, birth }) => [member, birth]));
-  const isAble = (index: MemberIndex) => diskIds.has(index) || (known.get(index) ?? 0) > 0;
-  if (!members.some((member, index) => isPresent(member) && isAble(index))) return topology;
-  const voters = chooseVoters(members, isAble).map((member) => {
+  const canVote = (index: MemberIndex) => diskIds.has(index) || (known.get(index) ?? 0) > 0;
+  if (!members.some((member, index) => isPresent(member) && canVote(index))) return topology;
+  const voters = chooseVoters(members, canVote).map((member) => {
     return { member, birth: diskIds.get(member) ?? (known.get(member) as number) };
   });
   return { ...topology, voters };

@@ -544,7 +544,7 @@ export function chooseVoters(
   const penalties = (member: ClusterMember) => {
     const { dataCenter, rack, host } = member;
     const locations = [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`];
-    return [isLeaving(member) ? 1 : 0, ...locations.map((place) => seen.get(place) ?? 0)];
+    return [isLeaving(member) ? 1 : 0, ...locations.map((location) => seen.get(location) ?? 0)];
   };
   while (voters.length < count) {
     const open = eligible.filter(({ index }) => !voters.includes(index));
@@ -553,8 +553,12 @@ export function chooseVoters(
     });
     voters.push(next.index);
     const { dataCenter, rack, host } = next.member;
-    for (const place of [dataCenter, `${dataCenter}\n${rack}`, `${dataCenter}\n${rack}\n${host}`]) {
-      seen.set(place, (seen.get(place) ?? 0) + 1);
+    for (const location of [
+      dataCenter,
+      `${dataCenter}\n${rack}`,
+      `${dataCenter}\n${rack}\n${host}`,
+    ]) {
+      seen.set(location, (seen.get(location) ?? 0) + 1);
     }
   }
   return voters.sort((a, b) => a - b);
@@ -566,6 +570,6 @@ function isLeaving({ membership }: ClusterMember): boolean {
 
 /** Compares lists of numbers by their first difference. */
 function isLess(a: readonly number[], b: readonly number[]): boolean {
-  const at = a.findIndex((value, place) => value !== b[place]);
+  const at = a.findIndex((value, location) => value !== b[location]);
   return at >= 0 && (a[at] as number) < (b[at] as number);
 }

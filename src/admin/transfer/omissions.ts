@@ -1,4 +1,4 @@
-// Counts what an import leaves out, by reason, and keeps a few names as examples.
+// Counts the items that an import skips, by reason, and keeps a few names as examples.
 
 import { printable } from '../../base/byte-text.ts';
 import { formatInteger } from '../progress.ts';

@@ -110,7 +110,7 @@ export class DevCluster {
         const { wanted } = (await this.#request('GET', '/v1/scale')) as ScaleReport;
         const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
         if (wanted > names.length)
-          printNote(`${await this.add()} has joined: ${wanted} are wanted`);
+          printNote(`${await this.add()} has joined; the target is ${wanted} nodes`);
         else if (wanted < names.length) await this.remove(names.at(-1) as string);
       } catch (error) {
         // The next iteration tries again. A missing node has already been reported.
@@ -289,6 +289,7 @@ function joinFlags(node: DevNode, nodes: readonly DevNode[]): string[] {
 }
 
 function isWarning(line: string): boolean {
-  // A line that is not JSON comes from Node.js and not from our log, so it matters.
+  // A line that is not JSON comes from Node.js and not from our log, so it probably reports a
+  // crash.
   return !line.startsWith('{"level":"info"');
 }

@@ -101,8 +101,8 @@ export function clusterFlag(nodes: readonly DevNode[]): string {
     const [http, peer] = [node.httpAddress, node.peerAddress].map(
       (each) => splitAddress(each).port,
     );
-    const place = dataCenter === undefined ? '' : `@${dataCenter}`;
-    return `${name}=${node.clientAddress}+${http}+${peer}${place}`;
+    const location = dataCenter === undefined ? '' : `@${dataCenter}`;
+    return `${name}=${node.clientAddress}+${http}+${peer}${location}`;
   };
   return nodes.map(member).join(',');
 }

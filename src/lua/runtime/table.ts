@@ -161,14 +161,14 @@ export class LuaTable {
     return -at - 1;
   }
 
-  /** Lets go of removed keys that the script cannot pass to `next` any more. */
+  /** Releases removed keys that the script cannot pass to `next` any more. */
   releaseRemovedKeys(isUnreachable: (key: LuaValue) => boolean): void {
     const { entries } = this;
     spend(4 * entries.length);
     for (let at = 0; at < entries.length; at += 2) {
       if (entries[at + 1] !== undefined || !isUnreachable(entries[at])) continue;
       this.#indexes?.delete(entries[at]);
-      entries[at] = Number.NaN; // It equals no key.
+      entries[at] = Number.NaN; // A placeholder that is not equal to any key.
     }
   }
 

@@ -7,7 +7,8 @@
 // migrating and a member has too many or too few slots, it makes a plan.
 //
 // Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
-// take effect with the next change, perhaps months later, and name voters that are long gone.
+// take effect with the next change, perhaps months later, and name voters that have long since
+// left.
 
 import { messageOf } from '../../base/errors.ts';
 import { SlotSet } from '../../base/slot-set.ts';

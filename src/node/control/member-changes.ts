@@ -249,9 +249,9 @@ export class MemberChanges {
     const next = withRecovery(topology, ids);
     const deciders = decidersOf(topology, next);
     const wiped = await this.#controller.findVotersWithoutVote(deciders);
-    const able = deciders.filter((voter) => !wiped.includes(voter));
-    const down = able.filter(({ member }) => !this.#map.isAlive(member));
-    if (able.length - down.length >= quorumOf(deciders)) {
+    const intact = deciders.filter((voter) => !wiped.includes(voter));
+    const down = intact.filter(({ member }) => !this.#map.isAlive(member));
+    if (intact.length - down.length >= quorumOf(deciders)) {
       const leaves = names.map((name) => `kvorum leave ${name} --lost`).join(', ');
       const fix = leaves || 'No recovery is needed.';
       throw new KvorumError(
@@ -260,7 +260,7 @@ export class MemberChanges {
         fix,
       );
     }
-    if (names.length === 0 && able.length >= quorumOf(deciders)) {
+    if (names.length === 0 && intact.length >= quorumOf(deciders)) {
       const absent = down.map(({ member }) => this.#nameOf(member)).join(',');
       const fix = `Start them. If they are permanently dead: kvorum recover --lost ${absent}`;
       throw new KvorumError(

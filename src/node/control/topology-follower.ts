@@ -3,9 +3,9 @@
 //
 //   arrived  → all new requests are routed by the topology
 //   recorded → it is in the data directory, and incoming slots are marked as being rebuilt
-//   taken → all requests that began under an earlier topology have finished; heartbeats report it
-//   settled  → all nodes with slots have taken it, except those that are away: comparisons count
-//              for the hand-over of slots, and this node drops the slots that it has given up
+//   taken    → all requests from an earlier topology have finished; heartbeats report this step
+//   settled  → all nodes with slots have taken it, except nodes marked as away; comparisons now
+//              count for the handover of slots, and this node drops the slots that it released
 //
 // A slot takes its next step only after the current step has settled, so no two nodes are ever two
 // steps apart.

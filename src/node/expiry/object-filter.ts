@@ -1,5 +1,5 @@
-// The expiry filter of a node: it tells flushes and compactions what has expired in an object, and
-// replaces that with stubs (causality/expired-values.ts).
+// The expiry filter of a node: for flushes and compactions, it finds the expired values in an
+// object and replaces them with stubs (causality/expired-values.ts).
 
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';

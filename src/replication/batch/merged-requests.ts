@@ -26,7 +26,7 @@ export class MergedRequests {
   }
 
   /**
-   * Merges the requests that `send` makes with ask(). They must all have the same kind and
+   * Merges the requests that `send` makes with sendRequest(). They must all have the same kind and
    * keyspace.
    */
   merge(send: () => void): void {
@@ -40,7 +40,7 @@ export class MergedRequests {
     for (const [member, merged] of merging) this.#peers.sendRequest([member], merged.seal());
   }
 
-  /** Like Peers.ask(). The items must not change until all responses have arrived. */
+  /** Like Peers.sendRequest(). The items must not change until all responses have arrived. */
   sendRequest(members: readonly MemberIndex[], call: BatchCall): void {
     const { request } = call;
     const merging = this.#merging;

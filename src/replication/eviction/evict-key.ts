@@ -47,8 +47,8 @@ export class KeyEvictor {
   write(victim: Candidate, policy: EvictionPolicy) {
     const { replica, view } = this.#context;
     const keyspace = view.keyspace(victim.keyspace, victim.slot);
-    return replica.together({ keyspace, slot: victim.slot }, [victim.key], (turn) => {
-      return this.#mayEvict(victim, policy, turn) ? this.#writeTombstone(turn) : undefined;
+    return replica.together({ keyspace, slot: victim.slot }, [victim.key], (lock) => {
+      return this.#mayEvict(victim, policy, lock) ? this.#writeTombstone(lock) : undefined;
     });
   }
 
@@ -56,14 +56,14 @@ export class KeyEvictor {
    * Sends the tombstone to the other replicas in a batch. Resolves with false if a replica knew a
    * write that this node was missing: a newer value, or an earlier eviction of the key.
    */
-  async replicate(at: Candidate, minted: LocallyAppliedWrite): Promise<boolean> {
+  async replicate(at: Candidate, applied: LocallyAppliedWrite): Promise<boolean> {
     const { clock, requestMs, view } = this.#context;
     const { ownDisk, stores: batches } = this.#coordinator;
     const keyspace = view.keyspace(at.keyspace, at.slot);
     const holders = view.holders(keyspace, at.slot);
     // The slot has migrated away while the copy was being read from disk.
     if (!holders.includes(view.self)) return false;
-    const write = new ReplicatedWrite(this.#context, minted, {
+    const write = new ReplicatedWrite(this.#context, applied, {
       ...{ keyspace, at, holders, own: view.self, ownDisk, batches },
       need: fromAny(majority(holders.filter((member) => view.isAlive(member)).length)),
       deadlineMs: clock.monotonicMs() + requestMs,
@@ -89,12 +89,12 @@ export class KeyEvictor {
     return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts.expiresAt, view.wallMs());
   }
 
-  #writeTombstone(turn: MultiKeyLock): LocallyAppliedWrite {
+  #writeTombstone(lock: MultiKeyLock): LocallyAppliedWrite {
     const { peers, replica } = this.#context;
     const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
-    const { copies, own } = turn.writeNow(EARLIEST_TIME, DELETE, { mayDerive });
+    const { copies, own } = lock.writeNow(EARLIEST_TIME, DELETE, { mayDerive });
     const { object } = copies[0] as MultiKeyCopy;
-    const written = turn.objects[0] as StoredObject;
+    const written = lock.objects[0] as StoredObject;
     const { dot, time } = latestOf(written) as Sibling;
     replica.observeTime(time);
     const durable = own.durable as Promise<void>;

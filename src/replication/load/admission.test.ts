@@ -43,51 +43,53 @@ const FILLS: readonly (readonly [inFlight: number, refused: readonly RequestClas
 
 for (const [inFlight, refused] of FILLS) {
   test(`with ${inFlight} requests in flight, rejects: ${refused.join(', ') || 'none'}`, () => {
-    const { admission: door } = admission();
-    for (let i = 0; i < inFlight; i++) door.enter('write', 0);
+    const { admission: controller } = admission();
+    for (let i = 0; i < inFlight; i++) controller.enter('write', 0);
     const all: readonly RequestClass[] = ['scan', 'comparison', 'read', 'write'];
     assert.deepEqual(
-      all.filter((kind) => isRejected(door, kind)),
+      all.filter((kind) => isRejected(controller, kind)),
       refused,
     );
-    for (let i = 0; i < inFlight; i++) door.leave(0);
-    assert.equal(door.inFlight, 0);
+    for (let i = 0; i < inFlight; i++) controller.leave(0);
+    assert.equal(controller.inFlight, 0);
   });
 }
 
 test('the bytes of values in flight are bounded', () => {
-  const { admission: door } = admission();
-  for (let i = 0; i < 64; i++) door.enter('write', MIB);
-  assert.ok(isRejected(door, 'write', 1));
-  assert.ok(!isRejected(door, 'read'));
-  door.leave(MIB);
-  assert.ok(!isRejected(door, 'write', MIB));
+  const { admission: controller } = admission();
+  for (let i = 0; i < 64; i++) controller.enter('write', MIB);
+  assert.ok(isRejected(controller, 'write', 1));
+  assert.ok(!isRejected(controller, 'read'));
+  controller.leave(MIB);
+  assert.ok(!isRejected(controller, 'write', MIB));
 });
 
 test('a permit is released whether the work succeeds or fails', async () => {
-  const { admission: door } = admission();
+  const { admission: controller } = admission();
   assert.equal(
-    door.run('scan', 0, () => 7),
+    controller.run('scan', 0, () => 7),
     7,
   );
-  assert.throws(() => door.run('scan', 0, () => assert.fail('synchronous failure')));
-  await assert.rejects(async () => door.run('scan', 0, () => Promise.reject(new Error('later'))));
-  assert.equal(await door.run('scan', 0, async () => 8), 8);
-  assert.equal(door.inFlight, 0);
+  assert.throws(() => controller.run('scan', 0, () => assert.fail('synchronous failure')));
+  await assert.rejects(async () =>
+    controller.run('scan', 0, () => Promise.reject(new Error('later'))),
+  );
+  assert.equal(await controller.run('scan', 0, async () => 8), 8);
+  assert.equal(controller.inFlight, 0);
 });
 
 test('background work pauses for a second after a rejection', async () => {
-  const { world, admission: door } = admission();
-  assert.ok(!door.isBusy);
-  for (let i = 0; i < 1_024; i++) door.enter('write', 0);
-  assert.ok(isRejected(door, 'write'));
-  assert.ok(door.isBusy);
+  const { world, admission: controller } = admission();
+  assert.ok(!controller.isBusy);
+  for (let i = 0; i < 1_024; i++) controller.enter('write', 0);
+  assert.ok(isRejected(controller, 'write'));
+  assert.ok(controller.isBusy);
   await world.runFor(1_001);
-  assert.ok(!door.isBusy);
+  assert.ok(!controller.isBusy);
 });
 
 test('requests start to queue at half of the hard limit, reads before writes', () => {
-  const { admission: door } = admission();
+  const { admission: controller } = admission();
   const steps = [
     [409, [false, false]],
     [1, [true, false]],
@@ -95,26 +97,30 @@ test('requests start to queue at half of the hard limit, reads before writes', (
     [1, [true, true]],
   ] as const;
   for (const [more, expected] of steps) {
-    for (let i = 0; i < more; i++) door.enter('write', 0);
-    assert.deepEqual([door.isFull('read'), door.isFull('write')], expected, `${door.inFlight}`);
+    for (let i = 0; i < more; i++) controller.enter('write', 0);
+    assert.deepEqual(
+      [controller.isFull('read'), controller.isFull('write')],
+      expected,
+      `${controller.inFlight}`,
+    );
     for (const kind of ['read', 'write'] as const) {
-      assert.equal(door.refusal(kind)?.code === 'OVERLOADED', door.isFull(kind));
+      assert.equal(controller.refusal(kind)?.code === 'OVERLOADED', controller.isFull(kind));
     }
   }
-  assert.deepEqual([door.refused.read, door.refused.write], [3, 1]);
+  assert.deepEqual([controller.refused.read, controller.refused.write], [3, 1]);
 });
 
 test('a waiting connection is notified once when a permit becomes free', () => {
-  const { admission: door } = admission();
+  const { admission: controller } = admission();
   let calls = 0;
-  for (let i = 0; i < 600; i++) door.enter('write', 0);
-  door.whenFree(() => assert.fail('a later callback should have replaced this callback'));
-  door.whenFree(() => {
+  for (let i = 0; i < 600; i++) controller.enter('write', 0);
+  controller.whenFree(() => assert.fail('a later callback should have replaced this callback'));
+  controller.whenFree(() => {
     calls += 1;
   });
-  for (let i = 0; i < 88; i++) door.leave(0);
+  for (let i = 0; i < 88; i++) controller.leave(0);
   assert.equal(calls, 0);
-  for (let i = 0; i < 10; i++) door.leave(0);
+  for (let i = 0; i < 10; i++) controller.leave(0);
   assert.equal(calls, 1);
 });
 
@@ -213,25 +219,25 @@ test('reports when all requests that were in flight at a given time have finishe
 });
 
 test('writes are rejected for a second after the process resumes from a pause', async () => {
-  const { admission: door, world } = admission();
+  const { admission: controller, world } = admission();
   const { clock } = world.node('n2').boot();
-  const tick = () => door.recordTick(clock.monotonicMs());
+  const tick = () => controller.recordTick(clock.monotonicMs());
   tick();
   await world.runFor(3_500);
   tick();
-  assert.equal(door.refusal('write'), undefined, 'a slow start is not a pause');
+  assert.equal(controller.refusal('write'), undefined, 'a slow start is not a pause');
   for (let i = 0; i < 10; i++) tick();
   await world.runFor(2_000);
-  assert.equal(door.refusal('write'), undefined);
+  assert.equal(controller.refusal('write'), undefined);
   tick();
   await world.runFor(3_500);
   for (const _ of [1, 2]) {
-    assert.equal(door.refusal('write')?.code, 'NOT_ENOUGH_REPLICAS');
-    assert.equal(door.refusal('read'), undefined);
+    assert.equal(controller.refusal('write')?.code, 'NOT_ENOUGH_REPLICAS');
+    assert.equal(controller.refusal('read'), undefined);
     tick();
   }
   await world.runFor(1_000);
-  assert.equal(door.refusal('write'), undefined);
+  assert.equal(controller.refusal('write'), undefined);
 });
 
 test('batched requests take whole permits after a slow batch or a rejection', async () => {

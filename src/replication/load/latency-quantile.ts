@@ -1,5 +1,5 @@
-// How long answers usually take: for hedged reads (quorum/response-times.ts), and to tell queueing
-// from work (admission.ts).
+// Estimates a quantile of response times. Hedged reads use it for their delay
+// (quorum/response-times.ts), and admission control uses it to detect queueing (admission.ts).
 
 /** Bucket boundaries are multiples of this fraction of a millisecond. */
 const UNITS_PER_MS = 32;

@@ -219,7 +219,7 @@ interface ReadTask {
  * node needs, an additional replica is contacted regardless of the budget, so that no read depends
  * on a hung node. The same rule applies to the local disk.
  *
- * ResponseCollector implements Question itself, so that a read allocates one object instead of
+ * ResponseCollector implements PeerCall itself, so that a read allocates one object instead of
  * several closures.
  */
 class ResponseCollector implements PeerCall, PendingRead {

@@ -46,12 +46,12 @@ export class WriteQuorum {
   constructor(
     need: QuorumRequirement,
     primaries: readonly MemberIndex[],
-    places: MemberLocations,
+    locations: MemberLocations,
     needsPrimary: boolean,
   ) {
     this.#need = need;
     this.#primaries = primaries;
-    this.#locations = places;
+    this.#locations = locations;
     this.#needsPrimary = needsPrimary;
     this.#allBits = -1 >>> (32 - primaries.length);
   }
@@ -105,9 +105,9 @@ export class WriteQuorum {
     if (this.#fallbacks === undefined) return false;
     const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
     return this.#need.some((share) => {
-      const places = this.#bitsOf(share);
+      const locations = this.#bitsOf(share);
       const { needed } = share;
-      return bitCount(this.#acked & places) < needed && bitCount(possible & places) >= needed;
+      return bitCount(this.#acked & locations) < needed && bitCount(possible & locations) >= needed;
     });
   }
 
@@ -119,13 +119,13 @@ export class WriteQuorum {
     let isReached = this.#acked !== 0 || !this.#needsPrimary;
     let isImpossible = this.isComplete();
     for (const share of this.#need) {
-      const places = this.#bitsOf(share);
+      const locations = this.#bitsOf(share);
       // During a slot migration, both the old and the new primaries must include a node with a
       // copy.
       if (share.among !== undefined && this.#needsPrimary)
-        isReached &&= (this.#acked & places) !== 0;
-      isReached &&= bitCount(this.#held & places) >= share.needed;
-      isImpossible ||= bitCount(places & ~this.#failed) < share.needed;
+        isReached &&= (this.#acked & locations) !== 0;
+      isReached &&= bitCount(this.#held & locations) >= share.needed;
+      isImpossible ||= bitCount(locations & ~this.#failed) < share.needed;
     }
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
@@ -155,11 +155,11 @@ export class WriteQuorum {
   /** Returns the bitmask of the primaries that count toward the share. */
   #bitsOf(share: Share): number {
     if (share.dataCenter === undefined && share.among === undefined) return this.#allBits;
-    let places = 0;
+    let locations = 0;
     for (const member of this.#primaries) {
-      if (countsTowardShare(share, this.#locations, member)) places |= this.#bitOf(member);
+      if (countsTowardShare(share, this.#locations, member)) locations |= this.#bitOf(member);
     }
-    return places;
+    return locations;
   }
 }
 

@@ -72,12 +72,12 @@ export function respondToFingerprints(
     if (theirs.has(print)) matched.add(print);
     else keys.push(each);
   }
-  const places: number[] = [];
+  const unmatched: number[] = [];
   for (let at = 0; at < fingerprints.length; at += FINGERPRINT_BYTES) {
     if (!matched.has(fingerprints.readUIntBE(at, FINGERPRINT_BYTES)))
-      places.push(at / FINGERPRINT_BYTES);
+      unmatched.push(at / FINGERPRINT_BYTES);
   }
-  return { places, keys, digest: sumOf(ours) };
+  return { unmatched, keys, digest: sumOf(ours) };
 }
 
 export interface FingerprintExchange {
@@ -103,7 +103,7 @@ export function findDifferences({
   absent,
 }: FingerprintExchange): Differences {
   const pairs = new Map<string, { mine?: DigestedKey | undefined; theirs?: KeyVersion }>();
-  for (const index of response.places) {
+  for (const index of response.unmatched) {
     const mine = ours[index];
     if (mine !== undefined) pairs.set(nameOf(mine), { mine });
   }
@@ -219,21 +219,21 @@ export async function respondToKeys(
   context: ReplicationContext,
   { keyspace, salt, parts: requested }: KeysRequest,
 ): Promise<KeysReply> {
-  const answered: ComparedPart[] = [];
+  const compared: ComparedPart[] = [];
   let [count, bytes] = [0, 0];
   for (const { slot, fingerprints, ...hashes } of requested) {
     if (count >= KEYS_MAX || bytes >= KEY_BYTES_MAX) break;
     const ours = await tryReadKeys(
       readSlotKeys(context, { keyspace, slot }, hashes),
-      answered.length > 0,
+      compared.length > 0,
     );
     if (ours === undefined) break;
     const response = respondToFingerprints(fingerprints, salt, ours.keys);
-    answered.push({ toHash: ours.toHash, ...response });
+    compared.push({ toHash: ours.toHash, ...response });
     count += response.keys.length;
     for (const { key } of response.keys) bytes += key.length;
   }
-  return { kind: 'keys', parts: answered };
+  return { kind: 'keys', parts: compared };
 }
 
 /**

@@ -110,20 +110,22 @@ export class SlotCopier {
   /** Maps each source member to the rebuilding slots that are to be copied from it. */
   #slotsBySource(number: KeyspaceNumber): Map<MemberIndex, SlotSet> {
     const { rebuild, view } = this.#context;
-    const isAble = (member: MemberIndex) => member !== view.self && view.isAlive(member);
+    const isSource = (member: MemberIndex) => member !== view.self && view.isAlive(member);
     const sources = new Map<MemberIndex, SlotSet>();
     let left = rebuild.slotsIn(number);
     if (left.size === 0) return sources;
-    const able = Array.from({ length: view.memberCount }, (_, member) => member).filter(isAble);
-    const served = able.map((member) => {
+    const candidates = Array.from({ length: view.memberCount }, (_, member) => member).filter(
+      isSource,
+    );
+    const served = candidates.map((member) => {
       return view.slotsWhere((slot) => {
         return view.primaries(view.keyspace(number, slot), slot).includes(member);
       });
     });
     // Each member first gets an equal share if possible. The remaining slots then go to any member
     // that has them.
-    for (const share of [Math.ceil(left.size / able.length), left.size]) {
-      for (const [at, member] of able.entries()) {
+    for (const share of [Math.ceil(left.size / candidates.length), left.size]) {
+      for (const [at, member] of candidates.entries()) {
         const slots = left.intersection(served[at] as SlotSet).first(share);
         if (slots.size > 0) sources.set(member, slots.union(sources.get(member) ?? SlotSet.NONE));
         left = left.without(slots);

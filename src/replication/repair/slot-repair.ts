@@ -165,11 +165,11 @@ export class SlotRepair {
   async #compareNext(task: Task): Promise<void> {
     const { peers, requestMs } = this.#context;
     const { member, keyspace, queue } = task;
-    const asked = await this.#dequeue(task);
-    if (asked.length === 0) return;
+    const requested = await this.#dequeue(task);
+    if (requested.length === 0) return;
     this.#salt = (this.#salt + 1) >>> 0;
     const salt = this.#salt;
-    const parts = asked.map(({ part, keys, toHash }) => {
+    const parts = requested.map(({ part, keys, toHash }) => {
       return {
         slot: part.slot,
         fromHash: part.fromHash,
@@ -182,16 +182,16 @@ export class SlotRepair {
     if (response.kind !== 'keys' || response.parts.length === 0) {
       // A rejection applies only to the first part, because the peer did not examine the later
       // parts.
-      const open = [...asked.map(({ part }) => part), ...queue.splice(0)];
+      const open = [...requested.map(({ part }) => part), ...queue.splice(0)];
       const dropped = response.kind === 'refused' ? open.splice(0, 1) : open.splice(0);
       for (const { slot } of dropped) task.incomplete.add(slot);
       queue.push(...open);
       return;
     }
-    queue.unshift(...asked.slice(response.parts.length).map(({ part }) => part));
-    for (const [i, answered] of response.parts.entries()) {
-      const sent = asked[i];
-      if (sent !== undefined) await this.#repairPart(task, sent, answered);
+    queue.unshift(...requested.slice(response.parts.length).map(({ part }) => part));
+    for (const [i, compared] of response.parts.entries()) {
+      const sent = requested[i];
+      if (sent !== undefined) await this.#repairPart(task, sent, compared);
     }
   }
 
@@ -200,32 +200,32 @@ export class SlotRepair {
    * empty only if none of the parts can be read.
    */
   async #dequeue({ keyspace, queue, incomplete }: Task): Promise<SentPart[]> {
-    const asked: SentPart[] = [];
+    const requested: SentPart[] = [];
     let keys = 0;
-    while (asked.length < SLOTS_PER_MESSAGE && keys < KEYS_MAX) {
+    while (requested.length < SLOTS_PER_MESSAGE && keys < KEYS_MAX) {
       const part = queue.shift();
       if (part === undefined) break;
       const at = { keyspace: keyspace.number, slot: part.slot };
       const ours = await unlessCorrupt(readSlotKeys(this.#context, at, part));
       if (ours === undefined) incomplete.add(part.slot);
-      else asked.push({ part, ...ours });
+      else requested.push({ part, ...ours });
       keys += ours?.keys.length ?? 0;
     }
-    return asked;
+    return requested;
   }
 
   async #repairPart(
     task: Task,
     { part, keys, toHash }: SentPart,
-    answered: ComparedPart,
+    compared: ComparedPart,
   ): Promise<void> {
     const { digestSeed, replica } = this.#context;
     const { member, keyspace } = task;
     const at: SlotAt = { keyspace: keyspace.number, slot: part.slot };
-    const end = Math.min(answered.toHash, toHash);
+    const end = Math.min(compared.toHash, toHash);
     const { found, isComplete } = findDifferences({
       ours: keys.filter(({ hash }) => hash <= end),
-      response: answered,
+      response: compared,
       digestOf: ({ key, version }) => digestOf(digestSeed, { ...at, key }, version.context),
       absent: replica.objectOf(at, undefined),
     });

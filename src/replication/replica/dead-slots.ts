@@ -84,7 +84,8 @@ class SlotTable {
 
 const NONE: readonly Put[] = [];
 
-// Keys that die later get a smaller share of the index, so that there is room for tombstones.
+// Keys that expire in the future get a smaller share of the index, so that there is room for
+// tombstones.
 const LATE_SHARE = 1 / 2;
 const SOON_SHARE = 5 / 8;
 const SOON_MS = 60_000;
@@ -200,7 +201,10 @@ export class DeadSlots {
     this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
   }
 
-  /** Adds a key that dies at the wall-clock time `fromMs`, or records that there is no room. */
+  /**
+   * Adds a key that is deleted or expired from the wall-clock time `fromMs`, or records that there
+   * is no room.
+   */
   addTo(index: SlotIndex, key: Buffer | ByteSpan, fromMs: number): void {
     const leftMs = fromMs - this.#nowMs;
     const share = leftMs <= 0 ? 1 : leftMs <= SOON_MS ? SOON_SHARE : LATE_SHARE;

@@ -172,7 +172,7 @@ export class ExpiryNotifier {
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
       if (this.#copyListener !== undefined || this.#leads(slot)) await this.#read(slot);
-      else slot.reportedUntilMs = view.wallMs(); // the leader reports them
+      else slot.reportedUntilMs = view.wallMs(); // the slot's leader reports the expiries
       if (!this.#isOn) return;
     }
     this.#scheduleCheck(Math.max(CHECK_INTERVAL_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));

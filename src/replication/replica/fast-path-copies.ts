@@ -62,7 +62,7 @@ export class FastPathCopies implements FoundCopy {
   readonly #change = new ChangeView();
   /** Whether the last peek() needed the disk. */
   #isOnDisk = false;
-  /** The last put, with its dot. */
+  /** The object of the most recent put, including its dot. */
   readonly written: PlainPut = {
     isDelete: false,
     actor: 0 as Actor,

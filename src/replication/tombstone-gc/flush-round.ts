@@ -150,12 +150,12 @@ export async function flushKeyspace(
   if (reached === undefined) return false;
   const positioned = reached.map(({ last }) => ({ last, watermark: EMPTY_VECTOR }));
   const watermark = mergeVectors(raisedWatermark(positioned), former);
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     members.map((member, index) => {
       return sendRequest(member, { kind: 'flush', keyspace, token: token(index), watermark });
     }),
   );
-  return answers.every((response) => response.kind === 'flushed');
+  return responses.every((response) => response.kind === 'flushed');
 }
 
 /** Returns the last dot of each member, or undefined if any member does not respond. */
@@ -164,9 +164,9 @@ async function collectPositions(
   members: readonly MemberIndex[],
   requestOf: (index: number) => Request,
 ): Promise<readonly Position[] | undefined> {
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     members.map((member, index) => sendRequest(member, requestOf(index))),
   );
-  const found = answers.filter((response) => response.kind === 'position');
-  return found.length < answers.length ? undefined : found;
+  const found = responses.filter((response) => response.kind === 'position');
+  return found.length < responses.length ? undefined : found;
 }

@@ -50,7 +50,10 @@ interface OpenRound {
   readonly untilMs: number;
 }
 
-/** How long a round keeps its slots from other leaders, as a multiple of the request timeout. */
+/**
+ * Time for which a round locks its slots against the rounds of other leaders, as a multiple of the
+ * request timeout.
+ */
 const ROUND_TIMEOUT_FACTOR = 5;
 
 export class RoundMember {

@@ -126,10 +126,10 @@ function apiPage({ info, tags, paths, components }: ApiDocument): string {
     return Object.entries(methods).map(([method, operation]) => ({ path, method, operation }));
   });
   const groups = tags.map(({ name, description }) => {
-    return { name, description, places: places.filter((each) => isTagged(each, name)) };
+    return { name, description, operations: places.filter((each) => isTagged(each, name)) };
   });
   const sections = groups.map((group) => {
-    const operations = group.places.map(operationHtml).join('\n');
+    const operations = group.operations.map(operationHtml).join('\n');
     const heading = `<h2>${escapeHtml(group.name)}</h2>`;
     return `${heading}\n<p>${proseHtml(group.description)}</p>\n${operations}`;
   });
@@ -137,7 +137,7 @@ function apiPage({ info, tags, paths, components }: ApiDocument): string {
     return `<h3 id="${escapeHtml(name)}">${escapeHtml(name)}</h3>${schemaHtml(schema)}`;
   });
   const links = groups
-    .flatMap((group) => group.places)
+    .flatMap((group) => group.operations)
     .map((place) => {
       return `<a href="#${anchorOf(place)}">${nameHtml(place)}</a>`;
     });
@@ -189,9 +189,15 @@ function operationHtml(place: Endpoint): string {
 <table>${rows.join('\n')}</table>`;
 }
 
-function parameterHtml({ name, in: place, description = '', required, schema }: Parameter): string {
+function parameterHtml({
+  name,
+  in: operation,
+  description = '',
+  required,
+  schema,
+}: Parameter): string {
   const defaultNote = schema.default === undefined ? '' : `, default ${String(schema.default)}`;
-  const note = `${place}${required ? ', required' : ''}${defaultNote}`;
+  const note = `${operation}${required ? ', required' : ''}${defaultNote}`;
   return row(name, `${proseHtml(description)} <small>${escapeHtml(note)}</small>`);
 }
 

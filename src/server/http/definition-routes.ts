@@ -211,7 +211,7 @@ async function runCommand(
   words: readonly Buffer[],
 ): Promise<Reply> {
   const { localAddress, localPort } = request.socket;
-  const session = view.resp.visit({
+  const session = view.resp.openHttpSession({
     account: await authenticate(request, view.resp.info.access),
     remoteAddress: clientOf(request),
     localAddress: `${localAddress}:${localPort}`,

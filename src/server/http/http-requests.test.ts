@@ -239,7 +239,7 @@ test('unread values fill the budget, small requests pass, and closing frees it',
 });
 
 test('the log line of a failed request contains neither its token nor its arguments', async (t) => {
-  t.mock.method(resp, 'visit', () => {
+  t.mock.method(resp, 'openHttpSession', () => {
     throw new Error('a bug');
   });
   loggedErrors.length = 0;

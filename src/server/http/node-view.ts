@@ -39,7 +39,10 @@ export interface NodeView {
   running(): RunningNode | undefined;
   /** The store. Its operations reject with UNREACHABLE while the node is opening. */
   readonly store: Store;
-  readonly resp: Pick<RespServer, 'info' | 'drops' | 'waiting' | 'visit' | 'reserveMemory'>;
+  readonly resp: Pick<
+    RespServer,
+    'info' | 'drops' | 'waiting' | 'openHttpSession' | 'reserveMemory'
+  >;
   /** Number of log lines since the start, by result. */
   logLines(): Readonly<Record<'written' | 'dropped' | 'repeated' | 'waiting', number>>;
 }

@@ -71,7 +71,7 @@ export interface StatusPage {
   /** Maps each other member's name to the state of synchronization between it and this node. */
   readonly sync: Readonly<Record<string, SyncState>>;
   /**
-   * Number of slots, summed over keyspaces, that take no part in read quorums until they are
+   * Number of slots, summed over keyspaces, that do not count towards read quorums until they are
    * rebuilt.
    */
   readonly slotsRefilling: number;

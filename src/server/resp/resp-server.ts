@@ -73,7 +73,7 @@ export interface RespServer {
   /** Number of connections whose next command waits for admission. */
   readonly waiting: number;
   /** Opens a session for the commands of an HTTP request, which has no Redis connection. */
-  visit(from: HttpSessionOptions): HttpSession;
+  openHttpSession(from: HttpSessionOptions): HttpSession;
   /**
    * Reserves memory for an HTTP request; returns false if none is left. Negative values release it.
    */
@@ -221,7 +221,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     return this.#dependencies.isReady();
   }
 
-  visit(from: HttpSessionOptions): HttpSession {
+  openHttpSession(from: HttpSessionOptions): HttpSession {
     return new HttpSession(this.#nextId++, from, this.#dependencies);
   }
 
@@ -241,7 +241,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#connectionOf(session)?.destroy();
   }
 
-  tell(session: Session, reply: Reply): void {
+  sendPush(session: Session, reply: Reply): void {
     this.#connectionOf(session)?.sendUnsolicited(reply);
   }
 

@@ -199,7 +199,7 @@ test('messages arrive neither before the reply to SUBSCRIBE nor inside a reply',
 
 /** Opens a separate client session. */
 function client(server: RespServer) {
-  const httpSession = server.visit({
+  const httpSession = server.openHttpSession({
     account: server.info.access.initialAccount,
     ...{ remoteAddress: '127.0.0.1:1', localAddress: '127.0.0.1:2', onMessage: () => undefined },
   });

@@ -62,7 +62,7 @@ export function testServer(
     sessions: () => sessions,
     connectionCount: () => sessions.length,
     disconnect: () => undefined,
-    tell: () => undefined,
+    sendPush: () => undefined,
   };
 }
 

@@ -134,7 +134,7 @@ async function writeMerged(
  * Level-0 tables overlap, so each is a separate source.
  */
 function sourcesOf(infos: readonly TableInfo[], tables: readonly Table[]): EntryBlocks[] {
-  const inputs = infos.map((info, place) => ({ info, table: tables[place] as Table }));
+  const inputs = infos.map((info, index) => ({ info, table: tables[index] as Table }));
   const levels = Map.groupBy(inputs, ({ info }) => info.level);
   return [...levels].flatMap(([level, each]) => {
     each.sort((a, b) => a.info.firstKey.compare(b.info.firstKey));

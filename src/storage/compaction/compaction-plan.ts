@@ -24,9 +24,9 @@
 // bytes of the last level. The tables take at most 1 + 1/fanOut times the size of the last level. A
 // read checks at most fanOut - 1 tables per tier, and their filters rule out nearly all of them.
 //
-// The only meaning of levels is age: for one key, the entry at the lower level is newer. An output
-// goes to the deepest level that is still above all older data in its region, so that free level
-// numbers do not run out.
+// Levels only express age: for one key, the entry at the lower level is newer. An output goes to
+// the deepest level that is still above all older data in its region, so that free level numbers do
+// not run out.
 //
 // A removal is omitted from an output at the last level unless a suspect (a corrupt table that is
 // left untouched) overlaps it. This is safe because no other table can have an older entry for the

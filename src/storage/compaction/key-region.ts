@@ -8,8 +8,8 @@
 //   |       |       |       |       |      4 of an older one, twice as dense
 //   |   |   |   |   |   |   |   |   |      8 of the oldest
 //
-// A place is the global index of a slot: keyspace · 2^14 + slot. Slots are hashes of keys, so the
-// bytes of a table are spread evenly over its slots.
+// A slot index numbers the slots of all keyspaces: keyspace · 2^14 + slot. Slots are hashes of
+// keys, so the bytes of a table are spread evenly over its slots.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
 import type { SlotRange } from '../engine.ts';
@@ -18,7 +18,7 @@ import { TABLE_KEY_PREFIX_BYTES, type TableKey } from '../table-entry.ts';
 
 const SLOT_BITS = 14;
 /** Number of bits in a global slot index: 256 keyspaces of 2^14 slots. */
-const PLACE_BITS = 8 + SLOT_BITS;
+const SLOT_INDEX_BITS = 8 + SLOT_BITS;
 
 /** A half-open range of global slot indexes: `to` is not included. */
 export interface Span {
@@ -29,17 +29,17 @@ export interface Span {
 /** A span whose length is a power of two, and which starts at a multiple of its length. */
 export type Region = Span;
 
-const EVERYWHERE: Region = { from: 0, to: 2 ** PLACE_BITS };
+const EVERYWHERE: Region = { from: 0, to: 2 ** SLOT_INDEX_BITS };
 
 export function placeOf(key: TableKey): number {
   return (((key[0] as number) << SLOT_BITS) | key.readUInt16BE(1)) >>> 0;
 }
 
 /** Returns the smallest table key in the slot with this global index. */
-export function keyAt(place: number): TableKey {
+export function keyAt(slotIndex: number): TableKey {
   const key = Buffer.alloc(TABLE_KEY_PREFIX_BYTES);
-  key[0] = place >>> SLOT_BITS;
-  key.writeUInt16BE(place & (2 ** SLOT_BITS - 1), 1);
+  key[0] = slotIndex >>> SLOT_BITS;
+  key.writeUInt16BE(slotIndex & (2 ** SLOT_BITS - 1), 1);
   return key;
 }
 

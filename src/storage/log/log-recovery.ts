@@ -246,26 +246,26 @@ class LogRecovery {
 
   #replayPayload(reader: SegmentReader, offset: number, payload: Buffer): void {
     if (this.#torn !== undefined) throw corruptionBeforeSegment(this.#torn, reader.name);
-    const place = `the batch at offset ${offset}`;
+    const location = `the batch at offset ${offset}`;
     const { flushedSequence } = this.#expected;
     try {
       const { first, last } = replayBatch(payload, flushedSequence, this.#into.target);
-      this.#checkOrder(reader.name, place, first);
+      this.#checkOrder(reader.name, location, first);
       this.#lastSequence = last;
       this.#batches += 1;
     } catch (error) {
       if (!hasCode(error, 'BAD_BYTES')) throw error;
-      throw corruption(reader.name, `${place} cannot be read`, error);
+      throw corruption(reader.name, `${location} cannot be read`, error);
     }
   }
 
   /** Throws CORRUPTION unless every write before `first` was replayed or is in a table. */
-  #checkOrder(file: string, place: string, first: number): void {
+  #checkOrder(file: string, location: string, first: number): void {
     const before = this.#lastSequence ?? 0;
     const expected = Math.max(before, this.#expected.flushedSequence) + 1;
     const isFirst = this.#lastSequence === undefined;
     if (isFirst ? first <= expected : first > before && first <= expected) return;
-    throw corruption(file, `${place} begins with write ${first} instead of ${expected}`);
+    throw corruption(file, `${location} begins with write ${first} instead of ${expected}`);
   }
 
   /** Throws CORRUPTION if the bytes after `end` may have been acknowledged. */

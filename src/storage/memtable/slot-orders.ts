@@ -33,14 +33,14 @@ export class SlotOrders {
   keysOf(keyspace: number, slot: number): Int32Array {
     const count = this.#lists.countOf(keyspace, slot);
     if (count < CACHED_KEYS_MIN) return this.#sortNewest(keyspace, slot, count);
-    const place = keyspace * SLOT_COUNT + slot;
-    const kept = this.#sortedKeys.get(place);
+    const slotIndex = keyspace * SLOT_COUNT + slot;
+    const kept = this.#sortedKeys.get(slotIndex);
     if (kept?.length === count) return kept;
     const canMerge = kept !== undefined && (count - kept.length) * MERGE_FACTOR_MIN < count;
     const keys = canMerge
       ? this.#merge(kept, this.#sortNewest(keyspace, slot, count - kept.length))
       : this.#sortNewest(keyspace, slot, count);
-    this.#sortedKeys.set(place, keys);
+    this.#sortedKeys.set(slotIndex, keys);
     this.#bytes += keys.byteLength - (kept?.byteLength ?? 0);
     return keys;
   }
@@ -218,9 +218,9 @@ function sortMany(arena: RecordArena, keys: Int32Array, common: number): void {
   const before = keys.slice();
   for (let index = keys.length - 1; index >= 0; index--) {
     const digit = digits[index] as number;
-    const place = (starts[digit] as number) - 1;
-    starts[digit] = place;
-    keys[place] = before[index] as number;
+    const slotIndex = (starts[digit] as number) - 1;
+    starts[digit] = slotIndex;
+    keys[slotIndex] = before[index] as number;
   }
   for (let digit = 1; digit < DIGIT_VALUES; digit++) {
     sortKeys(arena, keys.subarray(starts[digit], ends[digit]), common + 1);

@@ -31,8 +31,8 @@ export class IndexWriter {
   /** Begins a block. Copies `separator`. */
   begin(separator: Buffer): void {
     let shared = 0;
-    const most = Math.min(separator.length, this.#last.length);
-    while (shared < most && separator[shared] === this.#last[shared]) shared += 1;
+    const lengthMax = Math.min(separator.length, this.#last.length);
+    while (shared < lengthMax && separator[shared] === this.#last[shared]) shared += 1;
     this.#entries.varint(shared);
     this.#entries.bytes(separator.subarray(shared));
     this.#last = Buffer.from(separator);
@@ -145,7 +145,7 @@ export class BlockIndex {
  * padded with zeros.
  */
 function headAt(bytes: Buffer, at: number, length: number): number {
-  const byte = (place: number) => (place < length ? (bytes[at + place] as number) : 0);
+  const byte = (index: number) => (index < length ? (bytes[at + index] as number) : 0);
   const high = (byte(0) << 16) | (byte(1) << 8) | byte(2);
   const low = (byte(3) << 16) | (byte(4) << 8) | byte(HEAD_BYTES - 1);
   return high * 2 ** 24 + low;

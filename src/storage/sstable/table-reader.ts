@@ -464,8 +464,8 @@ class BlockFile {
     if (read === undefined) return undefined;
     this.#count(length);
     const piece = read === length ? room : room.subarray(0, read);
-    const place = { number: this.number, offset };
-    return this.#addToCache(block, openPiece(piece, this.name, place, payloadScratch));
+    const position = { number: this.number, offset };
+    return this.#addToCache(block, openPiece(piece, this.name, position, payloadScratch));
   }
 
   #readLater(block: number): Promise<Buffer> {

@@ -232,10 +232,10 @@ export class TableStore {
   }
 
   #runExclusively<T>(act: () => Promise<T>): Promise<T> {
-    const turn = this.#lastOperation.then(act);
+    const operation = this.#lastOperation.then(act);
     const settled = () => undefined;
-    this.#lastOperation = turn.then(settled, settled);
-    return turn;
+    this.#lastOperation = operation.then(settled, settled);
+    return operation;
   }
 
   #manifestOf(set: TableSet, { flushedState }: TableChange): Manifest {

@@ -325,7 +325,7 @@ class RedisRoutes {
   #openSession(reply: FastifyReply, onMessage?: (message: readonly Reply[]) => void): HttpSession {
     const { request } = reply;
     const { localAddress, localPort } = request.socket;
-    const httpSession = this.#view.resp.visit({
+    const httpSession = this.#view.resp.openHttpSession({
       account: this.#accounts.get(request) ?? this.#access.anonymous,
       remoteAddress: clientOf(request),
       localAddress: `${localAddress}:${localPort}`,

@@ -1,4 +1,4 @@
-// CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: for clients that keep values themselves
+// CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: the commands for client-side caching
 // (notify/tracking.ts). The errors are those of Redis 7.0.
 
 import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';

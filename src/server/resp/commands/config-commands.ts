@@ -1,8 +1,8 @@
 // CONFIG: the Redis parameters that clients and tools query, with the values that apply to Kvorum.
 //
-// Few can be set; they hold on all nodes (session/shared-settings.ts, and for `maxmemory`
-// Store.limits). Any parameter may be "set" to the value that it has, because many programs state
-// what they rely on: `CONFIG SET appendonly yes`.
+// Only a few parameters can be changed, and a change applies to all nodes
+// (session/shared-settings.ts, and for `maxmemory` Store.limits). Any parameter may be "set" to the
+// value that it has, because many programs state what they rely on: `CONFIG SET appendonly yes`.
 
 import { parseClientGlob } from '../../../base/glob.ts';
 import {

@@ -296,7 +296,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     run({ server, session }) {
       // The first line must not overtake the reply to MONITOR, which may wait for earlier replies.
       session.afterReplies(() => {
-        server.diagnostics.watch(session, (line) => server.tell(session, simple(line)));
+        server.diagnostics.watch(session, (line) => server.sendPush(session, simple(line)));
       });
       return OK;
     },

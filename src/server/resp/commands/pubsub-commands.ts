@@ -1,5 +1,6 @@
-// SUBSCRIBE, PUBLISH and their kin. A message reaches all who listen, on whatever node: this one
-// tells its own clients at once, and asks the other nodes to tell theirs (notify/).
+// SUBSCRIBE, PUBLISH and related commands. A message reaches the subscribers on all nodes: this
+// node delivers it to its own clients at once, and sends it to the other nodes for theirs
+// (notify/).
 //
 // Messages are not stored. As with Redis, a subscriber that is briefly disconnected misses them.
 

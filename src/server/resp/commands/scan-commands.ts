@@ -230,8 +230,8 @@ async function pageOf(
 }
 
 async function randomKey(call: Call): Promise<Reply> {
-  const place = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
-  for (const begin of [place, START]) {
+  const start = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
+  for (const begin of [start, START]) {
     let from: KeyPosition | undefined = begin;
     while (from !== undefined) {
       const page: KeyPage = await pageOf(call, from, 1);
@@ -328,7 +328,7 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
   );
   const counts = { deleted: 0, unknown: 0 };
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace)));
-  for (const keyspace of all.filter((_, place) => !areFlushed[place])) {
+  for (const keyspace of all.filter((_, start) => !areFlushed[start])) {
     let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 };
     while (from !== undefined) {
       const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS });

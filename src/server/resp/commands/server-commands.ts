@@ -75,7 +75,7 @@ export const SERVER_COMMANDS = [
         if (timeoutMs === undefined) return error('ERR timeout is not an integer or out of range');
         if (timeoutMs < 0n) return error('ERR timeout is negative');
         const receipt = session.lastReceipt;
-        // Without a write every live node counts.
+        // If the connection has not written anything, WAIT counts every live node.
         if (receipt === undefined)
           return store.cluster.status().members.filter((each) => each.isAlive).length - 1;
         if (receipt.nodes.length - 1 >= replicas) return receipt.nodes.length - 1;

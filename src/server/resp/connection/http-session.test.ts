@@ -22,7 +22,7 @@ before(async () => {
 after(() => server.close());
 
 function openSession(options: Partial<HttpSessionOptions> = {}) {
-  return server.visit({ ...ADDRESSES, account: access.initialAccount, ...options });
+  return server.openHttpSession({ ...ADDRESSES, account: access.initialAccount, ...options });
 }
 
 function words(line: string): readonly Buffer[] {

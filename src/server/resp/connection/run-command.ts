@@ -192,8 +192,8 @@ const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot"
  * A slot gets a new target with a new epoch or when its node goes down.
  *
  * With `redirect: 'moved'` the answer is always MOVED, as in Redis Cluster; with `'forward'` never.
- * Clients that route by slots without saying so get it only when slots have moved
- * (cluster-client-detection.ts).
+ * Cluster clients that never request the slot map on this connection get MOVED only when slots have
+ * moved (cluster-client-detection.ts).
  *
  * Commands with keys in several slots are forwarded, because no single node would be right. Only
  * `'moved'` replies CROSSSLOT, as Redis does.

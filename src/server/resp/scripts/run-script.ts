@@ -173,7 +173,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   call(words: readonly string[], protocol: Protocol): ScriptValue {
     const index = this.#commandCount++;
     if (index < this.#replies.length) return this.#replies[index] as ScriptValue;
-    // A command on a large value takes longer than the work that it is charged.
+    // A command on a large value takes more time than its cost in the work budget suggests.
     this.checkTime();
     if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
     const value = this.#runCommand(words, protocol);

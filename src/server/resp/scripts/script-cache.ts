@@ -48,7 +48,7 @@ const FLAGS = [
 ];
 
 export class ScriptCache {
-  /** How many scripts of EVAL were dropped for lack of room. */
+  /** Number of EVAL scripts that were evicted from the cache. */
   evictedCount = 0;
   readonly #loaded = new Map<string, Script>();
   readonly #evaluated = new Map<string, Script>();

@@ -64,7 +64,7 @@ export async function learnScripts(
       if (text.length > 0) keepLoaded(scripts, text);
     }
   }
-  // The responses may have left out scripts for lack of room.
+  // A response has a size limit, so it may have omitted some of the scripts.
   const left = unknown.filter(isUnknown);
   if (left.length < unknown.length) await learnScripts(scripts, store, left);
 }

@@ -48,5 +48,5 @@ export interface RespServerInfo {
   /** Closes the connection of a session. */
   disconnect(session: Session): void;
   /** Sends an unsolicited reply to a client. */
-  tell(session: Session, reply: Reply): void;
+  sendPush(session: Session, reply: Reply): void;
 }

@@ -127,11 +127,11 @@ export class SharedSettings {
     } else if (classes !== undefined) request = encodeServerRequest({ kind: 'notify', classes });
     else return Promise.resolve();
     return new Promise((resolve) => {
-      servers.requestFromNode(number, request, (answer) => {
-        if (answer !== undefined) {
+      servers.requestFromNode(number, request, (response) => {
+        if (response !== undefined) {
           inSync.add(number);
           this.#firstRetriesLeft = 0;
-          this.#mergeAll(answer);
+          this.#mergeAll(response);
         }
         resolve();
       });

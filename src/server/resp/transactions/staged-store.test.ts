@@ -42,6 +42,6 @@ test('a transaction whose writes are too large fails with an explanation', async
   };
   await run('MULTI');
   for (const key of ['{a}1', '{a}2']) await run('SET', key, 'x'.repeat(12_000_000));
-  match(await run('EXEC'), /^-ERR .* 24000008 bytes, and "default" takes 20971520 .*fewer/);
+  match(await run('EXEC'), /^-ERR .* 24000008 bytes, but "default" allows 20971520 .*fewer/);
   equal(await run('EXISTS', '{a}1'), '0');
 });

@@ -271,7 +271,7 @@ export class StagedStore implements Store {
     const bytes = puts.reduce((sum, each) => sum + each, 0);
     if (items.length === 1 || bytes <= limits.objectBytesMax) return;
     const what = `keys and values that are written together have ${bytes} bytes`;
-    const why = `${what}, and "${name}" takes ${limits.objectBytesMax}`;
+    const why = `${what}, but "${name}" allows ${limits.objectBytesMax}`;
     throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Write fewer at a time.');
   }
 
