@@ -8,8 +8,8 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
     file: `${EVICTION}/evict-key.ts`,
-    text: 'turn.writeNow(EARLIEST_TIME, DELETE, { mayDerive })',
-    becomes: 'turn.writeNow(replica.nextTime(), DELETE, { mayDerive: false })',
+    text: 'lock.writeNow(EARLIEST_TIME, DELETE, { mayDerive })',
+    becomes: 'lock.writeNow(replica.nextTime(), DELETE, { mayDerive: false })',
   },
   {
     name: 'eviction ignores reads through other nodes',

@@ -311,7 +311,7 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
     const fix = `Write only ${host}: the advertised ports are the ports on which the node listens.`;
     throw badOption(`${advertised.from} is "${advertised.value}", with a port`, fix);
   }
-  const readOrReport = (address: Address): Address => {
+  const toAdvertised = (address: Address): Address => {
     const { host, port } = splitAddress(address);
     if (advertised !== undefined) {
       const value = joinAddress(advertised.value, port);
@@ -324,9 +324,9 @@ function advertisedMember(member: ClusterMember, advertised: Setting | undefined
   const { clientAddress, httpAddress, peerAddress } = member;
   return {
     ...member,
-    clientAddress: readOrReport(clientAddress),
-    httpAddress: readOrReport(httpAddress),
-    peerAddress: readOrReport(peerAddress),
+    clientAddress: toAdvertised(clientAddress),
+    httpAddress: toAdvertised(httpAddress),
+    peerAddress: toAdvertised(peerAddress),
   };
 }
 
@@ -598,8 +598,8 @@ function parseReserve(setting: Setting): NonNullable<StorageOptions['reserve']> 
   if (!value.endsWith('%')) return { kind: 'bytes', bytes: byteSize(setting, 0) };
   const share = /^\d+(\.\d+)?\s*%$/.test(value) ? Number.parseFloat(value) / 100 : Number.NaN;
   if (share <= RESERVE_SHARE_MAX) return { kind: 'share', share };
-  const maximum = `a share of the disk from 0% to ${RESERVE_SHARE_MAX * 100}%`;
-  throw badOption(`${from} is "${value}", not ${maximum}`, 'Write 2gb or 5%.');
+  const expected = `a share of the disk from 0% to ${RESERVE_SHARE_MAX * 100}%`;
+  throw badOption(`${from} is "${value}", not ${expected}`, 'Write 2gb or 5%.');
 }
 
 /** Parses a period into milliseconds, `never` into Infinity; throws BAD_OPTION. */

@@ -570,6 +570,6 @@ function isLeaving({ membership }: ClusterMember): boolean {
 
 /** Compares lists of numbers by their first difference. */
 function isLess(a: readonly number[], b: readonly number[]): boolean {
-  const at = a.findIndex((value, location) => value !== b[location]);
+  const at = a.findIndex((value, index) => value !== b[index]);
   return at >= 0 && (a[at] as number) < (b[at] as number);
 }

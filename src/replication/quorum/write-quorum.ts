@@ -105,9 +105,9 @@ export class WriteQuorum {
     if (this.#fallbacks === undefined) return false;
     const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
     return this.#need.some((share) => {
-      const locations = this.#bitsOf(share);
+      const mask = this.#bitsOf(share);
       const { needed } = share;
-      return bitCount(this.#acked & locations) < needed && bitCount(possible & locations) >= needed;
+      return bitCount(this.#acked & mask) < needed && bitCount(possible & mask) >= needed;
     });
   }
 
@@ -119,13 +119,12 @@ export class WriteQuorum {
     let isReached = this.#acked !== 0 || !this.#needsPrimary;
     let isImpossible = this.isComplete();
     for (const share of this.#need) {
-      const locations = this.#bitsOf(share);
+      const mask = this.#bitsOf(share);
       // During a slot migration, both the old and the new primaries must include a node with a
       // copy.
-      if (share.among !== undefined && this.#needsPrimary)
-        isReached &&= (this.#acked & locations) !== 0;
-      isReached &&= bitCount(this.#held & locations) >= share.needed;
-      isImpossible ||= bitCount(locations & ~this.#failed) < share.needed;
+      if (share.among !== undefined && this.#needsPrimary) isReached &&= (this.#acked & mask) !== 0;
+      isReached &&= bitCount(this.#held & mask) >= share.needed;
+      isImpossible ||= bitCount(mask & ~this.#failed) < share.needed;
     }
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
@@ -155,11 +154,11 @@ export class WriteQuorum {
   /** Returns the bitmask of the primaries that count toward the share. */
   #bitsOf(share: Share): number {
     if (share.dataCenter === undefined && share.among === undefined) return this.#allBits;
-    let locations = 0;
+    let mask = 0;
     for (const member of this.#primaries) {
-      if (countsTowardShare(share, this.#locations, member)) locations |= this.#bitOf(member);
+      if (countsTowardShare(share, this.#locations, member)) mask |= this.#bitOf(member);
     }
-    return locations;
+    return mask;
   }
 }
 

@@ -122,11 +122,11 @@ const STYLE = `
   small { opacity: .7; }`;
 
 function apiPage({ info, tags, paths, components }: ApiDocument): string {
-  const places = Object.entries(paths).flatMap(([path, methods]) => {
+  const allOperations = Object.entries(paths).flatMap(([path, methods]) => {
     return Object.entries(methods).map(([method, operation]) => ({ path, method, operation }));
   });
   const groups = tags.map(({ name, description }) => {
-    return { name, description, operations: places.filter((each) => isTagged(each, name)) };
+    return { name, description, operations: allOperations.filter((each) => isTagged(each, name)) };
   });
   const sections = groups.map((group) => {
     const operations = group.operations.map(operationHtml).join('\n');
@@ -191,13 +191,13 @@ function operationHtml(place: Endpoint): string {
 
 function parameterHtml({
   name,
-  in: operation,
+  in: location,
   description = '',
   required,
   schema,
 }: Parameter): string {
   const defaultNote = schema.default === undefined ? '' : `, default ${String(schema.default)}`;
-  const note = `${operation}${required ? ', required' : ''}${defaultNote}`;
+  const note = `${location}${required ? ', required' : ''}${defaultNote}`;
   return row(name, `${proseHtml(description)} <small>${escapeHtml(note)}</small>`);
 }
 

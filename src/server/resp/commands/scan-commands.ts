@@ -328,7 +328,7 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
   );
   const counts = { deleted: 0, unknown: 0 };
   const areFlushed = await Promise.all(all.map((keyspace) => store.flush(keyspace)));
-  for (const keyspace of all.filter((_, start) => !areFlushed[start])) {
+  for (const keyspace of all.filter((_, index) => !areFlushed[index])) {
     let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 };
     while (from !== undefined) {
       const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS });
