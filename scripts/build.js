@@ -23,6 +23,7 @@ const CLIENT = 'src/client/kvorum-client.ts';
 const DECLARATIONS = [
   'base/errors.d.ts',
   'client/kv-reply.d.ts',
+  'client/request-options.d.ts',
   'client/session.d.ts',
   'client/kvorum-client.d.ts',
 ];
@@ -124,7 +125,7 @@ async function clientDeclarations() {
 /** Joins `texts` into one module that exports only what `entryText`, one of the texts, exports. */
 function mergeDeclarations(texts, entryText) {
   const declared = [...entryText.matchAll(/^export (?:declare \w+|interface|type) (\w+)/gm)];
-  const types = [...entryText.matchAll(/^export type \{(.*)\} from/gm)];
+  const types = [...entryText.matchAll(/^export type \{([^}]*?),?\s*\} from/gm)];
   const mixed = [...entryText.matchAll(/^export \{(.*)\} from/gm)];
   const names = [
     ...[...declared, ...mixed].flatMap(([, found]) => found.split(',')),
