@@ -115,7 +115,7 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a node that restarts does not learn what CONFIG SET has changed',
     file: SETTINGS,
-    text: '          this.#mergeAll(answer);\n',
+    text: '          this.#mergeAll(response);\n',
     becomes: '',
   },
   {

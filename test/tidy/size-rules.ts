@@ -1,15 +1,13 @@
-// Limits that keep files readable: sizes of files, functions, lines and folders; a header that
-// describes the file; meaningful names; and no work left for later.
+// Limits that keep files readable: sizes of files, lines and folders; a header that describes the
+// file; meaningful names; and no work left for later. Biome limits the length of functions.
 
 import { posix } from 'node:path';
-import { functionSizes } from './function-sizes.ts';
 import type { Finding, SourceFile } from './source-file.ts';
-import { isTest, isTestMaterial, lineAt, matches } from './source-file.ts';
+import { isTest, isTestMaterial, matches } from './source-file.ts';
 
 export const LIMITS = {
   fileLines: 800,
   testFileLines: 1000,
-  functionLines: 100,
   columns: 100,
   headerLines: 40,
   /** Maximum number of source files in a folder, not counting tests. */
@@ -59,20 +57,6 @@ function folderSizes(files: readonly SourceFile[]): Finding[] {
     const rule = `a folder has at most ${LIMITS.folderFiles} source files, not ${inside.length}`;
     return [{ path: folder, line: 1, rule }];
   });
-}
-
-/** Functions that only contain tests (suites) may be longer. */
-export function functionFindings(files: readonly SourceFile[]): Finding[] {
-  return files.flatMap((file) =>
-    functionSizes(file.code)
-      .filter(({ lines }) => lines > LIMITS.functionLines)
-      .filter(({ body }) => !(isTestMaterial(file.path) && /\b(test|it|describe)\(/.test(body)))
-      .map(({ name, at, lines }) => ({
-        path: file.path,
-        line: lineAt(file.text, at),
-        rule: `a function has at most ${LIMITS.functionLines} lines; ${name} has ${lines}`,
-      })),
-  );
 }
 
 export function headerFindings(files: readonly SourceFile[]): Finding[] {

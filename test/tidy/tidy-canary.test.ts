@@ -5,7 +5,6 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
-import { functionSizes } from './function-sizes.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
@@ -149,38 +148,6 @@ test('sizes of folders', () => {
   const full = [...named(folderFiles, '.ts'), ...named(folderFiles, '.test.ts')];
   deepEqual(sizes.sizeFindings(full), []);
   equal(sizes.sizeFindings(named(folderFiles + 1, '.ts')).length, 1);
-});
-
-const maxLines = sizes.LIMITS.functionLines;
-
-canary('sizes of functions', sizes.functionFindings, [
-  ['src/node/node.ts', `function f() {\n${lines(maxLines - 2)}}`, false],
-  ['src/node/node.ts', `function f() {\n${lines(maxLines)}}`, true],
-  ['src/node/node.ts', `const f = (a: number): Map<A, { b: C }> => {\n${lines(maxLines)}};`, true],
-  [
-    'src/node/node.ts',
-    `class A {\n  async #f(): Promise<{ a: 1 }> {\n${lines(maxLines)}}\n}`,
-    true,
-  ],
-  ['src/node/node.ts', `class A {\n${lines(100, '  f() {}')}}`, false],
-  ['src/node/node.ts', `const a = {\n${lines(100, "  'b{': f(1), // {")}};`, false],
-  [
-    'src/node/node.test.ts',
-    `describe('a', () => {\n${lines(maxLines, "  test('b', f);")}});`,
-    false,
-  ],
-]);
-
-test('functions are distinguished from calls and conditions', () => {
-  const names = (code: string) => functionSizes(code).map(({ name }) => name);
-  deepEqual(names('if (a) { b(c); } for (;;) { d(); } while (e) {} switch (f) {}'), []);
-  deepEqual(names('function a(b: () => void): c is { d: 1 } { e(f); }'), ['a']);
-  deepEqual(names('const g = a ? f(x) : { b: 1 }; const h = a ? f(x) : y;'), []);
-  deepEqual(names('class A { get b(): number { return c(1); } constructor() {} }'), [
-    'b',
-    'constructor',
-  ]);
-  deepEqual(names('const a = (): (() => void) => { b(); };'), ['a function']);
 });
 
 canary('headers', sizes.headerFindings, [

@@ -65,8 +65,6 @@ test('only test/support/tools.ts skips tests', () => expectNone(skipFindings(fil
 
 test('files, lines and folders fit the limits', () => expectNone(sizes.sizeFindings(files)));
 
-test('functions fit the length limit', () => expectNone(sizes.functionFindings(files)));
-
 test('files have a header comment', () => expectNone(sizes.headerFindings(files)));
 
 test('file names are descriptive', () => expectNone(sizes.nameFindings(files)));
