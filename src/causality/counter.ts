@@ -414,7 +414,10 @@ function buildSibling(parts: Components): Sibling {
   return { ...facts, expiresAt: parts.expiresAt, isTombstone: false, value };
 }
 
-/** False if the newest write is blind and has replaced everything: it is its own origin. */
+/**
+ * Whether the counter must store origins. A blind write that has replaced everything is its own
+ * origin, and needs none.
+ */
 function needsOrigins(parts: Components): boolean {
   const { dot, time, hasOrigins, baseOrigin, expiryOrigin, shares } = parts;
   const own = originOf({ dot, time });

@@ -221,5 +221,5 @@ export function formatKeyspaceNames(keyspaces: readonly Keyspace[]): string {
   return hasPlain ? `${names}, and the databases up to ${DATABASES - 1}` : names;
 }
 
-/** Reserved: no configuration can use this number. */
+/** The internal keyspace for purge watermarks and other metadata. No configuration can use it. */
 export const PURGE_KEYSPACE = 255 as KeyspaceNumber;

@@ -31,7 +31,7 @@ interface ScalerDependencies {
 export interface ScaleReport {
   readonly nodes: number;
   readonly wanted: number;
-  /** The reason for the target. Only the deciding node knows it. */
+  /** The reason for the target number of nodes. Only the node that chose the target knows it. */
   readonly why: string | undefined;
   /** Why machines could not be started or stopped. */
   readonly problem: string | undefined;

@@ -102,7 +102,7 @@ export class CorruptionRepairer {
       if (isRepaired && !this.#isClosed) this.#rewriteMetadata();
       if (isRepaired && !this.#isClosed) await this.#repairHints();
     } catch (error) {
-      // In this case the disk also rejects writes, and the writers report the failure.
+      // If the repair cannot write, the disk also rejects other writes, which report the failure.
       if (!(error instanceof KvorumError)) throw error;
       this.#context.log.warn('damage not healed', { why: messageOf(error) });
     }

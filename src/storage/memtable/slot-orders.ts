@@ -78,7 +78,7 @@ export class SlotOrders {
 }
 
 const KEYSPACES = 256;
-/** Shared row for all keyspaces without keys. */
+/** The per-slot index that all keyspaces without keys share. */
 const NO_KEYS = new Int32Array(SLOT_COUNT * 2);
 
 /**

@@ -13,7 +13,7 @@ export interface Script {
   /** The offset at which Lua begins, after a first line such as `#!lua flags=no-writes`. */
   readonly luaFrom: number;
   readonly flags: readonly string[];
-  /** Set if the text is a library: the function to run. */
+  /** The function to run if the text is a function library; absent for a script. */
   readonly functionName?: string;
   /** Whether the script was added with SCRIPT LOAD, in which case it is never evicted. */
   isLoaded: boolean;
