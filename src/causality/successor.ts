@@ -1,6 +1,7 @@
 // Orders a new write after the versions that its coordinator has: assigns the write's origin
 // (origin.ts) and carries over the counter table (counter.ts).
 
+import { hasExpired } from '../base/expiry.ts';
 import {
   baseOriginOf,
   counterAfter,
@@ -71,8 +72,7 @@ export function successorOf(
   const sibling = deleted === undefined ? { ...write, time } : { ...write, time, deleted };
   if (!isCounted) return origin === undefined ? sibling : { ...sibling, origin };
   const previousExpiryMs = before?.expiresAt ?? 0;
-  const expired =
-    previousExpiryMs !== 0 && previousExpiryMs <= nowMs ? fromMillis(previousExpiryMs) : undefined;
+  const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
   const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
   const counter = counterAfter(before, { dot, time, origin, expiresAt, isText, effect, expired });
