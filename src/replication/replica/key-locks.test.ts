@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
+import { KeySpan } from '../../storage/engine.ts';
 import { KeyLocks } from './key-locks.ts';
 
 const [A, B] = ['a', 'b'].map((key) => {
@@ -37,4 +38,18 @@ test('a failed operation does not block the operations queued behind it', async 
   const next = locks.take(A, () => 'done');
   await assert.rejects(async () => failed, /disk/);
   assert.equal(await next, 'done');
+});
+
+test('a key stays locked when another key of its slot is released', async () => {
+  const locks = new KeyLocks();
+  const areFree = () => [A, B].map((at) => locks.isFree(new KeySpan().of(at)));
+  const disk = Promise.withResolvers<void>();
+  const slow = locks.take(A, () => disk.promise);
+  const quick = locks.take(B, () => Promise.resolve());
+  assert.deepEqual(areFree(), [false, false]);
+  await quick;
+  assert.deepEqual(areFree(), [false, true]);
+  disk.resolve();
+  await slow;
+  assert.deepEqual(areFree(), [true, true]);
 });

@@ -2,7 +2,7 @@
 // read-modify-write finishes synchronously and never waits. Only a writer that must read from disk
 // creates a queue for its key, which later writers join. Without a queue, a lock costs nothing.
 
-import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { slotOf } from '../../ring/slot.ts';
@@ -10,10 +10,15 @@ import type { KeySpan } from '../../storage/engine.ts';
 
 export class KeyLocks {
   readonly #queueTails = new Map<string, Promise<unknown>>();
+  /**
+   * The number of unfinished operations in each slot that has any. While data is read from disk,
+   * some key is always locked, and this map saves the fast path from naming each key.
+   */
+  readonly #countBySlot = new Map<Slot, number>();
 
   /** Whether the key has no running or queued operation. */
   isFree(key: KeySpan): boolean {
-    if (this.#queueTails.size === 0) return true;
+    if (this.#queueTails.size === 0 || !this.#countBySlot.has(key.slot)) return true;
     return !this.#queueTails.has(
       nameOf({ keyspace: key.keyspace, slot: key.slot, key: key.view() }),
     );
@@ -23,7 +28,7 @@ export class KeyLocks {
   take<T>(at: KeyAt, operation: () => MaybePromise<T>): MaybePromise<T> {
     const before = this.#queueTails.size === 0 ? undefined : this.#queueTails.get(nameOf(at));
     const result = before === undefined ? operation() : before.then(operation, operation);
-    if (result instanceof Promise) this.#queue(nameOf(at), result);
+    if (result instanceof Promise) this.#queue(at, result);
     return result;
   }
 
@@ -31,7 +36,7 @@ export class KeyLocks {
   takeAll<T>(ats: readonly KeyAt[], operation: () => MaybePromise<T>): MaybePromise<T> {
     const before = ats.flatMap((at) => this.#queueTails.get(nameOf(at)) ?? []);
     const result = before.length === 0 ? operation() : Promise.all(before).then(operation);
-    if (result instanceof Promise) for (const at of ats) this.#queue(nameOf(at), result);
+    if (result instanceof Promise) for (const at of ats) this.#queue(at, result);
     return result;
   }
 
@@ -49,15 +54,20 @@ export class KeyLocks {
     return Promise.all(keys.map((key) => this.#queueTails.get(nameOf({ keyspace, slot, key }))));
   }
 
-  #queue(name: string, operation: Promise<unknown>): void {
+  #queue(at: KeyAt, operation: Promise<unknown>): void {
+    const [name, slot] = [nameOf(at), at.slot];
     const finished: Promise<void> = operation.then(
-      () => this.#leave(name, finished),
-      () => this.#leave(name, finished),
+      () => this.#leave(name, slot, finished),
+      () => this.#leave(name, slot, finished),
     );
     this.#queueTails.set(name, finished);
+    this.#countBySlot.set(slot, (this.#countBySlot.get(slot) ?? 0) + 1);
   }
 
-  #leave(name: string, finished: Promise<unknown>): void {
+  #leave(name: string, slot: Slot, finished: Promise<unknown>): void {
+    const count = (this.#countBySlot.get(slot) as number) - 1;
+    if (count === 0) this.#countBySlot.delete(slot);
+    else this.#countBySlot.set(slot, count);
     if (this.#queueTails.get(name) === finished) this.#queueTails.delete(name);
   }
 }

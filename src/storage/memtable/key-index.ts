@@ -19,10 +19,10 @@ import type { RecordArena } from './record-arena.ts';
 const CELLS = 1024;
 const CELL_MASK = CELLS - 1;
 /**
- * A table is split when 7 of 8 cells are used. A lookup of an absent key then touches 4 cache lines
- * on average; in a half-full table it touches one.
+ * A table is split when 13 of 16 cells are used. A lookup of an absent key, which the write of a
+ * new key does in every memtable, then probes 15 cells on average; at 7 of 8 it would probe 32.
  */
-const USED_CELLS_MAX = CELLS - CELLS / 8;
+const USED_CELLS_MAX = (CELLS * 13) / 16;
 const TABLE_WORDS = CELLS * 2;
 /**
  * Maximum table depth. Keyed hashes are evenly distributed, so a deeper split would require all

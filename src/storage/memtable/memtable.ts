@@ -210,7 +210,7 @@ export class Memtable {
 /**
  * Minimum size of the index; a smaller index would have to grow immediately. Otherwise half the
  * size of the records is enough even for the smallest keys, because a key counts at least 40 bytes
- * towards a full memtable and uses 9 to 18 bytes of the index.
+ * towards a full memtable and uses 10 to 20 bytes of the index.
  */
 const INDEX_BYTES_MIN = 8192;
 
