@@ -152,7 +152,9 @@ export function intentKeyOf(slot: Slot): Buffer {
 }
 
 function intentKeyWith(tag: number): Buffer {
-  const key = Buffer.from(`${KEY_PREFIX}{..}`);
+  const text = `${KEY_PREFIX}{..}`;
+  // Not Buffer.from(): a cached key would keep its buffer pool of 64 KiB in memory.
+  const key = Buffer.alloc(Buffer.byteLength(text), text);
   key.writeUInt16BE(tag, key.length - 3);
   return key;
 }
