@@ -19,6 +19,12 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     becomes: 'return order !== 0 ? order < 0 : one.head.sequence < other.head.sequence;',
   },
   {
+    name: 'a write that the memtables have no room for is rejected at once',
+    file: 'src/replication/load/write-stalls.ts',
+    text: 'this.#bytes >= STALLED_BYTES_MAX) throw error;',
+    becomes: 'true) throw error;',
+  },
+  {
     name: 'a read asks the oldest memtable first',
     file: 'src/storage/memtable/memtable-stack.ts',
     text: 'return [this.#active, ...this.#sealed.map(({ memtable }) => memtable).reverse()];',
@@ -124,7 +130,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'two writers work on a key at the same time',
-    file: 'src/replication/replica/replica.ts',
+    file: 'src/replication/replica/key-locks.ts',
     text:
       'const result = before === undefined ? operation() : before.t' + 'hen(operation, operation);',
     becomes: 'const result = operation();',

@@ -1,12 +1,14 @@
 // Orders a new write after the versions that its coordinator has: assigns the write's origin
 // (origin.ts) and carries over the counter table (counter.ts).
 
+import { hasExpired } from '../base/expiry.ts';
 import {
   baseOriginOf,
   counterAfter,
   type Effect,
   hasCounter,
   newestOriginIn,
+  parseIntegerValue,
   shareCounts,
 } from './counter.ts';
 import { NODE_NUMBER_MAX } from './dot.ts';
@@ -70,10 +72,10 @@ export function successorOf(
   const sibling = deleted === undefined ? { ...write, time } : { ...write, time, deleted };
   if (!isCounted) return origin === undefined ? sibling : { ...sibling, origin };
   const previousExpiryMs = before?.expiresAt ?? 0;
-  const expired =
-    previousExpiryMs !== 0 && previousExpiryMs <= nowMs ? fromMillis(previousExpiryMs) : undefined;
+  const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
-  const counter = counterAfter(before, { dot, time, origin, expiresAt, effect, expired });
+  const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
+  const counter = counterAfter(before, { dot, time, origin, expiresAt, isText, effect, expired });
   if (origin === undefined) return { ...sibling, counter };
   if (effect === 'replace') return { ...sibling, counter, origin };
   // The counter's base is unchanged, so keep the sibling's metadata about the base too.

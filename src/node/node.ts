@@ -30,6 +30,7 @@ import {
   valueBytesOf,
 } from '../replication/load/admission.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
+import { WriteStalls } from '../replication/load/write-stalls.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
 import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
@@ -176,7 +177,8 @@ export class Node implements Store {
     this.#map = map;
     this.#identity = identity;
     this.#onUsers = options.onUsers;
-    const admission = new Admission(clock);
+    const admission = new Admission(clock, engine);
+    const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
     const peers = new RemotePeers({ map, identity, clock, requestMs, random, log, replica });
     this.foreignClusters = new ForeignClusters({
@@ -191,14 +193,8 @@ export class Node implements Store {
     });
     const traffic = new SlotTraffic();
     const { partitioning } = this;
-    const context: ReplicationContext = {
-      ...loaded,
-      replica,
-      peers,
-      admission,
-      partitioning,
-      traffic,
-    };
+    const services = { replica, peers, admission, partitioning, stalls, traffic };
+    const context: ReplicationContext = { ...loaded, ...services };
     this.#context = context;
     this.#peers = peers;
     this.#gets = new RequestMeter(context, 'read', { ...NO_GETS });
@@ -267,7 +263,7 @@ export class Node implements Store {
       snapshots: comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
-    startExpiryHorizon(loaded, map.time, options.expiryGraceMs);
+    startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
     const send = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
       context.admission.recordTick(nowMs);

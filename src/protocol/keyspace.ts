@@ -17,9 +17,9 @@ import type { SizeLimit } from './size-limit.ts';
 export type ConflictRule = 'latest' | 'siblings' | 'merge';
 
 /**
- * What each of the W copies of a write must have reached. `fsync`: the disk. `interval`: the memory
- * of the node, which syncs its log at intervals. The write is lost if all nodes that hold it crash
- * within that interval.
+ * When a replica acknowledges a write. With `fsync`, the write must be on disk. With `interval`, it
+ * must be in the memory of the node, which syncs its log at intervals. The write is lost if all
+ * nodes that hold it crash within that interval.
  */
 export type Durability = 'fsync' | 'interval';
 
@@ -231,5 +231,5 @@ export function formatKeyspaceNames(keyspaces: readonly Keyspace[]): string {
   return hasPlain ? `${names}, and the databases up to ${DATABASES - 1}` : names;
 }
 
-/** Reserved: no configuration can use this number. */
+/** The internal keyspace for purge watermarks and other metadata. No configuration can use it. */
 export const PURGE_KEYSPACE = 255 as KeyspaceNumber;

@@ -5,6 +5,7 @@ import type { Peers } from '../../protocol/cluster-view.ts';
 import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
+import type { WriteStalls } from '../load/write-stalls.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -14,5 +15,6 @@ export interface ReplicationContext extends ReplicaContext {
   readonly peers: Peers;
   readonly admission: Admission;
   readonly partitioning: Partitioning;
+  readonly stalls: WriteStalls;
   readonly traffic: SlotTraffic;
 }

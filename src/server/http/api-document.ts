@@ -122,21 +122,22 @@ const STYLE = `
   small { opacity: .7; }`;
 
 function apiPage({ info, tags, paths, components }: ApiDocument): string {
-  const places = Object.entries(paths).flatMap(([path, methods]) => {
+  const allOperations = Object.entries(paths).flatMap(([path, methods]) => {
     return Object.entries(methods).map(([method, operation]) => ({ path, method, operation }));
   });
   const groups = tags.map(({ name, description }) => {
-    return { name, description, places: places.filter((each) => isTagged(each, name)) };
+    return { name, description, operations: allOperations.filter((each) => isTagged(each, name)) };
   });
   const sections = groups.map((group) => {
-    const operations = group.places.map(operationHtml).join('\n');
-    return `<h2>${escapeHtml(group.name)}</h2>\n<p>${proseHtml(group.description)}</p>\n${operations}`;
+    const operations = group.operations.map(operationHtml).join('\n');
+    const heading = `<h2>${escapeHtml(group.name)}</h2>`;
+    return `${heading}\n<p>${proseHtml(group.description)}</p>\n${operations}`;
   });
   const schemas = Object.entries(components.schemas).map(([name, schema]) => {
     return `<h3 id="${escapeHtml(name)}">${escapeHtml(name)}</h3>${schemaHtml(schema)}`;
   });
   const links = groups
-    .flatMap((group) => group.places)
+    .flatMap((group) => group.operations)
     .map((place) => {
       return `<a href="#${anchorOf(place)}">${nameHtml(place)}</a>`;
     });
@@ -188,9 +189,15 @@ function operationHtml(place: Endpoint): string {
 <table>${rows.join('\n')}</table>`;
 }
 
-function parameterHtml({ name, in: place, description = '', required, schema }: Parameter): string {
+function parameterHtml({
+  name,
+  in: location,
+  description = '',
+  required,
+  schema,
+}: Parameter): string {
   const defaultNote = schema.default === undefined ? '' : `, default ${String(schema.default)}`;
-  const note = `${place}${required ? ', required' : ''}${defaultNote}`;
+  const note = `${location}${required ? ', required' : ''}${defaultNote}`;
   return row(name, `${proseHtml(description)} <small>${escapeHtml(note)}</small>`);
 }
 
