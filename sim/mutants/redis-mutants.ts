@@ -3,47 +3,62 @@
 
 import type { Mutant } from './mutant.ts';
 
-const ATTEMPTS = 'src/server/resp/transactions/attempts.ts';
-const STAGED = 'src/server/resp/transactions/staged-store.ts';
+const LEADER = 'src/server/resp/transactions/leader-runner.ts';
+const ATOMIC = 'src/server/resp/transactions/run-atomically.ts';
 const PUBSUB = 'src/server/resp/commands/pubsub-commands.ts';
 const NEWS = 'src/server/resp/notify/write-notifier.ts';
 const TRACKING = 'src/server/resp/notify/tracking.ts';
 const SETTINGS = 'src/server/resp/session/shared-settings.ts';
-const TRANSACT = 'return await this.#store.transact({ keyspace, items }, willRetry);';
 
 const MUTANTS: readonly Mutant[] = [
   {
     name: 'EXEC ignores that a watched key has changed',
     oracle: /^not exactly once:/,
-    file: ATTEMPTS,
-    text: 'hasChanged(watched, staged))) return CHANGED;',
-    becomes: 'false)) return CHANGED;',
+    file: LEADER,
+    text: "if (hasChanged) return { kind: 'changed' };",
+    becomes: '',
   },
   {
-    name: 'a transaction that has lost a conflict is not run again, and succeeds',
-    oracle: /^not serializable:/,
-    isCostly: true,
-    file: ATTEMPTS,
-    text: "if (outcome === undefined || outcome.kind === 'ok') {",
-    becomes: 'if (true) {',
+    name: 'a script that has lost a conflict is not run again, and succeeds',
+    file: ATOMIC,
+    text: "if (committed?.kind === 'changed') return { kind: 'conflict' };",
+    becomes: '',
   },
   {
-    name: 'a transaction writes only its first key',
+    name: 'a slow script on a busy key never gets the leader',
+    file: ATOMIC,
+    text: 'mayWait: this.#conflictCount >= CONFLICTS_MAX,',
+    becomes: 'mayWait: false,',
+  },
+  {
+    name: 'the commands behind a declined script overtake it',
+    file: 'src/server/resp/session/command-sequence.ts',
+    text: ' && (first as Entry).number > this.#serialUntil;',
+    becomes: ';',
+  },
+  {
+    name: 'a plain command does not wait for an open script',
+    file: 'src/server/resp/connection/command-order.ts',
+    text: "return claim.effect === 'ordered' || this.#admittedPrograms === 0;",
+    becomes: 'return true;',
+  },
+  {
+    name: 'a transaction undoes its last write',
     oracle: /^torn:/,
     isCostly: true,
-    file: STAGED,
-    text: TRANSACT,
-    becomes: TRANSACT.replace('items', 'items: items.slice(0, 1)'),
+    file: 'src/server/resp/transactions/run-commands.ts',
+    text: '  const collect = (reply: Reply) => {\n',
+    becomes:
+      'let undo; const collect = (reply: Reply) => {\n' +
+      '  if (replies.length === 2) undo = call.program.keys.checkpoint(); else undo?.();\n',
   },
   {
     name: 'a script publishes its messages before its writes are committed',
     oracle: /^published too early:/,
     isCostly: true,
-    file: ATTEMPTS,
-    text: '    session.lastReceipt = receiptBefore;\n',
-    becomes:
-      'session.lastReceipt = receiptBefore; for (const act of staged.afterCommit.splice(0)) ' +
-      'act();',
+    file: 'src/server/resp/scripts/script-calls.ts',
+    text: "this.#program.journal.add(['message', call.args]);",
+    becomes: 'command.run?.(call);',
   },
   {
     name: 'a message reaches the subscribers of its own node twice',

@@ -18,8 +18,8 @@ import {
   type MemberStatus,
   NO_FAST_PATH,
   NO_LIMITS,
+  type ProgramRunner,
   type Store,
-  type TransactionRequest,
   type WriteRequest,
 } from '../node/store.ts';
 import type { Topology } from '../topology/topology.ts';
@@ -39,8 +39,8 @@ export class StartingStore implements Store {
   readonly #wallMs: () => number;
   /** The link to the servers, which is passed to the node when it opens. */
   readonly servers = new ServerLink();
-  /** The node, once it is open. */
-  node: Node | undefined;
+  #node: Node | undefined;
+  #runner: ProgramRunner | undefined;
   readonly cluster: ClusterInfo = {
     route: (keyspace, slot) => this.#requireNode().cluster.route(keyspace, slot),
     status: () => this.node?.cluster.status() ?? this.#startingStatus(),
@@ -48,6 +48,14 @@ export class StartingStore implements Store {
     ownersWithoutSelf: () => this.node?.cluster.ownersWithoutSelf() ?? [],
     nodeName: (id) => this.node?.cluster.nodeName(id) ?? id,
     nodeDataCenter: (id) => this.node?.cluster.nodeDataCenter(id) ?? '',
+  };
+
+  readonly programs: Store['programs'] = {
+    submit: async (request) => await this.#requireNode().programs.submit(request),
+    setRunner: (runner) => {
+      this.#runner = runner;
+      this.#node?.programs.setRunner(runner);
+    },
   };
 
   readonly partitioning: Store['partitioning'] = {
@@ -59,6 +67,16 @@ export class StartingStore implements Store {
     this.#topology = topology;
     this.#self = { ...self, isAlive: true, state: 'joining', health: HEALTHY, slots: 0 };
     this.#wallMs = wallMs;
+  }
+
+  /** The node, once it is open. */
+  get node(): Node | undefined {
+    return this.#node;
+  }
+
+  set node(node: Node) {
+    this.#node = node;
+    if (this.#runner !== undefined) node.programs.setRunner(this.#runner);
   }
 
   get keyspaces(): Store['keyspaces'] {
@@ -92,10 +110,6 @@ export class StartingStore implements Store {
 
   write(request: WriteRequest) {
     return this.#requireNode().write(request);
-  }
-
-  async transact(request: TransactionRequest, willRetry: boolean) {
-    return this.#requireNode().transact(request, willRetry);
   }
 
   async listKeys(request: ListRequest) {

@@ -3,6 +3,7 @@
 
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { Programs } from '../protocol/execution.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Partitioning } from '../protocol/partitioning.ts';
 import type {
@@ -11,7 +12,6 @@ import type {
   GetRequest,
   KeyPage,
   ListRequest,
-  TransactionRequest,
   WriteOutcome,
   WriteRequest,
 } from '../protocol/request.ts';
@@ -26,7 +26,12 @@ import type { ClusterInfo } from './status.ts';
 export { decodeContext, encodeContext } from '../causality/context.ts';
 export type { Dot } from '../causality/dot.ts';
 export { millisOf } from '../causality/hybrid-clock.ts';
-export { descends, type VersionVector } from '../causality/version-vector.ts';
+export {
+  descends,
+  readVector,
+  type VersionVector,
+  writeVector,
+} from '../causality/version-vector.ts';
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/edit.ts';
 export type { EditReply } from '../datatypes/edited.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
@@ -35,6 +40,14 @@ export {
   LEVEL_NAMES,
   type LevelName,
 } from '../protocol/consistency-level.ts';
+export {
+  type Execution,
+  PROGRAM_BYTES_MAX,
+  type ProgramOutcome,
+  type ProgramRequest,
+  type ProgramRunner,
+  type Programs,
+} from '../protocol/execution.ts';
 export {
   consistentReadLevel,
   findKeyspace,
@@ -48,6 +61,7 @@ export type { Partitioning } from '../protocol/partitioning.ts';
 export { levelRule, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
 export type {
   Change,
+  CommandStream,
   Condition,
   Failure,
   FastPathRequests,
@@ -61,7 +75,6 @@ export type {
   MergeReport,
   NoResponse,
   PreparedReplies,
-  PutAll,
   PutExpiry,
   Receipt,
   TransactionItem,
@@ -135,12 +148,8 @@ export interface Store {
   get(request: GetRequest): MaybePromise<GetOutcome>;
   /** Writes a key. Throws or rejects like Coordinator.write. */
   write(request: WriteRequest): MaybePromise<WriteOutcome>;
-  /**
-   * Changes several keys of one slot atomically, on the condition that none of them has been
-   * written since it was read; otherwise the outcome is condition-failed. With `willRetry`, the
-   * caller's immediate retry gets the key locks next. Rejects like Transactor.run.
-   */
-  transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome>;
+  /** Transactions and scripts, which the leader of their keys runs. */
+  readonly programs: Programs;
   /** Decides whether a transaction or script may span slots. */
   readonly partitioning: Partitioning;
   /** The fast path, which batches simple reads and writes. */

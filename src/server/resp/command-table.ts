@@ -14,6 +14,7 @@ import { introspectionCommands } from './commands/introspection-commands.ts';
 import { KEY_COMMANDS } from './commands/keys-commands.ts';
 import { KV_COMMANDS } from './commands/kv-commands.ts';
 import { LISTING_COMMANDS } from './commands/listing-commands.ts';
+import { msetnxCommand } from './commands/msetnx.ts';
 import { OBJECT_COMMANDS } from './commands/object-commands.ts';
 import { PUBSUB_COMMANDS } from './commands/pubsub-commands.ts';
 import { RANGE_COMMANDS } from './commands/range-commands.ts';
@@ -21,7 +22,7 @@ import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { scriptCommands } from './commands/script-commands.ts';
 import { SERVER_COMMANDS } from './commands/server-commands.ts';
 import { STRING_COMMANDS } from './commands/string-commands.ts';
-import { TRANSACTION_COMMANDS } from './commands/transaction-commands.ts';
+import { transactionCommands } from './commands/transaction-commands.ts';
 import { TRANSFER_COMMANDS } from './commands/transfer-commands.ts';
 import { VALUE_COMMANDS } from './commands/value-commands.ts';
 import { MISSING_COMMANDS } from './protocol/missing-commands.ts';
@@ -30,6 +31,7 @@ import { CommandIndex, type FoundCommand } from './session/command-index.ts';
 
 const index = new CommandIndex([
   ...STRING_COMMANDS,
+  ...msetnxCommand(findCommand),
   ...VALUE_COMMANDS,
   ...COUNTER_COMMANDS,
   ...RANGE_COMMANDS,
@@ -40,7 +42,7 @@ const index = new CommandIndex([
   ...SCAN_COMMANDS,
   ...CONNECTION_COMMANDS,
   ...CLIENT_COMMANDS,
-  ...TRANSACTION_COMMANDS,
+  ...transactionCommands(findCommand),
   ...PUBSUB_COMMANDS,
   ...SERVER_COMMANDS,
   ...CLUSTER_COMMANDS,

@@ -6,10 +6,9 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
-import type { Found } from './connection/refusal.ts';
 import { OK, type Reply, simple } from './protocol/reply.ts';
 import type { RespServer, RespServerOptions } from './resp-server.ts';
-import type { Call, Command, Handler } from './session/command.ts';
+import type { Call, Command, Found, Handler } from './session/command.ts';
 import { startTestServer } from './test-resp-server.ts';
 import { TestGate } from './test-store.ts';
 

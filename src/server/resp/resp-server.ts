@@ -44,6 +44,7 @@ import type { Redirect, RespServerInfo } from './session/server-state.ts';
 import type { Notices, Session } from './session/session.ts';
 import { SharedSettings } from './session/shared-settings.ts';
 import { TransactionQueues } from './session/transaction-queues.ts';
+import { leaderRunner } from './transactions/leader-runner.ts';
 
 export interface RespServerOptions {
   /** The listening address. Port 0 picks any free port, which RespServer.address reports. */
@@ -170,6 +171,8 @@ class ListeningServer implements RespServer, RespServerInfo {
         handleServerRequest(this, request)
       );
     });
+    const { log, store } = options;
+    store.programs.setRunner(leaderRunner({ server: this, store, find: findCommand, log }));
     this.#notices = new SlotNotices(options.store);
     this.ownSlots = new OwnSlots(options.store);
     this.access.onChange = () => this.#disconnectForbiddenSubscribers();

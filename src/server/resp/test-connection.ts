@@ -28,6 +28,7 @@ import { SharedSettings } from './session/shared-settings.ts';
 import { TransactionQueues } from './session/transaction-queues.ts';
 import { NodeStore } from './test-node-store.ts';
 import { TestStore } from './test-store.ts';
+import { leaderRunner } from './transactions/leader-runner.ts';
 
 type Writable<T> = { -readonly [Name in keyof T]: T[Name] };
 
@@ -82,6 +83,8 @@ export class TestConnection {
     this.store = store;
     this.server.clock = { ...nodeClock(), wallMs: () => store.wallMs() };
     this.server.ownSlots = new OwnSlots(store);
+    const { server } = this;
+    store.programs.setRunner(leaderRunner({ server, store, find: findCommand, log: silentLog }));
   }
 
   /** Runs one line with the quoting rules of inline commands. */

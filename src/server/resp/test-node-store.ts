@@ -13,11 +13,12 @@ import {
   type ChangeLibraries,
   type GetOutcome,
   type GetRequest,
+  type Keyspace,
   type ListRequest,
   NO_FAST_PATH,
   NO_LIMITS,
+  type ProgramOutcome,
   type Store,
-  type TransactionRequest,
   type WriteOutcome,
   type WriteRequest,
 } from '../../node/store.ts';
@@ -42,15 +43,21 @@ export class NodeStore extends StartingStore {
   #inFlight = 0;
   #isRunning = false;
 
-  constructor() {
+  /** `settings` apply to both keyspaces. */
+  constructor(settings: Partial<Keyspace> = {}) {
+    const keyspaces = KEYSPACES.map((keyspace) => ({ ...keyspace, ...settings }));
     const world = new SimWorld(1, { linesKept: 0 });
     const saboteur = (host: Host) => {
       return { ...host, clock: withWallTime(host.clock, () => this.nowMs) };
     };
-    const cluster = new SimCluster(world, 1, { keyspaces: KEYSPACES, storage: {}, saboteur });
+    const cluster = new SimCluster(world, 1, { keyspaces, storage: {}, saboteur });
     super(cluster.topology, cluster.topology.members[0] as ClusterMember, () => this.nowMs);
     this.#world = world;
     this.#cluster = cluster;
+    this.programs.submit = async (request) => {
+      const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
+      return injected ?? (await this.#run((node) => node.programs.submit(request)));
+    };
   }
 
   /** The fast path is disabled because nothing would run the simulation for it. sim/ tests it. */
@@ -71,10 +78,6 @@ export class NodeStore extends StartingStore {
 
   override async write(request: WriteRequest) {
     return this.nextWrites.shift() ?? (await this.#run((node) => node.write(request)));
-  }
-
-  override async transact(request: TransactionRequest, willRetry: boolean) {
-    return this.nextWrites.shift() ?? (await this.#run((n) => n.transact(request, willRetry)));
   }
 
   override changeLibraries(change: ChangeLibraries) {

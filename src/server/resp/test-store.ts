@@ -14,6 +14,7 @@ import {
   type ChangeOutcome,
   type ClusterInfo,
   type ClusterStatus,
+  type Execution,
   type Explanation,
   evaluateEdit,
   type FastPathRequests,
@@ -31,10 +32,12 @@ import {
   NO_LIMITS,
   type OwnedRange,
   type PreparedReplies,
-  type PutAll,
+  type ProgramOutcome,
+  type ProgramRequest,
+  type ProgramRunner,
+  type Programs,
   type Route,
   type Store,
-  type TransactionRequest,
   type WriteOk,
   type WriteOutcome,
   type WriteReceipt,
@@ -122,18 +125,35 @@ export class TestStore implements Store, ClusterInfo {
   #writes = 0;
   #entries = this.keyspaces.map(() => new Map<string, StoredEntry>());
 
-  async get({ keyspace, key }: GetRequest): Promise<GetOutcome> {
-    if (this.nextRead) return this.nextRead;
+  #runner: ProgramRunner | undefined;
+  #lastProgram: Promise<unknown> = Promise.resolve();
+  readonly programs: Programs = {
+    setRunner: (runner) => {
+      this.#runner = runner;
+    },
+    submit: (request) => {
+      const outcome = this.#lastProgram.then(() => this.#execute(request));
+      this.#lastProgram = Promise.allSettled([outcome]);
+      return outcome;
+    },
+  };
+
+  async get(request: GetRequest): Promise<GetOutcome> {
+    return this.nextRead ?? this.#get(request);
+  }
+
+  #get({ keyspace, key }: GetRequest): ReturnType<Execution['get']> {
     const live = this.#liveValue(keyspace, key);
     const known = { context: [], receipt: this.receipt() };
     return live ? { kind: 'found', values: [live], ...known } : { kind: 'missing', ...known };
   }
 
   async write(request: WriteRequest): Promise<WriteOutcome> {
-    const injected = this.nextWrites.shift();
-    if (injected) return injected;
+    return this.nextWrites.shift() ?? this.#write(request);
+  }
+
+  #write(request: WriteRequest): ReturnType<Execution['write']> {
     const { keyspace, key, condition } = request;
-    if (request.change.kind === 'put-all') return this.#putAll(request, request.change);
     const previous = this.#liveValue(keyspace, key);
     const change = plainChange(request.change, previous);
     if (change === undefined) return { kind: 'condition-failed', previous };
@@ -156,30 +176,39 @@ export class TestStore implements Store, ClusterInfo {
     return { kind: 'ok', dot, context: [], previous, receipt: this.receipt() };
   }
 
-  async #putAll(request: WriteRequest, { value, others }: PutAll): Promise<WriteOutcome> {
-    const { keyspace, key } = request;
-    const all = [{ key, value }, ...others];
-    const held = all.find((each) => this.#liveValue(keyspace, each.key) !== undefined);
-    if (held) return { kind: 'condition-failed', previous: this.#liveValue(keyspace, held.key) };
-    const written = all.map((each) => {
-      const change = { kind: 'put', value: each.value, expiresAt: 'default' } as const;
-      return this.write({ keyspace, key: each.key, change });
-    });
-    return (await Promise.all(written))[0] as WriteOutcome;
-  }
-
-  /**
-   * Applies a transaction without conflict checks, because other test clients write only before its
-   * read.
-   */
-  async transact({ keyspace, items }: TransactionRequest): Promise<WriteOutcome> {
+  async #execute({ keyspace, program, slot: firstSlot }: ProgramRequest): Promise<ProgramOutcome> {
     const injected = this.nextWrites.shift();
-    if (injected) return injected;
-    for (const { key, change } of items) {
-      if (change !== undefined) await this.write({ keyspace, key, change });
+    if (injected) return injected as ProgramOutcome;
+    const held = this.#entries[keyspace]!;
+    const undoSteps: (() => unknown)[] = [];
+    const undoTo = (length: number) => {
+      for (const step of undoSteps.splice(length).reverse()) step();
+    };
+    const execution: Execution = {
+      ...{ keyspace: this.keyspaces[keyspace]!, nowMs: this.nowMs, isIncomplete: false },
+      get: (key) => this.#get({ keyspace, key }),
+      write: (request) => {
+        const name = request.key.toString('latin1');
+        const before = held.get(name);
+        undoSteps.push(() => (before ? held.set(name, before) : held.delete(name)));
+        return this.#write(request);
+      },
+      refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
+      load: () => undefined,
+      checkpoint: () => undoTo.bind(undefined, undoSteps.length),
+      decline: () => undoTo(0),
+    };
+    try {
+      const result = await this.#runner!(program, execution);
+      return {
+        kind: 'executed',
+        result,
+        receipt: undoSteps.length > 0 ? this.receipt() : undefined,
+      };
+    } catch (thrown) {
+      undoTo(0);
+      throw thrown;
     }
-    const dot = { actor: 1, counter: this.#writes } as unknown as WriteOk['dot'];
-    return { kind: 'ok', dot, context: [], previous: undefined, receipt: this.receipt() };
   }
 
   async changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome> {
@@ -297,7 +326,8 @@ export class TestStore implements Store, ClusterInfo {
 }
 
 /** Resolves an edit to the resulting put or delete; undefined if it writes nothing. */
-function plainChange(change: Exclude<Change, PutAll>, previous: LiveValue | undefined) {
+function plainChange(change: Change, previous: LiveValue | undefined) {
+  if (change.kind === 'put-all') throw new Error('no command sends this change');
   if (change.kind !== 'edit') return change;
   const { next } = evaluateEdit(change, previous);
   if (next === undefined) return undefined;

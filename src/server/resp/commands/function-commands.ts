@@ -1,6 +1,7 @@
 // FCALL and FUNCTION. Functions run like scripts; scripts/libraries.ts describes their storage.
 
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { ChangeLibraries } from '../../../node/store.ts';
 import { dumpOfLibraries, parseDumpedLibraries } from '../../../rdb/dump.ts';
 import { changeReply, replyOf } from '../protocol/error-replies.ts';
@@ -12,13 +13,13 @@ import {
   withLibraries,
 } from '../scripts/libraries.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
-import type { FindCommand } from '../scripts/script-calls.ts';
 import { findNodesWithoutLibraries, killEverywhere } from '../scripts/script-requests.ts';
 import type { RunningJob } from '../scripts/slow-scripts.ts';
 import {
   type Call,
   type CommandEntry,
   commandGroup,
+  type FindCommand,
   type Handler,
   type Row,
 } from '../session/command.ts';
@@ -181,19 +182,16 @@ const SUBCOMMANDS: readonly Row[] = [
   }),
 ];
 
-async function callFunction(call: Call, find: FindCommand, isReadOnly: boolean): Promise<Reply> {
+function callFunction(call: Call, find: FindCommand, isReadOnly: boolean): MaybePromise<Reply> {
   const { args, server, store } = call;
   const name = (args[1] as Buffer).toString('latin1');
-  const found = await server.scripts.libraries.find(store.libraries, name);
-  if (found === undefined) return NOT_FOUND;
-  const count = integer64(args[2] as Buffer);
-  if (count === undefined) return BAD_COUNT;
-  if (count > args.length - 3) return TOO_MANY_KEYS;
-  if (count < 0) return NEGATIVE_KEYS;
-  return await runScriptCall(call, find, {
-    script: found.script,
-    count: Number(count),
-    isReadOnly,
+  return thenOrNow(server.scripts.libraries.find(store.libraries, name), (found) => {
+    if (found === undefined) return NOT_FOUND;
+    const count = integer64(args[2] as Buffer);
+    if (count === undefined) return BAD_COUNT;
+    if (count > args.length - 3) return TOO_MANY_KEYS;
+    if (count < 0) return NEGATIVE_KEYS;
+    return runScriptCall(call, find, { script: found.script, count: Number(count), isReadOnly });
   });
 }
 
@@ -248,15 +246,16 @@ function textOf({ text }: Library): string {
 }
 
 function withErrorReplies(run: Handler): Handler {
-  return async (call) => {
-    try {
-      return await run(call);
-    } catch (thrown) {
-      if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
-      if (thrown instanceof ScriptAborted) return thrown.reply;
-      throw thrown;
-    }
+  return (call) => {
+    const reply = run(call);
+    return reply instanceof Promise ? reply.catch(errorReplyOf) : reply;
   };
+}
+
+function errorReplyOf(thrown: unknown): Reply {
+  if (thrown instanceof LibraryError) return error(`ERR ${thrown.message}`);
+  if (thrown instanceof ScriptAborted) return thrown.reply;
+  throw thrown;
 }
 
 async function restore(call: Call): Promise<Reply> {

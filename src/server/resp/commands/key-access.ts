@@ -1,7 +1,7 @@
 // Reads and writes keys for a command, in the keyspace that the session had when the command
 // started. Where possible, requests are batched with those of other clients in the same event-loop
 // tick. It also counts hits and misses, records the last write for WAIT, and publishes keyspace
-// events.
+// events. Inside a transaction or script, all of that goes into the journal.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -12,6 +12,7 @@ import {
   type Edit,
   evaluateEdit,
   type GetRequest,
+  type LiveValue,
   validateEdit,
   type WriteOutcome,
   type WriteRequest,
@@ -29,6 +30,7 @@ import { error } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
 import type { RespCounters } from '../session/counters.ts';
 
+type HitCounts = Pick<RespCounters, 'keyspaceHits' | 'keyspaceMisses'>;
 type ReadOptions = Omit<GetRequest, 'keyspace' | 'key'>;
 type WriteOptions = Omit<WriteRequest, 'keyspace' | 'key' | 'change'>;
 
@@ -46,7 +48,7 @@ export class KeyAccess {
   constructor(call: Call, keyspace = call.session.keyspace, putEvent?: EventName | 'none') {
     this.#call = call;
     this.#keyspace = keyspace;
-    this.#events = call.events ?? call.server.events;
+    this.#events = call.program?.journal ?? call.server.events;
     this.#putEvent = putEvent;
   }
 
@@ -70,12 +72,25 @@ export class KeyAccess {
     options?: ReadOptions,
   ): MaybePromise<Result> {
     this.#trackRead(key);
-    const unbatched = () => this.#call.store.get({ keyspace: this.#keyspace, key, ...options });
-    const reading = hasOptions(options) ? unbatched() : this.#batched.getOr(key, unbatched);
+    const reading = this.#get({ keyspace: this.#keyspace, key, ...options }, hasOptions(options));
     return thenOrNow(reading, (outcome) => {
       this.#recordRead(key, outcome);
       return toResult(outcome);
     });
+  }
+
+  #get(request: GetRequest, isSpecial: boolean): MaybePromise<GetOutcome> {
+    const { program, store, turn } = this.#call;
+    if (turn !== undefined) return turn.send((stream) => store.get({ ...request, stream }));
+    if (isSpecial || program !== undefined) return store.get(request);
+    return this.#batched.getOr(request.key, () => store.get(request));
+  }
+
+  #write(request: WriteRequest, isSpecial: boolean): MaybePromise<WriteOutcome> {
+    const { program, store, turn } = this.#call;
+    if (turn !== undefined) return turn.send((stream) => store.write({ ...request, stream }));
+    if (isSpecial || program !== undefined) return store.write(request);
+    return this.#batched.writeOr(request.key, request.change, () => store.write(request));
   }
 
   write(key: Buffer, change: Change, options?: WriteOptions): MaybePromise<WriteOutcome> {
@@ -101,21 +116,15 @@ export class KeyAccess {
     toResult: (outcome: WriteOutcome) => Result,
     options?: WriteOptions,
   ): MaybePromise<Result> {
-    const { store } = this.#call;
     const request = { keyspace: this.#keyspace, key, change, ...options };
     // Only the previous value shows whether the key is new.
     const needsPrevious = change.kind !== 'delete' && this.#events.wants('new');
     const fullRequest = needsPrevious ? { ...request, returnPrevious: true } : request;
-    const unbatched = () => store.write(fullRequest);
-    const isPlain = !hasOptions(options) && !needsPrevious;
-    return thenOrNow(
-      isPlain ? this.#batched.writeOr(key, change, unbatched) : unbatched(),
-      (outcome) => {
-        if (options?.returnPrevious) this.#recordHitOrMiss(key, outcome);
-        this.#recordWrite(key, change, outcome);
-        return toResult(outcome);
-      },
-    );
+    return thenOrNow(this.#write(fullRequest, needsPrevious || hasOptions(options)), (outcome) => {
+      if (options?.returnPrevious) this.#recordHitOrMiss(key, outcome);
+      this.#recordWrite(key, change, outcome);
+      return toResult(outcome);
+    });
   }
 
   /**
@@ -127,17 +136,27 @@ export class KeyAccess {
   }
 
   #recordRead(key: Buffer, outcome: GetOutcome): void {
-    const { isTracked, server, session, store } = this.#call;
     const { kind } = outcome;
     const isRead = this.#putEvent === undefined;
-    if (isRead) countRead(server.counters, kind);
-    if (kind === 'found') this.#recordSize(outcome.values[0]?.value);
-    const value = isTracked && kind === 'found' ? outcome.values[0] : undefined;
-    if (value !== undefined) {
-      const leftMs = value.expiresAt === 0 ? 0 : Math.max(1, value.expiresAt - store.wallMs());
-      server.tracking.afterRead(session, { keyspace: this.#keyspace, key, ...value.dot }, leftMs);
-    }
+    if (isRead) countRead(this.#hitCounts, kind);
+    const value = kind === 'found' ? outcome.values[0] : undefined;
+    this.#recordSize(value?.value);
+    if (this.#call.isTracked) this.#recordTrackedRead(key, value);
     if (kind === 'missing' && this.#events.isOn && isRead) this.publish('keymiss', key);
+  }
+
+  #recordTrackedRead(key: Buffer, value: LiveValue | undefined): void {
+    const { program, server, session, store } = this.#call;
+    const { expiresAt = 0, dot: { actor, counter } = { actor: 0, counter: 0 } } = value ?? {};
+    const leftMs = expiresAt === 0 ? 0 : Math.max(1, Math.ceil(expiresAt - store.wallMs()));
+    if (program !== undefined) program.journal.add(['read', key, actor, counter, leftMs]);
+    else if (value !== undefined) {
+      server.tracking.afterRead(session, { keyspace: this.#keyspace, key, actor, counter }, leftMs);
+    }
+  }
+
+  get #hitCounts(): HitCounts {
+    return this.#call.program?.journal ?? this.#call.server.counters;
   }
 
   #recordSize(value: Buffer | undefined): void {
@@ -150,17 +169,22 @@ export class KeyAccess {
     // RENAME fetches the previous value of its target, but that does not count as a read.
     if (isFailedWrite(outcome) || this.#putEvent === 'none') return;
     const isMiss = outcome.previous === undefined;
-    countRead(this.#call.server.counters, isMiss ? 'missing' : 'found');
+    countRead(this.#hitCounts, isMiss ? 'missing' : 'found');
     if (isMiss && this.#events.isOn) this.publish('keymiss', key);
   }
 
   #recordWrite(key: Buffer, change: Change, outcome: WriteOutcome): void {
     if (outcome.kind !== 'ok') return;
-    const { server, session } = this.#call;
-    session.lastReceipt = outcome.receipt;
+    const { program, server, session } = this.#call;
+    const { dot } = outcome;
     this.#recordSize(outcome.previous?.value);
-    if (session.tracking !== undefined) {
-      server.tracking.afterWrite(session, { keyspace: this.#keyspace, key, ...outcome.dot });
+    if (program === undefined) {
+      session.lastReceipt = outcome.receipt;
+      if (session.tracking !== undefined) {
+        server.tracking.afterWrite(session, { keyspace: this.#keyspace, key, ...dot });
+      }
+    } else if (program.journal.options.isNoLoop) {
+      program.journal.add(['written', key, dot.actor, dot.counter]);
     }
     if (!this.#events.isOn || this.#putEvent === 'none') return;
     publishWrite(
@@ -172,7 +196,7 @@ export class KeyAccess {
 }
 
 /** Counts a read by the kind of its outcome, for INFO. */
-export function countRead(counters: RespCounters, kind: GetOutcome['kind']): void {
+export function countRead(counters: HitCounts, kind: GetOutcome['kind']): void {
   if (kind === 'found') counters.keyspaceHits++;
   else if (kind === 'missing') counters.keyspaceMisses++;
 }

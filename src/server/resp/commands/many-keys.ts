@@ -19,7 +19,6 @@ import { bytesOf, error, type Reply, streamedArray } from '../protocol/reply.ts'
 import type { Call } from '../session/command.ts';
 import { keyHash } from '../session/command-keys.ts';
 import { TimeSlices } from '../session/time-slices.ts';
-import { StagedStore } from '../transactions/staged-store.ts';
 import { KeyAccess } from './key-access.ts';
 
 const RETRY_MS = 10;
@@ -36,10 +35,10 @@ export class ManyKeys {
   readonly #keys: KeyAccess;
   readonly #slices: TimeSlices;
 
-  /** Create the instance before the command's first `await`. */
-  constructor(call: Call) {
+  /** Create the instance before the command's first `await`. See KeyAccess for `putEvent`. */
+  constructor(call: Call, putEvent?: 'none') {
     this.#call = call;
-    this.#keys = new KeyAccess(call);
+    this.#keys = new KeyAccess(call, call.session.keyspace, putEvent);
     this.#slices = new TimeSlices(call.server.clock);
   }
 
@@ -56,8 +55,9 @@ export class ManyKeys {
       return seen?.add(key) === false ? undefined : this.#write(summary, key, changeAt(at));
     });
     return thenOrNow(written, () => {
-      const { session } = this.#call;
-      session.lastReceipt = summary.leastReplicated?.receipt ?? session.lastReceipt;
+      const { program, session } = this.#call;
+      const receipt = summary.leastReplicated?.receipt;
+      if (program === undefined && receipt !== undefined) session.lastReceipt = receipt;
       return summary;
     });
   }
@@ -100,8 +100,8 @@ export class ManyKeys {
     toReply: (outcome: GetOutcome) => Reply,
   ): MaybePromise<Reply> {
     let from = 0;
-    // A transaction has already read its keys, so it can start with a full-sized part.
-    let pieceKeys = this.#call.store instanceof StagedStore ? PIECE_KEYS : FIRST_PIECE_KEYS;
+    // A program needs the whole reply at once, so it starts with a full-sized part.
+    let pieceKeys = this.#call.program === undefined ? FIRST_PIECE_KEYS : PIECE_KEYS;
     return streamedArray(keys.length, () => {
       if (from === keys.length) return undefined;
       const wanted = keys.slice(from, from + pieceKeys);
@@ -182,6 +182,8 @@ export class ManyKeys {
    * retry.
    */
   #retryingOverload<Outcome>(run: () => MaybePromise<Outcome>): MaybePromise<Outcome> {
+    // A retry would come after the later commands of a turn, and a program was admitted as a whole.
+    if (this.#call.turn !== undefined || this.#call.program !== undefined) return run();
     try {
       const outcome = run();
       return outcome instanceof Promise ? this.#retrying(outcome, run) : outcome;
@@ -315,7 +317,7 @@ class Piece {
 }
 
 /** Yields the indexes of the keys in `args`, from the last to the first, `step` apart. */
-export function* keyIndexesBackward(args: readonly Buffer[], step: 1 | 2): Generator<number, void> {
+function* keyIndexesBackward(args: readonly Buffer[], step: 1 | 2): Generator<number, void> {
   for (let at = args.length - step; at >= 1; at -= step) yield at;
 }
 

@@ -9,6 +9,7 @@ import {
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
+import { declineUnlessMayWait } from '../session/program-context.ts';
 import { integer64, KeyAccess } from './key-access.ts';
 
 /** Redis embeds strings up to this size in their object. */
@@ -54,7 +55,10 @@ const objectRow = (
     return toReply({
       value,
       policy,
-      accesses: () => store.limits.accessesOf(keyspace, key, ageMs),
+      accesses() {
+        declineUnlessMayWait(call.program);
+        return store.limits.accessesOf(keyspace, key, ageMs);
+      },
     });
   },
 });

@@ -4,6 +4,7 @@ import { integer64 } from '../../../base/integer64.ts';
 import type { GetOutcome } from '../../../node/store.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
+import { declineUnlessMayWait } from '../session/program-context.ts';
 import { KeyAccess, NOT_AN_INTEGER, readErrorReply } from './key-access.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
@@ -81,6 +82,7 @@ export const RANGE_COMMANDS = commandGroup('string', [
 
 async function compareValues(call: Call): Promise<Reply> {
   const { args } = call;
+  declineUnlessMayWait(call.program);
   const keys = new KeyAccess(call);
   const outcomes = await Promise.all(args.slice(1, 3).map((key) => keys.read(key)));
   const [a, b] = outcomes.map(stringOf) as [Buffer | Reply, Buffer | Reply];

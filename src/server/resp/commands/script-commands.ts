@@ -1,15 +1,15 @@
 // EVAL, its variants, and SCRIPT. The code in scripts/ executes them.
 
+import { hasCode, type KvorumError, messageOf } from '../../../base/errors.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import { HeldEvents } from '../notify/keyspace-events.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
 import { findUnsupportedCommand } from '../protocol/missing-commands.ts';
-import { error, OK, type Reply } from '../protocol/reply.ts';
+import { error, isError, OK, type Reply } from '../protocol/reply.ts';
 import { runScript, type ScriptJob } from '../scripts/run-script.ts';
 import { ScriptAborted } from '../scripts/script-aborted.ts';
-import { type Script, scriptOf, sha1Of } from '../scripts/script-cache.ts';
-import { CROSS_SLOT, type FindCommand, unknownCommand } from '../scripts/script-calls.ts';
+import { isLongText, type Script, scriptOf, sha1Of } from '../scripts/script-cache.ts';
+import { unknownCommand } from '../scripts/script-calls.ts';
 import {
   forgetEverywhere,
   killEverywhere,
@@ -22,13 +22,14 @@ import {
   type Call,
   type CommandEntry,
   commandGroup,
+  type FindCommand,
   type Handler,
   type KeySpec,
   type Row,
 } from '../session/command.ts';
+import { DECLINED, declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
 import { TimeSlices } from '../session/time-slices.ts';
-import { atomically } from '../transactions/attempts.ts';
-import { StagedStore } from '../transactions/staged-store.ts';
+import { listOfCall, runAtomically } from '../transactions/run-atomically.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 export const FLAGS = 'noscript stale skip_monitor no_mandatory_keys movablekeys';
@@ -65,7 +66,7 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
       keys: keys('RW access update', MAY_WRITE),
       categories: CATEGORIES,
       syntax: 'script numkeys [key [key ...]] [arg [arg ...]]',
-      summary: 'Runs a Lua script atomically; its keys must share a slot.',
+      summary: 'Runs a Lua script atomically.',
       since: '2.6.0',
       complexity,
       run: runs(false, resolveScriptByText),
@@ -219,21 +220,25 @@ async function addScript(scripts: Scripts, script: Script | string): Promise<Add
   }
 }
 
-function resolveScriptByText({ args, server: { scripts } }: Call): Added | Promise<Added> {
+function resolveScriptByText({ args, program, server: { scripts } }: Call): Added | Promise<Added> {
   const text = args[1] as Buffer;
+  if (isLongText(text)) declineUnlessMayWait(program);
   const sha = sha1Of(text);
   return scripts.known.find(sha) ?? addScript(scripts, scriptOf(Buffer.from(text), false, sha));
 }
 
-function resolveScriptBySha({ args, server, store }: Call): Added | Promise<Added> {
+function resolveScriptBySha({ args, program, server, store }: Call): Added | Promise<Added> {
   const sha = (args[1] as Buffer).toString('latin1').toLowerCase();
   const known = server.scripts.known.find(sha);
   if (known !== undefined) return known;
   const unknown = { refused: NO_SCRIPT };
   if (!SHA.test(sha)) return unknown;
-  return learnScripts(server.scripts, store, [sha]).then(() => {
-    return server.scripts.known.find(sha) ?? unknown;
-  });
+  const learning = learnScripts(server.scripts, store, [sha]);
+  if (program?.mayWait !== false)
+    return learning.then(() => server.scripts.known.find(sha) ?? unknown);
+  // The leader does not wait for the script, but will know it the next time.
+  learning.catch((why) => server.scripts.log.warn('script not fetched', { why: messageOf(why) }));
+  throw DECLINED;
 }
 
 interface EvalVariant {
@@ -241,80 +246,100 @@ interface EvalVariant {
   given(call: Call): Added | Promise<Added>;
 }
 
-async function evaluate(call: Call, find: FindCommand, kind: EvalVariant): Promise<Reply> {
+function evaluate(call: Call, find: FindCommand, kind: EvalVariant): MaybePromise<Reply> {
   const count = integer64(call.args[2] as Buffer);
   if (count === undefined) return NOT_AN_INTEGER;
   if (count > call.args.length - 3) return TOO_MANY_KEYS;
   if (count < 0) return NEGATIVE_KEYS;
-  const script = await kind.given(call);
-  if ('refused' in script) return script.refused;
-  return runScriptCall(call, find, { script, count: Number(count), isReadOnly: kind.isReadOnly });
+  return thenOrNow(kind.given(call), (script) => {
+    if ('refused' in script) return script.refused;
+    return runScriptCall(call, find, { script, count: Number(count), isReadOnly: kind.isReadOnly });
+  });
 }
 
-/** Runs a script or a function with the call's `count` keys and its arguments. */
-export async function runScriptCall(
+/**
+ * Runs a script or a function with the call's `count` keys and its arguments. For a client's call
+ * this function submits a program, in which the same command arrives here a second time.
+ */
+export function runScriptCall(
   call: Call,
   find: FindCommand,
   given: { readonly script: Script; readonly count: number; readonly isReadOnly: boolean },
-): Promise<Reply> {
+): MaybePromise<Reply> {
   const { count, script } = given;
   const { flags } = script;
   const isReadOnly = given.isReadOnly || flags.includes('no-writes');
   if (flags.includes('no-cluster')) return NO_CLUSTER;
   if (given.isReadOnly && flags.includes('shebang') && !flags.includes('no-writes')) return WRITES;
   const firstArgument = 3 + count;
-  const [declaredKeys, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
-  const { limits } = call.store;
-  const { keyspace } = call.session;
-  const hasRoom = isReadOnly || flags.includes('allow-oom') || limits.hasRoom(keyspace);
-  const refusal = hasRoom ? undefined : await limits.awaitRoom(keyspace);
-  // As in Redis, a script that declares no flags runs until it would add data.
-  const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
-  if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
-  const job = { script, keys: declaredKeys, args, isReadOnly, isOutOfMemory };
-  const reply = await runAtomically(call, find, job);
-  if (reply !== CROSS_SLOT || script.functionName !== undefined) return reply;
-  // If the script uses an unsupported command, report that: other keys would not help.
-  const missing = findUnsupportedCommand(script.text.toString('latin1'));
-  return missing === undefined ? reply : unknownCommand(missing);
+  const [keys, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
+  const needsRoom = !isReadOnly && !flags.includes('allow-oom');
+  return thenOrNow(needsRoom ? awaitRoom(call) : undefined, (refusal) => {
+    // As in Redis, a script that declares no flags runs until it would add data.
+    const isOutOfMemory = refusal === OUT_OF_MEMORY && !flags.includes('shebang');
+    if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+    const job = { script, keys, args, isReadOnly, isOutOfMemory };
+    const { program } = call;
+    return program === undefined ? submit(call, find, job) : runInProgram(call, find, job, program);
+  });
 }
 
-async function runAtomically(call: Call, find: FindCommand, job: ScriptJob): Promise<Reply> {
-  const { keys } = job;
-  const slot = keys[0] && slotOf(keys[0]);
-  if (keys.some((key) => slotOf(key) !== slot)) return CROSS_SLOT;
-  const { session, store } = call;
-  if (store instanceof StagedStore) return runInTransaction({ ...call, store }, find, job);
+/** Returns the error that rejects a write for lack of memory, if any. */
+function awaitRoom({ program, session, store }: Call): MaybePromise<KvorumError | undefined> {
+  if (program !== undefined) return program.isOutOfMemory ? OUT_OF_MEMORY : undefined;
+  const { limits } = store;
+  return limits.hasRoom(session.keyspace) ? undefined : limits.awaitRoom(session.keyspace);
+}
+
+async function submit(call: Call, find: FindCommand, job: ScriptJob): Promise<Reply> {
+  const { isOutOfMemory = false, isReadOnly, keys, script } = job;
+  const commands = listOfCall(call, keys);
+  const work = { commands, isReadOnly, isOutOfMemory, mayPublish: mayPublish(script) };
   try {
-    return await atomically(call, {
-      keyspace: session.keyspace,
-      slot,
-      keys,
-      watched: [],
-      run: async (staged) => runScript(staged, find, job),
-      finish: (reply) => reply,
-    });
+    return await runAtomically(call, find, { ...work, isSlow: () => script.isSlow });
   } catch (thrown) {
-    if (!(thrown instanceof ScriptAborted)) throw thrown;
-    return thrown.reply;
+    const reply = hasCode(thrown, 'CROSS_SLOT') ? unsupportedCommandOf(script) : undefined;
+    if (reply === undefined) throw thrown;
+    return reply;
   }
 }
 
-/** Runs a script between MULTI and EXEC, as part of the transaction. */
-async function runInTransaction(
-  call: Call & { readonly store: StagedStore },
+const mentionsPublish = new WeakMap<Script, boolean>();
+
+function mayPublish(script: Script): boolean {
+  const known = mentionsPublish.get(script);
+  if (known !== undefined) return known;
+  const isMentioned = isLongText(script.text) || /publish/i.test(script.text.toString('latin1'));
+  mentionsPublish.set(script, isMentioned);
+  return isMentioned;
+}
+
+/** Runs the script. If it is aborted, only its own writes and messages are undone. */
+function runInProgram(
+  call: Call,
   find: FindCommand,
   job: ScriptJob,
-): Promise<Reply> {
-  const undo = call.store.checkpoint();
-  const events = new HeldEvents(call.events ?? call.server.events);
-  try {
-    const reply = await runScript({ ...call, events }, find, job);
-    events.release();
-    return reply;
-  } catch (thrown) {
+  { journal, keys }: ProgramContext,
+): MaybePromise<Reply> {
+  const checkpoints = [keys.checkpoint(), journal.checkpoint()];
+  const abort = (thrown: unknown): Reply => {
     if (!(thrown instanceof ScriptAborted)) throw thrown;
-    undo();
-    return thrown.reply;
+    for (const undo of checkpoints) undo();
+    const { reply } = thrown;
+    const isCrossSlot = isError(reply) && reply.text.startsWith('CROSSSLOT');
+    return (isCrossSlot ? unsupportedCommandOf(job.script) : undefined) ?? reply;
+  };
+  try {
+    const reply = runScript(call, find, job);
+    return reply instanceof Promise ? reply.catch(abort) : reply;
+  } catch (thrown) {
+    return abort(thrown);
   }
+}
+
+/** Returns the error for an unsupported command in the script, with which other keys cannot help. */
+function unsupportedCommandOf({ functionName, text }: Script): Reply | undefined {
+  if (functionName !== undefined) return undefined;
+  const missing = findUnsupportedCommand(text.toString('latin1'));
+  return missing === undefined ? undefined : unknownCommand(missing);
 }

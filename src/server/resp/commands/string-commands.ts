@@ -4,9 +4,8 @@
 // the newest. In a keyspace with a merge function they return the merged value, or an error if the
 // merge failed, because the owner of such a keyspace relies on every sibling being counted.
 
-import { thenOrNow } from '../../../base/maybe-promise.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../../node/store.ts';
-import { slotOf } from '../../../ring/slot.ts';
 import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
@@ -18,15 +17,10 @@ import {
   invalidExpireTime,
 } from './expiry-commands.ts';
 import { integer64, KeyAccess, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
-import { keyIndexesBackward, ManyKeys, SeenKeys } from './many-keys.ts';
+import { ManyKeys } from './many-keys.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
 const EXPIRIES = 'EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds';
-
-const SEVERAL_SLOTS = error(
-  "CROSSSLOT Keys in request don't hash to the same slot (nothing was written; a common hash " +
-    'tag, as in {user1}:name, puts keys in the same slot)',
-);
 
 export const STRING_COMMANDS = commandGroup('string', [
   {
@@ -105,24 +99,8 @@ export const STRING_COMMANDS = commandGroup('string', [
     run(call) {
       const { args } = call;
       if (args.length % 2 === 0) return error("ERR wrong number of arguments for 'mset' command");
-      const putAt = (at: number): Change => {
-        return { kind: 'put', value: args[at + 1] as Buffer, expiresAt: 'default' };
-      };
-      return thenOrNow(new ManyKeys(call).write(putAt, 2), (summary) => summary.failure() ?? OK);
+      return setAll(call, OK);
     },
-  },
-  {
-    name: 'msetnx',
-    arity: -3,
-    flags: 'write denyoom',
-    keys: allKeys('OW insert', 2),
-    categories: '@write @string @slow',
-    tips: 'request_policy:multi_shard response_policy:agg_min',
-    syntax: 'key value [key value ...]',
-    summary: 'Sets keys of one slot atomically, but only if none of them exists.',
-    since: '1.0.1',
-    complexity: 'O(N) for N keys',
-    run: setAllIfAbsent,
   },
   {
     name: 'strlen',
@@ -139,19 +117,12 @@ export const STRING_COMMANDS = commandGroup('string', [
   },
 ]);
 
-function setAllIfAbsent(call: Call): Reply | Promise<Reply> {
-  const { args } = call;
-  if (args.length % 2 === 0) return error("ERR wrong number of arguments for 'msetnx' command");
-  const seen = new SeenKeys();
-  const distinct = [...keyIndexesBackward(args, 2)].filter((at) => seen.add(args[at] as Buffer));
-  const [first, ...others] = distinct.map((at) => {
-    return { key: args[at] as Buffer, value: args[at + 1] as Buffer };
-  });
-  const { key, value } = first as { readonly key: Buffer; readonly value: Buffer };
-  const slot = slotOf(key);
-  if (others.some((other) => slotOf(other.key) !== slot)) return SEVERAL_SLOTS;
-  const change = { kind: 'put-all', value, others } as const;
-  return new KeyAccess(call).writeThen(key, change, writtenCount);
+/** Writes the pairs of keys and values in the arguments, and returns `success` if none fails. */
+export function setAll(call: Call, success: Reply): MaybePromise<Reply> {
+  const putAt = (at: number): Change => {
+    return { kind: 'put', value: call.args[at + 1] as Buffer, expiresAt: 'default' };
+  };
+  return thenOrNow(new ManyKeys(call).write(putAt, 2), (summary) => summary.failure() ?? success);
 }
 
 /** Returns 1 if the write was applied, or 0 if its condition did not hold. */

@@ -5,7 +5,14 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { consistentReadLevel, findKeyspaceByNumber } from '../../../node/store.ts';
 import { readFailedReply, replyOf } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
-import { allKeys, type Call, commandGroup } from '../session/command.ts';
+import {
+  allKeys,
+  type Call,
+  type CommandEntry,
+  commandGroup,
+  type FindCommand,
+  type Row,
+} from '../session/command.ts';
 import {
   forgetTransaction,
   OpenTransaction,
@@ -14,7 +21,7 @@ import {
 } from '../session/open-transaction.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { exec } from '../transactions/exec.ts';
-import { versionOf } from '../transactions/staged-store.ts';
+import { versionOf } from '../transactions/key-version.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';
@@ -29,7 +36,32 @@ const NO_MEMORY = replyOf(
     'try again.)',
 );
 
-export const TRANSACTION_COMMANDS = commandGroup('transactions', [
+/** Returns the transaction commands. EXEC uses `find` to look up the queued commands. */
+export function transactionCommands(find: FindCommand): CommandEntry[] {
+  return commandGroup('transactions', [execRow(find), ...OTHER_ROWS]);
+}
+
+function execRow(find: FindCommand): Row {
+  return {
+    name: 'exec',
+    arity: 1,
+    flags: 'noscript loading stale skip_slowlog',
+    categories: '@slow @transaction',
+    summary: 'Executes the queued commands atomically.',
+    since: '1.2.0',
+    run(call) {
+      const { session } = call;
+      const { transaction } = session;
+      if (transaction === undefined) return error('ERR EXEC without MULTI');
+      const watched = [...session.watched.values()];
+      session.transaction = undefined;
+      unwatchAll(session);
+      return exec(call, find, { transaction, watched }).finally(() => transaction.end());
+    },
+  };
+}
+
+const OTHER_ROWS: readonly Row[] = [
   {
     name: 'multi',
     arity: 1,
@@ -41,22 +73,6 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
       if (session.transaction !== undefined) return error('ERR MULTI calls can not be nested');
       session.transaction = new OpenTransaction(server.transactions.memory);
       return OK;
-    },
-  },
-  {
-    name: 'exec',
-    arity: 1,
-    flags: 'noscript loading stale skip_slowlog',
-    categories: '@slow @transaction',
-    summary: 'Executes the queued commands atomically; their keys must share a slot.',
-    since: '1.2.0',
-    run(call) {
-      const { session } = call;
-      const { transaction } = session;
-      if (transaction === undefined) return error('ERR EXEC without MULTI');
-      const watched = [...session.watched.values()];
-      forgetTransaction(session);
-      return exec(call, transaction, watched);
     },
   },
   {
@@ -96,7 +112,7 @@ export const TRANSACTION_COMMANDS = commandGroup('transactions', [
       return OK;
     },
   },
-]);
+];
 
 async function watch({ args, server, session, store }: Call): Promise<Reply> {
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');

@@ -3,12 +3,17 @@ import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import { type Claim, CommandOrder, type ScheduledCommand } from './command-order.ts';
 
-/** Parses a claim: `r a` reads key a, `w a` writes it, `b` is a barrier, `f` is a free command. */
+/**
+ * Parses a claim: `r a` reads key a, `w a` writes it, and `o a` is an ordered command on it. `b` is
+ * a barrier, `p` a program, `f` a free command and `q` a queued command.
+ */
 function claimOf(text: string): Claim {
   const [kind, ...keys] = text.split(' ');
   if (kind === 'b') return { kind: 'barrier' };
   if (kind === 'f') return { kind: 'free' };
-  const effect = kind === 'r' ? 'read' : 'write';
+  if (kind === 'p') return { kind: 'program' };
+  if (kind === 'q') return { kind: 'queued' };
+  const effect = kind === 'r' ? 'read' : kind === 'o' ? 'ordered' : 'write';
   return { kind: 'keyed', effect, keys: keys.map((key) => Buffer.from(key)) };
 }
 
@@ -51,6 +56,11 @@ const ROWS: readonly (readonly [string, string, ...string[]])[] = [
   ['f, r a, f, r b', '0 1 2 3'],
   ['w a, w a, f, r b', '0', 'end 0: 1 2 3'],
   ['w a, w a, f, b, r c', '0', 'end 0: 1 2', 'end 2:', 'end 1: 3', 'end 3: 4'],
+  ['o a, o a, p, o b, p', '0 1 2 3 4'],
+  ['w a, o a, o a, r a', '0', 'end 0: 1 2', 'end 2:', 'end 1: 3'],
+  ['r a, p, o b', '0', 'end 0: 1 2'],
+  ['p, r a, o b', '0', 'end 0: 1 2'],
+  ['p, q, p, f', '0 1', 'end 1: 2', 'end 0:', 'end 2: 3'],
 ];
 
 describe('CommandOrder', () => {
@@ -70,8 +80,10 @@ describe('CommandOrder', () => {
 
   test('in any completion order, no command is lost and conflicting ones never overlap', () => {
     const key = fc.constantFrom('a', 'b', 'c');
-    const keyed = fc.tuple(fc.constantFrom('r', 'w'), key, key).map((words) => words.join(' '));
-    const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f'));
+    const keyed = fc
+      .tuple(fc.constantFrom('r', 'w', 'o'), key, key)
+      .map((words) => words.join(' '));
+    const command = fc.oneof({ arbitrary: keyed, weight: 6 }, fc.constantFrom('b', 'f', 'p'));
     const property = fc.property(fc.array(command), fc.array(fc.nat()), (commands, choices) => {
       const driver = new Driver();
       let choiceIndex = 0;
@@ -97,12 +109,14 @@ describe('CommandOrder', () => {
 });
 
 function conflict(one: string, other: string): boolean {
+  const isOrdered = (text: string) => text === 'p' || text.startsWith('o');
+  if (one === 'p' || other === 'p') return !isOrdered(one) || !isOrdered(other);
   if (one === 'f' || other === 'f') return false;
   if (one === 'b' || other === 'b') return true;
   const [kind, ...keys] = one.split(' ');
   const [otherKind, ...otherKeys] = other.split(' ');
   if (!keys.some((key) => otherKeys.includes(key))) return false;
-  return kind === 'w' || otherKind === 'w';
+  return kind === 'w' || kind !== otherKind;
 }
 
 function assertNoConflict(driver: Driver, commands: readonly string[]): void {

@@ -8,10 +8,14 @@
 // - keyed: starts when its group is the first on each of its keys. Consecutive reads share a group;
 //   each write has its own. Two in-flight writes to a key could be reordered, because the first
 //   may be retried or written by another node.
+// - ordered (INCR): keyed, but consecutive commands share a group, because they go to the leader one
+//   behind the other (session/command-sequence.ts).
+// - program (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It waits
+//   for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
 //   commands wait until it has finished.
 // - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any
-//   later command starts.
+//   later command starts. Only a queued command (after MULTI, or rejected) may overtake a program.
 //
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.
@@ -21,9 +25,11 @@ import { KeyGroups, keyHash } from '../session/command-keys.ts';
 export type Claim =
   | { readonly kind: 'keyed'; readonly effect: Effect; readonly keys: readonly Buffer[] }
   | { readonly kind: 'barrier' }
-  | { readonly kind: 'free' };
+  | { readonly kind: 'program' }
+  | { readonly kind: 'free' }
+  | { readonly kind: 'queued' };
 
-export type Effect = 'read' | 'write';
+export type Effect = 'read' | 'write' | 'ordered';
 
 /** A command that has arrived and has not yet finished. */
 export interface ScheduledCommand<Item> {
@@ -62,6 +68,11 @@ export class CommandOrder<Item> {
   #held: ScheduledCommand<Item>[] = [];
   #unfinished = 0;
   #waiting = 0;
+  /** Number of admitted commands that are neither ordered nor programs. */
+  #unordered = 0;
+  /** Number of programs that are admitted, and that are admitted or held. */
+  #admittedPrograms = 0;
+  #programs = 0;
   #isBarrierRunning = false;
 
   /** `seed` seeds the hash table and must not be guessable by clients. */
@@ -81,8 +92,13 @@ export class CommandOrder<Item> {
 
   /** Whether a command on this key would start at once, whatever its effect. */
   isKeyFree(key: Buffer): boolean {
-    if (this.#isBarrierRunning || this.#held.length > 0) return false;
+    if (this.#isBarrierRunning || this.#held.length > 0 || this.#programs > 0) return false;
     return this.#lastGroups.find(keyHash(key)) === undefined;
+  }
+
+  /** Whether a command on this key would wait for a leader unless it went to the leader too. */
+  isBehindLeader(key: Buffer): boolean {
+    return this.#programs > 0 || this.#lastGroups.find(keyHash(key))?.effect === 'ordered';
   }
 
   /**
@@ -97,6 +113,7 @@ export class CommandOrder<Item> {
       isBlocked,
       waitsFor: 0,
     };
+    if (claim.kind === 'program') this.#programs++;
     if (this.#held.length > 0 || !this.#isAdmissible(scheduled)) this.#held.push(scheduled);
     else scheduled.mayStart = this.#admit(scheduled);
     return scheduled;
@@ -105,7 +122,8 @@ export class CommandOrder<Item> {
   /** Finishes a started command and returns the commands that may start now, in order. */
   finish(scheduled: ScheduledCommand<Item>): readonly ScheduledCommand<Item>[] {
     let ready: readonly ScheduledCommand<Item>[] = NOTHING;
-    this.#unfinished--;
+    this.#count(scheduled.claim, -1);
+    if (scheduled.claim.kind === 'program') this.#programs--;
     if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = false;
     for (const group of scheduled.groups) {
       if (--group.unfinished === 0) ready = this.#promoteNextGroup(group, ready);
@@ -137,14 +155,22 @@ export class CommandOrder<Item> {
 
   #isAdmissible({ claim, isBlocked }: ScheduledCommand<Item>): boolean {
     if (this.#isBarrierRunning) return false;
-    if (claim.kind === 'keyed') return true;
-    if (isBlocked) return false;
-    return claim.kind === 'free' ? this.#waiting === 0 : this.#unfinished === 0;
+    if (claim.kind === 'keyed') return claim.effect === 'ordered' || this.#admittedPrograms === 0;
+    if (isBlocked || this.#waiting > 0) return false;
+    if (claim.kind === 'program') return this.#unordered === 0;
+    if (claim.kind === 'free') return this.#admittedPrograms === 0;
+    return claim.kind === 'queued' || this.#unfinished === 0;
+  }
+
+  #count(claim: Claim, change: 1 | -1): void {
+    this.#unfinished += change;
+    if (claim.kind === 'program') this.#admittedPrograms += change;
+    else if (claim.kind !== 'keyed' || claim.effect !== 'ordered') this.#unordered += change;
   }
 
   /** Adds the command to its groups and returns whether it may start now. */
   #admit(scheduled: ScheduledCommand<Item>): boolean {
-    this.#unfinished++;
+    this.#count(scheduled.claim, 1);
     if (scheduled.claim.kind === 'barrier') this.#isBarrierRunning = true;
     if (scheduled.claim.kind !== 'keyed') return true;
     const { keys, effect } = scheduled.claim;

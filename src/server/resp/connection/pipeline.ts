@@ -11,6 +11,9 @@
 // the two queues. A command is blocked while an earlier fast-path request on one of its keys is in
 // flight; a command without keys is blocked until all earlier fast-path replies are written.
 //
+// Commands that go to a leader start without waiting for each other. Each takes a turn in the
+// connection's sequence when it arrives, which keeps their order (command-ordering.ts).
+//
 // Large replies do not accumulate: the larger they are, the fewer commands run concurrently, and a
 // streamed array is produced as fast as the client reads it.
 //
@@ -18,22 +21,23 @@
 // a command that changes the session starts after all earlier commands and before all later ones.
 
 import type { ByteSpan } from '../../../base/bytes.ts';
-import { messageOf } from '../../../base/errors.ts';
 import { type Clock, type Log, sleep } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
-import { isUnserved, replyOf, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
+import { isUnserved, replyOf, replyOfFailure, replyOfRefusal } from '../protocol/error-replies.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import {
   bytesOf,
   error,
   isError,
   isPushes,
+  isStreamed,
   type Reply,
   type StreamedArray,
 } from '../protocol/reply.ts';
 import type { RespWriter } from '../protocol/resp-writer.ts';
-import type { Call, Command } from '../session/command.ts';
-import { isBarrier, keysOf } from '../session/command-keys.ts';
+import type { Call, Command, Found } from '../session/command.ts';
+import { isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
+import { CommandSequence, type Turn } from '../session/command-sequence.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countError } from '../session/recorded-call.ts';
@@ -41,7 +45,8 @@ import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
-import { type Found, findRejection, LOADING } from './refusal.ts';
+import { orderingOf } from './command-ordering.ts';
+import { findRejection, LOADING } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
 export interface CommandSet {
@@ -119,6 +124,8 @@ interface Pending {
   readonly command: Command | undefined;
   args: readonly Buffer[];
   reply: Reply;
+  /** Set if the command keeps its order by going to the leader behind earlier commands. */
+  turn: Turn | undefined;
   /** Fast-path replies numbered below this value precede this reply. */
   fastPathEnd: number;
   /** Bytes reserved in the shared budget, which are released if the command never starts. */
@@ -150,6 +157,8 @@ const MANY_ARGUMENTS = 4_096;
 const COMPARED_KEYS_MAX = 8;
 const ENDS_TRANSACTION = ['exec', 'discard', 'reset'];
 const FREE: Claim = { kind: 'free' };
+const QUEUED: Claim = { kind: 'queued' };
+const PROGRAM: Claim = { kind: 'program' };
 const BARRIER: Claim = { kind: 'barrier' };
 /**
  * Entries whose replies are written are removed from the front of the queue in batches of this
@@ -169,7 +178,6 @@ const TOO_LATE = replyOf(
   `the command waited for more than ${QUEUED_MS_MAX} ms behind commands that failed; nothing ` +
     'was done',
 );
-const INTERNAL_ERROR = error('ERR internal error');
 const SILENCE: Reply = { kind: 'silence' };
 /** Number of commands that may run concurrently while the size of their replies is unknown. */
 const INITIAL_WINDOW = 4;
@@ -178,6 +186,7 @@ export class Pipeline {
   readonly #dependencies: PipelineDependencies;
   readonly #order: CommandOrder<Pending>;
   readonly #fastPath: FastPathReplies;
+  readonly #sequence = new CommandSequence();
   /** The commands that wait for fast-path requests, in order of arrival. */
   #blocked: ScheduledCommand<Pending>[] = [];
   /** The commands in order of arrival. Entries before `#first` have had their replies written. */
@@ -193,6 +202,8 @@ export class Pipeline {
   #heldBytes = 0;
   /** Whether the commands that arrive now follow a MULTI. */
   #isQueueing = false;
+  /** Whether the transaction has a command that may change the session, such as HELLO. */
+  #mayChangeSession = false;
   #window = INITIAL_WINDOW;
   /** Sizes of the latest command (if it was large) and of the latest asynchronous reply. */
   #commandBytes = 0;
@@ -329,6 +340,7 @@ export class Pipeline {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
     forgetTransaction(this.#dependencies.session);
+    this.#sequence.close();
     for (const { reservedBytes } of this.#pending)
       this.#dependencies.commandMemory.take(-reservedBytes);
     this.#pending = [];
@@ -387,14 +399,17 @@ export class Pipeline {
     const pending = pendingOf(command, args, reply);
     pending.reservedBytes = reservedBytes;
     if (command !== undefined) this.#trackTransaction(command);
-    if (this.#order.isIdle && this.#fastPath.count === 0) {
+    if (command !== undefined && this.#takesTurn(command, args)) {
+      pending.turn = this.#sequence.takeTurn();
+    }
+    if (this.#order.isIdle && this.#fastPath.count === 0 && !this.#pauseBefore(pending)) {
       this.#isStartingCommand = true;
       const promise = this.#start(pending);
       this.#isStartingCommand = false;
       if (promise === undefined) this.#writeOrAppend(pending);
       else {
         this.#push(pending);
-        const scheduled = this.#order.arrive(pending, this.#claimOf(command, args));
+        const scheduled = this.#order.arrive(pending, this.#claimOf(pending));
         this.#await(promise, scheduled);
       }
       if (this.#afterStartCallbacks.length > 0) {
@@ -403,28 +418,48 @@ export class Pipeline {
       return;
     }
     this.#push(pending);
-    const claim = this.#claimOf(command, args);
-    const isBlocked = this.#mustWaitForFastPath(command, claim);
+    const claim = this.#claimOf(pending);
+    const isBlocked = this.#mustWaitForFastPath(claim);
     const scheduled = this.#order.arrive(pending, claim, isBlocked);
     if (isBlocked) this.#blocked.push(scheduled);
     if (scheduled.mayStart) this.#startAll([scheduled], null);
     else pending.queuedSinceMs = this.#dependencies.clock.monotonicMs();
   }
 
-  #mustWaitForFastPath(command: Command | undefined, claim: Claim): boolean {
+  #takesTurn(command: Command, args: readonly Buffer[]): boolean {
+    const { name } = command;
+    if (this.#isQueueing && name !== 'multi') return false;
+    const ordering = orderingOf(command, args);
+    // A command that waits for the node to be ready would not start in order.
+    if (ordering === undefined || !this.#dependencies.isReady()) return false;
+    if (ordering === 'optional') return this.#order.isBehindLeader(args[1] as Buffer);
+    return name !== 'exec' || !this.#mayChangeSession;
+  }
+
+  /**
+   * Returns a promise if a command with a turn must wait for the end of CLIENT PAUSE. It waits
+   * before its start, because it would otherwise be queued by a MULTI that follows it.
+   */
+  #pauseBefore({ command, turn }: Pending): Promise<void> | undefined {
+    const { server, session } = this.#dependencies;
+    return turn && server.diagnostics.pauseOf(command as Command, session);
+  }
+
+  #mustWaitForFastPath(claim: Claim): boolean {
     const fastPath = this.#fastPath;
     // While commands are held, an earlier command already waits for all fast-path replies.
     if (fastPath.count === 0 || this.#order.isHolding) return false;
     if (claim.kind !== 'keyed' || claim.keys.length > COMPARED_KEYS_MAX) return true;
-    // A script (a command with a key count) may use more keys than it declares.
-    if (command?.keys.countAt !== undefined) return true;
     return claim.keys.some((key) => fastPath.conflictsWith(key, claim.effect));
   }
 
   #trackTransaction(command: Command): void {
     const { account } = this.#dependencies.session;
     if (ENDS_TRANSACTION.includes(command.name)) this.#isQueueing = false;
-    else if (command.name === 'multi') {
+    else if (this.#isQueueing) {
+      this.#mayChangeSession ||= !usesKeys(command) && !command.name.endsWith('publish');
+    } else if (command.name === 'multi') {
+      this.#mayChangeSession = false;
       // If the user may not run MULTI, the following commands execute immediately.
       this.#isQueueing = account.rights.allows('multi');
     }
@@ -461,6 +496,7 @@ export class Pipeline {
     if (session.replyMode === 'skipping') session.replyMode = 'on';
     pending.protocol = session.protocol;
     if (result instanceof Promise) return result;
+    pending.turn?.end();
     pending.reply = result;
     pending.isDone = true;
     return undefined;
@@ -476,7 +512,7 @@ export class Pipeline {
     else release();
   }
 
-  #runCommand({ command, args, reply }: Pending): Reply | Promise<Reply> {
+  #runCommand({ command, args, reply, turn }: Pending): Reply | Promise<Reply> {
     const { session, store, server, commands } = this.#dependencies;
     // The command was parsed while a QUIT before it was waiting.
     if (session.isQuitting && command !== undefined) return SILENCE;
@@ -490,7 +526,7 @@ export class Pipeline {
       return this.#whenReady(command, args);
     }
     try {
-      return commands.run(command, { args, session, store, server, usage: this.#usage });
+      return commands.run(command, { args, session, store, server, turn, usage: this.#usage });
     } catch (thrown) {
       return this.#replyOfThrown(thrown, command);
     }
@@ -550,6 +586,7 @@ export class Pipeline {
     const { session } = this.#dependencies;
     // HELLO replies in the protocol that it requests, which takes effect only after its login.
     if (item.command?.name === 'hello') item.protocol = session.protocol;
+    item.turn?.end();
     item.reply = reply;
     item.isDone = true;
     item.args = NO_ARGS;
@@ -608,6 +645,11 @@ export class Pipeline {
         return;
       }
       const scheduled = queue[i] as ScheduledCommand<Pending>;
+      const pauseEnd = this.#pauseBefore(scheduled.item);
+      if (pauseEnd !== undefined) {
+        this.#defer(queue.slice(i), previousReply, pauseEnd);
+        return;
+      }
       if (isAfterFailure && this.#isTooLate(scheduled.item)) scheduled.item.reply = TOO_LATE;
       const promise = this.#start(scheduled.item);
       if (promise === undefined) {
@@ -619,15 +661,18 @@ export class Pipeline {
     }
   }
 
-  #defer(deferred: ScheduledCommand<Pending>[], previousReply: Reply): void {
+  /** Starts the commands when `until` resolves, by default at the end of the tick. */
+  #defer(deferred: ScheduledCommand<Pending>[], previousReply: Reply, until?: Promise<void>): void {
     this.#deferred = deferred;
-    this.#dependencies.clock.atTickEnd(() => {
+    const resume = () => {
       this.#deferred = undefined;
       if (this.#isClosed) return;
       this.#startAll(deferred, previousReply);
       this.#writeDone();
       this.#dependencies.onProgress();
-    });
+    };
+    if (until === undefined) this.#dependencies.clock.atTickEnd(resume);
+    else void until.then(resume);
   }
 
   /**
@@ -692,35 +737,23 @@ export class Pipeline {
    * Returns the command's ordering claim. Commands after MULTI are only queued, in order of
    * arrival.
    */
-  #claimOf(command: Command | undefined, args: readonly Buffer[]): Claim {
-    if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return FREE;
+  #claimOf({ command, args, turn }: Pending): Claim {
+    if (command === undefined || (this.#isQueueing && command.name !== 'multi')) return QUEUED;
+    const isProgram = orderingOf(command, args) === 'program';
+    if (isProgram) return turn === undefined ? BARRIER : PROGRAM;
+    if (turn !== undefined)
+      return { kind: 'keyed', effect: 'ordered', keys: keysOf(command, args) };
     if (isBarrier(command)) return BARRIER;
     // A sharded channel is in the position of a key, but messages need not wait for each other.
     if (command.keys.first === 0 || command.docs.group === 'pubsub') return FREE;
     if (args.length > MANY_ARGUMENTS) return BARRIER;
-    const keys = keysOf(command, args);
-    // A script may use keys that it does not name.
-    if (keys.length === 0) return BARRIER;
     const effect = command.flags.includes('readonly') ? 'read' : 'write';
-    return { kind: 'keyed', effect, keys };
+    return { kind: 'keyed', effect, keys: keysOf(command, args) };
   }
 
   #replyOfThrown(thrown: unknown, command: Command | undefined): Reply {
     return replyOfFailure(thrown, command, this.#dependencies.log);
   }
-}
-
-/** Returns the reply for a command that has thrown. Unexpected errors are logged as bugs. */
-export function replyOfFailure(
-  thrown: unknown,
-  command: Pick<Command, 'name'> | undefined,
-  log: Log,
-): Reply {
-  const reply = replyOfThrown(thrown);
-  if (reply !== undefined) return reply;
-  const stack = thrown instanceof Error ? thrown.stack : undefined;
-  log.error('command-failed', { command: command?.name, reason: messageOf(thrown), stack });
-  return INTERNAL_ERROR;
 }
 
 /** Whether a command waits while the node starts. Other nodes can serve commands without keys. */
@@ -738,6 +771,7 @@ function pendingOf(command: Command | undefined, args: readonly Buffer[], reply:
     command,
     args,
     reply,
+    turn: undefined,
     fastPathEnd: 0,
     reservedBytes: 0,
     queuedSinceMs: 0,
@@ -755,13 +789,4 @@ function canJoin(previousReply: Pending, next: Pending): boolean {
   const { reply, isSilent, protocol } = next;
   if (!previousReply.isDone || previousReply.reply !== reply) return false;
   return previousReply.isSilent === isSilent && previousReply.protocol === protocol;
-}
-
-export function isStreamed(reply: Reply): reply is StreamedArray {
-  return (
-    typeof reply === 'object' &&
-    reply !== null &&
-    'kind' in reply &&
-    reply.kind === 'streamed-array'
-  );
 }

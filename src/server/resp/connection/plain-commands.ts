@@ -34,6 +34,7 @@ import { slotOf } from '../../../ring/slot.ts';
 import { countRead } from '../commands/key-access.ts';
 import { readReply, writeReply } from '../commands/kv-commands.ts';
 import { valueReply, writtenCount, writtenReply } from '../commands/string-commands.ts';
+import { replyOfFailure } from '../protocol/error-replies.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import { bytesOf, isError, OK, type Reply } from '../protocol/reply.ts';
 import { type PlainName, RespParser } from '../protocol/resp-parser.ts';
@@ -45,7 +46,7 @@ import type { RespServerInfo } from '../session/server-state.ts';
 import type { Session } from '../session/session.ts';
 import type { Effect } from './command-order.ts';
 import { beginFound, beginMissing, beginWritten, type ReceiptEncoder } from './kv-replies.ts';
-import { type FastPathReplies, replyOfFailure } from './pipeline.ts';
+import type { FastPathReplies } from './pipeline.ts';
 
 export interface PlainCommandsDependencies {
   readonly session: Session;

@@ -3,14 +3,9 @@
 
 import { missingHint } from '../protocol/missing-commands.ts';
 import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
-import type { Command } from '../session/command.ts';
+import type { Found } from '../session/command.ts';
 import { checkCommandSize } from '../session/command-size.ts';
 
-/** The result of a command lookup; command-table.ts has the implementation. */
-export type Found =
-  | { readonly kind: 'command'; readonly command: Command }
-  | { readonly kind: 'unknown-command' }
-  | { readonly kind: 'unknown-subcommand'; readonly parent: Command };
 export const LOADING = error('LOADING Kvorum is starting');
 /** Redis echoes at most this many bytes of an unknown name, and of all arguments together. */
 const ECHOED_BYTES_MAX = 128;

@@ -4,6 +4,7 @@
 // A message is compared with every pattern, and neither a message from another node nor a keyspace
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
 import { fitToHeap } from '../protocol/limits.ts';
@@ -69,6 +70,9 @@ interface Pattern {
 }
 
 const SCOPES = ['channels', 'patterns', 'shardChannels'] as const;
+/** Limits of a summary, which travels with each script that may publish. */
+const SUMMARY_NAMES_MAX = 64;
+const SUMMARY_BYTES_MAX = 2_048;
 
 export class Channels {
   readonly #limits: SubscriptionLimits;
@@ -86,6 +90,8 @@ export class Channels {
   readonly #nodeUsage: Usage = { count: 0, bytes: 0 };
   readonly #patternUsage: Usage = { count: 0, bytes: 0 };
   #stepsPerByte = 0;
+  /** The result of summary(), until a subscription changes. */
+  #summary: { readonly bytes: Buffer | undefined } | undefined;
 
   constructor(limits = DEFAULT_SUBSCRIPTION_LIMITS) {
     this.#limits = limits;
@@ -129,6 +135,7 @@ export class Channels {
     this.#usages.set(listener, usage);
     account(usage, key, 1);
     account(this.#nodeUsage, key, 1);
+    this.#summary = undefined;
     return true;
   }
 
@@ -167,6 +174,30 @@ export class Channels {
       count += this.count('patterns', name);
     }
     return count;
+  }
+
+  /**
+   * Returns the subscriptions in a form for reachIn(), or undefined if there are too many:
+   * (u8 scope │ bytes name │ varint subscribers)*
+   */
+  summary(): Buffer | undefined {
+    this.#summary ??= { bytes: this.#summarize() };
+    return this.#summary.bytes;
+  }
+
+  #summarize(): Buffer | undefined {
+    if (SCOPES.reduce((sum, scope) => sum + this.size(scope), 0) > SUMMARY_NAMES_MAX)
+      return undefined;
+    const w = new ByteWriter();
+    for (const [index, scope] of SCOPES.entries()) {
+      for (const name of this.names(scope).map((key) => Buffer.from(key, 'latin1'))) {
+        w.u8(index);
+        w.bytes(name);
+        w.varint(this.count(scope, name));
+        if (w.length > SUMMARY_BYTES_MAX) return undefined;
+      }
+    }
+    return w.view();
   }
 
   /** Returns the names that have a subscriber, as latin1 strings. */
@@ -222,6 +253,7 @@ export class Channels {
     const usage = this.#usages.get(listener) as Usage;
     account(usage, key, -1);
     account(this.#nodeUsage, key, -1);
+    this.#summary = undefined;
     if (usage.count === 0) this.#usages.delete(listener);
     const subscribers = this.#subscribers[scope].get(key);
     if (subscribers instanceof Set && subscribers.delete(listener) && subscribers.size > 0) return;
@@ -231,6 +263,21 @@ export class Channels {
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
+}
+
+/** Like Channels.reach(), for the node that has made the summary. Throws BAD_BYTES. */
+export function reachIn(summary: Buffer, scope: 'channels' | 'shardChannels', channel: Buffer) {
+  let total = 0;
+  for (const r = new ByteReader(summary); r.left > 0; ) {
+    const [own, name, count] = [SCOPES[r.u8()], r.bytes(), r.varint()];
+    const isPattern = own === 'patterns' && scope === 'channels';
+    if (
+      isPattern ? parseClientGlob(name).matches(channel) : own === scope && name.equals(channel)
+    ) {
+      total += count;
+    }
+  }
+  return total;
 }
 
 function account(usage: Usage, key: string, sign: 1 | -1): void {

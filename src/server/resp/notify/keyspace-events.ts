@@ -93,32 +93,6 @@ export class KeyspaceEvents implements EventSink {
   }
 }
 
-/** Buffers the events of a transaction's commands until the transaction has committed. */
-export class HeldEvents implements EventSink {
-  readonly #sink: EventSink;
-  readonly #held: Parameters<EventSink['publish']>[] = [];
-
-  constructor(sink: EventSink) {
-    this.#sink = sink;
-  }
-
-  get isOn(): boolean {
-    return this.#sink.isOn;
-  }
-
-  wants(event: EventName): boolean {
-    return this.#sink.wants(event);
-  }
-
-  publish(...event: Parameters<EventSink['publish']>): void {
-    this.#held.push(event);
-  }
-
-  release(): void {
-    for (const event of this.#held.splice(0)) this.#sink.publish(...event);
-  }
-}
-
 export interface WrittenKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
@@ -132,14 +106,8 @@ export function publishWrite(sink: EventSink, written: WrittenKey, { previous }:
   const { keyspace, key, change, as } = written;
   // RENAME, COPY and RESTORE replace any previous value, so their target always counts as new.
   const isNew = (previous === undefined || as !== undefined) && !isRemoval(change);
-  for (const each of change.kind === 'put-all' ? [key, ...keysOf(change)] : [key]) {
-    if (isNew) sink.publish('new', keyspace, each);
-    for (const event of eventsOf(change, as)) sink.publish(event, keyspace, each);
-  }
-}
-
-function keysOf({ others }: Extract<Change, { kind: 'put-all' }>): readonly Buffer[] {
-  return others.map(({ key }) => key);
+  if (isNew) sink.publish('new', keyspace, key);
+  for (const event of eventsOf(change, as)) sink.publish(event, keyspace, key);
 }
 
 function isRemoval(change: Change): boolean {

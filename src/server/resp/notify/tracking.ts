@@ -161,6 +161,12 @@ export class Tracking {
       this.#recordKnownWrite(tracking, nameOf(keyspace, key), writeOf(actor, counter));
   }
 
+  /** Invalidates a key that the session has read without a call of beforeRead(). */
+  invalidateKey(session: Session, keyspace: KeyspaceNumber, key: Buffer): void {
+    if (session.tracking?.prefixes !== undefined) return;
+    this.#invalidate(session, nameOf(keyspace, key), UNKNOWN);
+  }
+
   #invalidateReaders(name: string, write: string): void {
     const readers = idsOf(this.#readers.get(name));
     const left = readers.filter((id) => {

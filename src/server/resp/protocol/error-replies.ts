@@ -12,7 +12,13 @@
 //                                            map and retry, which is safe for a read
 //   the node is busy           TRYAGAIN      ioredis, redis-py and go-redis pause and retry
 
-import { type ErrorCode, formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
+import {
+  type ErrorCode,
+  formatErrorWithFix,
+  KvorumError,
+  messageOf,
+} from '../../../base/errors.ts';
+import type { Log } from '../../../host/host.ts';
 import type { ChangeOutcome, NoResponse, WriteOutcome } from '../../../node/store.ts';
 import { formatDataCenter } from '../../explanation-text.ts';
 import { type FailedWrite, type FailureCause, findCause } from '../../write-failure.ts';
@@ -66,6 +72,8 @@ const WORDS: Readonly<Record<ErrorCode, string>> = {
 
 const UNSERVED = /\[(INDETERMINATE|NO_ANSWER|NOT_ENOUGH_REPLICAS|OVERLOADED|UNREACHABLE)\]$/;
 
+const INTERNAL_ERROR = error('ERR internal error');
+
 const refusals = new WeakMap<KvorumError, Reply>();
 
 /**
@@ -85,6 +93,19 @@ export function replyOfRefusal(refusal: KvorumError): Reply {
 export function replyOfThrown(thrown: unknown): Reply | undefined {
   if (!(thrown instanceof KvorumError)) return undefined;
   return replyOf(thrown.code, formatErrorWithFix(thrown));
+}
+
+/** Returns the reply for a command that has thrown. Unexpected errors are logged as bugs. */
+export function replyOfFailure(
+  thrown: unknown,
+  command: { readonly name: string } | undefined,
+  log: Log,
+): Reply {
+  const reply = replyOfThrown(thrown);
+  if (reply !== undefined) return reply;
+  const stack = thrown instanceof Error ? thrown.stack : undefined;
+  log.error('command-failed', { command: command?.name, reason: messageOf(thrown), stack });
+  return INTERNAL_ERROR;
 }
 
 /** Builds an error reply. `text` says what happened and what to do. */

@@ -132,12 +132,17 @@ export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pus
 }
 
 /** Collects all items of a streamed array and returns the reply as a client would receive it. */
-export async function collectReply(reply: Reply): Promise<Reply> {
-  if (reply === null || typeof reply !== 'object' || !('kind' in reply)) return reply;
-  if (reply.kind !== 'streamed-array') return reply;
+export function collectReply(reply: Reply): MaybePromise<Reply> {
+  return isStreamed(reply) ? collectItems(reply) : reply;
+}
+
+async function collectItems({ next }: StreamedArray): Promise<Reply> {
   const items: Reply[] = [];
-  for (let piece = await reply.next(); piece !== undefined; piece = await reply.next()) {
-    items.push(...piece);
-  }
+  for (let piece = await next(); piece !== undefined; piece = await next()) items.push(...piece);
   return items;
+}
+
+export function isStreamed(reply: Reply): reply is StreamedArray {
+  if (typeof reply !== 'object' || reply === null) return false;
+  return 'kind' in reply && reply.kind === 'streamed-array';
 }

@@ -3,6 +3,8 @@
 // their functions.
 
 import { printable } from '../../../base/byte-text.ts';
+import { crc32 } from '../../../base/checksum.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { INVALID_NAME } from './function-registry.ts';
 import { type Script, sha1Of, shebangWords } from './script-cache.ts';
@@ -37,7 +39,8 @@ interface LibraryIndex {
 /** Reading a library may need a worker thread, so all methods can reject with ScriptAborted. */
 export class Libraries {
   readonly #dependencies: CheckDependencies;
-  #latest: { readonly texts: readonly string[]; readonly index: Promise<LibraryIndex> } | undefined;
+  #latest: { readonly texts: readonly string[]; index: MaybePromise<LibraryIndex> } | undefined;
+  #checksum = { texts: [] as readonly string[], value: 0 };
   /** The libraries of the last complete index. */
   #known: LibraryIndex['byText'] = new Map();
 
@@ -51,18 +54,31 @@ export class Libraries {
   }
 
   /** Function names are case-insensitive, as in Redis. */
-  async find(texts: readonly string[], name: string): Promise<LibraryFunction | undefined> {
-    return (await this.#indexOf(texts)).functions.get(name.toLowerCase());
+  find(texts: readonly string[], name: string): MaybePromise<LibraryFunction | undefined> {
+    return thenOrNow(this.#indexOf(texts), ({ functions }) => functions.get(name.toLowerCase()));
   }
 
-  #indexOf(texts: readonly string[]): Promise<LibraryIndex> {
+  /** Returns a number by which two nodes can tell whether they have the same libraries. */
+  checksumOf(texts: readonly string[]): number {
+    if (this.#checksum.texts !== texts) {
+      this.#checksum = { texts, value: texts.reduce((sum, text) => crc32(toBuffer(text), sum), 0) };
+    }
+    return this.#checksum.value;
+  }
+
+  #indexOf(texts: readonly string[]): MaybePromise<LibraryIndex> {
     if (this.#latest?.texts === texts) return this.#latest.index;
     const index = this.#buildIndex(texts);
     this.#latest = { texts, index };
-    // The callers get the rejection, and the next caller tries again.
-    index.catch(() => {
-      if (this.#latest?.index === index) this.#latest = undefined;
-    });
+    index.then(
+      (built) => {
+        if (this.#latest?.index === index) this.#latest.index = built;
+      },
+      // The callers get the rejection, and the next caller tries again.
+      () => {
+        if (this.#latest?.index === index) this.#latest = undefined;
+      },
+    );
     return index;
   }
 

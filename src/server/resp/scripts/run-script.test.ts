@@ -7,7 +7,7 @@ import { sha1Of } from './script-cache.ts';
 
 let client: TestConnection;
 beforeEach(() => {
-  client = new TestConnection(new NodeStore());
+  client = new TestConnection(new NodeStore({ partition: 'slots' }));
 });
 afterEach(() => client.server.scripts.close());
 
@@ -29,13 +29,13 @@ it('a script can use many undeclared keys', async () => {
   assert.equal(await sendRequest('GET', '{a}50'), '50');
 });
 
-it('keys in two slots are rejected, and nothing is written', async () => {
+it('keys in two slots of a partitioned keyspace are rejected, and nothing is written', async () => {
   assert.match(
     String(await sendRequest('EVAL', 'return 1', '2', 'a', 'b')),
-    /^-CROSSSLOT .*nothing was/,
+    /^-CROSSSLOT .*Nothing was done/,
   );
   const late = "redis.call('SET', 'a', 1) pcall(redis.call, 'SET', 'b', 1) return 'unseen'";
-  assert.match(String(await sendRequest('EVAL', late, '1', 'a')), /^-CROSSSLOT .*nothing was done/);
+  assert.match(String(await sendRequest('EVAL', late, '1', 'a')), /^-CROSSSLOT .*Nothing was done/);
   assert.equal(await sendRequest('EXISTS', 'a', 'b'), 0);
 });
 

@@ -1,19 +1,20 @@
-// Runs a script on a staged store. A short script runs synchronously on the server's thread, where
-// the store returns at once what it has read before.
+// Runs a script as a part of a program. A short script runs synchronously on the server's thread.
 //
-// A command may have to wait, for example for a key that the script has not declared. The run is
+// A command may have to wait, for example for a key from another node or from disk. The run is
 // then abandoned, and the script restarts when the reply has arrived. It gets the same replies,
 // random numbers and clock readings as before, so no command runs twice. A script that exceeds its
-// budget on this thread restarts in the same way on a worker thread (slow-scripts.ts).
+// budget on this thread restarts in the same way on a worker thread (slow-scripts.ts), unless the
+// program may not wait.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, type Reply } from '../protocol/reply.ts';
-import type { Call } from '../session/command.ts';
+import type { Call, FindCommand } from '../session/command.ts';
+import { declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
 import { isLongText, notCompiled, type Script } from './script-cache.ts';
-import { type FindCommand, ScriptCalls } from './script-calls.ts';
+import { ScriptCalls } from './script-calls.ts';
 import { runProgram, type ScriptInput, type ScriptSource } from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';
 import {
@@ -42,6 +43,9 @@ export interface ScriptJob {
  */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
 
+/** The distance between the seeds of the scripts of one transaction: 2^48 / φ, made odd. */
+const SEED_STEP = 0x9e37_79b9_7f4b;
+
 /** A script that always overruns starts on the main thread in one of 2^6 runs. */
 const BACKOFF_EXPONENT_MAX = 6;
 
@@ -58,8 +62,8 @@ class PendingReply {
 }
 
 /**
- * Runs a script on the staged store of `call`. Throws or rejects with ScriptAborted or the errors
- * of Store.get.
+ * Runs a script in the program of `call`. Throws or rejects with ScriptAborted, DECLINED or the
+ * errors of Store.get.
  */
 export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
   return new ScriptRun(call, find, job).attempt();
@@ -87,15 +91,19 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#calls = new ScriptCalls(call, find, job);
     this.#script = job.script;
     const { sha, functionName, text, luaFrom } = job.script;
-    const { random } = call.server;
-    const randomState = (random.u32() >>> 16) * 2 ** 32 + random.u32();
+    const program = call.program as ProgramContext;
+    const randomState = program.seed;
+    program.seed = (randomState + SEED_STEP) % 2 ** 48;
     const keys = job.keys.map((key) => key.toString('latin1'));
     const args = job.args.map((arg) => arg.toString('latin1'));
     this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };
   }
 
   attempt(): MaybePromise<Reply> {
-    if (this.#script.isSlow) return this.#runOnThread();
+    const { program: context } = this.#call;
+    // `isSlow` is reset only by a run on a thread, so it says nothing about other nodes' calls.
+    const isSlow = context?.mayWait ? this.#script.isSlow : isLongText(this.#script.text);
+    if (isSlow) return this.#runOnThread();
     this.#commandCount = 0;
     this.#clockReadingCount = 0;
     this.#logLineCount = 0;
@@ -113,6 +121,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     if (this.renew()) {
       return new TimeSlices(this.#call.server.clock).nextTick().then(() => this.#restart());
     }
+    declineUnlessMayWait(context);
     this.#script.isSlow = true;
     this.#script.overrunCount++;
     return this.#runOnThread();
@@ -124,9 +133,9 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     return this.#restart();
   }
 
-  #restart(): Promise<Reply> {
+  #restart(): MaybePromise<Reply> {
     const { clock, transactions } = this.#call.server;
-    return transactions.quota.run(clock, async () => {
+    return transactions.quota.run(clock, () => {
       this.resume();
       return this.attempt();
     });
@@ -138,6 +147,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   async #runOnThread(): Promise<Reply> {
+    declineUnlessMayWait(this.#call.program);
     const { clock, random, scripts } = this.#call.server;
     const job = {
       ...this.#input,

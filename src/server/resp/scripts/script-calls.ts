@@ -1,32 +1,29 @@
-// Runs the commands that a script calls. They use the same handlers as client commands, on the
-// script's staged store. Commands that Redis forbids in scripts are rejected with the same errors
+// Runs the commands that a script calls. They use the same handlers as client commands, as a
+// part of the script's program. Commands that Redis forbids in scripts are rejected with the same errors
 // as in Redis.
 
 import { formatErrorWithFix } from '../../../base/errors.ts';
+import { thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import { isStreamed } from '../connection/pipeline.ts';
-import type { Found } from '../connection/refusal.ts';
 import { checkKeyAndValueSizes, needsRealStore } from '../connection/run-command.ts';
-import { checkChannelName } from '../notify/channels.ts';
-import { errorText, replyOfThrown } from '../protocol/error-replies.ts';
+import { checkChannelName, reachIn } from '../notify/channels.ts';
+import { errorText, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
 import { missingHint } from '../protocol/missing-commands.ts';
 import { collectReply, error, isError, type Reply } from '../protocol/reply.ts';
-import type { Call, Command } from '../session/command.ts';
+import type { Call, Command, FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { checkCommandSize } from '../session/command-size.ts';
-import { callsOf } from '../session/counters.ts';
 import { findAndLogDenial, findDenial } from '../session/denials.ts';
-import { countError, runRecorded } from '../session/recorded-call.ts';
-import type { StagedStore } from '../transactions/staged-store.ts';
+import { declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
+import { runRecorded } from '../session/recorded-call.ts';
 import { ScriptAborted } from './script-aborted.ts';
 
-export type FindCommand = (words: readonly Buffer[]) => Found;
-
-export const CROSS_SLOT = error(
-  "CROSSSLOT Keys in request don't hash to the same slot (a script works with keys of one slot, " +
-    'such as {user1}:name and {user1}:mail; nothing was done)',
-);
+/**
+ * The commands without keys whose replies do not depend on the node. Any other command, such as
+ * INFO, describes the client's node or asks other nodes.
+ */
+const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'time', 'cluster|keyslot', 'publish']);
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
 const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
@@ -51,7 +48,7 @@ interface ScriptMode {
 
 export class ScriptCalls {
   readonly #call: Call;
-  readonly #store: StagedStore;
+  readonly #program: ProgramContext;
   readonly #find: FindCommand;
   readonly #isReadOnly: boolean;
   /**
@@ -62,10 +59,10 @@ export class ScriptCalls {
   #messages = 0;
   #messageBytes = 0;
 
-  /** `call.store` must be a staged store. */
+  /** `call` must be a part of a program. */
   constructor(call: Call, find: FindCommand, { isReadOnly, isOutOfMemory = false }: ScriptMode) {
     this.#call = call;
-    this.#store = call.store as StagedStore;
+    this.#program = call.program as ProgramContext;
     this.#find = find;
     this.#isReadOnly = isReadOnly;
     this.#isOutOfMemory = isOutOfMemory;
@@ -79,7 +76,7 @@ export class ScriptCalls {
     return findDenial(rights, found.command, { ...this.#call, args: words }) === undefined;
   }
 
-  /** Runs a command for the script. Throws ScriptAborted. */
+  /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
   run(words: readonly Buffer[]): Reply | Promise<Reply> {
     const found = this.#find(words);
     if (found.kind !== 'command') {
@@ -88,6 +85,9 @@ export class ScriptCalls {
     const { command } = found;
     const refused = this.#findRejection(command, words);
     if (refused !== undefined) return this.#reject(refused, command);
+    if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
+      declineUnlessMayWait(this.#program);
+    }
     const call = { ...this.#call, args: words };
     const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
@@ -97,8 +97,8 @@ export class ScriptCalls {
         call,
         'script',
       );
-      if (reply instanceof Promise) return reply.then(collectReply).catch(toRefusal);
-      return isStreamed(reply) ? collectReply(reply) : reply;
+      const complete = thenOrNow(reply, collectReply);
+      return complete instanceof Promise ? complete.catch(toRefusal) : complete;
     } catch (thrown) {
       return toRefusal(thrown);
     }
@@ -106,9 +106,9 @@ export class ScriptCalls {
 
   /** Counts a rejected command for INFO. */
   #reject(reply: Reply, command?: Command): Reply {
-    const { counters } = this.#call.server;
-    if (isError(reply)) countError(counters, reply.text, 1);
-    if (command !== undefined) callsOf(counters, command).rejected += 1;
+    const { journal } = this.#program;
+    if (isError(reply)) journal.add(['error', reply.text]);
+    if (command !== undefined) journal.add(['rejected', command.name]);
     return reply;
   }
 
@@ -134,13 +134,14 @@ export class ScriptCalls {
       return error(errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY)));
     if (flags.includes('write')) this.#isOutOfMemory = false;
     const keys = keysOf(command, words);
-    for (const key of keys) {
-      if (!this.#store.mayUse(slotOf(key))) throw new ScriptAborted(CROSS_SLOT);
+    for (const key of isMessage(command) ? [] : keys) {
+      const refusal = this.#program.keys.refusalOf(slotOf(key));
+      if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
     }
     return checkKeyAndValueSizes(command, call, keys);
   }
 
-  /** The message is sent when the script commits. Returns the number of local subscribers. */
+  /** The message is sent when the script commits. Returns the number of subscribers. */
   #publish(command: Command, call: Call): Reply {
     const [, channel, message] = call.args as readonly [Buffer, Buffer, Buffer];
     checkChannelName(channel);
@@ -149,8 +150,10 @@ export class ScriptCalls {
     if (this.#messages > MESSAGES_MAX || this.#messageBytes > MESSAGE_BYTES_MAX) {
       throw new ScriptAborted(TOO_MANY_MESSAGES);
     }
-    this.#store.afterCommit.push(() => command.run?.(call));
+    this.#program.journal.add(['message', call.args]);
     const scope = command.name === 'publish' ? 'channels' : 'shardChannels';
+    const { subscriptions } = this.#program;
+    if (subscriptions !== undefined) return reachIn(subscriptions, scope, channel);
     return call.server.channels.reach(scope, channel);
   }
 }

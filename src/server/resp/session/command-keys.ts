@@ -1,7 +1,7 @@
 // Finds the keys among a command's arguments, and tracks the groups of commands that are running on
 // each key. command-order.ts uses both to decide which commands may run concurrently.
 
-import type { Command } from './command.ts';
+import type { CommandSpec } from './command-spec.ts';
 
 const NONE: readonly Buffer[] = [];
 
@@ -22,7 +22,7 @@ const BARRIERS = new Set([
 /**
  * Returns the keys among `args`, in order and with duplicates. The arity must have been checked.
  */
-export function keysOf(command: Command, args: readonly Buffer[]): readonly Buffer[] {
+export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly Buffer[] {
   const { first, last, step, countAt } = command.keys;
   if (first === 0) return NONE;
   if (countAt !== undefined) return countedKeys(args, first, countAt);
@@ -43,12 +43,28 @@ function countedKeys(args: readonly Buffer[], first: number, countAt: number): r
 }
 
 /** Whether the command must run alone. */
-export function isBarrier(command: Command): boolean {
+export function isBarrier(command: CommandSpec): boolean {
   return BARRIERS.has(command.name);
 }
 
+/** Whether the command runs a script or a function. */
+export function isScript({ docs, keys }: CommandSpec): boolean {
+  return keys.first !== 0 && docs.group === 'scripting';
+}
+
+/** Whether the command may change keys. Scripts do not have the flag `write`. */
+export function mayWrite(command: CommandSpec): boolean {
+  const { flags } = command;
+  return flags.includes('write') || (isScript(command) && !flags.includes('readonly'));
+}
+
+/** Whether the command names keys or is a script. A sharded channel only has the place of a key. */
+export function usesKeys({ keys, flags }: CommandSpec): boolean {
+  return keys.first !== 0 && !flags.includes('pubsub');
+}
+
 /** Whether `maxmemory` may delay or reject the command. Function libraries do not count as keys. */
-export function addsData({ flags, keys }: Command): boolean {
+export function addsData({ flags, keys }: CommandSpec): boolean {
   return keys.first !== 0 && flags.includes('denyoom');
 }
 

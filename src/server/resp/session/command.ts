@@ -3,9 +3,10 @@
 // tables.
 
 import type { Store } from '../../../node/store.ts';
-import type { EventSink } from '../notify/keyspace-events.ts';
 import { type Reply, simple } from '../protocol/reply.ts';
+import type { Turn } from './command-sequence.ts';
 import type { CommandDocs, CommandSpec, KeyPositions } from './command-spec.ts';
+import type { ProgramContext } from './program-context.ts';
 import type { RespServerInfo } from './server-state.ts';
 import type { Session } from './session.ts';
 
@@ -27,13 +28,23 @@ export interface Call {
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
-  /** Receives the command's key change events, if they must not be published immediately. */
-  readonly events?: EventSink;
+  /** Set if the command runs as a part of a transaction or script. */
+  readonly program?: ProgramContext | undefined;
+  /** Set if earlier commands of the connection may still be on their way to the leader. */
+  readonly turn?: Turn | undefined;
   /** Whether the client caches what it reads and must be notified of changes (CLIENT TRACKING). */
   readonly isTracked?: boolean;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
   readonly usage?: { valueBytes: number };
 }
+
+/** The result of a command lookup; command-table.ts has the implementation. */
+export type Found =
+  | { readonly kind: 'command'; readonly command: Command }
+  | { readonly kind: 'unknown-command' }
+  | { readonly kind: 'unknown-subcommand'; readonly parent: Command };
+
+export type FindCommand = (words: readonly Buffer[]) => Found;
 
 export interface CommandEntry extends Command {
   readonly keys: KeySpec;

@@ -3,7 +3,7 @@
 
 import type { ChannelUse, CommandUse, Denial, KeyUse, Rights } from '../../../access/rights.ts';
 import type { ByteSpan } from '../../../base/bytes.ts';
-import type { DeniedIn } from '../../access/access-log.ts';
+import type { Denied, DeniedIn } from '../../access/access-log.ts';
 import type { Scope } from '../notify/channels.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { PlainName } from '../protocol/resp-parser.ts';
@@ -60,18 +60,23 @@ export function findAndLogDenial(
   call: Call,
   context?: DeniedIn,
 ): Denial | undefined {
-  const { server, session } = call;
-  const { name, rights } = session.account;
-  const denial = findDenial(rights, command, call);
+  const { program, session } = call;
+  const denial = findDenial(session.account.rights, command, call);
   if (denial === undefined) return undefined;
-  server.access.denials.add({
-    reason: denial.kind,
-    context: context ?? (session.transaction === undefined ? 'toplevel' : 'multi'),
-    object: denial.kind === 'command' ? command.name : denial.name.toString('latin1'),
-    name,
-    client: clientLine(session, server.clock.monotonicMs()).trimEnd(),
-  });
+  const where = context ?? (session.transaction === undefined ? 'toplevel' : 'multi');
+  const object = denial.kind === 'command' ? command.name : denial.name.toString('latin1');
+  if (program !== undefined) program.journal.add(['denied', denial.kind, where, object]);
+  else logDenial(call, { reason: denial.kind, context: where, object });
   return denial;
+}
+
+/** Records for ACL LOG that the connection's user was denied something. */
+export function logDenial(
+  { server, session }: Call,
+  denied: Omit<Denied, 'name' | 'client'>,
+): void {
+  const client = clientLine(session, server.clock.monotonicMs()).trimEnd();
+  server.access.denials.add({ ...denied, name: session.account.name, client });
 }
 
 /**

@@ -2,6 +2,7 @@
 // (SLOWLOG), hot keys, command monitors (MONITOR), and client pauses (CLIENT PAUSE).
 
 import type { Clock } from '../../../host/host.ts';
+import { mayWrite } from './command-keys.ts';
 import type { CommandSpec } from './command-spec.ts';
 import { HotKeys } from './hot-keys.ts';
 import { RateMeter } from './rate-meter.ts';
@@ -30,8 +31,6 @@ const SAMPLED_US_MIN = 1_000;
 const MONITORED_BYTES_MAX = 256 * 1024;
 const REDACTED = Buffer.from('(redacted)');
 const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass)$/i;
-/** Script commands, which may write although they do not have the `write` flag. */
-const SCRIPTS = ['eval', 'evalsha', 'fcall'];
 
 export class SlowLog {
   /** The threshold in microseconds; a negative number disables the log. */
@@ -178,11 +177,7 @@ function mustWait(command: CommandSpec, { transaction }: Session, { isForWrites 
   if (transaction === undefined) return !isForWrites || mayWrite(command);
   // Commands between MULTI and EXEC are only queued, and must keep their order.
   if (command.name !== 'exec') return false;
-  return !isForWrites || transaction.commands.some((queued) => mayWrite(queued.command));
-}
-
-function mayWrite({ flags, name }: CommandSpec): boolean {
-  return flags.includes('write') || SCRIPTS.includes(name);
+  return !isForWrites || transaction.usedCommands.values().some(mayWrite);
 }
 
 /**

@@ -5,6 +5,8 @@ import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { UNSUPPORTED_PREFIX } from '../protocol/missing-commands.ts';
 import { error, isError, type Reply, simple } from '../protocol/reply.ts';
+import { keysOf, usesKeys } from './command-keys.ts';
+import { CommandList } from './command-list.ts';
 import type { CommandSpec } from './command-spec.ts';
 
 export interface QueuedCommand {
@@ -16,7 +18,7 @@ export interface QueuedCommand {
 export interface WatchedKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** The key's version; see versionOf() in staged-store.ts. */
+  /** The key's version; see versionOf() in transactions/key-version.ts. */
   readonly version: string;
   /**
    * The key's context at the time of WATCH. It reveals a value that was created and deleted since.
@@ -38,17 +40,26 @@ const QUEUED = simple('QUEUED');
 const FULL = error(
   'ERR the commands since MULTI use too much memory: send them in several transactions',
 );
-/** Memory overhead of a queued argument, in addition to its bytes. */
+/** Memory overhead of an argument that is kept as a Buffer, in addition to its bytes. */
 const ARGUMENT_BYTES = 150;
-/** Maximum number of words in one transaction, because EXEC scans them without pausing. */
-export const QUEUED_WORDS_MAX = 200_000;
+/** The size of a length in a CommandList, with some room for its growth. */
+const LENGTH_BYTES = 8;
+/**
+ * Maximum number of words in one transaction: 100,000 commands such as `SET key value EX 60 NX`.
+ * The leader executes nothing else during a transaction, and needs a few seconds for this many.
+ */
+export const QUEUED_WORDS_MAX = 600_000;
 const TOO_MANY_WORDS = error(
   `ERR the commands since MULTI have more than ${QUEUED_WORDS_MAX} words: send them in several ` +
     'transactions [VALUE_TOO_LARGE]',
 );
 
 export class OpenTransaction {
-  readonly commands: QueuedCommand[] = [];
+  /** The commands for the leader, with a placeholder for each of `localCommands`. */
+  readonly commands = new CommandList();
+  /** The commands without keys, which this node runs itself. */
+  readonly localCommands: QueuedCommand[] = [];
+  readonly usedCommands = new Set<CommandSpec>();
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
   /**
@@ -72,13 +83,19 @@ export class OpenTransaction {
       this.isBroken = true;
       return TOO_MANY_WORDS;
     }
-    const bytes = args.reduce((sum, { length }) => sum + length + ARGUMENT_BYTES, 0);
+    const isLocal = !usesKeys(command);
+    const overhead = isLocal ? ARGUMENT_BYTES : LENGTH_BYTES;
+    const bytes = args.reduce((sum, { length }) => sum + length + overhead, 0);
     if (!this.#memory.take(bytes)) {
       this.isBroken = true;
       return FULL;
     }
     this.#bytes += bytes;
-    this.commands.push({ command, args: args.map((word) => Buffer.from(word)) });
+    this.usedCommands.add(command);
+    if (isLocal) {
+      this.localCommands.push({ command, args: args.map((word) => Buffer.from(word)) });
+      this.commands.add([], []);
+    } else this.commands.add(args, keysOf(command, args));
     return QUEUED;
   }
 

@@ -1,13 +1,14 @@
 // Runs the handler of a command and records the call for INFO commandstats, LATENCY HISTOGRAM,
 // SLOWLOG and MONITOR. Commands from clients, transactions and scripts all pass through here;
-// commands that are rejected or only queued do not.
+// commands that are rejected or only queued do not. Inside a program the record goes into the
+// journal, and reaches the statistics after the commit.
 
 import { isError, type Reply } from '../protocol/reply.ts';
-import { StagedStore } from '../transactions/staged-store.ts';
 import type { Call, Command } from './command.ts';
 import { keysOf } from './command-keys.ts';
-import { callsOf, countTime, isNextTimed, type RespCounters } from './counters.ts';
+import { CALLS_PER_TIMED, callsOf, countTime, isNextTimed, type RespCounters } from './counters.ts';
 import { monitorLine } from './diagnostics.ts';
+import type { Journal } from './journal.ts';
 
 export type Caller = 'client' | 'transaction' | 'script';
 
@@ -26,8 +27,6 @@ const NOT_TOUCHING = new Set([
   ...['object|encoding', 'object|freq', 'object|idletime', 'object|refcount', 'memory|usage'],
   ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro', 'spublish', 'ssubscribe'],
 ]);
-/** Maximum MONITOR output that one transaction or script buffers until it commits. */
-const HELD_BYTES_MAX = 16 * 1024 * 1024;
 /** Maximum number of keys of one command that statistics sample. */
 const SAMPLED_KEYS_MAX = 1_024;
 /**
@@ -35,14 +34,14 @@ const SAMPLED_KEYS_MAX = 1_024;
  */
 const ERROR_WORDS_MAX = 128;
 const ERROR_WORD_BYTES_MAX = 64;
-const heldBytes = new WeakMap<StagedStore, number>();
 
 /** Runs and records a command. Errors of the handler propagate unchanged. */
 export function runRecorded(command: Command, call: Call, caller: Caller): Reply | Promise<Reply> {
-  const { args, server, session } = call;
+  const { args, program, server, session } = call;
+  if (program !== undefined) return runJournaled(command, call, caller, program.journal);
   const { clock, counters, diagnostics } = server;
   const isShownFirst = !diagnostics.hasMonitors || !SHOWN_AFTERWARDS.has(command.name);
-  if (isShownFirst) showToMonitors(command, call, caller);
+  if (isShownFirst) showToMonitors(command, call);
   if (command.keys.first !== 0 && isNextTimed(callsOf(counters, command))) {
     for (const key of sampleKeys(command, call)) diagnostics.hotKeys.record(session.keyspace, key);
   }
@@ -59,7 +58,7 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
       countError(counters, reply.text, 1);
     }
     diagnostics.slowLog.offer(args, tookMs, session);
-    if (!isShownFirst) showToMonitors(command, call, caller);
+    if (!isShownFirst) showToMonitors(command, call);
   };
   let reply: Reply | Promise<Reply> | undefined;
   try {
@@ -73,25 +72,49 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
   }
 }
 
-/**
- * Shows a command to MONITOR clients. A transaction or script is retried after a write conflict, so
- * its commands are shown only once it has committed.
- */
-function showToMonitors(command: Command, call: Call, caller: Caller): void {
-  const { args, server, session, store } = call;
+/** Runs a command of a program, and records it like runRecorded(), but in the journal. */
+function runJournaled(
+  command: Command,
+  call: Call,
+  caller: Caller,
+  journal: Journal,
+): Reply | Promise<Reply> {
+  const { args, server, session } = call;
+  const { clock, random } = server;
+  const { monitoredAddress, slowerThanUs } = journal.options;
+  if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
+    const from = `${session.keyspace} ${caller === 'script' ? 'lua' : monitoredAddress}`;
+    journal.addMonitorLine(monitorLine(args, from, clock.wallMs()));
+  }
+  if (command.keys.first !== 0 && random.u32() % CALLS_PER_TIMED === 0) {
+    for (const key of sampleKeys(command, call)) journal.add(['hot', key]);
+  }
+  if (call.store.limits.isOn) touchKeys(command, call);
+  const fromMs = clock.monotonicMs();
+  /** `reply` is undefined if the handler has thrown. */
+  const finish = (reply?: Reply) => {
+    const tookUs = Math.round((clock.monotonicMs() - fromMs) * 1_000);
+    journal.add(['call', command.name, tookUs, reply === undefined || isError(reply) ? 1 : 0]);
+    if (reply !== undefined && isError(reply) && !reply.isCounted)
+      journal.add(['error', reply.text]);
+    if (slowerThanUs >= 0 && tookUs >= slowerThanUs) journal.add(['slow', args, tookUs]);
+  };
+  let reply: Reply | Promise<Reply> | undefined;
+  try {
+    reply = command.run?.(call) ?? null;
+    return reply;
+  } finally {
+    if (reply instanceof Promise) reply.then(finish, () => finish());
+    else finish(reply);
+  }
+}
+
+function showToMonitors(command: Command, { args, server, session }: Call): void {
   const { diagnostics, clock } = server;
   if (!diagnostics.hasMonitors || command.flags.includes('admin')) return;
-  const from = `${session.keyspace} ${caller === 'script' ? 'lua' : session.remoteAddress}`;
-  if (!(store instanceof StagedStore)) {
-    diagnostics.show(monitorLine(args, from, clock.wallMs()));
-    return;
-  }
-  const before = heldBytes.get(store) ?? 0;
-  if (before > HELD_BYTES_MAX) return;
-  const line = monitorLine(args, from, clock.wallMs());
-  heldBytes.set(store, before + line.length);
-  const rest = before + line.length > HELD_BYTES_MAX ? ' "... (more commands)"' : '';
-  store.afterCommit.push(() => diagnostics.show(line + rest));
+  diagnostics.show(
+    monitorLine(args, `${session.keyspace} ${session.remoteAddress}`, clock.wallMs()),
+  );
 }
 
 /** Records the use of the keys of a command, for eviction. */

@@ -1,6 +1,7 @@
 // Lets a long loop share the event loop: after a few milliseconds of work it waits for the next
 // tick, so that other clients and the heartbeats of other nodes are served in between.
 
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Clock } from '../../../host/host.ts';
 
 /** Length of a time slice, after which long-running work yields to the event loop. */
@@ -35,6 +36,26 @@ export class TimeSlices {
     return this.#tick;
   }
 
+  /** Visits the items in order. Returns a promise only if a visit does or a slice is used up. */
+  forEach<Item>(
+    items: Iterable<Item>,
+    visit: (item: Item) => MaybePromise<void>,
+  ): MaybePromise<void> {
+    const iterator = items[Symbol.iterator]();
+    const advance = (): Promise<void> | undefined => {
+      for (let step = iterator.next(); !step.done; step = iterator.next()) {
+        const visiting = visit(step.value);
+        const waiting =
+          visiting instanceof Promise ? visiting.then(() => this.next()) : this.next();
+        if (waiting !== undefined) return waiting;
+      }
+      return undefined;
+    };
+    return advance()?.then(async () => {
+      for (let waiting = advance(); waiting !== undefined; waiting = advance()) await waiting;
+    });
+  }
+
   /** Like Array.filter, but waits for the next tick whenever the slice is used up. */
   async filter<Item>(items: Iterable<Item>, isWanted: (item: Item) => boolean): Promise<Item[]> {
     const wanted: Item[] = [];
@@ -59,8 +80,8 @@ export class TickWorkQuota {
   #tickEnd: Promise<void> | undefined;
 
   /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
-  async run<Result>(clock: Clock, work: () => Promise<Result>): Promise<Result> {
-    while (this.#workedMs >= SLICE_MS) {
+  run<Result>(clock: Clock, work: () => MaybePromise<Result>): MaybePromise<Result> {
+    if (this.#workedMs >= SLICE_MS) {
       this.#tickEnd ??= new Promise((resolve) => {
         clock.atTickEnd(() => {
           this.#workedMs = 0;
@@ -68,11 +89,13 @@ export class TickWorkQuota {
           resolve();
         });
       });
-      await this.#tickEnd;
+      return this.#tickEnd.then(() => this.run(clock, work));
     }
     const sinceMs = clock.monotonicMs();
-    const result = work();
-    this.#workedMs += clock.monotonicMs() - sinceMs;
-    return result;
+    try {
+      return work();
+    } finally {
+      this.#workedMs += clock.monotonicMs() - sinceMs;
+    }
   }
 }

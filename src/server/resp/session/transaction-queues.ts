@@ -1,4 +1,5 @@
-// Queues the transactions of one slot on this node, so that they do not conflict with each other.
+// What the transactions and scripts of all connections share: memory, processor time, and queues for
+// work that must not run concurrently.
 
 import { fitToHeap, SharedBudget } from '../protocol/limits.ts';
 import { TickWorkQuota } from './time-slices.ts';

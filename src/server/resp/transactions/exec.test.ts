@@ -1,12 +1,15 @@
 import { equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Store } from '../../../node/store.ts';
 import { SharedBudget } from '../protocol/limits.ts';
+import { sha1Of } from '../scripts/script-cache.ts';
 import { forgetTransaction, QUEUED_WORDS_MAX } from '../session/open-transaction.ts';
 import { shown, TestConnection } from '../test-connection.ts';
+import { NodeStore } from '../test-node-store.ts';
 import { TestStore } from '../test-store.ts';
 
-function connect() {
-  const client = new TestConnection(new TestStore());
+function connect(store: Store = new TestStore()) {
+  const client = new TestConnection(store);
   const run = async (line: string) => String(shown(await client.run(line)));
   return { client, sendRequest: run };
 }
@@ -18,14 +21,14 @@ test('a transaction is limited in words, however short they are', async () => {
   const words = [Buffer.from('EXISTS')].concat(Array(QUEUED_WORDS_MAX - 2).fill(word));
   equal(shown(await client.runWords(words)), '+QUEUED');
   equal(await run('PING'), '+QUEUED');
-  match(await run('PING'), /more than 200000 words/);
+  match(await run('PING'), /more than 600000 words/);
   match(await run('EXEC'), /^-EXECABORT/);
   equal(client.server.transactions.memory.bytes, 0);
 });
 
 for (const [unit, command] of [
   ['bytes', 'GET a'],
-  ['items', 'COMMAND DOCS'],
+  ['items', `MGET${' b'.repeat(2_600)}`],
 ] as const) {
   test(`a transaction whose replies have too many ${unit} changes nothing`, async () => {
     const { client, sendRequest: run } = connect();
@@ -37,6 +40,40 @@ for (const [unit, command] of [
     equal(await run('EXISTS {a}b'), '0');
   });
 }
+
+test('the replies of commands without keys are dropped beyond the limit', async () => {
+  const { sendRequest: run } = connect();
+  await run('MULTI');
+  await run('SET a 1');
+  for (let count = 0; count < 200; count++) await run('COMMAND DOCS');
+  match(await run('EXEC'), /^\+OK,.*was executed, but its reply was dropped.*\[VALUE_TOO_LARGE\]$/);
+  equal(await run('GET a'), '1');
+});
+
+test('commands without keys run in their places, and SCRIPT LOAD before its EVALSHA', async () => {
+  const { client, sendRequest: run } = connect();
+  const sha = sha1Of(Buffer.from('return 7'));
+  const lines = [
+    'ECHO x',
+    'INCR a',
+    'SCRIPT LOAD "return 7"',
+    `EVALSHA ${sha} 0`,
+    'CLIENT SETNAME n',
+  ];
+  for (const line of ['MULTI', ...lines]) await run(line);
+  equal(await run('EXEC'), `x,1,${sha},7,+OK`);
+  equal(client.session.name, 'n');
+});
+
+test('with redirect = "moved", a transaction or script stays in one slot', async () => {
+  const { client, sendRequest: run } = connect();
+  client.server.redirect = 'moved';
+  client.session.isHttp = true;
+  for (const line of ['MULTI', 'SET a 1', 'SET b 1']) await run(line);
+  match(await run('EXEC'), /^-CROSSSLOT .*"moved"/);
+  match(await run(`EVAL "redis.call('SET', 'a', 1) redis.call('GET', 'b')" 1 a`), /^-CROSSSLOT/);
+  equal(await run('EXISTS a b'), '0');
+});
 
 test('watched keys count toward the memory of the node until they are released', async () => {
   const { client, sendRequest: run } = connect();
@@ -58,11 +95,11 @@ test('watched keys count toward the memory of the node until they are released',
 });
 
 test('short commands that create large values end a transaction before the commit', async () => {
-  const { sendRequest: run } = connect();
+  const { sendRequest: run } = connect(new NodeStore());
   await run('MULTI');
   for (let key = 0; key < 500; key++) await run(`SETRANGE {a}${key} 16000000 x`);
   // After these deletes, the remaining writes would be small enough to commit.
   for (let key = 1; key < 500; key++) await run(`DEL {a}${key}`);
-  match(await run('EXEC'), /^-ERR a transaction or script holds values of more than/);
+  match(await run('EXEC'), /^-ERR a transaction or script writes more than/);
   equal(await run('EXISTS {a}0'), '0');
 });

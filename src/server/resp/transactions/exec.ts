@@ -1,130 +1,86 @@
-// EXEC: runs the queued commands and commits their changes atomically.
+// EXEC: runs the queued commands atomically. Commands without keys, such as PUBLISH or CLIENT
+// SETNAME, concern the client's own node, so that node runs them in order after the commit.
 
-import { KvorumError } from '../../../base/errors.ts';
-import { slotOf } from '../../../ring/slot.ts';
-import { replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
-import { bytesOf, collectReply, error, type Reply } from '../protocol/reply.ts';
-import type { Call } from '../session/command.ts';
-import { addsData, keysOf } from '../session/command-keys.ts';
-import { checkPermission } from '../session/denials.ts';
+import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { OUT_OF_MEMORY } from '../../../node/store.ts';
+import { replyOfRefusal } from '../protocol/error-replies.ts';
+import { error, type Reply } from '../protocol/reply.ts';
+import type { Call, Command, FindCommand } from '../session/command.ts';
+import { addsData, isScript, mayWrite } from '../session/command-keys.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
-import { runRecorded } from '../session/recorded-call.ts';
-import { TimeSlices } from '../session/time-slices.ts';
-import { atomically } from './attempts.ts';
-
-/**
- * Limits for the replies of a transaction, which are buffered until the commit and sent together.
- */
-const REPLY_BYTES_MAX = 128 * 1024 * 1024;
-const REPLY_ITEMS_MAX = 500_000;
+import { runAtomically } from './run-atomically.ts';
+import { ReplySizes, repliesTooLarge, runQueued } from './run-commands.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
-const CROSS_SLOT = error(
-  "CROSSSLOT Keys in request don't hash to the same slot (a transaction changes keys of one " +
-    'slot, such as {user1}:name and {user1}:mail; nothing was done)',
-);
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
+const REPLY_DROPPED = replyOfRefusal(
+  repliesTooLarge('This command was executed, but its reply was dropped.'),
+);
 
-/** Runs EXEC. Rejects with the errors of Store.get and Store.transact. */
+export interface ClosedTransaction {
+  readonly transaction: OpenTransaction;
+  readonly watched: readonly WatchedKey[];
+}
+
+/** Runs EXEC. Rejects with the errors of Programs.submit and Store.get. */
 export async function exec(
   call: Call,
-  { commands, isBroken, unsupportedError }: OpenTransaction,
-  watched: readonly WatchedKey[],
+  find: FindCommand,
+  { transaction, watched }: ClosedTransaction,
 ): Promise<Reply> {
-  if (isBroken) return error(`${ABORTED} ${unsupportedError}`.trimEnd());
+  const { commands, localCommands } = transaction;
+  if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
   const { keyspace } = call.session;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
-  const commandKeys = commands.flatMap((each) => {
-    return isMessage(each) ? [] : keysOf(each.command, each.args);
-  });
-  const keys = [...commandKeys, ...watched.map(({ key }) => key)];
-  const [first] = keys;
-  if (first === undefined) return publish(call, commands, await runAll(call, commands));
-  const slot = slotOf(first);
-  if (keys.some((key) => slotOf(key) !== slot)) return CROSS_SLOT;
+  for (const { key } of watched) commands.declare(key);
+  const used = [...transaction.usedCommands];
   const { limits } = call.store;
-  if (!limits.hasRoom(keyspace) && commands.some(({ command }) => addsData(command))) {
-    const refusal = await limits.awaitRoom(keyspace);
-    if (refusal !== undefined) return replyOfRefusal(refusal);
-  }
-  return atomically(call, {
-    keyspace,
-    slot,
-    keys,
-    watched,
-    run: (staged) => runAll(staged, commands),
-    finish: (replies) => publish(call, commands, replies as readonly Reply[]),
+  const needsRoom = used.some((each) => addsData(each) || (isScript(each) && mayWrite(each)));
+  const refusal =
+    !needsRoom || limits.hasRoom(keyspace) ? undefined : await limits.awaitRoom(keyspace);
+  // As in Redis, each script decides whether it can run without memory.
+  const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
+  if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
+  const local = new LocalCommands(call, localCommands);
+  if (used.some(isScript)) await local.loadScripts();
+  return await runAtomically(call, find, {
+    commands,
+    isReadOnly: !used.some(mayWrite),
+    isOutOfMemory,
+    mayPublish: used.some(isScript),
+    transaction: { watched, runLocal: () => local.runNext() },
   });
 }
 
-/** Runs the queued commands. As in Redis, an error in one command does not stop the others. */
-async function runAll(call: Call, commands: readonly QueuedCommand[]): Promise<readonly Reply[]> {
-  const replies: Reply[] = [];
-  const slices = new TimeSlices(call.server.clock);
-  let [bytes, items] = [0, 0];
-  for (const each of commands) {
-    const reply = isMessage(each) ? null : await run(call, each);
-    replies.push(reply);
-    bytes += bytesOf(reply);
-    items += countItems(reply);
-    if (bytes > REPLY_BYTES_MAX || items > REPLY_ITEMS_MAX) throw repliesTooLarge();
-    await slices.next();
+/** The commands of a transaction that the client's node runs itself. */
+class LocalCommands {
+  readonly #call: Call;
+  readonly #commands: readonly QueuedCommand[];
+  readonly #sizes = new ReplySizes();
+  readonly #earlyReplies = new Map<QueuedCommand, Reply>();
+  #next = 0;
+
+  constructor(call: Call, commands: readonly QueuedCommand[]) {
+    this.#call = call;
+    this.#commands = commands;
   }
-  return replies;
-}
 
-function repliesTooLarge(): KvorumError {
-  const size = `${REPLY_BYTES_MAX} bytes or ${REPLY_ITEMS_MAX} items`;
-  const fix = 'No key was changed. Read less in one transaction.';
-  return new KvorumError('VALUE_TOO_LARGE', `the replies of EXEC have more than ${size}`, fix);
-}
-
-/** Counts the values in a reply, at all depths. */
-function countItems(reply: Reply): number {
-  return childrenOf(reply).reduce((sum: number, child) => sum + countItems(child), 1);
-}
-
-function childrenOf(reply: Reply): readonly Reply[] {
-  if (reply === null || typeof reply !== 'object' || reply instanceof Uint8Array) return [];
-  if (!('kind' in reply)) return reply;
-  return reply.kind === 'map' ? reply.entries : reply.kind === 'set' ? reply.items : [];
-}
-
-/**
- * Publishes the transaction's messages. This follows the commit, because they cannot be taken back.
- */
-async function publish(
-  call: Call,
-  commands: readonly QueuedCommand[],
-  replies: readonly Reply[],
-): Promise<Reply> {
-  if (!commands.some(isMessage)) return replies;
-  const all = [...replies];
-  const slices = new TimeSlices(call.server.clock);
-  for (const [index, each] of commands.entries()) {
-    if (isMessage(each)) all[index] = await run(call, each);
-    await slices.next();
+  /** Runs each SCRIPT LOAD before the commit, because an EVALSHA may follow it. */
+  async loadScripts(): Promise<void> {
+    for (const queued of this.#commands) {
+      if (queued.command.name !== 'script|load') continue;
+      this.#earlyReplies.set(queued, await this.#run(queued));
+    }
   }
-  return all;
-}
 
-function isMessage({ command }: QueuedCommand): boolean {
-  return command.name === 'publish' || command.name === 'spublish';
-}
+  runNext(): MaybePromise<Reply> {
+    const queued = this.#commands[this.#next++] as QueuedCommand;
+    return thenOrNow(this.#earlyReplies.get(queued) ?? this.#run(queued), (reply) => {
+      return this.#sizes.add(reply) ? reply : REPLY_DROPPED;
+    });
+  }
 
-async function run(call: Call, { command, args }: QueuedCommand): Promise<Reply> {
-  const commandCall = { ...call, args };
-  try {
-    // The user may have lost a permission since the command was queued.
-    const denied = call.session.account.mayAll
-      ? undefined
-      : checkPermission(command, commandCall, 'multi');
-    // Collect a streamed reply now, because it reads keys lazily and the next command may change
-    // them.
-    return denied ?? (await collectReply(await runRecorded(command, commandCall, 'transaction')));
-  } catch (thrown) {
-    const reply = replyOfThrown(thrown);
-    if (reply === undefined) throw thrown;
-    return reply;
+  #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
+    return runQueued(command as Command, { ...this.#call, args, turn: undefined });
   }
 }

@@ -4,7 +4,7 @@ import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { GetOutcome } from '../../../node/store.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
-import { versionOf } from './staged-store.ts';
+import { versionOf } from './key-version.ts';
 
 function found(text: string, counter: number) {
   const value = { value: Buffer.from(text), expiresAt: 0, dot: { actor: 1, counter }, time: 1 };
@@ -30,9 +30,16 @@ test('a key that was read does not expire within the transaction', async () => {
   const values = read.values.map((each) => ({ ...each, expiresAt: store.nowMs - 1_000 }));
   store.nextRead = { ...read, values };
   await run('MULTI');
-  for (const line of ['SET lock stolen NX', 'GET lock', 'APPEND lock !', 'GET lock'])
+  // The leader declines LCS, so the transaction runs on private copies.
+  for (const line of [
+    'LCS lock lock LEN',
+    'SET lock stolen NX',
+    'GET lock',
+    'APPEND lock !',
+    'GET lock',
+  ])
     await run(line);
-  equal(await run('EXEC'), ',held,5,held!');
+  equal(await run('EXEC'), '4,,held,5,held!');
 });
 
 test('a transaction whose writes are too large fails with an explanation', async () => {
@@ -42,6 +49,6 @@ test('a transaction whose writes are too large fails with an explanation', async
   };
   await run('MULTI');
   for (const key of ['{a}1', '{a}2']) await run('SET', key, 'x'.repeat(12_000_000));
-  match(await run('EXEC'), /^-ERR .* 24000008 bytes, but "default" allows 20971520 .*fewer/);
+  match(await run('EXEC'), /^-ERR .*Nothing was written.*\[VALUE_TOO_LARGE\]$/);
   equal(await run('EXISTS', '{a}1'), '0');
 });

@@ -1,0 +1,166 @@
+// Transactions, scripts and pipelines on three nodes, through a node that is not the leader as well
+// as through the leader.
+
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { SimWorld } from '../world/sim-host.ts';
+import type { RedisClient, ReplyError, Value, Word } from './redis-client.ts';
+import { RedisCluster } from './redis-cluster.ts';
+
+const world = new SimWorld(33);
+const cluster = await RedisCluster.started(world, 3);
+const clients = cluster.names.map((name) => cluster.connect(name));
+const [first, second] = clients as [RedisClient, RedisClient];
+
+const APPEND = "return redis.call('APPEND', KEYS[1], ARGV[1])";
+/** The leader declines this script, because INFO describes the client's node. */
+const DECLINED_APPEND = `redis.call('INFO', 'server') ${APPEND}`;
+
+function pipeline(client: RedisClient, commands: readonly (readonly Word[])[]): Promise<Value[]> {
+  return world.settle(Promise.all(commands.map((words) => client.send(...words))));
+}
+
+async function send(client: RedisClient, ...words: readonly Word[]): Promise<Value> {
+  return await world.settle(client.send(...words));
+}
+
+test('a pipeline keeps its order through scripts, transactions and declined scripts', async () => {
+  for (const client of clients) {
+    const key = `order:${client.node}`;
+    const steps = (letter: string): Word[][] => [
+      ['APPEND', key, letter],
+      ['EVAL', DECLINED_APPEND, 1, key, 'd'],
+      ['APPEND', key, 'a'],
+      ['EVAL', "return redis.call('APPEND', ARGV[1], 'u')", 0, key],
+      ['MGET', key, 'other'],
+      ...[['MULTI'], ['APPEND', key, 'm'], ['EXEC']],
+      ['GET', key],
+    ];
+    const replies = await pipeline(client, [['SET', key, '>'], ...steps('1'), ...steps('2')]);
+    deepEqual(replies.slice(-9), [
+      7,
+      8,
+      9,
+      10,
+      ['>1daum2dau', null],
+      'OK',
+      'QUEUED',
+      [11],
+      '>1daum2daum',
+    ]);
+  }
+});
+
+test('pipelined commands on one key share their round trips', async () => {
+  const step = [
+    ['INCR', 'n'],
+    ['GET', 'n'],
+    ['MULTI'],
+    ['INCR', 'n'],
+    ['EXEC'],
+    ['EVAL', APPEND, 1, 'n', ''],
+  ];
+  const timeOf = async (client: RedisClient, repeats: number) => {
+    const fromMs = world.nowMs;
+    await pipeline(client, Array(repeats).fill(step).flat());
+    return world.nowMs - fromMs;
+  };
+  for (const client of clients) {
+    let oneByOneMs = 0;
+    for (let count = 0; count < 20; count++) oneByOneMs += await timeOf(client, 1);
+    const togetherMs = await timeOf(client, 20);
+    ok(togetherMs < oneByOneMs / 3, `${togetherMs} ms together, ${oneByOneMs} ms one by one`);
+  }
+  equal(await send(first, 'GET', 'n'), '240');
+});
+
+test('a declined script on a busy key succeeds, and loses no write', async () => {
+  let [isFinished, count] = [false, 0];
+  const writers = clients.map(async ({ node }) => {
+    for (const client = cluster.connect(node); !isFinished; count++) {
+      await client.send('APPEND', 'busy', '.');
+    }
+  });
+  for (const client of clients) {
+    equal(typeof (await send(client, 'EVAL', DECLINED_APPEND, 1, 'busy', 's')), 'number');
+  }
+  isFinished = true;
+  await world.settle(Promise.all(writers));
+  const value = String(await send(first, 'GET', 'busy'));
+  deepEqual([value.replaceAll('.', ''), value.length], ['sss', count + 3]);
+});
+
+test("rights, statistics and subscribers are those of the client's node", async () => {
+  await send(first, 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '~mine*', '&*', '+@all');
+  await world.runFor(1_000);
+  const script =
+    "redis.call('INCR', 'mine') return {redis.call('PUBLISH', 'news', 1), redis.pcall('GET', 'yours')}";
+  for (const [index, name] of cluster.names.entries()) {
+    const [ann, admin, subscriber] = [1, 2, 3].map(() => cluster.connect(name)) as [
+      RedisClient,
+      RedisClient,
+      RedisClient,
+    ];
+    await pipeline(subscriber, [
+      ['SUBSCRIBE', 'news'],
+      ['PSUBSCRIBE', 'n*'],
+    ]);
+    await pipeline(admin, [['CONFIG', 'RESETSTAT']]);
+    const [, reply] = await pipeline(ann, [
+      ['AUTH', 'ann', 'any'],
+      ['EVAL', script, 1, 'mine'],
+    ]);
+    const [reached, denial] = reply as Value[];
+    equal(reached, 2);
+    match(String((denial as ReplyError).message), /can't access at least one of the keys/);
+    const [stats, log, value] = await pipeline(admin, [
+      ['INFO', 'commandstats'],
+      ['ACL', 'LOG'],
+      ['GET', 'mine'],
+    ]);
+    match(String(stats), /cmdstat_incr:calls=1,/);
+    match(String(log), /context,lua,object,yours,username,ann/);
+    equal(value, String(index + 1));
+    equal(subscriber.pushes.length, 2);
+    subscriber.close();
+  }
+});
+
+test('a tracking client is notified about a key that its script has not declared', async () => {
+  const client = cluster.connect('n2');
+  await pipeline(client, [
+    ['HELLO', 3],
+    ['CLIENT', 'TRACKING', 'ON'],
+  ]);
+  await send(client, 'EVAL', "return redis.call('GET', 'undeclared')", 1, 'declared');
+  await send(first, 'SET', 'undeclared', 1);
+  await world.runFor(100);
+  deepEqual(client.pushes, [['invalidate', ['undeclared']]]);
+});
+
+test('WATCH and MSETNX work across slots', async () => {
+  equal(await send(second, 'MSETNX', 'x', 1, 'y', 1), 1);
+  equal(await send(first, 'MSETNX', 'z', 2, 'y', 2), 0);
+  const transaction = [['MULTI'], ['INCR', 'x'], ['INCR', 'z'], ['EXEC']];
+  await send(second, 'WATCH', 'y', 'missing');
+  await send(first, 'SET', 'y', 3);
+  equal((await pipeline(second, transaction)).at(-1), null);
+  await send(second, 'WATCH', 'y', 'missing');
+  deepEqual((await pipeline(second, transaction)).at(-1), [2, 1]);
+});
+
+test('without a majority, programs are refused and say that nothing was written', async () => {
+  for (const name of ['n2', 'n3']) cluster.crash(name);
+  await world.runFor(5_000);
+  const commands = [
+    ['MULTI'],
+    ['INCR', 'x'],
+    ['EXEC'],
+    ['EVAL_RO', 'return 1', 1, 'x'],
+    ['EVAL', 'return 1', 0],
+  ];
+  const [, , exec, read, keyless] = await pipeline(first, commands);
+  match((exec as ReplyError).message, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
+  match((read as ReplyError).message, /^CLUSTERDOWN /);
+  equal(keyless, 1);
+});

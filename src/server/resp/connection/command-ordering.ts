@@ -1,0 +1,44 @@
+// Tells which commands can keep their order by going to the leader one behind the other
+// (session/command-sequence.ts), instead of waiting for the replies to earlier commands. Apart from
+// programs, such a command makes exactly one request for one key.
+
+import type { Command } from '../session/command.ts';
+
+/**
+ * `leader`: the command goes to the leader anyway. `optional`: it needs no leader, but takes that
+ * path behind other such commands. `program`: it may use any keys, or begins a transaction.
+ */
+export type Ordering = 'leader' | 'optional' | 'program';
+
+const ORDERINGS = new Map<string, Ordering>([
+  ...each('leader', 'incr decr incrby decrby incrbyfloat append setrange setbit bitfield'),
+  ...each('leader', 'setnx getset getdel getex del unlink'),
+  ...each('leader', 'expire pexpire expireat pexpireat persist'),
+  ...each('optional', 'get set setex psetex strlen getrange substr exists type'),
+  ...each('optional', 'getbit bitcount bitpos bitfield_ro ttl pttl expiretime pexpiretime'),
+  ...each('program', 'multi exec msetnx eval evalsha eval_ro evalsha_ro fcall fcall_ro'),
+]);
+/** With these options, SET depends on the previous value. */
+const DEPENDENT_OPTIONS = ['nx', 'xx', 'get', 'keepttl'];
+const OPTION_BYTES_MAX = 7;
+
+function each(ordering: Ordering, names: string): (readonly [string, Ordering])[] {
+  return names.split(' ').map((name) => [name, ordering]);
+}
+
+/** Returns undefined for a command that must wait for the earlier commands on its keys. */
+export function orderingOf({ keys, name }: Command, args: readonly Buffer[]): Ordering | undefined {
+  const ordering = ORDERINGS.get(name);
+  if (ordering === undefined || ordering === 'program') return ordering;
+  if (keys.last === -1 && args.length > 2) return undefined;
+  if (name === 'getex' && args.length === 2) return 'optional';
+  return name === 'set' && args.length > 3 ? orderingOfSet(args) : ordering;
+}
+
+function orderingOfSet(args: readonly Buffer[]): Ordering | undefined {
+  const options = args.slice(3).map((word) => {
+    return word.length > OPTION_BYTES_MAX ? '' : word.toString('latin1').toLowerCase();
+  });
+  if (options.includes('ifeq')) return undefined;
+  return options.some((option) => DEPENDENT_OPTIONS.includes(option)) ? 'leader' : 'optional';
+}

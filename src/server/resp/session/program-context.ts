@@ -1,0 +1,46 @@
+// The surroundings of a command that runs as a part of a transaction or script. transactions/
+// provides them, on the leader or on the client's own node.
+
+import type { KvorumError } from '../../../base/errors.ts';
+import type { Slot } from '../../../base/ids.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import type { GetOutcome, WriteOutcome, WriteRequest } from '../../../node/store.ts';
+import type { Journal } from './journal.ts';
+
+export interface ProgramContext {
+  readonly keys: ProgramKeys;
+  readonly journal: Journal;
+  /**
+   * Whether a command may use a worker thread or other nodes. If not, it throws DECLINED instead,
+   * because the leader executes nothing else meanwhile.
+   */
+  readonly mayWait: boolean;
+  /** Whether `maxmemory` was reached when the client's node received the program. */
+  readonly isOutOfMemory: boolean;
+  /**
+   * The 48-bit seed of `math.random` for the next script. It is the same in each run of a program,
+   * so that a repeated run uses the keys that were loaded for it.
+   */
+  seed: number;
+  /** The subscriptions on the client's node (Channels.summary()); by default those of this node. */
+  readonly subscriptions?: Buffer | undefined;
+}
+
+/** The keys of one keyspace, with the writes that the program has made so far. */
+export interface ProgramKeys {
+  wallMs(): number;
+  get(key: Buffer): MaybePromise<GetOutcome>;
+  write(request: WriteRequest): MaybePromise<WriteOutcome>;
+  /** Returns the reason why the program cannot use the slot, if any. May throw DECLINED. */
+  refusalOf(slot: Slot): KvorumError | undefined;
+  /** Returns a function that undoes the writes made after this call. */
+  checkpoint(): () => void;
+}
+
+/** Thrown to abandon a run of a program that should run on another node. */
+export const DECLINED = new Error('the program must run on another node');
+
+/** Throws DECLINED if the command is about to wait while it holds up the leader. */
+export function declineUnlessMayWait(program: ProgramContext | undefined): void {
+  if (program?.mayWait === false) throw DECLINED;
+}
