@@ -112,7 +112,7 @@ test("rights, statistics and subscribers are those of the client's node", async 
     ]);
     const [reached, denial] = reply as Value[];
     equal(reached, 2);
-    match(String((denial as ReplyError).message), /can't access at least one of the keys/);
+    match(String((denial as ReplyError).text), /can't access at least one of the keys/);
     const [stats, log, value] = await pipeline(admin, [
       ['INFO', 'commandstats'],
       ['ACL', 'LOG'],
@@ -160,7 +160,7 @@ test('without a majority, programs are refused and say that nothing was written'
     ['EVAL', 'return 1', 0],
   ];
   const [, , exec, read, keyless] = await pipeline(first, commands);
-  match((exec as ReplyError).message, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
-  match((read as ReplyError).message, /^CLUSTERDOWN /);
+  match((exec as ReplyError).text, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
+  match((read as ReplyError).text, /^CLUSTERDOWN /);
   equal(keyless, 1);
 });
