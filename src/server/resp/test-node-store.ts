@@ -42,6 +42,8 @@ export class NodeStore extends StartingStore {
   #started: Promise<Node> | undefined;
   #inFlight = 0;
   #isRunning = false;
+  /** Settles when the program ends that waits for the server's real timers or threads. */
+  #waitingProgram: Promise<unknown> | undefined;
 
   /** `settings` apply to both keyspaces. */
   constructor(settings: Partial<Keyspace> = {}) {
@@ -54,6 +56,10 @@ export class NodeStore extends StartingStore {
     super(cluster.topology, cluster.topology.members[0] as ClusterMember, () => this.nowMs);
     this.#world = world;
     this.#cluster = cluster;
+    const { setRunner } = this.programs;
+    this.programs.setRunner = (runner) => {
+      setRunner((program, execution) => this.#holdWorldDuring(runner(program, execution)));
+    };
     this.programs.submit = async (request) => {
       const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
       return injected ?? (await this.#run((node) => node.programs.submit(request)));
@@ -119,10 +125,21 @@ export class NodeStore extends StartingStore {
     }
   }
 
+  #holdWorldDuring(result: MaybePromise<Buffer>): MaybePromise<Buffer> {
+    if (!(result instanceof Promise)) return result;
+    this.#waitingProgram = Promise.allSettled([result]).then(() => {
+      this.#waitingProgram = undefined;
+    });
+    return result;
+  }
+
   async #runWorld(): Promise<void> {
     if (this.#isRunning) return;
     this.#isRunning = true;
-    while (this.#inFlight > 0) await this.#world.runUntil(() => this.#inFlight === 0);
+    while (this.#inFlight > 0) {
+      await this.#world.runUntil(() => this.#inFlight === 0 || this.#waitingProgram !== undefined);
+      await this.#waitingProgram;
+    }
     this.#isRunning = false;
   }
 

@@ -81,16 +81,14 @@ export class TickWorkQuota {
 
   /** Runs `work` once quota is available. Only the synchronous part of `work` is charged. */
   run<Result>(clock: Clock, work: () => MaybePromise<Result>): MaybePromise<Result> {
-    if (this.#workedMs >= SLICE_MS) {
-      this.#tickEnd ??= new Promise((resolve) => {
-        clock.atTickEnd(() => {
-          this.#workedMs = 0;
-          this.#tickEnd = undefined;
-          resolve();
-        });
+    this.#tickEnd ??= new Promise((resolve) => {
+      clock.atTickEnd(() => {
+        this.#workedMs = 0;
+        this.#tickEnd = undefined;
+        resolve();
       });
-      return this.#tickEnd.then(() => this.run(clock, work));
-    }
+    });
+    if (this.#workedMs >= SLICE_MS) return this.#tickEnd.then(() => this.run(clock, work));
     const sinceMs = clock.monotonicMs();
     try {
       return work();
