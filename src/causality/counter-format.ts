@@ -128,6 +128,12 @@ function readShare(r: ByteReader): Share {
 }
 
 function writeNumber(w: ByteWriter, value: bigint): void {
+  // Arithmetic on bigints allocates, and nearly all sums fit into a number.
+  const small = Number(value);
+  if (Math.abs(small) < 2 ** 51) {
+    w.varint(small < 0 ? -2 * small - 1 : 2 * small);
+    return;
+  }
   let rest = value < 0n ? -2n * value - 1n : 2n * value;
   for (; rest >= 0x80n; rest >>= 7n) w.u8(Number(rest & 0x7fn) | 0x80);
   w.u8(Number(rest));

@@ -32,6 +32,7 @@
 // Weber, Bieniusa, Poetzsch-Heffter: "The problem with embedded CRDT counters and a solution"
 // (PaPoC 2016).
 
+import { parseShortInteger } from '../base/integer64.ts';
 import { compareDots, type Dot, nodeNumberOf } from './dot.ts';
 import type { HybridTime } from './hybrid-clock.ts';
 import {
@@ -313,6 +314,8 @@ function baseOf(sibling: Sibling, shares: readonly Share[]) {
 
 export function parseIntegerValue(value: Buffer): bigint | undefined {
   if (value.length > INTEGER_BYTES_MAX) return undefined;
+  const short = parseShortInteger(value);
+  if (short !== undefined) return BigInt(short);
   const text = value.toString('latin1');
   return INTEGER.test(text) ? BigInt(text) : undefined;
 }

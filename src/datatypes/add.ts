@@ -17,8 +17,9 @@ export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefi
   if (old === undefined) return refused(NOT_AN_INTEGER);
   const sum = old + added;
   if (!isInteger64(sum)) return OVERFLOW;
-  const value = Buffer.from(String(sum));
-  return { answer: sum, next: { length: value.length, make: () => value, effect: added } };
+  const text = String(sum);
+  const make = () => Buffer.from(text, 'latin1');
+  return { answer: sum, next: { length: text.length, make, effect: added } };
 }
 
 /** Adds a floating-point number to the value. The only argument is the increment. */

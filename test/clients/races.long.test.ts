@@ -57,7 +57,7 @@ test('no acknowledged SET is undone by a command that races with it', async (t) 
     const outcome = `${reply} ${value} ${ttl > 0}`;
     if (!orders.includes(outcome)) anomalies.push(`${name} on ${key}: ${outcome}`);
   };
-  // A node grants no lease for scripts in its first seconds.
+  // Scripts need a leader, which a new cluster must elect first.
   await until('scripts run', () => runsScripts(rivals));
   let next = 0;
   const lane = async () => {

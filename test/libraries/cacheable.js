@@ -3,7 +3,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';
 import { Cacheable } from 'cacheable';
-import { unsupported, urls } from './cluster.js';
+import { urls } from './cluster.js';
 
 const [one, two] = urls.slice(0, 2).map((url) => {
   return new Cacheable({ secondary: createKeyv(url), ttl: '1m' });
@@ -14,9 +14,6 @@ await one.delete('page:1');
 equal(await one.get('page:1'), undefined);
 const square = (cache) => cache.getOrSet('square', async () => (cache === one ? 4 : 0));
 deepEqual([await square(one), await square(two)], [4, 4]);
-await unsupported('`setMany` without a cluster client', /CROSSSLOT/, async () => {
-  const failure = new Promise((resolve) => one.secondary.store.on('error', resolve));
-  await one.setMany(['a', 'b'].map((key) => ({ key, value: key })));
-  throw await failure;
-});
+await one.setMany(['a', 'b'].map((key) => ({ key, value: key })));
+deepEqual([await two.get('a'), await two.get('b')], ['a', 'b']);
 await Promise.all([one, two].map((cache) => cache.disconnect()));

@@ -2,7 +2,7 @@
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';
-import { unsupported, urls } from './cluster.js';
+import { urls } from './cluster.js';
 
 const [users, sameUsers, carts] = [
   createKeyv(urls[0], { namespace: 'users' }),
@@ -22,9 +22,8 @@ await routed.setMany(entries);
 equal(await users.get('cem'), 'cem');
 await routed.disconnect();
 const strict = createKeyv(urls[0], { throwOnErrors: true });
-await unsupported('`setMany` without a cluster client', /CROSSSLOT/, () =>
-  strict.store.setMany(entries),
-);
+await strict.store.setMany(entries);
+equal(await strict.store.get('cem'), 'cem');
 await strict.disconnect();
 await sameUsers.clear();
 equal(await users.get('ann'), undefined);

@@ -21,9 +21,7 @@ equal(
   false,
 );
 const withCause = (promise) => promise.catch(async (error) => Promise.reject(await causeOf(error)));
-await unsupported('one lock on several keys without a hash tag', /CROSSSLOT/, () => {
-  return withCause(locks[0].using(['ann', 'bob'], 30_000, async () => undefined));
-});
+equal(await withCause(locks[0].using(['ann', 'bob'], 30_000, async () => 'held')), 'held');
 const everyNode = ports.map((port) => new Redis(port));
 await unsupported('a client for each node', /applied to: 0 of the 1/, () => {
   return withCause(new Redlock(everyNode, { retryCount: 0 }).acquire(['lock:all'], 30_000));

@@ -4,7 +4,7 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { createKeyv } from '@keyv/redis';
 import { createCache } from 'cache-manager';
 import { Keyv } from 'keyv';
-import { unsupported, urls } from './cluster.js';
+import { urls } from './cluster.js';
 
 const caches = urls.slice(0, 2).map((url) => {
   return createCache({ stores: [new Keyv(), createKeyv(url)], ttl: 60_000 });
@@ -20,9 +20,6 @@ await one.set('colour', 'red');
 deepEqual(await two.mget(['colour', 'none']), ['red', undefined]);
 await one.del('colour');
 equal(await two.get('colour'), undefined);
-await unsupported('`mset` without a cluster client', /CROSSSLOT/, async () => {
-  const failure = new Promise((resolve) => one.stores[1].store.on('error', resolve));
-  await one.mset(['a', 'b'].map((key) => ({ key, value: key })));
-  throw await failure;
-});
+await one.mset(['a', 'b'].map((key) => ({ key, value: key })));
+deepEqual([await two.get('a'), await two.get('b')], ['a', 'b']);
 await Promise.all(caches.map((cache) => cache.disconnect()));

@@ -42,9 +42,8 @@ const { success, pending } = await analysed.limit('{fay}');
 await pending;
 equal(success, true);
 
-await unsupported('`slidingWindow` without a hash tag', /CROSSSLOT/, () =>
-  admitted(sliding, 'api'),
-);
+equal(await admitted(sliding, 'api'), 10);
+
 await unsupported('`tokenBucket`', /no hashes/, () => {
   return admitted({ limiter: Ratelimit.tokenBucket(5, WINDOW, 10) }, 'gus');
 });

@@ -148,11 +148,10 @@ describe('a transaction', () => {
     assert.equal(all[6], '*0');
   });
 
-  it('with keys of several slots is rejected as a whole', async () => {
+  it('with keys of several slots is executed', async () => {
     const lines = ['SET a 1', 'MULTI', 'SET a 2', 'SET b 2', 'EXEC', 'GET a'];
     const ours = await replies(kvorum.info.port, lines);
-    assert.match(ours[4] as string, /^-CROSSSLOT Keys in request don't hash to the same slot/);
-    assert.deepEqual(ours.slice(5), ['$1', '1']);
+    assert.deepEqual(ours.slice(4), ['*2', '+OK', '+OK', '$1', '2']);
   });
 
   it('keeps the order of its commands, and RESET ends it, as in redis-server', async () => {

@@ -140,7 +140,7 @@ function addCommands(scope: FastifyInstance, routes: RedisRoutes): void {
   const transaction = {
     ...pipeline,
     operationId: 'runRedisTransaction',
-    summary: 'Run several Redis commands as one transaction, on keys of one slot',
+    summary: 'Run several Redis commands as one transaction',
   };
   add(`${PREFIX}/multi-exec`, transaction, (_, reply) => routes.runTransaction(reply));
   const byPath = { schema: { hide: true }, ...options };

@@ -13,6 +13,7 @@ const ROW = {
 } as const;
 
 function stepRow(name: string, increment: string, summary: string): Row {
+  const words = [Buffer.from(increment)];
   return {
     ...ROW,
     name,
@@ -21,7 +22,7 @@ function stepRow(name: string, increment: string, summary: string): Row {
     summary,
     since: '1.0.0',
     run(call) {
-      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', [Buffer.from(increment)]);
+      return new KeyAccess(call).edit(call.args[1] as Buffer, 'add', words);
     },
   };
 }
