@@ -19,7 +19,6 @@ import {
 import { closed, hasEarlierIncarnations } from './pruning.ts';
 import { EMPTY_OBJECT, keepLatest, mergeObjects, writeSibling } from './siblings.ts';
 import type { Sibling, StoredObject } from './stored-object.ts';
-import { successorOf } from './successor.ts';
 import {
   CUT,
   cutOf,
@@ -180,7 +179,7 @@ function successor(known: PlainObject | undefined, put: PlainPut): Buffer | unde
 function putOf({ actor, counter }: Dot, time: number, value: Buffer, expiresAt = 0): PlainPut {
   const padded = Buffer.concat([Buffer.from('<'), value, Buffer.from('>')]);
   const span = { value: padded, valueFrom: 1, valueLength: value.length };
-  return { isDelete: false, actor, counter, time, expiresAt, ...span };
+  return { actor, counter, time, expiresAt, ...span };
 }
 
 /** Returns the expected encoding of the object after the put, computed with siblings.ts. */
@@ -280,30 +279,6 @@ for (const rule of RULES) {
     });
     fc.assert(property, { numRuns: 1_000 });
     assert.ok(plain > all / 2, `${plain} of ${all} successors took the fast path`);
-  });
-
-  test(`rule ${rule.name}: a tombstone encodes the same as a blind delete`, () => {
-    let count = 0;
-    const origins = fc.option(fc.record({ age: fc.nat(5), node: fc.constantFrom(0, ...NUMBERS) }));
-    const property = fc.property(anySteps, anyScale, fc.nat(12), origins, (steps, scale, t, o) => {
-      for (const { object, actor, counter } of run(steps, scale, rule).replicas) {
-        const [value] = object.siblings;
-        if (!isPlain(object) || value === undefined || value.isTombstone) continue;
-        const origin = o ? { time: Math.max(0, value.time - o.age), node: o.node } : undefined;
-        const known = { context: object.context, siblings: [{ ...value, origin }] };
-        const [dot, time] = [{ actor, counter: counter + 1 }, scale.time + t];
-        assert.ok(read(before, encodeObject(known)));
-        const bytes = successor(before, { ...putOf(dot, time, NO_VALUE), isDelete: true });
-        if (bytes === undefined) continue;
-        const write = { dot, time, expiresAt: 0, isTombstone: true, value: NO_VALUE };
-        const options = { keepsLatest: rule.name === 'latest', mayCount: false, purgedTime: 0 };
-        const sibling = successorOf(known, write, { ...options, order: 'blind-delete', nowMs: 0 });
-        assert.deepEqual(bytes, encodeObject(writeSibling(known, known.context, sibling)));
-        count += 1;
-      }
-    });
-    fc.assert(property, { numRuns: 200 });
-    assert.ok(count > 100, `${count} tombstones`);
   });
 
   test(`rule ${rule.name}: an absent key behaves like its purge watermark`, () => {

@@ -318,11 +318,6 @@ export class PlainObject {
 
 /** A put that replaces all known versions of the key. One instance is reused for many puts. */
 export interface PlainPut {
-  /**
-   * Whether to write a tombstone over a live value instead, with the order `blind-delete`
-   * (successor.ts).
-   */
-  isDelete: boolean;
   actor: Actor;
   counter: number;
   time: HybridTime;
@@ -356,15 +351,14 @@ export function writeSuccessor(
 ): number {
   assert(at + successorBytesMax(before, put) <= target.length, 'there is room for the successor');
   const { actor, counter } = put;
-  target[at] = put.isDelete ? ORIGIN_FORMAT : FORMAT;
+  target[at] = FORMAT;
   if (before === undefined) {
-    assert(!put.isDelete, 'a blind delete requires an existing value');
     target[at + 1] = 1;
     const contextEnd = writeEntry(target, at + ENTRIES_FROM, actor, counter, 0);
     return writeSibling(target, contextEnd, 0, before, put);
   }
   if (before.hasEarlierIncarnations) return 0;
-  if (before.isCounted && (put.isDelete || !before.hasSettledCounter())) return 0;
+  if (before.isCounted && !before.hasSettledCounter()) return 0;
   if (before.time >= Number.MAX_SAFE_INTEGER) return 0;
 
   const { entryCount, actors, offsets, bytes } = before;
@@ -455,13 +449,6 @@ function writeSibling(
   target[at + 8] = low >>> 16;
   target[at + 9] = low >>> 8;
   target[at + 10] = low;
-  if (put.isDelete && before !== undefined) {
-    const isBlind = before.originTime < 0;
-    target[at + 1] = TOMBSTONE | BLIND_DELETE;
-    const end = writeVarint(target, at + 11, time - (isBlind ? before.time : before.originTime));
-    const node = isBlind ? nodeNumberOf(before.dotActor as Actor) : before.originNode;
-    return writeVarint(target, end, node);
-  }
   const { expiresAt, value, valueFrom, valueLength } = put;
   const timesEnd = expiresAt === 0 ? at + 11 : writeVarint(target, at + 11, expiresAt);
   const end = writeVarint(target, timesEnd, valueLength);

@@ -4,6 +4,7 @@
 import type { MergeCounters } from '../merge/merger.ts';
 import type { FastPathCounters } from '../protocol/fast-path-counters.ts';
 import type { Admission } from '../replication/load/admission.ts';
+import type { LogCounters } from '../replication/log/log-counters.ts';
 import type { HedgeCounters } from '../replication/quorum/hedger.ts';
 import type { ReadCounters } from '../replication/quorum/quorum-reader.ts';
 import type { SyncState } from '../replication/repair/anti-entropy.ts';
@@ -25,6 +26,8 @@ export interface NodeMetrics {
   readonly reads: ReadCounters;
   readonly fastPath: FastPathCounters;
   readonly hedges: HedgeCounters;
+  readonly log: LogCounters;
+  readonly groupsLed: number;
   readonly admission: Pick<Admission, 'inFlight' | 'limit' | 'refused'>;
   readonly objects: ObjectCounters;
   readonly merges: MergeCounters;

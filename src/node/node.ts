@@ -23,12 +23,7 @@ import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
 import { SizeLimits } from '../replication/eviction/size-limits.ts';
-import {
-  Admission,
-  carriedBytesOf,
-  transactionBytes,
-  valueBytesOf,
-} from '../replication/load/admission.ts';
+import { Admission, carriedBytesOf, valueBytesOf } from '../replication/load/admission.ts';
 import { SlotTraffic } from '../replication/load/slot-traffic.ts';
 import { WriteStalls } from '../replication/load/write-stalls.ts';
 import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
@@ -80,7 +75,6 @@ import type {
   KeyFigures,
   ListRequest,
   Store,
-  TransactionRequest,
   WriteOutcome,
   WriteRequest,
 } from './store.ts';
@@ -237,7 +231,6 @@ export class Node implements Store {
       limits: this.limits,
       coordinator: this.#coordinator,
       log: replicatedLog,
-      led: this.plain.led,
       forwarded: this.plain.forwarded,
       ...{ comparison, rounds: this.#rounds },
       flushes: new FlushMember(context),
@@ -361,7 +354,6 @@ export class Node implements Store {
     const endMs = clock.monotonicMs() + requestMs;
     do await sleep(clock, LEAVE_GRACE_MS);
     while (admission.inFlight > 0 && clock.monotonicMs() < endMs);
-    await this.#coordinator.transactor.close(LEAVE_GRACE_MS);
   }
 
   get keyspaces(): readonly Keyspace[] {
@@ -402,16 +394,6 @@ export class Node implements Store {
       return { kind: outcome.kind === 'executed' ? 'ok' : outcome.kind, outcome } as const;
     });
     return outcome;
-  }
-
-  async transact(request: TransactionRequest, willRetry: boolean): Promise<WriteOutcome> {
-    const retrier = willRetry ? this.#map.selfNumber : 0;
-    const bytes = transactionBytes(request);
-    return await this.#writes.measure(bytes, () => {
-      // The changes travel in one message, and again as the intent of the transaction.
-      this.#refuseTooLarge(bytes);
-      return this.#coordinator.transact({ ...request, retrier });
-    });
   }
 
   /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */
@@ -492,6 +474,8 @@ export class Node implements Store {
       reads: this.#coordinator.reader.counters,
       hedges: this.#coordinator.hedges,
       fastPath: this.plain.counters,
+      log: this.#coordinator.log.counters,
+      groupsLed: this.#coordinator.log.groupsLed,
       admission,
       objects: replica.counters,
       merges: this.#merger.counters,

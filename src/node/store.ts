@@ -77,8 +77,6 @@ export type {
   PreparedReplies,
   PutExpiry,
   Receipt,
-  TransactionItem,
-  TransactionRequest,
   WriteOk,
   WriteOutcome,
   WriteReceipt,

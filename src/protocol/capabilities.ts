@@ -19,7 +19,7 @@ export const CAPABILITIES = {
   decrees: 2,
   /** Edits (datatypes/edit.ts) in a `coordinate-write`, values with counters, and `ask-server`. */
   edits: 3,
-  /** The requests `store-together` and `coordinate-together`. */
+  /** Requests 25 and 26, which this release refuses (retired-requests.ts). */
   transactions: 4,
   /** Frames of format 14. */
   'frame-format-14': 5,

@@ -1,11 +1,6 @@
-// The wire form of key copies in multi-key write requests.
+// The report of a replica whose copy has writes that an item of a batch does not cover.
 
 import type { VersionVector } from '../causality/version-vector.ts';
-
-export interface MultiKeyCopy {
-  readonly key: Buffer;
-  readonly object: Buffer;
-}
 
 export interface OtherCopy {
   /** Zero-based index of the item in the request. */

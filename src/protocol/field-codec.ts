@@ -6,7 +6,6 @@ import type { Actor, Dot } from '../causality/dot.ts';
 import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { SlotAt } from './addressing.ts';
 import type { OtherCopy } from './copies.ts';
-import type { TransactionItem } from './request.ts';
 
 export function writeOthers(w: ByteWriter, others: readonly OtherCopy[]): void {
   w.varint(others.length);
@@ -60,34 +59,4 @@ export function readSlot(r: ByteReader): Slot {
   const slot = r.u16();
   if (slot >= SLOT_COUNT) throw badBytes(`slot ${slot} is out of range`);
   return slot as Slot;
-}
-
-const CHANGES = ['none', 'put', 'delete'] as const;
-
-export function writeItems(w: ByteWriter, items: readonly TransactionItem[]): void {
-  w.varint(items.length);
-  for (const { key, context, change } of items) {
-    w.bytes(key);
-    writeVector(w, context);
-    w.u8(CHANGES.indexOf(change?.kind ?? 'none'));
-    if (change?.kind !== 'put') continue;
-    w.varint(change.expiresAt);
-    w.bytes(change.value);
-  }
-}
-
-/** Reads the items of a transaction. Throws BAD_BYTES if they are malformed. */
-export function readItems(r: ByteReader): TransactionItem[] {
-  const count = r.varint();
-  if (count > r.left) throw badBytes(`${count} items do not fit in ${r.left} bytes`);
-  return Array.from({ length: count }, () => {
-    return { key: r.bytes(), context: readVector(r), change: readChange(r) };
-  });
-}
-
-function readChange(r: ByteReader): TransactionItem['change'] {
-  const kind = CHANGES[r.u8()];
-  if (kind === undefined) throw badBytes('unknown change kind in a transaction');
-  if (kind === 'put') return { kind, expiresAt: r.varint(), value: r.bytes() };
-  return kind === 'none' ? undefined : { kind };
 }

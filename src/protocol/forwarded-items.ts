@@ -3,7 +3,6 @@
 //
 //   item     as in batch-items.ts; its bytes are   u8 0                            a get
 //                                                  u8 1 | f64 expiry | value       a put
-//                                                  u8 2                            a delete
 //   result   u8 0                                                      the request was not executed
 //            u8 1 | varint receipt | context                           the key is missing
 //            u8 2 | varint receipt | context | live value              the key was found
@@ -30,7 +29,7 @@ import {
 } from './outcome-codec.ts';
 import type { FastPathValue, GetOutcome, Receipt, WriteOutcome, WriteReceipt } from './request.ts';
 
-export const OPERATIONS = { get: 0, put: 1, delete: 2 } as const;
+export const OPERATIONS = { get: 0, put: 1 } as const;
 export type Operation = keyof typeof OPERATIONS;
 export const RESULTS = { notExecuted: 0, missing: 1, found: 2, written: 3 } as const;
 
@@ -44,12 +43,6 @@ export function addGetItem(items: BatchItems, key: KeySpan): void {
   items.end(at, at + 1);
 }
 
-export function addDeleteItem(items: BatchItems, key: KeySpan): void {
-  const at = items.begin(key, 1);
-  items.buffer[at] = OPERATIONS.delete;
-  items.end(at, at + 1);
-}
-
 export function addPutItem(items: BatchItems, key: KeySpan, value: FastPathValue): void {
   const at = items.begin(key, PUT_HEAD_BYTES + value.length);
   const { buffer } = items;
@@ -60,7 +53,6 @@ export function addPutItem(items: BatchItems, key: KeySpan, value: FastPathValue
 /** Returns the operation of an item, or undefined if its bytes are malformed. */
 export function readOperation({ bytes, from, length }: ByteSpan): Operation | undefined {
   if (length === 1 && bytes[from] === OPERATIONS.get) return 'get';
-  if (length === 1 && bytes[from] === OPERATIONS.delete) return 'delete';
   if (length < PUT_HEAD_BYTES || bytes[from] !== OPERATIONS.put) return undefined;
   const expiresAt = bytes.readDoubleBE(from + 1);
   return Number.isSafeInteger(expiresAt) && expiresAt >= 0 ? 'put' : undefined;

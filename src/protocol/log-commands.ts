@@ -1,7 +1,7 @@
 // The commands that a leader executes and their results, with the encoding in which `log-execute`
 // and `log-executed` carry them (log-messages.ts).
 
-import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import type { ProgramOutcome } from './execution.ts';
@@ -118,7 +118,11 @@ function readCommand(r: ByteReader): Command {
   const kind = oneOf(COMMANDS, r.u8(), 'command');
   if (kind === 'barrier') return { kind, epoch: r.varint(), above: r.varint() };
   const slot = readSlot(r);
-  if (kind === 'write') return { kind, slot, request: readWriteRequest(r) };
+  if (kind === 'write') {
+    const request = readWriteRequest(r);
+    if (request === undefined) throw badBytes('a command has a retired kind of change');
+    return { kind, slot, request };
+  }
   return kind === 'get' ? { kind, slot, key: r.bytes() } : { kind, slot, program: r.bytes() };
 }
 

@@ -16,6 +16,7 @@ const keyspace = 1 as KeyspaceNumber;
 const slot = 12_182 as Slot;
 const key = Buffer.from('foo');
 const at = { keyspace, slot, key };
+const group = { keyspace, members: [0, 2, 300] };
 const dot = { actor: actorOf(3, 9), counter: 4 };
 const context = [dot];
 const ballot = { round: 300, node: 2 ** 21 - 1 };
@@ -86,46 +87,16 @@ const REQUESTS: Request[] = [
     context: undefined,
     change: { kind: 'edit', name: 'set-bit', words: [Buffer.from('7'), Buffer.from('1')] },
   },
+  { kind: 'log-vote', ...group, term: 2 ** 27, last: 2 ** 52 },
   {
-    kind: 'coordinate-write',
-    sentMs: 1,
-    keyspace,
-    key,
-    condition: undefined,
-    returnPrevious: false,
-    w: undefined,
-    home: undefined,
-    before: undefined,
-    context: undefined,
-    change: { kind: 'put-all', value: key, others: [{ key, value: Buffer.from('v') }] },
+    ...{ kind: 'log-append', ...group, term: 7, previous: 300, maySkip: true, epoch: 4 },
+    ...{ committed: 301, settled: 300, entries: [{ position: 302, epoch: 4, items: key }] },
   },
-  {
-    kind: 'store-together',
-    keyspace,
-    slot,
-    leader: 7,
-    copies: [
-      { key, object: Buffer.from('any') },
-      { key: Buffer.from('bar'), object: Buffer.alloc(0) },
-    ],
-  },
-  {
-    kind: 'coordinate-together',
-    sentMs: 1,
-    retrier: 7,
-    keyspace,
-    home: 'east',
-    items: [
-      { key, context: [], change: { kind: 'put', value: Buffer.from('v'), expiresAt: 5 } },
-      { key: Buffer.from('bar'), context: [], change: { kind: 'delete' } },
-      { key: Buffer.from('baz'), context: [], change: undefined },
-    ],
-  },
-  { kind: 'ask-terms', keyspace, isNew: true, terms: [{ slot, term: 2 ** 28 }] },
-  { kind: 'ask-terms', keyspace, isNew: false, terms: [] },
-  { kind: 'learn-key', keyspace, slot, key, term: 300 },
-  { kind: 'keep-together', keyspace, slot, term: 7, copies: [{ key, object: Buffer.from('o') }] },
-  { kind: 'read-terms', keyspace, slots: Buffer.alloc(2_048, 0xff) },
+  { kind: 'log-check', ...group, term: 7, items: Buffer.from('any items') },
+  { kind: 'log-execute', ...group, sentMs: 2 ** 45, hops: 1, commands: Buffer.from('any') },
+  { kind: 'log-results', token: 2 ** 32 - 1 },
+  { kind: 'log-state' },
+  { kind: 'log-fence', keyspace, term: 2 ** 27 },
   { kind: 'read-clock' },
   {
     kind: 'exchange-usage',
@@ -170,9 +141,6 @@ const REQUESTS: Request[] = [
   { kind: 'store-hint', keyspace, slot, key, target: 2 ** 21 - 1, object: Buffer.from('object') },
   { kind: 'store-many', keyspace, items: Buffer.from('any items') },
   { kind: 'compare-many', keyspace, items: Buffer.from('any items') },
-  { kind: 'keep-many', keyspace, items: Buffer.from('any items') },
-  { kind: 'confirm-many', keyspace, items: Buffer.from('any items') },
-  { kind: 'lead-many', keyspace, sentMs: 1_700_000_000_000, items: Buffer.from('any items') },
   { kind: 'coordinate-many', keyspace, sentMs: 2 ** 45, items: Buffer.from('any items') },
   { kind: 'read-many', keyspace, items: Buffer.from('any items') },
   { kind: 'store-hints', keyspace, target: 2 ** 21 - 1, items: Buffer.from('any items') },
@@ -186,19 +154,13 @@ const REQUESTS: Request[] = [
 
 const REPLIES: Reply[] = [
   { kind: 'server-says', response: Buffer.from('any answer') },
-  { kind: 'terms', replies: [{ isPromised: true, term: 300, digest: { high: -1, low: 7 } }] },
-  { kind: 'promises', terms: [{ slot, term: 300 }] },
   { kind: 'clock', ms: 2 ** 45 },
-  { kind: 'kept-many', refused: [], others: [] },
-  { kind: 'kept-many', refused: [3, 300], others: [{ index: 4, context }] },
-  {
-    kind: 'led-many',
-    outcomes: [
-      undefined,
-      { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },
-      { kind: 'indeterminate', needed: 2, got: 1 },
-    ],
-  },
+  { kind: 'log-voted', term: 7, isTrusted: true, isGranted: false, leader: 0 },
+  { kind: 'log-appended', term: 7, isTrusted: false, isMatched: true, applied: 2 ** 52 },
+  { kind: 'log-checked', term: 7, isTrusted: true, count: 300, newer: key },
+  { kind: 'log-executed', term: 7, leader: undefined, token: 2 ** 32 - 1, results: key },
+  { kind: 'log-states', groups: [{ ...group, term: 7, last: 2 ** 52 }] },
+  { kind: 'log-fenced', term: 7 },
   {
     kind: 'got',
     outcome: { kind: 'missing', context, receipt: { ...receipt, durability: 'fsync', token: 9 } },
@@ -304,6 +266,27 @@ for (const reply of REPLIES) {
     assert.deepEqual(roundTrip(writeReply, readReply, reply), reply);
   });
 }
+
+/** MSETNX and the requests 25 to 33, as release 967a4e78 encodes them. */
+const RETIRED = [
+  '04010103666f6f0000000000000403666f6f0103666f6f03616e79',
+  '19012f96000000070103666f6f03616e79',
+  '1aac02000000070104656173740203666f6f00010503616e7903666f6f0002',
+  '1b0101012f96ac02',
+  '1c012f96ac0203666f6f',
+  '1d012f96ac020103666f6f03616e79',
+  '1f0103616e79',
+  '200103616e79',
+  '2101ac0203616e79',
+  `1e01${'ff'.repeat(2_048)}`,
+];
+
+test('a retired request is skipped up to the next message of its frame', () => {
+  for (const hex of RETIRED) {
+    const r = new ByteReader(Buffer.from(`${hex}2a`, 'hex'));
+    assert.deepEqual([readRequest(r), r.rest().toString('hex')], [{ kind: 'retired' }, '2a']);
+  }
+});
 
 /** The error codes in the order in which commit 6e9e787 numbers them. */
 const FIRST_CODES =

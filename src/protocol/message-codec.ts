@@ -2,6 +2,7 @@
 // byte for the kind, then the fields in the order in which they are written here. Decoded buffers
 // are views of the input.
 
+import { assert } from '../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES } from '../base/errors.ts';
 import { SLOT_COUNT } from '../base/ids.ts';
@@ -35,12 +36,10 @@ import {
 } from './consensus-messages.ts';
 import {
   oneOf,
-  readItems,
   readKeyspace,
   readMany,
   readOthers,
   readSlot,
-  writeItems,
   writeOthers,
   writeSlotAt,
 } from './field-codec.ts';
@@ -50,20 +49,13 @@ import type { ItemsRequest, Listing, Reply, Request, Sent } from './messages.ts'
 import {
   readGetOutcome,
   readLevel,
-  readOutcomes,
   readWriteOutcome,
   writeGetOutcome,
   writeLevel,
-  writeOutcomes,
   writeWriteOutcome,
 } from './outcome-codec.ts';
 import type { Change, GetRequest, KeyPosition, PutExpiry, WriteRequest } from './request.ts';
-import {
-  readTermReply,
-  readTermRequest,
-  writeTermReply,
-  writeTermRequest,
-} from './term-messages.ts';
+import { RETIRED, skipPutAll, skipRetired } from './retired-requests.ts';
 import {
   readUsageReply,
   readUsageRequest,
@@ -97,15 +89,9 @@ const REQUEST_KINDS = [
   'exchange-topology',
   'copy-slots',
   'ask-server',
-  'store-together',
-  'coordinate-together',
-  'ask-terms',
-  'learn-key',
-  'keep-together',
-  'read-terms',
-  'keep-many',
-  'confirm-many',
-  'lead-many',
+  // Kinds 25 to 33 are retired (retired-requests.ts).
+  ...([undefined, undefined, undefined, undefined, undefined] as const),
+  ...([undefined, undefined, undefined, undefined] as const),
   'read-clock',
   'reserve-stop',
   'exchange-usage',
@@ -153,10 +139,8 @@ const REPLY_KINDS = [
   'topology',
   'copies',
   'server-says',
-  'terms',
-  'promises',
-  'kept-many',
-  'led-many',
+  // Kinds 26 to 29 answered retired requests.
+  ...([undefined, undefined, undefined, undefined] as const),
   'clock',
   'reserved',
   'usage',
@@ -175,17 +159,9 @@ const REPLY_KINDS = [
 
 /** The numbers of the kinds that carry batches. */
 export const BATCH_REQUESTS = (
-  [
-    'store-many',
-    'compare-many',
-    'keep-many',
-    'confirm-many',
-    'lead-many',
-    'coordinate-many',
-    'read-many',
-  ] as const
+  ['store-many', 'compare-many', 'coordinate-many', 'read-many'] as const
 ).map((kind) => REQUEST_KINDS.indexOf(kind));
-export const BATCH_REPLIES = (['stored-many', 'compared-many', 'kept-many'] as const).map((kind) =>
+export const BATCH_REPLIES = (['stored-many', 'compared-many'] as const).map((kind) =>
   REPLY_KINDS.indexOf(kind),
 );
 
@@ -199,6 +175,7 @@ const REBUILDING = 2;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 
 export function writeRequest(w: ByteWriter, request: Request): void {
+  assert(request.kind !== 'retired', 'a retired request is never sent');
   w.u8(REQUEST_KINDS.indexOf(request.kind));
   switch (request.kind) {
     case 'store-copy':
@@ -260,9 +237,6 @@ export function writeRequest(w: ByteWriter, request: Request): void {
       return;
     case 'store-many':
     case 'compare-many':
-    case 'keep-many':
-    case 'confirm-many':
-    case 'lead-many':
     case 'coordinate-many':
     case 'store-hints':
     case 'read-many':
@@ -276,18 +250,7 @@ export function writeRequest(w: ByteWriter, request: Request): void {
     case 'ask-server':
       w.bytes(request.call);
       return;
-    case 'store-together':
-      writeMultiKeyCopies(w, request);
-      return;
-    case 'coordinate-together':
-      writeTransaction(w, request);
-      return;
-    case 'ask-terms':
-    case 'learn-key':
-    case 'keep-together':
-    case 'read-terms':
     case 'read-clock':
-      writeTermRequest(w, request);
       return;
     case 'log-vote':
     case 'log-append':
@@ -317,30 +280,6 @@ function writeItemsRequest(
   w.bytes(request.items);
 }
 
-function writeTransaction(
-  w: ByteWriter,
-  request: Extract<Request, { kind: 'coordinate-together' }>,
-): void {
-  w.varint(request.sentMs);
-  w.u32(request.retrier ?? 0);
-  w.u8(request.keyspace);
-  w.text(request.home ?? '');
-  writeItems(w, request.items);
-}
-
-function writeMultiKeyCopies(
-  w: ByteWriter,
-  request: Extract<Request, { kind: 'store-together' }>,
-): void {
-  writeSlotAt(w, request);
-  w.u32(request.leader);
-  w.varint(request.copies.length);
-  for (const { key, object } of request.copies) {
-    w.bytes(key);
-    w.bytes(object);
-  }
-}
-
 function writeReservation(
   w: ByteWriter,
   request: Extract<Request, { kind: 'reserve-stop' }>,
@@ -352,10 +291,11 @@ function writeReservation(
 }
 
 export function readRequest(r: ByteReader): Request {
-  const kind = oneOf(REQUEST_KINDS, r.u8(), 'request');
+  const number = r.u8();
+  const kind = oneOf(REQUEST_KINDS, number, 'request');
   switch (kind) {
     case undefined:
-      throw badBytes('unknown request kind');
+      return skipRetired(r, number);
     case 'store-copy':
       return { kind, ...readKeyAt(r), object: r.bytes() };
     case 'compare-digests':
@@ -380,8 +320,10 @@ export function readRequest(r: ByteReader): Request {
       return { kind, ...readKeyAt(r) };
     case 'coordinate-get':
       return { kind, ...readGetRequest(r) };
-    case 'coordinate-write':
-      return { kind, sentMs: r.varint(), ...readWriteRequest(r) };
+    case 'coordinate-write': {
+      const [sentMs, write] = [r.varint(), readWriteRequest(r)];
+      return write === undefined ? RETIRED : { kind, sentMs, ...write };
+    }
     case 'list-slots':
       return {
         kind,
@@ -398,11 +340,8 @@ export function readRequest(r: ByteReader): Request {
       return readMoveRequest(r, kind);
     case 'store-many':
     case 'compare-many':
-    case 'keep-many':
-    case 'confirm-many':
     case 'read-many':
       return { kind, keyspace: readKeyspace(r), items: r.bytes() };
-    case 'lead-many':
     case 'coordinate-many':
       return { kind, keyspace: readKeyspace(r), sentMs: r.varint(), items: r.bytes() };
     case 'store-hints':
@@ -413,29 +352,8 @@ export function readRequest(r: ByteReader): Request {
       return readConsensusRequest(r, kind);
     case 'ask-server':
       return { kind, call: r.bytes() };
-    case 'store-together':
-      return {
-        kind,
-        keyspace: readKeyspace(r),
-        slot: readSlot(r),
-        leader: r.u32(),
-        copies: readMany(r, (each) => ({ key: each.bytes(), object: each.bytes() })),
-      };
-    case 'coordinate-together':
-      return {
-        kind,
-        sentMs: r.varint(),
-        retrier: r.u32(),
-        keyspace: readKeyspace(r),
-        home: r.text() || undefined,
-        items: readItems(r),
-      };
-    case 'ask-terms':
-    case 'learn-key':
-    case 'keep-together':
-    case 'read-terms':
     case 'read-clock':
-      return readTermRequest(r, kind);
+      return { kind };
     case 'log-vote':
     case 'log-append':
     case 'log-check':
@@ -489,9 +407,6 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'wrote':
       writeWriteOutcome(w, reply.outcome);
       return;
-    case 'led-many':
-      writeOutcomes(w, reply.outcomes);
-      return;
     case 'read-copies':
       w.bytes(reply.entries);
       return;
@@ -524,11 +439,8 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
     case 'server-says':
       w.bytes(reply.response);
       return;
-    case 'terms':
-    case 'promises':
-    case 'kept-many':
     case 'clock':
-      writeTermReply(w, reply);
+      w.varint(reply.ms);
       return;
     case 'log-voted':
     case 'log-appended':
@@ -581,8 +493,6 @@ export function readReply(r: ByteReader): Reply {
       return { kind, outcome: readGetOutcome(r) };
     case 'wrote':
       return { kind, outcome: readWriteOutcome(r) };
-    case 'led-many':
-      return { kind, outcomes: readOutcomes(r) };
     case 'read-copies':
       return { kind, entries: r.bytes() };
     case 'coordinated-many':
@@ -607,11 +517,8 @@ export function readReply(r: ByteReader): Reply {
       return readMoveReply(r, kind);
     case 'server-says':
       return { kind, response: r.bytes() };
-    case 'terms':
-    case 'promises':
-    case 'kept-many':
     case 'clock':
-      return readTermReply(r, kind);
+      return { kind, ms: r.varint() };
     case 'log-voted':
     case 'log-appended':
     case 'log-checked':
@@ -674,18 +581,12 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
     w.u8(EDIT_NAMES.indexOf(change.name));
     w.varint(change.words.length);
     for (const word of change.words) w.bytes(word);
-  } else if (change.kind === 'put-all') {
-    w.bytes(change.value);
-    w.varint(change.others.length);
-    for (const { key, value } of change.others) {
-      w.bytes(key);
-      w.bytes(value);
-    }
   }
 }
 
-export function readWriteRequest(r: ByteReader): WriteRequest {
-  return {
+/** Returns undefined for the MSETNX of release 967a4e78. */
+export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
+  const options = {
     keyspace: readKeyspace(r),
     key: r.bytes(),
     condition: oneOf(CONDITIONS, r.u8(), 'condition'),
@@ -694,11 +595,12 @@ export function readWriteRequest(r: ByteReader): WriteRequest {
     home: r.text() || undefined,
     before: r.varint() || undefined,
     context: readOptionalVector(r),
-    change: readChange(r),
   };
+  const change = readChange(r);
+  return change && { ...options, change };
 }
 
-function readChange(r: ByteReader): Change {
+function readChange(r: ByteReader): Change | undefined {
   const kind = oneOf(CHANGES, r.u8(), 'change');
   if (kind === 'delete') return { kind };
   if (kind === 'expire') return { kind, expiresAt: r.varint() };
@@ -709,10 +611,7 @@ function readChange(r: ByteReader): Change {
       words: readMany(r, (each) => each.bytes()),
     };
   }
-  if (kind === 'put-all') {
-    const value = r.bytes();
-    return { kind, value, others: readMany(r, (o) => ({ key: o.bytes(), value: o.bytes() })) };
-  }
+  if (kind === 'put-all') return skipPutAll(r);
   return { kind, expiresAt: readPutExpiry(r), value: r.bytes() };
 }
 

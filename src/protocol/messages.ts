@@ -1,7 +1,7 @@
 // The messages between nodes that concern data: requests and their replies. message-codec.ts
 // defines their encoding. A message may be lost, late or duplicated, so every request is idempotent
-// except `coordinate-write`, `coordinate-many`, `coordinate-together` and `lead-many`, which are
-// never sent twice and are executed at most once.
+// except `coordinate-write`, `coordinate-many` and `log-execute`, which are never sent twice and
+// are executed at most once.
 
 import type { ErrorCode } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
@@ -11,7 +11,7 @@ import type { VersionVector } from '../causality/version-vector.ts';
 import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt, SlotAt } from './addressing.ts';
 import type { ConsensusReply, ConsensusRequest } from './consensus-messages.ts';
-import type { MultiKeyCopy, OtherCopy } from './copies.ts';
+import type { OtherCopy } from './copies.ts';
 import type { NodeDigests } from './hash-tree.ts';
 import type { LogReply, LogRequest } from './log-messages.ts';
 import type { PurgeReply, PurgeRequest, SlotWatermark } from './purge-messages.ts';
@@ -20,12 +20,11 @@ import type {
   GetRequest,
   KeyPosition,
   Receipt,
-  TransactionRequest,
   WriteOk,
   WriteOutcome,
   WriteRequest,
 } from './request.ts';
-import type { TermReply, TermRequest } from './term-messages.ts';
+import type { RetiredRequest } from './retired-requests.ts';
 import type { UsageReply, UsageRequest } from './usage-messages.ts';
 
 export type Request =
@@ -103,33 +102,6 @@ export type Request =
    */
   | { readonly kind: 'ask-server'; readonly call: Buffer }
   /**
-   * Atomically merges objects of one slot into the receiver's copies. This request and
-   * `coordinate-together` require a receiver that supports transactions. Reply: `stored-many`, once
-   * all copies are durable.
-   */
-  | (MultiKeyCopies & { readonly kind: 'store-together' })
-  /**
-   * Forwards a transaction to the leader of its slot for execution. Reply: `wrote` or `refused`.
-   */
-  | (TransactionRequest & Sent & { readonly kind: 'coordinate-together' })
-  /**
-   * Merges objects into the receiver's copies, skipping each object whose term is older than the
-   * term that the receiver has promised for its slot. This request and the following leader
-   * requests are for linearizable keyspaces, and require a receiver that has the keyspace. Reply:
-   * `kept-many`, once all copies are durable.
-   */
-  | (ItemsRequest & { readonly kind: 'keep-many' })
-  /**
-   * Confirms the sender's leadership. Each key comes with a term (term-messages.ts), and the
-   * receiver reports the keys whose slots the sender no longer leads in that term. Reply:
-   * `compared-many`.
-   */
-  | (ItemsRequest & { readonly kind: 'confirm-many' })
-  /**
-   * Forwards fast-path requests to the leader of their slots (lead-batch.ts). Reply: `led-many`.
-   */
-  | (ItemsRequest & Sent & { readonly kind: 'lead-many' })
-  /**
    * Forwards fast-path requests to a coordinator (forwarded-items.ts). Reply: `coordinated-many`.
    */
   | (ItemsRequest & Sent & { readonly kind: 'coordinate-many' })
@@ -141,7 +113,10 @@ export type Request =
   | ReservationRequest
   | UsageRequest
   | LogRequest
-  | TermRequest;
+  /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */
+  | { readonly kind: 'read-clock' }
+  /** Reply: `refused`. */
+  | RetiredRequest;
 
 /** Records that a node may stop (node/control/stop-reservations.ts). Reply: `reserved`. */
 export interface ReservationRequest {
@@ -164,15 +139,6 @@ export interface ReservationReply {
 export interface StoreRequest extends KeyAt {
   readonly kind: 'store-copy';
   readonly object: Buffer;
-}
-
-/** Copies of keys of one slot. */
-export interface MultiKeyCopies extends SlotAt {
-  readonly copies: readonly MultiKeyCopy[];
-  /**
-   * Number of the node that requests a lease on the slot (leases.ts); 0 if no lease is requested.
-   */
-  readonly leader: number;
 }
 
 /** Keys with their objects, or versions, in the format of batch-items.ts. */
@@ -372,13 +338,6 @@ export type Reply =
   | VersionReply
   | { readonly kind: 'object'; readonly object: Buffer | undefined }
   | { readonly kind: 'got'; readonly outcome: GetOutcome }
-  /**
-   * Outcomes in item order. Undefined means that the node has not executed the item and never will.
-   */
-  | {
-      readonly kind: 'led-many';
-      readonly outcomes: readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
-    }
   | CoordinatedMany
   | { readonly kind: 'read-copies'; readonly entries: Buffer }
   | { readonly kind: 'wrote'; readonly outcome: RemoteWriteOutcome }
@@ -401,7 +360,7 @@ export type Reply =
   | ReservationReply
   | UsageReply
   | LogReply
-  | TermReply
+  | { readonly kind: 'clock'; readonly ms: number }
   | Refused;
 
 export interface CopiesReply {

@@ -7,7 +7,7 @@ import { readVector, writeVector } from '../causality/version-vector.ts';
 import { type ConsistencyLevel, LEVEL_NAMES } from './consistency-level.ts';
 import { oneOf, readDot, readMany, writeDot } from './field-codec.ts';
 import type { Durability } from './keyspace.ts';
-import type { RemoteWriteOutcome, Reply } from './messages.ts';
+import type { RemoteWriteOutcome } from './messages.ts';
 import type { Progress } from './quorum-requirement.ts';
 import type { GetOutcome, LiveValue, MergeReport, Receipt } from './request.ts';
 
@@ -74,7 +74,7 @@ export function readWriteOutcome(r: ByteReader): RemoteWriteOutcome {
   return { kind, previous, dot: readDot(r), context: readVector(r), receipt: readReceipt(r) };
 }
 
-type Outcomes = Extract<Reply, { kind: 'led-many' }>['outcomes'];
+type Outcomes = readonly (GetOutcome | RemoteWriteOutcome | undefined)[];
 
 const NOT_DONE = 0;
 const GOT = 1;

@@ -114,33 +114,6 @@ export interface WriteRequest {
 }
 
 /**
- * Changes to several keys of one slot that are applied atomically, provided that none of the keys
- * has been written since it was read.
- */
-export interface TransactionRequest {
-  readonly keyspace: KeyspaceNumber;
-  /** The keys of the transaction: at least one, without duplicates. */
-  readonly items: readonly TransactionItem[];
-  /**
-   * Number of the node that will retry immediately after a write conflict; 0 if no node will retry.
-   */
-  readonly retrier?: number | undefined;
-  /** Data center of the node that received the client's request, as in WriteRequest. */
-  readonly home?: string | undefined;
-}
-
-export interface TransactionItem {
-  readonly key: Buffer;
-  /** The context of the read. */
-  readonly context: VersionVector;
-  /** Undefined if the key was only read. The expiry is in milliseconds since 1970; 0: never. */
-  readonly change:
-    | { readonly kind: 'put'; readonly value: Buffer; readonly expiresAt: number }
-    | { readonly kind: 'delete' }
-    | undefined;
-}
-
-/**
  * `absent`: only if the key has no live value (NX). `present`: only if it has one (XX).
  * `unchanged`: only if `context` covers every sibling of the key, tombstones included.
  */
@@ -153,21 +126,10 @@ export type Change =
   /** Changes the expiry of the live value (0: never, PERSIST); otherwise condition-failed. */
   | { readonly kind: 'expire'; readonly expiresAt: number }
   /**
-   * Writes this key and other keys of the same slot if all of them are absent (MSETNX). Otherwise
-   * nothing is written and the outcome is condition-failed.
-   */
-  | PutAll
-  /**
    * A read-modify-write that computes the new value from the previous value. The outcome is
    * condition-failed if there is nothing to write.
    */
   | Edit;
-
-export interface PutAll {
-  readonly kind: 'put-all';
-  readonly value: Buffer;
-  readonly others: readonly { readonly key: Buffer; readonly value: Buffer }[];
-}
 
 /**
  * Milliseconds since 1970, 0: never. `default`: the default of the keyspace. `keep`: the expiry of
@@ -228,7 +190,7 @@ export interface FastPathRequests {
   ): boolean;
   /**
    * Deletes a key, with the same contract as get(). The result is always corrected: to `ok`,
-   * without the previous value, or to `condition-failed` if the key had no value. The delete is not
+   * or to `condition-failed` if the key had no value. The delete is not
    * ordered with respect to other in-flight requests for the key.
    */
   delete(keyspace: KeyspaceNumber, key: ByteSpan, replies: PreparedReplies): boolean;

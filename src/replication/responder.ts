@@ -13,7 +13,6 @@ import type { ConsensusReply, ConsensusRequest } from '../protocol/consensus-mes
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type {
   HintRequest,
-  MultiKeyCopies,
   RemoteWriteOutcome,
   Reply,
   Request,
@@ -23,16 +22,14 @@ import type {
   Watermarks,
   WatermarksRequest,
 } from '../protocol/messages.ts';
-import type { FastPathRequests, GetOutcome, WriteOutcome } from '../protocol/request.ts';
+import type { GetOutcome, WriteOutcome } from '../protocol/request.ts';
 import type { UsageRequest } from '../protocol/usage-messages.ts';
 import { BatchResponder } from './batch/batch-responder.ts';
 import { coordinateMany, type LocalRequests } from './batch/forward-responder.ts';
-import { leadMany } from './batch/lead-batch.ts';
 import { handleDirectReads } from './batch/read-responder.ts';
 import { storeHints } from './batch/store-hints.ts';
 import type { Coordinator } from './coordinator/coordinator.ts';
-import { TermVoter } from './leader/term-voter.ts';
-import { carriedBytesOf, transactionBytes } from './load/admission.ts';
+import { carriedBytesOf } from './load/admission.ts';
 import type { ReplicatedLog } from './log/replicated-log.ts';
 import type { Comparison } from './repair/comparison.ts';
 import { handleCopySlots } from './repair/slot-copier.ts';
@@ -45,8 +42,6 @@ import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-me
 /** The components of this node that serve requests from other nodes. */
 export interface Services {
   readonly coordinator: Coordinator;
-  /** Handles fast-path requests for slots that this node leads. */
-  readonly led: FastPathRequests;
   /** Handles fast-path requests forwarded by other nodes. */
   readonly forwarded: LocalRequests;
   readonly log: ReplicatedLog;
@@ -74,13 +69,11 @@ export class Responder {
   readonly #context: ReplicationContext;
   readonly #services: Services;
   readonly #batches: BatchResponder;
-  readonly #terms: TermVoter;
 
   constructor(context: ReplicationContext, services: Services) {
     this.#context = context;
     this.#services = services;
     this.#batches = new BatchResponder(context, (request) => this.#store(request));
-    this.#terms = new TermVoter(context);
   }
 
   /**
@@ -184,24 +177,10 @@ export class Responder {
         return this.#services.reservations.respond(request);
       case 'ask-server':
         return { kind: 'server-says', response: servers.respond(request.call) };
-      case 'store-together':
-        return this.#storeTogether(request, senderNode);
-      case 'coordinate-together':
-        return admission.run('write', transactionBytes(request), () => {
-          return coordinator.transactForwarded(request, lateMs).then(wroteReply);
-        });
-      case 'keep-many':
-        return this.#terms.keepMany(request);
-      case 'confirm-many':
-        return this.#terms.confirmMany(request);
-      case 'lead-many':
-        return leadMany(this.#services.led, request);
-      case 'ask-terms':
-      case 'learn-key':
-      case 'keep-together':
-      case 'read-terms':
       case 'read-clock':
-        return this.#terms.respond(request);
+        return { kind: 'clock', ms: Math.floor(this.#context.peers.clockMs()) };
+      case 'retired':
+        return retiredReply();
       case 'count-keys':
         return admission.run('scan', 0, () => {
           return {
@@ -237,25 +216,6 @@ export class Responder {
     const { object } = request;
     const merging = stalls.run(object.length, () => replica.merge(keyspace, request, object));
     return this.#replyWhenStored(keyspace, merging);
-  }
-
-  /** Stores the copies atomically, so that either all or none of them survive a power failure. */
-  async #storeTogether(request: MultiKeyCopies, senderNode: number): Promise<Reply> {
-    const { keyspace: number, slot, copies, leader } = request;
-    const { rebuild, replica, view } = this.#context;
-    const keyspace = view.keyspace(number);
-    const at = { keyspace: number, slot };
-    const { transactor } = this.#services.coordinator;
-    if (leader !== 0 && !transactor.promise(at, leader, senderNode)) return leaseHeldReply();
-    if (rebuild.isRebuilding(at) && !view.isFilling(view.keyspace(at.keyspace), slot)) {
-      for (const { key } of copies) {
-        await this.#services.coordinator.learn(keyspace, { ...at, key });
-      }
-    }
-    const keys = copies.map(({ key }) => key);
-    const merged = await replica.together({ keyspace, slot }, keys, (turn) => turn.merge(copies));
-    await replica.whenKept(keyspace, merged);
-    return { kind: 'stored-many', others: merged.others };
   }
 
   #storeHint(request: HintRequest): MaybePromise<Reply> {
@@ -320,9 +280,9 @@ function withFixedReceipt(outcome: WriteOutcome): RemoteWriteOutcome {
   return { ...outcome, receipt: { nodes, fallbacks, durability, epoch, token } };
 }
 
-function leaseHeldReply(): Reply {
-  const why = 'another node may still be running transactions on this slot';
-  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
+function retiredReply(): Reply {
+  const why = 'this node runs a newer release, with other transactions and linearizable keyspaces';
+  return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Upgrade the remaining nodes.' };
 }
 
 function notPrimaryReply(): Reply {

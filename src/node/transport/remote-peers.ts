@@ -524,7 +524,7 @@ export class RemotePeers implements Peers, Receiver {
     const isFarBehind = epoch < map.epoch - 1;
     if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
     const isRead = request.kind === 'read-version' || request.kind === 'read-object';
-    const isCopy = request.kind === 'store-copy' || request.kind === 'store-together';
+    const isCopy = request.kind === 'store-copy';
     if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {
       // The responder rejects requests for a keyspace that only the sender has.
       const keyspace = map.topology.keyspaces.find(({ number }) => number === request.keyspace);
@@ -635,8 +635,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
 ]);
 
 const COORDINATED: ReadonlySet<Request['kind']> = new Set([
-  ...(['coordinate-get', 'coordinate-write', 'coordinate-together', 'lead-many'] as const),
-  'coordinate-many',
+  ...(['coordinate-get', 'coordinate-write', 'coordinate-many'] as const),
 ]);
 
 /** Reads of many keys, whose slots this node may have given up. */
@@ -646,13 +645,13 @@ const MULTI_KEY_READS: ReadonlySet<Request['kind']> = new Set([
 
 /** Requests that a node must not send if only the receiver takes the keyspace for linearizable. */
 const EVENTUAL_WRITES: ReadonlySet<Request['kind']> = new Set([
-  ...(['store-copy', 'store-many', 'store-hint', 'store-together'] as const),
+  ...(['store-copy', 'store-many', 'store-hint'] as const),
   ...(['store-hints', 'open-purge', 'begin-flush'] as const),
   ...(['log-vote', 'log-append', 'log-check', 'log-execute'] as const),
 ]);
 
 const BATCHES: ReadonlySet<Request['kind']> = new Set([
-  ...(['store-many', 'compare-many', 'keep-many', 'confirm-many', 'lead-many'] as const),
+  ...(['store-many', 'compare-many'] as const),
   ...(['coordinate-many', 'read-many', 'store-hints'] as const),
 ]);
 

@@ -1,4 +1,4 @@
-// The dependencies shared by a node's fast-path reads, writes and linearizable requests.
+// The dependencies shared by a node's fast-path reads, writes and deletes.
 
 import type { FastPathCounters } from '../../protocol/fast-path-counters.ts';
 import type { GetOutcome, WriteOutcome } from '../../protocol/request.ts';

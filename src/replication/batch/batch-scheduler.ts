@@ -7,17 +7,13 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GetBatch } from './get-batch.ts';
-import type { KeepBatch } from './leader-write-batch.ts';
 import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
 /** The batches that are being filled for one replica set. */
 export interface BatchQueue {
   gets: GetBatch | undefined;
-  /**
-   * The pending write batch: always a KeepBatch in a linearizable keyspace, otherwise a PutBatch.
-   */
-  puts: PutBatch | KeepBatch | undefined;
+  puts: PutBatch | undefined;
   readonly window: SendWindow;
 }
 
@@ -80,7 +76,7 @@ export class BatchScheduler {
   /** Windows with batches that may be sent at the end of this tick. */
   #due: SendWindow[] = [];
   /** Batches that accept no more requests, in send order. */
-  #full: (GetBatch | PutBatch | KeepBatch)[] = [];
+  #full: (GetBatch | PutBatch)[] = [];
   #isTickEndAwaited = false;
 
   /** `onTickEnd` runs before the batches of a tick are sent. */
@@ -262,7 +258,7 @@ function notePutsSent(window: SendWindow, count: number): void {
  * A batch can be empty because it is created for the first put of a tick, which may turn out not to
  * be batchable.
  */
-function sendUnlessEmpty(batch: GetBatch | PutBatch | KeepBatch, via: MergedRequests): void {
+function sendUnlessEmpty(batch: GetBatch | PutBatch, via: MergedRequests): void {
   if (batch.count > 0) batch.send(via);
   else batch.items.release();
 }

@@ -4,6 +4,7 @@
 //
 //   this node is a primary   local copy ──► prepared reply ──► other replicas confirm or correct
 //   it is not                forwarded to a primary, which does the above (plain-forwarder.ts)
+//   it needs a leader        passed to the replicated log (logged-requests.ts)
 //
 // A request that does not fit the fast path is declined and goes to the coordinator, for example if
 // the key has several siblings or too few replicas are alive. The fast path makes none of the
@@ -27,13 +28,14 @@ import { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
-import { LinearizableRequests } from './linearizable-requests.ts';
+import { LoggedRequests } from './logged-requests.ts';
 import { OpenPuts } from './pending-puts.ts';
-import { PlainDeletes } from './plain-deletes.ts';
 import { PlainForwarder } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';
 import { type ReplicaSet, ReplicaSets, type Rules } from './replica-sets.ts';
+
+const DELETE = { kind: 'delete' } as const;
 
 export class FastPath implements FastPathRequests {
   readonly counters = createFastPathCounters();
@@ -43,27 +45,9 @@ export class FastPath implements FastPathRequests {
   readonly #sets: ReplicaSets;
   readonly #reads: PlainReads;
   readonly #writes: PlainWrites;
-  readonly #deletes: PlainDeletes;
   readonly #forwarder: PlainForwarder;
-  readonly #linearizable: LinearizableRequests;
+  readonly #logged: LoggedRequests;
   readonly #key = new KeySpan();
-  /** Accepts requests in a linearizable keyspace, but only for slots that this node leads. */
-  readonly led: FastPathRequests = {
-    get: (keyspace, span, replies) => {
-      const rules = this.#sets.rulesOf(keyspace);
-      if (this.#declineReason(rules, 'read') !== undefined) return false;
-      const key = this.#locate(keyspace, span);
-      return this.#linearizable.getLed(rules, key, replies) && this.#recordTraffic(key);
-    },
-    put: (keyspace, span, value, replies) => {
-      const rules = this.#sets.rulesOf(keyspace);
-      if (this.#declineReason(rules, 'write') !== undefined) return false;
-      const key = this.#locate(keyspace, span);
-      return this.#linearizable.putLed(rules, key, value, replies) && this.#recordTraffic(key);
-    },
-    delete: () => false,
-    load: () => undefined,
-  };
   /** Accepts the requests that another node has forwarded and admitted as a batch. */
   readonly forwarded: LocalRequests = {
     get: (key, replies) => {
@@ -76,21 +60,13 @@ export class FastPath implements FastPathRequests {
       if (set === undefined || set.rules.w === undefined) return false;
       return this.#writes.put(set, key, value, replies) && this.#recordTraffic(key);
     },
-    delete: (key, replies) => {
-      const set = this.#setForForwarded(key);
-      if (set === undefined || !hasDeletes(set.rules)) return false;
-      return this.#deletes.delete(set, key, replies) && this.#recordTraffic(key);
-    },
     load: (key) => this.#load(key),
   };
 
   constructor(context: ReplicationContext, coordinator: Coordinator, meters: Meters) {
     const { counters } = this;
     const copies = new FastPathCopies(context, context.replica);
-    const scheduler = new BatchScheduler(context, () => {
-      this.#reads.endTick();
-      this.#linearizable.endTick();
-    });
+    const scheduler = new BatchScheduler(context, () => this.#reads.endTick());
     const sets = new ReplicaSets(context, coordinator, scheduler);
     const openPuts = new OpenPuts();
     const dependencies = {
@@ -109,9 +85,8 @@ export class FastPath implements FastPathRequests {
     this.#sets = sets;
     this.#reads = new PlainReads(dependencies);
     this.#writes = new PlainWrites(dependencies);
-    this.#deletes = new PlainDeletes(dependencies);
     this.#forwarder = new PlainForwarder(dependencies);
-    this.#linearizable = new LinearizableRequests(dependencies, this.#reads);
+    this.#logged = new LoggedRequests(dependencies);
   }
 
   get(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
@@ -120,9 +95,7 @@ export class FastPath implements FastPathRequests {
     if (declineReason !== undefined) return this.#decline(declineReason);
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
-      return this.#linearizable.get(rules, key, replies)
-        ? this.#accept('local')
-        : this.#decline('key');
+      return this.#countLogged(this.#logged.get(rules.keyspace, key, replies));
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
@@ -146,8 +119,12 @@ export class FastPath implements FastPathRequests {
     if (ttlMs !== 0 && value.expiresAt === 0) value.expiresAt = this.#context.view.wallMs() + ttlMs;
     const key = this.#locate(keyspace, span);
     if (rules.keyspace.isLinearizable) {
-      const isAccepted = this.#linearizable.put(rules, key, value, replies);
-      return isAccepted ? this.#accept('local') : this.#decline('key');
+      const change = {
+        kind: 'put',
+        value: Buffer.from(value.view()),
+        expiresAt: value.expiresAt,
+      } as const;
+      return this.#countLogged(this.#logged.write(rules.keyspace, key, change, replies));
     }
     const set = this.#setForClient(rules, key, replies);
     if (set === undefined) {
@@ -160,19 +137,10 @@ export class FastPath implements FastPathRequests {
 
   delete(keyspace: KeyspaceNumber, span: ByteSpan, replies: PreparedReplies): boolean {
     const rules = this.#sets.rulesOf(keyspace);
-    const declineReason = hasDeletes(rules) ? this.#declineReason(rules, 'write') : 'keyspace';
+    const declineReason = this.#declineReason(rules, 'write');
     if (declineReason !== undefined) return this.#decline(declineReason);
-    const { view } = this.#context;
     const key = this.#locate(keyspace, span);
-    const set = this.#sets.setOf(rules, key);
-    if (set !== undefined && view.leader(set.keyspace, key.slot) === view.self) {
-      if (this.#deletes.delete(set, key, replies)) return this.#accept('local');
-      return this.#decline(set.isWritable ? 'key' : 'replicas');
-    }
-    // A client is never redirected from one primary to another.
-    const mayForward = set !== undefined || replies.mayForward;
-    const isForwarded = mayForward && this.#forwarder.delete(rules, key, replies);
-    return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
+    return this.#countLogged(this.#logged.write(rules.keyspace, key, DELETE, replies));
   }
 
   load(keyspace: KeyspaceNumber, span: ByteSpan): Promise<void> | undefined {
@@ -210,8 +178,7 @@ export class FastPath implements FastPathRequests {
   #declineReason(rules: Rules, kind: 'read' | 'write'): UnbatchedReason | undefined {
     const { admission, view } = this.#context;
     const isServed = kind === 'read' ? rules.hasReads : rules.w !== undefined;
-    if (!isServed || rules.keyspace.isLinearizable || view.isOverruled(rules.keyspace.number))
-      return 'keyspace';
+    if (!isServed || view.isOverruled(rules.keyspace.number)) return 'keyspace';
     return admission.isFull(kind) ? 'overload' : undefined;
   }
 
@@ -236,6 +203,13 @@ export class FastPath implements FastPathRequests {
     return this.#recordTraffic(this.#key);
   }
 
+  /** Counts a request for the log. The coordinator records its traffic. */
+  #countLogged(isAccepted: boolean): boolean {
+    if (!isAccepted) return this.#decline('replicas');
+    this.counters.batched.local += 1;
+    return true;
+  }
+
   /** Counts a declined request. The coordinator records its traffic. */
   #decline(reason: UnbatchedReason): false {
     this.counters.unbatched[reason] += 1;
@@ -254,8 +228,4 @@ export class FastPath implements FastPathRequests {
     key.pointAt(bytes, from, length);
     return key;
   }
-}
-
-function hasDeletes({ hasReads, keyspace, w }: Rules): boolean {
-  return hasReads && w !== undefined && keyspace.n < 0;
 }

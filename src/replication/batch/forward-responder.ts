@@ -40,7 +40,6 @@ import type { Admission } from '../load/admission.ts';
 export interface LocalRequests {
   get(key: KeySpan, replies: PreparedReplies): boolean;
   put(key: KeySpan, value: FastPathValue, replies: PreparedReplies): boolean;
-  delete(key: KeySpan, replies: PreparedReplies): boolean;
   load(key: KeySpan): Promise<void> | undefined;
 }
 
@@ -118,7 +117,6 @@ function execute(
   const previousCount = results.count;
   try {
     if (operation === 'get') return local.get(key, results);
-    if (operation === 'delete') return local.delete(key, results);
     return local.put(key, readPutItem(value, putValue), results);
   } catch (error) {
     if (results.count !== previousCount) throw error;

@@ -7,11 +7,10 @@
 // other primaries, and the first response to each read wins.
 
 import { KvorumError } from '../../base/errors.ts';
-import { type HybridTime, tick } from '../../causality/hybrid-clock.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { BATCH_BYTES_MAX, BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import type { PeerCall, PeerResponse } from '../../protocol/cluster-view.ts';
-import { decodeOutcomes, readOperation, readPutItem } from '../../protocol/forwarded-items.ts';
+import { decodeOutcomes, readPutItem } from '../../protocol/forwarded-items.ts';
 import type { Request } from '../../protocol/messages.ts';
 import { noProgress } from '../../protocol/quorum-requirement.ts';
 import {
@@ -83,8 +82,6 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   readonly #dependencies: BatchDependencies;
   readonly #epoch: number;
   #sentMs = 0;
-  /** The hybrid time at which a batch of writes was sent. */
-  #sentTime: HybridTime = 0;
   #wasHedged = false;
 
   constructor(dependencies: BatchDependencies, options: ForwardedBatchOptions) {
@@ -121,7 +118,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
       this.lateAtMs = nowMs + hedger.times.hedgeAfterMs(member);
       hedger.times.recordRequest(member, nowMs);
       hedger.watch(member, this);
-    } else this.#sentTime = tick(context.replica.time, context.clock.wallMs());
+    }
     context.peers.sendRequest([member], this);
   }
 
@@ -245,15 +242,10 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   /** Retries the pending requests unbatched, sequentially within each lane. */
   async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
-    const deletes: Promise<void>[] = [];
     const reader = this.#read();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (request.state === 'ended') continue;
-      if (readOperation(reader.value) === 'delete') {
-        deletes.push(this.#prepareRetry(request, reader, mayBeExecuted)());
-        continue;
-      }
       if (request.isWrite && mayBeExecuted) {
         this.#end(request, { kind: 'indeterminate', ...this.#noProgress() });
         continue;
@@ -261,18 +253,14 @@ export class ForwardedBatch implements PeerCall, PendingRead {
       const retry = this.#prepareRetry(request, reader);
       lanes.set(request.lane, lanes.get(request.lane)?.then(retry) ?? retry());
     }
-    await Promise.all([...lanes.values(), ...deletes]);
+    await Promise.all(lanes.values());
     this.#finish();
   }
 
   /**
    * Copies the current item, and returns a function that retries it unbatched and never rejects.
    */
-  #prepareRetry(
-    request: ForwardedRequest,
-    item: ItemReader,
-    mayBeExecuted = false,
-  ): () => Promise<void> {
+  #prepareRetry(request: ForwardedRequest, item: ItemReader): () => Promise<void> {
     const { context, coordinator, counters } = this.#dependencies;
     const keyed = { keyspace: item.key.keyspace, key: Buffer.from(item.key.view()) };
     const change = request.isWrite ? decodeChange(item) : undefined;
@@ -282,11 +270,9 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     const run = async (): Promise<Outcome> => {
       if (change === undefined) return coordinator.get(keyed, endMs);
       if (context.clock.monotonicMs() >= endMs) {
-        return { kind: mayBeExecuted ? 'indeterminate' : 'not-applied', ...this.#noProgress() };
+        return { kind: 'not-applied', ...this.#noProgress() };
       }
-      if (!mayBeExecuted) return coordinator.write({ ...keyed, change }, endMs);
-      const repeated = { ...keyed, change, before: this.#sentTime };
-      return coordinator.retryDelete(repeated, this.options.member);
+      return coordinator.write({ ...keyed, change }, endMs);
     };
     return async () => {
       this.#end(request, await run().catch((error): Failure => ({ kind: 'failed', error })));
@@ -307,9 +293,8 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   }
 }
 
-/** Decodes the change of a put or delete into its own memory. */
+/** Decodes the change of a put into its own memory. */
 function decodeChange({ value }: ItemReader): Change {
-  if (readOperation(value) === 'delete') return { kind: 'delete' };
   const put = readPutItem(value, new FastPathValue());
   return { kind: 'put', value: Buffer.from(put.view()), expiresAt: put.expiresAt };
 }

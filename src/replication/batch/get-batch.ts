@@ -11,7 +11,6 @@ import type { Durability, Keyspace } from '../../protocol/keyspace.ts';
 import type { Request } from '../../protocol/messages.ts';
 import type { GetOutcome, PreparedReplies, Receipt } from '../../protocol/request.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
-import type { Leadership } from '../leader/leadership.ts';
 import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -33,11 +32,6 @@ export interface GetBatchOptions {
   readonly others: readonly MemberIndex[];
   /** Number of other primaries that must respond. */
   readonly needed: number;
-  /**
-   * The request kind: whether the primaries have the same versions, or whether this node is still
-   * the leader.
-   */
-  readonly call: 'compare-many' | 'confirm-many';
 }
 
 /** A receipt that names this node and the members that have confirmed its local copies. */
@@ -78,11 +72,6 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
    */
   readonly #responses: PreparedReplies[] = [];
   readonly #numbers: number[] = [];
-  /**
-   * For each item index, the leadership under which the item was read, if this node responds as the
-   * slot leader.
-   */
-  readonly #leaderships: Leadership[] = [];
   #missing = 0;
   /**
    * Sequence number of the latest copy that was read. That copy must be durable before clients see
@@ -115,8 +104,8 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     this.#startMs = clock.monotonicMs();
     this.budgetMs = requestMs;
     this.deadlineMs = this.#startMs + DISK_SLOW_MS;
-    const { keyspace, call: kind } = options;
-    this.request = { kind, keyspace: keyspace.number, items: items.view() };
+    const { keyspace } = options;
+    this.request = { kind: 'compare-many', keyspace: keyspace.number, items: items.view() };
   }
 
   get isFinished(): boolean {
@@ -144,25 +133,11 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     this.#numbers.push(number);
   }
 
-  /**
-   * Registers an item that this node has read as the slot leader. Enough other replicas already
-   * store its copy durably.
-   */
-  addLed(
-    leadership: Leadership,
-    replies: PreparedReplies,
-    number: number,
-    isMissing: boolean,
-  ): void {
-    this.#leaderships.push(leadership);
-    this.add(0, replies, number, isMissing);
-  }
-
   /** Sends the batch to other primaries. Called once. */
   send(via: MergedRequests): void {
-    const { keyspace, needed, call: kind } = this.#options;
+    const { keyspace, needed } = this.#options;
     const { replica } = this.#dependencies.context;
-    this.request = { kind, keyspace: keyspace.number, items: this.items.view() };
+    this.request = { kind: 'compare-many', keyspace: keyspace.number, items: this.items.view() };
     const kept = replica.whenKept(keyspace, { sequence: this.#sequence });
     if (kept !== undefined) this.#awaitLocalDurability(kept);
     for (let i = 0; i < needed; i++) this.#sendToNext(via);
@@ -251,7 +226,6 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
       return;
     this.#isFinished = true;
     this.#onFinished();
-    this.#unbatchDeposed();
     const unbatched = this.#unbatched;
     const count = this.#numbers.length;
     let forwarded = 0;
@@ -269,16 +243,6 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     this.#dependencies.meter.end('missing', missing, 0, this.#startMs);
     this.#dependencies.meter.end('found', own - missing, 0, this.#startMs);
     this.#dependencies.meter.end('forwarded', forwarded, 0, this.#startMs);
-  }
-
-  /** Retries the reads that were made under a leadership that has since ended. */
-  #unbatchDeposed(): void {
-    const { leaderships } = this.#dependencies.coordinator;
-    const ended: number[] = [];
-    for (const [index, leadership] of this.#leaderships.entries()) {
-      if (!leaderships.holds(leadership)) ended.push(index);
-    }
-    if (ended.length > 0) this.#unbatch(ended);
   }
 
   #unbatchAll(): void {

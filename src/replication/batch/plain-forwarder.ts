@@ -18,7 +18,7 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import type { Actor } from '../../causality/dot.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { addDeleteItem, addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
+import { addGetItem, addPutItem } from '../../protocol/forwarded-items.ts';
 import type { FastPathValue, PreparedReplies, WriteReceipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
@@ -49,7 +49,6 @@ interface KeyspaceState {
   readonly direct: (DirectBatch | undefined)[];
   readonly reads: (ForwardedBatch | undefined)[];
   readonly writes: (ForwardedBatch | undefined)[];
-  readonly deletes: (ForwardedBatch | undefined)[];
 }
 
 export class PlainForwarder {
@@ -103,28 +102,6 @@ export class PlainForwarder {
       isWrite: true,
       bytes: value.length,
       lane,
-      startMs: batch.startMs,
-      state: 'batched',
-    });
-    return true;
-  }
-
-  /**
-   * Implements FastPathRequests.delete() for a key whose slot another node leads. Deletes use
-   * separate batches, because they take one more round trip than puts.
-   */
-  delete(rules: Rules, key: KeySpan, replies: PreparedReplies): boolean {
-    const leader = this.#routes.leaderOf(rules, key.slot);
-    if (leader === undefined) return false;
-    const batch = this.#openBatchAmong(this.#stateOf(rules).deletes, rules, leader, false);
-    addDeleteItem(batch.items, key);
-    this.#dependencies.meters.puts.begin(0);
-    batch.requests.push({
-      replies,
-      reply: replies.expectWritten(NO_RECEIPT, NO_DOT, NO_CONTEXT),
-      isWrite: true,
-      bytes: 0,
-      lane: undefined,
       startMs: batch.startMs,
       state: 'batched',
     });
@@ -185,7 +162,6 @@ export class PlainForwarder {
       direct: [],
       reads: [],
       writes: [],
-      deletes: [],
     });
   }
 

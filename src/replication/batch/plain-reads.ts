@@ -26,7 +26,7 @@ export class PlainReads {
     const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
     const { r } = set;
     if (set.readable.length < r - 1 || openPuts.isResumed(key)) return false;
-    this.maybeSendEarly(set);
+    this.#maybeSendEarly(set);
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;
     const isKnown = peeked === 'found';
@@ -36,11 +36,11 @@ export class PlainReads {
     }
     const isFound = isKnown && copies.loadValue();
     if (r === 1 && copies.sequence <= context.engine.durableSequence()) {
-      this.expect(key, isKnown, isFound, replies, set.rules.ownReceipt, true);
+      this.#expect(key, isKnown, isFound, replies, set.rules.ownReceipt, true);
       this.#localReads.add(replies.isForwarded ? 'forwarded' : isFound ? 'found' : 'missing');
       return true;
     }
-    const batch = set.gets ?? this.beginBatch(set, r - 1);
+    const batch = set.gets ?? this.#beginBatch(set, r - 1);
     meters.gets.begin(0);
     const { items } = batch;
     const length = isKnown ? copies.copy.versionEnd - copies.copy.from : 0;
@@ -49,7 +49,7 @@ export class PlainReads {
     const { bytes, from } = copies.copy;
     for (let i = 0; i < length; i++) buffer[at + i] = bytes[from + i] as number;
     items.end(at, at + length);
-    const number = this.expect(key, isKnown, isFound, replies, batch.receipt, false);
+    const number = this.#expect(key, isKnown, isFound, replies, batch.receipt, false);
     batch.add(copies.sequence, replies, number, !isFound);
     if (items.length >= BATCH_BYTES_MAX) scheduler.close(set);
     return true;
@@ -62,17 +62,16 @@ export class PlainReads {
   /**
    * Sends the queued reads of the set early if there are many. The next reads go to another node.
    */
-  maybeSendEarly(set: ReplicaSet): void {
+  #maybeSendEarly(set: ReplicaSet): void {
     const { scheduler, sets } = this.#dependencies;
     if (scheduler.maybeSendEarly(set)) sets.refresh(set);
   }
 
   /** Begins the next batch of reads of the set, which `needed` other replicas must confirm. */
-  beginBatch(set: ReplicaSet, needed: number): GetBatch {
+  #beginBatch(set: ReplicaSet, needed: number): GetBatch {
     const { scheduler } = this.#dependencies;
     const { keyspace } = set.rules;
-    const call = keyspace.isLinearizable ? 'confirm-many' : 'compare-many';
-    const options = { keyspace, others: set.readable, needed, call } as const;
+    const options = { keyspace, others: set.readable, needed } as const;
     const batch = new GetBatch(this.#batchDependencies, options, BatchItems.take(), () => {
       scheduler.endGets(set, batch.count);
     });
@@ -85,7 +84,7 @@ export class PlainReads {
    * Prepares the reply from the local copy. `isKnown` means that a copy exists, and `isFound` that
    * it has a live value.
    */
-  expect(
+  #expect(
     key: KeySpan,
     isKnown: boolean,
     isFound: boolean,

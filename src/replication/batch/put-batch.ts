@@ -467,10 +467,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const object = Buffer.from(value.view());
     const decoded = decodeObject(object);
     const { context } = decoded;
-    const { dot, value: put, expiresAt, isTombstone } = firstSibling(decoded);
-    const change: Change = isTombstone
-      ? { kind: 'delete' }
-      : { kind: 'put', value: put, expiresAt };
+    const { dot, value: put, expiresAt } = firstSibling(decoded);
+    const change: Change = { kind: 'put', value: put, expiresAt };
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
     const durable = this.#durable ?? this.#whenDurable();
     const minted = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;

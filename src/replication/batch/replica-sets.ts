@@ -9,7 +9,6 @@
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
-  areLocal,
   availableFallbacks,
   fallbackDataCenter,
   localFirst,
@@ -167,10 +166,6 @@ export class ReplicaSets {
     if (!primaries.includes(view.self)) return NO_SET;
     const holders = view.holders(keyspace, slot);
     const isMoving = holders !== primaries;
-    if (keyspace.isLinearizable) {
-      const isUsual = !isMoving && keyspace.n === rules.keyspace.n;
-      if (!isUsual || !areLocal(view, primaries)) return NO_SET;
-    }
     const absent = holders.filter((member) => this.#isAbsent(member));
     const fallbacks = absent.map(
       (member) => this.#fallbacksFor(keyspace, slot, member).next().value,
@@ -228,7 +223,6 @@ export class ReplicaSets {
     const { peers, view } = this.#context;
     for (const member of holders) {
       if (!this.#isAbsent(member)) continue;
-      if (keyspace.isLinearizable && view.isAlive(member)) return false;
       const fallback = this.#fallbacksFor(keyspace, slot, member).next().value;
       if (fallback !== undefined && !peers.supports(fallback, 'forwarded-batches')) return false;
     }

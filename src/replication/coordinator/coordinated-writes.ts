@@ -18,17 +18,8 @@ import {
   type QuorumRequirement,
   type Share,
 } from '../../protocol/quorum-requirement.ts';
-import type {
-  LiveValue,
-  PutAll,
-  WriteOk,
-  WriteOutcome,
-  WriteRequest,
-} from '../../protocol/request.ts';
-import { Succession } from '../leader/succession.ts';
-import type { Coordination, TransactionTarget } from '../leader/transactor.ts';
+import type { LiveValue, WriteOk, WriteOutcome, WriteRequest } from '../../protocol/request.ts';
 import { carriedBytesOf, extraMs } from '../load/admission.ts';
-import { CopyChecks } from '../quorum/copy-checks.ts';
 import { availableFor, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { planRepeat } from '../quorum/missed-writes.ts';
@@ -44,6 +35,7 @@ import type { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite, Refusal, TooLate, VersionOptions } from '../replica/replica.ts';
+import { Succession } from './succession.ts';
 
 export interface CoordinatedWriteDependencies {
   readonly merger: Merger;
@@ -67,7 +59,6 @@ interface MissedPut {
 }
 
 const NO_TARGETS: readonly number[] = [];
-const NO_KEY = Buffer.alloc(0);
 
 export class CoordinatedWrites {
   readonly #context: ReplicationContext;
@@ -77,7 +68,6 @@ export class CoordinatedWrites {
   readonly #ownDisk: DeadlineSweep;
   readonly #stores: StoreBatches;
   readonly succession: Succession;
-  readonly checks: CopyChecks;
 
   constructor(context: ReplicationContext, dependencies: CoordinatedWriteDependencies) {
     const { ownDisk, reader } = dependencies;
@@ -88,7 +78,6 @@ export class CoordinatedWrites {
     this.#ownDisk = ownDisk;
     this.#stores = dependencies.stores;
     this.succession = new Succession(context);
-    this.checks = new CopyChecks({ context, ownDisk, reader });
   }
 
   /**
@@ -96,7 +85,7 @@ export class CoordinatedWrites {
    * member that has sent nothing since this node started counts as supporting origins only if
    * another node has confirmed that.
    */
-  mayDerive(): boolean {
+  #mayDerive(): boolean {
     const { peers, replica } = this.#context;
     return peers.allSupport('origins') ?? replica.hasSeenOrigins;
   }
@@ -130,7 +119,7 @@ export class CoordinatedWrites {
   }
 
   /**
-   * Continues a fast-path put or delete that this node has applied locally and sent to `holders` in
+   * Continues a fast-path put that this node has applied locally and sent to `holders` in
    * a batch. The caller passes the responses of the other replicas to `write`.
    */
   resumePut(
@@ -141,10 +130,7 @@ export class CoordinatedWrites {
     // The slot may have migrated away from this node in the meantime.
     const located = { ...this.#placement.locate(request, true), primaries: holders, holders };
     const baseOptions = { need, deadlineMs, targets: NO_TARGETS };
-    // A delete reads a quorum first, so any write that its replicas report is concurrent with it.
-    const options = needsRead(request)
-      ? baseOptions
-      : this.#withRepeatOnMiss(request, located, baseOptions);
+    const options = this.#withRepeatOnMiss(request, located, baseOptions);
     const write = new ReplicatedWrite(this.#context, minted, this.#writeOptions(located, options));
     return { write, outcome: write.resume() };
   }
@@ -276,10 +262,7 @@ export class CoordinatedWrites {
     const need = this.#placement.limitedToAlive(wanted, located);
     const isDelete = request.change.kind === 'delete';
     const coverage = isDelete ? coverageOf(this.#context.view, located, need) : undefined;
-    const options = { ...baseOptions, coverage, mayDerive: this.mayDerive() };
-    if (request.change.kind === 'put-all') {
-      return this.#putAll(request, request.change, located, { ...options, read: need });
-    }
+    const options = { ...baseOptions, coverage, mayDerive: this.#mayDerive() };
     const isMerged = keyspace.merge !== undefined;
     if (request.condition === 'unchanged' && !isMerged) {
       // The write is ordered after the local copy, so that copy must include the version that the
@@ -289,8 +272,6 @@ export class CoordinatedWrites {
       if (!read.isBehind) return { ...read, kind: 'not-applied' };
       options.mayDerive = false;
     }
-    const isCurrent = !isMerged && (await this.checks.isCurrent(keyspace, located.at, need));
-    if (isCurrent) return this.#writeAndReplicate(request, located, options);
     const read = await this.#readIntoCopy(located, { need, deadlineMs });
     if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
     const usesValue = request.change.kind === 'expire' || request.returnPrevious === true;
@@ -303,45 +284,6 @@ export class CoordinatedWrites {
     const outcome = await this.#writeAndReplicate(merged, located, options);
     const reportsPrevious = outcome.kind === 'ok' || outcome.kind === 'condition-failed';
     return reportsPrevious ? { ...outcome, previous: value } : outcome;
-  }
-
-  /**
-   * Writes several keys atomically. All keys for a peer are sent in one frame, so the peer receives
-   * all of them or none.
-   */
-  async #putAll(
-    request: WriteRequest,
-    { value, others }: PutAll,
-    located: LocatedKey,
-    options: CoordinatedWriteOptions & { readonly read: QuorumRequirement },
-  ): Promise<WriteOutcome> {
-    const { keyspace, at } = located;
-    const { deadlineMs, read: need } = options;
-    const keys = [{ key: request.key, value }, ...others];
-    const places = keys.map(({ key }) => ({ ...located, at: { ...at, key } }));
-    const reading = places.map((each) => this.#readIntoCopy(each, { need, deadlineMs }));
-    for (const read of await Promise.all(reading)) {
-      if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
-    }
-    const writes = keys.map(({ key, value }) => {
-      const change = { kind: 'put', value, expiresAt: 'default' } as const;
-      return [
-        { ...at, key },
-        { ...request, key, change, condition: 'absent' },
-      ] as const;
-    });
-    const { replica, stalls } = this.#context;
-    const writeAll = () => replica.writeAll(keyspace, writes, options);
-    const writing = Promise.resolve(stalls.run(carriedBytesOf(request), writeAll));
-    const applied = await this.#beforeDeadline(writing, deadlineMs);
-    if (applied === undefined || 'kind' in applied)
-      return this.#replicate(applied, located, options);
-    const replicating = applied.map((minted, place) => {
-      const where = this.#writeOptions(places[place] as LocatedKey, options);
-      return new ReplicatedWrite(this.#context, minted, where).run();
-    });
-    const outcomes = await Promise.all(replicating);
-    return outcomes.find(({ kind }) => kind !== 'ok') ?? (outcomes[0] as WriteOutcome);
   }
 
   /** Returns the value that a read would return. Rejects with MERGE_FAILED. */
@@ -405,39 +347,6 @@ export class CoordinatedWrites {
     const ownDisk = this.#ownDisk;
     const batches = this.#stores;
     return { keyspace, at, holders, own, need, deadlineMs, ownDisk, batches, onMissed };
-  }
-
-  /** Returns the operations with which transactions read and write single keys. */
-  coordination(): Coordination {
-    const locate = ({ keyspace: { number }, slot }: TransactionTarget, key: Buffer) => {
-      const keyspace = this.#context.view.keyspace(number, slot);
-      return this.#placement.locatedAt(keyspace, { keyspace: number, slot, key });
-    };
-    return {
-      readIntoCopy: (place, key, options) => this.#readIntoCopy(locate(place, key), options),
-      mayDerive: () => this.mayDerive(),
-      leadsAlone: ({ keyspace, slot }, deadlineMs) => {
-        return this.succession.waitForSoleLeadership(keyspace, slot, deadlineMs);
-      },
-      needs: (place) => {
-        const located = locate(place, NO_KEY);
-        const own = this.#placement.needOfSide(place, located.keyspace);
-        const w = intersects(own, own, located.keyspace) ? undefined : 'quorum';
-        return {
-          r: this.#placement.needOfRead({ r: 'quorum', home: place.home }, located),
-          w: this.#placement.needOfWrite({ w, home: place.home }, located),
-        };
-      },
-      put: async (place, request, { need, deadlineMs, onMissed }) => {
-        const located = locate(place, request.key);
-        // A former leader also counts as a replica here, and does not act as a fallback for another
-        // node.
-        const { holders: primaries, keyspace } = located;
-        const strict = { ...located, primaries, keyspace: { ...keyspace, isSloppy: false } };
-        const options = { need, deadlineMs, onMissed, targets: NO_TARGETS };
-        return this.#writeAndReplicate(request, strict, options);
-      },
-    };
   }
 }
 

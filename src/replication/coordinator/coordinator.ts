@@ -5,8 +5,10 @@
 // reads of the copies that fallbacks hold, and unconditional puts, which they store with hints.
 //
 //   GET  quorum read → live values
-//   PUT  (quorum read, if the outcome depends on the old value) → new dot, write to the local copy
-//        → object to all other primaries → W durable copies → context and receipt
+//   PUT  new dot, write to the local copy → object to all other primaries → W durable copies
+//
+// A write that depends on the old value goes to the replicated log (log/replicated-log.ts). Without a
+// majority it is a direct write: the first live primary reads whom it can, and continues like PUT.
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -28,23 +30,14 @@ import type {
   GetOutcome,
   GetRequest,
   Receipt,
-  TransactionItem,
-  TransactionRequest,
   WriteOutcome,
   WriteRequest,
 } from '../../protocol/request.ts';
-import { slotOf } from '../../ring/slot.ts';
-import { editByTrial } from '../leader/edit-by-trial.ts';
-import type { Leaderships } from '../leader/leaderships.ts';
-import type { LinearSlot } from '../leader/linear-keys.ts';
-import { LinearRequests } from '../leader/linear-requests.ts';
-import { isContested, retryIfUnclaimed } from '../leader/succession.ts';
-import { Transactor } from '../leader/transactor.ts';
 import { extraMs } from '../load/admission.ts';
 import { type LogDependencies, ReplicatedLog, type Routing } from '../log/replicated-log.ts';
 import { Forwarder, isRequestError, mayRepeat } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
-import type { LeaderClocks } from '../quorum/leader-clocks.ts';
+import { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
@@ -54,6 +47,8 @@ import { StoreBatches } from '../quorum/store-batches.ts';
 import { isUnconditionalPut, needsRead } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { CoordinatedWrites } from './coordinated-writes.ts';
+import { editByTrial } from './edit-by-trial.ts';
+import { isContested, retryIfUnclaimed } from './succession.ts';
 
 export class Coordinator {
   readonly reader: QuorumReader;
@@ -62,11 +57,11 @@ export class Coordinator {
   readonly #merger: Merger;
   readonly #forwarder: Forwarder;
   readonly #placement: RequestPlacement;
-  readonly #linear: LinearRequests;
+  /** The clocks of other nodes, by which they time forwarded writes. */
+  readonly leaderClocks: LeaderClocks;
   readonly ownDisk: DeadlineSweep;
   readonly #writer: CoordinatedWrites;
   readonly stores: StoreBatches;
-  readonly transactor: Transactor;
   readonly log: ReplicatedLog;
 
   constructor(context: ReplicationContext, merger: Merger, nameOf: LogDependencies['nameOf']) {
@@ -75,37 +70,17 @@ export class Coordinator {
     this.reader = new QuorumReader(context, this.hedges);
     this.#forwarder = new Forwarder(context, this.hedges);
     this.#placement = new RequestPlacement(context);
-    this.#linear = new LinearRequests(context);
-    this.log = new ReplicatedLog(context, { merger, nameOf, clocks: this.#linear.clocks });
+    this.leaderClocks = new LeaderClocks(context);
+    this.log = new ReplicatedLog(context, { merger, nameOf, clocks: this.leaderClocks });
     this.ownDisk = new DeadlineSweep(context.clock);
     this.stores = new StoreBatches(context);
     const { ownDisk, reader, stores } = this;
     const dependencies = { merger, placement: this.#placement, reader, ownDisk, stores };
     this.#writer = new CoordinatedWrites(context, dependencies);
-    this.transactor = new Transactor(context, this.#writer.coordination());
-  }
-
-  /** This node's leaderships of slots in linearizable keyspaces. */
-  get leaderships(): Leaderships {
-    return this.#linear.leaderships;
-  }
-
-  get checks(): CoordinatedWrites['checks'] {
-    return this.#writer.checks;
-  }
-
-  /** See CoordinatedWrites.mayDerive(). */
-  mayDerive(): boolean {
-    return this.#writer.mayDerive();
   }
 
   get forwardHedger(): Hedger {
     return this.#forwarder.hedger;
-  }
-
-  /** The clocks of other nodes, used for batches and for requests in linearizable keyspaces. */
-  get leaderClocks(): LeaderClocks {
-    return this.#linear.clocks;
   }
 
   /** Call this when members have been added. */
@@ -249,7 +224,9 @@ export class Coordinator {
       this.#placement.belongsToLeader(request, located)
     ) {
       const forwarded = this.#forward(request, located, need);
-      const led = needsRead(request) ? placeOf(located) : undefined;
+      const led = needsRead(request)
+        ? { keyspace: located.keyspace, slot: located.at.slot }
+        : undefined;
       const again = (untilMs: number) => {
         return this.#writeDirectly(request, this.#placement.locate(request), untilMs);
       };
@@ -298,54 +275,9 @@ export class Coordinator {
       : undefined;
   }
 
-  /** See Transactor.run, and LinearRequests.transact. */
-  transact(request: TransactionRequest, endMs?: number): Promise<WriteOutcome> {
-    const place = this.#linearSlotOf(request);
-    if (place.keyspace.isLinearizable) return this.#linear.transact(request, place);
-    const run = this.transactor.run(request);
-    return retryIfUnclaimed(
-      this.#context,
-      run,
-      (untilMs) => this.transact(request, untilMs),
-      endMs,
-    );
-  }
-
-  /**
-   * Runs a transaction that another node forwarded. Returns undefined if this node is not the
-   * leader.
-   */
-  async transactForwarded(
-    request: TransactionRequest,
-    lateMs: number,
-  ): Promise<WriteOutcome | undefined> {
-    const place = this.#linearSlotOf(request);
-    if (!place.keyspace.isLinearizable) return this.transactor.runForwarded(request);
-    return this.#linear.transactForwarded(request, place, lateMs);
-  }
-
-  /**
-   * Retries a delete that the member `lost` may have executed, on the primaries that follow that
-   * member. The request must have `before`, so that it does not delete anything written since the
-   * first attempt.
-   */
-  retryDelete(request: WriteRequest, lost: MemberIndex): Promise<WriteOutcome> {
-    const located = this.#placement.locate(request, true);
-    const need = this.#placement.needOfWrite(request, located);
-    const { keyspace, primaries } = located;
-    const rest = primaries.slice(primaries.indexOf(lost) + 1);
-    return this.#forwarder.retry({ keyspace, need }, this.#placement.withHome(request), rest);
-  }
-
   resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);
 
   learn: CoordinatedWrites['learn'] = (keyspace, at) => this.#writer.learn(keyspace, at);
-
-  #linearSlotOf({ keyspace, items }: TransactionRequest): LinearSlot {
-    this.#context.view.refuseOverruled(keyspace);
-    const slot = slotOf((items[0] as TransactionItem).key);
-    return { keyspace: this.#context.view.keyspace(keyspace, slot), slot };
-  }
 
   async #forward(
     request: WriteRequest,
@@ -414,8 +346,4 @@ function rejectConsistencyLevel({ name }: Keyspace, letter: 'R' | 'W', level: un
   const why = `keyspace "${name}" is linearizable and does not accept the ${letter} option`;
   const fix = `Omit ${letter}, or use a keyspace that is not linearizable.`;
   throw new KvorumError('BAD_OPTION', why, fix);
-}
-
-function placeOf({ keyspace, at }: LocatedKey): LinearSlot {
-  return { keyspace, slot: at.slot };
 }

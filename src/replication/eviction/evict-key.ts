@@ -7,27 +7,18 @@
 // necessary.
 
 import { hasExpired } from '../../base/expiry.ts';
-import { latestOf } from '../../causality/siblings.ts';
-import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import { majority } from '../../protocol/consistency-level.ts';
-import type { MultiKeyCopy } from '../../protocol/copies.ts';
 import { fromAny } from '../../protocol/quorum-requirement.ts';
 import type { EvictionPolicy } from '../../protocol/size-limit.ts';
 import type { Coordinator } from '../coordinator/coordinator.ts';
 import { ReplicatedWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
 import { KeyFacts } from './key-lists.ts';
 import { describeObject } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
-/**
- * A time earlier than every write, so that the successor of a version gets the smallest possible
- * time.
- */
-const EARLIEST_TIME = 0;
-const DELETE = [{ kind: 'delete' }] as const;
 const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined } as const);
 
 export class KeyEvictor {
@@ -45,10 +36,11 @@ export class KeyEvictor {
    * undefined if nothing was written. Throws or rejects with the errors of Engine.write.
    */
   write(victim: Candidate, policy: EvictionPolicy) {
-    const { replica, view } = this.#context;
+    const { peers, replica, view } = this.#context;
     const keyspace = view.keyspace(victim.keyspace, victim.slot);
-    return replica.together({ keyspace, slot: victim.slot }, [victim.key], (lock) => {
-      return this.#mayEvict(victim, policy, lock) ? this.#writeTombstone(lock) : undefined;
+    const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
+    return replica.evict(keyspace, victim, { mayDerive }, (object) => {
+      return this.#mayEvict(victim, policy, object);
     });
   }
 
@@ -72,13 +64,8 @@ export class KeyEvictor {
     return (await write.run()).kind !== 'condition-failed';
   }
 
-  #mayEvict(
-    victim: Candidate,
-    policy: EvictionPolicy,
-    { objects: [object] }: MultiKeyLock,
-  ): boolean {
-    const { actor, replica, view } = this.#context;
-    if (object === undefined || replica.learnContext(object.context) || actor.isStale) return false;
+  #mayEvict(victim: Candidate, policy: EvictionPolicy, object: StoredObject): boolean {
+    const { view } = this.#context;
     if (view.leader(view.keyspace(victim.keyspace), victim.slot) !== view.self) return false;
     // Another node has configured the keyspace as linearizable.
     if (view.isOverruled(victim.keyspace)) return false;
@@ -87,17 +74,5 @@ export class KeyEvictor {
     describeObject(facts, object);
     const isUnchanged = facts.bytes === victim.bytes && facts.writtenMs === victim.writtenMs;
     return isUnchanged && isEvictable(policy, facts) && !hasExpired(facts.expiresAt, view.wallMs());
-  }
-
-  #writeTombstone(lock: MultiKeyLock): LocallyAppliedWrite {
-    const { peers, replica } = this.#context;
-    const mayDerive = peers.allSupport('origins') ?? replica.hasSeenOrigins;
-    const { copies, own } = lock.writeNow(EARLIEST_TIME, DELETE, { mayDerive });
-    const { object } = copies[0] as MultiKeyCopy;
-    const written = lock.objects[0] as StoredObject;
-    const { dot, time } = latestOf(written) as Sibling;
-    replica.observeTime(time);
-    const durable = own.durable as Promise<void>;
-    return { kind: 'minted', dot, context: written.context, object, previous: undefined, durable };
   }
 }

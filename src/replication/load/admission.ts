@@ -23,7 +23,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { type EditName, evaluateEdit } from '../../datatypes/edit.ts';
 import type { Clock } from '../../host/host.ts';
-import type { TransactionRequest, WriteRequest } from '../../protocol/request.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
 import { LatencyQuantile } from './latency-quantile.ts';
 
 export type RequestClass = 'write' | 'read' | 'comparison' | 'scan';
@@ -435,19 +435,9 @@ export function transferMs(bytes: number): number {
   return Math.floor(bytes / BYTES_PER_MS);
 }
 
-/** Size of the values that the transaction carries. */
-export function transactionBytes({ items }: Pick<TransactionRequest, 'items'>): number {
-  return items.reduce((sum, { change }) => {
-    return sum + (change?.kind === 'put' ? change.value.length : 0);
-  }, 0);
-}
-
 /** Size of the value, or part of one, that the write carries. */
 export function carriedBytesOf({ change }: WriteRequest): number {
   if (change.kind === 'put') return change.value.length;
-  if (change.kind === 'put-all') {
-    return change.others.reduce((sum, { value }) => sum + value.length, change.value.length);
-  }
   if (change.kind !== 'edit') return 0;
   return change.words.reduce((sum, word) => sum + word.length, 0);
 }

@@ -24,7 +24,13 @@ import type {
 import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type Author, type DecidedWrite, mayOrder, nextObject } from '../replica/next-object.ts';
+import {
+  type Author,
+  type DecidedWrite,
+  mayOrder,
+  nextObject,
+  replacement,
+} from '../replica/next-object.ts';
 import { ITEM_HEAD_BYTES, writeItem } from './items.ts';
 import {
   type KeyRead,
@@ -38,7 +44,6 @@ import {
 export const READ_BYTES_MAX = 256 * 1024 * 1024;
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
-const NO_VALUE = Buffer.alloc(0);
 
 export interface DraftOptions {
   readonly context: ReplicationContext;
@@ -70,6 +75,8 @@ export class Draft implements Author {
   readonly #writes = new Map<string, Written>();
   /** The writes of the current command, each with what it has replaced. */
   #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
+  /** The keys that have an undo record since the last checkpoint. One record is enough. */
+  readonly #undoable = new Set<string>();
   #bytesBefore = 0;
 
   constructor(options: DraftOptions) {
@@ -93,17 +100,20 @@ export class Draft implements Author {
 
   beginCommand(): void {
     this.#undo = [];
+    this.#undoable.clear();
     this.#bytesBefore = this.bytes;
     this.failure = undefined;
   }
 
   /** Undoes the writes of the current command after the first `count`. */
   undoTo(count: number): void {
+    this.#undoable.clear();
     for (const { name, before } of this.#undo.splice(count).reverse()) this.#put(name, before);
   }
 
   checkpoint(): () => void {
     const { length } = this.#undo;
+    this.#undoable.clear();
     return () => this.undoTo(length);
   }
 
@@ -184,14 +194,7 @@ export class Draft implements Author {
     order: WriteOrder,
   ): void {
     const read = this.#read(slot, key);
-    const { context: seen } = this.#current(read);
-    const { value = NO_VALUE, expiresAt = 0 } = put ?? {};
-    const isTombstone = put === undefined;
-    this.#store(
-      read,
-      { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined },
-      order,
-    );
+    this.#store(read, replacement(this.#current(read), put), order);
   }
 
   /** Adds a key to the entry as it is, so that a majority gets it. */
@@ -299,7 +302,8 @@ export class Draft implements Author {
     if (this.bytes + sizeOf(written) - sizeOf(before) - this.#bytesBefore > PROGRAM_BYTES_MAX) {
       throw this.#fail(`writes more than ${PROGRAM_BYTES_MAX} bytes`);
     }
-    this.#undo.push({ name, before });
+    if (!this.#undoable.has(name)) this.#undo.push({ name, before });
+    this.#undoable.add(name);
     this.#put(name, written);
   }
 

@@ -87,6 +87,7 @@ export class Executor implements Leadership {
     );
     const epoch = Math.max(context.view.epoch, epochOf(group.log));
     this.#replicator.append({ position: firstPositionOf(term), epoch, items: NO_ITEMS }, 'drop');
+    dependencies.counters.electionsWon += 1;
     group.leadership = this;
     group.leader = context.view.self;
     context.log.debug('leading a group', { keyspace: group.id.keyspace, term });
@@ -203,7 +204,8 @@ export class Executor implements Leadership {
   }
 
   #log(turn: Turn, draft: Draft, executed: readonly ExecutedJob[]): void {
-    const { view } = this.#dependencies.context;
+    const { context, counters } = this.#dependencies;
+    const { view } = context;
     const group = this.#group;
     let entry: LogEntry | undefined;
     if (draft.writes.size > 0 || executed.some(({ result }) => result.kind === 'passed')) {
@@ -214,13 +216,20 @@ export class Executor implements Leadership {
         this.#replicator.append(entry, 'upkeep');
       } catch (error) {
         if (!(error instanceof KvorumError)) throw error;
-        for (const { job } of executed) job.finish({ kind: 'failed', error });
-        if (error.code !== 'OVERLOADED') void this.retire(error.message);
+        // After a write stall, the jobs come back until a flush has made room or their time is up.
+        const isStalled = error.code === 'OVERLOADED';
+        for (const { job } of executed) {
+          if (isStalled) job.refuse();
+          else job.finish({ kind: 'failed', error });
+        }
+        if (!isStalled) void this.retire(error.message);
         return;
       }
       this.#overlay.unshift({ position, writes: draft.writes });
     }
     turn.noteLogged();
+    counters.turns += 1;
+    counters.commands += executed.length;
     for (const { hasWritten, job, result } of executed) {
       job.state = 'logged';
       job.hasWritten = hasWritten;

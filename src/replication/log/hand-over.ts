@@ -5,13 +5,14 @@
 //    other side. Until a majority there has stored them, they are neither replied to nor settled.
 // 2. Barrier before use. A leader executes nothing in a slot that it has gained until the former
 //    group has passed a barrier in the new topology. That group then has no unsettled write of the
-//    slot and will log no more. The leader's positions must be greater than that of the barrier.
+//    slot and will log no more. The leader's term must be later than that of the barrier.
 // 3. Barrier before the next stage. A node reports a topology as taken only after its groups with
 //    migrating slots have passed a barrier in it. So the copying of a slot begins after all earlier
 //    entries are applied, and when the slot has arrived, rule 2 holds without being checked.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
+import { lastPositionOf, termOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { Barrier } from '../../protocol/log-commands.ts';
@@ -67,7 +68,7 @@ export class HandOver {
     this.#awaited.add(former);
     const position = await this.#pass(former, { kind: 'barrier', epoch, above: 0 });
     this.#awaited.delete(former);
-    if (position !== undefined) this.#passed.set(former, { epoch, position });
+    if (position !== undefined) this.#passed.set(former, { epoch, position: endOfTerm(position) });
   }
 
   /** Rule 3. Resolves with whether all barriers of the current topology were passed. */
@@ -77,9 +78,9 @@ export class HandOver {
     const passing = [...this.#successors()].map(async ([group, successors]) => {
       const above = await this.#pass(group, { kind: 'barrier', epoch, above: 0 });
       if (above === undefined) return false;
-      // The new groups continue above this position even if they get no command, because purging
+      // The new groups continue in a later term even if they get no command, because purging
       // and flushing rely on their positions.
-      const barrier = { kind: 'barrier', epoch, above } as const;
+      const barrier = { kind: 'barrier', epoch, above: endOfTerm(above) } as const;
       const next = await Promise.all([...successors].map((each) => this.#pass(each, barrier)));
       return !next.includes(undefined);
     });
@@ -170,4 +171,8 @@ export class HandOver {
       });
     });
   }
+}
+
+function endOfTerm(position: number): number {
+  return lastPositionOf(termOf(position));
 }

@@ -109,7 +109,8 @@ export class Leaders {
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group.id.members);
     const result = await campaign(this.#dependencies.context, group);
-    if (result.kind === 'won' && this.#mayLead(group)) return this.#lead(group, result.term);
+    const mayLead = result.kind === 'won' && result.term === group.log.term && this.#mayLead(group);
+    if (mayLead) return this.#lead(group, result.term);
     // An election that times out suggests that the local disk hangs.
     if (clock.monotonicMs() - fromMs >= requestMs) this.#failedMs.set(group, clock.monotonicMs());
     if (result.kind === 'lost' && result.next !== undefined) {

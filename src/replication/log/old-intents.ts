@@ -15,22 +15,14 @@ import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { isSeen } from '../../causality/counter.ts';
 import { isLive, latestOf } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
-import { covers, readVector, type VersionVector } from '../../causality/version-vector.ts';
-import { oneOf, readMany } from '../../protocol/field-codec.ts';
+import { covers, type VersionVector } from '../../causality/version-vector.ts';
+import { readMany } from '../../protocol/field-codec.ts';
+import { readTransactionItem, type TransactionItem } from '../../protocol/retired-requests.ts';
 import { bytesWithCrc, CLOSING_BRACE, slotOf } from '../../ring/slot.ts';
 import type { Draft } from './draft.ts';
 
 const FORMAT = 1;
 const KEY_PREFIX = '\0kvorum:intent:';
-const CHANGES = ['none', 'put', 'delete'] as const;
-
-interface IntentItem {
-  readonly key: Buffer;
-  /** The context with which the transaction read the key. */
-  readonly context: VersionVector;
-  readonly change: (typeof CHANGES)[number];
-  readonly put: { readonly expiresAt: number; readonly value: Buffer } | undefined;
-}
 
 /** Returns the stored intent of a slot, if there is one. */
 export function findIntent(draft: Draft, slot: Slot): Sibling | undefined {
@@ -71,23 +63,17 @@ export function finishIntent(draft: Draft, slot: Slot, watermark: VersionVector)
 const NO_INTENT = { time: 0, items: [] };
 
 /** Returns an empty intent for a value that is none, such as the stub of an expired intent. */
-function decodeIntent(bytes: Buffer): { readonly time: number; readonly items: IntentItem[] } {
+function decodeIntent(bytes: Buffer): { readonly time: number; readonly items: TransactionItem[] } {
   try {
     const r = new ByteReader(bytes);
     if (r.u8() !== FORMAT) throw badBytes('an intent has an unknown format');
-    const intent = { time: r.varint(), items: readMany(r, readItem) };
+    const intent = { time: r.varint(), items: readMany(r, readTransactionItem) };
     r.end();
     return intent;
   } catch (error) {
     if (!hasCode(error, 'BAD_BYTES')) throw error;
     return NO_INTENT;
   }
-}
-
-function readItem(r: ByteReader): IntentItem {
-  const [key, context, change] = [r.bytes(), readVector(r), oneOf(CHANGES, r.u8(), 'change')];
-  const put = change === 'put' ? { expiresAt: r.varint(), value: r.bytes() } : undefined;
-  return { key, context, change, put };
 }
 
 const intentKeys: Buffer[] = [];
@@ -111,7 +97,9 @@ export function intentKeyOf(slot: Slot): Buffer {
 }
 
 function intentKeyWith(tag: number): Buffer {
-  const key = Buffer.from(`${KEY_PREFIX}{..}`);
+  const text = `${KEY_PREFIX}{..}`;
+  // Not Buffer.from(): a cached key would keep its buffer pool of 64 KiB in memory.
+  const key = Buffer.alloc(Buffer.byteLength(text), text);
   key.writeUInt16BE(tag, key.length - 3);
   return key;
 }

@@ -47,6 +47,7 @@ import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
 import type { JobOptions, JobResult } from './job.ts';
 import { Leaders } from './leaders.ts';
+import { createLogCounters } from './log-counters.ts';
 import { Recovery } from './recovery.ts';
 import { Router } from './router.ts';
 
@@ -80,6 +81,7 @@ type Submission = Pick<
 };
 
 export class ReplicatedLog implements Programs {
+  readonly counters = createLogCounters();
   readonly #context: ReplicationContext;
   readonly #nameOf: LogDependencies['nameOf'];
   readonly #recovery: Recovery;
@@ -96,7 +98,10 @@ export class ReplicatedLog implements Programs {
     const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);
     const handOver = new HandOver(context, groups, pass);
     const runner = () => this.#runner;
-    const leaders = new Leaders({ context, merger, groups, handOver, runner }, recovery);
+    const leaders = new Leaders(
+      { context, counters: this.counters, merger, groups, handOver, runner },
+      recovery,
+    );
     const forwarding = new Forwarding({ context, clocks, leaders, pass });
     this.#router = new Router({
       ...{ context, groups, leaders, forwarding },
@@ -144,6 +149,10 @@ export class ReplicatedLog implements Programs {
   /** Returns the position up to which this node has applied or skipped the log of the slot. */
   appliedIn({ keyspace, slot }: SlotAt): number {
     return this.#groups.ofSlot(keyspace, slot).applied;
+  }
+
+  get groupsLed(): number {
+    return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }
 
   /** Whether all members take part in the log, as far as this node knows. */
@@ -211,7 +220,12 @@ export class ReplicatedLog implements Programs {
 
   #route<Outcome>(submission: Submission, { direct, isDirect }: Routing<Outcome>) {
     return new Promise<Outcome | JobResult>((resolve, reject) => {
-      const runDirectly = direct && (() => Promise.resolve().then(direct).then(resolve, reject));
+      const runDirectly =
+        direct &&
+        (() => {
+          this.counters.direct += Number(!isDirect);
+          return Promise.resolve().then(direct).then(resolve, reject);
+        });
       this.#enqueue({ ...submission, runDirectly, isDirect }, resolve);
     });
   }
@@ -328,9 +342,12 @@ export class ReplicatedLog implements Programs {
         this.#leaders.executorOf(group)?.resync(sender);
         return group.vote(request, sender);
       case 'log-append': {
-        const reply = group.append(request, sender);
-        this.#leaders.watch(group);
-        return reply;
+        const bytes = request.entries.reduce((sum, { items }) => sum + items.length, 0);
+        return this.#context.stalls.run(bytes, () => {
+          const reply = group.append(request, sender);
+          this.#leaders.watch(group);
+          return reply;
+        });
       }
     }
   }

@@ -154,11 +154,10 @@ export class TurnReads {
     this.highestPosition = Math.max(this.highestPosition, positionIn(object.context), time);
   }
 
-  /** Whether only this leader can have written the key since it wrote this object. */
+  /** Whether this leader wrote the object, and is the only one who can have replaced it. */
   #isOwnWrite({ siblings: [sibling] }: StoredObject): boolean {
     if (!this.#keyspace.isLinearizable || sibling?.dot.actor !== LOG) return false;
-    // Another group may have used the same term while it had the slot.
-    return termOf(sibling.dot.counter) === this.#term && this.#context.view.epoch === 1;
+    return termOf(sibling.dot.counter) === this.#term;
   }
 
   /** Returns the items of a check for the keys that were read since the last call. */

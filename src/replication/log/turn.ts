@@ -31,6 +31,7 @@ import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
 import type { Job, Lane } from './job.ts';
+import type { LogCounters } from './log-counters.ts';
 import { epochOf, lastOf } from './log-state.ts';
 import { findIntent, finishIntent, intentKeyOf } from './old-intents.ts';
 import { TurnReads, type Writes } from './turn-reads.ts';
@@ -41,6 +42,7 @@ const TURN_READ_BYTES = 16 * 1024 * 1024;
 
 export interface TurnDependencies {
   readonly context: ReplicationContext;
+  readonly counters: LogCounters;
   readonly merger: Merger;
   readonly groups: Groups;
   readonly handOver: HandOver;
@@ -114,6 +116,7 @@ export class Turn {
   /** Runs the jobs, and calls `log` in the same tick in which it has last validated them. */
   async run(log: LogDraft): Promise<TurnEnd> {
     const { checker, group, term } = this.#setting;
+    const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
     for (;;) {
       if (group.leadership?.term !== term) return 'unconfirmed';
@@ -122,6 +125,7 @@ export class Turn {
       const executed = running instanceof Promise ? await running : running;
       if (this.#isOutranked()) return 'outranked';
       if (reads.isFetching) await reads.fetch(READ_BYTES_MAX);
+      reruns.disk += Number(draft.isIncomplete);
       if (draft.isIncomplete) continue;
       // The commit of an entry confirms the term, too.
       const hasEntry = draft.writes.size > 0 || this.#slots.size === 0;
@@ -132,6 +136,7 @@ export class Turn {
         this.#noteChecked(checked.members);
         const hasChanged = reads.learn(checked.newer);
         if (this.#isOutranked()) return 'outranked';
+        reruns.newer += Number(hasChanged);
         if (hasChanged) continue;
       }
       const durable = this.#whenReadsAreDurable();

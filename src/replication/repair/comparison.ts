@@ -201,7 +201,6 @@ export class Comparison {
     const watermarks = await this.handOver.begin(compared);
     const [startedMs, fromMs] = [clock.wallMs(), clock.monotonicMs()];
     const result = await this.#compare(compared);
-    if (!(await this.#adoptTerms(compared))) return undefined;
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
     if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
@@ -210,26 +209,6 @@ export class Comparison {
     const recovered = rebuild.noteInSync(keyspace, member, inSync);
     if (result !== DATABASE_MISSING) this.syncTimes.note(compared, result.outOfSync, startedMs);
     return { ...result, recovered };
-  }
-
-  /**
-   * Adopts the terms that the member has promised for rebuilding slots, before this node votes in
-   * those slots. This recovers any promise that this node has lost, because the candidate that
-   * requested the term also promised it.
-   */
-  async #adoptTerms({ keyspace, member }: ComparisonScope): Promise<boolean> {
-    const { peers, rebuild, requestMs, terms } = this.#context;
-    const { isLinearizable, number } = keyspace;
-    if (!isLinearizable || !rebuild.needsMemberIn(keyspace, member)) return true;
-    const slots = rebuild.slotsIn(number).toBits();
-    const request = { kind: 'read-terms', keyspace: number, slots } as const;
-    const response = await callPeer(peers, member, request, requestMs);
-    if (response.kind !== 'promises') return false;
-    const promises = response.terms.map(({ slot, term }) => {
-      return terms.promise({ keyspace: number, slot }, term);
-    });
-    await Promise.all(promises);
-    return true;
   }
 
   async #compare(compared: ComparisonScope): Promise<ComparisonResult | undefined> {

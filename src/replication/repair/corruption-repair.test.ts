@@ -6,13 +6,16 @@ import { DEFAULT_KEYSPACE, PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { OWNER, put, TestServer } from '../../storage/test-engine.ts';
-import { TermStore } from '../replica/term-store.ts';
+import { EMPTY_LOG } from '../log/log-state.ts';
+import { LOG_SLOT, LogStore } from '../log/log-store.ts';
 import { testContext } from '../replica/test-context.ts';
 import type { RoundMember } from '../tombstone-gc/round-member.ts';
 import { loadPurgeState } from '../tombstone-gc/tombstone-collector.ts';
 import { CorruptionRepairer, dropSlots } from './corruption-repair.ts';
 
 const AT = { keyspace: 0 as KeyspaceNumber, slot: 5 as Slot };
+
+const GROUP = { keyspace: AT.keyspace, members: [0, 1, 2] };
 
 const SMALL = { memtableBytesMax: 600 };
 
@@ -28,7 +31,8 @@ async function recordsOf(engine: Engine): Promise<readonly Entry[]> {
 async function withPromise(): Promise<{ server: TestServer; record: Entry; tables: string[] }> {
   const server = new TestServer();
   const engine = await server.restart(SMALL);
-  await server.settle(Promise.resolve(new TermStore(engine).promise(AT, 9)));
+  const logs = new LogStore(engine);
+  logs.save(logs.logOf(GROUP), { ...EMPTY_LOG, term: 9 }, 'drop');
   for (let n = 0; n < 10; n++) {
     await server.settle(engine.write([put(`k${n}`, 'v'.repeat(80))]).durable);
   }
@@ -48,12 +52,12 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   const host = server.machine.boot();
   const reserve = { kind: 'bytes', bytes: 1e15 } as const;
   const engine = await server.settle(openEngine(host, OWNER, { ...SMALL, reserve }));
-  ok(engine.damagedSlots(PURGE_KEYSPACE).has(AT.slot));
-  const terms = new TermStore(engine);
-  terms.load(record);
+  ok(engine.damagedSlots(PURGE_KEYSPACE).has(LOG_SLOT));
+  const logs = new LogStore(engine);
+  logs.load(record);
   const none = { records: () => [] };
   const context = testContext({
-    ...{ clock: host.clock, engine, keyspaces: [], terms, view: {} },
+    ...{ clock: host.clock, engine, keyspaces: [], logs, view: {} },
     ...{ watermarks: none, dead: none, rebuild: none },
     hints: { pending: new Map(), forget: () => undefined },
   });
@@ -62,8 +66,8 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   await server.world.runUntil(() => engine.damagedSlots(PURGE_KEYSPACE).size === 0);
   await server.world.runFor(5_000);
   healer.close();
-  const [healed] = await server.settle(recordsOf(await server.restart(SMALL)));
-  deepEqual([healed?.slot, healed?.value], [AT.slot, record.value]);
+  const healed = await server.settle(recordsOf(await server.restart(SMALL)));
+  deepEqual(healed.find(({ key }) => key.equals(record.key))?.value, record.value);
 });
 
 test('startup detects unreadable term promises before the corruption is listed', async () => {
@@ -71,10 +75,10 @@ test('startup detects unreadable term promises before the corruption is listed',
   for (const name of tables) server.machine.directory.flipBit(name, 30);
   const engine = await server.restart(SMALL);
   const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
-  const { terms, unreadable } = await server.settle(loadPurgeState(context));
+  const { logs, unreadable } = await server.settle(loadPurgeState(context));
   equal(engine.damagedSlots(PURGE_KEYSPACE).size, 0);
-  equal(terms.promised(AT), 0);
-  deepEqual([...unreadable], [AT.slot]);
+  equal(logs.logOf(GROUP).state.term, 0);
+  deepEqual([...unreadable], [LOG_SLOT]);
 });
 
 test('a dropped slot loses its watermark, even if that is unreadable until a restart', async () => {

@@ -2,7 +2,6 @@
 // replaces, what it adds, or why nothing changes. A value is live if it is neither deleted nor
 // expired. If several siblings are live, the newest one is the value that conditions refer to.
 
-import { assert } from '../../base/assert.ts';
 import { KvorumError } from '../../base/errors.ts';
 import { type Effect, isSeen } from '../../causality/counter.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
@@ -153,7 +152,6 @@ export function decide(
     const expiresAt = putExpiry(change.expiresAt, previous, defaultExpiry(keyspace, nowMs));
     return { kind: 'write', seen, isTombstone: false, value: change.value, expiresAt, previous };
   }
-  assert(change.kind !== 'put-all', 'each key of a put-all is decided as a put');
   if (change.kind === 'edit') return decideEdit(keyspace, { change, seen, previous, nowMs });
   if (previous === undefined) return { kind: 'condition-failed', previous };
   if (change.kind === 'delete') {

@@ -69,15 +69,6 @@ export class CopyWriter {
     return written;
   }
 
-  /** Writes the objects of several keys atomically. */
-  putAll(steps: readonly (readonly [KeyAt, ObjectChange])[], time: HybridTime): Written {
-    const changes = steps.flatMap(([at, step]) => this.#changesOf(at, step));
-    const isData = steps.some(([, step]) => spaceUseOf(step) === 'data');
-    const written = this.#write(changes, time, NO_HINTS, isData ? 'data' : 'upkeep');
-    for (const [at, step] of steps) this.#note(at, step);
-    return written;
-  }
-
   #changesOf(at: KeyAt, step: ObjectChange): readonly Change[] {
     const { dead, digestSeed } = this.#context;
     const put = putOf(digestSeed, at, step);

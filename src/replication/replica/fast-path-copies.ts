@@ -22,7 +22,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
 import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
 import type { Growth } from '../../storage/engine-key.ts';
-import type { Replica, VersionOptions } from './replica.ts';
+import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
 const NOTHING = Buffer.alloc(0);
@@ -30,8 +30,6 @@ const NOTHING = Buffer.alloc(0);
 /** Special results of compare(), which otherwise returns a sequence number. */
 export const DIFFERS = -1;
 export const ON_DISK = -2;
-/** A result of delete(): the key has no value, and nothing was written. */
-export const NOTHING_TO_DELETE = -1;
 
 export class FastPathCopies implements FoundCopy {
   /** The copy found by the last peek(). It is valid until the next engine call. */
@@ -49,8 +47,6 @@ export class FastPathCopies implements FoundCopy {
    * may delay writes.
    */
   durable: Promise<void> | undefined;
-  /** Whether the key had a live value before the last delete(). */
-  hadValue = false;
   /** Sequence number of the copy found by the last peek(); 0 if there is none. */
   sequence = 0;
   readonly #context: ReplicaContext;
@@ -64,7 +60,6 @@ export class FastPathCopies implements FoundCopy {
   #isOnDisk = false;
   /** The object of the most recent put, including its dot. */
   readonly written: PlainPut = {
-    isDelete: false,
     actor: 0 as Actor,
     counter: 0,
     time: 0,
@@ -123,47 +118,31 @@ export class FastPathCopies implements FoundCopy {
   /**
    * Writes a value that replaces all known siblings of the key, and appends the new object to
    * `items`. Returns the sequence number of the write, or 0, with nothing changed, if
-   * Replica.write() must handle it. The leader of a slot passes `time`, which must be later than
-   * the copy's timestamp.
+   * Replica.write() must handle it.
    */
-  put(
-    keyspace: Keyspace,
-    key: KeySpan,
-    value: FastPathValue,
-    items: BatchItems,
-    time?: HybridTime,
-  ): number {
+  put(keyspace: Keyspace, key: KeySpan, value: FastPathValue, items: BatchItems): number {
     const { actor } = this.#context;
     if (actor.isStale || !this.#replica.isFree(key)) return 0;
-    const put = this.#beginWrite(false);
+    this.durable = undefined;
+    this.hasEarlierIncarnations = false;
+    const put = this.written;
     put.expiresAt = value.expiresAt;
     put.value = value.bytes;
     put.valueFrom = value.from;
     put.valueLength = value.length;
-    const sequence = this.#putEncoded(keyspace, key, items, time);
-    if (sequence > 0 || time !== undefined) return sequence;
-    return this.#writeDecoded(keyspace, key, items, {});
+    const sequence = this.#putEncoded(keyspace, key, items);
+    return sequence > 0 ? sequence : this.#writeDecoded(keyspace, key, items);
   }
 
-  #putEncoded(
-    keyspace: Keyspace,
-    key: KeySpan,
-    items: BatchItems,
-    time: HybridTime | undefined,
-  ): number {
+  #putEncoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
     const { actor } = this.#context;
     const before = this.#plainCopyOf(key);
     if (before === null) return 0;
     if (before?.isCounted && keyspace.conflictRule !== 'latest') return 0;
-    if (time !== undefined && before !== undefined) {
-      if (before.isCounted) return 0;
-      // A watermark has no timestamp that the leader could compare with its own.
-      if (before === this.#watermark || before.time >= time) return 0;
-    }
     const put = this.written;
     put.actor = actor.current;
     put.counter = actor.last.counter + 1;
-    put.time = time ?? this.#replica.nextTime();
+    put.time = this.#replica.nextTime();
     const at = items.begin(key, successorBytesMax(before, put));
     const end = writeSuccessor(items.buffer, at, before, put);
     if (end === 0 || end - at > keyspace.limits.objectBytesMax) return 0;
@@ -178,42 +157,10 @@ export class FastPathCopies implements FoundCopy {
   }
 
   /**
-   * Deletes a key on its leader, after a quorum has confirmed the leader's copy, and appends the
-   * tombstone to `items`. Returns the same results as put(), or NOTHING_TO_DELETE.
-   */
-  delete(keyspace: Keyspace, key: KeySpan, items: BatchItems, options: VersionOptions): number {
-    if (this.#context.actor.isStale || !this.#replica.isFree(key)) return 0;
-    const put = this.#beginWrite(true);
-    put.expiresAt = 0;
-    put.valueLength = 0;
-    const peeked = this.peek(key);
-    this.hadValue = peeked === 'found' && this.loadValue();
-    if (!this.hadValue) {
-      if (peeked !== 'other' && options.coverage === 'all') return NOTHING_TO_DELETE;
-    } else if (options.mayDerive && keyspace.conflictRule !== 'merge') {
-      const sequence = this.#putEncoded(keyspace, key, items, undefined);
-      if (sequence > 0) return sequence;
-    }
-    return this.#writeDecoded(keyspace, key, items, options);
-  }
-
-  #beginWrite(isDelete: boolean): PlainPut {
-    this.durable = undefined;
-    this.hasEarlierIncarnations = false;
-    this.written.isDelete = isDelete;
-    return this.written;
-  }
-
-  /**
    * The general form of #putEncoded(). It handles counters, siblings, contexts with several
    * incarnations of a node, and an engine that must seal a memtable or delay the write.
    */
-  #writeDecoded(
-    keyspace: Keyspace,
-    key: KeySpan,
-    items: BatchItems,
-    options: VersionOptions,
-  ): number {
+  #writeDecoded(keyspace: Keyspace, key: KeySpan, items: BatchItems): number {
     const { engine } = this.#context;
     const found = this.#found;
     const peeked = engine.peek(key, found);
@@ -225,13 +172,9 @@ export class FastPathCopies implements FoundCopy {
     const put = this.written;
     const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
     const value = put.value.subarray(put.valueFrom, put.valueFrom + put.valueLength);
-    const change: Change = put.isDelete
-      ? { kind: 'delete' }
-      : { kind: 'put', value, expiresAt: put.expiresAt };
-    const applied = this.#replica.tryWrite(keyspace, at, { change, stored, options });
-    if (applied === undefined) return 0;
-    if (applied.kind === 'condition-failed') return NOTHING_TO_DELETE;
-    this.hadValue = applied.previous !== undefined;
+    const change: Change = { kind: 'put', value, expiresAt: put.expiresAt };
+    const applied = this.#replica.tryWrite(keyspace, at, { change, stored });
+    if (applied?.kind !== 'minted') return 0;
     const { context, dot, durable, object } = applied;
     const start = items.begin(key, object.length);
     items.end(start, start + object.copy(items.buffer, start));

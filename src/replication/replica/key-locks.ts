@@ -32,14 +32,6 @@ export class KeyLocks {
     return result;
   }
 
-  /** Runs `operation` after all earlier operations on any of these keys have finished. */
-  takeAll<T>(ats: readonly KeyAt[], operation: () => MaybePromise<T>): MaybePromise<T> {
-    const before = ats.flatMap((at) => this.#queueTails.get(nameOf(at)) ?? []);
-    const result = before.length === 0 ? operation() : Promise.all(before).then(operation);
-    if (result instanceof Promise) for (const at of ats) this.#queue(at, result);
-    return result;
-  }
-
   /** Yields the keys of the keyspace that have unfinished operations. */
   *inFlight(keyspace: KeyspaceNumber): Iterable<Buffer> {
     const prefix = `${keyspace}:`;

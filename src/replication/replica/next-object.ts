@@ -13,6 +13,8 @@ import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
 import { checkObjectGrowth, type Decision } from './change.ts';
 
+const NO_VALUE = Buffer.alloc(0);
+
 export type DecidedWrite = Extract<Decision, { kind: 'write' }>;
 
 /** The source of dots and timestamps. */
@@ -43,6 +45,16 @@ export interface NextObject {
 /** Whether a write over `known` may get an origin (causality/origin.ts). */
 export function mayOrder({ conflictRule }: Keyspace, known: StoredObject, mayDerive: boolean) {
   return conflictRule !== 'merge' && (mayDerive || hasOrigins(known));
+}
+
+/** Returns the write that replaces all siblings with a value, or deletes them. */
+export function replacement(
+  { context: seen }: StoredObject,
+  put: { readonly value: Buffer; readonly expiresAt: number } | undefined,
+): DecidedWrite {
+  const { value = NO_VALUE, expiresAt = 0 } = put ?? {};
+  const isTombstone = put === undefined;
+  return { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined };
 }
 
 /** Throws the errors of checkObjectGrowth(). */

@@ -8,7 +8,6 @@ import type { HintStore } from './hint-store.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './rebuild-state.ts';
-import type { TermStore } from './term-store.ts';
 
 /** Step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
@@ -17,7 +16,6 @@ export interface ReplicaContext extends BaseContext {
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
   readonly rebuild: RebuildState;
-  readonly terms: TermStore;
   readonly logs: LogStore;
   readonly actor: OwnActor;
 }

@@ -21,8 +21,7 @@ import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-f
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { closed, trimmed } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
-import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { type SuccessorOptions, successorOf } from '../../causality/successor.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
 import {
   descends,
   EMPTY_VECTOR,
@@ -50,13 +49,7 @@ import {
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyLocks } from './key-locks.ts';
-import {
-  type FoundCopy,
-  type Kept,
-  MultiKeyLock,
-  type MultiKeyLockDependencies,
-} from './multi-key-lock.ts';
-import { type Author, mayOrder, nextObject } from './next-object.ts';
+import { type Author, mayOrder, nextObject, replacement } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -107,7 +100,6 @@ export interface VersionOptions {
 
 interface ImmediateWrite extends Pick<WriteRequest, 'change'> {
   readonly stored: Stored | undefined;
-  readonly options: VersionOptions;
 }
 
 export interface ReplicaWriteOptions extends VersionOptions {
@@ -115,6 +107,14 @@ export interface ReplicaWriteOptions extends VersionOptions {
   readonly deadlineMs: number;
   /** Node numbers for which hints are stored together with the object. */
   readonly targets: readonly number[];
+}
+
+/** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
+export interface Kept {
+  /** Sequence number of the write that produced the current state of the copy. */
+  readonly sequence: number;
+  /** Resolves when that write is durable; undefined if nothing had to be written. */
+  readonly durable: Promise<void> | undefined;
 }
 
 /** The state of this copy after a merge. */
@@ -197,7 +197,7 @@ export class Replica {
   /**
    * Like observeTime(), for a copy written at `time`. Ignores linearizable keyspaces, whose
    * timestamps encode a term: after rapid leader changes, terms run far ahead of all clocks
-   * (term-store.ts).
+   * (causality/position.ts).
    */
   observeCopy({ isLinearizable }: Keyspace, time: HybridTime): void {
     if (!isLinearizable) this.observeTime(time);
@@ -270,11 +270,11 @@ export class Replica {
   tryWrite(
     keyspace: Keyspace,
     at: KeyAt,
-    { change, stored, options }: ImmediateWrite,
+    { change, stored }: ImmediateWrite,
   ): LocallyAppliedWrite | Refusal | undefined {
     try {
       const request = { keyspace: at.keyspace, key: at.key, change };
-      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, options);
+      return this.#applyWrite(keyspace, at, request, stored, NO_HINTS, {});
     } catch (error) {
       if (error instanceof KvorumError) return undefined;
       throw error;
@@ -282,45 +282,39 @@ export class Replica {
   }
 
   /**
-   * Atomically applies writes to distinct keys of one slot: if any condition fails, nothing is
-   * written. Returns undefined if this actor must be replaced first. Otherwise behaves like
-   * write().
+   * Deletes exactly the version that this node holds, if `mayEvict` accepts it. The tombstone is
+   * ordered directly after that version. Throws or rejects with the errors of Engine.write.
    */
-  async writeAll(
+  evict(
     keyspace: Keyspace,
-    writes: readonly (readonly [KeyAt, WriteRequest])[],
-    writeOptions: ReplicaWriteOptions,
-  ): Promise<readonly LocallyAppliedWrite[] | Refusal | TooLate | undefined> {
-    const { deadlineMs } = writeOptions;
-    if (this.#actor.isStale) await this.#actor.renewed();
-    const act = async () => {
-      const stored = await Promise.all(writes.map(([at]) => this.#engine.get(at)));
-      if (this.#actor.isStale) return undefined;
-      if (this.#clock.monotonicMs() >= deadlineMs) return TOO_LATE;
-      return this.#applyAll(keyspace, writes, stored, writeOptions);
-    };
-    return await this.#keyLocks.takeAll(
-      writes.map(([at]) => at),
-      act,
-    );
-  }
-
-  #applyAll(
-    keyspace: Keyspace,
-    writes: readonly (readonly [KeyAt, WriteRequest])[],
-    stored: readonly (Stored | undefined)[],
-    options: VersionOptions,
-  ): readonly LocallyAppliedWrite[] | Refusal | undefined {
-    const all: PreparedWrite[] = [];
-    for (const [index, [at, request]] of writes.entries()) {
-      const ready = this.#prepare(keyspace, at, request, stored[index], options);
-      if (ready === undefined || ready.kind === 'condition-failed') return ready;
-      all.push(ready);
-    }
-    const steps = writes.map(([at], index) => [at, all[index]!.step] as const);
-    for (const [at, step] of steps) this.#noteStep(keyspace, at, step);
-    const written = this.#writer.putAll(steps, this.#time);
-    return all.map((ready) => this.#toAppliedWrite(keyspace, ready, written));
+    at: KeyAt,
+    { mayDerive = false }: VersionOptions,
+    mayEvict: (object: StoredObject) => boolean,
+  ): MaybePromise<LocallyAppliedWrite | undefined> {
+    return this.#withKeyLock(at, (stored) => {
+      if (stored === undefined) return undefined;
+      const before = decodeObject(stored.value);
+      if (this.learnContext(before.context) || this.#actor.isStale) return undefined;
+      if (!mayEvict(before)) return undefined;
+      const { dot, object, encoded } = nextObject(
+        keyspace,
+        before,
+        replacement(before, undefined),
+        {
+          // The successor of a version gets the smallest time that follows it.
+          author: { nextDot: this.#author.nextDot, nextTime: () => 0 },
+          order: mayOrder(keyspace, before, mayDerive) ? 'derived' : undefined,
+          mayCount: false,
+          purgedTime: this.#watermarks.coveredTime(at),
+          nowMs: this.#view.wallMs(),
+          bytesBefore: stored.value.length,
+        },
+      );
+      for (const { time } of object.siblings) this.observeTime(time);
+      const step = { before, after: object, encoded };
+      const ready = { kind: 'ready', dot, previous: undefined, step } as const;
+      return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, step));
+    });
   }
 
   /**
@@ -360,52 +354,6 @@ export class Replica {
     return this.#withKeyLockAndHints([target], at, (before, neededHints) => {
       return this.#mergeInto(keyspace, at, incoming, before, neededHints);
     });
-  }
-
-  /**
-   * Locks distinct keys of one slot, reads their copies, and runs `act` on them. Throws the errors
-   * of Engine.write.
-   */
-  together<T>(
-    { keyspace, slot }: { readonly keyspace: Keyspace; readonly slot: Slot },
-    keys: readonly Buffer[],
-    act: (operation: MultiKeyLock) => MaybePromise<T>,
-  ): MaybePromise<T> {
-    const ats = keys.map((key) => ({ keyspace: keyspace.number, slot, key }));
-    return this.#keyLocks.takeAll(ats, () => {
-      return thenOrNow(allOf(ats.map((at) => this.#engine.get(at))), (found) => {
-        const copies = ats.map((at, index) => {
-          const stored = found[index];
-          return { at, stored, object: this.objectOf(at, stored?.value) };
-        });
-        return act(new MultiKeyLock(this.#dependenciesFor(keyspace, copies)));
-      });
-    });
-  }
-
-  #dependenciesFor(keyspace: Keyspace, copies: FoundCopy[]): MultiKeyLockDependencies {
-    return {
-      ...{ keyspace, copies },
-      ready: async () => {
-        for (const { object } of copies) this.learnContext(object.context);
-        while (this.#actor.isStale) await this.#actor.renewed();
-      },
-      nextDot: () => this.#actor.nextDot(),
-      successor: ({ at, object }, sibling, order) => {
-        return this.#successor(keyspace, at, object, sibling, { order, mayCount: false });
-      },
-      learn: ({ context, siblings }) => {
-        for (const { time } of siblings) this.observeCopy(keyspace, time);
-        this.learnContext(context);
-      },
-      put: (steps) => {
-        for (const step of steps) this.#noteStep(keyspace, step.at, step);
-        return this.#writer.putAll(
-          steps.map((step) => [step.at, step]),
-          this.#time,
-        );
-      },
-    };
   }
 
   /**
@@ -640,18 +588,6 @@ export class Replica {
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
   }
 
-  #successor(
-    { conflictRule }: Keyspace,
-    at: SlotAt,
-    known: StoredObject,
-    write: Sibling,
-    { order, effect, mayCount }: Pick<SuccessorOptions, 'order' | 'effect' | 'mayCount'>,
-  ): Sibling {
-    const keepsLatest = conflictRule === 'latest';
-    const [purgedTime, nowMs] = [this.#watermarks.coveredTime(at), this.#view.wallMs()];
-    return successorOf(known, write, { order, effect, mayCount, keepsLatest, purgedTime, nowMs });
-  }
-
   #mergeInto(
     keyspace: Keyspace,
     at: KeyAt,
@@ -712,12 +648,6 @@ const IN_MEMORY: Promise<void> = Promise.resolve();
 
 function isVersionMissing(known: StoredObject, read: VersionVector = EMPTY_VECTOR): boolean {
   return known.siblings.length > 0 && !descends(known.context, read);
-}
-
-function allOf<T>(values: readonly MaybePromise<T>[]): MaybePromise<readonly T[]> {
-  return values.some((value) => value instanceof Promise)
-    ? Promise.all(values)
-    : (values as readonly T[]);
 }
 
 function bytesOf(stored: Stored | undefined): Buffer | undefined {

@@ -24,7 +24,6 @@ import {
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
-import { TermStore } from '../replica/term-store.ts';
 import {
   PurgeRound,
   type RoundDependencies,
@@ -348,8 +347,7 @@ export interface PurgeState {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
-  /** The promised terms, which are stored in the same keyspace as the purge records. */
-  readonly terms: TermStore;
+  /** The replicated logs, which are stored in the same keyspace as the purge records. */
   readonly logs: LogStore;
   /** The slots for which some of this state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
@@ -366,17 +364,15 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const unreadable = new Set<Slot>();
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
-  const terms = new TermStore(engine);
   const logs = new LogStore(engine);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
     if (record === undefined) logs.load(entry);
-    if (record === undefined) terms.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
     else if (record.kind === 'mark') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
-  return { watermarks, dead, expiring: new ExpiringKeys(context, dead), terms, logs, unreadable };
+  return { watermarks, dead, expiring: new ExpiringKeys(context, dead), logs, unreadable };
 }
 
 /**

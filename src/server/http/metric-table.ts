@@ -6,6 +6,7 @@ import { LATENCY_BOUNDS_MS, type NodeMetrics } from '../../node/metrics.ts';
 import { EXTENTS, MEMBER_STATES, type MemberHealth } from '../../node/store.ts';
 import { ENGINE_ROWS } from './engine-metrics.ts';
 import { LIMIT_ROWS } from './limit-metrics.ts';
+import { LOG_ROWS } from './log-metrics.ts';
 import {
   counter,
   gauge,
@@ -420,6 +421,7 @@ const RESP_ROWS: readonly MetricRow[] = [
 
 export const METRIC_ROWS: readonly MetricRow[] = [
   ...LIMIT_ROWS,
+  ...LOG_ROWS,
   ...SECURITY_ROWS,
   ...NODE_ROWS,
   ...PROCESS_ROWS,

@@ -327,7 +327,6 @@ export class TestStore implements Store, ClusterInfo {
 
 /** Resolves an edit to the resulting put or delete; undefined if it writes nothing. */
 function plainChange(change: Change, previous: LiveValue | undefined) {
-  if (change.kind === 'put-all') throw new Error('no command sends this change');
   if (change.kind !== 'edit') return change;
   const { next } = evaluateEdit(change, previous);
   if (next === undefined) return undefined;

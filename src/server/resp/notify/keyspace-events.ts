@@ -121,8 +121,6 @@ function eventsOf(change: Change, as: EventName | undefined): readonly EventName
       return typeof change.expiresAt === 'number' && change.expiresAt > 0
         ? ['set', 'expire']
         : ['set'];
-    case 'put-all':
-      return ['set'];
     case 'delete':
       return ['del'];
     case 'expire':

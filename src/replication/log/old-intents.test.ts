@@ -2,7 +2,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { slotOf } from '../../ring/slot.ts';
-import { intentKeyOf } from './intent.ts';
+import { intentKeyOf } from './old-intents.ts';
 
 test('an intent key uses the lowest hash tag that maps to its slot', () => {
   const first = new Map<Slot, string>();

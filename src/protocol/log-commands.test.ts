@@ -1,0 +1,69 @@
+import { deepEqual } from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { KvorumError } from '../base/errors.ts';
+import type { KeyspaceNumber, NodeId, Slot } from '../base/ids.ts';
+import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/test-fuzz.ts';
+import { casesOf } from '../base/test-repeats.ts';
+import { LOG } from '../causality/position.ts';
+import {
+  type Command,
+  decodeCommands,
+  decodeResults,
+  encodeCommands,
+  encodeResults,
+  type Result,
+} from './log-commands.ts';
+
+refuseLargeAllocations(1024 * 1024);
+
+const [slot, key] = [12_182 as Slot, Buffer.from('foo')];
+const dot = { actor: LOG, counter: 2 ** 52 };
+const nodes = ['a'.repeat(40) as NodeId];
+const receipt = { nodes, fallbacks: [], durability: 'fsync', epoch: 3, token: 9 } as const;
+const request = {
+  ...{ keyspace: 1 as KeyspaceNumber, key, change: { kind: 'delete' }, returnPrevious: true },
+  ...{ condition: 'unchanged', context: [dot], w: 'all', home: 'east', before: 5 },
+} as const;
+
+const COMMANDS = (
+  [
+    { kind: 'get', slot, key },
+    { kind: 'write', slot, request },
+    { kind: 'program', slot, program: key },
+    { kind: 'barrier', epoch: 4, above: 2 ** 52 },
+  ] satisfies Command[]
+).map((command, index) => {
+  const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
+  return { command, stream: index, leftMs: 3_000, termMax, home: index < 2 ? 'east' : '' };
+});
+
+const written = { ...receipt, settled: Promise.resolve() };
+const RESULTS: Result[] = [
+  { kind: 'missing', context: [dot], receipt },
+  { kind: 'ok', dot, context: [dot], previous: undefined, receipt: written },
+  { kind: 'condition-failed', previous: { value: key, expiresAt: 7, dot, time: 5 } },
+  { kind: 'executed', result: key, receipt: written, isDeclined: false },
+  { kind: 'executed', result: key, receipt: undefined, isDeclined: true },
+  { kind: 'passed', position: 2 ** 52 },
+  { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
+  ...(['refused', 'late', 'skipped', 'unknown'] as const).map((kind) => ({ kind })),
+];
+
+test('commands and results round-trip', () => {
+  deepEqual(decodeCommands(encodeCommands(COMMANDS)), COMMANDS);
+  // Promises are compared by identity, and JSON leaves out their content.
+  const plain = (results: Result[]) => JSON.parse(JSON.stringify(results));
+  deepEqual(plain(decodeResults(encodeResults(RESULTS))), plain(RESULTS));
+});
+
+test('mutated commands and results decode or throw BAD_BYTES', () => {
+  const codecs = [
+    [encodeCommands(COMMANDS), decodeCommands],
+    [encodeResults(RESULTS), decodeResults],
+  ] as const;
+  for (const [sample, decode] of codecs) {
+    const decodes = (bytes: Buffer) => void readOrExpectedError(() => decode(bytes), ['BAD_BYTES']);
+    fc.assert(fc.property(mutants([sample]), decodes), casesOf(1_000));
+  }
+});

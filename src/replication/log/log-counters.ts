@@ -1,0 +1,17 @@
+// What the replicated log counts for the metrics of its node.
+
+export interface LogCounters {
+  /** Number of elections that this node has won. */
+  electionsWon: number;
+  /** Number of turns that this node has logged or replied to as a leader, and of their commands. */
+  turns: number;
+  commands: number;
+  /** Number of times that a turn ran again, by the reason. */
+  readonly reruns: { disk: number; newer: number };
+  /** Number of commands that ran without the log, because it was not available. */
+  direct: number;
+}
+
+export function createLogCounters(): LogCounters {
+  return { electionsWon: 0, turns: 0, commands: 0, reruns: { disk: 0, newer: 0 }, direct: 0 };
+}
