@@ -4,18 +4,19 @@
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
+import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { ProgramOutcome } from './execution.ts';
-import { oneOf, readMany, readSlot } from './field-codec.ts';
+import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
 import {
   readGetOutcome,
   readReceipt,
-  readWriteOutcome,
+  readValue,
   writeGetOutcome,
   writeReceipt,
-  writeWriteOutcome,
+  writeValue,
 } from './outcome-codec.ts';
-import type { GetOutcome, NoResponse, WriteOutcome, WriteRequest } from './request.ts';
+import type { GetOutcome, LiveValue, NoResponse, WriteOutcome, WriteReceipt, WriteRequest } from './request.ts';
 
 export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
@@ -64,7 +65,7 @@ export interface ForwardedCommand {
 
 const COMMANDS = ['get', 'write', 'program', 'barrier'] as const;
 const RESULTS = [
-  ...(['read', 'wrote', 'executed', 'passed', 'failed'] as const),
+  ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
   ...(['refused', 'late', 'skipped', 'unknown'] as const),
 ] as const;
 const HAS_RECEIPT = 1;
@@ -127,62 +128,71 @@ function readCommand(r: ByteReader): Command {
 }
 
 export function encodeResults(results: readonly Result[]): Buffer {
-  const w = new ByteWriter(160 * results.length);
+  const w = new ByteWriter(64 * results.length);
+  const receipts = new Receipts();
   w.varint(results.length);
-  for (const result of results) writeResult(w, result);
+  for (const result of results) writeResult(w, result, receipts);
   return w.view();
 }
 
 /** Throws BAD_BYTES. The results contain views of `bytes`. */
 export function decodeResults(bytes: Buffer): Result[] {
   const r = new ByteReader(bytes);
-  const results = readMany(r, readResult);
+  const receipts = new Receipts();
+  const results = readMany(r, () => readResult(r, receipts));
   r.end();
   return results;
 }
 
-function writeResult(w: ByteWriter, result: Result): void {
+function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
+  w.u8(RESULTS.indexOf(result.kind));
   switch (result.kind) {
     case 'found':
     case 'missing':
-      w.u8(RESULTS.indexOf('read'));
       writeGetOutcome(w, result);
       return;
     case 'ok':
-    case 'condition-failed':
-      w.u8(RESULTS.indexOf('wrote'));
-      writeWriteOutcome(w, result);
+      writeDot(w, result.dot);
+      writeVector(w, result.context);
+      receipts.write(w, result.receipt);
+      writePrevious(w, result.previous);
       return;
-  }
-  w.u8(RESULTS.indexOf(result.kind));
-  if (result.kind === 'passed') w.varint(result.position);
-  else if (result.kind === 'executed') {
-    w.u8((result.receipt ? HAS_RECEIPT : 0) | (result.isDeclined ? IS_DECLINED : 0));
-    if (result.receipt) writeReceipt(w, result.receipt);
-    w.bytes(result.result);
-  } else if (result.kind === 'failed') {
-    w.u8(ERROR_CODES.indexOf(result.error.code));
-    w.text(result.error.message);
-    w.text(result.error.fix);
+    case 'condition-failed':
+      writePrevious(w, result.previous);
+      return;
+    case 'executed':
+      w.u8((result.receipt ? HAS_RECEIPT : 0) | (result.isDeclined ? IS_DECLINED : 0));
+      if (result.receipt) receipts.write(w, result.receipt);
+      w.bytes(result.result);
+      return;
+    case 'passed':
+      w.varint(result.position);
+      return;
+    case 'failed':
+      w.u8(ERROR_CODES.indexOf(result.error.code));
+      w.text(result.error.message);
+      w.text(result.error.fix);
   }
 }
 
-function readResult(r: ByteReader): Result {
+function readResult(r: ByteReader, receipts: Receipts): Result {
   const kind = oneOf(RESULTS, r.u8(), 'result');
   switch (kind) {
-    case 'read': {
+    case 'found':
+    case 'missing': {
       const outcome = readGetOutcome(r);
-      return outcome.kind === 'no-answer' ? { kind: 'late' } : outcome;
+      if (outcome.kind !== kind) throw badBytes('the result of a read has two kinds');
+      return outcome;
     }
-    case 'wrote': {
-      const outcome = readWriteOutcome(r);
-      if (outcome.kind === 'condition-failed') return outcome;
-      if (outcome.kind !== 'ok') return { kind: 'unknown' };
-      return { ...outcome, receipt: { ...outcome.receipt, settled: SETTLED } };
+    case 'ok': {
+      const [dot, context, receipt] = [readDot(r), readVector(r), receipts.read(r)];
+      return { kind, dot, context, previous: readPrevious(r), receipt };
     }
+    case 'condition-failed':
+      return { kind, previous: readPrevious(r) };
     case 'executed': {
       const flags = r.u8();
-      const receipt = flags & HAS_RECEIPT ? { ...readReceipt(r), settled: SETTLED } : undefined;
+      const receipt = flags & HAS_RECEIPT ? receipts.read(r) : undefined;
       return { kind, receipt, isDeclined: (flags & IS_DECLINED) !== 0, result: r.bytes() };
     }
     case 'passed':
@@ -193,5 +203,34 @@ function readResult(r: ByteReader): Result {
     }
     default:
       return { kind };
+  }
+}
+
+function writePrevious(w: ByteWriter, previous: LiveValue | undefined): void {
+  w.u8(Number(previous !== undefined));
+  if (previous !== undefined) writeValue(w, previous);
+}
+
+function readPrevious(r: ByteReader): LiveValue | undefined {
+  return r.u8() === 0 ? undefined : readValue(r);
+}
+
+/** The writes of a turn share their receipt except for the token, so it is sent once. */
+class Receipts {
+  #last: WriteReceipt | undefined;
+
+  write(w: ByteWriter, receipt: WriteReceipt): void {
+    const isNew = receipt.nodes !== this.#last?.nodes;
+    this.#last = receipt;
+    w.u8(Number(isNew));
+    if (isNew) writeReceipt(w, { ...receipt, token: undefined });
+    w.varint(receipt.token ?? 0);
+  }
+
+  read(r: ByteReader): WriteReceipt {
+    if (r.u8() === 1) this.#last = { ...readReceipt(r), settled: SETTLED };
+    if (this.#last === undefined) throw badBytes('a result refers to a missing receipt');
+    const token = r.varint();
+    return token === 0 ? this.#last : { ...this.#last, token };
   }
 }

@@ -119,7 +119,7 @@ function readMergeReport(r: ByteReader): MergeReport | undefined {
   return kind === 'merged' ? { kind, siblingsCount: r.varint() } : { kind, why: r.text() };
 }
 
-function writeValue(w: ByteWriter, live: LiveValue): void {
+export function writeValue(w: ByteWriter, live: LiveValue): void {
   w.varint(live.expiresAt);
   writeDot(w, live.dot);
   w.varint(live.time);

@@ -26,7 +26,7 @@ import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replic
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   type Author,
-  type DecidedWrite,
+  type DecidedWrite, encodeChecked,
   mayOrder,
   nextObject,
   replacement,
@@ -44,6 +44,8 @@ import {
 export const READ_BYTES_MAX = 256 * 1024 * 1024;
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
+/** What further writes of one actor can add to an object: an expiry, origins and a counter share. */
+const METADATA_GROWTH_MAX = 128;
 
 export interface DraftOptions {
   readonly context: ReplicationContext;
@@ -177,7 +179,8 @@ export class Draft implements Author {
     const effect = shown === known ? decision.effect : undefined;
     // The value of a put may be a view of a buffer that its caller reuses.
     const value = request.change.kind === 'put' ? Buffer.from(decision.value) : decision.value;
-    const { dot, object } = this.#store(read, { ...decision, effect, value }, order);
+    const isSame = effect === decision.effect && value === decision.value;
+    const { dot, object } = this.#store(read, isSame ? decision : { ...decision, effect, value }, order);
     // A delete that found no value has deleted nothing, even if it has written a tombstone.
     if (isMiss) return { kind: 'condition-failed', previous };
     const receipt = keyspace.isLinearizable
@@ -202,13 +205,16 @@ export class Draft implements Author {
     const read = this.#read(slot, key);
     const object = this.#current(read);
     if (object.siblings.length === 0) return;
-    this.#record(read.name, { at: read.at, object, encoded: encodeObject(object) });
+    const encoded = encodeObject(object);
+    this.#record(read.name, { at: read.at, object, encoded, bytes: encoded.length });
   }
 
   /** Returns the items of the entry. */
   encode(): Buffer {
     const w = new ByteWriter(this.bytes);
-    for (const { at, encoded } of this.#writes.values()) writeItem(w, at.slot, at.key, encoded);
+    for (const { at, encoded, object } of this.#writes.values()) {
+      writeItem(w, at.slot, at.key, encoded ?? encodeObject(object));
+    }
     return w.view();
   }
 
@@ -291,10 +297,28 @@ export class Draft implements Author {
       mayCount: !keyspace.isLinearizable,
       purgedTime: context.watermarks.coveredTime(at),
       nowMs: this.nowMs,
-      bytesBefore: this.#writes.get(name)?.encoded.length ?? read.bytes,
     });
-    this.#record(name, { at, object: next.object, encoded: next.encoded });
+    this.#record(name, this.#measure(read, known, next.object));
     return next;
+  }
+
+  /**
+   * Checks the size of a new object. Further writes of a small value in the same draft need not be
+   * encoded for that, which matters for a key that many clients increment.
+   */
+  #measure(read: KeyRead, known: StoredObject, object: StoredObject): Written {
+    const { keyspace } = this.#options;
+    const { at } = read;
+    const last = this.#writes.get(read.name);
+    if (last !== undefined && known.siblings.length === 1 && object.siblings.length === 1) {
+      const growth = object.siblings[0]!.value.length - known.siblings[0]!.value.length;
+      const bytes = last.bytes + growth + (last.encoded === undefined ? 0 : METADATA_GROWTH_MAX);
+      if (bytes <= keyspace.limits.objectBytesMax) return { at, object, encoded: undefined, bytes };
+    }
+    const bytesBefore = last?.encoded?.length ?? (last ? encodeObject(known).length : read.bytes);
+    const sizeBefore = { siblings: known.siblings.length, bytes: bytesBefore };
+    const encoded = encodeChecked(keyspace, object, sizeBefore);
+    return { at, object, encoded, bytes: encoded.length };
   }
 
   #record(name: string, written: Written): void {
@@ -322,5 +346,5 @@ export class Draft implements Author {
 
 function sizeOf(written: Written | undefined): number {
   if (written === undefined) return 0;
-  return ITEM_HEAD_BYTES + written.at.key.length + written.encoded.length;
+  return ITEM_HEAD_BYTES + written.at.key.length + written.bytes;
 }

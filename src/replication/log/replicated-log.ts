@@ -104,9 +104,9 @@ export class ReplicatedLog implements Programs {
     );
     const forwarding = new Forwarding({ context, clocks, leaders, pass });
     this.#router = new Router({
-      ...{ context, groups, leaders, forwarding },
+      ...{ context, groups, leaders, forwarding, recovery },
       isAvailable: ({ command, options }, group) => {
-        return recovery.isEnabled && this.#shortage(group, command, options.home) === undefined;
+        return this.#shortage(group, command, options.home) === undefined;
       },
     });
     this.#context = context;

@@ -15,6 +15,7 @@ import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import { Job, type JobOptions, Lane } from './job.ts';
 import type { Destination, Leaders } from './leaders.ts';
+import type { Recovery } from './recovery.ts';
 
 /** Pause before refused jobs leave again. */
 const RETRY_MS = 10;
@@ -29,6 +30,7 @@ export interface RouterDependencies {
   readonly groups: Groups;
   readonly leaders: Leaders;
   readonly forwarding: Forwarding;
+  readonly recovery: Recovery;
   /** Returns whether enough members seem alive for the log to execute the job. */
   readonly isAvailable: (job: Job, group: Group) => boolean;
 }
@@ -117,8 +119,9 @@ export class Router {
     const lanes = this.#ready;
     this.#ready = new Set();
     const batches = new Map<Group, Batch>();
+    const { isEnabled } = this.#dependencies.recovery;
     for (const lane of lanes) {
-      if (!this.#pausing.has(lane)) this.#takeFrom(lane, batches);
+      if (!this.#pausing.has(lane)) this.#takeFrom(lane, batches, isEnabled);
       for (const [group, { bytes, jobs }] of batches) {
         if (bytes < BATCH_BYTES) continue;
         batches.delete(group);
@@ -129,7 +132,7 @@ export class Router {
   };
 
   /** Adds the jobs that may leave the lane now to the batches of their groups. */
-  #takeFrom(lane: Lane, batches: Map<Group, Batch>): void {
+  #takeFrom(lane: Lane, batches: Map<Group, Batch>, isEnabled: boolean): void {
     const { isAvailable, leaders } = this.#dependencies;
     const { waiting } = lane;
     const isFollowing = !lane.isIdle;
@@ -142,7 +145,7 @@ export class Router {
       }
       const group = this.#groupOf(job);
       const executor = leaders.executorOf(group);
-      const isLogged = !job.options.isDirect && isAvailable(job, group);
+      const isLogged = isEnabled && !job.options.isDirect && isAvailable(job, group);
       const mayJoin =
         isLogged && executor !== undefined && executor === lane.executor && !lane.hasRefusal;
       if (isFollowing ? !mayJoin : !lane.isIdle && (!isLogged || bytes >= BATCH_BYTES)) break;

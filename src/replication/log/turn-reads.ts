@@ -31,7 +31,10 @@ const READS_AT_ONCE = 64;
 export interface Written {
   readonly at: KeyAt;
   readonly object: StoredObject;
-  readonly encoded: Buffer;
+  /** Undefined if the key has been written several times, and is encoded only at the end. */
+  readonly encoded: Buffer | undefined;
+  /** At least the size of the encoded object. */
+  readonly bytes: number;
 }
 
 /** The writes of one turn, by nameOfKey(). */
@@ -138,7 +141,7 @@ export class TurnReads {
     const logged = this.#overlay.find((writes) => writes.has(name))?.get(name);
     if (logged !== undefined) {
       object = applyConflictRule(this.#keyspace, mergeObjects(logged.object, object));
-      read.bytes = Math.max(read.bytes, logged.encoded.length);
+      read.bytes = Math.max(read.bytes, logged.bytes);
     }
     this.bytes += at.key.length + read.bytes;
     this.highestPosition = Math.max(this.highestPosition, positionIn(watermarks.watermarkOf(at)));

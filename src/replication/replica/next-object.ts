@@ -11,7 +11,7 @@ import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { successorOf, type WriteOrder } from '../../causality/successor.ts';
 import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
-import { checkObjectGrowth, type Decision } from './change.ts';
+import { checkObjectGrowth, type Decision, type ObjectSize } from './change.ts';
 
 const NO_VALUE = Buffer.alloc(0);
 
@@ -32,14 +32,11 @@ export interface NextObjectOptions {
   readonly mayCount: boolean;
   readonly purgedTime: HybridTime;
   readonly nowMs: number;
-  /** Size of the encoded previous object; 0 if the key was absent. */
-  readonly bytesBefore: number;
 }
 
 export interface NextObject {
   readonly dot: Dot;
   readonly object: StoredObject;
-  readonly encoded: Buffer;
 }
 
 /** Whether a write over `known` may get an origin (causality/origin.ts). */
@@ -57,7 +54,6 @@ export function replacement(
   return { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined };
 }
 
-/** Throws the errors of checkObjectGrowth(). */
 export function nextObject(
   keyspace: Keyspace,
   known: StoredObject,
@@ -78,11 +74,14 @@ export function nextObject(
     ? known.context
     : limitPosition(decision.seen, positionIn(known.context));
   const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
+  return { dot, object };
+}
+
+/** Encodes the result of a client's write. Throws the errors of checkObjectGrowth(). */
+export function encodeChecked(keyspace: Keyspace, object: StoredObject, before: ObjectSize): Buffer {
   const encoded = encodeObject(object);
-  const sizeBefore = { siblings: known.siblings.length, bytes: options.bytesBefore };
-  const sizeAfter = { siblings: object.siblings.length, bytes: encoded.length };
-  checkObjectGrowth(keyspace, sizeBefore, sizeAfter);
-  return { dot, object, encoded };
+  checkObjectGrowth(keyspace, before, { siblings: object.siblings.length, bytes: encoded.length });
+  return encoded;
 }
 
 /**

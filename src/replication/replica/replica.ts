@@ -49,7 +49,7 @@ import {
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
 import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyLocks } from './key-locks.ts';
-import { type Author, mayOrder, nextObject, replacement } from './next-object.ts';
+import { type Author, encodeChecked, mayOrder, nextObject, replacement } from './next-object.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
@@ -296,7 +296,7 @@ export class Replica {
       const before = decodeObject(stored.value);
       if (this.learnContext(before.context) || this.#actor.isStale) return undefined;
       if (!mayEvict(before)) return undefined;
-      const { dot, object, encoded } = nextObject(
+      const { dot, object } = nextObject(
         keyspace,
         before,
         replacement(before, undefined),
@@ -307,11 +307,10 @@ export class Replica {
           mayCount: false,
           purgedTime: this.#watermarks.coveredTime(at),
           nowMs: this.#view.wallMs(),
-          bytesBefore: stored.value.length,
         },
       );
       for (const { time } of object.siblings) this.observeTime(time);
-      const step = { before, after: object, encoded };
+      const step = { before, after: object, encoded: encodeObject(object) };
       const ready = { kind: 'ready', dot, previous: undefined, step } as const;
       return this.#toAppliedWrite(keyspace, ready, this.#put(keyspace, at, step));
     });
@@ -576,14 +575,15 @@ export class Replica {
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
     const order = isInputMissing ? 'blind' : orderOf(request, previous, coverage);
-    const { dot, object, encoded } = nextObject(keyspace, known, decision, {
+    const { dot, object } = nextObject(keyspace, known, decision, {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
-      bytesBefore: stored?.value.length ?? 0,
     });
+    const sizeBefore = { siblings: known.siblings.length, bytes: stored?.value.length ?? 0 };
+    const encoded = encodeChecked(keyspace, object, sizeBefore);
     const before = stored === undefined ? EMPTY_OBJECT : known;
     return { kind: 'ready', dot, previous, step: { before, after: object, encoded } };
   }
