@@ -1,41 +1,195 @@
-// Directed tests of the replicated log (src/replication/log/).
+// Directed tests of the rules of the replicated log (docs/internals/replicated-log.md). Anti-entropy
+// is off after the start, so that only the log can have brought about what they observe.
 
-import { deepEqual, equal } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Slot } from '../../src/base/ids.ts';
+import type { Edit } from '../../src/datatypes/edit.ts';
 import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
-async function started(size: number) {
+const keyspace = LATEST;
+const key = Buffer.from('k');
+
+/** Starts a cluster in which n1 leads the group of `key`, if it is a member. The value is "0". */
+async function started(size = 3, definition = DEFAULT_KEYSPACE) {
   const world = new SimWorld(1);
-  const cluster = new SimCluster(world, size, { storage: {} });
+  const options = { storage: {}, keyspaces: [definition], antiEntropyMs: 3_600_000 };
+  const cluster = new SimCluster(world, size, options);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.isRebuilt());
-  return { world, cluster };
+  const node = (name: string) => cluster.node(name) as Node;
+  const edit = async (name: string, edit: Edit['name'], word: string, stream?: CommandStream) => {
+    const change = { kind: 'edit', name: edit, words: [Buffer.from(word)] } as const;
+    return (await node(name).write({ keyspace, key, change, stream })).kind;
+  };
+  const append = (name: string, text: string) => world.settle(edit(name, 'append', text));
+  const read = async (name: string) => {
+    const outcome = await world.settle(node(name).get({ keyspace, key }));
+    return outcome.kind === 'found' ? String(outcome.values[0]?.value) : outcome.kind;
+  };
+  const whenDown = (observer: string, name: string) => {
+    return world.runUntil(() => !cluster.wouldSendTo(observer, name));
+  };
+  const restart = async (name: string) => {
+    await world.settle(cluster.start(name));
+    const up = () => cluster.names.filter((each) => cluster.node(each) !== undefined);
+    await world.runUntil(() => up().every((a) => up().every((b) => cluster.wouldSendTo(a, b))));
+  };
+  equal(await append('n1', '0'), 'ok');
+  await world.runFor(200);
+  return { world, cluster, node, edit, append, read, whenDown, restart };
 }
 
-async function append(node: Node, key: string, text: string, stream?: CommandStream) {
-  const change = { kind: 'edit', name: 'append', words: [Buffer.from(text)] } as const;
-  return (await node.write({ keyspace: LATEST, key: Buffer.from(key), change, stream })).kind;
-}
-
-async function read(node: Node, key: string): Promise<string> {
-  const outcome = await node.get({ keyspace: LATEST, key: Buffer.from(key) });
-  return outcome.kind === 'found' ? String(outcome.values[0]?.value) : outcome.kind;
-}
-
-test('pipelined commands of all nodes are executed once each, in the order of their streams', async () => {
-  const { world, cluster } = await started(4);
-  const writing = cluster.running().flatMap((node, index) => {
+test('pipelined commands of all nodes run once each, in the order of their streams', async () => {
+  const { world, cluster, edit, read } = await started(4);
+  const writing = cluster.names.flatMap((name) => {
     const stream = {};
-    return Array.from({ length: 10 }, (_, i) => append(node, 'k', `${index}:${i} `, stream));
+    return Array.from({ length: 10 }, (_, i) => edit(name, 'append', ` ${name}:${i}`, stream));
   });
   deepEqual(new Set(await world.settle(Promise.all(writing))), new Set(['ok']));
-  const words = (await world.settle(read(cluster.running()[0] as Node, 'k'))).trim().split(' ');
-  for (const index of [0, 1, 2, 3]) {
-    const own = words.filter((word) => word.startsWith(`${index}:`)).map((word) => word.slice(2));
+  const words = (await read('n1')).split(' ');
+  for (const name of cluster.names) {
+    const own = words.filter((word) => word.startsWith(name)).map((word) => word.slice(3));
     equal(own.join(''), '0123456789');
   }
-  await world.settle(cluster.closeAll());
+});
+
+test('a command sees a plain write that was acknowledged without its leader', async () => {
+  const { world, node, append, read } = await started();
+  world.network.setLink('n2', 'n1', { delayMsMin: 300 });
+  const change = { kind: 'put', value: Buffer.from('plain'), expiresAt: 0 } as const;
+  equal((await world.settle(node('n2').write({ keyspace, key, change }))).kind, 'ok');
+  equal(await append('n1', '+'), 'ok');
+  await world.runFor(400);
+  equal(await read('n3'), 'plain+');
+  equal(node('n1').metrics().log.reruns.newer, 1);
+});
+
+test('plain reads find an acknowledged command without its leader', async () => {
+  const { world, cluster, edit, read } = await started();
+  for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 20 });
+  equal(await world.settle(edit('n1', 'append', '1')), 'ok');
+  world.network.isolate('n1');
+  cluster.crash('n1');
+  deepEqual([await read('n2'), await read('n3')], ['01', '01']);
+});
+
+test('an entry that only the leader had is never seen, and is replaced', async () => {
+  const { world, cluster, edit, append, read, restart } = await started();
+  const links = ['n2', 'n3'];
+  world.network.onFrame = (from, to, frame) => {
+    if (from === 'n1' && frame.includes('0lost')) world.network.setLink(from, to, { lossChance: 1 });
+  };
+  equal(await world.settle(edit('n1', 'append', 'lost')), 'indeterminate');
+  cluster.crash('n1');
+  world.network.onFrame = undefined;
+  for (const to of links) world.network.setLink('n1', to, { lossChance: 0 });
+  equal(await append('n2', '1'), 'ok');
+  await restart('n1');
+  equal(await append('n1', '2'), 'ok');
+  equal(await read('n1'), '012');
+});
+
+test('commands resume within a second after the leader has crashed', async () => {
+  const { world, cluster, append, read } = await started();
+  cluster.crash('n1');
+  const fromMs = world.nowMs;
+  await world.runFor(5);
+  deepEqual([await append('n2', '1'), await append('n3', '2')], ['ok', 'ok']);
+  ok(world.nowMs - fromMs < 1_000);
+  equal(await read('n3'), '012');
+});
+
+test('a leader that was paused loses nothing of its successor', async () => {
+  const { world, append, read, whenDown } = await started();
+  world.node('n1').pause();
+  await whenDown('n2', 'n1');
+  equal(await append('n2', '1'), 'ok');
+  world.node('n1').resume();
+  equal(await append('n1', '2'), 'ok');
+  equal(await read('n3'), '012');
+});
+
+test('a member that has skipped entries can lead', async () => {
+  const { world, cluster, node, append, read, restart, whenDown } = await started();
+  cluster.crash('n3');
+  equal(await append('n1', '1'), 'ok');
+  await world.runFor(200);
+  // The new leader has trimmed the entry that n3 is missing.
+  await world.settle(cluster.stop('n1'));
+  await restart('n1');
+  await restart('n3');
+  const other = { keyspace, key: Buffer.from('other'), change: { kind: 'delete' } } as const;
+  await world.settle(node('n1').write(other));
+  await world.runFor(600);
+  await world.settle(cluster.stop('n1'));
+  await whenDown('n3', 'n1');
+  equal(await append('n3', '2'), 'ok');
+  deepEqual([node('n3').metrics().groupsLed, node('n3').metrics().log.reruns.newer], [1, 1]);
+  equal(await read('n2'), '012');
+});
+
+test('a member with a lost disk does not make a majority with one that is behind', async () => {
+  const { world, cluster, append, read, restart } = await started();
+  cluster.crash('n3');
+  equal(await append('n1', '1'), 'ok');
+  cluster.crash('n1');
+  cluster.crash('n2');
+  world.node('n2').wipeDisk();
+  await restart('n2');
+  await restart('n3');
+  equal(await append('n3', 'x'), 'not-applied');
+  await restart('n1');
+  equal(await append('n3', '2'), 'ok');
+  equal(await read('n1'), '012');
+});
+
+test('a node that cannot reach the leader relays through another member', async () => {
+  const { world, node, append, read, whenDown } = await started();
+  world.network.partition(['n1'], ['n3']);
+  await whenDown('n3', 'n1');
+  for (const text of ['1', '2', '3', '4']) {
+    equal(await append(Number(text) % 2 === 1 ? 'n1' : 'n3', text), 'ok');
+  }
+  equal(await read('n2'), '01234');
+  equal(node('n3').metrics().log.electionsWon, 0);
+});
+
+test('increments with and without a majority add up', async () => {
+  const { world, node, edit, whenDown } = await started(3, { ...DEFAULT_KEYSPACE, w: 1, r: 1 });
+  world.network.isolate('n3');
+  await whenDown('n3', 'n1');
+  await whenDown('n3', 'n2');
+  const add = (name: string, amount: string) => world.settle(edit(name, 'add', amount));
+  deepEqual([await add('n1', '1'), await add('n3', '10'), await add('n2', '100')], ['ok', 'ok', 'ok']);
+  deepEqual([node('n2').metrics().log.direct, node('n3').metrics().log.direct], [0, 1]);
+  world.network.healAll();
+  await world.runFor(2_000);
+  const sum = await world.settle(node('n2').get({ keyspace, key, r: 'all' }));
+  equal(sum.kind === 'found' && String(sum.values[0]?.value), '111');
+});
+
+test('flushes and purges remove logged writes, and spare later ones', async () => {
+  const { world, cluster, node, append, read } = await started();
+  equal(await world.settle(node('n2').flush(keyspace)), true);
+  equal(await read('n3'), 'missing');
+  equal(await append('n1', '1'), 'ok');
+  equal(await read('n3'), '1');
+  await world.settle(node('n3').write({ keyspace, key, change: { kind: 'delete' } }));
+  await world.runUntil(() => cluster.running().every((each) => each.metrics().purging.erased === 1));
+  equal(await append('n2', '2'), 'ok');
+  equal(await read('n3'), '2');
+});
+
+test('a result that is longer than a frame reaches the node that forwarded its program', async () => {
+  const { world, node } = await started();
+  const result = Buffer.alloc(25 * 1024 * 1024, 'result');
+  node('n1').programs.setRunner(() => result);
+  const request = { keyspace, slot: 0 as Slot, program: Buffer.from('any') };
+  const outcome = await world.settle(node('n2').programs.submit(request));
+  ok(outcome.kind === 'executed' && outcome.result.equals(result));
 });
