@@ -82,7 +82,8 @@ test('an entry that only the leader had is never seen, and is replaced', async (
   const { world, cluster, edit, append, read, restart } = await started();
   const links = ['n2', 'n3'];
   world.network.onFrame = (from, to, frame) => {
-    if (from === 'n1' && frame.includes('0lost')) world.network.setLink(from, to, { lossChance: 1 });
+    if (from === 'n1' && frame.includes('0lost'))
+      world.network.setLink(from, to, { lossChance: 1 });
   };
   equal(await world.settle(edit('n1', 'append', 'lost')), 'indeterminate');
   cluster.crash('n1');
@@ -165,7 +166,10 @@ test('increments with and without a majority add up', async () => {
   await whenDown('n3', 'n1');
   await whenDown('n3', 'n2');
   const add = (name: string, amount: string) => world.settle(edit(name, 'add', amount));
-  deepEqual([await add('n1', '1'), await add('n3', '10'), await add('n2', '100')], ['ok', 'ok', 'ok']);
+  deepEqual(
+    [await add('n1', '1'), await add('n3', '10'), await add('n2', '100')],
+    ['ok', 'ok', 'ok'],
+  );
   deepEqual([node('n2').metrics().log.direct, node('n3').metrics().log.direct], [0, 1]);
   world.network.healAll();
   await world.runFor(2_000);
@@ -180,7 +184,9 @@ test('flushes and purges remove logged writes, and spare later ones', async () =
   equal(await append('n1', '1'), 'ok');
   equal(await read('n3'), '1');
   await world.settle(node('n3').write({ keyspace, key, change: { kind: 'delete' } }));
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().purging.erased === 1));
+  await world.runUntil(() =>
+    cluster.running().every((each) => each.metrics().purging.erased === 1),
+  );
   equal(await append('n2', '2'), 'ok');
   equal(await read('n3'), '2');
 });

@@ -19,6 +19,7 @@ import {
 import { closed, hasEarlierIncarnations } from './pruning.ts';
 import { EMPTY_OBJECT, keepLatest, mergeObjects, writeSibling } from './siblings.ts';
 import type { Sibling, StoredObject } from './stored-object.ts';
+import { successorOf } from './successor.ts';
 import {
   CUT,
   cutOf,

@@ -16,7 +16,14 @@ import {
   writeReceipt,
   writeValue,
 } from './outcome-codec.ts';
-import type { GetOutcome, LiveValue, NoResponse, WriteOutcome, WriteReceipt, WriteRequest } from './request.ts';
+import type {
+  GetOutcome,
+  LiveValue,
+  NoResponse,
+  WriteOutcome,
+  WriteReceipt,
+  WriteRequest,
+} from './request.ts';
 
 export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }

@@ -26,7 +26,8 @@ import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replic
 import type { ReplicationContext } from '../replica/context.ts';
 import {
   type Author,
-  type DecidedWrite, encodeChecked,
+  type DecidedWrite,
+  encodeChecked,
   mayOrder,
   nextObject,
   replacement,
@@ -180,7 +181,11 @@ export class Draft implements Author {
     // The value of a put may be a view of a buffer that its caller reuses.
     const value = request.change.kind === 'put' ? Buffer.from(decision.value) : decision.value;
     const isSame = effect === decision.effect && value === decision.value;
-    const { dot, object } = this.#store(read, isSame ? decision : { ...decision, effect, value }, order);
+    const { dot, object } = this.#store(
+      read,
+      isSame ? decision : { ...decision, effect, value },
+      order,
+    );
     // A delete that found no value has deleted nothing, even if it has written a tombstone.
     if (isMiss) return { kind: 'condition-failed', previous };
     const receipt = keyspace.isLinearizable

@@ -44,7 +44,13 @@ test('terms stay above those that release 967a4e78 has promised for any slot', a
   const engine = await server.restart();
   const promise = (slot: number, term: number) => {
     const record = { key: Buffer.from([6, keyspace]), value: Buffer.from([term]) };
-    return { kind: 'put', keyspace: PURGE_KEYSPACE, slot: slot as Slot, ...record, growth: 1 } as const;
+    return {
+      kind: 'put',
+      keyspace: PURGE_KEYSPACE,
+      slot: slot as Slot,
+      ...record,
+      growth: 1,
+    } as const;
   };
   engine.write([promise(5, 90), promise(9, 80)]);
   equal((await server.settle(load(engine))).fenceOf(keyspace), 90);

@@ -78,7 +78,11 @@ export function nextObject(
 }
 
 /** Encodes the result of a client's write. Throws the errors of checkObjectGrowth(). */
-export function encodeChecked(keyspace: Keyspace, object: StoredObject, before: ObjectSize): Buffer {
+export function encodeChecked(
+  keyspace: Keyspace,
+  object: StoredObject,
+  before: ObjectSize,
+): Buffer {
   const encoded = encodeObject(object);
   checkObjectGrowth(keyspace, before, { siblings: object.siblings.length, bytes: encoded.length });
   return encoded;

@@ -296,19 +296,14 @@ export class Replica {
       const before = decodeObject(stored.value);
       if (this.learnContext(before.context) || this.#actor.isStale) return undefined;
       if (!mayEvict(before)) return undefined;
-      const { dot, object } = nextObject(
-        keyspace,
-        before,
-        replacement(before, undefined),
-        {
-          // The successor of a version gets the smallest time that follows it.
-          author: { nextDot: this.#author.nextDot, nextTime: () => 0 },
-          order: mayOrder(keyspace, before, mayDerive) ? 'derived' : undefined,
-          mayCount: false,
-          purgedTime: this.#watermarks.coveredTime(at),
-          nowMs: this.#view.wallMs(),
-        },
-      );
+      const { dot, object } = nextObject(keyspace, before, replacement(before, undefined), {
+        // The successor of a version gets the smallest time that follows it.
+        author: { nextDot: this.#author.nextDot, nextTime: () => 0 },
+        order: mayOrder(keyspace, before, mayDerive) ? 'derived' : undefined,
+        mayCount: false,
+        purgedTime: this.#watermarks.coveredTime(at),
+        nowMs: this.#view.wallMs(),
+      });
       for (const { time } of object.siblings) this.observeTime(time);
       const step = { before, after: object, encoded: encodeObject(object) };
       const ready = { kind: 'ready', dot, previous: undefined, step } as const;
