@@ -7,6 +7,7 @@ import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { LINEAR_MUTANTS } from './linear-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
+import { PARTITION_MUTANTS } from './partition-mutants.ts';
 import { QUORUM_MUTANTS } from './quorum-mutants.ts';
 import { RACE_MUTANTS } from './race-mutants.ts';
 import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EVICTION_MUTANTS,
   ...LINEAR_MUTANTS,
   ...MOVE_MUTANTS,
+  ...PARTITION_MUTANTS,
   ...QUORUM_MUTANTS,
   ...RACE_MUTANTS,
   ...RECLAIM_MUTANTS,

@@ -17,7 +17,7 @@ test('an application that spans slots keeps working while the cluster grows', as
   await scenario.send('n1', 'MSET', '{a}x', 1, '{b}x', 2);
   deepEqual(scenario.reports('n1'), [], 'MSET is not atomic, so it decides nothing');
   deepEqual(await scenario.transfer('n2'), [-1, 1]);
-  const chosen = { keyspace: 'default', state: 'unpartitioned', by: 'request', command: 'EXEC' };
+  const chosen = { keyspace: 'default', state: 'unpartitioned', by: 'request' };
   await scenario.world.runUntil(() => scenario.reports('n1').length > 0);
   deepEqual(scenario.reports('n1'), [{ ...chosen, nodes: ['n1', 'n2', 'n3'] }]);
 
@@ -40,6 +40,9 @@ test('an operator gathers and spreads a keyspace, and no key is lost', async () 
   const scenario = await PartitionScenario.start(5);
   const keys = Array.from({ length: 40 }, (_, n) => `key${n}`);
   await scenario.send('n1', 'MSET', ...keys.flatMap((key) => [key, key]));
+  const others = await scenario.connect('n1', 'SELECT 1', 'CONFIG SET maxmemory 1gb');
+  await scenario.send(others, 'CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru');
+  await scenario.send(others, 'MSET', ...keys.flatMap((key) => [key, key]));
   const holders = () => keys.map((key) => String(scenario.cluster.holders(`0/${key}`).sort()));
   const spread = holders();
   match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);
@@ -53,6 +56,7 @@ test('an operator gathers and spreads a keyspace, and no key is lost', async () 
   }
   deepEqual(await scenario.send('n5', 'MGET', ...keys), keys);
   equal(await scenario.send('n4', 'DBSIZE'), keys.length + 2);
+  equal(await scenario.send(others, 'DBSIZE'), keys.length, 'all nodes keep a share of maxmemory');
 
   await scenario.setPartition('slots');
   match(textOf(await scenario.transfer('n1')), /^CROSSSLOT /);

@@ -25,14 +25,15 @@ export function formatPlannedPartitions(reports: readonly PartitionReport[]): st
     .filter(({ nodes }) => nodes.length > 0)
     .map((report) => {
       const where = `${report.keyspace} is on ${report.nodes.join(', ')} alone`;
-      return `afterwards keyspace ${where}, because ${formatReason(report)}`;
+      const why = report.by === 'operator' ? '' : `, because ${formatReason(report)}`;
+      return `afterwards keyspace ${where}${why}`;
     });
 }
 
-function formatReason({ atMs, by, command, keyspace, state }: PartitionReport): string {
+function formatReason({ atMs, by, state }: PartitionReport): string {
   const time = `${new Date(atMs).toISOString().slice(0, 16)}Z`;
   const isTogether = state === 'gathering' || state === 'unpartitioned';
   if (by === 'configuration') return `of partition = "${isTogether ? 'none' : 'slots'}"`;
   if (by === 'operator') return `an operator asked for that at ${time}`;
-  return `${command} spanned slots at ${time} (to undo: kvorum keyspace spread ${keyspace})`;
+  return `a transaction or script spanned slots at ${time}`;
 }

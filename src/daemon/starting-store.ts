@@ -59,7 +59,7 @@ export class StartingStore implements Store {
   };
 
   readonly partitioning: Store['partitioning'] = {
-    admit: (keyspace, command) => this.#requireNode().partitioning.admit(keyspace, command),
+    admit: (keyspace) => this.#requireNode().partitioning.admit(keyspace),
     refusal: (keyspace) => this.node?.partitioning.refusal(keyspace),
   };
 

@@ -10,9 +10,8 @@ export interface Partitioning {
    * rejected. Otherwise all slots of the keyspace are in one replica group, and the request may run
    * at once. A promise is returned while the cluster records that the keyspace must stay in one
    * group; a reply that waits for it finds that in `kvorum status`. It resolves within 500 ms.
-   * `command` names the request for operators, such as `EXEC`.
    */
-  admit(keyspace: KeyspaceNumber, command: string): KvorumError | Promise<void> | undefined;
+  admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined;
   /** Returns the error with which admit() is certain to reject a request. Changes nothing. */
   refusal(keyspace: KeyspaceNumber): KvorumError | undefined;
 }

@@ -4,7 +4,7 @@
 //   owners, next   [member, slot count, member, slot count, …]
 //   stages         [stage, slot count, stage, slot count, …]
 //   homes, nextHomes   { keyspace number: home slot, … }
-//   partitions     [{ keyspace, partition, by, command, atMs }, …]
+//   partitions     [{ keyspace, partition, by, atMs }, …]
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //
@@ -97,7 +97,6 @@ function parseChoice(each: unknown): PartitionChoice {
   return {
     keyspace: requireInteger(json.keyspace, 'the number of a keyspace') as KeyspaceNumber,
     ...({ partition, by } as const),
-    ...(json.command === undefined ? {} : { command: requireString(json, 'command') }),
     atMs: requireInteger(json.atMs, 'a time'),
   };
 }

@@ -114,6 +114,7 @@ export interface Moving {
 /** Maps the number of each unpartitioned keyspace to the slot whose replicas all its slots use. */
 export type Homes = Readonly<Record<number, Slot>>;
 
+/** `request` stands for the first transaction or script that spanned slots. */
 export const PARTITION_CHOOSERS = ['request', 'operator', 'configuration'] as const;
 
 /** The decision that a keyspace shall be partitioned by slots, or not at all. */
@@ -121,8 +122,6 @@ export interface PartitionChoice {
   readonly keyspace: KeyspaceNumber;
   readonly partition: 'slots' | 'none';
   readonly by: (typeof PARTITION_CHOOSERS)[number];
-  /** The command that spanned slots, if a request made the choice. */
-  readonly command?: string | undefined;
   /** The time of the choice, in milliseconds since 1970. */
   readonly atMs: number;
 }

@@ -1,13 +1,13 @@
 // Tests MULTI and EXEC with popular clients on three real nodes. Then money is transferred between
 // accounts in different slots while nodes fail and are replaced, and the total must never change.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';
 import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import type { TopologyReport } from '../../src/node/store.ts';
 import { BankClients } from '../support/bank-clients.ts';
-import { type RunningCluster, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { type RunningCluster, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { PeerRelay, RELAYED_SITE } from '../support/peer-relay.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
@@ -53,6 +53,7 @@ test('transactions on three real nodes', requires('linux'), async (t) => {
   await t.test('the total is preserved through cut links, pauses, kills and a join', (t) =>
     testTransfers(t, cluster, relays),
   );
+  await t.test('status, spread and gather', () => testPartitionCommands(cluster.nodes[3] as RunningNode));
 });
 
 function connect(url: string): Redis {
@@ -157,7 +158,6 @@ async function testTransfers(
 
   // A node that replaces another takes over the whole keyspace.
   const joined = await cluster.join(0, '--replace', 'n3');
-  const url = ['--url', joined.httpUrl];
   await until('n3 has left', async () => {
     await bank.transferMore(1);
     const topology = await fetch(`${joined.httpUrl}/v1/topology`);
@@ -168,9 +168,15 @@ async function testTransfers(
   await bank.stop();
   await bank.check();
   t.diagnostic(`${bank.done} transfers`);
-  const { stdout } = await runKvorum(['status', ...url]);
-  match(
-    stdout,
-    /Keyspace default is not partitioned and stays on n1, n2, n4, because EXEC spanned/,
-  );
+}
+
+async function testPartitionCommands({ httpUrl, url }: RunningNode): Promise<void> {
+  const kvorum = async (...args: string[]) => (await runKvorum([...args, '--url', httpUrl])).stdout;
+  const across = () => connect(url).multi().incr('a').incr('b').exec();
+  const reason = 'because a transaction or script spanned slots';
+  match(await kvorum('status'), RegExp(`default is not partitioned and stays on n1, n2, n4, ${reason}`));
+  match(await kvorum('keyspace', 'spread', 'default'), /^Keyspace default is partitioned/);
+  await rejects(across(), /CROSSSLOT .*kvorum keyspace gather default/);
+  match(await kvorum('plan', '--gather', '0', '--yes'), /keyspace default is on n1, n2, n4 alone/);
+  equal((await across())?.length, 2);
 }

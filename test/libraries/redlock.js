@@ -17,7 +17,7 @@ await held[0].extend(30_000);
 await held[0].release();
 await (await locks[1].acquire(['lock:job'], 1_000)).release();
 equal(
-  await locks[0].using(['{bank}ann', '{bank}bob'], 30_000, async ({ aborted }) => aborted),
+  await locks[0].using(['ann', 'bob'], 30_000, async ({ aborted }) => aborted),
   false,
 );
 const withCause = (promise) => promise.catch(async (error) => Promise.reject(await causeOf(error)));

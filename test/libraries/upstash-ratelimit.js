@@ -23,6 +23,7 @@ const fixed = { limiter: Ratelimit.fixedWindow(10, WINDOW) };
 const sliding = { limiter: Ratelimit.slidingWindow(10, WINDOW) };
 equal(await admitted(fixed, 'ann'), 10);
 equal(await admitted(sliding, '{bob}'), 10);
+equal(await admitted(sliding, 'api'), 10);
 equal(await admitted({ ...sliding, prefix: '{limits}' }, 'cem'), 10);
 
 const [cached] = limitersOf({

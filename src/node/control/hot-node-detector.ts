@@ -114,6 +114,8 @@ export class HeatWatch {
   #ownShares(): Pick<NodeLoadSample, 'ownRequests' | 'ownSlots'> {
     const { map, traffic } = this.#dependencies;
     const keyspace = map.topology.keyspaces[0] as Keyspace;
+    // Giving up slots would not move any request of an unpartitioned keyspace.
+    if (map.movesAsOne(keyspace.number)) return { ownRequests: 0, ownSlots: 0 };
     const own = map.slotsWhere((slot) => contactOf(map, keyspace, slot) === map.self);
     return { ownRequests: traffic.shareOf(own), ownSlots: own.size / SLOT_COUNT };
   }

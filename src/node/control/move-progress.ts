@@ -99,8 +99,8 @@ export class MoveProgress {
     const moves = movesIn(topology);
     const slotsLeft = slotsLeftOf(moves);
     const sizes = this.#slotSizes(topology);
-    const bytesLeft = sizes && bytesLeftOf(moves, sizes);
-    const bytesDone = sizes && bytesLeftOf(initialMoves, sizes) - bytesLeftOf(moves, sizes);
+    const [initialBytes, bytesLeft] = [initialMoves, moves].map((each) => bytesLeftOf(each, sizes));
+    const bytesDone = initialBytes && initialBytes - (bytesLeft ?? 0);
     const tookMs = this.#clock.monotonicMs() - sinceMs;
     const done = slotsLeftOf(initialMoves) - slotsLeft;
     return {
@@ -117,8 +117,7 @@ export class MoveProgress {
   /** Estimates what the plan of a hypothetical topology would migrate. */
   previewOf(topology: PlacedTopology): Omit<MovePreview, 'warnings' | 'copyLoss' | 'partitions'> {
     const moves = movesIn(topology);
-    const sizes = this.#slotSizes(topology);
-    const bytes = sizes && bytesLeftOf(moves, sizes);
+    const bytes = bytesLeftOf(moves, this.#slotSizes(topology));
     const waiting = waitingIn(moves, topology);
     const receivers = new Set(moves.flatMap(({ newcomers }) => newcomers)).size;
     const copyMs =
@@ -135,28 +134,26 @@ export class MoveProgress {
   get slotBytes(): number | undefined {
     const { topology } = this.#map;
     const sizes = this.#slotSizes(topology);
-    if (sizes === undefined) return undefined;
+    if (sizes.size === 0) return undefined;
     const inWaves = [...sizes].filter(([keyspace]) => !topology.movesAsOne(keyspace.number));
     return inWaves.reduce((sum, [, bytes]) => sum + bytes, 0);
   }
 
   /**
-   * Returns the average size of a slot for each measured keyspace of `planned`; undefined if this
-   * node has no slots. The engine knows only its total size, which is divided by numbers of keys.
+   * Returns the average size of a slot for each measured keyspace of `planned` of which this node
+   * has slots. The engine knows only its total size, which is divided by numbers of keys.
    */
-  #slotSizes(planned: PlacedTopology): SlotSizes | undefined {
+  #slotSizes(planned: PlacedTopology): SlotSizes {
     const { self, topology } = this.#map;
     const groups = measuredKeyspaces(planned).map(({ keyspace, represented }, _, all) => {
       const keys = all.length === 1 ? 1 : this.#countKeys(represented);
       return { keyspace, keys, held: topology.heldBy(keyspace, self).size };
     });
-    if (groups.every(({ held }) => held === 0)) return undefined;
     const { liveBytes, memoryBytes, valueLiveBytes } = this.#engine.stats();
     const keysTotal = groups.reduce((sum, { keys }) => sum + keys, 0);
     const bytesPerKey = (liveBytes + memoryBytes + valueLiveBytes) / Math.max(1, keysTotal);
-    return new Map(
-      groups.map(({ keyspace, keys, held }) => [keyspace, held && (keys * bytesPerKey) / held]),
-    );
+    const own = groups.filter(({ held }) => held > 0);
+    return new Map(own.map(({ keyspace, keys, held }) => [keyspace, (keys * bytesPerKey) / held]));
   }
 
   #countKeys(keyspaces: readonly Keyspace[]): number {
@@ -198,8 +195,10 @@ function slotsLeftOf(moves: readonly Move[]): number {
   return slotsIn(moves.filter(({ stage }) => stage !== ARRIVED));
 }
 
-function bytesLeftOf(moves: readonly Move[], sizes: SlotSizes): number {
+/** Returns undefined if this node has no slots of a keyspace that has yet to be copied. */
+function bytesLeftOf(moves: readonly Move[], sizes: SlotSizes): number | undefined {
   const open = moves.filter(({ stage }) => stage <= FILLING);
+  if (open.some(({ keyspace }) => !sizes.has(keyspace))) return undefined;
   const bytes = open.reduce((sum, { keyspace, newcomers, slots }) => {
     return sum + newcomers.length * slots * (sizes.get(keyspace) ?? 0);
   }, 0);

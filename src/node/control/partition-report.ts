@@ -9,8 +9,6 @@ export interface PartitionReport {
   /** Who chose the keyspace's mode, and when, in milliseconds since 1970. */
   readonly by: PartitionChoice['by'];
   readonly atMs: number;
-  /** The command that spanned slots, if a request made the choice. */
-  readonly command: string | undefined;
   /**
    * The nodes that hold the whole keyspace once the current migration has finished. Empty if it
    * will then be partitioned.
@@ -25,10 +23,10 @@ export function reportPartitions(topology: PlacedTopology): PartitionReport[] {
     const { name, number } = keyspace;
     const choice = findChoice(topology, number);
     if (choice === undefined) return [];
-    const { atMs, by, command } = choice;
+    const { atMs, by } = choice;
     const holders =
       layout.homes[number] === undefined ? [] : layout.tableOf(keyspace).commonPrimaries;
     const nodes = (holders ?? []).map((member) => topology.members[member]?.name ?? '').sort();
-    return { keyspace: name, state: partitionStateOf(topology, number), by, atMs, command, nodes };
+    return { keyspace: name, state: partitionStateOf(topology, number), by, atMs, nodes };
   });
 }

@@ -57,10 +57,10 @@ export class Partitioner implements Partitioning {
     return isChoosing ? undefined : refusal;
   }
 
-  admit(keyspace: KeyspaceNumber, command: string): KvorumError | Promise<void> | undefined {
+  admit(keyspace: KeyspaceNumber): KvorumError | Promise<void> | undefined {
     const { isChoosing, refusal } = this.#verdictOf(keyspace);
     if (!isChoosing) return refusal;
-    if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace, command);
+    if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace);
     return refusal ?? this.#choosing.get(keyspace);
   }
 
@@ -70,7 +70,7 @@ export class Partitioner implements Partitioning {
     return (this.#verdicts[number] ??= judge(topology, topology.keyspace(number)));
   }
 
-  #startChoosing(keyspace: KeyspaceNumber, command: string): void {
+  #startChoosing(keyspace: KeyspaceNumber): void {
     const { clock, map } = this.#dependencies;
     const { promise, resolve } = Promise.withResolvers<void>();
     const endWait = () => {
@@ -80,7 +80,7 @@ export class Partitioner implements Partitioning {
     const timer = clock.after(WAIT_MS, endWait);
     this.#choosing.set(keyspace, promise);
     const atMs = map.wallMs();
-    void this.#propose({ keyspace, partition: 'none', by: 'request', command, atMs }).then(() => {
+    void this.#propose({ keyspace, partition: 'none', by: 'request', atMs }).then(() => {
       timer.cancel();
       this.#choosing.delete(keyspace);
       resolve();
@@ -100,7 +100,7 @@ export class Partitioner implements Partitioning {
           return withChoice(latest, choice, map.topology.configured);
         });
         if (outcome.kind === 'decided') {
-          return log.info('keyspace unpartitioned', { keyspace: name, by: choice.command ?? '' });
+          return log.info('keyspace unpartitioned', { keyspace: name });
         }
       } catch (error) {
         log.warn('topology not changed', { why: messageOf(error) });

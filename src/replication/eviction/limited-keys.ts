@@ -168,11 +168,12 @@ export class LimitedKeys {
   /** Call this when the topology or the live members have changed. */
   followLeaders(): void {
     const { view } = this.#context;
-    const keyspace = view.keyspace(this.keyspaces[0] as KeyspaceNumber);
-    this.#ledSlots = 0;
-    for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
-      if (view.leader(keyspace, slot) === view.self) this.#ledSlots += 1;
-    }
+    // The average counts, because a node may lead no slot of an unpartitioned keyspace.
+    const led = this.keyspaces.reduce((sum, number) => {
+      const keyspace = view.keyspace(number);
+      return sum + view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self).size;
+    }, 0);
+    this.#ledSlots = Math.round(led / this.keyspaces.length);
     for (const ledger of this.#ledgers.values()) ledger.followLeaders();
   }
 

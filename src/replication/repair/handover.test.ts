@@ -2,6 +2,7 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
 import { ALL_SLOTS } from '../../base/ids.ts';
+import { SlotSet } from '../../base/slot-set.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { openEngine } from '../../storage/open-engine.ts';
@@ -33,4 +34,23 @@ test('handover restarts when a member returns, even if another member is down', 
   away = 3;
   handOver.follow();
   equal(handOver.needsMemberIn(KEYSPACE, 1), true);
+});
+
+test('slot 0 of an unpartitioned keyspace is handed over only together with all others', async () => {
+  const world = new SimWorld(1);
+  const host = world.node('n1').boot();
+  const side = new Side(0, await world.settle(openEngine(host, OWNER)), host.clock);
+  const view = {
+    ...side.context.view,
+    ...{ primaries: () => [1], isFilling: () => true, movesAsOne: () => true },
+    otherSide: () => ({ keyspace: KEYSPACE, primaries: [0] }),
+  };
+  const rebuild = Object.assign(side.context.rebuild, { slotsIn: () => SlotSet.NONE });
+  const handOver = new Handover({ ...side.context, view, rebuild });
+  const compared = { member: 1, keyspace: KEYSPACE, ...ALL_SLOTS };
+  const isFirstReady = () => SlotSet.ofBits(handOver.handedOver()).has(ALL_SLOTS.fromSlot);
+  await world.settle(handOver.end(compared, NOTHING, new Set([ALL_SLOTS.toSlot])));
+  equal(isFirstReady(), false);
+  await world.settle(handOver.end(compared, NOTHING, new Set()));
+  equal(isFirstReady(), true);
 });

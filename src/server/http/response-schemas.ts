@@ -149,7 +149,6 @@ export const PartitionsResponse = Type.Array(
     state: Type.Enum([...PARTITION_STATES]),
     by: Type.Enum([...PARTITION_CHOOSERS], { description: 'Who chose the mode.' }),
     atMs: Type.Integer({ description: 'When the mode was chosen, in Unix milliseconds.' }),
-    command: Type.Optional(Type.String({ description: 'The command that spanned slots.' })),
     nodes: Type.Array(Type.String(), {
       description: 'The nodes that hold the whole keyspace after the current migration.',
     }),

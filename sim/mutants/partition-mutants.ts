@@ -1,0 +1,30 @@
+// Mutants of unpartitioned keyspaces.
+
+import type { Mutant } from './mutant.ts';
+
+export const PARTITION_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'the slots of an unpartitioned keyspace migrate one by one',
+    file: 'src/topology/topology.ts',
+    text: 'this.#stages[this.movesAsOne(number) ? 0 : slot]',
+    becomes: 'this.#stages[slot]',
+  },
+  {
+    name: 'an unpartitioned keyspace switches when its first slot is handed over',
+    file: 'src/replication/repair/handover.ts',
+    text: 'view.movesAsOne(keyspace) ? SlotSet.ALL.first(1) : slots;',
+    becomes: 'view.movesAsOne(keyspace) ? slots : slots;',
+  },
+  {
+    name: 'a request across slots does not keep its keyspace together',
+    file: 'src/node/control/partitioner.ts',
+    text: 'if (!this.#choosing.has(keyspace)) this.#startChoosing(keyspace);',
+    becomes: '',
+  },
+  {
+    name: 'a node without slots of the first keyspace has no share of maxmemory',
+    file: 'src/replication/eviction/limited-keys.ts',
+    text: 'const keyspace = view.keyspace(number);\n      return sum',
+    becomes: 'const keyspace = view.keyspace(this.keyspaces[0]);\n      return sum',
+  },
+];
