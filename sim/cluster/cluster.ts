@@ -8,6 +8,7 @@ import { assert } from '../../src/base/assert.ts';
 import { messageOf } from '../../src/base/errors.ts';
 import type { Address, ClusterId, NodeId } from '../../src/base/ids.ts';
 import { type Dot, nodeNumberOf } from '../../src/causality/dot.ts';
+import { LOG } from '../../src/causality/position.ts';
 import type { Host } from '../../src/host/host.ts';
 import type { Outcome } from '../../src/node/control/controller.ts';
 import type { ScalingOptions } from '../../src/node/control/machines.ts';
@@ -191,8 +192,9 @@ export class SimCluster {
     return nodeId(name);
   }
 
-  /** Name of the node that created the dot. */
+  /** Name of the node that created the dot, which must not be that of a logged write. */
   writerOf({ actor }: Dot): string {
+    assert(actor !== LOG, 'all leaders write under the same actor');
     const number = nodeNumberOf(actor);
     return this.allMembers().find((name) => numberOf(nodeId(name)) === number) as string;
   }

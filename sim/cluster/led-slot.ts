@@ -8,14 +8,20 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { type ClusterOptions, SimCluster } from './cluster.ts';
+import { registerRunner } from './test-programs.ts';
 
 /** A key that is also a hash tag: all keys with this prefix are in the same slot. */
 export const KEY = Buffer.from('{slot}');
 
-export async function started(options: ClusterOptions = {}) {
+export async function started(options: ClusterOptions = {}, size = 3) {
   const world = new SimWorld(1);
   const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
-  const cluster = new SimCluster(world, 3, { keyspaces, storage: {}, ...options });
+  const cluster = new SimCluster(world, size, {
+    keyspaces,
+    storage: {},
+    onStart: registerRunner,
+    ...options,
+  });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt());

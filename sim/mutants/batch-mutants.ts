@@ -62,14 +62,6 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
     load: MANY_PIPELINES,
   },
   {
-    name: 'a delete of a batch decides on a copy that another replica has not confirmed',
-    file: 'src/replication/batch/plain-deletes.ts',
-    text: 'isCurrent && this.#write(request)',
-    becomes: 'this.#write(request)',
-    faultProfile: ['hasClockJumps', 'hasSlowNetwork'],
-    load: MANY_PIPELINES,
-  },
-  {
     name: 'a forwarded delete whose leader is lost is repeated over a later write',
     file: 'src/replication/batch/forwarded-batch.ts',
     text: '{ ...keyed, change, before: this.#sentTime }',

@@ -113,6 +113,6 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
     becomes: 'if (!covers(other.context, { actor, counter: last })) return false;',
     faultProfile: ['hasPartitions', 'hasIslands'],
     nodes: 5,
-    load: { clients: 2, sessions: 0, pipelines: 0, linear: 0, counters: 4, transactions: 0 },
+    load: { clients: 2, sessions: 0, pipelines: 0, linear: 0, counters: 4 },
   },
 ];

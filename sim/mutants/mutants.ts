@@ -4,7 +4,6 @@ import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
-import { LINEAR_MUTANTS } from './linear-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { PARTITION_MUTANTS } from './partition-mutants.ts';
@@ -15,14 +14,12 @@ import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
 import { REPAIR_MUTANTS } from './repair-mutants.ts';
 import { STORAGE_MUTANTS } from './storage-mutants.ts';
-import { TRANSACTION_MUTANTS } from './transaction-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
   ...BATCH_MUTANTS,
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...EVICTION_MUTANTS,
-  ...LINEAR_MUTANTS,
   ...MOVE_MUTANTS,
   ...PARTITION_MUTANTS,
   ...QUORUM_MUTANTS,
@@ -32,7 +29,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,
   ...STORAGE_MUTANTS,
-  ...TRANSACTION_MUTANTS,
 ];
 
 /** Throws if no mutant has that name. */

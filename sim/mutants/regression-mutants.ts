@@ -44,14 +44,6 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
     becomes: 'for (const record of [...this.#records].slice(0, 1)) if',
   },
   {
-    name: 'a transaction that a failing disk interrupts is refused, and carried out later',
-    file: 'src/replication/leader/transactor.ts',
-    text:
-      'if (isOnlyIntentStored && error instanceof KvorumError) return ' +
-      'this.#indeterminate(at);',
-    becomes: '',
-  },
-  {
     name: 'a hint that a start cannot read is taken for absent',
     file: 'src/replication/replica/hint-store.ts',
     text: 'this.#uncounted = unreadable;',
@@ -62,12 +54,6 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/quorum/quorum-reader.ts',
     text: 'if (!fetched || !task.quorum.coversReportedVersion(member, fetched)) {',
     becomes: 'if (!fetched) {',
-  },
-  {
-    name: 'a leader that drops its damaged slot goes on answering from it',
-    file: 'src/replication/leader/leaderships.ts',
-    text: ' || rebuild.isRebuilding(leadership.at))',
-    becomes: ')',
   },
   {
     name: 'a replica that is being rebuilt still counts after another answer is lost',

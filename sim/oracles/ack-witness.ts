@@ -10,6 +10,7 @@
 // Reading all disks costs as much as a hundred writes. So only some acknowledgements are checked,
 // more often those that name fallbacks or arrive during a flush.
 
+import { LOG } from '../../src/causality/position.ts';
 import type { WriteReceipt } from '../../src/protocol/request.ts';
 import type { PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
@@ -112,7 +113,7 @@ export class AckWitness {
     const { keyspace, key, value, dot, startMs } = write;
     if (dot === undefined) return [];
     const name = `${keyspace}/${key}`;
-    const writer = cluster.writerOf(dot);
+    const writer = dot.actor === LOG ? undefined : cluster.writerOf(dot);
     // A node may drop its corrupt slots while its acknowledgement is in flight.
     const hasDropped = (node: string) => {
       return counted.includes(node) && (history.droppedMs.get(node) ?? -1) >= startMs;
@@ -128,7 +129,8 @@ export class AckWitness {
     );
     const hasRequiredPrimary = (topology: PlacedTopology) => {
       const holders = replicasOf(topology, name);
-      return holders.some((node) => held.includes(node)) || !holders.includes(writer);
+      const isByFallback = writer !== undefined && !holders.includes(writer);
+      return holders.some((node) => held.includes(node)) || isByFallback;
     };
     // During a slot migration, each replica set needs W copies.
     const isEnough = (topology: PlacedTopology) => {
@@ -139,7 +141,10 @@ export class AckWitness {
       });
     };
     // The coordinator may have adopted a newer topology during the write.
-    const topologies = cluster.topologyHistory.during(writer, startMs, epoch);
+    const topologies =
+      writer === undefined
+        ? cluster.topologyHistory.between(epoch, cluster.topology.epoch)
+        : cluster.topologyHistory.during(writer, startMs, epoch);
     const isHonest = topologies.some((each) => hasRequiredPrimary(each) && isEnough(each));
     if (isHonest && falselyCounted.length === 0) return [];
     const what = `${name} = ${value ?? 'a delete'} was acknowledged by [${counted}]`;

@@ -27,12 +27,11 @@ import { judge } from '../oracles/oracles.ts';
 import { ReadWitness } from '../oracles/read-witness.ts';
 import { RebuildWatch } from '../oracles/rebuild-watch.ts';
 import { type ClientOptions, SimClient } from '../workloads/clients.ts';
-import { COUNTERS, CounterClients } from '../workloads/counter-clients.ts';
+import { CounterClients } from '../workloads/counter-clients.ts';
 import { LINEAR, LinearClients } from '../workloads/linearizable-clients.ts';
 import { PipelineClient, type PipelineOptions } from '../workloads/pipeline-client.ts';
 import { SessionClient, type SessionOptions } from '../workloads/session-client.ts';
 import type { SharedKeys } from '../workloads/shared-keys.ts';
-import { TransactionClients } from '../workloads/transaction-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { LogLine } from '../world/sim-machine.ts';
 import type { SimRandom } from '../world/sim-random.ts';
@@ -58,14 +57,6 @@ export interface Load {
   readonly linear: number;
   /** Number of clients that increment counters. */
   readonly counters: number;
-  /** Number of clients that run transactions in the linearizable keyspace. */
-  readonly transactions: number;
-  /**
-   * Number of clients that run transactions in a non-linearizable keyspace. Use them only in runs
-   * that destroy no disk: their outcomes do not identify the writes, so the disk-loss guard cannot
-   * track them.
-   */
-  readonly plainTransactions: number;
   /** Minimum and maximum number of operations per client. */
   readonly operations: readonly [number, number];
   /** Range of a client's mean think time between two operations, in milliseconds. */
@@ -124,8 +115,6 @@ const DEFAULT_LOAD: Load = {
   pipelines: 2,
   linear: 2,
   counters: 1,
-  transactions: 1,
-  plainTransactions: 0,
   operations: [20, 60],
   thinkMs: [5, 200],
   inspectionChance: 0.03,
@@ -203,11 +192,9 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const isLasting = options.load?.isLasting ?? mayLast;
   const linear = new LinearClients(world, cluster, history);
   const counters = new CounterClients(world, cluster, history);
-  const transactions = new TransactionClients({ world, cluster, history }, LINEAR.number);
-  const plainTransactions = new TransactionClients({ world, cluster, history }, COUNTERS.number);
   const run: Run = {
     ...{ world, cluster, history, inspector, faults, rng, options, levels, areClocksRight },
-    ...{ isLasting, linear, counters, transactions, plainTransactions },
+    ...{ isLasting, linear, counters },
   };
   const findings: string[] = [];
   try {
@@ -265,8 +252,6 @@ interface Run {
   readonly isLasting: boolean;
   readonly linear: LinearClients;
   readonly counters: CounterClients;
-  readonly transactions: TransactionClients;
-  readonly plainTransactions: TransactionClients;
 }
 
 /** Phase 1: clients work while the faults of the profile occur. */
@@ -307,12 +292,10 @@ async function runUnderFaults(run: Run): Promise<void> {
     return new PipelineClient(world, cluster, history, work);
   });
   const all = [...clients, ...sessions, ...pipelines];
-  const { linear, counters, transactions, plainTransactions } = run;
+  const { linear, counters } = run;
   const others = [
     { count: load.linear, clients: linear },
     { count: load.counters, clients: counters },
-    { count: load.plainTransactions, clients: plainTransactions },
-    { count: load.transactions, clients: transactions },
   ];
   const running = others.flatMap(({ count, clients }) => {
     return Array.from({ length: count }, () => clients.run());
@@ -387,8 +370,6 @@ async function healAndStop(run: Run): Promise<void> {
   const nodes = { world, cluster, history, names: cluster.names };
   await heal(nodes);
   await world.settle(linear.readAll());
-  await world.settle(run.transactions.finish());
-  await world.settle(run.plainTransactions.finish());
   await deliverHints(nodes);
   if (rng.chance(0.5)) await readAll(nodes);
   else await compareAll(nodes);

@@ -1,4 +1,4 @@
-// Tests that deletes without options are sent in batches (replication/batch/plain-deletes.ts).
+// Tests that deletes without options take the fast path to the log.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

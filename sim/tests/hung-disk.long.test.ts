@@ -7,6 +7,7 @@ import type { Node } from '../../src/node/node.ts';
 import type { Change } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { SimCluster } from '../cluster/cluster.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -22,7 +23,10 @@ async function findHangingRequests(
   { number: keyspace }: Keyspace,
 ): Promise<string[]> {
   const world = new SimWorld(1);
-  const cluster = new SimCluster(world, 3, { keyspaces: [DEFAULT_KEYSPACE, LINEAR] });
+  const cluster = new SimCluster(world, 3, {
+    keyspaces: [DEFAULT_KEYSPACE, LINEAR],
+    onStart: registerRunner,
+  });
   await world.settle(Promise.all(cluster.names.map((each) => cluster.start(each))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
@@ -34,14 +38,13 @@ async function findHangingRequests(
   for (let index = 0; index < KEYS; index++) await world.settle(write(index, put), 5_000);
   world.node(name).directory.setPace({ readMs: 1e9 });
 
-  const items = [4, 5].map((index) => ({ key: keyOf(index), context: [], change: put }));
+  const items = [4, 5].map((index): Item => [String(keyOf(index)), String(value)]);
   const requests: Record<string, () => Promise<string>> = {
     get: async () => (await node.get({ keyspace, key: keyOf(6) })).kind,
     put: () => write(0, put),
     append: () => write(1, { kind: 'edit', name: 'append', words: [value] }),
-    'put-all': () => write(2, { kind: 'put-all', value, others: [{ key: keyOf(3), value }] }),
-    transaction: async () => (await node.transact({ keyspace, items }, false)).kind,
-    'next transaction': async () => (await node.transact({ keyspace, items }, false)).kind,
+    transaction: async () => (await transact(node, keyspace, items)).kind,
+    'next transaction': async () => (await transact(node, keyspace, items)).kind,
   };
   const unanswered: string[] = [];
   for (const [what, request] of Object.entries(requests)) {

@@ -11,6 +11,7 @@ import { slotOf } from '../../src/ring/slot.ts';
 import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { KEY, put, textOf } from '../cluster/led-slot.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -28,7 +29,7 @@ const NEWCOMER = 'n4';
 async function startGrowingCluster(size = 3) {
   const world = new SimWorld(1);
   const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
-  const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
+  const cluster = new SimCluster(world, size, { storage: {}, keyspaces, onStart: registerRunner });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().writes === 'all'));
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
@@ -147,14 +148,11 @@ test("reads succeed although one node learns late of a slot's new leader", async
   await world.runUntil(isSwitching, 60_000);
   const reads: Promise<string>[] = [];
   const writes: Promise<unknown>[] = [];
-  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
   for (let i = 0; i < 100; i++) {
     for (const node of cluster.running()) {
       const tag = `{${reads.length % 10}}`;
-      const items = ['a', 'b'].map((name) => {
-        return { key: Buffer.from(`${tag}${name}${i}`), context: [], change };
-      });
-      writes.push(node.transact({ keyspace: LINEAR.number, items }, false));
+      const items = ['a', 'b'].map((name): Item => [`${tag}${name}${i}`, 'v']);
+      writes.push(transact(node, LINEAR.number, items));
       reads.push(textOf(node, Buffer.from(tag)));
     }
     await world.runFor(7);

@@ -3,12 +3,11 @@
 
 import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ByteReader } from '../../src/base/bytes.ts';
 import { hasCode } from '../../src/base/errors.ts';
 import type { NodeId } from '../../src/base/ids.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import { readHeader, readMessage } from '../../src/protocol/wire.ts';
 import { findRoles, KEY, put, started, textOf } from '../cluster/led-slot.ts';
+import { type Item, transact } from '../cluster/test-programs.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 import { SSD } from '../world/sim-directory.ts';
@@ -74,19 +73,13 @@ test("a forwarded write still gets the leader's reply after a connection reset",
   const { leader, next, last } = await findRoles(setting);
   const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
   for (const to of [next, last]) world.network.setLink(leader, to, { delayMsMin: 100 });
-  // The write has to wait for a transaction that reads the same key.
-  const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
-  const others = ['{slot}1', '{slot}2'].map((each) => {
-    return { key: Buffer.from(each), context: [], change };
-  });
-  const items = [{ key, context: [], change: undefined }, ...others];
-  const transaction = node(leader).transact({ keyspace, items }, false);
+  const transaction = transact(node(leader), keyspace, [[`${key}`], ['{slot}1', 'v']]);
   await world.runFor(1);
   const write = node(next).write({ ...put(key, 'late'), condition: 'absent' });
   await world.runFor(1);
   world.network.reset(next, leader);
   equal((await world.settle(write)).kind, 'ok');
-  equal((await world.settle(transaction)).kind, 'ok');
+  equal((await world.settle(transaction)).kind, 'executed');
   await world.settle(cluster.closeAll());
 });
 
@@ -107,54 +100,6 @@ test('a write that arrives too late is not applied, even if a clock jumps', asyn
   await world.settle(cluster.closeAll());
 });
 
-function countConfirmations(frame: Buffer): number {
-  const reader = new ByteReader(frame);
-  readHeader(reader);
-  let count = 0;
-  while (reader.left > 0) {
-    const message = readMessage(reader);
-    if (message.kind === 'reply' && message.reply.kind === 'stored-many') count += 1;
-  }
-  return count;
-}
-
-test('a transaction that waited too long for the previous one is not applied', async () => {
-  const setting = await started();
-  const { cluster, node, world } = setting;
-  const { network } = world;
-  const { leader, next, last } = await findRoles(setting);
-  const { number: keyspace } = LINEAR;
-  const transact = (name: string, text: string) => {
-    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
-    const items = ['1', '2'].map((each) => {
-      return { key: Buffer.from(`{slot}${text}${each}`), context: [], change };
-    });
-    return node(name).transact({ keyspace, items }, false);
-  };
-  network.setLink(next, leader, { delayMsMin: 500 });
-  const late = transact(next, 'late');
-  await world.runFor(499);
-  // Delay only the followers' acknowledgements of the first transaction's keys. Each follower
-  // acknowledges the intent first and the keys second.
-  const confirmations = new Map<string, number>();
-  network.onFrame = (from, to, frame) => {
-    if (to !== leader) return;
-    const before = confirmations.get(from) ?? 0;
-    const after = before + countConfirmations(frame);
-    confirmations.set(from, after);
-    const isDelayed = before < 2 && after >= 2;
-    network.setLink(from, to, { reorderChance: 1, delayMsMin: isDelayed ? 900 : 0.1 });
-  };
-  const first = transact(leader, 'first');
-  equal((await world.settle(late)).kind, 'indeterminate');
-  const read = () => world.settle(node(last).get({ keyspace, key: Buffer.from('{slot}late1') }));
-  const { kind } = await read();
-  await world.settle(first);
-  await world.runFor(1_000);
-  equal((await read()).kind, kind);
-  await world.settle(cluster.closeAll());
-});
-
 test('a key that a rejected write saw as expired stays so under the next leader', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
@@ -168,12 +113,8 @@ test('a key that a rejected write saw as expired stays so under the next leader'
   const read = await world.settle(node(leader).get({ keyspace, key: KEY }));
   ok(read.kind === 'found');
   for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 60 });
-  // This transaction reads the key, so writes to the key must wait for it.
-  const others = ['{slot}1', '{slot}2'].map((key) => {
-    return { key: Buffer.from(key), context: [], change };
-  });
-  const items = [{ key: KEY, context: read.context, change: undefined }, ...others];
-  const transaction = node(leader).transact({ keyspace, items }, false);
+  // The key expires while the write waits behind this transaction.
+  const transaction = transact(node(leader), keyspace, [[`${KEY}`], ['{slot}1', 'v']]);
   await world.runFor(1);
   const refused = node(leader).write({ keyspace, key: KEY, change, condition: 'present' });
   equal((await world.settle(refused)).kind, 'condition-failed');
@@ -211,11 +152,11 @@ test('a transaction that reads did not observe is not applied later', async () =
   network.onFrame = (_, __, frame) => {
     if (frame.includes('intended')) network.isolate(second);
   };
-  const change = { kind: 'put', value: Buffer.from('intended'), expiresAt: 0 } as const;
-  const items = keys.map((key, index) => {
-    return { key, context: before[index]?.context ?? [], change };
-  });
-  const transaction = node(second).transact({ keyspace, items }, false);
+  const transaction = transact(
+    node(second),
+    keyspace,
+    keys.map((key): Item => [`${key}`, 'intended']),
+  );
   equal((await world.settle(transaction)).kind, 'indeterminate');
 
   // The first leader regains leadership and receives the intent only afterwards.
@@ -258,14 +199,16 @@ test('purging does not partially apply an unfinished transaction', async () => {
     await world.settle(node('n1').write(put(presentKey, 'old')));
     const found = await world.settle(node('n1').get({ keyspace, key: presentKey }));
     ok(found.kind === 'found');
-    const { context, receipt } = found;
+    const { receipt } = found;
     const leader = cluster.nameOf(receipt.nodes[0] as NodeId);
     world.network.onFrame = (_, __, frame) => {
       if (frame.includes('intended')) world.network.isolate(leader);
     };
-    const change = { kind: 'put', value: Buffer.from('intended'), expiresAt: 0 } as const;
-    const items = keys.map((key) => ({ key, context, change }));
-    const transaction = node(leader).transact({ keyspace, items }, false);
+    const transaction = transact(
+      node(leader),
+      keyspace,
+      keys.map((key): Item => [`${key}`, 'intended']),
+    );
     equal((await world.settle(transaction)).kind, 'indeterminate');
     world.network.onFrame = undefined;
     world.network.rejoin(leader);

@@ -1,37 +1,14 @@
 // Directed schedules for bugs that random seeds reach too rarely. Each has its mutant in
 // mutants/regression-mutants.ts.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
-import type { NodeId } from '../../src/base/ids.ts';
 import { actorOf } from '../../src/causality/dot.ts';
 import { Side } from '../../src/replication/repair/test-sides.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { TestServer } from '../../src/storage/test-engine.ts';
 import { LATEST, TINY_STORAGE } from '../cluster/cluster.ts';
 import { KEY, put, started, textOf } from '../cluster/led-slot.ts';
-
-test('a transaction whose leader loses its disk after the intent is indeterminate', async () => {
-  const { cluster, node, world } = await started();
-  await world.runFor(2_000);
-  const transact = async (name: string, text: string) => {
-    const read = await node(name).get({ keyspace: LATEST, key: KEY });
-    ok(read.kind !== 'no-answer');
-    const change = { kind: 'put', value: Buffer.from(text), expiresAt: 0 } as const;
-    const items = [
-      { key: KEY, context: read.context, change },
-      { key: Buffer.from(`${KEY}${text}`), context: [], change },
-    ];
-    return await node(name).transact({ keyspace: LATEST, items }, false);
-  };
-  const first = await world.settle(transact('n1', 'old'));
-  ok(first.kind === 'ok');
-  const leader = cluster.nameOf(first.receipt.nodes[0] as NodeId);
-  await world.runFor(100);
-  // The leader's own copy of the intent fails, while the other replicas store theirs.
-  world.node(leader).directory.failNextSync();
-  equal((await world.settle(transact(leader, 'new'))).kind, 'indeterminate');
-});
 
 /**
  * Starts a cluster in which n1 has restarted, so that it leads no slots, and all its tables are

@@ -7,6 +7,7 @@
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import { type Dot, incarnationOf } from '../../src/causality/dot.ts';
+import { LOG } from '../../src/causality/position.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History, WriteRecord } from '../oracles/history.ts';
@@ -78,6 +79,7 @@ export class CounterClients {
   }
 
   #isOfRepeatedActor(dot: Dot): boolean {
+    if (dot.actor === LOG) return false;
     return this.#history.isRepeated(this.#cluster.writerOf(dot), incarnationOf(dot.actor));
   }
 

@@ -7,7 +7,12 @@ import { Cluster, Redis } from 'ioredis';
 import { createClient, createCluster } from 'redis';
 import type { TopologyReport } from '../../src/node/store.ts';
 import { BankClients } from '../support/bank-clients.ts';
-import { type RunningCluster, type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
 import { PeerRelay, RELAYED_SITE } from '../support/peer-relay.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
@@ -53,7 +58,9 @@ test('transactions on three real nodes', requires('linux'), async (t) => {
   await t.test('the total is preserved through cut links, pauses, kills and a join', (t) =>
     testTransfers(t, cluster, relays),
   );
-  await t.test('status, spread and gather', () => testPartitionCommands(cluster.nodes[3] as RunningNode));
+  await t.test('status, spread and gather', () =>
+    testPartitionCommands(cluster.nodes[3] as RunningNode),
+  );
 });
 
 function connect(url: string): Redis {
@@ -174,7 +181,10 @@ async function testPartitionCommands({ httpUrl, url }: RunningNode): Promise<voi
   const kvorum = async (...args: string[]) => (await runKvorum([...args, '--url', httpUrl])).stdout;
   const across = () => connect(url).multi().incr('a').incr('b').exec();
   const reason = 'because a transaction or script spanned slots';
-  match(await kvorum('status'), RegExp(`default is not partitioned and stays on n1, n2, n4, ${reason}`));
+  match(
+    await kvorum('status'),
+    RegExp(`default is not partitioned and stays on n1, n2, n4, ${reason}`),
+  );
   match(await kvorum('keyspace', 'spread', 'default'), /^Keyspace default is partitioned/);
   await rejects(across(), /CROSSSLOT .*kvorum keyspace gather default/);
   match(await kvorum('plan', '--gather', '0', '--yes'), /keyspace default is on n1, n2, n4 alone/);

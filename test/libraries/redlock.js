@@ -16,10 +16,7 @@ equal(held.length, 1);
 await held[0].extend(30_000);
 await held[0].release();
 await (await locks[1].acquire(['lock:job'], 1_000)).release();
-equal(
-  await locks[0].using(['ann', 'bob'], 30_000, async ({ aborted }) => aborted),
-  false,
-);
+equal(await locks[0].using(['ann', 'bob'], 30_000, async ({ aborted }) => aborted), false);
 const withCause = (promise) => promise.catch(async (error) => Promise.reject(await causeOf(error)));
 equal(await withCause(locks[0].using(['ann', 'bob'], 30_000, async () => 'held')), 'held');
 const everyNode = ports.map((port) => new Redis(port));

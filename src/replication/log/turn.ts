@@ -310,8 +310,7 @@ export class Turn {
     let admission: ReturnType<typeof context.partitioning.admit> | 'unasked' = 'unasked';
     const refusalOf = (slot: Slot) => {
       if (slot === home) return undefined;
-      if (admission === 'unasked')
-        admission = context.partitioning.admit(keyspace.number, 'EXEC or a script');
+      if (admission === 'unasked') admission = context.partitioning.admit(keyspace.number);
       if (admission instanceof KvorumError) return admission;
       return this.#slots.has(slot) || this.#mayExecuteIn(slot) ? undefined : slotsMoving(keyspace);
     };

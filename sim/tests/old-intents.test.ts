@@ -1,0 +1,91 @@
+// Tests that the log finishes the transactions that release 967a4e78 left unfinished
+// (replication/log/old-intents.ts). Such a transaction is stored as one value, its intent.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ByteWriter } from '../../src/base/bytes.ts';
+import { fromMillis } from '../../src/causality/hybrid-clock.ts';
+import { type VersionVector, writeVector } from '../../src/causality/version-vector.ts';
+import { intentKeyOf } from '../../src/replication/log/old-intents.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { LATEST } from '../cluster/cluster.ts';
+import { started } from '../cluster/led-slot.ts';
+import { transact } from '../cluster/test-programs.ts';
+
+interface Leftover {
+  /** Whether the old leader wrote the first key before it died. */
+  readonly hasWritten?: boolean;
+  /** Whether a later leader marked the intent as begun. */
+  readonly isMarked?: boolean;
+  /** Whether a client has set the first key since. */
+  readonly isOverwritten?: boolean;
+}
+
+const CASES: readonly (readonly [Leftover, expected: readonly string[]])[] = [
+  [{}, ['new', 'new']],
+  [{ hasWritten: true }, ['new', 'new']],
+  [{ hasWritten: true, isOverwritten: true }, ['newer', 'new']],
+  [{ isMarked: true, isOverwritten: true }, ['newer', 'new']],
+  [{ isOverwritten: true }, ['newer', 'old']],
+];
+
+/** Encodes an intent that sets each key to `new`. */
+function encodeIntent(time: number, reads: ReadonlyMap<string, VersionVector>, mark?: Buffer) {
+  const w = new ByteWriter();
+  w.u8(1);
+  w.varint(time);
+  w.varint(reads.size + (mark ? 1 : 0));
+  for (const [key, context] of reads) {
+    w.bytes(Buffer.from(key));
+    writeVector(w, context);
+    w.u8(1);
+    w.varint(0);
+    w.bytes(Buffer.from('new'));
+  }
+  if (mark) {
+    w.bytes(mark);
+    writeVector(w, []);
+    w.u8(0);
+  }
+  return w.copy();
+}
+
+test('an unfinished transaction of the previous release is applied whole or not at all', async () => {
+  // Purging would remove the intents.
+  const { cluster, node, world } = await started({ purgePauseMs: 3_600_000 });
+  const put = async (key: string | Buffer, value: string | Buffer, expiresAt = 0) => {
+    const change = { kind: 'put', value: Buffer.from(value), expiresAt } as const;
+    const request = { keyspace: LATEST, key: Buffer.from(key), change };
+    const outcome = await world.settle(node('n1').write(request));
+    ok(outcome.kind === 'ok');
+    return outcome.context;
+  };
+  const keysOf = (index: number) => [`{${index}}a`, `{${index}}b`] as const;
+  for (const [index, [{ hasWritten, isMarked }]] of CASES.entries()) {
+    const keys = keysOf(index);
+    const reads = new Map<string, VersionVector>();
+    for (const key of keys) reads.set(key, await put(key, 'old'));
+    const intentKey = intentKeyOf(slotOf(Buffer.from(keys[0])));
+    const time = fromMillis(node('n1').wallMs());
+    await put(intentKey, encodeIntent(time, reads, isMarked ? intentKey : undefined), 1);
+    if (hasWritten) await put(keys[0], 'new');
+  }
+  // The author of an intent never wrote again under the same actor.
+  cluster.crash('n1');
+  await world.settle(cluster.start('n1'));
+  await world.runFor(3_000);
+  for (const [index, [leftover, expected]] of CASES.entries()) {
+    const keys = keysOf(index);
+    if (leftover.isOverwritten) await put(keys[0], 'newer');
+    const { seen } = await world.settle(
+      transact(
+        node('n2'),
+        LATEST,
+        keys.map((key) => [key]),
+      ),
+    );
+    deepEqual(seen, expected, JSON.stringify(leftover));
+  }
+  equal(await world.settle(node('n3').countKeys(LATEST)), 2 * CASES.length, 'no intent is a key');
+  await world.settle(cluster.closeAll());
+});
