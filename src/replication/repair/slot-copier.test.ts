@@ -1,6 +1,8 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { SimWorld } from '../../../sim/world/sim-host.ts';
+import { KvorumError } from '../../base/errors.ts';
 import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
@@ -139,4 +141,28 @@ test('copying obeys its rate limit and pauses while requests are being rejected'
   await loss.copy(1024 * 1024);
   ok(world.nowMs - fromMs > 5_000, `${world.nowMs - fromMs} ms`);
   equal((await loss.contents(one)).length, 2_000);
+});
+
+test('a write that the engine rejects while the copier yields is retried later', async (t) => {
+  const loss = await DiskLossScenario.open();
+  const { one, two } = loss;
+  for (let n = 0; n < 10; n++) await loss.put(two, `{tag}-${n}`);
+  const { clock } = one.context;
+  const monotonicMs = clock.monotonicMs.bind(clock);
+  let busyMs = 0;
+  t.mock.method(clock, 'monotonicMs', () => monotonicMs() + busyMs);
+  // An overloaded engine declines the fast path, and then rejects the write. The attempt takes so
+  // long that the copier yields before it awaits the write.
+  t.mock.method(one.engine, 'put', () => 0, { times: 1 });
+  const rejectWrite = () => {
+    busyMs += 1;
+    throw new KvorumError('OVERLOADED', 'the memtables are full', 'Retry the request.');
+  };
+  const write = t.mock.method(one.engine, 'write', rejectWrite, { times: 1 });
+  const copying = new SlotCopier(one.context).run();
+  await loss.world.runUntil(() => write.mock.callCount() > 0);
+  // Node.js reports unhandled rejections only between real ticks.
+  await setImmediate();
+  await loss.world.settle(copying);
+  deepEqual(await loss.contents(one), await loss.contents(two));
 });
