@@ -1,7 +1,7 @@
 // Measures single commands on new clusters of different sizes, compared with Valkey. The data fits
 // in memory.
 
-import { take, type Workload } from '../load/request.ts';
+import type { Workload } from '../load/request.ts';
 import { uniform } from '../workloads/distributions.ts';
 import { MixedCommands } from '../workloads/mixed-commands.ts';
 import type { Records } from '../workloads/records.ts';
@@ -58,15 +58,12 @@ export const commands: ClusterBenchmark = {
     const names = run.options.subset('only', NAMES);
     const loaded = [];
     for (const system of await run.startSystems()) {
-      const records = await run.loadRecords(system);
-      // Loading has warmed up the JIT compiler for writes; this does the same for reads.
-      const workload = take(records.count, uniformReads(records));
-      await run.prepare('reading the keys', { system, workload }, { pipeline: 16 });
-      loaded.push({ system, records });
+      loaded.push({ system, records: await run.loadRecords(system) });
     }
     const results = new Map<string, Measurement[]>();
     for (const { label, pipeline, workload } of names.map((name): Load => LOADS[name])) {
       const trials = loaded.map(({ system, records }) => ({ system, workload: workload(records) }));
+      for (const trial of trials) await run.warmUp(label, trial, pipeline);
       results.set(label, await run.compare(label, trials, pipeline));
     }
     return [plainConditions(run), '', ...comparisonTable(results)];

@@ -18,9 +18,7 @@ export const nodeDown: ClusterBenchmark = {
       { label: '`GET`', system, workload: uniformReads(records) },
     ];
     // Warm up first; otherwise only the healthy measurement would pay for JIT compilation.
-    for (const trial of trials) {
-      await run.prepare('warm-up', trial, { pipeline, seconds: run.options.positive('seconds') });
-    }
+    for (const trial of trials) await run.warmUp(trial.label, trial, pipeline);
     const rows = [['cluster', 'command', ...COLUMNS, '÷ all up']];
     const healthyRates = new Map<string, number>();
     const addRows = async (state: string) => {

@@ -11,7 +11,7 @@ import {
 import { processMemory } from '../../test/support/process-memory.ts';
 import { type DiskUsage, measureDisk } from '../disk-usage.ts';
 import type { Endpoint } from '../load/load-connection.ts';
-import { processorMs } from '../load/processor-time.ts';
+import { compilerMs, processorMs } from '../load/processor-time.ts';
 import { UsageError } from '../usage-error.ts';
 import { findValkey, INSTALL_VALKEY, type ValkeyProgram, ValkeyServer } from '../valkey-server.ts';
 import type { Options } from './options.ts';
@@ -37,6 +37,11 @@ export abstract class System implements Endpoint {
   /** Returns the CPU time of all servers since they started. */
   cpuMs(): number {
     return processorMs(this.servers.map(({ pid }) => pid as number));
+  }
+
+  /** Returns the part of cpuMs() that the JIT compilers have used. */
+  compilerMs(): number {
+    return compilerMs(this.servers.map(({ pid }) => pid as number));
   }
 
   /** Returns the highest resident memory that any one server has reached. */

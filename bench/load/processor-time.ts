@@ -1,11 +1,13 @@
 // Reads the CPU time of other processes from /proc.
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 
 /** Linux reports CPU time in hundredths of a second. */
 const TICK_MS = 10;
 /** The name of the thread that collects the samples of V8's profiler. */
 const PROFILER = 'v8:ProfEvntProc';
+/** The name of the threads on which V8 compiles. They also help to collect garbage. */
+const V8_WORKER = 'node-V8Worker';
 
 /**
  * Returns the CPU time of all threads, including terminated threads and child processes (Valkey
@@ -29,6 +31,15 @@ export function threadMs(pids: readonly number[]): {
     }
   }
   return sums;
+}
+
+/** Returns the CPU time of V8's background threads; 0 for other programs, or without /proc. */
+export function compilerMs(pids: readonly number[]): number {
+  return pids
+    .map((pid) => `/proc/${pid}/task`)
+    .filter((tasks) => existsSync(tasks))
+    .flatMap((tasks) => readdirSync(tasks).map((thread) => readCpuTime(`${tasks}/${thread}`)))
+    .reduce((sum, { name, ms }) => (name === V8_WORKER ? sum + ms : sum), 0);
 }
 
 function readCpuTime(directory: string): { readonly name: string; readonly ms: number } {
