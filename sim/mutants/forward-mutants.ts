@@ -48,6 +48,12 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
     nodes: 6,
   },
   {
+    name: 'a replica that is being rebuilt stores a batch that other primaries have not confirmed',
+    file: `${BATCH}/rebuild-checks.ts`,
+    text: 'for (const at of differing) unconfirmed.add(indexes[at] as number);',
+    becomes: '',
+  },
+  {
     name: 'a fallback confirms a batch of hints before it is durable',
     file: `${BATCH}/store-hints.ts`,
     text: '    await replica.whenKept(configured, merged);\n',

@@ -6,7 +6,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { CoordinatedWrites } from '../../src/replication/coordinator/coordinated-writes.ts';
 import type { Admission } from '../../src/replication/load/admission.ts';
+import { AntiEntropy } from '../../src/replication/repair/anti-entropy.ts';
+import { HintDelivery } from '../../src/replication/repair/hint-delivery.ts';
 import { type ClusterOptions, LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimDataCenters } from '../cluster/data-centers.ts';
 import { PlainPipeline, type PlainResponse } from '../workloads/plain-pipeline.ts';
@@ -420,6 +423,73 @@ test('while slots move, batches need a quorum on both sides', async () => {
     moving > 200 && alone < moving / 4,
     `${alone} requests were unbatched, ${moving} puts were batched`,
   );
+});
+
+test('deletes of moving slots are batched, and only one of two finds the value', async () => {
+  const fixture = await Fixture.start(3, { antiEntropyMs: 700 });
+  const { cluster, world } = fixture;
+  await fixture.warmUp(cluster.node('n2'));
+  await world.settle(cluster.join('n4'));
+  const isMoving = (key: string) => fixture.replicasOf(key).length === 4;
+  const countUnbatched = () => {
+    const counts = cluster
+      .running()
+      .flatMap(({ plain }) => Object.values(plain.counters.unbatched));
+    return counts.reduce((sum, count) => sum + count);
+  };
+  let [batched, unbatched] = [0, 0];
+  await world.runUntil(() => cluster.wouldSendTo('n1', 'n4') && KEYS.some(isMoving));
+  while (cluster.topology.placement.moving !== undefined) {
+    const keys = KEYS.filter(isMoving).slice(0, 20);
+    const change = { kind: 'put', value: Buffer.from('v'), expiresAt: 0 } as const;
+    const writes = keys.map((key) => ({ keyspace: LATEST, key: Buffer.from(key), change }));
+    await world.settle(Promise.all(writes.map((write) => fixture.n1.write(write))));
+    await world.runFor(20);
+    const before = countUnbatched();
+    const results = keys.map((): string[] => []);
+    const deleting = ['n1', 'n2'].map((name) => {
+      const accepted: number[] = [];
+      const pipeline = new PlainPipeline(cluster.node(name) as Node, (index, response) => {
+        results[accepted[index] as number]?.push(resultOf(response));
+      });
+      for (const [at, key] of keys.entries()) if (pipeline.delete(LATEST, key)) accepted.push(at);
+      batched += accepted.length;
+      return pipeline.done();
+    });
+    await world.settle(Promise.all(deleting));
+    unbatched += countUnbatched() - before;
+    for (const each of results.filter(({ length }) => length === 2)) {
+      assert.deepEqual(each.toSorted(), ['condition-failed', 'ok']);
+    }
+    await world.runFor(200);
+  }
+  assert.ok(batched > 200 && unbatched < batched / 4, `${unbatched} unbatched, ${batched} batched`);
+});
+
+test('a rebuilding replica reads a quorum only for puts that missed a write', async (t) => {
+  // Without hinted handoff and anti-entropy, n1 stays stale and n3 keeps rebuilding.
+  t.mock.method(HintDelivery.prototype, 'start', () => undefined);
+  const fixture = await Fixture.start(3);
+  const { cluster, world } = fixture;
+  t.mock.method(AntiEntropy.prototype, 'start', () => undefined);
+  cluster.crash('n1');
+  const change = { kind: 'put', value: Buffer.from('old'), expiresAt: 0 } as const;
+  const writing = cluster.node('n2')?.write({ keyspace: LATEST, key: Buffer.from('k7'), change });
+  assert.equal((await world.settle(writing))?.kind, 'ok');
+  cluster.crash('n3');
+  world.node('n3').wipeDisk();
+  await world.settle(Promise.all([cluster.start('n1'), cluster.start('n3')]));
+  await world.runFor(3_000);
+  // The copies of n1 reach n2 before n3 compares them.
+  world.network.setLink('n1', 'n3', { delayMsMin: 10 });
+  const learn = t.mock.method(CoordinatedWrites.prototype, 'learn');
+  await fixture.putAll('new');
+  await world.runFor(200);
+  assert.ok((cluster.slotsRebuilding('n3') as number) > 0);
+  const learned = learn.mock.calls.map((call) => String(call.arguments[1].key));
+  assert.deepEqual([...new Set(learned)], ['k7']);
+  const entries = cluster.node('n3')?.metrics().engine.entries as number;
+  assert.ok(entries >= KEYS.length, `n3 has ${entries} entries`);
 });
 
 test('a write batch crosses the data center link once; local reads never do', async () => {

@@ -14,7 +14,8 @@ const HEAD_BYTES = 8;
 const FIRST_BYTES = 4096;
 /** Total capacity of all pooled buffers, enough for a few full batches. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
-const SPARES_MAX = 16;
+/** Enough for the batches that are in flight for the ten replica sets of a node among six. */
+const SPARES_MAX = 64;
 /** A batch of this size accepts no more requests. */
 export const BATCH_BYTES_MAX = 512 * 1024;
 

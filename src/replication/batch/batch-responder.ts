@@ -16,6 +16,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { ItemsRequest, Reply, StoreRequest } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { DIFFERS, FastPathCopies, ON_DISK } from '../replica/fast-path-copies.ts';
+import { RebuildChecks } from './rebuild-checks.ts';
 
 export class BatchResponder {
   readonly #context: ReplicationContext;
@@ -31,31 +32,53 @@ export class BatchResponder {
 
   /** Resolves when all copies are durable. Throws or rejects if one of them cannot be stored. */
   storeMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
-    const { rebuild, replica, view } = this.#context;
+    const { rebuild, view } = this.#context;
     const reader = new ItemReader(keyspace, items);
-    const configured = view.keyspace(keyspace);
-    let last = 0;
-    let single: Promise<OtherCopy | undefined>[] | undefined;
+    const storing: StoreProgress = { keyspace: view.keyspace(keyspace), lastSequence: 0 };
+    let checks: RebuildChecks | undefined;
     while (reader.next()) {
-      const { key, value, index } = reader;
-      // The sender may have a newer topology, in which this node is about to hold the slot.
-      if (!view.isChanging && isStray(view, configured, key.slot)) throw slotNotHeldError();
-      const sequence = rebuild.isRebuilding(key) ? 0 : this.#copies.merge(key, value);
-      if (sequence > 0) {
-        last = sequence;
-        continue;
-      }
-      single ??= [];
-      // Copy the key and object, because the frame buffer is reused while the write waits for the
-      // disk.
-      const at = { keyspace, slot: key.slot, key: Buffer.from(key.view()) };
-      const object = Buffer.from(value.view());
-      const storing = this.#storeOne(index, { kind: 'store-copy', ...at, object });
-      // Prevents an unhandled rejection: the promise is not awaited if a later item is rejected.
-      storing.catch(() => undefined);
-      single.push(storing);
+      const { key } = reader;
+      // While a slot is filling, its current primaries are responsible for earlier writes.
+      const isKnown = !rebuild.isRebuilding(key) || view.isFilling(key.slot);
+      if (!isKnown && (checks ??= new RebuildChecks(this.#context, keyspace)).add(reader)) continue;
+      this.#storeItem(storing, reader, isKnown);
     }
-    const durable = replica.whenKept(configured, { sequence: last });
+    if (checks === undefined) return this.#replyWhenStored(storing);
+    // Copy the items, because the frame buffer is reused during the check.
+    return this.#storeAfter(checks, storing, new ItemReader(keyspace, Buffer.from(items)));
+  }
+
+  async #storeAfter(checks: RebuildChecks, storing: StoreProgress, reader: ItemReader) {
+    const unconfirmed = await checks.findUnconfirmed();
+    while (reader.next()) {
+      const { index } = reader;
+      if (checks.indexes.has(index)) this.#storeItem(storing, reader, !unconfirmed.has(index));
+    }
+    return this.#replyWhenStored(storing);
+  }
+
+  /** `isKnown` means that this node cannot have lost a write that the coordinator is missing. */
+  #storeItem(storing: StoreProgress, { index, key, value }: ItemReader, isKnown: boolean): void {
+    const { view } = this.#context;
+    // The sender may have a newer topology, in which this node is about to hold the slot.
+    if (!view.isChanging && isStray(view, storing.keyspace, key.slot)) throw slotNotHeldError();
+    const sequence = isKnown ? this.#copies.merge(key, value) : 0;
+    if (sequence > 0) {
+      storing.lastSequence = sequence;
+      return;
+    }
+    // Copy the key and object, because the frame buffer is reused while the write waits for the
+    // disk.
+    const at = { keyspace: key.keyspace, slot: key.slot, key: Buffer.from(key.view()) };
+    const object = Buffer.from(value.view());
+    const single = this.#storeOne(index, { kind: 'store-copy', ...at, object });
+    // Prevents an unhandled rejection: the promise is not awaited if a later item is rejected.
+    single.catch(() => undefined);
+    (storing.single ??= []).push(single);
+  }
+
+  #replyWhenStored({ keyspace, lastSequence, single }: StoreProgress): MaybePromise<Reply> {
+    const durable = this.#context.replica.whenKept(keyspace, { sequence: lastSequence });
     if (single !== undefined) return this.#replyWhenAllStored(durable, single);
     return durable === undefined ? ALL_STORED : durable.then(() => ALL_STORED);
   }
@@ -146,6 +169,14 @@ export function slotNotHeldError(): KvorumError {
 }
 
 const ALL_STORED: Reply = { kind: 'stored-many', others: [] };
+
+interface StoreProgress {
+  readonly keyspace: Keyspace;
+  /** Sequence number of the latest copy that was stored on the fast path. */
+  lastSequence: number;
+  /** The copies that are stored individually. */
+  single?: Promise<OtherCopy | undefined>[];
+}
 
 interface CompareResult {
   /** Indexes of the items whose versions differ. */

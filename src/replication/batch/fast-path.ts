@@ -130,7 +130,7 @@ export class FastPath implements FastPathRequests {
       return isForwarded ? this.#accept('forwarded') : this.#decline('replicas');
     }
     if (this.#reads.get(set, key, replies)) return this.#accept('local');
-    return this.#decline(set.readable.length < set.r - 1 ? 'replicas' : 'key');
+    return this.#decline(this.#sets.readableOf(set).length < set.r - 1 ? 'replicas' : 'key');
   }
 
   put(

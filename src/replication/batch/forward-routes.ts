@@ -117,15 +117,12 @@ export class ForwardRoutes {
     return readers;
   }
 
-  /**
-   * Returns the remote leader of the slot, or undefined if the leader does not accept batches or
-   * the slot is migrating.
-   */
+  /** Returns the remote leader of the slot, or undefined if the leader does not accept batches. */
   leaderOf(rules: Rules, slot: Slot): MemberIndex | undefined {
     const { view } = this.#context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
     const leader = view.leader(keyspace, slot);
-    if (leader === undefined || view.otherSide(keyspace, slot) !== undefined) return undefined;
+    if (leader === undefined) return undefined;
     const { isRemote, writeRank } = this.#statusOf(leader);
     return writeRank === UNUSABLE || (isRemote && rules.dependsOnHome) ? undefined : leader;
   }

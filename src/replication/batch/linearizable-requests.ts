@@ -98,7 +98,7 @@ export class LinearizableRequests {
     const set = sets.setOf(rules, key);
     if (set === undefined || rebuild.isRebuilding(key)) return false;
     const needed = majority(set.primaries.length) - 1;
-    if (set.readable.length < needed) return false;
+    if (this.#dependencies.sets.readableOf(set).length < needed) return false;
     this.#reads.maybeSendEarly(set);
     const leadership = coordinator.leaderships.current(key);
     if (leadership === undefined || leadership.hasPendingWrite(key)) return false;

@@ -48,8 +48,8 @@ export class OpenPuts {
 
   delete(batch: OpenBatch): void {
     this.#batches.delete(batch);
-    this.#firstDot = undefined;
-    for (const { firstDot } of this.#batches) this.#firstDot ??= firstDot;
+    this.#firstDot = this.#batches.values().next().value?.firstDot;
+    if (this.#overtaking.size === 0) return;
     for (const [name, { dot }] of this.#overtaking) {
       if (this.#isOpenBefore(dot)) break;
       this.#overtaking.delete(name);

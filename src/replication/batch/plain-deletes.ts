@@ -93,12 +93,13 @@ export class PlainDeletes {
 
   /**
    * During a slot migration, the leader must first agree with the other side of the migration
-   * (succession.ts).
+   * (succession.ts). An individual delete does that, and later deletes can then be batched.
    */
   #leads({ isWritable, keyspace }: ReplicaSet, key: KeySpan): boolean {
-    const { rebuild, view } = this.#dependencies.context;
+    const { context, coordinator } = this.#dependencies;
+    const { rebuild, view } = context;
     if (!isWritable || rebuild.isRebuilding(key)) return false;
-    if (view.otherSide(keyspace, key.slot) !== undefined) return false;
+    if (!coordinator.succession.isSoleLeader(keyspace, key.slot)) return false;
     return view.leader(keyspace, key.slot) === view.self;
   }
 
@@ -120,8 +121,11 @@ export class PlainDeletes {
     if (known !== undefined) return known;
     const { view } = this.#dependencies.context;
     const { keyspace, slot } = set;
-    const r = defaultRequirement(keyspace, 'R', view.dataCenterOf(view.self));
-    const need = r !== undefined && intersects(r, set.need, keyspace) ? r : set.need;
+    const home = view.dataCenterOf(view.self);
+    const r = defaultRequirement(keyspace, 'R', home);
+    // Unlike `set.need`, this requirement covers only the side of a migration that serves reads.
+    const w = defaultRequirement(keyspace, 'W', home) ?? [];
+    const need = r !== undefined && intersects(r, w, keyspace) ? r : w;
     const at = { keyspace: keyspace.number, slot };
     const queue = { gets: undefined, puts: undefined, window: set.window };
     const plan = { queue, need, coverage: coverageOf(view, { keyspace, at }, need) };

@@ -23,9 +23,9 @@ export class PlainReads {
 
   /** Implements FastPathRequests.get() on a replica of the key. */
   get(set: ReplicaSet, key: KeySpan, replies: PreparedReplies): boolean {
-    const { context, copies, meters, openPuts, scheduler } = this.#dependencies;
+    const { context, copies, meters, openPuts, scheduler, sets } = this.#dependencies;
     const { r } = set;
-    if (set.readable.length < r - 1 || openPuts.isResumed(key)) return false;
+    if (sets.readableOf(set).length < r - 1 || openPuts.isResumed(key)) return false;
     this.maybeSendEarly(set);
     const peeked = copies.peek(key);
     if (peeked === 'other') return false;
@@ -69,10 +69,10 @@ export class PlainReads {
 
   /** Begins the next batch of reads of the set, which `needed` other replicas must confirm. */
   beginBatch(set: ReplicaSet, needed: number): GetBatch {
-    const { scheduler } = this.#dependencies;
+    const { scheduler, sets } = this.#dependencies;
     const { keyspace } = set.rules;
     const call = keyspace.isLinearizable ? 'confirm-many' : 'compare-many';
-    const options = { keyspace, others: set.readable, needed, call } as const;
+    const options = { keyspace, others: sets.readableOf(set), needed, call } as const;
     const batch = new GetBatch(this.#batchDependencies, options, BatchItems.take(), () => {
       scheduler.endGets(set, batch.count);
     });

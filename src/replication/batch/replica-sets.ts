@@ -73,8 +73,8 @@ export interface ReplicaSet extends PutBatchOptions, BatchQueue {
   readonly orders: readonly (readonly MemberIndex[])[];
   /** The event-loop tick for which the next three fields are valid. */
   tick: number;
-  /** The other primaries that can compare versions, in the order in which they are contacted. */
-  readable: readonly MemberIndex[];
+  /** The result of ReplicaSets.readableOf(). Undefined until a read needs it. */
+  readable: readonly MemberIndex[] | undefined;
   /** Whether enough replicas and fallbacks accept write batches. */
   isWritable: boolean;
   /** Whether a replica seems down only because this node has just started. */
@@ -138,7 +138,12 @@ export class ReplicaSets {
       else if (isMigrating && !peers.supports(member, 'forwarded-batches')) set.isWritable = false;
     }
     set.isWritable &&= !hasAbsent || this.#isWritableWithoutAbsent(set);
-    set.readable = this.#chooseReadable(set);
+    set.readable = undefined;
+  }
+
+  /** Returns the other primaries that can compare versions, in order of preference. */
+  readableOf(set: ReplicaSet): readonly MemberIndex[] {
+    return (set.readable ??= this.#chooseReadable(set));
   }
 
   #createRules(number: KeyspaceNumber): Rules {
@@ -207,7 +212,7 @@ export class ReplicaSets {
     }
     return {
       ...{ rules, keyspace, slot, primaries, holders, absent, need, r: share.needed, orders },
-      ...{ tick: -1, readable: others, isWritable: false, hasUnknownHolder: false },
+      ...{ tick: -1, readable: undefined, isWritable: false, hasUnknownHolder: false },
       ...{ gets: undefined, puts: undefined, window: rules.window },
     };
   }

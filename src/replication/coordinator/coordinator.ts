@@ -94,6 +94,10 @@ export class Coordinator {
     return this.#writer.mayDerive();
   }
 
+  get succession(): CoordinatedWrites['succession'] {
+    return this.#writer.succession;
+  }
+
   get forwardHedger(): Hedger {
     return this.#forwarder.hedger;
   }

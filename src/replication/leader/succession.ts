@@ -30,6 +30,13 @@ export class Succession {
     this.#context = context;
   }
 
+  /** Whether this node, which leads the slot, already knows that no former leader is active. */
+  isSoleLeader(keyspace: Keyspace, slot: Slot): boolean {
+    const { view } = this.#context;
+    const former = otherLeader(view, keyspace, slot);
+    return former === undefined || (this.#adoptedEpochs.get(former) ?? 0) >= view.ledSince(slot);
+  }
+
   /**
    * Resolves to true as soon as this node is the only leader of the slot, or to false if that is
    * still unconfirmed at the deadline.
@@ -46,7 +53,7 @@ export class Succession {
       // Do not wait for the latest epoch: the former leader's adoption of it may be blocked by a
       // request that it forwarded to this node.
       const since = view.ledSince(slot);
-      if (former === undefined || (this.#adoptedEpochs.get(former) ?? 0) >= since) return true;
+      if (former === undefined || this.isSoleLeader(keyspace, slot)) return true;
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0) return false;
       const response = await callPeer(peers, former, { kind: 'exchange-topology', epoch }, leftMs);
