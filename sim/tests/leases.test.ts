@@ -1,12 +1,17 @@
 // Tests that a slot keeps serving transactions while its leader restarts gracefully, because the
-// lease is handed over.
+// lease is handed over, and because requests are retried while nodes disagree about the leader.
 
-import { equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeId } from '../../src/base/ids.ts';
+import { EMPTY_VECTOR } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { SimCluster } from '../cluster/cluster.ts';
+import { ReplyError, type Word } from '../redis/redis-client.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
@@ -53,5 +58,71 @@ test('transactions continue while their leader restarts gracefully', async () =>
   await transactFor(8_000);
   await started;
   ok(longestMs < WAIT_MS_MAX, `a transaction took ${longestMs} ms`);
+  await world.settle(cluster.closeAll());
+});
+
+const SCRIPT = "return redis.call('SET', KEYS[1], 'x')";
+/** The requests that run on the leader of a slot. Each entry is sent as one pipeline. */
+const LEADER_REQUESTS: readonly ((key: string) => Word[][])[] = [
+  (key) => [['EVAL', SCRIPT, 1, key]],
+  (key) => [['MULTI'], ['INCR', `${key}a`], ['INCR', `${key}b`], ['EXEC']],
+  (key) => [
+    ['SET', key, 1, 'NX'],
+    ['INCR', key],
+    ['DEL', key],
+  ],
+];
+/** A request that takes this long has waited for a lease to expire. */
+const LEASE_WAIT_MS = 2_500;
+
+test('no request fails while a node learns late that a leader stopped or started', async () => {
+  const [early, late] = ['n2', 'n3'];
+  const world = new SimWorld(1);
+  const cluster = await RedisCluster.started(world, 3, { keyspaces: [DEFAULT_KEYSPACE, LINEAR] });
+  await world.runFor(3_000);
+  const nodeOf = (name: string) => cluster.node(name) as Node;
+  const { members, placement } = nodeOf('n1').topology;
+  /** Hash tags of unused slots that n1 leads. */
+  const tags = Array.from({ length: 300 }, (_, index) => `{${index}}`).filter((tag) => {
+    return members[placement.owners[slotOf(Buffer.from(tag))] as number]?.name === 'n1';
+  });
+  const failures: string[] = [];
+  const send = async (name: string, keyspace: string, commands: Word[][]) => {
+    const client = cluster.connect(name);
+    const sent = [['SELECT', keyspace], ...commands].map((words) => client.send(...words));
+    const errors = (await Promise.all(sent)).flat().filter((each) => each instanceof ReplyError);
+    failures.push(...errors.map(({ text }) => `${commands[0]?.[0]} ${keyspace} ${name}: ${text}`));
+  };
+  /** Unlike a script, this reads nothing first, so it is routed before the node learns more. */
+  const transact = async (name: string, key: string) => {
+    const change = { kind: 'put', value: Buffer.from('x'), expiresAt: 0 } as const;
+    const items = [{ key: Buffer.from(key), context: EMPTY_VECTOR, change }];
+    const request = { keyspace: DEFAULT_KEYSPACE.number, items };
+    const outcome = await nodeOf(name).transact(request, false);
+    if (outcome.kind !== 'ok') failures.push(`${name}: ${JSON.stringify(outcome)}`);
+  };
+  /** Sends every kind of request to both nodes, whose transactions compete for leases. */
+  const sendAll = async (phase: string) => {
+    const [beganMs, sharedTags] = [world.nowMs, tags.splice(0, 6)];
+    const sent: Promise<void>[] = [];
+    for (const name of [early, late]) {
+      await world.sleep(5);
+      sent.push(...sharedTags.map((tag) => transact(name, `${tag}${name}`)));
+      for (const { name: keyspace } of [DEFAULT_KEYSPACE, LINEAR]) {
+        sent.push(...LEADER_REQUESTS.map((each) => send(name, keyspace, each(`${tags.pop()}`))));
+      }
+    }
+    await Promise.all(sent);
+    deepEqual(failures, [], phase);
+    const tookMs = world.nowMs - beganMs;
+    ok(tookMs < LEASE_WAIT_MS, `the requests took ${tookMs} ms ${phase}`);
+  };
+  await world.settle(sendAll('before the restart'));
+  world.network.setLink('n1', late, { delayMsMin: 60 });
+  await world.settle(Promise.all([cluster.stop('n1'), sendAll('while n1 stops')]));
+  await world.settle(cluster.start('n1'));
+  await world.runUntil(() => nodeOf(early).metrics().membersAlive === 3);
+  equal(nodeOf(late).metrics().membersAlive, 2);
+  await world.settle(sendAll('while n1 starts'));
   await world.settle(cluster.closeAll());
 });

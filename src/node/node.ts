@@ -289,6 +289,7 @@ export class Node implements Store {
   /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
     this.#gossip.leave();
+    this.#coordinator.transactor.leave();
     const limitsClosed = this.limits.close();
     this.#follower.close();
     await this.#control.close();

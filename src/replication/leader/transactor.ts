@@ -93,6 +93,8 @@ export interface IntentPutOptions {
 /** Milliseconds added to the leader's time limit to allow for delivery of its response. */
 const GRACE_MS = 200;
 const LEASE_RETRY_MS = 50;
+/** Delay before retrying a transaction that no node has executed. */
+const RETRY_MS = 20;
 const NOTHING: MultiKeyWriteResult = { copies: [], own: { sequence: 0, durable: undefined } };
 /**
  * Time for which the slot stays reserved for a retry. It lets a node reread a few keys and rerun a
@@ -119,6 +121,7 @@ export class Transactor {
   readonly #heldLeases = new Map<string, HeldLease>();
   /** The leases that this node has granted. */
   readonly leases: Leases;
+  #isLeaving = false;
 
   constructor(context: ReplicationContext, coordination: Coordination) {
     this.leases = new Leases(context.clock, context.requestMs);
@@ -131,10 +134,37 @@ export class Transactor {
    * Runs a transaction. The outcome `condition-failed` means that a conflicting write came first
    * and nothing was written. Rejects with BAD_OPTION if the keyspace or a node's release does not
    * support transactions, and with the errors of Coordinator.write.
+   *
+   * Nodes learn at different times that a leader has stopped or started, so a transaction may reach
+   * a node that does not lead the slot. It is then retried until the deadline. After a topology
+   * change, the caller retries it.
    */
   async run(request: TransactionRequest): Promise<WriteOutcome> {
-    const { view } = this.#context;
+    const { clock, requestMs, view } = this.#context;
+    const { epoch } = view;
+    const endMs = clock.monotonicMs() + requestMs;
     const at = this.#targetOf(request);
+    for (;;) {
+      const outcome = await this.#runAtLeader(request, at);
+      const isLate = clock.monotonicMs() + RETRY_MS >= endMs;
+      if (isLate || view.epoch !== epoch || !this.#mayRetry(outcome, at)) return outcome;
+      await sleep(clock, RETRY_MS);
+      if (view.epoch !== epoch) return outcome;
+    }
+  }
+
+  /** Whether nothing was written although enough primaries seem alive, and no node has failed. */
+  #mayRetry(outcome: WriteOutcome, at: TransactionTarget): boolean {
+    if (outcome.kind !== 'not-applied') return false;
+    if (outcome.why !== undefined && outcome.why.code !== 'NOT_ENOUGH_REPLICAS') return false;
+    const { view } = this.#context;
+    const primaries = view.primaries(at.keyspace, at.slot);
+    const { w } = this.#coordination.needs(at);
+    return w.every((share) => countAlive(view, primaries, share) >= share.needed);
+  }
+
+  async #runAtLeader(request: TransactionRequest, at: TransactionTarget): Promise<WriteOutcome> {
+    const { view } = this.#context;
     const leader = view.leader(at.keyspace, at.slot);
     if (leader === undefined) return this.#notApplied(at);
     if (leader === view.self) return this.#enqueue(request, at);
@@ -326,6 +356,7 @@ export class Transactor {
 
   /**
    * Requests the lease, retrying until the deadline, unless the current lease has enough time left.
+   * Stops retrying once the slot has another leader, which may be waiting for the same lease.
    */
   async #acquireLease(at: TransactionTarget, deadlineMs: number): Promise<boolean> {
     const { clock, view } = this.#context;
@@ -342,6 +373,7 @@ export class Transactor {
           (await this.#replicate(at, asked, deadlineMs, self).run()));
       if (isPromised)
         this.#heldLeases.set(nameOf(at), { at, untilMs: requestedMs + this.leases.leaseMs });
+      else if (this.#isLeaving || view.leader(at.keyspace, at.slot) !== view.self) return false;
       else await sleep(clock, LEASE_RETRY_MS);
     }
     return true;
@@ -359,6 +391,11 @@ export class Transactor {
     const isNext = next !== undefined && next !== view.self && view.nodeNumber(next) === leader;
     if (isNext) this.#transferLease({ keyspace, slot }, next);
     return this.leases.promise({ keyspace: number, slot }, leader, requester);
+  }
+
+  /** Call this when the node announces its shutdown, because other nodes then lead its slots. */
+  leave(): void {
+    this.#isLeaving = true;
   }
 
   /** Transfers all leases to the nodes that will lead after this node shuts down. */
