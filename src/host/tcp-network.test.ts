@@ -75,6 +75,11 @@ const unknownPeers = [
   },
 ];
 
+/** The node may reset the connection, and once() would reject on that error. */
+function waitForClose(socket: Socket): Promise<unknown> {
+  return new Promise((resolve) => socket.resume().on('close', resolve));
+}
+
 for (const { who, says } of unknownPeers) {
   test(`${who} is logged and disconnected; other peers are still served`, () =>
     withClock(async (clock) => {
@@ -84,8 +89,7 @@ for (const { who, says } of unknownPeers) {
       const server = await tcpNetwork({ log }).open(LOOPBACK, heard);
       const socket = connect({ ...splitAddress(server.address) });
       socket.on('error', () => undefined).end(says);
-      socket.resume();
-      await once(socket, 'close');
+      await waitForClose(socket);
       await eventually(clock, () => warnings.length > 0);
       equal(warnings[0]?.[0], 'connection-refused');
       const friend = await tcpNetwork({ log }).open(LOOPBACK, new Listener());
@@ -102,8 +106,7 @@ test('a caller that announces a huge frame before its preamble is disconnected',
     const header = Buffer.alloc(8);
     header.writeUInt32BE(1024 * 1024);
     socket.on('error', () => undefined).write(header);
-    socket.resume();
-    await once(socket, 'close');
+    await waitForClose(socket);
     await server.close();
   }));
 
