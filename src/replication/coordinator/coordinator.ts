@@ -79,6 +79,10 @@ export class Coordinator {
     this.#writer = new CoordinatedWrites(context, dependencies);
   }
 
+  get succession(): CoordinatedWrites['succession'] {
+    return this.#writer.succession;
+  }
+
   get forwardHedger(): Hedger {
     return this.#forwarder.hedger;
   }
