@@ -30,8 +30,8 @@ import { DEFAULT_KEYSPACE } from '../src/protocol/keyspace.ts';
 import { writeReply } from '../src/protocol/message-codec.ts';
 import { AntiEntropy } from '../src/replication/repair/anti-entropy.ts';
 import { FRAME_BYTES, Side, Traffic } from '../src/replication/repair/test-sides.ts';
-import { listOwnKeys } from '../src/replication/replica/local-keys.ts';
-import type { Merged } from '../src/replication/replica/replica.ts';
+import { listLocalKeys } from '../src/replication/replica/local-keys.ts';
+import type { MergeResult } from '../src/replication/replica/replica.ts';
 import { slotOf } from '../src/ring/slot.ts';
 import { openEngine, STORAGE_JOBS } from '../src/storage/open-engine.ts';
 import { SlotDigests } from '../src/storage/slot-summary.ts';
@@ -77,7 +77,7 @@ export async function run(print: Print, args: readonly string[] = []): Promise<v
   const keys = Number(values.keys);
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-bench-'));
   const sides = [await openSide(directory, 0), await openSide(directory, 1)] as const;
-  // Timers of a node do not keep a process alive.
+  // Keep the process alive explicitly, because a node's timers do not.
   const keepAlive = setInterval(() => {}, 1_000);
   try {
     const lines = await measure(sides[0].side, sides[1].side, keys);
@@ -187,7 +187,7 @@ async function repair(local: Side, remote: Side): Promise<void> {
 }
 
 /** Writes key `n` as node 1 would, each time with the context of its previous write. */
-function write(side: Side, n: number, counter: number): MaybePromise<Merged> {
+function write(side: Side, n: number, counter: number): MaybePromise<MergeResult> {
   const at = keyAt(n);
   const dot = { actor: actorOf(9, 1), counter: n * 16 + counter };
   const sibling = { dot, time: counter, expiresAt: 0, isTombstone: false, value: VALUE };
@@ -209,7 +209,7 @@ async function listBytes(side: Side): Promise<number> {
     hash: 0,
   };
   while (from !== undefined) {
-    const listing = await listOwnKeys(side.context, { ...request, from, toSlot });
+    const listing = await listLocalKeys(side.context, { ...request, from, toSlot });
     const writer = new ByteWriter();
     writeReply(writer, listing);
     bytes += writer.length + FRAME_BYTES;

@@ -133,15 +133,16 @@ export class EtcdClient implements KeyClient {
 
   constructor(port: number) {
     this.#session = connect(`http://127.0.0.1:${port}`);
-    this.#session.on('error', () => undefined); // pending requests report the failure
+    // Ignore session errors, because the pending requests report the failure.
+    this.#session.on('error', () => undefined);
   }
 
-  /** PutRequest: key = 1, value = 2. */
+  /** Protobuf field numbers of etcd's PutRequest: key = 1, value = 2. */
   set(key: string, value: string): Promise<unknown> {
     return this.#call('Put', Buffer.concat([bytesField(1, key), bytesField(2, value)]));
   }
 
-  /** RangeRequest: key = 1. RangeResponse: kvs = 2. KeyValue: value = 5. */
+  /** Protobuf field numbers: RangeRequest.key = 1, RangeResponse.kvs = 2, KeyValue.value = 5. */
   async get(key: string): Promise<string | undefined> {
     const found = findBytes(await this.#call('Range', bytesField(1, key)), 2);
     return found === undefined ? undefined : findBytes(found, 5)?.toString();
@@ -168,7 +169,10 @@ export class EtcdClient implements KeyClient {
     }
   }
 
-  /** StatusResponse: header = 1, leader = 4. ResponseHeader: member_id = 2. */
+  /**
+   * Protobuf field numbers: StatusResponse.header = 1, StatusResponse.leader = 4,
+   * ResponseHeader.member_id = 2.
+   */
   async isLeader(): Promise<boolean> {
     const status = await this.#call('Status', Buffer.alloc(0), 'Maintenance');
     const header = findBytes(status, 1);

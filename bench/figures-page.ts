@@ -20,7 +20,7 @@ export interface Section {
   /** The arguments of `npm run` that reproduce the results. */
   readonly command: string;
   readonly lines: readonly string[];
-  /** Markdown that precedes the lines. */
+  /** Markdown that precedes the result lines of the section. */
   readonly preface?: string;
   /** Whether `lines` are Markdown; by default they are preformatted text. */
   readonly isMarkdown?: boolean;

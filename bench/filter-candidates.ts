@@ -165,7 +165,10 @@ function buildByPeeling(hashes: Float64Array, layout: Layout): BuiltFilter {
   assert(false, 'a filter is built within 100 attempts');
 }
 
-/** As in src/storage/sstable/filter.ts, for three positions and without its partitions. */
+/**
+ * Peels the keys as src/storage/sstable/filter.ts does, but for three positions and without
+ * partitions.
+ */
 function peel(hashes: Float64Array, layout: Layout, seed: number): Uint8Array | undefined {
   const counts = new Uint8Array(layout.count);
   const keys = new Uint32Array(layout.count);

@@ -39,7 +39,7 @@ const TRACKED_NODES = 10;
 interface Figures {
   readonly nodes: number;
   readonly lossRate: number;
-  /** In the order of COLUMNS. */
+  /** The measured values, in the order of COLUMNS. */
   readonly values: readonly number[];
 }
 

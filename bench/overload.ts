@@ -37,7 +37,7 @@ const HELP = `npm run bench -- overload
 const FIRST_RATE = 4_000;
 const STEP = 1.2;
 const STEP_SECONDS = 4;
-/** Long enough for the JIT compiler to optimize the code. */
+/** The warm-up is long enough for the JIT compiler to optimize the code. */
 const WARM_UP_SECONDS = 15;
 /**
  * The search for the peak ends when this share of requests or less is answered in time, twice in a

@@ -24,7 +24,7 @@ const HELP = `npm run bench -- profile
 
 const CONNECTIONS = 50;
 const KEYS = 20_000;
-/** Long enough for the JIT compiler to optimize most of the code. */
+/** The warm-up is long enough for the JIT compiler to optimize most of the code. */
 const WARM_UP_SECONDS = 6;
 
 const LOADS: readonly { readonly command: 'SET' | 'GET'; readonly pipeline: number }[] = [
@@ -63,7 +63,7 @@ interface Profile {
     readonly id: number;
     readonly callFrame: { readonly functionName: string; readonly url: string };
   }[];
-  /** Microseconds of the monotonic clock. */
+  /** Start time of the profile, in microseconds of the monotonic clock. */
   readonly startTime: number;
   readonly samples: readonly number[];
   readonly timeDeltas: readonly number[];
@@ -154,7 +154,7 @@ function addSamples(
   }
 }
 
-/** Returns undefined for samples of an idle thread. */
+/** Returns the subsystem of a profiler sample, or undefined for samples of an idle thread. */
 function subsystemOf({
   functionName,
   url,

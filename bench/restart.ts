@@ -34,7 +34,10 @@ const HELP = `npm run bench -- restart
 /** The log bytes of a key in addition to its value, measured with 100-byte values. */
 const LOG_OVERHEAD_BYTES = 45;
 const LOG_VALUE_BYTES = 100;
-/** Small enough to be stored in tables, and large enough to write all data within minutes. */
+/**
+ * The value size is small enough to be stored in tables, and large enough to write all data within
+ * minutes.
+ */
 const TABLE_VALUE_BYTES = 400;
 /**
  * Memory per byte of log: a memtable gets a sixth of the memory, a write is a fifth larger in the
@@ -197,7 +200,7 @@ async function ping(port: number): Promise<unknown> {
     connection.close();
     return reply;
   } catch {
-    return undefined; // the server is not listening yet
+    return undefined; // The connection fails while the server is not listening yet.
   }
 }
 

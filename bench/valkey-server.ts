@@ -21,7 +21,7 @@ export const INSTALL_VALKEY =
   'Install Valkey 9 (`bash .ci/install`, or the conda-forge package valkey-server) and put ' +
   'valkey-server on PATH or its path into TEST_TOOL_VALKEY9.';
 
-/** Without `path`, returns undefined if Valkey 9 is not installed. */
+/** Finds the Valkey program. Without `path`, returns undefined if Valkey 9 is not installed. */
 export function findValkey(path?: string): ValkeyProgram | undefined {
   if (path === undefined)
     return isAvailable('valkey9') ? findValkey(toolPath('valkey9')) : undefined;

@@ -19,10 +19,10 @@ import { messageOf } from '../src/base/errors.ts';
 import { describeKiller, readKillers, writeKillers } from './mutants/killers.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { MUTANTS, mutantNamed } from './mutants/mutants.ts';
-import { huntMutant, orderFor } from './runs/mutant-hunt.ts';
+import { huntMutant, workerRequestFor } from './runs/mutant-hunt.ts';
 import { POWER_CUTS } from './runs/power-cuts.ts';
 import type { Report } from './runs/scenario.ts';
-import { lineOf, Tally } from './runs/tally.ts';
+import { formatReportLine, Tally } from './runs/tally.ts';
 import type { WorkerRequest } from './runs/worker.ts';
 import { runWorkers } from './runs/worker-pool.ts';
 
@@ -70,7 +70,7 @@ const order: WorkerRequest = {
   scenario: options.powerCuts ? POWER_CUTS : options.moves ? MOVES : undefined,
   isShort: options.short,
   isRedis: options.redis,
-  ...(options.mutant === undefined ? {} : orderFor(mutantNamed(options.mutant))),
+  ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.mutants) await runMutants(MUTANTS);
 else if (options.seed !== undefined) await runOne(Number(options.seed));
@@ -103,7 +103,7 @@ async function runMany(): Promise<void> {
 }
 
 function print(report: Report): void {
-  console.log(lineOf(report));
+  console.log(formatReportLine(report));
   for (const finding of report.findings) console.log(`  ${finding}`);
   if (report.findings.length === 0) return;
   process.exitCode = 1;

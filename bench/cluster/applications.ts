@@ -109,7 +109,7 @@ async function measureCache(
       run.problems.push(`- ${system.name} cannot run the cache workload: ${code(refusal)}`);
       continue;
     }
-    // The same number of operations on every system, so that the hit rates are comparable.
+    // Run the same number of operations on every system, so that the hit rates are comparable.
     const { next } = new CacheWorkload(records, seededRandom('cache warm-up'));
     const workload = take(records.initialCount / 2, next);
     await run.prepare('cache, evicting down to the limit', { system, workload }, { pipeline: 16 });
@@ -125,7 +125,7 @@ async function measureCache(
   return { measurements, cells };
 }
 
-/** Returns the error message if the system does not support eviction. */
+/** Enables eviction. Returns the error message if the system does not support eviction. */
 async function enableEviction(system: System, limitBytes: number): Promise<string | undefined> {
   for (const setting of [
     ['maxmemory-policy', 'allkeys-lru'],

@@ -151,7 +151,10 @@ export class BenchmarkRun {
     }
   }
 
-  /** Measures the trials in alternating rounds, so that all meet the machine in a similar state. */
+  /**
+   * Measures the trials in alternating rounds, so that all trials run under similar machine
+   * conditions.
+   */
   async compare(label: string, trials: readonly Trial[], pipeline: number): Promise<Measurement[]> {
     const rounds = this.options.integer('rounds');
     const seconds = this.options.positive('seconds');

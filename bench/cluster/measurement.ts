@@ -33,7 +33,7 @@ export class Measurement {
     return median(this.#rates);
   }
 
-  /** The cells for COLUMNS. */
+  /** The table cells of this measurement, one for each of COLUMNS. */
   get cells(): string[] {
     const { figures } = this;
     const halfRange = (Math.max(...this.#rates) - Math.min(...this.#rates)) / 2;

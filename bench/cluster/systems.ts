@@ -49,7 +49,7 @@ export abstract class System implements Endpoint {
     return Math.max(...this.servers.map(({ pid }) => processMemory(pid)?.peakBytes ?? Number.NaN));
   }
 
-  /** Returns the disk usage of the server that uses the most. */
+  /** Returns the highest disk usage among the servers. */
   async diskUsage(): Promise<DiskUsage> {
     const usages = await Promise.all(this.servers.map(({ directory }) => measureDisk(directory)));
     return usages.reduce((most, each) => (each.totalBytes > most.totalBytes ? each : most));

@@ -5,7 +5,7 @@ export interface Panel {
   readonly title: string;
   readonly lines: readonly {
     readonly name: string;
-    /** y is NaN if it was not measured. */
+    /** The points of a line. `y` is NaN if the value was not measured. */
     readonly points: readonly { readonly x: number; readonly y: number }[];
   }[];
 }

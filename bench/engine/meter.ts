@@ -65,7 +65,7 @@ export class Meter {
     this.#stalls.reset();
   }
 
-  /** Longest stall of the phase so far. */
+  /** The longest event-loop stall of the phase so far. */
   get stall(): Stall {
     return this.#stalls.longest;
   }

@@ -31,7 +31,8 @@ async function run(trial: Trial): Promise<void> {
   ];
   for (const [isWanted, measure] of parts) {
     if (!isWanted) continue;
-    // Each part has its own directory, and only one exists at a time, to save space.
+    // Each part of the trial has its own directory, and only one directory exists at a time, to
+    // save disk space.
     const partDirectory = await mkdtemp(join(directory, 'part-'));
     await measure({ ...trial, directory: partDirectory });
     await rm(partDirectory, { recursive: true });

@@ -39,7 +39,8 @@ class UnsyncedPhases {
     let store = await this.#fill(largeBudget);
     if (isRequested('overwrite')) await this.#overwrite(store);
     if (isRequested('batches')) await this.#overwriteInBatches(store);
-    // The next phase must not pay for the compactions of this phase.
+    // Wait until the engine is idle, so that the next phase does not pay for the compactions of
+    // this phase.
     await untilQuiet();
     await store.close();
     if (isRequested('scan', 'reads', 'mixed')) {

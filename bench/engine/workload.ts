@@ -28,7 +28,7 @@ export class Workload {
     }
   }
 
-  /** Xorshift: fast, and reproducible from the seed. */
+  /** Returns a random 32-bit number from xorshift, which is fast and reproducible from the seed. */
   u32(): number {
     let x = this.#state;
     x ^= x << 13;

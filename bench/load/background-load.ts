@@ -11,7 +11,7 @@ export interface LoadOptions {
   readonly connectionsPerPort: number;
   readonly perSecond: number;
   readonly seconds: number;
-  /** A reply that takes longer is late. */
+  /** Deadline in milliseconds; a reply that takes longer counts as late. */
   readonly deadlineMs: number;
 }
 
@@ -45,7 +45,9 @@ export async function fillKeys(port: number): Promise<void> {
   await writeAll({ ports: [port] }, { count: KEYS, write, connections: 1, pipeline: 100 });
 }
 
-/** `random` returns numbers in [0, 1). Rejects if a reply was incorrect. */
+/**
+ * Runs the background load. `random` returns numbers in [0, 1). Rejects if a reply was incorrect.
+ */
 export async function runLoad(options: LoadOptions, random: () => number): Promise<LoadResult> {
   const { ports, connectionsPerPort, perSecond, seconds, deadlineMs } = options;
   const [get, set] = [new LoadFigures(deadlineMs), new LoadFigures(deadlineMs)];

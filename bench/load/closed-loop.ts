@@ -9,20 +9,22 @@ export interface ClosedLoopOptions {
   readonly connections: number;
   /** The number of requests in a batch. */
   readonly pipeline: number;
-  /** By default the load runs until the workload is complete. */
+  /** Duration of the load in seconds. By default the load runs until the workload is complete. */
   readonly seconds?: number;
 }
 
 export interface ClosedLoopResult {
   readonly figures: LoadFigures;
-  /** The time until the last reply. */
+  /** Seconds from the start of the load until the last reply. */
   readonly seconds: number;
 }
 
 /** A load ends if no operation succeeds for this long. */
 const STALL_MS_MAX = 60_000;
 
-/** Rejects if a connection breaks or the server stops making progress. */
+/**
+ * Runs the closed-loop load. Rejects if a connection breaks or the server stops making progress.
+ */
 export async function runClosedLoop(
   endpoint: Endpoint,
   workload: Workload,

@@ -19,7 +19,10 @@ interface Operation {
   readonly request: Request;
   readonly startMs: number;
   readonly figures: LoadFigures;
-  /** Undefined until the reply has arrived, and after a correct final reply. */
+  /**
+   * The operation's follow-up request or error. Undefined until the reply has arrived, and after a
+   * correct final reply.
+   */
   outcome: Request | ReplyError | WrongReply | undefined;
 }
 

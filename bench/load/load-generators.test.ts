@@ -21,7 +21,8 @@ async function serve(t: TestContext, replyTo: (words: string) => string | undefi
       else if (reply !== '') socket.write(`${reply}\r\n`);
     });
     socket.on('data', (chunk: Buffer) => parser.push(chunk));
-    socket.on('error', () => undefined); // the generator closes connections abruptly
+    // Ignore socket errors, because the load generator closes connections abruptly.
+    socket.on('error', () => undefined);
   });
   t.after(() => server.close());
   await once(server.listen(0, '127.0.0.1'), 'listening');

@@ -45,10 +45,11 @@ export function compilerMs(pids: readonly number[]): number {
 function readCpuTime(directory: string): { readonly name: string; readonly ms: number } {
   try {
     const text = readFileSync(`${directory}/stat`, 'latin1');
-    // The second field is the name in brackets, which may contain spaces.
+    // The second field of the /proc stat file is the process name in parentheses, which may contain
+    // spaces.
     const nameEnd = text.lastIndexOf(')');
     const fields = text.slice(nameEnd + 2).split(' ');
-    // utime, stime, cutime and cstime, the 14th to 17th of all fields.
+    // Sum utime, stime, cutime and cstime, which are fields 14 to 17 of the /proc stat file.
     const ms = fields.slice(11, 15).reduce((sum, ticks) => sum + Number(ticks) * TICK_MS, 0);
     return { name: text.slice(text.indexOf('(') + 1, nameEnd), ms };
   } catch {

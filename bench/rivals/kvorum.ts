@@ -21,7 +21,8 @@ const OWNER = {
 };
 const PAGE = { entriesMax: 1000, bytesMax: 1024 * 1024 };
 /**
- * Maximum number of writes that are not on the disk yet. Beyond it the writer waits for the log.
+ * Maximum number of writes that are not on the disk yet. Above this limit the writer waits for the
+ * log.
  */
 const UNSYNCED_WRITES_MAX = 16_384;
 const UNSYNCED_BYTES_MAX = 4 * 1024 * 1024;

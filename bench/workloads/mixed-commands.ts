@@ -74,7 +74,10 @@ export class MixedCommands {
     return { text, isWrite: true, verify: this.#trackIncrement(key) };
   };
 
-  /** 35 % deletes, 35 % short expiries, 20 % counters, 5 % transactions and 5 % scripts. */
+  /**
+   * The aging workload: 35 % deletes, 35 % short expiries, 20 % counters, 5 % transactions and 5 %
+   * scripts.
+   */
   readonly aging: Workload = () => {
     const choice = this.#random();
     if (choice < 0.35) return this.setAndDelete();

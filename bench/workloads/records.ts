@@ -11,7 +11,7 @@ export class Records {
   /** The number of records that were loaded initially. */
   readonly initialCount: number;
   readonly valueBytes: number;
-  /** All ids below this count exist. Inserts raise it. */
+  /** Number of records. All ids below this count exist, and inserts raise the count. */
   count: number;
   readonly #prefix: string;
   /** For each id, the version of the most recent write that was sent. */

@@ -32,7 +32,7 @@ const ACTIVE_TTLS = 1.2;
 /** Allows for rounding, and for drift between the server's wall clock and the monotonic clock. */
 const CLOCK_TOLERANCE_MS = 100;
 const NEVER = Number.POSITIVE_INFINITY;
-const ALREADY = Number.NEGATIVE_INFINITY;
+const IN_THE_PAST = Number.NEGATIVE_INFINITY;
 
 export class SessionWorkload {
   readonly #options: SessionOptions;
@@ -78,7 +78,7 @@ export class SessionWorkload {
     const session: Session = {
       id,
       createdMs: sentMs,
-      existsUntilMs: ALREADY,
+      existsUntilMs: IN_THE_PAST,
       goneAfterMs: NEVER,
       isWriting: true,
       isDeleteSent: false,
@@ -156,8 +156,8 @@ export class SessionWorkload {
   }
 
   #recordGone(session: Session): void {
-    session.existsUntilMs = ALREADY;
-    session.goneAfterMs = ALREADY;
+    session.existsUntilMs = IN_THE_PAST;
+    session.goneAfterMs = IN_THE_PAST;
     session.isWriting = false;
   }
 }

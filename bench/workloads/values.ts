@@ -11,7 +11,10 @@ export const VALUE_BYTES_MAX = 1024 * 1024;
 
 const ZERO = 0x30;
 const COLON = 0x3a;
-/** Much larger than a compressed block, so that values in one block rarely overlap. */
+/**
+ * The range of text offsets is much larger than a compressed block, so that values in one block
+ * rarely overlap.
+ */
 const OFFSETS = 4 * 1024 * 1024;
 const TEXT = randomBytes(OFFSETS + VALUE_BYTES_MAX).toString('base64');
 

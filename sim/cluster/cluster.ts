@@ -41,7 +41,10 @@ const REQUEST_MS = 1_000;
  * to them.
  */
 const PURGE_PAUSE_MS = 200;
-/** Shorter than `PURGE_PAUSE_MS`, so that expired values are stripped before they are purged. */
+/**
+ * The expiry grace period is shorter than `PURGE_PAUSE_MS`, so that expired values are stripped
+ * before they are purged.
+ */
 const EXPIRY_GRACE_MS = 50;
 const ANTI_ENTROPY_MS = 700;
 /** Storage limits small enough that a few hundred writes cause constant flushes and compactions. */
@@ -50,7 +53,7 @@ export const TINY_STORAGE: EngineOptions = {
   segmentBytesMax: 4_096,
   blockCacheBytes: 4_096,
   tableBytesTarget: 2_048,
-  // About a third of the clients' values reach this size.
+  // About a third of the clients' values reach this large-value threshold.
   largeValueBytes: 30,
   verifies: 'all',
   reserve: { kind: 'bytes', bytes: 100 },
@@ -73,7 +76,7 @@ export interface ClusterOptions {
   readonly purgePauseMs?: number;
   /** Time in milliseconds for which an expired value keeps its bytes; 50 by default. */
   readonly expiryGraceMs?: number;
-  /** Replaces the two default keyspaces. */
+  /** Keyspaces to use instead of the two default keyspaces. */
   readonly keyspaces?: readonly Keyspace[];
   /**
    * Maps a node name to its keyspaces, for nodes whose configuration differs from the rest of the

@@ -108,7 +108,9 @@ export class SimDataCenters {
     return read.kind === 'found' ? String(read.values[0]?.value) : undefined;
   }
 
-  /** Crashes or isolates these nodes, and waits until the remaining nodes detect it. */
+  /**
+   * Crashes or isolates the named nodes, and waits until the remaining nodes detect the failure.
+   */
   async cutOff(names: readonly string[], how: 'crash' | 'cut'): Promise<void> {
     const others = this.cluster.names.filter((name) => !names.includes(name));
     if (how === 'cut') this.world.network.partition(names, others);
@@ -145,7 +147,7 @@ export class SimDataCenters {
   #count(from: string, to: string, frame: Buffer): void {
     const [here, there] = [from, to].map((name) => this.#siteOf.get(name));
     if (here === there) return;
-    for (const what of kindsIn(frame)) {
+    for (const what of requestKindsOf(frame)) {
       const name = `${here}>${there} ${what}`;
       this.crossings.set(name, (this.crossings.get(name) ?? 0) + 1);
     }
@@ -153,7 +155,7 @@ export class SimDataCenters {
 }
 
 /** Returns the kinds of the requests in a frame. */
-export function kindsIn(frame: Buffer): string[] {
+export function requestKindsOf(frame: Buffer): string[] {
   const r = new ByteReader(Buffer.from(frame));
   readHeader(r);
   const kinds: string[] = [];

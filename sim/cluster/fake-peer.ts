@@ -28,7 +28,7 @@ export class FakePeer {
   readonly #cluster: SimCluster;
   readonly #opening: Promise<Endpoint>;
 
-  /** The member `name` must be down. */
+  /** Creates a fake peer that impersonates the member `name`, which must be down. */
   constructor(world: SimWorld, cluster: SimCluster, name: string) {
     this.number = nodeNumberOf(cluster.idOf(name));
     this.#cluster = cluster;

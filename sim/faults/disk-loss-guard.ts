@@ -47,7 +47,7 @@ const COPIES_LEFT_MIN = { lost: 1, old: 2, rotten: 1, 'rotten-log': 2 };
  * How a disk is destroyed: replaced by an empty disk (`lost`) or an old copy (`old`), or a bit
  * flips.
  */
-export type DiskFate = keyof typeof COPIES_LEFT_MIN;
+export type DiskLossKind = keyof typeof COPIES_LEFT_MIN;
 /** Maps node names to disk images. */
 type Images = ReadonlyMap<string, DiskImage>;
 
@@ -57,7 +57,7 @@ const CHECKS_MAX = 4;
 
 export interface DiskLoss {
   readonly name: string;
-  readonly fate: DiskFate;
+  readonly fate: DiskLossKind;
   /** Returns whether the fault injection phase has ended. */
   readonly isFinished: () => boolean;
   readonly destroy: () => void;
@@ -86,7 +86,7 @@ export class DiskLossGuard {
    * Maps the name of a node that may have lost data to the time of the loss. See
    * History.forgetful().
    */
-  readonly #forgetful = new Map<string, number>();
+  readonly #dataLossTimes = new Map<string, number>();
   #lastCheck: Promise<unknown> = Promise.resolve();
 
   constructor({ world, cluster, history, inspector }: GuardDependencies) {
@@ -98,10 +98,10 @@ export class DiskLossGuard {
   }
 
   #forgetfulById(): ReadonlyMap<string, number> {
-    for (const name of this.#forgetful.keys()) {
-      if (isHealthy(this.#cluster, this.#world, name)) this.#forgetful.delete(name);
+    for (const name of this.#dataLossTimes.keys()) {
+      if (isHealthy(this.#cluster, this.#world, name)) this.#dataLossTimes.delete(name);
     }
-    return new Map([...this.#forgetful].map(([name, ms]) => [this.#cluster.idOf(name), ms]));
+    return new Map([...this.#dataLossTimes].map(([name, ms]) => [this.#cluster.idOf(name), ms]));
   }
 
   /**
@@ -142,10 +142,10 @@ export class DiskLossGuard {
       : this.#hasCopiesOfAll(images, name, copiesMin);
     if (!isRedundant || !this.#canDecideWithout(images, name) || isFinished()) return false;
     this.#incomplete.add(name);
-    // Other fates leave enough copies for every write quorum to include one. A corrupt node loses
-    // its data at an unknown later time.
-    if (fate === 'lost') this.#forgetful.set(name, this.#world.nowMs);
-    else if (fate === 'rotten') this.#forgetful.set(name, Number.POSITIVE_INFINITY);
+    // Only a lost disk is recorded: the other kinds of disk loss leave enough copies for every
+    // write quorum to include a copy. A corrupt node loses its data at an unknown later time.
+    if (fate === 'lost') this.#dataLossTimes.set(name, this.#world.nowMs);
+    else if (fate === 'rotten') this.#dataLossTimes.set(name, Number.POSITIVE_INFINITY);
     if (fate === 'lost') this.#inspector.forget(name);
     // The node may drop the slots of corrupt files, and a restored backup may contain such files.
     else this.#inspector.markCorrupt(name);

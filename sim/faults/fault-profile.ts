@@ -12,7 +12,7 @@ import type { SimRandom } from '../world/sim-random.ts';
 export interface FaultProfile {
   readonly hasLossyNetwork: boolean;
   readonly hasSlowNetwork: boolean;
-  /** Single links, or all links of one node, are slow for a while. */
+  /** Whether single links, or all links of one node, become slow for a while. */
   readonly hasClogs: boolean;
   readonly hasCrashes: boolean;
   readonly hasPowerCuts: boolean;
@@ -24,17 +24,22 @@ export interface FaultProfile {
   readonly hasClockJumps: boolean;
   readonly hasCleanRestarts: boolean;
   readonly hasStalledDisks: boolean;
-  /** A disk is replaced by an empty one. */
+  /** Whether the run replaces disks with empty disks. */
   readonly hasLostDisks: boolean;
-  /** A disk is replaced by an earlier copy of itself. */
+  /** Whether the run replaces disks with earlier copies of themselves. */
   readonly hasOldDisks: boolean;
-  /** Single bits of files flip silently. */
+  /** Whether the run silently flips single bits in files. */
   readonly hasRot: boolean;
-  /** Single reads of single files fail. */
+  /** Whether the run makes individual file reads fail. */
   readonly hasReadErrors: boolean;
-  /** The same one or two nodes are cut off from the others repeatedly. */
+  /**
+   * Whether the run repeatedly partitions the same one or two nodes from the rest of the cluster.
+   */
   readonly hasIslands: boolean;
-  /** Members join, leave, fail permanently and change their capacity (moves.ts). */
+  /**
+   * Whether members join, leave, fail permanently and change their capacity during the run
+   * (moves.ts).
+   */
   readonly hasMoves: boolean;
   /** Mean milliseconds between two power cuts. */
   readonly powerCutMs: number;
@@ -110,9 +115,11 @@ export interface DataCenterLayout extends Pick<ClusterOptions, 'dataCenters'> {
   readonly levels?: readonly ConsistencyLevel[];
 }
 
-/** Copies per data center. `AT_LEAST` gives each data center enough nodes for them. */
+/**
+ * Copies per data center. `MINIMUM_LAYOUT` gives each data center enough nodes for these copies.
+ */
 const COPIES = { east: 2, west: 1 };
-export const AT_LEAST = ['east', 'east', 'west'] as const;
+export const MINIMUM_LAYOUT = ['east', 'east', 'west'] as const;
 /** A read at any of these consistency levels sees every write made at any of these levels. */
 const LEVELS = ['quorum', 'each-quorum', 'all'] as const;
 
@@ -120,7 +127,7 @@ export function generateLayout(random: SimRandom, size: number): DataCenterLayou
   const keyspaces = [...KEYSPACES, LINEAR, COUNTERS];
   if (random.chance(0.6)) return { keyspaces };
   const dataCenters = Array.from({ length: size }, (_, index) => {
-    return AT_LEAST[index] ?? random.pick(AT_LEAST);
+    return MINIMUM_LAYOUT[index] ?? random.pick(MINIMUM_LAYOUT);
   });
   if (random.chance(0.5)) return { dataCenters, keyspaces };
   const counted = keyspaces.map((each) => ({ ...each, copies: COPIES }));

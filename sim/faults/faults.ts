@@ -109,7 +109,7 @@ export class Faults {
       [this.#faultProfile.hasCrashes, 1_500, () => this.#crash([this.#pickNode()])],
       [this.#faultProfile.hasPowerCuts, this.#faultProfile.powerCutMs, () => this.#cutPower()],
       [this.#faultProfile.hasPartitions, 1_500, () => this.#partition()],
-      [this.#faultProfile.hasClogs, 1_000, () => this.#clog()],
+      [this.#faultProfile.hasClogs, 1_000, () => this.#slowDownLinks()],
       [this.#faultProfile.hasPauses, 2_000, () => this.#pause()],
       [this.#faultProfile.hasSyncFailures, 2_500, () => this.#failSync()],
       [this.#faultProfile.hasFullDisks, 3_000, () => this.#fillDisk()],
@@ -122,7 +122,7 @@ export class Faults {
         () => this.#replaceDisk(this.#pickNode(), undefined),
       ],
       [this.#faultProfile.hasOldDisks, 1_500, () => this.#copyOrRestore()],
-      [this.#faultProfile.hasRot, 1_000, () => this.#rot()],
+      [this.#faultProfile.hasRot, 1_000, () => this.#flipBit()],
       [this.#faultProfile.hasReadErrors, 500, () => this.#failRead()],
       [this.#faultProfile.hasIslands, 3_000, () => this.#cutOff(island)],
     ];
@@ -254,7 +254,7 @@ export class Faults {
   /**
    * Slows down one direction of one link, or all links to or from one node, by up to two seconds.
    */
-  #clog(): void {
+  #slowDownLinks(): void {
     const { network } = this.#dependencies.world;
     const names = this.#random.shuffle(this.#dependencies.cluster.names);
     const [first, ...others] = names as [string, ...string[]];
@@ -305,7 +305,7 @@ export class Faults {
     this.#restartLater(name);
   }
 
-  /** Syncs take seconds and reads are slow, as on a dying or throttled disk. */
+  /** Stalls a disk: syncs take seconds and reads are slow, as on a dying or throttled disk. */
   #stallDisk(): void {
     const { directory } = this.#dependencies.world.node(this.#pickNode());
     const readMs = this.#secondaryRandom.between(1, 50);
@@ -365,7 +365,7 @@ export class Faults {
    * Gives an empty disk to a stopped node that may be unable to start, after all faults have ended.
    * Returns whether the guard allowed the old disk to be destroyed.
    */
-  replaceRotten(name: string): Promise<boolean> {
+  replaceCorruptDisk(name: string): Promise<boolean> {
     const destroy = () => this.#wipeDisk(name);
     const loss = { name, fate: 'lost', isFinished: () => false, isCalm: true, destroy } as const;
     return this.#dependencies.lossGuard.destroyWhenRedundant(loss);
@@ -374,7 +374,7 @@ export class Faults {
   /**
    * Flips one bit in one file of a random node, if the node has a file of the randomly chosen kind.
    */
-  async #rot(): Promise<void> {
+  async #flipBit(): Promise<void> {
     const name = this.#pickNode();
     const { directory } = this.#dependencies.world.node(name);
     const place = pickBitToFlip(directory, this.#random);

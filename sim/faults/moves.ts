@@ -6,11 +6,11 @@
 // A member fails permanently only when the disk-loss guard allows its disk to be destroyed. Half of
 // these machines hang instead of crashing and resume later, when all other nodes must ignore them.
 //
-// O15, left behind: a member that has left keeps no copies.
+// Oracle O15 (left behind) checks that a member that has left keeps no copies.
 
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/node/node.ts';
-import { changed, isBalanced, withCancelledMigration } from '../../src/topology/steps.ts';
+import { isBalanced, withCancelledMigration, withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';
@@ -18,7 +18,7 @@ import { restart } from '../runs/recovery.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
-import { AT_LEAST } from './fault-profile.ts';
+import { MINIMUM_LAYOUT } from './fault-profile.ts';
 
 /** Number of times that each kind of change was decided. */
 export interface MoveCounts {
@@ -41,7 +41,7 @@ export interface MoveDependencies {
   readonly startLater: (name: string) => void;
 }
 
-/** Mean time between two changes. */
+/** Mean time between two membership changes. */
 const CHANGE_MS = 1_000;
 /** Delay before an undecided change is requested again. */
 const RETRY_MS = 500;
@@ -89,7 +89,7 @@ export class Moves {
   start(): void {
     this.#dependencies.world.after(this.#random.exponential(CHANGE_MS), 'membership change', () => {
       if (this.#isSettled) return;
-      this.#dismissGone();
+      this.#dismissDepartedMembers();
       if (!this.#isFinished) this.#startRandomChange();
       this.start();
     });
@@ -108,7 +108,7 @@ export class Moves {
     const { world, cluster, history } = this.#dependencies;
     for (let waitedMs = 0; this.#pending.size > 0 || !this.#isStable(); waitedMs += STEP_MS) {
       if (waitedMs > SETTLE_MS_MAX) {
-        const states = cluster.running().map(({ topology }) => stateOf(topology));
+        const states = cluster.running().map(({ topology }) => describeTopology(topology));
         const open = [...this.#pending.keys()];
         history.violations.push(
           `never at rest: pending changes [${open}], topologies ${JSON.stringify(states)}`,
@@ -119,7 +119,7 @@ export class Moves {
       // be waiting for it.
       await restart({ world, cluster, names: cluster.names });
       await world.runFor(STEP_MS);
-      this.#dismissGone();
+      this.#dismissDepartedMembers();
     }
     this.#isSettled = true;
   }
@@ -157,20 +157,20 @@ export class Moves {
    */
   #isDispensable(name: string): boolean {
     if (this.#pending.has(PLAN)) return false;
-    return this.#areEnough(this.#dependencies.cluster.topology, [name, ...this.#leaving]);
+    return this.#hasEnoughMembers(this.#dependencies.cluster.topology, [name, ...this.#leaving]);
   }
 
   /** Returns whether the remaining members can hold all copies. */
-  #areEnough(topology: AgreedTopology, without: readonly string[] = []): boolean {
+  #hasEnoughMembers(topology: AgreedTopology, without: readonly string[] = []): boolean {
     const { cluster, dataCenters } = this.#dependencies;
     const staying = cluster.names.filter(
       (name) => stays(topology, name) && !without.includes(name),
     );
-    if (dataCenters === undefined) return staying.length >= AT_LEAST.length;
+    if (dataCenters === undefined) return staying.length >= MINIMUM_LAYOUT.length;
     const places = staying.map((each) => this.#dataCenterByName.get(each));
     return ['east', 'west'].every((dataCenter) => {
       const countIn = (list: readonly unknown[]) => list.filter((at) => at === dataCenter).length;
-      return countIn(places) >= countIn(AT_LEAST);
+      return countIn(places) >= countIn(MINIMUM_LAYOUT);
     });
   }
 
@@ -180,7 +180,7 @@ export class Moves {
     const isBack = this.#gone.length > 0 && this.#random.chance(0.5);
     const name = isBack ? (this.#gone.shift() as string) : this.#newName();
     const dataCenter =
-      this.#dataCenterByName.get(name) ?? (dataCenters && this.#random.pick(AT_LEAST));
+      this.#dataCenterByName.get(name) ?? (dataCenters && this.#random.pick(MINIMUM_LAYOUT));
     this.#begin(name, async () => {
       await this.#add(name, { dataCenter });
       this.counts.joined += 1;
@@ -233,7 +233,7 @@ export class Moves {
   #cancel(): void {
     const change: Change = (topology) => {
       const next = withCancelledMigration(topology);
-      if (!this.#areEnough(next)) throw tooFew();
+      if (!this.#hasEnoughMembers(next)) throw tooFew();
       return next;
     };
     this.#begin(PLAN, async () => {
@@ -272,7 +272,7 @@ export class Moves {
   /**
    * Retries the change until the cluster has decided it, or until it would leave too few members.
    */
-  async #decide(name: string, to: Parameters<typeof changed>[2]): Promise<void> {
+  async #decide(name: string, to: Parameters<typeof withChangedMember>[2]): Promise<void> {
     const { cluster, world } = this.#dependencies;
     let isDecided = false;
     // A node that received an earlier request may still be retrying long after another node has
@@ -280,8 +280,8 @@ export class Moves {
     const change: Change = (topology) => {
       if (isDecided)
         throw new KvorumError('BAD_OPTION', 'the change has already been applied', 'Nothing.');
-      const next = changed(topology, cluster.idOf(name), to);
-      if ('membership' in to && to.membership === 'leaving' && !this.#areEnough(next)) {
+      const next = withChangedMember(topology, cluster.idOf(name), to);
+      if ('membership' in to && to.membership === 'leaving' && !this.#hasEnoughMembers(next)) {
         isDecided = true;
         throw tooFew();
       }
@@ -320,7 +320,7 @@ export class Moves {
   }
 
   /** Stops the machines of members that have left gracefully, and checks that they hold no data. */
-  #dismissGone(): void {
+  #dismissDepartedMembers(): void {
     const { cluster, history, world } = this.#dependencies;
     const { members } = cluster.topology;
     for (const member of members) {
@@ -362,7 +362,7 @@ function isGone({ membership }: AgreedTopology['members'][number]): boolean {
 }
 
 /** Returns a short summary of a topology. */
-function stateOf({ epoch, members, placement, voters }: AgreedTopology) {
+function describeTopology({ epoch, members, placement, voters }: AgreedTopology) {
   const stages = placement.moving && [...new Set(placement.moving.stages)];
   const names = members.map(({ name, membership = 'in' }) => `${name} ${membership}`);
   return { epoch, names, stages, voters: voters.map(({ member }) => members[member]?.name) };

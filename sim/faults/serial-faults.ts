@@ -31,15 +31,15 @@ export class SerialFaults {
     ...{ powerCuts: 0, crashes: 0, disksLost: 0, disksRestored: 0 },
     ...{ disksSpared: 0, bitsRotten: 0, disksRotten: 0 },
   };
-  readonly #parts: SerialFaultDependencies;
+  readonly #dependencies: SerialFaultDependencies;
 
   constructor(parts: SerialFaultDependencies) {
-    this.#parts = parts;
+    this.#dependencies = parts;
   }
 
   /** Injects faults for `ms` of virtual time, and resolves when the last fault has ended. */
   async injectFor(ms: number): Promise<void> {
-    const { cluster, world, random } = this.#parts;
+    const { cluster, world, random } = this.#dependencies;
     const endMs = world.nowMs + ms;
     while (world.nowMs < endMs) {
       await world.sleep(random.between(300, 2_000));
@@ -48,7 +48,7 @@ export class SerialFaults {
   }
 
   async #fail(names: readonly string[]): Promise<void> {
-    const { cluster, world, random, mayLoseDisks } = this.#parts;
+    const { cluster, world, random, mayLoseDisks } = this.#dependencies;
     const [name, other] = names as [string, string];
     const wait = (msMax: number) => world.sleep(random.between(10, msMax));
     const machine = world.node(name);
@@ -73,7 +73,7 @@ export class SerialFaults {
         world.network.healAll();
         return;
     }
-    // Two of the three copies must remain intact.
+    // A disk may be lost only if two of the three copies remain intact.
     const mayLoseDisk = cluster.isRebuilt() && cluster.running().length === names.length;
     if (fault === 'lost disk' && !mayLoseDisk) return;
     const lost = fault === 'power cut' ? names : [name];
@@ -86,12 +86,12 @@ export class SerialFaults {
     }
     await wait(1_500);
     for (const each of lost) await this.start(each);
-    if (fault === 'power cut') await this.#parts.afterPowerCut?.();
+    if (fault === 'power cut') await this.#dependencies.afterPowerCut?.();
   }
 
   /** Starts a node, unless it is already up or has left the cluster. */
   async start(name: string): Promise<void> {
-    const { cluster, world } = this.#parts;
+    const { cluster, world } = this.#dependencies;
     const isWanted = cluster.names.includes(name) && !world.node(name).isUp;
     if (isWanted && !(await cluster.start(name)))
       throw new Error(`${name} failed to start from its disk`);

@@ -37,7 +37,8 @@ export interface ConsensusRun {
 const MEMBERS = [0, 1, 2, 3, 4];
 const RUN_MS = 800;
 /**
- * Duplicates the constant in acceptor.ts, so that importing it does not load a mutant of that file.
+ * Duplicates `UNKNOWN_DISK_ID` of acceptor.ts, so that importing the constant does not load a
+ * mutant of that file.
  */
 const UNKNOWN: typeof UNKNOWN_DISK_ID = 0;
 const FIRST_VOTERS = [0, 1, 2].map((member): Voter => ({ member, birth: UNKNOWN }));

@@ -62,7 +62,7 @@ const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
     play.propose({ kind: 'advance' }, [3, 4, 5]);
     play.handOver(FIRST, ALL_NEW);
     play.write(A, [B]);
-    play.take(ALL);
+    play.adoptLatest(ALL);
     play.propose({ kind: 'advance' }, ALL);
     play.readAll(3);
   },
@@ -74,7 +74,7 @@ const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
     play.propose({ kind: 'lose', lost: 1 << A }, [1, 3]);
     play.handOver(FIRST, 0b001010);
     play.write(A, [C]);
-    play.take([2]);
+    play.adoptLatest([2]);
     play.handOver(0b000010, 0b000100);
     play.propose({ kind: 'advance' }, [1, 2, 3]);
     play.model.read(3);
@@ -95,7 +95,8 @@ const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
     play.propose({ kind: 'advance' }, ALL);
     play.readAll(3);
   },
-  // Only A has an unacknowledged write, and returns it to a read before dropping the slot.
+  // Only node A has an unacknowledged write, and returns that write to a read before dropping the
+  // slot.
   'level drop': (play) => {
     play.propose({ kind: 'plan', next: ONE_NEW }, ALL);
     play.propose({ kind: 'advance' }, ALL);
@@ -108,7 +109,8 @@ const SCHEDULES: Partial<Record<Rule, (play: ScheduleDriver) => void>> = {
     play.model.drop(A, B);
     play.model.settle();
   },
-  // A drops its write, then issues a new write whose dot appears to supersede the dropped write.
+  // Node A drops its write, then issues a new write whose dot appears to supersede the dropped
+  // write.
   'another actor': (play) => {
     play.write(A, [B, C]);
     play.move(ALL_NEW);
@@ -147,8 +149,8 @@ class ScheduleDriver {
   }
 
   /** Makes the given nodes adopt the latest topology, then sends heartbeats from all nodes. */
-  take(nodes: readonly number[]): void {
-    for (const node of nodes) this.model.take(node, this.model.latest);
+  adoptLatest(nodes: readonly number[]): void {
+    for (const node of nodes) this.model.adoptTopology(node, this.model.latest);
     for (const node of ALL) this.model.heartbeat(node, -1);
   }
 
@@ -158,7 +160,7 @@ class ScheduleDriver {
       this.model.propose(controller, change);
       if (this.model.latest.epoch > epoch) break;
     }
-    this.take(takenBy);
+    this.adoptLatest(takenBy);
   }
 
   handOver(sources: NodeSet, receivers: NodeSet, moments = 3): void {

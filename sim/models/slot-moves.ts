@@ -14,15 +14,15 @@
 import { assert } from '../../src/base/assert.ts';
 import {
   type Copy,
+  EMPTY_COPY,
+  EMPTY_HEARTBEAT,
   type Heartbeat,
   isWithin,
   ModelNode,
   merged,
   NEXT_STEP,
-  NOTHING,
   type PurgeRound,
   type Request,
-  SILENCE,
   sizeOf,
   WRITES_MAX,
   type WriteSet,
@@ -43,7 +43,7 @@ import {
 } from './slot-topology.ts';
 
 export interface Quorums {
-  /** Quorum sizes, capped at the length of the preference list. */
+  /** Read and write quorum sizes, capped at the length of the preference list. */
   readonly read: number;
   readonly write: number;
 }
@@ -80,19 +80,19 @@ export class SlotMoves {
    * respectively.
    */
   readonly #replacedBy: WriteSet[] = [];
-  #replacedForSure: WriteSet = 0;
+  #replacedByAcknowledged: WriteSet = 0;
   #replaced: WriteSet = 0;
   /** The writes that any read has returned. */
-  #shown: WriteSet = 0;
+  #returnedByReads: WriteSet = 0;
   #round: PurgeRound | undefined;
   readonly #quorums: Quorums;
-  readonly #without: Rule | undefined;
+  readonly #disabledRule: Rule | undefined;
 
   constructor(nodes: number, first: SlotTopology, quorums: Quorums, without?: Rule) {
     this.nodes = Array.from({ length: nodes }, (_, index) => new ModelNode(index, first, nodes));
     this.topologies = [first];
     this.#quorums = quorums;
-    this.#without = without;
+    this.#disabledRule = without;
   }
 
   get latest(): SlotTopology {
@@ -106,7 +106,7 @@ export class SlotMoves {
   // Topologies
 
   /** A node learns of a newer topology, persists it and routes by it. */
-  take(index: number, topology: SlotTopology): void {
+  adoptTopology(index: number, topology: SlotTopology): void {
     const node = this.#node(index);
     if (topology.epoch <= node.topology.epoch) return;
     const before = node.topology;
@@ -288,7 +288,7 @@ export class SlotMoves {
 
   #requestOf(coordinator: ModelNode, write: WriteSet, found: Copy): Request {
     const { topology, bit } = coordinator;
-    const [acknowledged, replaced] = [this.#acknowledged, this.#replacedForSure];
+    const [acknowledged, replaced] = [this.#acknowledged, this.#replacedByAcknowledged];
     return { coordinator, topology, write, answered: bit, found, acknowledged, replaced };
   }
 
@@ -312,7 +312,7 @@ export class SlotMoves {
       const isHolder = (topology.writers & node.bit) !== 0 || epoch > topology.epoch;
       if (!isHolder && this.#isRuleEnabled('copies refused')) return;
       node.store(message.copy);
-      this.#respond(message, 'stored', NOTHING);
+      this.#respond(message, 'stored', EMPTY_COPY);
     } else if (kind === 'read') {
       this.#respond(message, 'version', node.content);
     } else if (node.requests.has(request)) {
@@ -339,7 +339,7 @@ export class SlotMoves {
     coordinator.requests.delete(request);
     if (isWrite) {
       this.#acknowledged |= write;
-      this.#replacedForSure |= this.#replacedBy[31 - Math.clz32(write)] as WriteSet;
+      this.#replacedByAcknowledged |= this.#replacedBy[31 - Math.clz32(write)] as WriteSet;
     } else this.#checkRead(request);
   }
 
@@ -348,14 +348,14 @@ export class SlotMoves {
     if (!isWithin(acknowledged, found.known)) this.violation ??= 'stale';
     else if ((found.alive & replaced) !== 0) this.violation ??= 'came back';
     else if (!isWithin(mustLive, found.alive)) this.violation ??= 'vanished';
-    this.#shown |= found.alive;
+    this.#returnedByReads |= found.alive;
   }
 
   /** Restarts a node, which loses its in-memory state. */
   restart(index: number): void {
     const node = this.#node(index);
     node.requests.clear();
-    node.heard.fill(SILENCE);
+    node.heard.fill(EMPTY_HEARTBEAT);
     node.handedOverBy = 0;
     node.handOvers.length = 0;
     node.round = undefined;
@@ -388,7 +388,7 @@ export class SlotMoves {
     const node = this.#node(leader);
     const primaries = node.topology.readers;
     if (!isResting(node, primaries) || (primaries & node.topology.lost) !== 0) return;
-    this.#round = { primaries, covered: 0, found: NOTHING, step: 'open', done: 0 };
+    this.#round = { primaries, covered: 0, found: EMPTY_COPY, step: 'open', done: 0 };
   }
 
   /** A primary performs its part of the current step of the purge round. */
@@ -442,7 +442,7 @@ export class SlotMoves {
     const { latest, nodes } = this;
     for (const { index } of nodes) {
       this.timeOut(index);
-      this.take(index, latest);
+      this.adoptTopology(index, latest);
     }
     for (const { index } of nodes) this.heartbeat(index, -1);
     const successor = nodes.findIndex(({ bit }) => (latest.readers & ~latest.lost & bit) !== 0);
@@ -454,12 +454,13 @@ export class SlotMoves {
     if (isLeft) this.violation ??= 'left behind';
     const kept = nodes.filter(({ bit }) => (latest.writers & bit) !== 0);
     const all = kept.map(({ content }) => content).reduce(merged);
-    const mustLive = (this.#shown | this.#acknowledged) & ~this.#deletes & ~this.#replaced;
+    const mustLive =
+      (this.#returnedByReads | this.#acknowledged) & ~this.#deletes & ~this.#replaced;
     if (!isWithin(mustLive, all.alive)) this.violation ??= 'shown and gone';
   }
 
   #isRuleEnabled(rule: Rule): boolean {
-    return this.#without !== rule;
+    return this.#disabledRule !== rule;
   }
 
   #node(index: number): ModelNode {

@@ -17,7 +17,7 @@ export interface Copy {
   readonly alive: WriteSet;
 }
 
-export const NOTHING: Copy = { known: 0, alive: 0 };
+export const EMPTY_COPY: Copy = { known: 0, alive: 0 };
 
 export interface Request {
   readonly coordinator: ModelNode;
@@ -44,7 +44,7 @@ export interface Heartbeat {
   readonly filledSince: number;
 }
 
-export const SILENCE: Heartbeat = { taken: 0, filledSince: 0 };
+export const EMPTY_HEARTBEAT: Heartbeat = { taken: 0, filledSince: 0 };
 
 /** The state of a three-step handover of the slot from one node to another. */
 export interface Handover {
@@ -86,7 +86,7 @@ export class ModelNode {
     this.index = index;
     this.bit = 1 << index;
     this.topology = topology;
-    this.heard = new Array<Heartbeat>(nodes).fill(SILENCE);
+    this.heard = new Array<Heartbeat>(nodes).fill(EMPTY_HEARTBEAT);
   }
 
   get content(): Copy {
@@ -112,7 +112,9 @@ export interface PurgeRound {
   readonly primaries: NodeSet;
   covered: WriteSet;
   found: Copy;
-  /** The current step. `done` contains the nodes that have completed it. */
+  /**
+   * The current step of the purge round. `done` contains the nodes that have completed the step.
+   */
   step: 'open' | 'list' | 'sync' | 'raise';
   done: NodeSet;
 }

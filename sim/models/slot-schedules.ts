@@ -113,7 +113,7 @@ class Schedule {
         model.writeAsFallback(one);
         break;
       case 'take':
-        this.#take();
+        this.#adoptTopology();
         break;
       case 'gossip':
         for (let from = 0; from < NODES; from++) {
@@ -163,7 +163,7 @@ class Schedule {
   }
 
   /** A lagging node adopts either the latest topology or the next one in sequence. */
-  #take(): void {
+  #adoptTopology(): void {
     const { topologies, latest, nodes } = this.#model;
     let behind = 0;
     for (const { bit, topology } of nodes) if (topology !== latest) behind |= bit;
@@ -172,7 +172,10 @@ class Schedule {
     const index = this.#memberOf(behind);
     // Epoch 1 is at index 0, so this is the topology after the node's current one.
     const following = topologies[(nodes[index] as (typeof nodes)[number]).topology.epoch];
-    this.#model.take(index, this.#random.chance(0.5) ? latest : (following as SlotTopology));
+    this.#model.adoptTopology(
+      index,
+      this.#random.chance(0.5) ? latest : (following as SlotTopology),
+    );
   }
 
   #change(): Change {

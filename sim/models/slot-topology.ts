@@ -39,8 +39,8 @@ export interface SlotTopology extends Placement {
   /** The nodes that receive writes. */
   readonly writers: NodeSet;
   /**
-   * The nodes that must adopt this epoch before the next is proposed. Empty if no migration is in
-   * progress.
+   * The nodes that must adopt this epoch before the next epoch is proposed. Empty if no migration
+   * is in progress.
    */
   readonly awaited: NodeSet;
 }

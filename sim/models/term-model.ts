@@ -37,7 +37,7 @@ interface Copy {
   readonly value: number | undefined;
 }
 
-const NEVER: Copy = { term: 0, place: 0, write: 0, known: 0, value: undefined };
+const UNWRITTEN_COPY: Copy = { term: 0, place: 0, write: 0, known: 0, value: undefined };
 
 interface Leadership {
   readonly term: number;
@@ -65,7 +65,7 @@ class TermNode {
   readonly bit: NodeSet;
   step: Step;
   promised = 0;
-  copy: Copy = NEVER;
+  copy: Copy = UNWRITTEN_COPY;
   /** The purge watermark: each of these writes is present on the node or obsolete. */
   watermark: WriteSet = 0;
   /** All writes that the node has issued with its current disk. */
@@ -89,13 +89,13 @@ class TermNode {
   }
 
   get content(): Copy {
-    return this.copy === NEVER ? { ...NEVER, known: this.watermark } : this.copy;
+    return this.copy === UNWRITTEN_COPY ? { ...UNWRITTEN_COPY, known: this.watermark } : this.copy;
   }
 
   merge(copy: Copy): void {
     const merged = newer(this.content, copy);
     const isNothing = merged.write === 0 && (merged.known & ~this.watermark) === 0;
-    this.copy = isNothing ? NEVER : merged;
+    this.copy = isNothing ? UNWRITTEN_COPY : merged;
   }
 }
 
@@ -105,7 +105,7 @@ function newer(one: Copy, other: Copy): Copy {
   if (one.write === other.write) return { ...one, known };
   const isOneGone = one.write === 0 || (other.known & one.write) !== 0;
   const isOtherGone = other.write === 0 || (one.known & other.write) !== 0;
-  if (isOneGone && isOtherGone) return { ...NEVER, known };
+  if (isOneGone && isOtherGone) return { ...UNWRITTEN_COPY, known };
   if (isOneGone) return { ...other, known };
   if (isOtherGone) return { ...one, known };
   const isLater = one.term - other.term || one.place - other.place;
@@ -172,13 +172,13 @@ export class TermModel {
   #writes = 0;
   #clock = 0;
   #round: PurgeRound | undefined;
-  readonly #without: TermRule | undefined;
+  readonly #disabledRule: TermRule | undefined;
 
   constructor(nodes: number, steps: readonly Step[], without?: TermRule) {
     this.steps = steps;
     const [first] = steps as readonly [Step];
     this.nodes = Array.from({ length: nodes }, (_, index) => new TermNode(index, first));
-    this.#without = without;
+    this.#disabledRule = without;
   }
 
   get isFull(): boolean {
@@ -186,7 +186,7 @@ export class TermModel {
   }
 
   #isRuleEnabled(rule: TermRule): boolean {
-    return this.#without !== rule;
+    return this.#disabledRule !== rule;
   }
 
   // Requests
@@ -240,7 +240,8 @@ export class TermModel {
     } else if (leadership.isSettled || node.content.term === leadership.term) {
       this.#write(request, leadership);
     } else {
-      // Writes of earlier leaders may be missing on this node.
+      // Read the key from the other replicas first, because writes of earlier leaders may be
+      // missing on this node.
       this.#learn(node, leadership, () => {
         if (node.leadership === leadership) this.#write(request, leadership);
         else again();
@@ -484,7 +485,7 @@ export class TermModel {
   copy(from: number, to: number): void {
     const [source, receiver] = [this.nodes[from] as TermNode, this.nodes[to] as TermNode];
     const { copy } = source;
-    if (copy === NEVER) return;
+    if (copy === UNWRITTEN_COPY) return;
     const deliver = () => {
       if (((receiver.step.readers | receiver.step.others) & receiver.bit) !== 0)
         receiver.merge(copy);
@@ -503,7 +504,7 @@ export class TermModel {
 
   #rebuild(node: TermNode, { readers, others }: Step): void {
     node.promised = 0;
-    node.copy = NEVER;
+    node.copy = UNWRITTEN_COPY;
     node.watermark = 0;
     node.unsyncedPeers = (readers | others) & ~node.bit;
     node.before = this.nodes.flatMap(({ requests }) => [...requests]);
@@ -540,7 +541,7 @@ export class TermModel {
     if (step.others !== 0) return;
     const done = 0;
     this.#round = {
-      ...{ readers: step.readers, terms: [], covered: 0, found: NEVER },
+      ...{ readers: step.readers, terms: [], covered: 0, found: UNWRITTEN_COPY },
       ...{ part: 'terms', done },
     };
   }
@@ -571,8 +572,9 @@ export class TermModel {
   #raise(node: TermNode, { covered }: PurgeRound): void {
     node.watermark |= covered;
     const { copy } = node;
-    if (copy === NEVER || copy.value !== undefined || (copy.known & ~node.watermark) !== 0) return;
-    node.copy = NEVER;
+    if (copy === UNWRITTEN_COPY || copy.value !== undefined || (copy.known & ~node.watermark) !== 0)
+      return;
+    node.copy = UNWRITTEN_COPY;
     this.counters.erased += 1;
   }
 
@@ -602,7 +604,7 @@ export class TermModel {
   }
 
   /** A node learns of the next step and adopts it. */
-  take(index: number): void {
+  adoptNextStep(index: number): void {
     const node = this.nodes[index] as TermNode;
     if (node.step.number >= this.latest) return;
     const before = node.step;
@@ -619,7 +621,7 @@ export class TermModel {
     const node = this.nodes[index] as TermNode;
     const { step } = node;
     if (((step.readers | step.others) & node.bit) !== 0 || !this.#isAdopted(step.number)) return;
-    node.copy = NEVER;
+    node.copy = UNWRITTEN_COPY;
     node.watermark = 0;
     node.promised = 0;
   }

@@ -13,7 +13,7 @@ export interface TermShape {
   readonly sticky: number;
   /** Fraction of messages that are lost. */
   readonly loss: number;
-  /** This field and the following ones give the probability of each event per schedule step. */
+  /** This field and the following fields give the probability of each event per schedule step. */
   readonly request: number;
   readonly copy: number;
   readonly compare: number;
@@ -51,13 +51,19 @@ export const TERM_SHAPES = {
   },
   'lost disks': { ...CALM, loss: 0.1, disk: 0.02, compare: 0.05, sticky: 0 },
   deletes: { ...CALM, kinds: DELETES, purge: 0.05, loss: 0.1 },
-  moves: { ...CALM, nodes: 5, steps: movesOf([0b00111, 0b11001]), move: 0.1, compare: 0.08 },
+  moves: {
+    ...CALM,
+    nodes: 5,
+    steps: buildMigrationSteps([0b00111, 0b11001]),
+    move: 0.1,
+    compare: 0.08,
+  },
 } as const satisfies Record<string, TermShape>;
 
 export type TermShapeName = keyof typeof TERM_SHAPES;
 
 /** Returns the steps that migrate the slot through the given preference lists. */
-function movesOf(lists: readonly number[]): Step[] {
+function buildMigrationSteps(lists: readonly number[]): Step[] {
   const steps: Step[] = [];
   const add = (readers: number, others: number, isFilling: boolean) => {
     steps.push({ number: steps.length, readers, others, isFilling });
@@ -84,7 +90,7 @@ export function runTermSchedule(
   shape: TermShape,
   without?: TermRule,
 ): { readonly isSound: boolean; readonly model: TermModel } {
-  const random = randomOf(seed);
+  const random = createRng(seed);
   const pick = (count: number) => Math.floor(random() * count);
   const model = new TermModel(shape.nodes, shape.steps, without);
   const isOpen = () => model.operations.some(({ outcome }) => outcome === 'open');
@@ -115,7 +121,7 @@ export function runTermSchedule(
     else if (happens(shape.move)) {
       if (pick(3) === 0) model.advance();
       else if (pick(4) === 0) model.drop(one);
-      else model.take(one);
+      else model.adoptNextStep(one);
     } else if (model.messages.length > 0) {
       const place = pick(model.messages.length);
       const [message] = model.messages.splice(place, 1) as [(typeof model.messages)[number]];
@@ -127,7 +133,7 @@ export function runTermSchedule(
 }
 
 /** Returns a seeded RNG (mulberry32). */
-function randomOf(seed: number): () => number {
+function createRng(seed: number): () => number {
   let state = seed >>> 0;
   return () => {
     state = (state + 0x6d2b79f5) >>> 0;

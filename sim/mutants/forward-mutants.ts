@@ -70,14 +70,14 @@ export const FORWARD_MUTANTS: readonly Mutant[] = [
   {
     name: 'a batch counts a fallback although a slow primary could give the copy',
     file: `${BATCH}/put-batch.ts`,
-    text: 'if (!quorum.mayDoWithoutFallbacks()) this.#confirm();',
+    text: 'if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();',
     becomes: 'if (quorum.fallbacks.length >= 0) this.#confirm();',
     nodes: 6,
   },
   {
     name: 'a batch of a moving slot needs a quorum on one side only',
     file: `${BATCH}/replica-sets.ts`,
-    text: ', ...amongOnly(needThere, other.primaries)];',
+    text: ',\n        ...restrictToMembers(needThere, other.primaries),\n      ];',
     becomes: '];',
   },
 ];

@@ -33,7 +33,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...TRANSACTION_MUTANTS,
 ];
 
-/** Throws if no mutant has that name. */
+/** Returns the mutant with the given name. Throws if no mutant has that name. */
 export function mutantNamed(name: string): Mutant {
   const mutant = MUTANTS.find((each) => each.name === name);
   if (mutant === undefined) throw new Error(`there is no mutant "${name}"`);

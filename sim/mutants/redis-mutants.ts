@@ -16,8 +16,8 @@ const MUTANTS: readonly Mutant[] = [
     name: 'EXEC ignores that a watched key has changed',
     oracle: /^not exactly once:/,
     file: ATTEMPTS,
-    text: 'hasChanged(watched, staged))) return CHANGED;',
-    becomes: 'false)) return CHANGED;',
+    text: 'hasChanged(watched, staged))) return WATCHED_KEY_CHANGED;',
+    becomes: 'false)) return WATCHED_KEY_CHANGED;',
   },
   {
     name: 'a transaction that has lost a conflict is not run again, and succeeds',
@@ -97,8 +97,8 @@ const MUTANTS: readonly Mutant[] = [
     oracle: /^useless cache:/,
     isCostly: true,
     file: NEWS,
-    text: 'const UNSURE_MS = 10_000;',
-    becomes: 'const UNSURE_MS = 0;',
+    text: 'const FULL_INVALIDATION_INTERVAL_MS = 10_000;',
+    becomes: 'const FULL_INVALIDATION_INTERVAL_MS = 0;',
   },
   {
     name: 'BCAST reports a write only for the first replica that has it',

@@ -78,14 +78,14 @@ export const REGRESSION_MUTANTS: readonly Mutant[] = [
   {
     name: 'no voter finishes a decision whose proposer has crashed',
     file: 'src/node/control/controller.ts',
-    text: 'if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);',
+    text: 'if (alive.length >= quorumOf(voters)) await this.#propose(next, DECISION_TIMEOUT_MS);',
     becomes: '',
   },
   {
     name: 'a cancelled replacement that is requested again removes a member',
     file: 'src/topology/steps.ts',
-    text: 'isMember ? grown : changed(',
-    becomes: 'changed(',
+    text: 'isMember ? grown : withChangedMember(',
+    becomes: 'withChangedMember(',
   },
   {
     name: 'a hint stays for ever if its recipients have concurrent contexts',

@@ -95,7 +95,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'a tombstone is purged although no watermark covers it',
     file: 'src/replication/replica/purge-watermarks.ts',
-    text: 'return deadFrom(object) <= nowMs && isUnder(object.context, watermark);',
+    text: 'return deadFrom(object) <= nowMs && isCoveredByWatermark(object.context, watermark);',
     becomes: 'return deadFrom(object) <= nowMs;',
     faultProfile: ['hasSlowNetwork', 'hasClogs'],
     load: { operations: [100, 150], thinkMs: [10, 60] },

@@ -98,8 +98,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     name: 'a drop hides writes that came after it',
     file: 'src/storage/drop-map.ts',
-    text: 'this.#sequenceOf(placeOf(key)) > sequence',
-    becomes: 'this.#sequenceOf(placeOf(key)) > sequence - 3',
+    text: 'this.#sequenceOf(slotIndexOf(key)) > sequence',
+    becomes: 'this.#sequenceOf(slotIndexOf(key)) > sequence - 3',
   },
   {
     name: 'the manifest forgets drops that tables still need',

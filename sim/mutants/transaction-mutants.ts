@@ -30,7 +30,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     name: 'a transaction replaces what was written since its keys were read',
     oracle: /^not one after another:/,
     file: TRANSACTOR,
-    text: 'if (!areAsRead(turn.objects, items)) return CONFLICT;',
+    text: 'if (!areUnchangedSinceRead(turn.objects, items)) return CONFLICT;',
     becomes: '',
     ...FAULTS,
   },

@@ -21,7 +21,7 @@ import type { HintLedger } from './hint-ledger.ts';
 import type { History, WriteRecord } from './history.ts';
 import { replicasOf, writeSetsOf } from './topology-history.ts';
 
-/** The write quorum of both keyspaces. */
+/** The write quorum of both simulated keyspaces. */
 const W = 2;
 const RARE_CASE_CHANCE = 0.3;
 /**
@@ -77,7 +77,7 @@ export class AckWitness {
     this.#checks.push(this.#checkDisks({ write, counted, fallbacks, epoch }));
   }
 
-  /** Resolves when all checks are done. */
+  /** Resolves when all acknowledgement checks have finished. */
   async finish(): Promise<void> {
     await Promise.all(this.#checks);
   }

@@ -16,7 +16,10 @@ import type { DiskInspector } from './disk-inspector.ts';
 import type { History, WriteRecord } from './history.ts';
 import { readSetsOf, replicasOf } from './topology-history.ts';
 
-/** N − R + 1 of both keyspaces. */
+/**
+ * Minimum number of copies that intersects every read quorum: N − R + 1 for both simulated
+ * keyspaces.
+ */
 const COPIES_MIN = 2;
 
 export interface ArrivalWatchDependencies {
@@ -36,7 +39,9 @@ export class ArrivalWatch {
     this.#dependencies = parts;
   }
 
-  /** Checks the invariants. Must be called whenever a node adopts a topology. */
+  /**
+   * Checks the migration invariants O14 and O17. Must be called whenever a node adopts a topology.
+   */
   handleTopologyChange(): void {
     const { cluster, history, areDisksIntact } = this.#dependencies;
     const { topology } = cluster;
@@ -72,7 +77,7 @@ export class ArrivalWatch {
     }
   }
 
-  /** Resolves when all checks are done. */
+  /** Resolves when all checks of the migration invariants have finished. */
   async finish(): Promise<void> {
     await Promise.all(this.#checks);
   }

@@ -55,7 +55,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a replica that discards all writes it receives',
     caughtAs: /^differs:/,
-    options: { saboteur: onlyOn('n2', (host) => tampering(host, { hear: storedElsewhere })) },
+    options: { saboteur: onlyOn('n2', (host) => tampering(host, { hear: misdirectWrites })) },
   },
   {
     name: 'a fallback that stores copies without hints',
@@ -80,7 +80,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a node that stores no copies',
     caughtAs: /^undelivered:/,
-    options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: notStored })) },
+    options: { saboteur: onlyOn('n1', (host) => tampering(host, { hear: turnStoresIntoReads })) },
   },
   {
     name: 'a cluster that never completes a purge round',
@@ -115,7 +115,7 @@ export const CANARIES: readonly Canary[] = [
   {
     name: 'a node whose key counts are wrong',
     caughtAs: /^miscounted:/,
-    options: { saboteur: onlyOn('n1', miscounting) },
+    options: { saboteur: onlyOn('n1', withWrongKeyCount) },
   },
   {
     name: 'a client that claims a session but sends no session token',
@@ -183,7 +183,7 @@ function lyingDisk(host: Host): Host {
 }
 
 /** Makes every manifest count one extra key in one slot. */
-function miscounting(host: Host): Host {
+function withWrongKeyCount(host: Host): Host {
   return withFiles(host, MANIFEST_NAME, (file) => ({
     append: (bytes) => {
       const manifest = decodeManifest(bytes);
@@ -213,15 +213,15 @@ function withFiles(
   const { disk } = host;
   const opened = (file: DiskFile): DiskFile => {
     if (!file.name.startsWith(prefix)) return file;
-    return delegating(file, replace(file));
+    return withReplacedMethods(file, replace(file));
   };
   const create = async (name: string) => opened(await disk.create(name));
   const open = async (name: string) => opened(await disk.open(name));
-  return { ...host, disk: delegating(disk, { create, open }) };
+  return { ...host, disk: withReplacedMethods(disk, { create, open }) };
 }
 
 /** Returns a proxy for `whole` in which some methods are replaced. */
-function delegating<T extends object>(whole: T, replaced: Partial<T>): T {
+function withReplacedMethods<T extends object>(whole: T, replaced: Partial<T>): T {
   return new Proxy(whole, {
     get(target, name) {
       if (name in replaced) return Reflect.get(replaced, name);
@@ -272,7 +272,7 @@ function changed(frame: Buffer, change: ((message: Message) => Message) | undefi
  * Redirects a single copy to another key and empties a batch, so that the node acknowledges writes
  * that it does not have.
  */
-function storedElsewhere(message: Message): Message {
+function misdirectWrites(message: Message): Message {
   if (message.kind !== 'request') return message;
   const { request } = message;
   if (request.kind === 'store-many') {
@@ -400,7 +400,7 @@ function withoutDifferences(message: Message): Message {
  * Turns store requests into reads, so that the node responds with its version instead of storing
  * the copy.
  */
-function notStored(message: Message): Message {
+function turnStoresIntoReads(message: Message): Message {
   if (message.kind !== 'request') return message;
   const { request } = message;
   if (request.kind === 'store-many') {

@@ -3,7 +3,7 @@
 // checked at each inspection of the disks, for all such writes acknowledged by then.
 //
 // When the slot of a write migrates, its copies may go to nodes other than the absent primary, so
-// the debt is cancelled.
+// the fallback's obligation (its debt) is cancelled.
 //
 // A receipt does not record which fallback replaced which primary, so the ledger compares counts:
 // the number of fallbacks that have dropped their copy or hint must not exceed the number of absent
@@ -50,8 +50,8 @@ export class HintLedger {
   }
 
   /**
-   * Returns the outstanding debts. Must be called at the same moment as the disk images for check()
-   * are taken.
+   * Returns the hinted writes that fallbacks must still keep. Must be called at the same moment as
+   * the disk images for check() are taken.
    */
   open(): readonly Debt[] {
     return this.#debts;

@@ -38,7 +38,10 @@ export interface WriteRecord {
   isSloppy: boolean;
   /** Ids of the nodes that counted towards W. */
   nodes: readonly string[];
-  /** The result of `History.forgetful()` at the start of the write. */
+  /**
+   * The nodes that had lost data and were not yet rebuilt when the write started (see
+   * `History.forgetful()`).
+   */
   readonly forgetful: ReadonlyMap<string, number>;
   /** Whether the node that received the client's request forwarded the write. */
   readonly isForwarded: boolean;

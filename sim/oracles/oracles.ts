@@ -35,28 +35,32 @@ export interface Evidence {
 
 export function judge(evidence: Evidence): string[] {
   const { history } = evidence;
-  const findings = [...history.violations, ...replicasDiffer(evidence), ...miscounted(evidence)];
-  findings.push(...leftBehind(evidence));
+  const findings = [
+    ...history.violations,
+    ...replicasDiffer(evidence),
+    ...findWrongKeyCounts(evidence),
+  ];
+  findings.push(...findLeftoverCopies(evidence));
   findings.push(...findSessionViolations(history));
-  findings.push(...notPurged(evidence));
+  findings.push(...findUnpurgedKeys(evidence));
   const isJudgedHere = ({ keyspace }: WriteRecord) => keyspace === LATEST || keyspace === SIBLINGS;
   for (const [name, writes] of byKey(history.writes.filter(isJudgedHere))) {
     const object = mergedObject(evidence, name);
     findings.push(...flushedButPresent(name, writes, object, history));
-    findings.push(...neverIssued(name, writes, object));
+    findings.push(...findUnissuedValues(name, writes, object));
     const isBlind = writes.every(({ seen }) => seen === undefined);
     if (name.startsWith(`${SIBLINGS}/`) && isBlind) {
-      findings.push(...blindLost(name, writes, object, evidence));
-      findings.push(...blindResurrected(name, writes, object));
+      findings.push(...findLostBlindWrites(name, writes, object, evidence));
+      findings.push(...findResurrectedByBlindWrites(name, writes, object));
     } else if (name.startsWith(`${SIBLINGS}/`)) {
       findings.push(
-        ...acknowledgedLost(name, writes, object, evidence),
+        ...findLostAcknowledgedWrites(name, writes, object, evidence),
         ...replacedButPresent(name, writes, object),
         ...falseSiblings(name, writes, object),
       );
     }
     if (name.startsWith(`${LATEST}/`)) {
-      findings.push(...latestLost(name, writes, object, evidence));
+      findings.push(...findLostLatestWrites(name, writes, object, evidence));
     }
   }
   return findings;
@@ -66,7 +70,7 @@ export function judge(evidence: Evidence): string[] {
  * O1: each acknowledged write is present, or a write that covers it is. The same holds for values
  * that a client has read.
  */
-function acknowledgedLost(
+function findLostAcknowledgedWrites(
   name: string,
   writes: WriteRecord[],
   object: StoredObject,
@@ -115,7 +119,12 @@ function replacedButPresent(name: string, writes: WriteRecord[], object: StoredO
  * O1 for siblings that are written without a context: each acknowledged write is present, or a
  * write that may have replaced it is.
  */
-function blindLost(name: string, writes: WriteRecord[], object: StoredObject, evidence: Evidence) {
+function findLostBlindWrites(
+  name: string,
+  writes: WriteRecord[],
+  object: StoredObject,
+  evidence: Evidence,
+) {
   const present = object.siblings.flatMap((sibling) => findWriteOf(writes, sibling) ?? []);
   return writes
     .filter((write) => reasonToSurvive(write, evidence) !== undefined)
@@ -128,7 +137,7 @@ function blindLost(name: string, writes: WriteRecord[], object: StoredObject, ev
  * O2 for siblings that are written without a context: such a write replaces everything that
  * primaries had acknowledged before it.
  */
-function blindResurrected(name: string, writes: WriteRecord[], object: StoredObject) {
+function findResurrectedByBlindWrites(name: string, writes: WriteRecord[], object: StoredObject) {
   const acknowledged = writes.filter(({ outcome, isSloppy }) => outcome === 'ok' && !isSloppy);
   return object.siblings.flatMap((sibling) => {
     const write = acknowledged.find((each) => each === findWriteOf(writes, sibling));
@@ -174,7 +183,7 @@ function flushedButPresent(
 }
 
 /** O2: every value was written by a client, and not by a write that was reported as not applied. */
-function neverIssued(name: string, writes: WriteRecord[], object: StoredObject) {
+function findUnissuedValues(name: string, writes: WriteRecord[], object: StoredObject) {
   const findings: string[] = [];
   for (const sibling of object.siblings) {
     if (findWriteOf(writes, sibling) === undefined)
@@ -196,13 +205,19 @@ function neverIssued(name: string, writes: WriteRecord[], object: StoredObject) 
  * regardless of the clocks. If clocks differ, this holds only for writes whose W copies were on
  * primaries, because two writes with fallbacks need not share a replica.
  */
-function latestLost(name: string, writes: WriteRecord[], object: StoredObject, evidence: Evidence) {
+function findLostLatestWrites(
+  name: string,
+  writes: WriteRecord[],
+  object: StoredObject,
+  evidence: Evidence,
+) {
   const { history, areClocksRight } = evidence;
   const acknowledged = writes.filter((write) => reasonToSurvive(write, evidence) !== undefined);
   const winner = object.siblings[0];
   const won = winner === undefined ? undefined : findWriteOf(writes, winner);
   if (won === undefined && winner !== undefined) return [];
-  // If no value is left, the winner was purged. It may be any write that may have been purged.
+  // If no value is left, the winning write was purged, so every write that may have been purged is
+  // a candidate.
   const winners =
     won === undefined ? writes.filter((write) => mayBePurged(write, object, history)) : [won];
   if (winners.length === 0 && acknowledged.length > 0) {
@@ -243,7 +258,7 @@ function replicasDiffer(evidence: Evidence): string[] {
  * O8: deleted and expired keys are purged once all nodes are up and know about the deletion or
  * expiry.
  */
-function notPurged({ disks }: Evidence): string[] {
+function findUnpurgedKeys({ disks }: Evidence): string[] {
   return [...disks].flatMap(([node, { objects }]) => {
     const dead = [...objects].filter(([, object]) => deadFrom(object) < Number.POSITIVE_INFINITY);
     return dead.map(
@@ -252,8 +267,11 @@ function notPurged({ disks }: Evidence): string[] {
   });
 }
 
-/** A fallback removes its copy after the hint was delivered. */
-function leftBehind({ disks, holders }: Evidence): string[] {
+/**
+ * Finds copies left on nodes that are not primaries: a fallback must remove its copy after the hint
+ * was delivered.
+ */
+function findLeftoverCopies({ disks, holders }: Evidence): string[] {
   return [...disks].flatMap(([node, { objects }]) => {
     const names = [...objects.keys()].filter((name) => !holders(name).includes(node));
     return names.map(
@@ -263,7 +281,7 @@ function leftBehind({ disks, holders }: Evidence): string[] {
 }
 
 /** Checks each node's per-slot count of live keys. */
-function miscounted({ disks }: Evidence): string[] {
+function findWrongKeyCounts({ disks }: Evidence): string[] {
   const findings: string[] = [];
   for (const [node, { objects, counts }] of disks) {
     const live = [...objects].filter(([, { siblings }]) => siblings.some((s) => !s.isTombstone));

@@ -30,7 +30,8 @@ export interface ReadWitnessDependencies {
   readonly random: SimRandom;
   readonly inspector: DiskInspector;
   /**
-   * Whether all clocks agree. Only then are writes with fallbacks in the order of real time too.
+   * Whether all clocks agree. Only then do writes that involve fallbacks also follow real-time
+   * order.
    */
   readonly areClocksRight: boolean;
 }
@@ -69,7 +70,7 @@ export class ReadWitness {
     const what = `stale: a fast-path read of ${keyspace}/${key}`;
     const acknowledged = this.#acknowledgedBefore(read);
     if (value === undefined) {
-      const lacking = acknowledged.find((write) => !this.#mayBeGone(write));
+      const lacking = acknowledged.find((write) => !this.#mayHaveBeenRemoved(write));
       if (lacking === undefined) return;
       history.violations.push(`${what} found nothing after ${lacking.value}`);
       return;
@@ -88,7 +89,7 @@ export class ReadWitness {
     history.violations.push(`${what} = ${value} comes after ${newer.value ?? 'a delete'}`);
   }
 
-  /** Resolves when all checks are done. */
+  /** Resolves when all checks of read responses have finished. */
   async finish(): Promise<void> {
     await Promise.all(this.#checks);
   }
@@ -103,7 +104,7 @@ export class ReadWitness {
   }
 
   /** Whether a delete, an expiry or a flush may be why the key has no value after this write. */
-  #mayBeGone(write: WriteRecord): boolean {
+  #mayHaveBeenRemoved(write: WriteRecord): boolean {
     const { history, areClocksRight } = this.#dependencies;
     if (history.mayBeFlushed(write)) return true;
     return history.writesOf(write.keyspace, write.key).some((other) => {

@@ -8,7 +8,7 @@ import type { SimCluster } from '../cluster/cluster.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { History } from './history.ts';
 
-/** Interval between checks. It is shorter than any rebuild. */
+/** Interval between checks for unnecessary rebuilds. The interval is shorter than any rebuild. */
 const CHECK_MS = 200;
 
 export interface RebuildWatchDependencies {

@@ -1,5 +1,6 @@
-// O7, session: a client that sends the context of what it has seen gets that or something newer
-// from any node (monotonic reads), its own writes included (read your writes).
+// Oracle O7 (session): a client that sends the context of the versions it has seen receives those
+// versions or newer versions from any node (monotonic reads), including its own writes (read your
+// writes).
 
 import { covers, descends } from '../../src/causality/version-vector.ts';
 import { SIBLINGS } from '../cluster/cluster.ts';

@@ -44,7 +44,7 @@ export class CachingClient {
     await Promise.all(keys.filter((key) => !this.cache.has(key)).map(read));
   }
 
-  /** Resolves with the connection for reads. */
+  /** Connects to the cluster and resolves with the connection that is used for reads. */
   async #connect(): Promise<RedisClient> {
     const { node, broadcast } = this.#options;
     if (this.#listener?.isClosed !== false) {

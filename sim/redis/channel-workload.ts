@@ -15,7 +15,10 @@ import { outcomeOf, type Workload } from './workload.ts';
 const CHANNEL = 'news';
 const EVENTS = '__keyspace@0__:';
 const TTL_MS = 200;
-/** docs/reference/redis.md: `expired` usually comes within 0.2 seconds. */
+/**
+ * Time allowed for delivery. According to docs/reference/redis.md, the `expired` event usually
+ * arrives within 0.2 seconds.
+ */
 const DELIVERY_MS = 500;
 
 export class ChannelWorkload implements Workload {
@@ -85,7 +88,7 @@ export class ChannelWorkload implements Workload {
       if (count !== names.length)
         this.findings.push(`not delivered: PUBLISH on ${name} counted ${count} subscribers`);
       expected.push(message);
-      // Several keys, so that every node leads the slot of some key.
+      // Use several keys, so that every node leads the slot of some key.
       for (let n = 0; n < 4; n++) {
         const key = `event:${this.#nextNumber++}`;
         await client.send('SET', key, 'x', 'PX', TTL_MS);

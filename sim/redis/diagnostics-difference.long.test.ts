@@ -19,7 +19,7 @@ import type { SimSocket } from './sim-socket.ts';
 
 /** The common interface of redis-server and the simulated Kvorum cluster. */
 interface Server {
-  /** `node` matters only to Kvorum. */
+  /** Opens a connection. The `node` argument applies only to Kvorum. */
   connect(node?: string): RedisClient;
   /**
    * Sends one command line, quoted as for redis-cli. An error reply is reduced to its first word.
@@ -309,7 +309,7 @@ describe('diagnostics compared with redis-server', requires('redis7'), () => {
     const shape = (value = '') => value.replace(/\d+(\.\d+)?/g, '0').replace(/0[BKMG]$/, '0B');
     const OWN_VALUES = ['redis_version', 'redis_mode', 'os', 'run_id', 'master_replid'];
     for (const [name, value] of Object.entries(theirs.fields)) {
-      // Another node may lead the keys.
+      // Skip the per-node fields, because another node may be the leader of the keys.
       if (name === 'db0' || OWN_VALUES.includes(name)) continue;
       if (!(name in ours.fields) && ABSENT_FIELDS.some((each) => each.test(name))) continue;
       equal(shape(ours.fields[name]), shape(value), name);

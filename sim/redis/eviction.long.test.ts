@@ -20,18 +20,18 @@ const LIMIT_KEYS = 150;
 const KEYS_PER_STEP = 10;
 
 class EvictionOracle {
-  readonly #story: CacheScenario;
+  readonly #scenario: CacheScenario;
   readonly #subscriber: RedisClient;
   readonly #unused = keysNamed('k', 9_999);
   readonly #volatile = new Set<string>();
   readonly #permanent = new Set<string>();
   /** Keys with a write whose outcome is unknown. */
-  readonly #doubtful = new Set<string>();
+  readonly #keysWithUnknownOutcome = new Set<string>();
   /** Number of evictions that nodes had counted before they crashed. */
   #countedBefore = 0;
 
   constructor(story: CacheScenario, subscriber: RedisClient) {
-    this.#story = story;
+    this.#scenario = story;
     this.#subscriber = subscriber;
   }
 
@@ -40,7 +40,7 @@ class EvictionOracle {
    * expiry.
    */
   async flood(steps: number): Promise<void> {
-    const { cluster, world } = this.#story;
+    const { cluster, world } = this.#scenario;
     for (let step = 0; step < steps; step++) {
       const up = cluster.names.filter((name) => cluster.node(name) !== undefined);
       const evicted = new Set(this.#announced());
@@ -49,10 +49,10 @@ class EvictionOracle {
         return ['SET', key, VALUE, 'EX', '9000'];
       });
       if (oldest !== undefined) commands.push(['SET', oldest, VALUE]);
-      const replies = await this.#story.pipeline(up[step % up.length] as string, commands);
+      const replies = await this.#scenario.pipeline(up[step % up.length] as string, commands);
       for (const [at, [, key = '', , expiry]] of commands.entries()) {
         this.#volatile.delete(key);
-        if (replies[at] !== 'OK') this.#doubtful.add(key);
+        if (replies[at] !== 'OK') this.#keysWithUnknownOutcome.add(key);
         else (expiry === undefined ? this.#permanent : this.#volatile).add(key);
       }
       await world.runFor(40);
@@ -64,14 +64,14 @@ class EvictionOracle {
    * events are lost in the crash.
    */
   async crash(name: string): Promise<void> {
-    this.#countedBefore += await this.#story.info(name, 'evicted_keys');
-    this.#story.cluster.crash(name);
+    this.#countedBefore += await this.#scenario.info(name, 'evicted_keys');
+    this.#scenario.cluster.crash(name);
   }
 
   async check(phase: string): Promise<void> {
-    const story = this.#story;
+    const story = this.#scenario;
     await story.world.runFor(3_000);
-    const all = [...this.#volatile, ...this.#permanent, ...this.#doubtful];
+    const all = [...this.#volatile, ...this.#permanent, ...this.#keysWithUnknownOutcome];
     const present = new Set(await story.existingKeys(all));
     const announced = this.#announced();
     const evicted = new Set(announced);

@@ -15,7 +15,7 @@ import { RedisCluster } from './redis-cluster.ts';
 
 export interface Race {
   readonly commands: readonly [RaceCommand, RaceCommand];
-  /** A key of RACE_STATES. */
+  /** The initial state of the key, as a name from RACE_STATES. */
   readonly state: string;
 }
 
@@ -43,7 +43,7 @@ const STAGGER_MS = 1.5;
  * Wait before the final reads. It is long enough for late replicas, comparisons and purge rounds to
  * change an outcome.
  */
-const REST_MS = 1_000;
+const SETTLE_MS = 1_000;
 /** Expiries are multiples of 1000 seconds, so the duration of a run does not matter. */
 const TTL_UNIT = 1_000;
 const ROOMY_STORAGE = {
@@ -63,7 +63,7 @@ export async function findRaceAnomalies(seed: number, options: RaceOptions): Pro
   }
   const runner = new RaceRunner(cluster);
   const results = await runner.runAll(races, 'together');
-  await world.runFor(REST_MS);
+  await world.runFor(SETTLE_MS);
   const atRest = await world.settle(runner.readAll(results.map(({ key }) => key)));
   await world.settle(cluster.closeAll());
 

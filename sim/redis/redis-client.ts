@@ -10,7 +10,10 @@ import type { ClientEnd, SimSocket } from './sim-socket.ts';
 
 export { ReplyError };
 
-/** Simple and bulk strings are Latin-1 strings, maps are objects and sets are arrays. */
+/**
+ * A decoded reply. Simple and bulk strings are Latin-1 strings, maps are objects and sets are
+ * arrays.
+ */
 export type Value =
   | string
   | number

@@ -6,7 +6,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { SerialFaults } from '../faults/serial-faults.ts';
 import { History } from '../oracles/history.ts';
 import { Coverage } from '../runs/coverage.ts';
-import { deliverHints, heal } from '../runs/recovery.ts';
+import { deliverHints, waitForRecovery } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -52,7 +52,7 @@ export async function runRedis(seed: number): Promise<Report> {
       Promise.all([injectFaults(), ...workloads.map((each) => each.run(() => isFinished))]),
     );
     const nodes = { world, cluster, history, names: cluster.names };
-    await heal(nodes);
+    await waitForRecovery(nodes);
     await deliverHints(nodes);
     await world.settle(Promise.all(workloads.map((each) => each.check())));
   };

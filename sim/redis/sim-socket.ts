@@ -73,7 +73,7 @@ export class SimSocket extends Duplex {
   }
 
   override _read(): void {
-    // Bytes are pushed when they arrive.
+    // `_read()` has nothing to do, because bytes are pushed into the stream when they arrive.
   }
 
   override _write(bytes: Buffer, _encoding: string, done: () => void): void {

@@ -76,7 +76,8 @@ test('a key that has not arrived because of W = 1 stays deleted', async () => {
   await partition(['n1']);
   for (const [key, commands] of Object.entries(SINGLE_DELETES)) {
     equal(await send('n1', [['SET', key, 'alone']]), 'OK');
-    // The sides share no replica, so their clocks order the writes.
+    // The two sides of the partition share no replica, so their clocks determine the order of the
+    // writes.
     await world.runFor(2);
     await send('n2', commands(key));
   }

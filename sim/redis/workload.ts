@@ -5,7 +5,7 @@ import { ReplyError, type Value } from './redis-client.ts';
 export interface Workload {
   /** Violated guarantees, each beginning with the name of its oracle. */
   readonly findings: readonly string[];
-  /** Runs before the faults begin. */
+  /** Prepares the workload before fault injection begins. */
   prepare(): Promise<void>;
   /** Runs clients during fault injection, until `isFinished` returns true. */
   run(isFinished: () => boolean): Promise<void>;

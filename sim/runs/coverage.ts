@@ -13,7 +13,7 @@ import type { LogLine } from '../world/sim-machine.ts';
 export type CoverageCounts = Record<string, number>;
 
 /** Maps a log event to the situation that it indicates. */
-const LINES: Readonly<Record<string, string>> = {
+const SITUATION_BY_LOG_EVENT: Readonly<Record<string, string>> = {
   'node suspect': 'a member is suspected',
   'node down': 'a member goes down',
   'node left': 'a member leaves in order',
@@ -118,7 +118,7 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
 const RECLAIMED = 'a table is rewritten for its dead bytes';
 
 export const SITUATIONS: readonly string[] = [
-  ...new Set(Object.values(LINES)),
+  ...new Set(Object.values(SITUATION_BY_LOG_EVENT)),
   'a member that was down comes back',
   RECLAIMED,
   ...Object.keys(COUNTERS),
@@ -129,7 +129,7 @@ export class Coverage {
   readonly counts: CoverageCounts = Object.fromEntries(SITUATIONS.map((name) => [name, 0]));
 
   addLogLine({ event, fields }: LogLine): void {
-    const name = LINES[event];
+    const name = SITUATION_BY_LOG_EVENT[event];
     if (name !== undefined) this.#add(name, 1);
     if (event === 'compacted' && fields.kind === 'reclaim') this.#add(RECLAIMED, 1);
     const isBack = event === 'node alive' && fields.was === 'down';

@@ -13,7 +13,7 @@ import type { LinearClients } from '../workloads/linearizable-clients.ts';
 import { PipelineClient } from '../workloads/pipeline-client.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
-import { compareAll, deliverHints, heal } from './recovery.ts';
+import { compareAll, deliverHints, waitForRecovery } from './recovery.ts';
 
 export interface LivenessDependencies {
   readonly world: SimWorld;
@@ -23,7 +23,7 @@ export interface LivenessDependencies {
   /** Whether a pipelining client must also be served. */
   readonly hasPipelines: boolean;
   readonly linear: LinearClients;
-  /** See Load. */
+  /** Whether clients write only permanent data (see `Load.isLasting`). */
   readonly isLasting: boolean;
 }
 
@@ -32,14 +32,14 @@ const SERVE_MS_MAX = 60_000;
 const NOTICE_MS_MAX = 30_000;
 const NOTICE_STEP_MS = 500;
 
-interface Break {
+interface FailureMode {
   readonly begin: (world: SimWorld, broken: string, others: readonly string[]) => void;
   /** Whether only one of the other nodes gets no responses from the broken node. */
   readonly isForOne?: true;
 }
 
 /** The failure modes that make a node useless to the other nodes. */
-const BREAKS: readonly Break[] = [
+const FAILURE_MODES: readonly FailureMode[] = [
   { begin: (world, broken) => world.node(broken).pause() },
   { begin: (world, broken) => world.network.isolate(broken) },
   // The broken node receives everything, but its own messages are lost.
@@ -57,11 +57,11 @@ export async function checkLivenessWithBrokenNode(parts: LivenessDependencies): 
   const { world, cluster, history, rng } = parts;
   const [broken, ...names] = rng.shuffle(cluster.names) as [string, ...string[]];
   if (rng.chance(0.3)) cluster.crash(broken);
-  const { begin, isForOne } = rng.pick(BREAKS);
+  const { begin, isForOne } = rng.pick(FAILURE_MODES);
   begin(world, broken, names);
   const core = { world, cluster, history, names };
-  await heal(core);
-  await serve(parts, names);
+  await waitForRecovery(core);
+  await checkRequestsServed(parts, names);
   await waitUntilMarkedDown(parts, broken, isForOne ? names.slice(0, 1) : names);
   await deliverHints(core);
   await compareAll(core);
@@ -92,7 +92,10 @@ async function waitUntilMarkedDown(
  * Checks that every request to the healthy nodes completes. Retries for a while, because a sync
  * that began on a stalled disk may still delay some requests.
  */
-async function serve(parts: LivenessDependencies, asks: readonly string[]): Promise<void> {
+async function checkRequestsServed(
+  parts: LivenessDependencies,
+  asks: readonly string[],
+): Promise<void> {
   const { world, history } = parts;
   const fromMs = world.nowMs;
   let unserved = await countUnserved(parts, asks);
@@ -124,6 +127,6 @@ async function countUnserved(
   const unserved = history.writes.slice(writes).filter(({ endMs, outcome, value }) => {
     return value === undefined ? !Number.isFinite(endMs) : outcome !== 'ok';
   });
-  const unservedInLine = await world.settle(linear.unserved(LINEAR_REQUESTS, asks));
+  const unservedInLine = await world.settle(linear.countFailedRequests(LINEAR_REQUESTS, asks));
   return unserved.length + history.readsFailed - failed + unservedInLine;
 }

@@ -17,7 +17,7 @@ import { runWorkers } from './worker-pool.ts';
 
 export interface HuntOptions {
   readonly recorded?: Killer | undefined;
-  /** A test file to try before all others. */
+  /** A test file to try before all other tests and seeds. */
   readonly file?: string | undefined;
   readonly fromSeed: number;
   readonly seedsMax: number;
@@ -41,7 +41,7 @@ export async function huntMutant(mutant: Mutant, options: HuntOptions) {
   const seeds = Array.from({ length: seedsMax }, (_, n) => fromSeed + n);
   const killer = await firstKillingSeed(mutant, seeds);
   if (killer === undefined) return undefined;
-  const [falseAlarm] = await findingsOf(killer.seed, orderFor(mutant));
+  const [falseAlarm] = await findingsOf(killer.seed, workerRequestFor(mutant));
   if (falseAlarm === undefined) return killer;
   throw new Error(`seed ${killer.seed} fails without the mutant too: ${falseAlarm}`);
 }
@@ -65,7 +65,7 @@ async function firstKillingSeed(mutant: Mutant, seeds: readonly number[]) {
   let killer: SeedKiller | undefined;
   await runWorkers(
     {
-      order: { ...orderFor(mutant), mutant: mutant.name },
+      order: { ...workerRequestFor(mutant), mutant: mutant.name },
       take: () => (killer === undefined ? left.shift() : undefined),
       done: ({ seed, findings }) => {
         const finding = findings.find((each) => mutant.oracle?.test(each) ?? true);
@@ -88,7 +88,13 @@ async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly 
 }
 
 /** Returns the worker options for the kind of run that should detect the mutant. */
-export function orderFor({ faultProfile, isShort, isRedis, load, nodes }: Mutant): WorkerRequest {
+export function workerRequestFor({
+  faultProfile,
+  isShort,
+  isRedis,
+  load,
+  nodes,
+}: Mutant): WorkerRequest {
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
   return { scenario, isShort, isRedis };
 }

@@ -22,15 +22,19 @@ const RECOVERY_MS_MAX = 60_000;
 const PURGE_MS_MAX = 120_000;
 
 /** Waits until all nodes are up and see each other as alive. */
-export async function heal({ world, cluster, names }: RecoveredNodes): Promise<void> {
+export async function waitForRecovery({ world, cluster, names }: RecoveredNodes): Promise<void> {
   const isConnected = () => {
     return names.every((name) => {
-      return missedBy(cluster.node(name), names).length === 0 && !cluster.isPoisoned(name);
+      return (
+        nodesNotSeenAliveBy(cluster.node(name), names).length === 0 && !cluster.isPoisoned(name)
+      );
     });
   };
   for (let waitedMs = 0; !isConnected(); waitedMs += RECOVERY_STEP_MS) {
     if (waitedMs > RECOVERY_MS_MAX) {
-      const missed = names.map((name) => `${name} misses [${missedBy(cluster.node(name), names)}]`);
+      const missed = names.map(
+        (name) => `${name} misses [${nodesNotSeenAliveBy(cluster.node(name), names)}]`,
+      );
       throw new Error(`[${names}] did not find themselves together: ${missed}`);
     }
     await restart({ world, cluster, names });
@@ -48,7 +52,7 @@ export async function restart({ world, cluster, names }: Omit<RecoveredNodes, 'h
 }
 
 /** Returns the names of the nodes that `node` does not consider alive. */
-function missedBy(node: Node | undefined, names: readonly string[]): string[] {
+function nodesNotSeenAliveBy(node: Node | undefined, names: readonly string[]): string[] {
   const health = node?.metrics().health;
   return names.filter((name) => health?.get(name)?.state !== 'alive');
 }

@@ -41,11 +41,11 @@ import { checkLivenessWithBrokenNode } from './liveness.ts';
 import {
   compareAll,
   deliverHints,
-  heal,
   type RecoveredNodes,
   readAll,
   restart,
   waitForPurge,
+  waitForRecovery,
 } from './recovery.ts';
 
 /** The client workload of a run. */
@@ -83,7 +83,10 @@ export interface Load {
 
 export interface ScenarioOptions {
   readonly saboteur?: Saboteur;
-  /** Replaces the tiny memtables and tables that flush and compact all the time. */
+  /**
+   * Storage options to use instead of the tiny memtables and tables, which flush and compact
+   * constantly.
+   */
   readonly storage?: EngineOptions;
   readonly sends?: ClientOptions['sends'];
   readonly after?: SessionOptions['after'];
@@ -150,7 +153,7 @@ const STORAGE: EngineOptions = { ...TINY_STORAGE, sealedMax: 6 };
  * Probability that a run writes only permanent data. Most other runs flush a keyspace, which may
  * legitimately delete earlier writes.
  */
-const LASTING_CHANCE = 0.4;
+const PERMANENT_DATA_CHANCE = 0.4;
 /** A hint store size that fits about five keys; the clients write about a dozen. */
 const SMALL_HINT_BYTES = 100;
 /** The hint window is longer than a run, so hints are rejected only for lack of space. */
@@ -198,7 +201,7 @@ export async function runScenario(seed: number, options: ScenarioOptions = {}): 
   const areClocksRight = !faultProfile.hasSkewedClocks && !faultProfile.hasClockJumps;
   const areDisksIntact = () => !faults.hasDestroyed;
   const arrivals = new ArrivalWatch({ cluster, history, inspector, areDisksIntact });
-  const isDrawn = world.random.fork('lasting').chance(LASTING_CHANCE);
+  const isDrawn = world.random.fork('lasting').chance(PERMANENT_DATA_CHANCE);
   const mayLast = isDrawn && options.load?.flushChance === undefined;
   const isLasting = options.load?.isLasting ?? mayLast;
   const linear = new LinearClients(world, cluster, history);
@@ -337,15 +340,20 @@ async function rebuildAll({ world, cluster, history, faults }: Run): Promise<voi
   for (const name of names.filter((each) => faults.mayFailToStart(each))) {
     cluster.crash(name);
     const replace = async () => {
-      await heal({ world, cluster, history, names: names.filter((each) => each !== name) });
-      return await world.settle(faults.replaceRotten(name));
+      await waitForRecovery({
+        world,
+        cluster,
+        history,
+        names: names.filter((each) => each !== name),
+      });
+      return await world.settle(faults.replaceCorruptDisk(name));
     };
-    // Try twice, because a member whose loss was cancelled may return in the meantime and deliver
-    // its hints.
+    // Try the disk replacement twice, because a member whose loss was cancelled may return in the
+    // meantime and deliver its hints.
     const isReplaced = (await replace()) || (await replace());
     if (!isReplaced) history.violations.push(`lost: ${name} had the last copy of something`);
   }
-  await heal({ world, cluster, history, names });
+  await waitForRecovery({ world, cluster, history, names });
   await waitUntilIntact({ world, cluster, names });
 }
 
@@ -372,7 +380,7 @@ async function waitUntilIntact({
  */
 async function settleMembers({ world, cluster, history, faults }: Run): Promise<void> {
   const { names } = cluster;
-  await heal({ world, cluster, history, names });
+  await waitForRecovery({ world, cluster, history, names });
   await faults.moves.settle();
   await waitUntilIntact({ world, cluster, names });
 }
@@ -385,7 +393,7 @@ function isRebuilt(cluster: SimCluster): boolean {
 async function healAndStop(run: Run): Promise<void> {
   const { world, cluster, history, rng, linear, counters } = run;
   const nodes = { world, cluster, history, names: cluster.names };
-  await heal(nodes);
+  await waitForRecovery(nodes);
   await world.settle(linear.readAll());
   await world.settle(run.transactions.finish());
   await world.settle(run.plainTransactions.finish());

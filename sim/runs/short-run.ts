@@ -18,7 +18,7 @@ import { LINEAR, LinearClients } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { Coverage } from './coverage.ts';
-import { deliverHints, heal } from './recovery.ts';
+import { deliverHints, waitForRecovery } from './recovery.ts';
 import type { Report } from './scenario.ts';
 
 const CLIENTS = 6;
@@ -28,7 +28,7 @@ const MOVES_CHANCE = 0.1;
  * Probability of tiny memtables and tables. It is low because they double the run time and rarely
  * matter here.
  */
-const TINY_CHANCE = 0.25;
+const TINY_STORAGE_CHANCE = 0.25;
 const FAULT_FREE_MS = 1_500;
 
 export class ShortRun {
@@ -50,7 +50,7 @@ export class ShortRun {
     this.hasMoves = hasMoves ?? this.#random.chance(MOVES_CHANCE);
     this.#cluster = new SimCluster(this.#world, 3, {
       keyspaces: [DEFAULT_KEYSPACE, LINEAR, COUNTERS],
-      storage: this.#random.chance(TINY_CHANCE) ? TINY_STORAGE : {},
+      storage: this.#random.chance(TINY_STORAGE_CHANCE) ? TINY_STORAGE : {},
       onEnd: (node) => coverage.addMetrics(node.metrics()),
     });
     this.clients = new LinearClients(this.#world, this.#cluster, this.#history);
@@ -119,7 +119,7 @@ export class ShortRun {
     for (const each of [clients, counters]) each.isOpen = false;
     await world.settle(Promise.all(running));
     const nodes = { world, cluster, history: this.#history, names };
-    await heal(nodes);
+    await waitForRecovery(nodes);
     if (this.hasMoves) await moves.settle();
     await world.settle(clients.readAll());
     await deliverHints(nodes);

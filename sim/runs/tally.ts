@@ -79,7 +79,7 @@ export class Tally {
 }
 
 /** Returns a one-line summary of a run. */
-export function lineOf(report: Report): string {
+export function formatReportLine(report: Report): string {
   const { seed, hash, faultProfile, nodes, acknowledged, writes } = report;
   const result = report.findings.length === 0 ? 'ok' : 'FAILED';
   const acks = `${acknowledged} of ${writes} writes acknowledged`;

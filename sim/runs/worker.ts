@@ -16,18 +16,18 @@ export interface WorkerRequest {
   readonly isRedis?: boolean | undefined;
 }
 
-const order = JSON.parse(process.argv[2] as string) as WorkerRequest;
-if (order.mutant !== undefined) loadWithMutant(mutantNamed(order.mutant));
+const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
+if (workerRequest.mutant !== undefined) loadWithMutant(mutantNamed(workerRequest.mutant));
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
-  if (order.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
-  if (order.isShort) {
+  if (workerRequest.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
+  if (workerRequest.isShort) {
     const { ShortRun } = await import('./short-run.ts');
-    return (seed) => new ShortRun(seed, order.scenario?.faultProfile?.hasMoves).report();
+    return (seed) => new ShortRun(seed, workerRequest.scenario?.faultProfile?.hasMoves).report();
   }
   const { runScenario } = await import('./scenario.ts');
-  return (seed) => runScenario(seed, order.scenario);
+  return (seed) => runScenario(seed, workerRequest.scenario);
 }
 
 /** Errors that no node code has caught. They would terminate a real process. */

@@ -24,7 +24,7 @@ const ALL = Array.from({ length: SLOT_COUNT }, (_, slot) => slot as Slot);
 
 type Restored = Awaited<ReturnType<Node['backup']['restore']>>;
 
-class Site {
+class BackupScenario {
   readonly world: SimWorld;
   readonly cluster: SimCluster;
 
@@ -113,7 +113,7 @@ function keysIn(parts: Buffer): number {
 }
 
 test('a backup has all acknowledged writes, even via a node that was down', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   for (let i = 0; i < 30; i++) equal(await site.put(`k${i}`, 'old'), 'ok');
   site.cluster.crash('n3');
   await site.waitForMembers(2);
@@ -125,7 +125,7 @@ test('a backup has all acknowledged writes, even via a node that was down', asyn
   const saved = await site.backup(LATEST, 'n3');
   equal(keysIn(saved), 20);
 
-  const other = await new Site(4, 2).open();
+  const other = await new BackupScenario(4, 2).open();
   deepEqual(await other.restore(saved, 'missing'), { written: 20, deleted: 0, left: 10 });
   for (let i = 0; i < 30; i++) {
     const values = i < 10 ? ['new'] : i < 20 ? [] : ['old'];
@@ -134,7 +134,7 @@ test('a backup has all acknowledged writes, even via a node that was down', asyn
 });
 
 test('a restore preserves siblings and expiry times', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   const siblings = { keyspace: SIBLINGS, context: [], w: 3 };
   for (const value of ['one', 'two', 'three']) equal(await site.put('k', value, siblings), 'ok');
   const expiresAt = site.node('n1').wallMs() + 60_000;
@@ -142,7 +142,7 @@ test('a restore preserves siblings and expiry times', async () => {
   for (const key of ['a', 'b']) await site.write(key, change, { keyspace: SIBLINGS });
   const saved = await site.backup(SIBLINGS);
 
-  const other = await new Site(4, 2).open();
+  const other = await new BackupScenario(4, 2).open();
   await other.restore(saved, 'missing', { keyspace: SIBLINGS });
   deepEqual((await other.read('k', SIBLINGS))[0], ['three', 'two', 'one']);
   const found = await other.world.settle(
@@ -157,7 +157,7 @@ test('a restore preserves siblings and expiry times', async () => {
 });
 
 test('a full restore undoes writes and deletes, and removes newer keys', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   for (const key of ['same', 'changed', 'deleted']) await site.put(key, 'old');
   const saved = await site.backup();
   await site.put('changed', 'new');
@@ -183,7 +183,7 @@ test('a full restore undoes writes and deletes, and removes newer keys', async (
 });
 
 test('a full restore replaces linearizable keys with terms ahead of the clock', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   const keyspace = LINEAR.number;
   await site.put('{slot}changed', 'old', { keyspace });
   const saved = await site.backup(keyspace);
@@ -202,7 +202,7 @@ test('a full restore replaces linearizable keys with terms ahead of the clock', 
 });
 
 test('a write with a pre-restore context is concurrent with the restored value', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   const there = { keyspace: SIBLINGS };
   await site.put('k', 'saved', there);
   const saved = await site.backup(SIBLINGS);
@@ -218,11 +218,11 @@ test('a write with a pre-restore context is concurrent with the restored value',
 });
 
 test('a second attempt completes an interrupted restore', async () => {
-  const site = await new Site(3).open();
+  const site = await new BackupScenario(3).open();
   const siblings = { keyspace: SIBLINGS, context: [], w: 3 };
   for (const value of ['one', 'two']) await site.put('k', value, siblings);
   const saved = await site.backup(SIBLINGS);
-  const other = await new Site(3, 2).open();
+  const other = await new BackupScenario(3, 2).open();
   const time = await other.time();
   await other.put('k', 'one', siblings);
   for (const extent of ['missing', 'all'] as const) {
@@ -233,7 +233,7 @@ test('a second attempt completes an interrupted restore', async () => {
 
 test('a backup under load has every write that was acknowledged before it began', async () => {
   for (const seed of seedsFrom(1, 5)) {
-    const site = await new Site(4, seed, 500).open();
+    const site = await new BackupScenario(4, seed, 500).open();
     const { world } = site;
     await world.runUntil(() => site.cluster.isRebuilt(), 60_000);
     const acknowledged = new Map<string, number>();
@@ -262,7 +262,7 @@ test('a backup under load has every write that was acknowledged before it began'
     isFinished = true;
     await world.settle(Promise.all(clients), 60_000);
 
-    const other = await new Site(3, seed).open();
+    const other = await new BackupScenario(3, seed).open();
     await other.restore(saved, 'missing');
     ok(before.size > 50);
     for (const [key, value] of before) {

@@ -8,7 +8,7 @@ import type { Node } from '../../src/node/node.ts';
 import { encodeContext, type WriteRequest } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE, DEFAULT_LIMITS, PRESETS } from '../../src/protocol/keyspace.ts';
 import type { Admission } from '../../src/replication/load/admission.ts';
-import { changed } from '../../src/topology/steps.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import { type AgreedTopology, FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { KEYSPACES, LATEST, SimCluster } from '../cluster/cluster.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
@@ -513,7 +513,7 @@ test('a batched put is visible to readers of its slot after a node has left', as
   const reader = members[voters[0]?.member as number]?.name as string;
   const leaving = cluster.names.findLast((name) => name !== reader) as string;
   const change = { membership: 'leaving' } as const;
-  const leave = (known: AgreedTopology) => changed(known, cluster.idOf(leaving), change);
+  const leave = (known: AgreedTopology) => withChangedMember(known, cluster.idOf(leaving), change);
   await world.settle(cluster.change(leave));
   for (const name of cluster.names) {
     if (name === leaving) continue;

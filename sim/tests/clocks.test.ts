@@ -104,7 +104,7 @@ test('after a full restart, a node can overwrite a missed write from a fast cloc
 test('linearizable terms do not advance the timestamps of other writes', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
-  // Each new term is 16 seconds later than the one before.
+  // Each new leader term is 16 seconds later than the previous term.
   for (let term = 0; term < 3; term++) {
     const { leader } = await findRoles(setting);
     cluster.crash(leader);

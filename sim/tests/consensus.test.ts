@@ -5,7 +5,7 @@ import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Voter } from '../../src/consensus/proposer.ts';
 import type { Node } from '../../src/node/node.ts';
-import { withWanted } from '../../src/topology/steps.ts';
+import { withWantedNodeCount } from '../../src/topology/steps.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -81,7 +81,7 @@ test('decided topology changes survive a power cut, and later changes succeed', 
     const world = new SimWorld(1);
     const cluster = new SimCluster(world, 1, { storage: {} });
     const change = (to: number) => {
-      return cluster.change((latest) => withWanted(latest, { from: latest.wanted, to }));
+      return cluster.change((latest) => withWantedNodeCount(latest, { from: latest.wanted, to }));
     };
     const wanted = () => cluster.node('n1')?.topology.wanted ?? 0;
     const start = async () => {
@@ -113,7 +113,7 @@ test('voters finish a change whose proposer has crashed after they accepted it',
   for (let afterMs = 1; afterMs <= 12 && leftOpen === 0; afterMs += 0.5) {
     const scenario = await new Scenario().start(...NAMES);
     const { cluster, world } = scenario;
-    cluster.change((latest) => withWanted(latest, { from: latest.wanted, to: 5 }));
+    cluster.change((latest) => withWantedNodeCount(latest, { from: latest.wanted, to: 5 }));
     await world.runFor(afterMs);
     for (const name of NAMES) cluster.crash(name);
     const disks = await world.settle(Promise.all(NAMES.map((name) => cluster.contents(name))));

@@ -1,5 +1,6 @@
-// Damage on one disk is repaired automatically: slots that cannot be read are dropped and rebuilt
-// from other nodes, and the damaged file is removed (replication/repair/corruption-repair.ts).
+// Corruption on one disk is repaired automatically: slots that cannot be read are dropped and
+// rebuilt from other nodes, and the corrupt file is removed
+// (replication/repair/corruption-repair.ts).
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -55,7 +56,7 @@ class Scenario {
   }
 
   /** Flips one bit in each file whose name has the prefix. */
-  rot(prefix: string, offsetOf: (size: number) => number): string[] {
+  flipBits(prefix: string, offsetOf: (size: number) => number): string[] {
     const { directory } = this.world.node(VICTIM);
     const names = directory.names().filter((name) => name.startsWith(prefix));
     for (const name of names) directory.flipBit(name, offsetOf(directory.sizeOf(name)));
@@ -85,7 +86,7 @@ const CORRUPTIONS: [what: string, prefix: string, offset: (size: number) => numb
 for (const [what, prefix, offset] of CORRUPTIONS) {
   test(`corrupt ${what} are repaired while reads keep working`, async () => {
     const scenario = await new Scenario(1).begin();
-    const names = scenario.rot(prefix, offset);
+    const names = scenario.flipBits(prefix, offset);
     assert.ok(names.length > 0);
     await scenario.assertAllReadable(2);
     await scenario.waitForRepair();
@@ -102,7 +103,7 @@ test('nothing is dropped while no other replica of the corrupt data is up', asyn
   const scenario = await new Scenario(2).begin();
   await scenario.world.settle(scenario.cluster.stop('n1'));
   await scenario.world.settle(scenario.cluster.stop('n3'));
-  scenario.rot('table-', () => 30);
+  scenario.flipBits('table-', () => 30);
   await scenario.world.runFor(20_000);
   const { damagedSlotsDropped, engine } = scenario.victim.metrics();
   assert.ok(damagedSlotsDropped === 0 || engine.damaged.length > 0);
@@ -114,7 +115,7 @@ test('nothing is dropped while no other replica of the corrupt data is up', asyn
 test('a node whose tables were corrupted while down starts and is repaired', async () => {
   const scenario = await new Scenario(3).begin();
   await scenario.world.settle(scenario.cluster.stop(VICTIM));
-  scenario.rot('table-', (size) => size - 5);
+  scenario.flipBits('table-', (size) => size - 5);
   await scenario.world.settle(scenario.cluster.start(VICTIM));
   await scenario.waitForRepair();
   scenario.cluster.crash('n1');
@@ -125,7 +126,7 @@ test('a node whose tables were corrupted while down starts and is repaired', asy
 test('a corrupt slot is repaired even if other nodes have newer versions', async () => {
   const scenario = await new Scenario(4).begin();
   const [key] = KEYS as [string, ...string[]];
-  assert.ok(scenario.rot('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
   const change = { kind: 'put', value: Buffer.from('newer'), expiresAt: 0 } as const;
   const write = scenario.node('n1').write({ keyspace: LATEST, key: Buffer.from(key), change });
   assert.equal((await scenario.world.settle(write, 5_000)).kind, 'ok');
@@ -148,7 +149,7 @@ test('a corrupt node and the receiver of its slots do not wait for each other', 
     const write = scenario.node('n1').write({ keyspace: LATEST, key: Buffer.from(key), change });
     assert.equal((await world.settle(write, 5_000)).kind, 'ok');
   }
-  assert.ok(scenario.rot('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
   world.network.healAll();
   await scenario.waitForRepair();
   await world.runUntil(() => cluster.running().every(isStable), 120_000);
@@ -167,7 +168,7 @@ test('a node that dropped slots continues as a new actor', async () => {
   };
   const before = await actorOfWrite();
   await scenario.world.runFor(2_000);
-  assert.ok(scenario.rot('table-', () => 30).length > 0);
+  assert.ok(scenario.flipBits('table-', () => 30).length > 0);
   await scenario.waitForRepair();
   assert.notEqual(await actorOfWrite(), before);
 });

@@ -11,9 +11,9 @@ import { HINT_LIMITS } from '../../src/replication/replica/hint-store.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import {
   type DataCenterOptions,
-  kindsIn,
   LINK_MS,
   NEVER_MS,
+  requestKindsOf,
   SimDataCenters,
 } from '../cluster/data-centers.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -24,59 +24,61 @@ const FEW_HINTS = { ...HINT_LIMITS, bytesMax: 200 };
 const QUIET = { antiEntropyMs: NEVER_MS };
 
 test('a write crosses the link once at every level; a local read does not', async () => {
-  const places = new SimDataCenters(1, QUIET);
-  await places.start();
+  const deployment = new SimDataCenters(1, QUIET);
+  await deployment.start();
   const levels = ['local-quorum', 'each-quorum', 'quorum', 'all', 1] as const;
   for (const [count, w] of levels.entries()) {
     for (let key = 0; key < 10; key++) {
-      const fromMs = places.world.nowMs;
-      const outcome = await places.put('n2', `key-${key}`, `${w}`, w);
+      const fromMs = deployment.world.nowMs;
+      const outcome = await deployment.put('n2', `key-${key}`, `${w}`, w);
       equal(outcome.kind, 'ok');
-      const tookMs = places.world.nowMs - fromMs;
+      const tookMs = deployment.world.nowMs - fromMs;
       const waitsForLink = w !== 'local-quorum' && w !== 1;
       equal(tookMs >= 2 * LINK_MS, waitsForLink, `${w} took ${tookMs} ms`);
     }
-    deepEqual([...places.crossings], [['east>west relay', 10 * (count + 1)]]);
+    deepEqual([...deployment.crossings], [['east>west relay', 10 * (count + 1)]]);
   }
-  await places.world.runFor(10 * LINK_MS);
-  places.crossings.clear();
-  for (const name of [...EAST, ...WEST]) equal(await places.value(name, 'key-7', 'one'), '1');
-  for (const name of EAST) equal(await places.value(name, 'key-7'), '1');
-  deepEqual([...places.crossings], []);
-  equal(await places.value('n1', 'key-7', 'each-quorum'), '1');
-  deepEqual([...places.crossings], [['east>west read-version', 2]]);
-  await places.world.settle(places.cluster.closeAll());
+  await deployment.world.runFor(10 * LINK_MS);
+  deployment.crossings.clear();
+  for (const name of [...EAST, ...WEST]) equal(await deployment.value(name, 'key-7', 'one'), '1');
+  for (const name of EAST) equal(await deployment.value(name, 'key-7'), '1');
+  deepEqual([...deployment.crossings], []);
+  equal(await deployment.value('n1', 'key-7', 'each-quorum'), '1');
+  deepEqual([...deployment.crossings], [['east>west read-version', 2]]);
+  await deployment.world.settle(deployment.cluster.closeAll());
 });
 
 test('a node forwards requests to a primary in its own data center', async () => {
-  const places = new SimDataCenters(9, {
+  const deployment = new SimDataCenters(9, {
     ...QUIET,
     keyspace: { n: 4, copies: { east: 2, west: 2 } },
   });
-  await places.start();
+  await deployment.start();
   for (let key = 0; key < 10; key++) {
     for (const name of EAST) {
-      equal((await places.put(name, `key-${key}`, name)).kind, 'ok');
-      equal(await places.value(name, `key-${key}`), name);
+      equal((await deployment.put(name, `key-${key}`, name)).kind, 'ok');
+      equal(await deployment.value(name, `key-${key}`), name);
     }
   }
-  deepEqual([...places.crossings], [['east>west relay', 30]]);
+  deepEqual([...deployment.crossings], [['east>west relay', 30]]);
   // If all replicas in the local data center are down, the remote data center coordinates, but it
   // cannot provide a local quorum.
-  await places.cutOff(['n2', 'n3'], 'crash');
+  await deployment.cutOff(['n2', 'n3'], 'crash');
   const failures = new Set<string | undefined>();
-  for (let key = 0; key < 10; key++) failures.add(await places.value('n1', `key-${key}`));
+  for (let key = 0; key < 10; key++) failures.add(await deployment.value('n1', `key-${key}`));
   deepEqual([...failures], ['no-answer']);
-  equal(await places.value('n1', 'key-3', 'quorum'), 'no-answer');
-  equal(await places.value('n1', 'key-3', 2), 'n3');
-  await places.world.settle(places.cluster.closeAll());
+  equal(await deployment.value('n1', 'key-3', 'quorum'), 'no-answer');
+  equal(await deployment.value('n1', 'key-3', 2), 'n3');
+  await deployment.world.settle(deployment.cluster.closeAll());
 });
 
 /**
  * Ways in which the delegate can fail after it has received a write and before it forwards the
  * write.
  */
-const DELEGATE_FAULTS: Readonly<Record<string, (places: SimDataCenters, name: string) => void>> = {
+const DELEGATE_FAULTS: Readonly<
+  Record<string, (deployment: SimDataCenters, name: string) => void>
+> = {
   crashes: ({ cluster }, name) => cluster.crash(name),
   freezes: ({ world }, name) => world.node(name).pause(),
   'is cut off': ({ world }, name) => world.network.isolate(name),
@@ -91,31 +93,31 @@ for (const [what, how] of Object.entries(DELEGATE_FAULTS)) {
 
 test('a crashed delegate is bypassed when a fallback replaces it', async () => {
   const spare = { sites: { east: 3, west: 4 }, keyspace: { n: 6, copies: { east: 3, west: 3 } } };
-  const places = new SimDataCenters(1, { ...QUIET, ...spare });
-  await writeWithoutDelegate(places, ({ cluster }, name) => cluster.crash(name));
+  const deployment = new SimDataCenters(1, { ...QUIET, ...spare });
+  await writeWithoutDelegate(deployment, ({ cluster }, name) => cluster.crash(name));
 });
 
 async function writeWithoutDelegate(
-  places: SimDataCenters,
-  how: (places: SimDataCenters, name: string) => void,
+  deployment: SimDataCenters,
+  how: (deployment: SimDataCenters, name: string) => void,
 ) {
-  await places.start();
+  await deployment.start();
   let victim: string | undefined;
-  places.world.network.onFrame = (from, to, frame) => {
+  deployment.world.network.onFrame = (from, to, frame) => {
     if (victim !== undefined || !EAST.includes(from) || EAST.includes(to)) return;
-    if (!kindsIn(frame).includes('relay')) return;
+    if (!requestKindsOf(frame).includes('relay')) return;
     victim = to;
-    how(places, to);
+    how(deployment, to);
   };
-  const fromMs = places.world.nowMs;
-  const outcome = await places.put('n1', 'key', 'value', 'each-quorum');
+  const fromMs = deployment.world.nowMs;
+  const outcome = await deployment.put('n1', 'key', 'value', 'each-quorum');
   equal(outcome.kind, 'ok');
-  ok(places.world.nowMs - fromMs < 1_000, `it took ${places.world.nowMs - fromMs} ms`);
-  equal(places.node('n1').metrics().peers.relaysRepeated, 1);
-  places.world.network.onFrame = undefined;
-  places.world.network.healAll();
-  places.world.node(victim as string).resume();
-  await places.world.settle(places.cluster.closeAll());
+  ok(deployment.world.nowMs - fromMs < 1_000, `it took ${deployment.world.nowMs - fromMs} ms`);
+  equal(deployment.node('n1').metrics().peers.relaysRepeated, 1);
+  deployment.world.network.onFrame = undefined;
+  deployment.world.network.healAll();
+  deployment.world.node(victim as string).resume();
+  await deployment.world.settle(deployment.cluster.closeAll());
 }
 
 /**
@@ -131,62 +133,63 @@ const LOSSES: readonly (readonly [how: 'crash' | 'cut', what: string, DataCenter
 for (const [how, what, options] of LOSSES) {
   test(`a data center is lost (${what}): the other serves, and both converge`, async () => {
     for (const seed of seedsFrom(5, 1)) {
-      const places = new SimDataCenters(seed, options);
-      await places.start();
-      equal((await places.put('n1', 'before', 'b')).kind, 'ok');
-      await places.world.runFor(1_000);
-      await places.cutOff(WEST, how);
+      const deployment = new SimDataCenters(seed, options);
+      await deployment.start();
+      equal((await deployment.put('n1', 'before', 'b')).kind, 'ok');
+      await deployment.world.runFor(1_000);
+      await deployment.cutOff(WEST, how);
       const kept = new Map([['before', 'b']]);
       for (const name of EAST) {
         for (let key = 0; key < 8; key++) {
-          const written = await places.put(name, `${name}-${key}`, `value ${key}`);
+          const written = await deployment.put(name, `${name}-${key}`, `value ${key}`);
           equal(written.kind, 'ok');
           kept.set(`${name}-${key}`, `value ${key}`);
         }
-        const each = await places.put(name, 'before', 'never', 'each-quorum');
+        const each = await deployment.put(name, 'before', 'never', 'each-quorum');
         const refused = { kind: 'not-applied', needed: 2, got: 0, dataCenter: 'west' };
         deepEqual(each, refused);
-        equal((await places.put(name, 'before', 'never', 'all')).kind, 'not-applied');
-        equal(await places.value(name, 'before', 'each-quorum'), 'no-answer');
-        for (const [key, value] of kept) equal(await places.value(name, key), value);
+        equal((await deployment.put(name, 'before', 'never', 'all')).kind, 'not-applied');
+        equal(await deployment.value(name, 'before', 'each-quorum'), 'no-answer');
+        for (const [key, value] of kept) equal(await deployment.value(name, key), value);
       }
-      if (how === 'cut') equal((await places.put('n5', 'west', 'goes on as well')).kind, 'ok');
+      if (how === 'cut') equal((await deployment.put('n5', 'west', 'goes on as well')).kind, 'ok');
       if (how === 'cut') kept.set('west', 'goes on as well');
-      await places.bringBack(WEST, how);
-      await places.converge();
+      await deployment.bringBack(WEST, how);
+      await deployment.converge();
       for (const name of [...EAST, ...WEST]) {
-        for (const [key, value] of kept) equal(await places.value(name, key, 'one'), value);
+        for (const [key, value] of kept) equal(await deployment.value(name, key, 'one'), value);
       }
-      equal((await places.put('n4', 'after', 'a', 'each-quorum')).kind, 'ok');
-      await assertSameDisks(places);
+      equal((await deployment.put('n4', 'after', 'a', 'each-quorum')).kind, 'ok');
+      await assertSameDisks(deployment);
     }
   });
 }
 
 test('one of three data centers is lost: quorums of all replicas still work', async () => {
-  const places = new SimDataCenters(10, { sites: { east: 2, west: 2, north: 2 } });
-  await places.start();
-  equal((await places.put('n1', 'key', 'a', 'each-quorum')).kind, 'ok');
-  deepEqual([...places.crossings].sort(), [
+  const deployment = new SimDataCenters(10, { sites: { east: 2, west: 2, north: 2 } });
+  await deployment.start();
+  equal((await deployment.put('n1', 'key', 'a', 'each-quorum')).kind, 'ok');
+  deepEqual([...deployment.crossings].sort(), [
     ['east>north relay', 1],
     ['east>west relay', 1],
   ]);
-  const north = places.in('north');
-  await places.cutOff(north, 'cut');
-  const [first = '', ...others] = places.outside('north');
-  equal((await places.put(first, 'key', 'b', 'quorum')).kind, 'ok');
-  for (const name of others) equal(await places.value(name, 'key', 'quorum'), 'b');
-  equal((await places.put(first, 'key', 'c')).kind, 'ok');
-  const each = await places.put(first, 'key', 'never', 'each-quorum');
+  const north = deployment.in('north');
+  await deployment.cutOff(north, 'cut');
+  const [first = '', ...others] = deployment.outside('north');
+  equal((await deployment.put(first, 'key', 'b', 'quorum')).kind, 'ok');
+  for (const name of others) equal(await deployment.value(name, 'key', 'quorum'), 'b');
+  equal((await deployment.put(first, 'key', 'c')).kind, 'ok');
+  const each = await deployment.put(first, 'key', 'never', 'each-quorum');
   deepEqual(each, { kind: 'not-applied', needed: 2, got: 0, dataCenter: 'north' });
   // The isolated data center serves local requests but has not received the writes of the other
   // data centers.
-  equal(await places.value(north[0] as string, 'key'), 'a');
-  equal(await places.value(north[0] as string, 'key', 'quorum'), 'no-answer');
-  await places.bringBack(north, 'cut');
-  await places.converge();
-  for (const name of places.cluster.names) equal(await places.value(name, 'key', 'one'), 'c');
-  await assertSameDisks(places);
+  equal(await deployment.value(north[0] as string, 'key'), 'a');
+  equal(await deployment.value(north[0] as string, 'key', 'quorum'), 'no-answer');
+  await deployment.bringBack(north, 'cut');
+  await deployment.converge();
+  for (const name of deployment.cluster.names)
+    equal(await deployment.value(name, 'key', 'one'), 'c');
+  await assertSameDisks(deployment);
 });
 
 /** Checks that all disks are equal: here every node is a replica of every key. */
@@ -205,17 +208,17 @@ async function assertSameDisks({ world, cluster }: SimDataCenters): Promise<void
 }
 
 test('an impossible consistency level is rejected with a suggested fix', async () => {
-  const places = new SimDataCenters(7, { ...QUIET, keyspace: { n: 3, copies: { east: 3 } } });
-  await places.start();
+  const deployment = new SimDataCenters(7, { ...QUIET, keyspace: { n: 3, copies: { east: 3 } } });
+  await deployment.start();
   const expectedMessage = /"west" has no replicas of keyspace "default"/;
   const refusal = (error: unknown) =>
     hasCode(error, 'LEVEL_IMPOSSIBLE') && expectedMessage.test(error.message);
-  throws(() => places.node('n4').get({ keyspace: LATEST, key: Buffer.from('k') }), refusal);
+  throws(() => deployment.node('n4').get({ keyspace: LATEST, key: Buffer.from('k') }), refusal);
   // The consistency level of a forwarded request is checked by the node that the client contacted.
-  equal((await places.put('n5', 'k', 'v', 'each-quorum')).kind, 'ok');
-  equal(await places.value('n4', 'k', 'quorum'), 'v');
-  equal(await places.value('n1', 'k'), 'v');
-  await places.world.settle(places.cluster.closeAll());
+  equal((await deployment.put('n5', 'k', 'v', 'each-quorum')).kind, 'ok');
+  equal(await deployment.value('n4', 'k', 'quorum'), 'v');
+  equal(await deployment.value('n1', 'k'), 'v');
+  await deployment.world.settle(deployment.cluster.closeAll());
   const anywhere = { ...DEFAULT_KEYSPACE, w: 'local-quorum' } as const;
   const dataCenters = ['east', 'east', 'west'];
   throws(
@@ -227,20 +230,20 @@ test('an impossible consistency level is rejected with a suggested fix', async (
 });
 
 test('one data center of a new cluster serves before the other one starts', async () => {
-  const places = new SimDataCenters(8);
-  await places.world.settle(Promise.all(EAST.map((name) => places.cluster.start(name))));
-  const isTogether = (name: string) => places.node(name).metrics().membersAlive === EAST.length;
-  await places.world.runUntil(() => EAST.every(isTogether));
-  equal(await places.value('n1', 'key'), undefined);
-  equal((await places.put('n2', 'key', 'value')).kind, 'ok');
-  for (const name of EAST) equal(await places.value(name, 'key'), 'value');
+  const deployment = new SimDataCenters(8);
+  await deployment.world.settle(Promise.all(EAST.map((name) => deployment.cluster.start(name))));
+  const isTogether = (name: string) => deployment.node(name).metrics().membersAlive === EAST.length;
+  await deployment.world.runUntil(() => EAST.every(isTogether));
+  equal(await deployment.value('n1', 'key'), undefined);
+  equal((await deployment.put('n2', 'key', 'value')).kind, 'ok');
+  for (const name of EAST) equal(await deployment.value(name, 'key'), 'value');
   const page = { keyspace: LATEST, from: { slot: 0 as Slot, hash: 0 }, count: 100 };
-  equal((await places.world.settle(places.node('n3').listKeys(page))).kind, 'page');
-  await places.world.settle(Promise.all(WEST.map((name) => places.cluster.start(name))));
-  await places.waitForMembership();
-  await places.converge();
-  equal(await places.value('n5', 'key', 'one'), 'value');
-  await places.world.settle(places.cluster.closeAll());
+  equal((await deployment.world.settle(deployment.node('n3').listKeys(page))).kind, 'page');
+  await deployment.world.settle(Promise.all(WEST.map((name) => deployment.cluster.start(name))));
+  await deployment.waitForMembership();
+  await deployment.converge();
+  equal(await deployment.value('n5', 'key', 'one'), 'value');
+  await deployment.world.settle(deployment.cluster.closeAll());
 });
 
 test('scale-down keeps a node that its data center needs for its replica count', async () => {

@@ -12,7 +12,7 @@ import { SimWorld } from '../world/sim-host.ts';
 
 const PLAIN = { ...DEFAULT_KEYSPACE, number: 9 as KeyspaceNumber, name: '9' };
 const KEYS = Array.from({ length: 20 }, (_, i) => Buffer.from(`key-${i}`));
-/** Limits that allow no hints. */
+/** Hint limits under which no hints are stored. */
 const NO_HINTS = { bytesMax: 0, windowMs: 0 };
 
 class Scenario {

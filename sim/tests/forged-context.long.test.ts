@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hasCode } from '../../src/base/errors.ts';
 import { actorOf, incarnationOf, nodeNumberOf } from '../../src/causality/dot.ts';
-import { CUT, type VersionVector } from '../../src/causality/version-vector.ts';
+import { CUT_ACTOR, type VersionVector } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
 import { SIBLINGS, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -24,7 +24,7 @@ const FORGERIES: readonly (readonly [what: string, forge: (v: VersionVector) => 
       'all incarnations up to later ones',
       (v) => v.map(({ actor, counter }) => ({ actor: later(actor), counter, isClosed: true })),
     ],
-    ['a large truncation', (v) => [{ actor: CUT, counter: 1_000_000 }, ...v]],
+    ['a large truncation', (v) => [{ actor: CUT_ACTOR, counter: 1_000_000 }, ...v]],
     ['nonexistent nodes', () => [{ actor: actorOf(77, 7), counter: 7 }]],
   ];
 

@@ -9,11 +9,15 @@ import { fromMillis } from '../../src/causality/hybrid-clock.ts';
 import type { VersionVector } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
-import { begunItem, encodeIntent, intentKeyOf } from '../../src/replication/leader/intent.ts';
+import {
+  createStartedMarker,
+  encodeIntent,
+  intentKeyOf,
+} from '../../src/replication/leader/intent.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { SimCluster } from '../cluster/cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
-import { type DiskPace, SSD } from '../world/sim-directory.ts';
+import { type DiskLatencies, SSD } from '../world/sim-directory.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = ['{slot}a', '{slot}b'].map((key) => Buffer.from(key));
@@ -98,7 +102,7 @@ async function runInterruptedTransaction(
     world,
     write,
   } = await openCluster(keyspace, isPurged ? 50 : undefined);
-  const setPace = (names: readonly string[], pace: DiskPace) => {
+  const setPace = (names: readonly string[], pace: DiskLatencies) => {
     for (const name of names) world.node(name).directory.setPace(pace);
   };
   let leader = '';
@@ -276,7 +280,7 @@ for (const hasBegun of [true, false]) {
     const items = KEYS.map((key, keyIndex) => ({ key, context: contexts[keyIndex] ?? [], change }));
     const value = encodeIntent({
       time: fromMillis(world.node('n1').quartz.wallMs()),
-      items: hasBegun ? [...items, begunItem(SLOT)] : items,
+      items: hasBegun ? [...items, createStartedMarker(SLOT)] : items,
     });
     const intent = { kind: 'put', value, expiresAt: 1 } as const;
     const keyspace = DEFAULT_KEYSPACE.number;

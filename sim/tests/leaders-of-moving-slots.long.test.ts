@@ -36,7 +36,7 @@ async function startGrowingCluster(size = 3) {
   return { world, cluster };
 }
 
-/** Whether the newcomer must get the writes of the key. */
+/** Whether the joining node must receive the writes of the key. */
 function isForNewcomer({ topology }: Node, key: string): boolean {
   const holders = topology.holders(topology.keyspace(LINEAR.number), slotOf(Buffer.from(key)));
   return holders.some((member) => topology.members[member]?.name === NEWCOMER);

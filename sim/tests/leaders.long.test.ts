@@ -185,7 +185,7 @@ test('a key that a rejected write saw as expired stays so under the next leader'
 });
 
 test('a transaction that reads did not observe is not applied later', async () => {
-  // Purging would remove the intent.
+  // Delay purging, because a purge would remove the transaction's intent record.
   const setting = await started({ purgePauseMs: 60_000 });
   const { cluster, node, world } = setting;
   const { network } = world;

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import type { Slot } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, PRESETS } from '../../src/protocol/keyspace.ts';
-import { changed } from '../../src/topology/steps.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import { type ClusterMember, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -49,7 +49,7 @@ test('a node that was paused does not count keys by an outdated topology', async
   await world.settle(Promise.all(puts));
   const leave = async (name: string) => {
     const to = { membership: 'leaving' } as const;
-    await world.settle(cluster.change((known) => changed(known, cluster.idOf(name), to)));
+    await world.settle(cluster.change((known) => withChangedMember(known, cluster.idOf(name), to)));
     const isGone = ({ name: each, membership }: ClusterMember) => {
       return each === name && membership === 'gone';
     };

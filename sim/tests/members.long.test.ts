@@ -6,7 +6,7 @@ import type { Address } from '../../src/base/ids.ts';
 import { MoveProgress } from '../../src/node/control/move-progress.ts';
 import type { Node } from '../../src/node/node.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { changed, withNextEpoch } from '../../src/topology/steps.ts';
+import { withChangedMember, withNextEpoch } from '../../src/topology/steps.ts';
 import type { Addresses } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -84,7 +84,7 @@ class Scenario {
     const change = { membership: 'leaving' } as const;
     const asked = this.cluster.running().at(-1) as Node;
     const id = this.cluster.idOf(name);
-    const outcome = asked.changeTopology((topology) => changed(topology, id, change));
+    const outcome = asked.changeTopology((topology) => withChangedMember(topology, id, change));
     assert.equal((await this.world.settle(outcome, 60_000)).kind, 'decided');
   }
 

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { covers } from '../../src/causality/version-vector.ts';
 import type { Node } from '../../src/node/node.ts';
-import { changed } from '../../src/topology/steps.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import { ARRIVED, FILLING, RESTING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -73,7 +73,9 @@ test('a flush also covers the writes of a member that has left', async () => {
   assert.ok(written.kind === 'ok' && cluster.writerOf(written.dot) === writer);
   const other = cluster.running().find((node) => node !== cluster.node(writer)) as Node;
   const leaving = { membership: 'leaving' } as const;
-  const asked = other.changeTopology((each) => changed(each, cluster.idOf(writer), leaving));
+  const asked = other.changeTopology((each) =>
+    withChangedMember(each, cluster.idOf(writer), leaving),
+  );
   assert.equal((await world.settle(asked)).kind, 'decided');
   const isGone = () => {
     return other.topology.members.some(({ name, membership }) => {

@@ -49,12 +49,12 @@ for (const each of CASES) {
   const where = number === SIBLINGS ? ' in siblings' : keyspaces ? ' with R = 1' : '';
   const name = `${steps.join(', then ')}${where}`;
   test(`${name}: a clock ${aheadMs} ms ahead, a link of ${delayMs} ms`, async () => {
-    assert.deepEqual(await wrongPairs(each), []);
+    assert.deepEqual(await findMisorderedPairs(each), []);
   });
 }
 
 /** Runs pairs of writes and returns the reads that did not reflect the second write. */
-async function wrongPairs({ aheadMs, delayMs, steps, keyspaces, number = LATEST }: Case) {
+async function findMisorderedPairs({ aheadMs, delayMs, steps, keyspaces, number = LATEST }: Case) {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, 3, { keyspaces });
   world.node('n1').quartz.setSkew(aheadMs);

@@ -1,4 +1,4 @@
-// Writes that must not inherit the origin (causality/origin.ts) of their coordinator's copy.
+// Tests writes that must not inherit the origin (causality/origin.ts) of their coordinator's copy.
 
 import { equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -148,7 +148,7 @@ test('a constantly written slot is purged and compared without a scan', async ()
   );
   await scenario.write('n1', keysOf('{k}', 10), DELETE);
   await scenario.untilAll(({ purging }) => purging.erased === 10);
-  // Anti-entropy has compared the slot twice by then.
+  // Wait until anti-entropy has compared the slot twice.
   await scenario.world.runFor(1_200);
   isWriting = false;
   await scenario.world.settle(Promise.all(writers));
@@ -218,7 +218,7 @@ test('a write in flight at the end of a round does not make the next round scan'
 });
 
 test('sweeps find dead keys that overflowed the index or were lost in a restart', async () => {
-  // The index gets a sixteenth of the memory.
+  // The index gets a sixteenth of the configured memory.
   const scenario = await Scenario.begin({
     ...NO_ANTI_ENTROPY,
     storage: { memoryBytes: 16 * 1024 },

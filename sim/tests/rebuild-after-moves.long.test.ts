@@ -17,7 +17,7 @@ const STRICT = { ...DEFAULT_KEYSPACE, isSloppy: false };
 const FIRST = ['n1', 'n2', 'n3'];
 const JOINING = ['n4', 'n5', 'n6'];
 /** A string that occurs in exactly those frames that carry a topology with member n6. */
-const IN_TOPOLOGIES = 'n6:9000';
+const TOPOLOGY_FRAME_MARKER = 'n6:9000';
 
 /**
  * Grows a cluster from three to six nodes, and picks a key of which only the first primary is an
@@ -32,7 +32,7 @@ async function startGrownCluster({ number }: Keyspace) {
       return {
         address: endpoint.address,
         send: (to, frame, lane) => {
-          if (told.isUntold && Buffer.from(frame).includes(IN_TOPOLOGIES)) return;
+          if (told.isUntold && Buffer.from(frame).includes(TOPOLOGY_FRAME_MARKER)) return;
           endpoint.send(to, frame, lane);
         },
         reconnect: (...which) => endpoint.reconnect(...which),
@@ -86,7 +86,7 @@ interface LossOptions {
  * down. Returns the read results from the two running primaries, and then from all three after
  * recovery.
  */
-async function afterLoss({ keyspace, isUntoldMs = 0 }: LossOptions): Promise<string[][]> {
+async function readAfterDiskLoss({ keyspace, isUntoldMs = 0 }: LossOptions): Promise<string[][]> {
   const { cluster, late, lost, other, read, told, world, write } =
     await startGrownCluster(keyspace);
   world.network.isolate(late);
@@ -117,12 +117,12 @@ const EXPECTED = [
 
 for (const keyspace of [STRICT, LINEAR]) {
   test(`no quorum loses a write that was on a lost disk: ${keyspace.name}`, async () => {
-    deepEqual(await afterLoss({ keyspace }), EXPECTED);
+    deepEqual(await readAfterDiskLoss({ keyspace }), EXPECTED);
   });
 }
 
 test('no write is lost if the wiped node learns the current topology late', async () => {
-  deepEqual(await afterLoss({ keyspace: STRICT, isUntoldMs: 8_000 }), EXPECTED);
+  deepEqual(await readAfterDiskLoss({ keyspace: STRICT, isUntoldMs: 8_000 }), EXPECTED);
 });
 
 test('reads find the key while a wiped node is restarting', async () => {

@@ -86,7 +86,7 @@ async function readPlain(scenario: Scenario, name: string): Promise<string> {
  * Writes `before` to all nodes and `new` only to n1 and n2. Then wipes the disk of n2 while n1 is
  * unreachable.
  */
-async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promise<Scenario> {
+async function setUpDiskLoss(before: string | undefined, saboteur?: Saboteur): Promise<Scenario> {
   const scenario = await new Scenario(saboteur).begin();
   if (before !== undefined) assert.equal(await scenario.put('n3', before, { w: 3 }), 'ok');
   await scenario.connectOnly('n1', 'n2');
@@ -99,7 +99,7 @@ async function afterLoss(before: string | undefined, saboteur?: Saboteur): Promi
 for (const before of [undefined, 'old']) {
   const stale = before ?? 'missing';
   test(`no quorum returns ${stale} after a disk with an acknowledged write is lost`, async () => {
-    const scenario = await afterLoss(before);
+    const scenario = await setUpDiskLoss(before);
     for (const name of ['n2', 'n3']) assert.equal(await scenario.read(name, 2), 'no-answer');
     assert.equal(await readPlain(scenario, 'n3'), 'no-answer');
     assert.equal(
@@ -112,13 +112,13 @@ for (const before of [undefined, 'old']) {
     await scenario.connectOnly('n2', 'n3');
     for (const name of ['n2', 'n3']) assert.equal(await scenario.read(name, 2), 'new');
     // Canary: a node that hides that it is being rebuilt causes a stale read.
-    const broken = await afterLoss(before, hidingRebuild);
+    const broken = await setUpDiskLoss(before, hidingRebuild);
     assert.equal(await broken.read('n3', 2), stale);
   });
 }
 
 test('conditional writes are rejected without a read quorum; blind writes work', async () => {
-  const scenario = await afterLoss(undefined);
+  const scenario = await setUpDiskLoss(undefined);
   assert.equal(await scenario.put('n3', 'first', { condition: 'absent' }), 'not-applied');
   assert.equal(await scenario.put('n2', 'newer', { w: 2 }), 'ok');
   scenario.world.network.healAll();
@@ -178,7 +178,7 @@ test('a node that was killed or restarted needs no rebuild', async () => {
 });
 
 test('a rebuild resumes after a crash', async () => {
-  const scenario = await afterLoss(undefined);
+  const scenario = await setUpDiskLoss(undefined);
   scenario.cluster.crash('n2');
   await scenario.start('n2');
   assert.equal(await scenario.read('n3', 2), 'no-answer');

@@ -1,4 +1,4 @@
-// Directed schedules for bugs that random seeds reach too rarely. Each has its mutant in
+// Directed schedules for bugs that random seeds reach too rarely. Each bug has a mutant in
 // mutants/regression-mutants.ts.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
@@ -28,7 +28,8 @@ test('a transaction whose leader loses its disk after the intent is indeterminat
   ok(first.kind === 'ok');
   const leader = cluster.nameOf(first.receipt.nodes[0] as NodeId);
   await world.runFor(100);
-  // The leader's own copy of the intent fails, while the other replicas store theirs.
+  // The leader fails to store its local copy of the intent, while the other replicas store their
+  // copies.
   world.node(leader).directory.failNextSync();
   equal((await world.settle(transact(leader, 'new'))).kind, 'indeterminate');
 });

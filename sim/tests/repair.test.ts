@@ -68,7 +68,7 @@ test('a repair makes replicas equal, and reports what it did', async () => {
   assert.equal(await scenario.found(), 0);
   const sinceMs = scenario.node('n3').wallMs();
   const { slotsTotal, slotsDone, keys, bytes, missed, leftMs } = await scenario.runRepair({});
-  // Two keyspaces, compared with two other nodes.
+  // The total covers the slots of two keyspaces, each compared with two other nodes.
   assert.deepEqual([slotsTotal, slotsDone], [4 * 16_384, 4 * 16_384]);
   assert.deepEqual([keys, missed, leftMs], [KEYS.length, [], undefined]);
   assert.ok(bytes > KEYS.length);

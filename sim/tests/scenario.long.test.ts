@@ -1,6 +1,7 @@
-// Tests the tests: each past bug of the product must still fail its regression test, and the
-// oracles must catch the mutants that are cheap to detect. This file also runs whole clusters under
-// faults on more seeds than scenario.test.ts. The release suite runs all mutants and canaries.
+// Checks the test suite itself: each past bug of the product must still fail its regression test,
+// and the oracles must catch the mutants that are cheap to detect. This file also runs whole
+// clusters under faults on more seeds than scenario.test.ts. The release suite runs all mutants and
+// canaries.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';

@@ -8,7 +8,7 @@ import type { KeyspaceNumber, Slot } from '../../src/base/ids.ts';
 import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { changed, withCancelledMigration } from '../../src/topology/steps.ts';
+import { withCancelledMigration, withChangedMember } from '../../src/topology/steps.ts';
 import { type AgreedTopology, ARRIVED, FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -69,7 +69,7 @@ test('SET NX succeeds once if it reaches the primary that will lead next', async
   const { world, cluster, first } = await started(3, 4);
   const leaving = cluster.names.findLast((name) => name !== first) as string;
   const leave = (known: AgreedTopology) => {
-    return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
+    return withChangedMember(known, cluster.idOf(leaving), { membership: 'leaving' });
   };
   await world.settle(cluster.change(leave));
   const [controller, leader] = [first, leaving].map((name) => cluster.node(name)) as [Node, Node];
@@ -182,7 +182,7 @@ test("no request fails if a node learns late that a slot's leader is back", asyn
     const node = cluster.node(first) as Node;
     const [killed, leaving] = cluster.names.filter((name) => name !== first) as [string, string];
     const leave = (known: AgreedTopology) => {
-      return changed(known, cluster.idOf(leaving), { membership: 'leaving' });
+      return withChangedMember(known, cluster.idOf(leaving), { membership: 'leaving' });
     };
     await world.settle(cluster.change(leave));
     await world.runUntil(() => KEYS.some((key) => stageAt(node, key) === stage), 60_000);

@@ -224,7 +224,7 @@ test('no value comes back if the leader of a purge round crashes at any moment',
     const scenario = await new Scenario().begin();
     await scenario.put('n1', 'v');
     await scenario.delete('n1');
-    // The first purge round begins some 200 ms after the delete.
+    // The first purge round begins about 200 ms after the delete.
     await scenario.world.runFor(195 + diesAfterMs);
     const victim = scenario.cluster.names[diesAfterMs % 3] as string;
     scenario.cluster.crash(victim);

@@ -17,8 +17,8 @@ import type { SimRandom } from '../world/sim-random.ts';
 
 const ACCOUNTS = Array.from({ length: 6 }, (_, n) => Buffer.from(`{bank}${n}`));
 const CLIENTS = 5;
-const OPENING = 100;
-const SUM = OPENING * ACCOUNTS.length;
+const OPENING_BALANCE = 100;
+const SUM = OPENING_BALANCE * ACCOUNTS.length;
 const RESPONSE_MS_MAX = 3_000;
 const FAULTS_MS = 9_000;
 
@@ -57,7 +57,7 @@ class Bank {
     await world.runUntil(() => cluster.isRebuilt());
     await world.runFor(1_000);
     const [first] = cluster.running() as [Node];
-    const items = ACCOUNTS.map((key) => ({ key, context: [], change: put(OPENING) }));
+    const items = ACCOUNTS.map((key) => ({ key, context: [], change: put(OPENING_BALANCE) }));
     const opened = await world.settle(first.transact({ keyspace: this.#keyspace, items }, false));
     assert.equal(opened.kind, 'ok');
   }
@@ -70,19 +70,21 @@ class Bank {
       const value = read.kind === 'found' ? Number(read.values[0]?.value) : 0;
       return { key, context: read.context, amount: value };
     });
-    const found = await this.#inTime(Promise.all(reads));
+    const found = await this.#withTimeout(Promise.all(reads));
     const all = found?.filter((each) => each !== undefined);
     return all?.length === keys.length ? all : undefined;
   }
 
   async transact(node: Node, items: readonly TransactionItem[]): Promise<WriteOutcome['kind']> {
-    const outcome = await this.#inTime(node.transact({ keyspace: this.#keyspace, items }, false));
+    const outcome = await this.#withTimeout(
+      node.transact({ keyspace: this.#keyspace, items }, false),
+    );
     const kind = outcome?.kind ?? 'indeterminate';
     this.outcomes[kind] = (this.outcomes[kind] ?? 0) + 1;
     return kind;
   }
 
-  #inTime<T>(promise: Promise<T>): Promise<T | undefined> {
+  #withTimeout<T>(promise: Promise<T>): Promise<T | undefined> {
     const response = promise.catch((error: unknown) => {
       // A full disk also prevents memtable flushes, until the node rejects all writes as
       // overloaded.
@@ -95,7 +97,7 @@ class Bank {
   async moveMoney(client: number): Promise<void> {
     while (this.isOpen) {
       await this.world.sleep(this.random.between(20, 150));
-      const node = this.#someNode();
+      const node = this.#pickNode();
       if (node === undefined) continue;
       const [from, to] = this.random.shuffle(ACCOUNTS) as [Buffer, Buffer];
       const found = await this.read(node, [from, to, countOf(client)]);
@@ -115,7 +117,7 @@ class Bank {
   async audit(): Promise<void> {
     while (this.isOpen) {
       await this.world.sleep(100);
-      const node = this.#someNode();
+      const node = this.#pickNode();
       const found = node && (await this.read(node, ACCOUNTS));
       if (found === undefined) continue;
       const items = found.map(({ key, context }) => ({ key, context, change: undefined }));
@@ -125,7 +127,7 @@ class Bank {
     }
   }
 
-  #someNode(): Node | undefined {
+  #pickNode(): Node | undefined {
     const nodes = this.cluster.running();
     return nodes.length === 0 ? undefined : this.random.pick(nodes);
   }

@@ -5,7 +5,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { changed } from '../../src/topology/steps.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -63,7 +63,7 @@ test('transactions continue after an indeterminate transaction', async () => {
 test('transactions complete while the cluster shrinks to one node', async () => {
   const { world, cluster } = await started(2);
   const change = { membership: 'leaving' } as const;
-  const leave = (known: AgreedTopology) => changed(known, cluster.idOf('n2'), change);
+  const leave = (known: AgreedTopology) => withChangedMember(known, cluster.idOf('n2'), change);
   await world.settle(cluster.change(leave));
   const isMoving = () => cluster.topology.placement.moving !== undefined;
   await world.runUntil(isMoving, 60_000);

@@ -82,8 +82,8 @@ export class CounterClients {
   }
 
   /**
-   * Checks the sums and returns a finding for each wrong sum. Call it only when all nodes are
-   * healthy.
+   * Checks the counter sums and returns a finding for each wrong sum. Must be called only when all
+   * nodes are healthy.
    */
   async checkSums(): Promise<string[]> {
     const findings: string[] = [];

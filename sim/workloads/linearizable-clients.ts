@@ -25,8 +25,8 @@ const OPERATIONS_MAX = 22;
 const RESPONSE_MS_MAX = 3_000;
 const KEYS_AT_ONCE = 4;
 /**
- * Number of slots that hold every second key. A slot's leader outlives the use of a single key, so
- * a replaced leader still receives requests for new keys.
+ * Number of slots that are shared by half of the keys. A slot's leader outlives the use of a single
+ * key, so a replaced leader still receives requests for new keys.
  */
 const SHARED_SLOTS = 3;
 /** Longest pause between two requests of a client. */
@@ -76,10 +76,11 @@ export class LinearClients {
    * Sends `requests` requests to the named nodes. Resolves with the number of requests that did not
    * succeed.
    */
-  async unserved(requests: number, names: readonly string[]): Promise<number> {
-    let unserved = 0;
-    for (let i = 0; i < requests; i++) if (!(await this.#sendToAny(names))) unserved += 1;
-    return unserved;
+  async countFailedRequests(requests: number, names: readonly string[]): Promise<number> {
+    let countFailedRequests = 0;
+    for (let i = 0; i < requests; i++)
+      if (!(await this.#sendToAny(names))) countFailedRequests += 1;
+    return countFailedRequests;
   }
 
   async #sendToAny(names: readonly string[]): Promise<boolean> {

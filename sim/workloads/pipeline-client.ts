@@ -1,8 +1,9 @@
-// A client that sends pipelines: some reads and writes at once, without waiting for their answers,
-// to one node, as plain requests (replication/batch/fast-path.ts). It does what the Redis server
-// does for a connection (server/resp/connection/plain-commands.ts): a request that is not taken, a
-// put of a key that is being read, and a request that would overlap a delete of its key wait until
-// all earlier answers are final, and go the usual way.
+// A client that sends pipelines: several reads and writes at once to one node, as fast-path
+// requests (replication/batch/fast-path.ts), without waiting for their responses. The client
+// imitates a connection of the Redis server (server/resp/connection/plain-commands.ts). A request
+// that the fast path does not accept, a put of a key that is being read, and a request that would
+// overlap a delete of its key wait until all earlier responses are final, and are then sent
+// unbatched.
 //
 // The client's puts have no context and replace everything that the coordinator knows. They
 // therefore use separate keys in the siblings keyspace, where the other clients send explicit
@@ -10,8 +11,8 @@
 //
 // Pipelined requests must satisfy one invariant in addition to those for all requests:
 //
-//   O13  out of order: a read sees the last put before it in the pipeline, or what replaced that.
-//        It never sees an earlier put, or one that comes after the read.
+// Oracle O13 (out of order): a read sees the last put that precedes it in the pipeline, or a write
+// that replaced that put. The read never sees an earlier put, or a put that follows the read.
 
 import type { KeyspaceNumber } from '../../src/base/ids.ts';
 import type { MaybePromise } from '../../src/base/maybe-promise.ts';

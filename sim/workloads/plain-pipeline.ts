@@ -54,7 +54,7 @@ export class PlainPipeline implements PreparedReplies {
   #pendingCount = 0;
   #resolve: (() => void) | undefined;
 
-  /** `onFinal` is called as soon as a response is final, with the response's index in `answers`. */
+  /** `onFinal` is called as soon as a response is final, with the response's index in `replies`. */
   constructor(node: Node, onFinal?: (index: number, response: PlainResponse) => void) {
     this.#node = node;
     this.#onFinal = onFinal;
@@ -80,7 +80,7 @@ export class PlainPipeline implements PreparedReplies {
     return this.#node.plain.delete(keyspace, this.#key, this);
   }
 
-  /** Resolves when every answer is final. */
+  /** Resolves when every response of the pipeline is final. */
   done(): Promise<void> {
     if (this.#pendingCount === 0) return Promise.resolve();
     return new Promise((resolve) => {

@@ -30,7 +30,7 @@ export class TransactionClients {
   readonly #history: History;
   readonly #keyspace: KeyspaceNumber;
   readonly #random: SimRandom;
-  /** The append transactions. The index of each is the number that it appends. */
+  /** The append transactions. The index of each transaction is the number that it appends. */
   readonly #appends: WriteRecord[] = [];
   /** The list values that acknowledged transactions have read. */
   readonly #seen = new Set<string>();

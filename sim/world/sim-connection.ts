@@ -52,7 +52,7 @@ export class SimConnection {
   }
 
   /** Calls `deliver` now or after the retransmission, or never if the connection is given up. */
-  carry(nowMs: number, deliver: () => void): void {
+  transmit(nowMs: number, deliver: () => void): void {
     if (this.#waiting !== undefined) {
       this.#waiting.push(deliver);
       return;
@@ -62,7 +62,7 @@ export class SimConnection {
   }
 
   /** Queues a frame that was in flight during a cut for delivery after the retransmission. */
-  carryAgain(deliver: () => void): void {
+  retransmit(deliver: () => void): void {
     if (this.isStalled) this.#inFlightAtCut.push(deliver);
   }
 

@@ -18,7 +18,7 @@ export type NameChange =
  * Mean latencies of disk operations in milliseconds. The actual latencies are exponentially
  * distributed.
  */
-export interface DiskPace {
+export interface DiskLatencies {
   readonly readMs: number;
   /** Fraction of reads that are served from memory without waiting. */
   readonly memoryShare: number;
@@ -27,7 +27,7 @@ export interface DiskPace {
 }
 
 /** The latencies of a local SSD. */
-export const SSD: DiskPace = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.02, syncMs: 0.3 };
+export const SSD: DiskLatencies = { readMs: 0.1, memoryShare: 0.5, appendMs: 0.02, syncMs: 0.3 };
 
 /** The default disk capacity, which exceeds what any simulated run writes. */
 const DEFAULT_CAPACITY_BYTES = 1024 ** 4;
@@ -53,11 +53,11 @@ export class SimDirectory {
     this.#random = random;
   }
 
-  get pace(): DiskPace {
+  get pace(): DiskLatencies {
     return this.#pace;
   }
 
-  setPace(pace: Partial<DiskPace>): void {
+  setPace(pace: Partial<DiskLatencies>): void {
     this.#pace = { ...this.#pace, ...pace };
   }
 
@@ -128,14 +128,14 @@ export class SimDirectory {
   }
 
   /**
-   * The next sync of the file fails once, and the bytes that it should have made durable are lost
-   * at the next crash.
+   * Makes the next sync of the file fail once. The bytes that the sync should have made durable are
+   * lost at the next crash.
    */
   failNextSync(name = ANY_FILE): void {
     this.#failingSyncs.add(name);
   }
 
-  /** The next read of the file fails once. */
+  /** Makes the next read of the file fail once. */
   failNextRead(name = ANY_FILE): void {
     this.#failingReads.add(name);
   }
@@ -152,8 +152,8 @@ export class SimDirectory {
   }
 
   /**
-   * Consumes a pending directory sync fault and returns whether there was one. After a failed sync,
-   * the name changes may or may not survive a crash.
+   * Consumes a pending directory sync fault and returns whether a fault was pending. After a failed
+   * sync, the name changes may or may not survive a crash.
    */
   takeDirectoryFault(): boolean {
     return this.#failingSyncs.delete(THE_DIRECTORY);
@@ -163,7 +163,7 @@ export class SimDirectory {
     return this.#failingReads.delete(name) || this.#failingReads.delete(ANY_FILE);
   }
 
-  drawIsInMemory(): boolean {
+  randomIsInMemory(): boolean {
     return this.#random.chance(this.#pace.memoryShare);
   }
 
@@ -212,12 +212,12 @@ export class SimDirectory {
   }
 
   /** Returns a random operation latency with the given mean. */
-  drawMs(meanMs: number): number {
+  randomLatencyMs(meanMs: number): number {
     return this.#random.exponential(meanMs);
   }
 
   /** Returns a random number of bytes that an append still writes when the disk is full. */
-  drawShortWrite(): number {
+  randomShortWriteBytes(): number {
     const free = this.freeBytes();
     return free === 0 ? 0 : this.#random.between(0, free);
   }

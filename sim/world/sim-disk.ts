@@ -59,7 +59,7 @@ export class SimDisk implements Disk {
 
   syncDirectory(): Promise<void> {
     const changes = this.#directory.changes();
-    const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
+    const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
     return this.#process.perform(delayMs, 'synced its directory', () => {
       if (this.#directory.takeDirectoryFault()) throw failure(THE_DIRECTORY, 'EIO');
       this.#directory.makeDurable(changes);
@@ -95,7 +95,7 @@ export class SimDisk implements Disk {
   }
 
   #perform<T>(label: string, act: () => T): Promise<T> {
-    const delayMs = this.#directory.drawMs(this.#directory.pace.appendMs);
+    const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.appendMs);
     return this.#process.perform(delayMs, label, act);
   }
 }
@@ -128,7 +128,7 @@ class SimDiskFile implements DiskFile {
     const append = this.#file.beginAppend(bytes);
     return this.#performInOrder(`appended ${bytes.length} to ${this.name}`, () => {
       if (bytes.length <= this.#directory.freeBytes()) return this.#file.finishAppend(append);
-      this.#file.finishAppend(append, this.#directory.drawShortWrite());
+      this.#file.finishAppend(append, this.#directory.randomShortWriteBytes());
       throw failure(this.name, 'ENOSPC');
     });
   }
@@ -144,11 +144,11 @@ class SimDiskFile implements DiskFile {
   writeThrough(bytes: Buffer, offset: number): Promise<void> {
     if (!this.#process.isAlive) return this.#never();
     const write = this.#file.beginWrite(offset, bytes);
-    const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
+    const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `wrote ${bytes.length} through to ${this.name}`, () => {
       const growth = Math.max(0, offset + bytes.length - this.#file.length);
       if (growth > this.#directory.freeBytes()) {
-        const short = this.#directory.drawShortWrite();
+        const short = this.#directory.randomShortWriteBytes();
         this.#file.finishWrite(write, bytes.length - growth + short);
         throw failure(this.name, 'ENOSPC');
       }
@@ -159,7 +159,7 @@ class SimDiskFile implements DiskFile {
   }
 
   read(offset: number, length: number): Promise<Buffer> {
-    const delayMs = this.#directory.drawMs(this.#directory.pace.readMs);
+    const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.readMs);
     return this.#perform(delayMs, `read ${length} of ${this.name} at ${offset}`, () => {
       if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
       return this.#file.read(offset, length);
@@ -167,7 +167,7 @@ class SimDiskFile implements DiskFile {
   }
 
   readNow(into: Buffer, offset: number): number | undefined {
-    if (!this.#process.isAlive || !this.#directory.drawIsInMemory()) return undefined;
+    if (!this.#process.isAlive || !this.#directory.randomIsInMemory()) return undefined;
     if (this.#isClosed) throw failure(this.name, 'EBADF');
     if (this.#directory.takeReadFault(this.name)) throw failure(this.name, 'EIO');
     return this.#file.read(offset, into.length).copy(into);
@@ -175,7 +175,7 @@ class SimDiskFile implements DiskFile {
 
   sync(): Promise<void> {
     const covered = this.#file.completedChanges();
-    const delayMs = this.#directory.drawMs(this.#directory.pace.syncMs);
+    const delayMs = this.#directory.randomLatencyMs(this.#directory.pace.syncMs);
     return this.#perform(delayMs, `synced ${this.name}`, () => {
       if (!this.#directory.takeSyncFault(this.name)) return this.#file.makeDurable(covered);
       this.#file.failSync(covered);
@@ -191,7 +191,7 @@ class SimDiskFile implements DiskFile {
 
   #performInOrder(label: string, act: () => void): Promise<void> {
     const nowMs = this.#process.nowMs;
-    const ownEndMs = nowMs + this.#directory.drawMs(this.#directory.pace.appendMs);
+    const ownEndMs = nowMs + this.#directory.randomLatencyMs(this.#directory.pace.appendMs);
     this.#lastChangeEndsMs = Math.max(ownEndMs, this.#lastChangeEndsMs + ORDERING_GAP_MS);
     return this.#perform(this.#lastChangeEndsMs - nowMs, label, act);
   }

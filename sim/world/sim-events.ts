@@ -97,7 +97,7 @@ export class SimEvents {
   }
 
   /**
-   * Runs the next event if it is due by `limitUs`; returns false if there is none. Errors of the
+   * Runs the next event if it is due by `limitUs`; returns false if no event is due. Errors of the
    * event are thrown with its time and label.
    */
   async step(limitUs: number): Promise<boolean> {

@@ -47,7 +47,7 @@ export class SimLink {
    * Returns a random delay for a frame that is sent at `nowMs`. An in-order frame always arrives
    * after the previous in-order frame.
    */
-  drawDelayMs(quality: LinkQuality, nowMs: number, random: SimRandom): number {
+  randomDelayMs(quality: LinkQuality, nowMs: number, random: SimRandom): number {
     let delayMs = quality.delayMsMin + random.exponential(quality.delayMsMean);
     if (random.chance(quality.tailChance)) delayMs += random.unit() * quality.tailMs;
     if (random.chance(quality.reorderChance)) return delayMs;

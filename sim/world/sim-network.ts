@@ -168,9 +168,9 @@ export class SimNetwork implements Carrier {
       this.#events.note(`lost ${what}`);
       return;
     }
-    connection.carry(this.#events.nowMs, () => {
+    connection.transmit(this.#events.nowMs, () => {
       for (let copy = 0; copy < copies; copy++) {
-        const delayMs = link.drawDelayMs(quality, this.#events.nowMs, this.#random);
+        const delayMs = link.randomDelayMs(quality, this.#events.nowMs, this.#random);
         const arrive = () => this.#arrive(from, to, frame, connection);
         this.#events.after(delayMs, `frame ${what}`, arrive);
       }
@@ -186,7 +186,7 @@ export class SimNetwork implements Carrier {
     if (this.isCutOff(from, to)) {
       connection.stall();
       const { isLikeTcp } = this.#qualityOf(this.#link(from.life.node, nodeOf(to)));
-      if (isLikeTcp) connection.carryAgain(() => this.#arrive(from, to, frame, connection));
+      if (isLikeTcp) connection.retransmit(() => this.#arrive(from, to, frame, connection));
       return;
     }
     const endpoint = this.#endpoints.get(to);

@@ -12,7 +12,7 @@
 import { assert } from '../../src/base/assert.ts';
 import type { Random } from '../../src/host/host.ts';
 
-const WARM_UP_DRAWS = 12;
+const WARM_UP_ROUNDS = 12;
 
 export class SimRandom implements Random {
   readonly #path: string;
@@ -26,7 +26,7 @@ export class SimRandom implements Random {
     this.#a = hashOf(this.#path, 0x811c_9dc5);
     this.#b = hashOf(this.#path, 0x9e37_79b9);
     this.#c = hashOf(this.#path, 0x7f4a_7c15);
-    for (let n = 0; n < WARM_UP_DRAWS; n++) this.u32();
+    for (let n = 0; n < WARM_UP_ROUNDS; n++) this.u32();
   }
 
   /** Returns the child stream with this label. The same label always gives the same stream. */

@@ -46,12 +46,23 @@ export interface KeyPattern {
 
 export const DEFAULT_USER = 'default';
 
-const NOTHING: Selector = { keys: [], channels: [], keyspaces: 'all', allowsAll: false, rules: [] };
-const EVERYTHING: Selector = { ...NOTHING, keys: 'all', channels: 'all', allowsAll: true };
+const NO_PERMISSIONS: Selector = {
+  keys: [],
+  channels: [],
+  keyspaces: 'all',
+  allowsAll: false,
+  rules: [],
+};
+const ALL_PERMISSIONS: Selector = {
+  ...NO_PERMISSIONS,
+  keys: 'all',
+  channels: 'all',
+  allowsAll: true,
+};
 
 /** Creates a user that may neither log in nor run any command. */
 export function newUser(name: string): User {
-  return { name, isOn: false, isOpen: false, secrets: [], rights: NOTHING, selectors: [] };
+  return { name, isOn: false, isOpen: false, secrets: [], rights: NO_PERMISSIONS, selectors: [] };
 }
 
 /**
@@ -61,7 +72,7 @@ export const OPEN_USER: User = {
   ...newUser(DEFAULT_USER),
   isOn: true,
   isOpen: true,
-  rights: EVERYTHING,
+  rights: ALL_PERMISSIONS,
 };
 
 /** Serializes a user as ACL SETUSER words, which parseUserRules() reads back. */

@@ -27,11 +27,14 @@ export interface NodeRequest {
   readonly timeoutMs: number;
   /** The request body. A stream is sent unchanged, and anything else as JSON. */
   readonly body?: unknown;
-  /** An `authorization` header replaces the login. */
+  /** Additional request headers. An `authorization` header replaces the login. */
   readonly headers?: Readonly<Record<string, string>>;
   /** The certificate authorities to trust for https://, instead of those from --ca. */
   readonly ca?: Buffer;
-  /** Defaults to the credentials in the URL, then to those in the environment. */
+  /**
+   * The login credentials. They default to the credentials in the URL, then to those in the
+   * environment.
+   */
   readonly login?: Login | undefined;
 }
 

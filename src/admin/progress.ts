@@ -3,8 +3,8 @@
 
 import { formatByteSize } from '../base/size-text.ts';
 
-const TERMINAL_MS = 250;
-const ELSEWHERE_MS = 10_000;
+const TERMINAL_INTERVAL_MS = 250;
+const NON_TERMINAL_INTERVAL_MS = 10_000;
 /** The rate is measured over this sliding window, so that it reflects a cluster that slows down. */
 const WINDOW_MS = 5_000;
 /** Minimum completed fraction for which the remaining time is estimated. */
@@ -39,8 +39,8 @@ export class Progress {
   ) {
     this.#what = what;
     this.#stream = stream;
-    const elsewhereMs = isForTerminals ? Number.POSITIVE_INFINITY : ELSEWHERE_MS;
-    this.#periodMs = stream.isTTY ? TERMINAL_MS : elsewhereMs;
+    const elsewhereMs = isForTerminals ? Number.POSITIVE_INFINITY : NON_TERMINAL_INTERVAL_MS;
+    this.#periodMs = stream.isTTY ? TERMINAL_INTERVAL_MS : elsewhereMs;
   }
 
   get seconds(): number {

@@ -16,7 +16,10 @@ export function addCaOption(command: Command): Command {
   });
 }
 
-/** Resolves with undefined if the defaults of Node.js apply. Rejects with BAD_OPTION. */
+/**
+ * Loads the trusted certificate authorities. Resolves with undefined if the defaults of Node.js
+ * apply. Rejects with BAD_OPTION.
+ */
 export async function loadTrustedAuthorities(): Promise<Buffer | undefined> {
   return file && readAuthorities(file);
 }

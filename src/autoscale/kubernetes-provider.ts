@@ -22,7 +22,7 @@ const CONFLICT = 409;
 const ATTEMPTS_MAX = 5;
 
 export interface KubernetesOptions {
-  /** `NAME` in the namespace of this pod, or `NAMESPACE/NAME`. */
+  /** The StatefulSet to scale: `NAME` in the namespace of this pod, or `NAMESPACE/NAME`. */
   readonly statefulSet: string;
   /** The environment, with the KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT of every pod. */
   readonly environment: NodeJS.ProcessEnv;

@@ -29,12 +29,12 @@ export interface MachineProvider {
 const RETRY_MS_MIN = 5_000;
 const RETRY_MS_MAX = 5 * 60_000;
 /** Time after which a requested machine that has not joined is requested again. */
-const REPEAT_MS = 10 * 60_000;
+const REQUEST_AGAIN_MS = 10 * 60_000;
 /**
  * Interval for restoring the count. It is shorter than the five seconds that deploy/kubernetes.yaml
  * gives a terminating pod.
  */
-const RESTORE_MS = 3_000;
+const RESTORE_INTERVAL_MS = 3_000;
 
 interface DriverDependencies {
   readonly provider: MachineProvider;
@@ -111,7 +111,8 @@ export class MachineDriver implements Machines {
       this.problem = undefined;
       this.#acceptedTarget = text;
       this.#retryMs = RETRY_MS_MIN;
-      this.#nextMs = clock.monotonicMs() + (provider.restores ? RESTORE_MS : REPEAT_MS);
+      this.#nextMs =
+        clock.monotonicMs() + (provider.restores ? RESTORE_INTERVAL_MS : REQUEST_AGAIN_MS);
     } catch (error) {
       if (signal.aborted) return;
       this.problem = error instanceof KvorumError ? formatErrorWithFix(error) : messageOf(error);

@@ -12,7 +12,7 @@ import {
 const bytes = (text: string) => Buffer.from(text, 'latin1');
 const isMatch = (pattern: string, key: string) => new Glob(bytes(pattern)).matches(bytes(key));
 
-/** The textbook algorithm, which may take exponential time. */
+/** Reference glob matcher: the textbook algorithm, which may take exponential time. */
 function reference(pattern: string, key: string): boolean {
   if (pattern === '') return key === '';
   const [first, rest] = [pattern[0] as string, pattern.slice(1)];

@@ -18,7 +18,7 @@ const DISTANCE_MAX = 0xffff;
 const LITERALS_AT_END = 5;
 const NO_MATCH_IN_LAST = 12;
 /** A four-bit length with this value is continued in further bytes. */
-const LONG = 15;
+const LENGTH_CONTINUES = 15;
 /**
  * Up to this length, a loop in JavaScript is faster than a built-in copy, whose call costs 40 ns.
  */
@@ -89,7 +89,7 @@ export function decompress(
     if (at >= block.length) throw bad('a token is missing', at);
     const token = block[at++] as number;
     let literals = token >>> 4;
-    if (literals === LONG) {
+    if (literals === LENGTH_CONTINUES) {
       literals += longLength(block, at);
       at += longLengthBytes(literals);
     }
@@ -104,8 +104,8 @@ export function decompress(
     const distance = (block[at] as number) | ((block[at + 1] as number) << 8);
     at += 2;
     if (distance === 0 || distance > written) throw bad(`invalid match distance ${distance}`, at);
-    let match = token & LONG;
-    if (match === LONG) {
+    let match = token & LENGTH_CONTINUES;
+    if (match === LENGTH_CONTINUES) {
       match += longLength(block, at);
       at += longLengthBytes(match);
     }
@@ -160,7 +160,7 @@ function writeLiterals(
   match: number,
 ): number {
   const literals = end - start;
-  to[written] = (Math.min(literals, LONG) << 4) | Math.min(match, LONG);
+  to[written] = (Math.min(literals, LENGTH_CONTINUES) << 4) | Math.min(match, LENGTH_CONTINUES);
   const at = writeLength(to, written + 1, literals);
   copyInto(to, at, from, start, literals);
   return at + literals;
@@ -168,9 +168,9 @@ function writeLiterals(
 
 /** Writes the part of a length that does not fit into the token. */
 function writeLength(to: Uint8Array, written: number, length: number): number {
-  if (length < LONG) return written;
+  if (length < LENGTH_CONTINUES) return written;
   let at = written;
-  let rest = length - LONG;
+  let rest = length - LENGTH_CONTINUES;
   for (; rest >= 255; rest -= 255) to[at++] = 255;
   to[at++] = rest;
   return at;
@@ -192,7 +192,7 @@ function longLength(block: Uint8Array, start: number): number {
 
 /** The number of bytes that longLength() has read, computed from the resulting length. */
 function longLengthBytes(length: number): number {
-  return Math.floor((length - LONG) / 255) + 1;
+  return Math.floor((length - LENGTH_CONTINUES) / 255) + 1;
 }
 
 function copyInto(

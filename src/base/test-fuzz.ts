@@ -106,7 +106,7 @@ export function mutants(samples: readonly Buffer[]): fc.Arbitrary<Buffer> {
 }
 
 /** Corrects the checksum in the last four bytes, so that a reader gets past it. */
-export function resealed(bytes: Buffer): Buffer {
+export function withFixedChecksum(bytes: Buffer): Buffer {
   if (bytes.length < 4) return bytes;
   const copy = Buffer.from(bytes);
   copy.writeUInt32BE(crc32(copy.subarray(0, -4)), copy.length - 4);

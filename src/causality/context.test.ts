@@ -3,11 +3,11 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { hasCode } from '../base/errors.ts';
 import type { KeyspaceNumber } from '../base/ids.ts';
-import { mutants, readOrExpectedError, resealed } from '../base/test-fuzz.ts';
+import { mutants, readOrExpectedError, withFixedChecksum } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { decodeContext, encodeContext, rejectFutureIncarnations } from './context.ts';
 import { actorOf } from './dot.ts';
-import { CUT, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
+import { CUT_ACTOR, EMPTY_VECTOR, type VersionVector } from './version-vector.ts';
 
 const KEYSPACE = 3 as KeyspaceNumber;
 const VECTOR: VersionVector = [
@@ -81,7 +81,7 @@ test('malformed bytes with a valid checksum decode to a vector or throw BAD_CONT
     Buffer.from(encodeContext(vector, KEYSPACE), 'base64url'),
   );
   const property = fc.property(mutants(samples), (bytes) => {
-    const text = resealed(bytes).toString('base64url');
+    const text = withFixedChecksum(bytes).toString('base64url');
     const vector = readOrExpectedError(() => decodeContext(text, KEYSPACE), ['BAD_CONTEXT']);
     if (vector === undefined) return;
     assert.deepEqual(decodeContext(encodeContext(vector, KEYSPACE), KEYSPACE), vector);
@@ -96,7 +96,7 @@ test('a far-future incarnation is rejected, but one from a fast clock is accepte
     return [{ actor: actorOf(5, incarnation), counter: 1 }];
   };
   for (const year of [2027, 2028, 2036]) rejectFutureIncarnations(life(year), nowMs);
-  const cut: VersionVector = [{ actor: CUT, counter: 2 ** 40 }];
+  const cut: VersionVector = [{ actor: CUT_ACTOR, counter: 2 ** 40 }];
   for (const forged of [life(2038), life(2160), cut]) {
     assert.throws(
       () => rejectFutureIncarnations(forged, nowMs),

@@ -12,7 +12,7 @@ import { crc32 } from '../base/checksum.ts';
 import { hasCode, KvorumError } from '../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type KeyspaceNumber } from '../base/ids.ts';
 import { incarnationOf } from './dot.ts';
-import { CUT, readVector, type VersionVector, writeVector } from './version-vector.ts';
+import { CUT_ACTOR, readVector, type VersionVector, writeVector } from './version-vector.ts';
 
 const FORMAT = 1;
 const CRC_BYTES = 4;
@@ -69,7 +69,7 @@ export function decodeContext(text: string, keyspace: KeyspaceNumber): VersionVe
 export function rejectFutureIncarnations(vector: VersionVector, wallMs: number): void {
   const latest = Math.floor((wallMs + AHEAD_MS_MAX - INCARNATION_EPOCH_MS) / 1000);
   for (const entry of vector) {
-    const incarnation = entry.actor === CUT ? entry.counter : incarnationOf(entry.actor);
+    const incarnation = entry.actor === CUT_ACTOR ? entry.counter : incarnationOf(entry.actor);
     if (incarnation > latest)
       throw badContext(
         `refers to node incarnation ${incarnation}, which would start years from now`,

@@ -61,7 +61,7 @@ export type Effect = 'replace' | 'expire' | bigint;
 export interface CountedWrite {
   readonly dot: Dot;
   readonly time: HybridTime;
-  /** Undefined for a blind write. */
+  /** The inherited origin of the write; undefined for a blind write. */
   readonly origin?: Origin | undefined;
   readonly expiresAt: number;
   /** Whether the written value is not an integer. False for a tombstone. */
@@ -234,7 +234,7 @@ interface Components extends CounterOrder {
   readonly hasOrigins: boolean;
   readonly baseOrigin: Origin;
   readonly baseTime: HybridTime;
-  /** Undefined if the key was deleted. */
+  /** The counter's base value; undefined if the key was deleted. */
   readonly base: bigint | Buffer | undefined;
   /** Whether the base is a text that accepts only the expiry with which it was written. */
   readonly ownsExpiry: boolean;

@@ -21,7 +21,7 @@ import { EMPTY_OBJECT, keepLatest, mergeObjects, writeSibling } from './siblings
 import type { Sibling, StoredObject } from './stored-object.ts';
 import { successorOf } from './successor.ts';
 import {
-  CUT,
+  CUT_ACTOR,
   cutOf,
   EMPTY_VECTOR,
   type VectorEntry,
@@ -75,7 +75,7 @@ const anyStep: fc.Arbitrary<Step> = fc.record({
 const anySteps = fc
   .tuple(fc.array(anyStep, { maxLength: 40, size: 'max' }), fc.nat(9))
   .map(([steps, n]): Step[] => {
-    // A cut context stays cut, so only one history in ten includes a cut.
+    // A truncated context stays truncated, so only one history in ten includes a truncation.
     if (n > 0 || steps.length === 0) return steps;
     return steps.with(steps.length >> 1, { ...steps[0]!, kind: 'cut' });
   });
@@ -114,7 +114,7 @@ function run(steps: readonly Step[], scale: Scale, { resolved }: (typeof RULES)[
       here.object = { context: closed(context, siblings, NUMBERS), siblings };
     } else if (kind === 'cut') {
       if (cutOf(context) > 0) continue;
-      here.object = { context: [{ actor: CUT, counter: 1 }, ...context], siblings };
+      here.object = { context: [{ actor: CUT_ACTOR, counter: 1 }, ...context], siblings };
     } else {
       here.counter += 1;
       const sibling: Sibling = {

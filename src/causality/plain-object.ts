@@ -31,7 +31,7 @@ import {
   TOMBSTONE,
 } from './object-format.ts';
 import { hasEarlierIncarnations } from './pruning.ts';
-import { CLOSED, CUT, type VersionVector } from './version-vector.ts';
+import { CLOSED_NODE_OFFSET, CUT_ACTOR, type VersionVector } from './version-vector.ts';
 
 /**
  * Maximum number of context entries on the fast path. Longer contexts occur only after many node
@@ -56,7 +56,7 @@ const AFTER_CONTEXT_BYTES_MAX = 1 + 1 + 1 + 1 + 7 + 8 + 8;
  * which has a fixed cost of 20 to 40 ns.
  */
 const LOOP_BYTES_MAX = 24;
-const NOTHING: Buffer = Buffer.alloc(0);
+const NO_BYTES: Buffer = Buffer.alloc(0);
 const MALFORMED = -1;
 
 /**
@@ -65,7 +65,7 @@ const MALFORMED = -1;
  */
 export class PlainObject {
   /** The buffer that contains the encoded object, at `from` with `length` bytes. */
-  bytes: Buffer = NOTHING;
+  bytes: Buffer = NO_BYTES;
   from = 0;
   length = 0;
   /** Offset in `bytes` at which the version ends and the value length follows. */
@@ -138,7 +138,7 @@ export class PlainObject {
    * isReplacedBy(). Returns false if the context needs the general code.
    */
   readAbsent(context: VersionVector): boolean {
-    if (context.length > ENTRIES_MAX || context[0]?.actor === CUT) return false;
+    if (context.length > ENTRIES_MAX || context[0]?.actor === CUT_ACTOR) return false;
     this.#ownBytes ??= Buffer.alloc(ENTRIES_FROM + ENTRIES_MAX * ENTRY_BYTES_MAX);
     this.bytes = this.#ownBytes;
     this.entryCount = context.length;
@@ -151,13 +151,13 @@ export class PlainObject {
       this.actors[i] = actor;
       this.counters[i] = counter;
       if (isClosed) this.closedEntries |= 1 << i;
-      at = writeEntry(this.bytes, at, actor, counter, isClosed ? CLOSED : 0);
+      at = writeEntry(this.bytes, at, actor, counter, isClosed ? CLOSED_NODE_OFFSET : 0);
     }
     this.offsets[context.length] = at;
     this.from = 0;
     this.versionEnd = at;
     this.time = 0;
-    this.dotActor = CUT;
+    this.dotActor = CUT_ACTOR;
     this.isCounted = false;
     return true;
   }
@@ -200,8 +200,8 @@ export class PlainObject {
       const incarnation = this.#varint(end);
       const counter = this.#varint(end);
       if (first < 0 || incarnation < 0 || counter < 0) return false;
-      const isClosed = first >= CLOSED;
-      const node = isClosed ? first - CLOSED : first;
+      const isClosed = first >= CLOSED_NODE_OFFSET;
+      const node = isClosed ? first - CLOSED_NODE_OFFSET : first;
       if (node > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) return false;
       // Actor 0 marks a cut context.
       if (node === 0 && incarnation === 0) return false;
@@ -380,7 +380,7 @@ export function writeSuccessor(
     if (index < entryCount && nodeNumberOf(actors[index] as Actor) === node) return 0;
   }
   target[at + 1] = isKnown ? entryCount : entryCount + 1;
-  const mark = isKnown && (before.closedEntries & (1 << index)) !== 0 ? CLOSED : 0;
+  const mark = isKnown && (before.closedEntries & (1 << index)) !== 0 ? CLOSED_NODE_OFFSET : 0;
   let end = copyBytes(target, at + ENTRIES_FROM, bytes, offsets[0]!, offsets[index]!);
   end = writeEntry(target, end, actor, counter, mark);
   const rest = isKnown ? index + 1 : index;

@@ -6,7 +6,7 @@ import { decodeObject, encodeObject } from './object-format.ts';
 import { ACTORS_MAX, closed, hasEarlierIncarnations, trimmed } from './pruning.ts';
 import { EMPTY_OBJECT, mergeObjects, subsumes, writeSibling } from './siblings.ts';
 import type { Sibling, StoredObject } from './stored-object.ts';
-import { CUT, covers, cutOf, descends, type VersionVector } from './version-vector.ts';
+import { CUT_ACTOR, covers, cutOf, descends, type VersionVector } from './version-vector.ts';
 
 const NODES = 3;
 
@@ -78,7 +78,7 @@ test('a context that is too long loses its oldest entries and records the cut', 
   assert.equal(cutOf(context), 10 + 20);
   assert.deepEqual(siblings.length, 1);
   const [cut, ...entries] = context;
-  assert.equal(cut?.actor, CUT);
+  assert.equal(cut?.actor, CUT_ACTOR);
   const incarnations = manyIncarnations
     .slice(20)
     .map(([node, incarnation]) => entry(node, incarnation).actor);
@@ -115,7 +115,10 @@ test('the latest incarnation of a node is never cut, however old it is', () => {
 
 type Step = { readonly at: number; readonly from: number; readonly kind: number };
 
-/** Replicas that crash before most of their writes, so that contexts grow until they are cut. */
+/**
+ * Generates steps in which replicas crash before most of their writes, so that contexts grow until
+ * they are truncated.
+ */
 const anySteps: fc.Arbitrary<Step[]> = fc.array(
   fc.record({ at: fc.nat(NODES - 1), from: fc.nat(NODES - 1), kind: fc.nat(5) }),
   { minLength: 150, maxLength: 400, size: 'max' },

@@ -23,7 +23,7 @@
 
 import { compareDots, type Dot, incarnationOf, nodeNumberOf } from './dot.ts';
 import {
-  CUT,
+  CUT_ACTOR,
   covers,
   cutOf,
   isSameNode,
@@ -85,7 +85,7 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
   const cutBefore = cutOf(context);
   if (cutBefore === 0 && context.length <= ACTORS_MAX) return context;
   const whole = withSiblingDots(context, siblings);
-  const entries = whole.filter(({ actor }) => actor !== CUT);
+  const entries = whole.filter(({ actor }) => actor !== CUT_ACTOR);
   const old = entries.filter((entry, i) => {
     const next = entries[i + 1];
     const isSuperseded = next !== undefined && isSameNode(entry, next);
@@ -94,7 +94,7 @@ export function trimmed(context: VersionVector, siblings: readonly HasDot[]): Ve
   const cut = Math.max(cutBefore, cutFor(old, entries.length - ACTORS_MAX));
   const removed = new Set(old.filter(({ actor }) => incarnationOf(actor) < cut));
   if (cut === cutBefore && removed.size === 0) return whole;
-  return [{ actor: CUT, counter: cut }, ...entries.filter((entry) => !removed.has(entry))];
+  return [{ actor: CUT_ACTOR, counter: cut }, ...entries.filter((entry) => !removed.has(entry))];
 }
 
 /**

@@ -43,7 +43,8 @@ function format({ context, siblings }: StoredObject): string {
 }
 
 const WRITES = [
-  // description, object before, context seen by the writer, new dot, object after
+  // Columns of each case: description, object before, context seen by the writer, new dot, object
+  // after.
   ['the first write', ' | ', '', 'a1', 'a1 | a1'],
   ['a blind write replaces all siblings', 'a1 b1 | a1 b1', 'a1 b1', 'a2', 'a2 b1 | a2'],
   ['a writer that had seen one of two siblings', 'a1 b1 | a1 b1', 'b1', 'a2', 'a2 b1 | a1 a2'],
@@ -60,7 +61,7 @@ for (const [what, before, seen, written, after] of WRITES) {
 }
 
 const MERGES = [
-  // description, a, b, merged
+  // Columns of each case: description, object a, object b, and their merge.
   ['concurrent writes become siblings', 'a1 | a1', 'b1 | b1', 'a1 b1 | a1 b1'],
   ['a descendant replaces its ancestor', 'a1 | a1', 'a1 b1 | b1', 'a1 b1 | b1'],
   ['a replaced write does not return', 'a2 b1 | a2', 'b1 c1 | b1 c1', 'a2 b1 c1 | a2 c1'],

@@ -57,7 +57,8 @@ function bytesOf(value: VersionVector): Buffer {
 }
 
 const MERGES = [
-  // a, b, merged, a descends from b, b descends from a
+  // Columns of each case: vector a, vector b, their merge, whether a descends from b, and whether b
+  // descends from a.
   ['', '', '', true, true],
   ['a1', '', 'a1', true, false],
   ['', 'a1', 'a1', false, true],

@@ -49,9 +49,9 @@ const ENTRY_COUNT_MAX = 10_000;
 const ENTRY_BYTES_MIN = 3;
 
 /** The pseudo-actor whose entry marks a vector as cut (see the file header). */
-export const CUT = 0 as Actor;
+export const CUT_ACTOR = 0 as Actor;
 /** Offset that is added to the encoded node number of a closed entry. */
-export const CLOSED = NODE_NUMBER_MAX + 1;
+export const CLOSED_NODE_OFFSET = NODE_NUMBER_MAX + 1;
 
 export function covers(vector: VersionVector, dot: Dot): boolean {
   for (const entry of vector) {
@@ -83,7 +83,7 @@ export function lastIncarnationOf(vector: VersionVector, nodeNumber: number): nu
  */
 export function cutOf(vector: VersionVector): number {
   const first = vector[0];
-  return first?.actor === CUT ? first.counter : 0;
+  return first?.actor === CUT_ACTOR ? first.counter : 0;
 }
 
 /** Whether `a` covers everything that `b` covers. Equal vectors descend from each other. */
@@ -159,7 +159,7 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
 export function writeVector(w: ByteWriter, vector: VersionVector): void {
   w.varint(vector.length);
   for (const { actor, counter, isClosed } of vector) {
-    w.varint(nodeNumberOf(actor) + (isClosed ? CLOSED : 0));
+    w.varint(nodeNumberOf(actor) + (isClosed ? CLOSED_NODE_OFFSET : 0));
     w.varint(incarnationOf(actor));
     w.varint(counter);
   }
@@ -189,8 +189,8 @@ export function readVector(r: ByteReader): VersionVector {
 
 function readEntry(r: ByteReader): VectorEntry {
   const first = r.varint();
-  const isClosed = first >= CLOSED;
-  const nodeNumber = isClosed ? first - CLOSED : first;
+  const isClosed = first >= CLOSED_NODE_OFFSET;
+  const nodeNumber = isClosed ? first - CLOSED_NODE_OFFSET : first;
   const incarnation = r.varint();
   if (nodeNumber > NODE_NUMBER_MAX || incarnation > INCARNATION_MAX) {
     throw badBytes(`invalid actor (${nodeNumber}, ${incarnation})`);
@@ -201,6 +201,7 @@ function readEntry(r: ByteReader): VectorEntry {
     if (counter === 0) throw badBytes('a version vector has a counter of 0');
     return { actor, counter };
   }
-  if (actor === CUT) throw badBytes('the cut marker of a version vector is flagged as closed');
+  if (actor === CUT_ACTOR)
+    throw badBytes('the cut marker of a version vector is flagged as closed');
   return { actor, counter, isClosed };
 }

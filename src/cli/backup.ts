@@ -68,7 +68,10 @@ export function defineBackup(command: Command): void {
     });
 }
 
-/** New files are private anyway. A file system without permissions must not prevent a backup. */
+/**
+ * Restricts the directory to its owner if possible. New files are private anyway, and a file system
+ * without permissions must not prevent a backup.
+ */
 async function makeDirectoryPrivate(directory: string): Promise<void> {
   try {
     await restrictToOwner(directory);

@@ -19,7 +19,7 @@ export interface CommandCompletions {
   readonly options: readonly {
     readonly names: readonly string[];
     readonly summary: string;
-    /** Undefined if the option has no value. */
+    /** The possible values of the option; undefined if it has no value. */
     readonly value: Value | undefined;
   }[];
   /** The first argument of the command; undefined if the command has no arguments. */

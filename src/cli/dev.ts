@@ -53,7 +53,7 @@ interface DevFlags extends Omit<DevLayoutOptions, 'nodes'> {
 }
 
 interface RunningNode extends DevNode {
-  /** Undefined if the node has not been started yet. */
+  /** The node's process id; undefined if the node has not been started yet. */
   readonly pid: number | undefined;
 }
 
@@ -89,7 +89,7 @@ export function defineDev(command: Command): void {
     .action(async (flags: DevFlags) => {
       const { data, fresh, memory, nodes } = flags;
       const layoutFor = (count: number) => devLayout({ ...flags, nodes: String(count) });
-      devLayout({ ...flags, nodes: nodes ?? NODES });
+      devLayout({ ...flags, nodes: nodes ?? DEFAULT_NODE_COUNT });
       if (memory !== undefined) parseMemory({ value: memory, from: '--memory' });
       const settings = {
         isVerbose: flags.verbose === true,
@@ -106,11 +106,11 @@ export function defineDev(command: Command): void {
       };
       const existing = fresh ? NONE : await findNodes(data, layoutFor);
       const found = await withDeletedNodes(existing, layoutFor, clusterIdOf);
-      const count = Number(nodes ?? (found.nodes.length || NODES));
+      const count = Number(nodes ?? (found.nodes.length || DEFAULT_NODE_COUNT));
       const layout = layoutFor(count);
       const first = found.nodes.length === 0 ? { ...NONE, nodes: layout.nodes } : found;
       const all = listAllNodes(first, layout.nodes);
-      const options = { ...settings, memory: memory ?? memoryOfEach(all.length) };
+      const options = { ...settings, memory: memory ?? memoryPerNode(all.length) };
       const clusterId = await checkSettings(first, options);
       if (!found.haveTopology) await checkClusterId(found.nodes, clusterId);
       await checkPorts(all);
@@ -137,7 +137,7 @@ export function defineDev(command: Command): void {
 }
 
 /** Default number of nodes in a new cluster. */
-const NODES = '3';
+const DEFAULT_NODE_COUNT = '3';
 
 const NONE: FoundNodes = { nodes: [], haveTopology: false };
 
@@ -150,7 +150,7 @@ function listAllNodes({ nodes }: FoundNodes, wanted: readonly DevNode[]): DevNod
 }
 
 /** Value of --memory for each node: the nodes divide the memory that a single one would use. */
-function memoryOfEach(count: number): string {
+function memoryPerNode(count: number): string {
   return `${Math.floor(defaultMemoryFor(memoryAvailable() / count) / 1024)}kb`;
 }
 

@@ -44,7 +44,10 @@ export function defineDoctor(command: Command): void {
     });
 }
 
-/** Rejects with BAD_OPTION if the directory does not exist, so that it is not created. */
+/**
+ * Checks a data directory. Rejects with BAD_OPTION if the directory does not exist, so that it is
+ * not created.
+ */
 async function examine(directory: string): Promise<DirectoryReport> {
   const exists = await stat(directory).then(
     (found) => found.isDirectory(),

@@ -37,7 +37,8 @@ export function addKeyOptions(command: Command, timeout = '5s'): Command {
 /** Creates the `--r` or `--w` option, which sets the consistency level of one request. */
 export function levelOption(flag: '--r' | '--w', what: string): Option {
   const option = new Option(`${flag} <level>`, `${what}: a number, or a level`);
-  option.argChoices = [...LEVEL_NAMES]; // choices() would reject numbers
+  // Set argChoices directly, because choices() would reject numeric levels.
+  option.argChoices = [...LEVEL_NAMES];
   return option;
 }
 

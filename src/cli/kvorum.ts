@@ -240,7 +240,8 @@ async function main(): Promise<void> {
     rejectInvalidUtf8(process.argv.slice(2));
     await root.parseAsync();
   } catch (error) {
-    if (error instanceof CommanderError && error.exitCode === 0) return; // --help, --version
+    // Commander reports --help and --version as errors with exit code 0.
+    if (error instanceof CommanderError && error.exitCode === 0) return;
     const shown = error instanceof CommanderError ? usageError(error) : error;
     printError(shown, process.argv.includes('--json'));
     process.exitCode = error instanceof CommanderError ? EXIT.usage : exitCodeOf(error);

@@ -2,10 +2,15 @@
 // `kvorum leave --wait`.
 
 import { formatByteSize } from '../base/size-text.ts';
-import type { Moves } from '../node/store.ts';
+import type { MigrationProgress } from '../node/store.ts';
 
 /** Formats the progress as `2048 of 8190 slots moved, 34 MB left, 12 s left`. */
-export function formatMigration({ slotsTotal, slotsLeft, bytesLeft, leftMs }: Moves): string {
+export function formatMigration({
+  slotsTotal,
+  slotsLeft,
+  bytesLeft,
+  leftMs,
+}: MigrationProgress): string {
   const bytes = bytesLeft ? [`${formatByteSize(bytesLeft)} left`] : [];
   const time = leftMs === undefined ? [] : [`${formatDurationMs(leftMs)} left`];
   return [`${slotsTotal - slotsLeft} of ${slotsTotal} slots moved`, ...bytes, ...time].join(', ');
@@ -23,7 +28,7 @@ export function formatDurationMs(ms: number): string {
  * blocking nodes.
  */
 export function formatBlockingNodes(
-  { slotsWaiting = 0, waitsFor = [] }: Partial<Moves>,
+  { slotsWaiting = 0, waitsFor = [] }: Partial<MigrationProgress>,
   sinceOf: (name: string) => string = () => '',
 ): string[] {
   return waitsFor.map((name) => {

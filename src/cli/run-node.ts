@@ -82,7 +82,8 @@ function untilStopped(log: Log, stopsWithParent: boolean): Promise<false> {
     if (!stopsWithParent) return;
     const orphaned = () => stop({ why: 'the parent process is gone' });
     process.on('disconnect', orphaned);
-    if (process.connected === false) orphaned(); // disconnected before the listener was added
+    // The parent may have disconnected before the listener was added.
+    if (process.connected === false) orphaned();
     process.channel?.unref();
   });
 }

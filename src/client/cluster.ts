@@ -42,7 +42,7 @@ const PAUSE_MS_MAX = 500;
  */
 const LEADER_SEARCH_MS = 1_000;
 /** The default replication factor. */
-const COPIES = 3;
+const DEFAULT_REPLICATION_FACTOR = 3;
 
 export class Cluster {
   readonly #options: ClusterOptions;
@@ -206,7 +206,9 @@ export class Cluster {
  * every key. `random` is a random number below 1.
  */
 export function chooseHomeNode(nodes: readonly Address[], random: number): Address | undefined {
-  return nodes.length > COPIES ? undefined : [...nodes].sort()[Math.floor(random * nodes.length)];
+  return nodes.length > DEFAULT_REPLICATION_FACTOR
+    ? undefined
+    : [...nodes].sort()[Math.floor(random * nodes.length)];
 }
 
 function isFailure(reply: RespValue | Failure): reply is Failure {

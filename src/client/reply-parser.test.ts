@@ -42,7 +42,7 @@ const CASES: readonly (readonly [bytes: string, value: RespValue])[] = [
     ]),
   ],
   ['~2\r\n:1\r\n:2\r\n', new Set([1, 2])],
-  ['|1\r\n+ttl\r\n:3\r\n+OK\r\n', 'OK'], // an attribute annotates the next reply
+  ['|1\r\n+ttl\r\n:3\r\n+OK\r\n', 'OK'], // A RESP3 attribute annotates the next reply.
 ];
 
 test('every kind of reply parses, whole and byte by byte', () => {

@@ -10,15 +10,16 @@
 import { badBytes } from '../base/bytes.ts';
 
 export type RespValue =
-  | Buffer // bulk string, verbatim string (without its format)
-  | string // simple string
-  | number // integer within 2^53, double
-  | bigint // larger integer, big number
+  | Buffer // A bulk string, or a verbatim string without its format prefix.
+  | string // A RESP simple string.
+  | number // A RESP integer within 2^53, or a double.
+  | bigint // A RESP integer beyond 2^53, or a big number.
   | boolean
   | null
   | ReplyError
   | readonly RespValue[]
-  | ReadonlyMap<RespValue, RespValue> // a key that is a bulk string is decoded to a string
+  // A RESP map. A key that is a bulk string is decoded to a string.
+  | ReadonlyMap<RespValue, RespValue>
   | ReadonlySet<RespValue>;
 
 /**
@@ -256,7 +257,8 @@ export class ReplyParser {
     const top = this.#stack.at(-1);
     if (top === undefined || top.left > 0) return;
     this.#stack.pop();
-    if (top.type === '|') return; // attributes only annotate the next reply
+    // RESP3 attributes are dropped, because they only annotate the next reply.
+    if (top.type === '|') return;
     if (top.type === '>') this.#onPush(top.items);
     else if (top.type === '%') this.#addValue(mapOf(top.items));
     else this.#addValue(top.type === '~' ? new Set(top.items) : top.items);

@@ -45,7 +45,7 @@ interface PendingCommand {
 const TIMEOUT_MS = 5_000;
 /** Maximum framing overhead of an argument: `$`, its length and two line endings. */
 const HEAD_BYTES_MAX = 20;
-const FIRST_BYTES = 1024;
+const INITIAL_BUFFER_BYTES = 1024;
 /**
  * Buffered commands are flushed before the end of the event-loop tick once they reach this size.
  */
@@ -64,7 +64,10 @@ export class RespConnection {
   /** The time at which the server last sent data or drained the socket's write buffer. */
   #lastActivityMs = 0;
 
-  /** Rejects with UNREACHABLE, with NO_ANSWER after the timeout, or with LOGIN_REFUSED. */
+  /**
+   * Opens a connection. Rejects with UNREACHABLE, with NO_ANSWER after the timeout, or with
+   * LOGIN_REFUSED.
+   */
   static async open(address: Address, options: ConnectionOptions = {}): Promise<RespConnection> {
     const { host, port } = splitAddress(address);
     const { tls } = options;
@@ -110,7 +113,10 @@ export class RespConnection {
     });
   }
 
-  /** False after a failure or close(), when commands are no longer sent. */
+  /**
+   * Whether the connection is open. It is false after a failure or close(), when commands are no
+   * longer sent.
+   */
   get isOpen(): boolean {
     return this.#failure === undefined;
   }
@@ -129,7 +135,7 @@ export class RespConnection {
         this.#socket.setTimeout(this.#timeoutMs);
         this.#lastActivityMs = performance.now();
       }
-      this.#unsent ??= new ByteWriter(FIRST_BYTES);
+      this.#unsent ??= new ByteWriter(INITIAL_BUFFER_BYTES);
       if (isFirst) setImmediate(this.#flush);
       writeCommand(this.#unsent, words);
       this.#pending.push({ resolve, reject });

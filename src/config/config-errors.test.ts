@@ -7,7 +7,7 @@ const KNOWN = ['node-id', 'listen', 'http', 'capacity', 'cluster', 'cluster-name
 test('suggests the nearest name if at most a third of the letters differ', () => {
   const cases = [
     ['lisen', 'listen'],
-    ['listne', 'listen'], // swapped neighbours are one edit
+    ['listne', 'listen'], // Swapping two adjacent letters counts as one edit.
     ['LISTEN', 'listen'],
     ['nodeid', 'node-id'],
     ['capasity', 'capacity'],

@@ -40,7 +40,7 @@ async function readAs(t: TestContext, content: string | Buffer, environment = {}
 }
 
 /** Returns the clean configuration with each `from` replaced by `to`. Every `from` must occur. */
-function spelt(...changes: readonly (readonly [string, string])[]): string {
+function configWithReplacements(...changes: readonly (readonly [string, string])[]): string {
   return changes.reduce((text, [from, to]) => {
     ok(text.includes(from), from);
     return text.replaceAll(from, to);
@@ -50,16 +50,26 @@ function spelt(...changes: readonly (readonly [string, string])[]): string {
 test('encoding and spelling do not change the configuration', async (t) => {
   const clean = await readAs(t, CLEAN);
   const forms: Readonly<Record<string, string | Buffer>> = {
-    'UTF-16 with CR LF': Buffer.from(`\uFEFF${spelt(['\n', '\r\n'])}`, 'utf16le'),
-    'a mark, CR': `\uFEFF${spelt(['\n', '\r'])}`,
+    'UTF-16 with CR LF': Buffer.from(`\uFEFF${configWithReplacements(['\n', '\r\n'])}`, 'utf16le'),
+    'a mark, CR': `\uFEFF${configWithReplacements(['\n', '\r'])}`,
     'no last line end': CLEAN.trimEnd(),
-    'tabs, spaces and blank lines': spelt([' = ', '\t=  '], ['\n', ' \t\n\n']),
-    'keys otherwise': spelt(['node-id', 'Node_ID'], ['log-level', 'logLevel'], ['ttl', 'TTL']),
-    'words otherwise': spelt(['"fast-write"', '"Fast Write"'], ['"warn"', '"WARN"']),
-    'numbers as text': spelt(['capacity = 2', 'capacity = "2"'], ['dc1 = 2', 'dc1 = "2"']),
-    'sizes and durations': spelt(['64mb', '64\u00A0MiB'], ['30m', '30 min']),
-    'spaces around an address': spelt(['127.0.0.1:7002', ' 127.0.0.1:7002 ']),
-    'an accent of its own': spelt(['ü', 'u\u0308']),
+    'tabs, spaces and blank lines': configWithReplacements([' = ', '\t=  '], ['\n', ' \t\n\n']),
+    'keys otherwise': configWithReplacements(
+      ['node-id', 'Node_ID'],
+      ['log-level', 'logLevel'],
+      ['ttl', 'TTL'],
+    ),
+    'words otherwise': configWithReplacements(
+      ['"fast-write"', '"Fast Write"'],
+      ['"warn"', '"WARN"'],
+    ),
+    'numbers as text': configWithReplacements(
+      ['capacity = 2', 'capacity = "2"'],
+      ['dc1 = 2', 'dc1 = "2"'],
+    ),
+    'sizes and durations': configWithReplacements(['64mb', '64\u00A0MiB'], ['30m', '30 min']),
+    'spaces around an address': configWithReplacements(['127.0.0.1:7002', ' 127.0.0.1:7002 ']),
+    'an accent of its own': configWithReplacements(['ü', 'u\u0308']),
   };
   for (const [form, content] of Object.entries(forms)) {
     deepEqual(await readAs(t, content), clean, form);

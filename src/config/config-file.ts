@@ -24,7 +24,10 @@ export interface ReadConfig {
   readonly at: (...path: TomlPath) => string;
 }
 
-/** Throws BAD_OPTION if the file is not TOML, or IO_ERROR if it cannot be read. */
+/**
+ * Reads and validates a configuration file. Throws BAD_OPTION if the file is not TOML, or IO_ERROR
+ * if it cannot be read.
+ */
 export function readConfigFile(path: string): ReadConfig {
   const text = readConfigText(path);
   if (text.trim() === '') {

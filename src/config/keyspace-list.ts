@@ -153,7 +153,7 @@ function refuseForLinearizable(table: KeyspaceTable, where: Where): void {
   });
 }
 
-/** Undefined if the keyspace has no limit of its own. */
+/** Returns the keyspace's size limit; undefined if it has no limit of its own. */
 function sizeLimitOf(table: KeyspaceTable, where: Where): SizeLimit | undefined {
   const given = SIZE_LIMIT_SETTINGS.filter((key) => table[key] !== undefined);
   const [first] = given;

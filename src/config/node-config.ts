@@ -93,7 +93,7 @@ export interface NodeConfig {
    */
   readonly relieveAfterMs: number | undefined;
   readonly redirect: Redirect;
-  /** Classes of events; see server/resp/notify/event-classes.ts. */
+  /** The enabled classes of keyspace events; see server/resp/notify/event-classes.ts. */
   readonly notifyKeyspaceEvents: string;
   readonly logLevel: LogLevel;
   /** Settings for TLS and peer authentication. */
@@ -533,8 +533,10 @@ const MEMORY_BYTES_MIN = 6 * MIB;
  * fraction of the available memory.
  */
 const DEFAULT_MEMORY_BYTES = [384 * MIB, 1024 * MIB] as const;
-/** The most that the process takes beside `--memory`: see docs/operating/install.md. */
-const PROCESS_BYTES = 300 * MIB;
+/**
+ * Maximum memory that the process uses in addition to `--memory`: see docs/operating/install.md.
+ */
+const PROCESS_OVERHEAD_BYTES = 300 * MIB;
 /**
  * Fraction of the available memory that is used for data, both when memory is scarce and when it is
  * plentiful.
@@ -579,7 +581,11 @@ export function parseMemory(setting: Setting): number {
 export function defaultMemoryFor(limitBytes: number): number {
   const [minimum, maximum] = DEFAULT_MEMORY_BYTES;
   const share = limitBytes * MEMORY_FRACTION;
-  const bytes = Math.max(Math.min(limitBytes - PROCESS_BYTES, minimum), share, MEMORY_BYTES_MIN);
+  const bytes = Math.max(
+    Math.min(limitBytes - PROCESS_OVERHEAD_BYTES, minimum),
+    share,
+    MEMORY_BYTES_MIN,
+  );
   return Math.floor(Math.min(bytes, maximum));
 }
 

@@ -14,7 +14,10 @@ import { readWhole, replaceWhole } from '../storage/whole-file.ts';
 export const SAVED_USERS_NAME = 'users';
 const FORMAT = 1;
 
-/** Returns undefined if the file does not exist. Rejects if it is unreadable or corrupt. */
+/**
+ * Reads the saved users. Returns undefined if the file does not exist. Rejects if it is unreadable
+ * or corrupt.
+ */
 export async function readSavedUsers(directory: string): Promise<UserRecord[] | undefined> {
   if (!existsSync(directory)) return undefined;
   const bytes = await readWhole(await openNodeDisk(directory), SAVED_USERS_NAME);

@@ -10,7 +10,7 @@ import { badOption } from './bad-option.ts';
 import { durationMs, type Setting, type SettingName, type Settings } from './node-setting.ts';
 
 export interface ScalingConfig extends Pick<ScalingOptions, 'rules'> {
-  /** Undefined if an external autoscaler polls the wanted node count. */
+  /** The machine provider; undefined if an external autoscaler polls the wanted node count. */
   readonly provider: MachineProvider | undefined;
 }
 

@@ -13,7 +13,7 @@ import { byteSize, oneOf, type Setting, type Settings } from './node-setting.ts'
 
 export const SIZE_LIMIT_SETTINGS = ['maxmemory', 'maxmemory-policy', 'maxmemory-samples'] as const;
 
-/** Throws BAD_OPTION. */
+/** Parses the size limit settings. Throws BAD_OPTION if they are invalid. */
 export function parseSizeLimit(settings: Settings): SizeLimit {
   return allOf({
     bytes: () => parseBytes(settings.get('maxmemory')),

@@ -51,7 +51,7 @@ function parseRoute(hash: string): readonly string[] {
       try {
         return decodeURIComponent(part);
       } catch {
-        return part; // malformed escape in a hand-typed URL
+        return part; // A malformed escape in a hand-typed URL is left undecoded.
       }
     });
 }

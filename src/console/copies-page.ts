@@ -94,7 +94,8 @@ function RepairForm(): ComponentChild {
   const task = useTask();
   const start = () =>
     task.run(async () => {
-      const node = currentOrigin(); // only this node knows the repair
+      // Keep polling the same node, because only that node knows the repair.
+      const node = currentOrigin();
       let latest: Repair = await (
         await requestNode(node, '/v1/repairs', { method: 'POST' })
       ).json();

@@ -152,7 +152,10 @@ function ValueForm({
 }: KeyPageProps & { readonly loaded: LoadedKey; readonly again: () => void }): ComponentChild {
   const [chosen, setChosen] = useState(loaded.values[0]);
   const [view, setView] = useState<View>(chosen === undefined ? 'Text' : viewOf(chosen));
-  /** Undefined until the user types. Until then the value keeps its exact bytes in every view. */
+  /**
+   * The text that the user has typed; undefined until the user types. Until then the value keeps
+   * its exact bytes in every view.
+   */
   const [typedText, setTypedText] = useState<string>();
   const [typedSeconds, setTypedSeconds] = useState<string>();
   const task = useTask();
@@ -317,7 +320,8 @@ function UploadButton({
   const onChange = (event: Event) => {
     const input = event.currentTarget as HTMLInputElement;
     const file = input.files?.[0];
-    // Otherwise choosing the same file again would not be a change.
+    // Clear the file input, because otherwise choosing the same file again would not count as a
+    // change.
     input.value = '';
     if (file === undefined) return;
     if (values.length > 0 || isEdited) setOffered(file);

@@ -108,7 +108,7 @@ const TIMEOUT_MS = 15_000;
 /**
  * Timeout for a status request. A healthy node responds within it; otherwise another node is tried.
  */
-const STATUS_MS = 2_500;
+const STATUS_TIMEOUT_MS = 2_500;
 const RETRY_MS = 5_000;
 /**
  * Time after which a node's failure is forgotten. The node may have recovered without being tried
@@ -265,7 +265,7 @@ export async function requestJson<T>(path: string, options?: RequestOptions): Pr
 }
 
 export async function fetchStatus(): Promise<Status> {
-  const status = await requestJson<Status>('/v1/status', { timeoutMs: STATUS_MS });
+  const status = await requestJson<Status>('/v1/status', { timeoutMs: STATUS_TIMEOUT_MS });
   others = status.members.filter(({ isAlive }) => isAlive).map(originOf);
   const byName = new Intl.Collator('en', { numeric: true }).compare;
   return { ...status, members: status.members.toSorted((a, b) => byName(a.name, b.name)) };

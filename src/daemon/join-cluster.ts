@@ -26,18 +26,18 @@ import { decodeTopology } from '../topology/topology-codec.ts';
 const JOIN_TIMEOUT_MS = 30_000;
 const RETRY_MS = 500;
 /** Timeout for one join request, which includes a topology change. */
-const JOIN_MS = 15_000;
+const JOIN_REQUEST_TIMEOUT_MS = 15_000;
 /** Request timeout for a node that can start without a response. */
-const BRIEF_MS = 2_000;
+const SHORT_REQUEST_TIMEOUT_MS = 2_000;
 /** Initial and maximum interval between searches for members that do not respond. */
 const SEARCH_MS = 1_000;
 const SEARCH_MS_MAX = 15_000;
 /** Errors that a retry would not change. */
-const FINAL: readonly ErrorCode[] = ['CONFIRMATION_REQUIRED', 'FOREIGN_DIRECTORY'];
+const PERMANENT_ERRORS: readonly ErrorCode[] = ['CONFIRMATION_REQUIRED', 'FOREIGN_DIRECTORY'];
 
 export interface JoinedCluster {
   readonly topology: Topology;
-  /** Undefined if no member has responded, or if the cluster has no UUID. */
+  /** The cluster UUID; undefined if no member has responded, or if the cluster has no UUID. */
   readonly clusterUuid?: ClusterUuid | undefined;
 }
 
@@ -70,7 +70,7 @@ export async function joinCluster(
   const endMs = performance.now() + (canStart ? 0 : JOIN_TIMEOUT_MS);
   for (let attempt = 1; ; attempt++) {
     try {
-      const timeoutMs = canStart ? BRIEF_MS : JOIN_MS;
+      const timeoutMs = canStart ? SHORT_REQUEST_TIMEOUT_MS : JOIN_REQUEST_TIMEOUT_MS;
       const { agreed, clusterUuid } = await firstResponse(endpoints, (endpoint) => {
         return requestMembership({ ...endpoint, timeoutMs }, path, body);
       });
@@ -82,7 +82,8 @@ export async function joinCluster(
         log.warn('started without news of the cluster', { why });
         return { topology: known === undefined ? config.topology : { ...known, keyspaces } };
       }
-      if (performance.now() > endMs || FINAL.some((code) => hasCode(error, code))) throw error;
+      if (performance.now() > endMs || PERMANENT_ERRORS.some((code) => hasCode(error, code)))
+        throw error;
       if (attempt === 1) log.warn('not joined yet', { why });
       await sleep(RETRY_MS);
     }
@@ -109,7 +110,7 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
 }
 
 async function learnFrom(endpoint: Endpoint, node: Node): Promise<void> {
-  const target = { ...endpoint, timeoutMs: BRIEF_MS };
+  const target = { ...endpoint, timeoutMs: SHORT_REQUEST_TIMEOUT_MS };
   const http = await resolveHttpAddress(target);
   const response = await requestJson({
     ...buildRequest(http, '/v1/topology', target),
@@ -136,7 +137,7 @@ function otherMemberAddresses(known: AgreedTopology | undefined, name: string): 
 
 interface Endpoint {
   readonly address: Address;
-  /** Undefined for a plaintext connection. */
+  /** TLS settings; undefined for a plaintext connection. */
   readonly tls: { readonly ca: Buffer | undefined } | undefined;
   readonly login: Login | undefined;
 }

@@ -22,7 +22,8 @@ const STICKY = 0o1000;
 const VOLUME_ENTRY = 'lost+found';
 
 /**
- * Never rejects, because a file system without permissions must not prevent a node from starting.
+ * Restricts the data directory to its owner. Never rejects, because a file system without
+ * permissions must not prevent a node from starting.
  */
 export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Promise<void> {
   try {

@@ -1,20 +1,20 @@
 // Implements INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.
 
 import { integer64, isInteger64 } from '../base/integer64.ts';
-import type { Edited, ValueBefore } from './edited.ts';
-import { malformed, NOT_AN_INTEGER, refused, valued } from './edited.ts';
+import type { EditResult, ValueBefore } from './edited.ts';
+import { errorResult, malformedResult, NOT_AN_INTEGER, stringValueResult } from './edited.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from './long-double.ts';
 
-const OVERFLOW = refused('ERR increment or decrement would overflow');
+const OVERFLOW = errorResult('ERR increment or decrement would overflow');
 const NOT_A_FLOAT = 'ERR value is not a valid float';
-const INFINITE = refused('ERR increment would produce NaN or Infinity');
+const INFINITE = errorResult('ERR increment would produce NaN or Infinity');
 
 /** Adds an integer to the value. The only argument is the increment. */
-export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
+export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefined): EditResult {
   const added = integer64(by);
-  if (added === undefined) return malformed(NOT_AN_INTEGER);
+  if (added === undefined) return malformedResult(NOT_AN_INTEGER);
   const old = before === undefined ? 0n : integer64(before.value);
-  if (old === undefined) return refused(NOT_AN_INTEGER);
+  if (old === undefined) return errorResult(NOT_AN_INTEGER);
   const sum = old + added;
   if (!isInteger64(sum)) return OVERFLOW;
   const value = Buffer.from(String(sum));
@@ -22,13 +22,13 @@ export function addInteger([by]: readonly Buffer[], before: ValueBefore | undefi
 }
 
 /** Adds a floating-point number to the value. The only argument is the increment. */
-export function addFloat([by]: readonly Buffer[], before: ValueBefore | undefined): Edited {
+export function addFloat([by]: readonly Buffer[], before: ValueBefore | undefined): EditResult {
   const added = parseLongDouble(by?.toString('latin1') ?? '');
-  if (added === undefined) return malformed(NOT_A_FLOAT);
+  if (added === undefined) return malformedResult(NOT_A_FLOAT);
   const old = parseLongDouble(before?.value.toString('latin1') ?? '0');
-  if (old === undefined) return refused(NOT_A_FLOAT);
+  if (old === undefined) return errorResult(NOT_A_FLOAT);
   const sum = sumOf(old, added);
   if (sum === 'infinite') return INFINITE;
   const text = formatLongDouble(sum);
-  return valued(text, text);
+  return stringValueResult(text, text);
 }

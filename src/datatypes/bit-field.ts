@@ -2,8 +2,14 @@
 // string.
 
 import { INT64_MAX, integer64 } from '../base/integer64.ts';
-import type { Edited, EditReply, ValueBefore } from './edited.ts';
-import { answered, EMPTY, malformed, NOT_AN_INTEGER, STRING_BYTES_MAX } from './edited.ts';
+import type { EditReply, EditResult, ValueBefore } from './edited.ts';
+import {
+  EMPTY,
+  malformedResult,
+  NOT_AN_INTEGER,
+  replyOnlyResult,
+  STRING_BYTES_MAX,
+} from './edited.ts';
 
 type Overflow = 'wrap' | 'sat' | 'fail';
 
@@ -33,23 +39,26 @@ const ERRORS = {
  * check the syntax, to find out whether the request writes, and for admission), and a request may
  * have thousands of operations.
  */
-const resultsWithoutValue = new WeakMap<readonly Buffer[], Edited>();
+const resultsWithoutValue = new WeakMap<readonly Buffer[], EditResult>();
 
 /** Applies BITFIELD. `words` are the arguments after the key. */
-export function editBitField(words: readonly Buffer[], before: ValueBefore | undefined): Edited {
+export function editBitField(
+  words: readonly Buffer[],
+  before: ValueBefore | undefined,
+): EditResult {
   if (before !== undefined) return applyOperations(words, before);
   const result = resultsWithoutValue.get(words) ?? applyOperations(words, undefined);
   resultsWithoutValue.set(words, result);
   return result;
 }
 
-function applyOperations(words: readonly Buffer[], before: ValueBefore | undefined): Edited {
+function applyOperations(words: readonly Buffer[], before: ValueBefore | undefined): EditResult {
   const operations = parseOperations(words);
-  if (typeof operations === 'string') return malformed(ERRORS[operations]);
+  if (typeof operations === 'string') return malformedResult(ERRORS[operations]);
   const value = new ChangedBytes(before?.value ?? EMPTY);
   const answer = operations.map((operation) => run(operation, value));
   return operations.every(({ kind }) => kind === 'get')
-    ? answered(answer)
+    ? replyOnlyResult(answer)
     : { answer, next: { length: value.lengthFor(operations), make: () => value.make(operations) } };
 }
 

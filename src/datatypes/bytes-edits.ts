@@ -1,22 +1,22 @@
 // Implements APPEND, SETRANGE and SETBIT.
 
 import { integer64 } from '../base/integer64.ts';
-import type { Edited, EditReply, ValueBefore } from './edited.ts';
+import type { EditReply, EditResult, ValueBefore } from './edited.ts';
 import {
-  answered,
   EMPTY,
-  malformed,
+  malformedResult,
   NOT_AN_INTEGER,
+  replyOnlyResult,
   STRING_BYTES_MAX,
   TOO_LONG,
 } from './edited.ts';
 
-const BAD_OFFSET = malformed('ERR offset is out of range');
-const BAD_BIT_OFFSET = malformed('ERR bit offset is not an integer or out of range');
-const BAD_BIT = malformed('ERR bit is not an integer or out of range');
+const BAD_OFFSET = malformedResult('ERR offset is out of range');
+const BAD_BIT_OFFSET = malformedResult('ERR bit offset is not an integer or out of range');
+const BAD_BIT = malformedResult('ERR bit is not an integer or out of range');
 
 /** Applies APPEND. The only argument is the bytes to append. */
-export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
+export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBefore): EditResult {
   const old = before?.value ?? EMPTY;
   const length = old.length + tail.length;
   if (length > STRING_BYTES_MAX) return TOO_LONG;
@@ -24,12 +24,12 @@ export function appendBytes([tail = EMPTY]: readonly Buffer[], before?: ValueBef
 }
 
 /** Applies SETRANGE. The arguments are an offset and the bytes to write there. */
-export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): Edited {
+export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueBefore): EditResult {
   const offset = integer64(at);
-  if (offset === undefined) return malformed(NOT_AN_INTEGER);
+  if (offset === undefined) return malformedResult(NOT_AN_INTEGER);
   if (offset < 0n) return BAD_OFFSET;
   const old = before?.value ?? EMPTY;
-  if (bytes.length === 0) return answered(old.length);
+  if (bytes.length === 0) return replyOnlyResult(old.length);
   if (offset + BigInt(bytes.length) > STRING_BYTES_MAX) return TOO_LONG;
   const from = Number(offset);
   const length = Math.max(old.length, from + bytes.length);
@@ -37,7 +37,7 @@ export function setRange([at, bytes = EMPTY]: readonly Buffer[], before?: ValueB
 }
 
 /** Applies SETBIT. The arguments are a bit offset and 0 or 1. */
-export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): Edited {
+export function setBit([at, bit]: readonly Buffer[], before?: ValueBefore): EditResult {
   const offset = bitOffset(at);
   if (offset === undefined) return BAD_BIT_OFFSET;
   const wanted = integer64(bit);
@@ -68,7 +68,7 @@ export function modifiedResult(
   length: number,
   answer: EditReply,
   change: (value: Buffer) => void,
-): Edited {
+): EditResult {
   const make = () => {
     const value = Buffer.alloc(length);
     old.copy(value);

@@ -9,7 +9,7 @@
 import { addFloat, addInteger } from './add.ts';
 import { editBitField } from './bit-field.ts';
 import { appendBytes, setBit, setRange } from './bytes-edits.ts';
-import type { Edited, EditReply, ValueBefore } from './edited.ts';
+import type { EditReply, EditResult, ValueBefore } from './edited.ts';
 import { changeExpiry } from './expiry-edit.ts';
 
 export interface Edit {
@@ -18,7 +18,10 @@ export interface Edit {
   readonly words: readonly Buffer[];
 }
 
-export type EditFunction = (words: readonly Buffer[], before: ValueBefore | undefined) => Edited;
+export type EditFunction = (
+  words: readonly Buffer[],
+  before: ValueBefore | undefined,
+) => EditResult;
 
 /**
  * The read-modify-write operations. The position in this list is an operation's number in the
@@ -38,7 +41,7 @@ export type EditName = keyof typeof FUNCTIONS;
 
 export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
 
-export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): Edited {
+export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): EditResult {
   return FUNCTIONS[name](words, before);
 }
 

@@ -2,31 +2,31 @@
 
 import type { Effect } from '../causality/counter.ts';
 
-/** Redis rejects a longer string (proto-max-bulk-len). */
+/** Maximum string length. Redis rejects a longer string (proto-max-bulk-len). */
 export const STRING_BYTES_MAX = 512 * 1024 * 1024;
 
 export const EMPTY = Buffer.alloc(0);
 
 /** Returns a result that replies without writing anything. */
-export function answered(answer: EditReply): Edited {
+export function replyOnlyResult(answer: EditReply): EditResult {
   return { answer, next: undefined };
 }
 
 /** Returns an error result for an operation that the previous value does not allow. */
-export function refused(text: string): Edited {
-  return answered({ kind: 'error', text });
+export function errorResult(text: string): EditResult {
+  return replyOnlyResult({ kind: 'error', text });
 }
 
 /** Returns an error result for arguments that are invalid regardless of the value. */
-export function malformed(text: string): Edited {
-  return { ...refused(text), isMalformed: true };
+export function malformedResult(text: string): EditResult {
+  return { ...errorResult(text), isMalformed: true };
 }
 
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
-export const TOO_LONG = refused('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
+export const TOO_LONG = errorResult('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
 
 /** Returns a result that writes the short string `text`. */
-export function valued(text: string, answer: EditReply): Edited {
+export function stringValueResult(text: string, answer: EditReply): EditResult {
   const value = Buffer.from(text, 'latin1');
   return { answer, next: { length: value.length, make: () => value } };
 }
@@ -47,7 +47,7 @@ export type EditReply =
   | readonly EditReply[]
   | { readonly kind: 'error'; readonly text: string };
 
-export interface Edited {
+export interface EditResult {
   readonly answer: EditReply;
   /** The new value, or undefined if nothing is written. */
   readonly next: NextValue | 'deleted' | undefined;

@@ -1,8 +1,8 @@
 // Implements PERSIST and EXPIRE with conditions, where the change depends on the previous expiry.
 
 import { integer64 } from '../base/integer64.ts';
-import type { Edited, ValueBefore } from './edited.ts';
-import { answered } from './edited.ts';
+import type { EditResult, ValueBefore } from './edited.ts';
+import { replyOnlyResult } from './edited.ts';
 
 const NEVER = 0;
 
@@ -14,14 +14,14 @@ const NEVER = 0;
 export function changeExpiry(
   [at, ...conditions]: readonly Buffer[],
   before: ValueBefore | undefined,
-): Edited {
-  if (before === undefined) return answered(0);
+): EditResult {
+  if (before === undefined) return replyOnlyResult(0);
   const { value, expiresAt } = before;
   const wanted = Number(integer64(at) ?? 0n);
   const names = conditions.map((each) => each.toString('latin1'));
   const isPast = names.includes('past');
-  if (!isPast && wanted === NEVER && expiresAt === NEVER) return answered(0);
-  if (!names.every((each) => isMet(each, expiresAt, wanted))) return answered(0);
+  if (!isPast && wanted === NEVER && expiresAt === NEVER) return replyOnlyResult(0);
+  if (!names.every((each) => isMet(each, expiresAt, wanted))) return replyOnlyResult(0);
   if (isPast) return { answer: 1, next: 'deleted' };
   const next = { length: value.length, make: () => value, expiresAt: wanted };
   return { answer: 1, next: { ...next, effect: 'expire' } };

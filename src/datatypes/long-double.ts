@@ -14,7 +14,7 @@ const SIGNIFICANT_BITS = 64;
 const BITS_MAX = 16_384;
 const DECIMAL_EXPONENT_MAX = 4_932;
 const DECIMAL_EXPONENT_MIN = -4_950;
-/** Redis rejects longer input. */
+/** Maximum length of a number's text. Redis rejects longer input. */
 const TEXT_MAX = 5 * 1024;
 const FRACTION_DIGITS = 17;
 

@@ -24,7 +24,7 @@ const MIB = 1024 * 1024;
  */
 const CHECK_BYTES = 256 * 1024;
 /** Interval of the timer that catches garbage that no socket or file traffic accounts for. */
-const CHECK_MS = 100;
+const CHECK_INTERVAL_MS = 100;
 
 /** Size of a semi-space, which is half of the young generation. More makes requests no faster. */
 const SEMI_SPACE_BYTES = 8 * MIB;
@@ -66,8 +66,8 @@ export function governMainHeap(): void {
   // The heap is small, so by default V8 would leave so little headroom that it marked ten times a
   // second.
   setFlagsFromString('--heap-growing-percent=300');
-  // This is for threads that start later, whose young generation cannot grow while this thread's is
-  // capped.
+  // The minimum semi-space size is set for threads that start later, whose young generation cannot
+  // grow while this thread's is capped.
   setFlagsFromString('--min-semi-space-size=4');
   // Buffers are freed by the collection itself, so that their size is exact after it.
   setFlagsFromString('--no-concurrent-array-buffer-sweeping');
@@ -105,7 +105,7 @@ class HeapGovernor {
 
   constructor(policy: Policy) {
     this.#policy = policy;
-    setInterval(() => this.check(), CHECK_MS).unref();
+    setInterval(() => this.check(), CHECK_INTERVAL_MS).unref();
     new PerformanceObserver((list) => {
       if (list.getEntries().some(isFullCollection)) this.#liveBytes = Number.POSITIVE_INFINITY;
     }).observe({ entryTypes: ['gc'] });

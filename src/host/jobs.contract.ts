@@ -75,7 +75,8 @@ const guarantees: Record<string, (host: JobsHost) => Promise<void>> = {
   },
 
   'a job keeps to its rate limit': async ({ jobs, clock }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
+    // This first job starts the worker thread.
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done;
     const fromMs = clock.monotonicMs();
     const job = jobs.start('test', STEPS);
     job.setPace(50_000);
@@ -98,7 +99,8 @@ const guarantees: Record<string, (host: JobsHost) => Promise<void>> = {
   },
 
   'a cancelled job cleans up and reports it, even while paused': async ({ jobs, clock }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
+    // This first job starts the worker thread.
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done;
     const job = jobs.start('test', STEPS);
     job.setPace(0);
     await sleep(clock, 300);

@@ -4,19 +4,19 @@ import { clockContract } from './clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
 
 /** Keeps the process alive while `body` runs, because the clock's timers do not. */
-async function staysAwake(body: Promise<void>): Promise<void> {
+async function keepProcessAlive(body: Promise<void>): Promise<void> {
   const awake = setInterval(() => undefined, 1000);
   await body.finally(() => clearInterval(awake));
 }
 
-clockContract('node clock', (body) => staysAwake(body(nodeClock())));
+clockContract('node clock', (body) => keepProcessAlive(body(nodeClock())));
 
 test('computing counts as busy time, and waiting does not', async () => {
   const clock = nodeClock();
   const [fromMs, busyFromMs] = [clock.monotonicMs(), clock.busyMs()];
   while (clock.monotonicMs() - fromMs < 50);
   ok(clock.busyMs() - busyFromMs >= 49, `${clock.busyMs() - busyFromMs} ms of 50`);
-  await staysAwake(new Promise((resolve) => clock.after(50, resolve)));
+  await keepProcessAlive(new Promise((resolve) => clock.after(50, resolve)));
   const [passedMs, busyMs] = [clock.monotonicMs() - fromMs, clock.busyMs() - busyFromMs];
   ok(busyMs < passedMs - 10, `${busyMs} ms of ${passedMs}`);
 });
@@ -32,7 +32,7 @@ test('a timer is never early, wherever within a millisecond it was set', () => {
       ok(tookMs >= 5, `timer ${n} took ${tookMs} ms`);
     });
   });
-  return staysAwake(Promise.all(timers).then(() => undefined));
+  return keepProcessAlive(Promise.all(timers).then(() => undefined));
 });
 
 test('a nested tick-end callback runs immediately, but only one level deep', async () => {

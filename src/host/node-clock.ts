@@ -13,10 +13,10 @@ import type { Clock, Timer } from './host.ts';
 const SLEEP_MS_MAX = 2 ** 31 - 1;
 
 /** A timer of at least this length sleeps 1 ms longer, so that it need not wake up twice. */
-const LONG_MS = 100;
+const LONG_TIMER_MS = 100;
 
 /** `about` rounds to a multiple of this, and longer times to a multiple of 2, 4, 8 … times this. */
-const ROUND_MS = 250;
+const ROUNDING_STEP_MS = 250;
 
 export function nodeClock(): Clock {
   const rounds = new Map<number, Set<() => void>>();
@@ -25,7 +25,8 @@ export function nodeClock(): Clock {
     wallMs: () => Date.now(),
     busyMs: () => performance.eventLoopUtilization().active,
     after: (ms, run) => new NodeTimer(ms, run),
-    about: (ms, run) => (ms < ROUND_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run)),
+    about: (ms, run) =>
+      ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run),
     // setImmediate runs right after the sockets have been read, so it adds no delay.
     atTickEnd: (run) => void (nestedCallbacks?.push(run) ?? setImmediate(runAtTickEnd, run)),
   };
@@ -55,7 +56,7 @@ function runAtTickEnd(run: () => void): void {
  */
 function joinRound(rounds: Map<number, Set<() => void>>, ms: number, run: () => void): Timer {
   const nowMs = performance.timeOrigin + performance.now();
-  const stepMs = ROUND_MS * 2 ** Math.floor(Math.log2(ms / ROUND_MS));
+  const stepMs = ROUNDING_STEP_MS * 2 ** Math.floor(Math.log2(ms / ROUNDING_STEP_MS));
   const dueMs = Math.round((nowMs + ms) / stepMs) * stepMs;
   const waiting = rounds.get(dueMs) ?? new Set();
   if (!rounds.has(dueMs)) {
@@ -87,7 +88,7 @@ class NodeTimer implements Timer {
   }
 
   #sleepFor(ms: number): NodeJS.Timeout {
-    const wholeMs = Math.max(0, Math.ceil(ms)) + (ms < LONG_MS ? 0 : 1);
+    const wholeMs = Math.max(0, Math.ceil(ms)) + (ms < LONG_TIMER_MS ? 0 : 1);
     return setTimeout(this.#wake, Math.min(wholeMs, SLEEP_MS_MAX)).unref();
   }
 

@@ -230,15 +230,15 @@ export class WriteThrough {
 }
 
 /**
- * Threshold for a slow read: longer than reading BYTES_MAX from memory, shorter than any device
- * access.
+ * Threshold for a slow read: longer than reading SYNC_READ_BYTES_MAX from memory, shorter than any
+ * device access.
  */
-const SLOW_MS = 0.06;
+const SLOW_READ_MS = 0.06;
 const BACKOFF_FACTOR = 50;
 /**
  * Maximum size of a synchronous read. For larger reads the cost of another thread does not matter.
  */
-const BYTES_MAX = 64 * 1024;
+const SYNC_READ_BYTES_MAX = 64 * 1024;
 
 /**
  * Decides whether a read may run synchronously on the event loop. If its bytes are in the page
@@ -265,13 +265,13 @@ export class DirectReads {
   }
 
   allows(nowMs: number, bytes: number): boolean {
-    return nowMs >= this.#backoffUntilMs && bytes <= BYTES_MAX;
+    return nowMs >= this.#backoffUntilMs && bytes <= SYNC_READ_BYTES_MAX;
   }
 
   /** Records the duration of a synchronous read. */
   recordRead(fromMs: number, toMs: number): void {
     const tookMs = toMs - fromMs;
-    if (tookMs <= SLOW_MS) return;
+    if (tookMs <= SLOW_READ_MS) return;
     const deviceReads = this.#deviceReads();
     if (deviceReads !== this.#deviceReadsSeen)
       this.#backoffUntilMs = toMs + BACKOFF_FACTOR * tookMs;

@@ -57,7 +57,8 @@ function deviceReads(): number {
     const [, bytes] = /^read_bytes: (\d+)$/m.exec(readFileSync(THREAD_IO, 'latin1')) ?? [];
     if (bytes !== undefined) return Number(bytes);
   } catch {
-    // Only Linux has this file.
+    // Only Linux has per-thread I/O counters. Other systems fall back to the counter of the
+    // process.
   }
   return process.resourceUsage().fsRead;
 }

@@ -52,7 +52,7 @@ function yieldToRequests(): void {
   try {
     setPriority(Math.min(getPriority() + NICENESS, NICENESS_MAX));
   } catch {
-    // A sandbox may forbid it. Jobs then compete with requests.
+    // A sandbox may forbid changing the priority. Jobs then compete with requests.
   }
 }
 

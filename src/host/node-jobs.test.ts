@@ -56,7 +56,8 @@ test('the node keeps the directory lock while its jobs run', () =>
 
 test('the result of an aborted job is not mistaken for that of the next job', () =>
   withJobs(async ({ jobs }) => {
-    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done; // starts the thread
+    // This first job starts the worker thread.
+    await jobs.start('test', { kind: 'echo', bytes: Buffer.alloc(1) }).done;
     const memory = new Int32Array(new SharedArrayBuffer(4));
     const late = jobs.start('test', { kind: 'mark', memory: memory.buffer });
     // Block this thread while the result arrives.

@@ -25,7 +25,7 @@ import { reasonOfFailure } from '../base/tls-fault.ts';
 import { writeAtOnce } from './cheap-sockets.ts';
 import { FrameReader, FrameWriter, PREAMBLE_BYTES_MAX } from './frame-stream.ts';
 import type { Lane, Log } from './host.ts';
-import { CallerGreeting } from './peer-greeting.ts';
+import { CallerHandshake } from './peer-greeting.ts';
 import type { PeerNames } from './peer-names.ts';
 import type { PeerSecurity } from './peer-security.ts';
 
@@ -200,7 +200,7 @@ export class OutgoingConnection {
   #startHandshake(socket: Socket, lost: (why: string) => void): void {
     const { own, security } = this.#options;
     const send = (bytes: Buffer) => socket.write(bytes, this.#onWritten);
-    const greeting = new CallerGreeting({ socket, send, own, ...security.proofs() });
+    const greeting = new CallerHandshake({ socket, send, own, ...security.proofs() });
     const open = () => {
       socket.setTimeout(0);
       this.#openedMs = performance.now();

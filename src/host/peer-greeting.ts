@@ -47,7 +47,7 @@ export interface GreetingOptions {
 }
 
 /** The handshake on the side of the node that opened the connection. */
-export class CallerGreeting {
+export class CallerHandshake {
   readonly #options: GreetingOptions;
   #answerer: Address | undefined;
   #nonces: Buffer | undefined;
@@ -105,7 +105,7 @@ export interface AnswererOptions extends GreetingOptions {
  * The handshake on the side of the node that accepted the connection. It sends nothing to a caller
  * that it rejects.
  */
-export class AnswererGreeting {
+export class AcceptorHandshake {
   readonly #options: AnswererOptions;
   #caller: Address | undefined;
   #nonce: Buffer | undefined;

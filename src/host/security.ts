@@ -50,7 +50,9 @@ interface Dependencies {
   readonly lookMs?: number;
 }
 
-/** Rejects with BAD_OPTION if one of the files cannot be used. */
+/**
+ * Loads the certificates and secrets. Rejects with BAD_OPTION if one of the files cannot be used.
+ */
 export async function openSecurity(
   options: SecurityOptions,
   parts: Dependencies,

@@ -27,7 +27,7 @@ import {
 } from './host.ts';
 import { errnoOf } from './node-disk-file.ts';
 import { KEEP_ALIVE_MS, OutgoingConnection } from './outgoing-connection.ts';
-import { AnswererGreeting } from './peer-greeting.ts';
+import { AcceptorHandshake } from './peer-greeting.ts';
 import { PeerNames } from './peer-names.ts';
 import { OPEN_PEERS, type PeerSecurity } from './peer-security.ts';
 import { TLS_FIRST_BYTE } from './tls-listener.ts';
@@ -81,7 +81,7 @@ export function tcpNetwork(options: TcpOptions): Network {
 
 /** A connection that a peer opened. */
 interface Incoming {
-  /** Undefined until the peer has identified itself as a node. */
+  /** The identity of the peer; undefined until it has identified itself as a node. */
   sender: Sender | undefined;
   /**
    * The number of bytes received as of the last check, and the time since which no more have
@@ -178,7 +178,7 @@ class TcpEndpoint implements Endpoint {
     const from = joinAddress(socket.remoteAddress ?? '', socket.remotePort ?? 0);
     const incoming: Incoming = { sender: undefined, bytesRead: 0, quietSinceMs: 0 };
     const security = this.#security;
-    const greeting = new AnswererGreeting({
+    const greeting = new AcceptorHandshake({
       socket,
       send: (bytes) => socket.write(bytes),
       own: this.address,

@@ -61,7 +61,7 @@ export async function readCredentials(
   try {
     createSecureContext({ cert, key, ca });
   } catch (error) {
-    // For example, the key is too short to be secure.
+    // OpenSSL may still reject the files, for example because the key is too short to be secure.
     throw tlsFileError(
       paths.cert,
       `cannot be used: ${messageOf(error)}`,
@@ -94,7 +94,8 @@ const PEM_FIX = 'Provide a PEM file: a text file with a line "-----BEGIN …----
 
 export async function readTlsFile(file: TlsPath): Promise<Buffer> {
   try {
-    return await readFile(resolve(file.path)); // so that errors show the absolute path
+    // Resolve the path first, so that errors show the absolute path.
+    return await readFile(resolve(file.path));
   } catch (error) {
     const fix = 'Check the path, and that the user of this process may read the file.';
     throw tlsFileError(file, `cannot be read: ${messageOf(error)}`, fix, error);

@@ -50,7 +50,10 @@ export const STRICT_METATABLE = readOnlyLibrary({
   },
 });
 
-/** Read-only globals with the standard libraries and `extras`. All runs can share them. */
+/**
+ * Creates read-only globals with the standard libraries and `extras`. All script runs can share
+ * them.
+ */
 export function newGlobals(extras: Members): LuaTable {
   const globals = readOnlyLibrary({ ...STANDARD_GLOBALS, ...extras });
   globals.metatable = STRICT_METATABLE;
@@ -71,7 +74,10 @@ export function setGlobal(globals: LuaTable, name: string, value: LuaValue): voi
 export interface RunOptions {
   readonly globals: LuaTable;
   readonly limits: Limits;
-  /** An integer below 2^48. Runs with the same state draw the same random numbers. */
+  /**
+   * The RNG state, an integer below 2^48. Runs with the same state generate the same random
+   * numbers.
+   */
   readonly randomState: number;
 }
 

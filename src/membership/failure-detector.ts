@@ -39,7 +39,7 @@ const DOWN_PHI = 8;
 const OWN_PAUSE_MS = 1_000;
 
 /** After this many rounds without another failure, earlier failures are forgotten. */
-const FORGOTTEN_ROUNDS = 8;
+const FORGET_FAILURES_AFTER_ROUNDS = 8;
 
 /** Weight of a new sample in the smoothed response time. */
 const RESPONSE_WEIGHT = 1 / 8;
@@ -241,7 +241,7 @@ export class FailureDetector {
   }
 
   #failuresOf({ failures, failedMs }: MemberRecord, nowMs: number): number {
-    const isExpired = nowMs - failedMs > FORGOTTEN_ROUNDS * this.#preset.intervalMs;
+    const isExpired = nowMs - failedMs > FORGET_FAILURES_AFTER_ROUNDS * this.#preset.intervalMs;
     return isExpired && failures < DOWN_PHI ? 0 : failures;
   }
 

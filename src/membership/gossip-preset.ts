@@ -12,7 +12,9 @@ export interface GossipPreset {
    * Number of members contacted in each round. Three reach a thousand nodes in about six rounds.
    */
   readonly fanOut: number;
-  /** An exchange that takes longer counts as failed. */
+  /**
+   * Timeout of a gossip exchange in milliseconds. An exchange that takes longer counts as failed.
+   */
   readonly answerMs: number;
   /** Additional silence that is not suspicious yet, for a busy event loop or a resent packet. */
   readonly pauseMs: number;
@@ -28,7 +30,7 @@ export interface GossipPreset {
 }
 
 export const GOSSIP_PRESETS = {
-  /** All nodes on one machine, which may be busy. */
+  /** The preset for all nodes on one machine, which may be busy. */
   loopback: {
     intervalMs: 200,
     fanOut: 3,
@@ -38,7 +40,7 @@ export const GOSSIP_PRESETS = {
     slowMs: 250,
     messageBytesMax: 8_192,
   },
-  /** One data center. 1,400 bytes fit into one packet. */
+  /** The preset for one data center. Its 1,400-byte messages fit into one packet. */
   lan: {
     intervalMs: 250,
     fanOut: 3,
@@ -48,7 +50,7 @@ export const GOSSIP_PRESETS = {
     slowMs: 250,
     messageBytesMax: 1_400,
   },
-  /** Distant data centers with round trips of 300 ms and some packet loss. */
+  /** The preset for distant data centers with round trips of 300 ms and some packet loss. */
   wan: {
     intervalMs: 1_000,
     fanOut: 3,

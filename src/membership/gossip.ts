@@ -30,7 +30,7 @@ export const GOSSIP_TICK_MS = 100;
  * The tick interval, and thus the usual time between rounds, while a small cluster is idle. It is
  * longer because wake-ups are the main cost of an idle node.
  */
-const CALM_TICK_MS = 500;
+const IDLE_TICK_MS = 500;
 
 /**
  * If each round reaches every member, a member's heartbeat arrives with its next response anyway.
@@ -147,8 +147,8 @@ export class Gossip {
    * so that each wakes up only once for its own round and the rounds of the others.
    */
   nextTickMs({ nowMs, wallMs }: ClockReading): number {
-    if (!this.#isCalm(nowMs)) return GOSSIP_TICK_MS;
-    return Math.max(CALM_TICK_MS - (wallMs % CALM_TICK_MS), CALM_TICK_MS - GOSSIP_TICK_MS);
+    if (!this.#isIdle(nowMs)) return GOSSIP_TICK_MS;
+    return Math.max(IDLE_TICK_MS - (wallMs % IDLE_TICK_MS), IDLE_TICK_MS - GOSSIP_TICK_MS);
   }
 
   /** Processes a message from `from` and returns the messages to send in reply. */
@@ -237,7 +237,7 @@ export class Gossip {
    * Returns whether the cluster is small and no live member serves requests or is under any
    * suspicion.
    */
-  #isCalm(nowMs: number): boolean {
+  #isIdle(nowMs: number): boolean {
     if (!this.#isSmall || this.isAwaited || this.#isEager(nowMs)) return false;
     const isBusy = (member: number) => this.heartbeat(member).load.requestsPerSecond > 0;
     const alive = this.#others((member) => this.detector.isAlive(member));

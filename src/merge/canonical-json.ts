@@ -14,7 +14,10 @@ export const JSON_DEPTH_MAX = 500;
 const [QUOTE, BACKSLASH, OPEN_ARRAY, CLOSE_ARRAY, OPEN_OBJECT, CLOSE_OBJECT] =
   Buffer.from('"\\[]{}');
 
-/** Throws a TypeError for invalid UTF-8 or too deep nesting, and a SyntaxError for invalid JSON. */
+/**
+ * Parses JSON bytes. Throws a TypeError for invalid UTF-8 or too deep nesting, and a SyntaxError
+ * for invalid JSON.
+ */
 export function parseJson(bytes: Uint8Array): unknown {
   checkDepth(bytes);
   return JSON.parse(UTF8.decode(bytes));

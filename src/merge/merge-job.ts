@@ -16,7 +16,7 @@ const SEED = 1;
 /** Loaded functions by URL or name. Failed loads are not cached, so they are retried. */
 const functions = new Map(Object.entries(BUILT_IN_FUNCTIONS));
 
-/** Rejects with BAD_MERGE if the module cannot be used. */
+/** Entry point of the merge job. Rejects with BAD_MERGE if the module cannot be used. */
 export async function runJob(_disk: Disk, message: unknown): Promise<MergeJobResponse> {
   const request = message as MergeJobRequest;
   const fn = functions.get(request.module) ?? (await loadFunction(request.module));

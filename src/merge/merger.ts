@@ -60,7 +60,7 @@ const LOG_PAUSE_MS = 1_000;
  * Maximum length of a failure reason. A module's error message may contain a whole value, but must
  * fit into an HTTP response header.
  */
-const WHY_CHARACTERS_MAX = 300;
+const REASON_CHARACTERS_MAX = 300;
 const KEY_CHARACTERS_MAX = 100;
 
 export class Merger {
@@ -131,7 +131,7 @@ export class Merger {
 
   #failure(task: MergeTask, kind: 'failed' | 'late', whole: string): Merging {
     this.counters[kind] += 1;
-    const why = whole.slice(0, WHY_CHARACTERS_MAX);
+    const why = whole.slice(0, REASON_CHARACTERS_MAX);
     const nowMs = this.#clock.monotonicMs();
     if (nowMs >= this.#logAfterMs) {
       this.#logAfterMs = nowMs + LOG_PAUSE_MS;
@@ -164,7 +164,7 @@ const ENTRIES_MAX = 4_096;
  * How long a failure is cached. The merge is retried afterwards, because it may have timed out only
  * on a busy machine.
  */
-const FAILURE_MS = 5_000;
+const FAILURE_CACHE_MS = 5_000;
 
 interface CacheEntry {
   merge: MaybePromise<MergeOutcome>;
@@ -209,7 +209,7 @@ export class MergeCache {
     }
     known.merge = outcome;
     if (outcome.kind === 'merged') known.bytes = outcome.value.length;
-    else known.untilMs = nowMs + FAILURE_MS;
+    else known.untilMs = nowMs + FAILURE_CACHE_MS;
     this.#bytes += known.bytes;
     for (const [name, oldest] of this.#entries) {
       if (this.#bytes <= BYTES_MAX && this.#entries.size <= ENTRIES_MAX) break;

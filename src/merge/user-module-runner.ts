@@ -24,14 +24,14 @@ export interface NotMerged {
  * Time limit for starting a thread and importing the module with its dependencies, which takes a
  * fraction of it on any machine.
  */
-const LOAD_MS = 10_000;
+const LOAD_TIMEOUT_MS = 10_000;
 /**
  * Time limit for checking the laws, which takes some ten thousand merges. A function that needs
  * longer is too slow for reads.
  */
 const LAW_CHECK_MS = 5_000;
 /** Maximum time that a merge waits to start. After it the read returns the siblings instead. */
-const WAIT_MS = 1_000;
+const QUEUE_WAIT_MS_MAX = 1_000;
 
 export class UserModuleRunner {
   readonly #jobs: Jobs;
@@ -56,7 +56,7 @@ export class UserModuleRunner {
   merge(module: string, inputs: readonly MergeInput[], limitMs: number): Promise<MergeOutcome> {
     const queuedMs = this.#clock.monotonicMs();
     return this.#enqueue(async () => {
-      if (this.#clock.monotonicMs() - queuedMs > WAIT_MS) {
+      if (this.#clock.monotonicMs() - queuedMs > QUEUE_WAIT_MS_MAX) {
         return { kind: 'unbegun', why: 'other merges took too long' };
       }
       const response = await this.#loadAndRun({ kind: 'merge', module, inputs }, limitMs);
@@ -88,7 +88,7 @@ export class UserModuleRunner {
   ): Promise<ResponseByKind[Kind] | NotMerged> {
     const { module } = request;
     if (!this.#loaded.has(module)) {
-      const loaded = await this.#runWithLimit({ kind: 'load', module }, LOAD_MS);
+      const loaded = await this.#runWithLimit({ kind: 'load', module }, LOAD_TIMEOUT_MS);
       if (loaded.kind !== 'loaded') return loaded as NotMerged;
       this.#loaded.add(module);
     }

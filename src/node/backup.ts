@@ -11,7 +11,7 @@ import {
   QuorumCopies,
 } from '../replication/scan/quorum-copies.ts';
 import {
-  type Restored,
+  type RestoreCounts,
   type RestoreRequest,
   Restorer,
   type Write,
@@ -55,7 +55,7 @@ export class Backup {
   }
 
   /** Restores one page of a backup. Rejects with the errors of Restorer.restore(). */
-  async restore(request: RestoreRequest): Promise<Restored> {
+  async restore(request: RestoreRequest): Promise<RestoreCounts> {
     await this.#waitUntilNotBusy();
     return await this.#restorer.restore(request);
   }

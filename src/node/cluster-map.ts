@@ -42,7 +42,7 @@ export interface ClusterMapOptions {
  */
 const YEAR_S = 365 * 86_400;
 /** Nodes that are launched by one command start within this time of each other. */
-const START_MS = 2_000;
+const JOINT_START_WINDOW_MS = 2_000;
 
 export class ClusterMap implements ClusterView {
   topology: PlacedTopology;
@@ -174,7 +174,7 @@ export class ClusterMap implements ClusterView {
   }
 
   startedTogether(): boolean {
-    const since = this.gossip.heartbeat(this.self).generation - START_MS;
+    const since = this.gossip.heartbeat(this.self).generation - JOINT_START_WINDOW_MS;
     return this.present.every((member) => this.gossip.heartbeat(member).generation > since);
   }
 
@@ -255,7 +255,10 @@ export class ClusterMap implements ClusterView {
     return this.topology.isUnreachable(member);
   }
 
-  /** Whether a message with this epoch predates the time at which the member was marked as away. */
+  /**
+   * Whether a message with this epoch predates the time at which the member was marked as
+   * unreachable.
+   */
   isOutdated(member: MemberIndex, epoch: number): boolean {
     return epoch < (this.members[member]?.awayIn ?? 0);
   }
@@ -329,7 +332,8 @@ export class ClusterMap implements ClusterView {
 
 interface AddressChange {
   /**
-   * The member's peer address in the topology at the time. A different one there is more recent.
+   * The member's peer address in the topology when the change was recorded. If the topology has a
+   * different address later, that address is more recent.
    */
   readonly from: Address;
   readonly to: Partial<Addresses>;

@@ -19,7 +19,7 @@ import type { Clock } from '../host/host.ts';
 const TOLERANCE_MS = 3_000;
 
 /** Upper bound for the drift of a clock without NTP. It widens the tolerance for old readings. */
-const DRIFT = 500e-6;
+const DRIFT_RATE_MAX = 500e-6;
 
 /** Length of a measurement window. Clocks can be adjusted, so only two windows count. */
 const WINDOW_MS = 10_000;
@@ -35,8 +35,8 @@ const STEP_PROOF_MS = 500;
 /** The wall clock of a member minus our monotonic clock, in milliseconds. */
 interface Reading {
   /**
-   * The greatest offset, which comes from the fastest digest, in this window and in the previous
-   * one.
+   * The greatest clock offset, which comes from the fastest digest, in the current and the previous
+   * measurement window.
    */
   maxOffset: number;
   previousMaxOffset: number;
@@ -173,5 +173,5 @@ function offsetOf({ maxOffset, previousMaxOffset }: Reading): number {
 }
 
 function toleranceOf({ receivedMs }: Reading, nowMs: number): number {
-  return TOLERANCE_MS + DRIFT * (nowMs - receivedMs);
+  return TOLERANCE_MS + DRIFT_RATE_MAX * (nowMs - receivedMs);
 }

@@ -32,7 +32,7 @@ function redundancyWarnings(map: ClusterMap): ClusterWarning[] {
   const { members, topology } = map;
   const short = copyWarnings(topology);
   const hasFormerMembers = map.present.length < members.length;
-  const warnings = hasFormerMembers ? short.map(asGivenUp) : [];
+  const warnings = hasFormerMembers ? short.map(escalateWarning) : [];
   // A node that has always been alone gets no warning; status reports that it has the only replica.
   if (!hasFormerMembers && members.length > 1) warnings.push(...short);
   for (const index of topology.slotHolders.filter((member) => map.isLost(member))) {
@@ -131,7 +131,7 @@ export function copyWarnings(topology: Copies): ClusterWarning[] {
 /**
  * Escalates a warning: replicas that are missing after members have left are a fault, not a choice.
  */
-function asGivenUp(warning: ClusterWarning): ClusterWarning {
+function escalateWarning(warning: ClusterWarning): ClusterWarning {
   return { ...warning, kind: 'copies-given-up' };
 }
 

@@ -5,7 +5,7 @@ import type { Slot } from '../base/ids.ts';
 import { type Dot, incarnationOf, nodeNumberOf } from '../causality/dot.ts';
 import { millisOf } from '../causality/hybrid-clock.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
-import { CUT, type VectorEntry } from '../causality/version-vector.ts';
+import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -32,7 +32,7 @@ export interface ExplainedReplica {
   readonly dataCenter: string;
   readonly isAlive: boolean;
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
-  /** The reason, if the state is `refuses`. */
+  /** The reason for the replica's rejection, if its state is `refuses`. */
   readonly why: string | undefined;
   /** The version vector of the replica; see nameOfEntry for entries with `…`. */
   readonly context: readonly string[];
@@ -105,7 +105,7 @@ function isAgreed(replicas: readonly ExplainedReplica[]): boolean {
  * incarnations. `…5` stands for earlier incarnations that were pruned from the context.
  */
 function nameOfEntry(map: ClusterMap, entry: VectorEntry): string {
-  if (entry.actor === CUT) return `…${entry.counter}`;
+  if (entry.actor === CUT_ACTOR) return `…${entry.counter}`;
   const name = nameOfDot(map, entry);
   return entry.isClosed ? name.replace('/', '/…') : name;
 }

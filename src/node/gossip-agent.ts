@@ -11,7 +11,7 @@ import { clusterWarnings } from './cluster-warnings.ts';
 import type { ClusterWarning, MemberHealth } from './status.ts';
 
 /** Interval at which the cluster is checked for warnings to log. */
-const WARNINGS_MS = 5_000;
+const WARNING_CHECK_INTERVAL_MS = 5_000;
 
 /**
  * Weight of a new sample in the smoothed timer lag, so that a lasting delay shows but one pause
@@ -20,12 +20,12 @@ const WARNINGS_MS = 5_000;
 const LATENESS_WEIGHT = 1 / 16;
 
 /** Tick interval of a single-node cluster, which has no peers and measures load only for itself. */
-const LONE_TICK_MS = 1_000;
+const SINGLE_NODE_TICK_MS = 1_000;
 
 /**
  * Time constant for smoothing event loop utilization: short pauses vanish, sustained load shows.
  */
-const BUSY_MS = 5_000;
+const UTILIZATION_SMOOTHING_MS = 5_000;
 
 const WARNING_EVENTS: Partial<Record<ClusterWarning['kind'], string>> = {
   'copies-given-up': 'copies missing',
@@ -103,8 +103,8 @@ export class GossipAgent {
     for (let member = 0; member < map.members.length; member++) {
       if (member !== map.self) this.#logChange(member);
     }
-    if (nowMs - this.#warnedMs >= WARNINGS_MS) this.#logWarnings(nowMs);
-    const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(moment) : LONE_TICK_MS;
+    if (nowMs - this.#warnedMs >= WARNING_CHECK_INTERVAL_MS) this.#logWarnings(nowMs);
+    const tickMs = map.members.length > 1 ? map.gossip.nextTickMs(moment) : SINGLE_NODE_TICK_MS;
     this.#timer = clock.after(tickMs, () => {
       const lateMs = Math.max(0, clock.monotonicMs() - nowMs - tickMs);
       this.#lateMs += (lateMs - this.#lateMs) * LATENESS_WEIGHT;
@@ -123,7 +123,8 @@ export class GossipAgent {
     };
     if (passedMs > 0) {
       const share = Math.min(1, (now.busyMs - previous.busyMs) / passedMs);
-      this.#busyShare += (share - this.#busyShare) * (1 - Math.exp(-passedMs / BUSY_MS));
+      this.#busyShare +=
+        (share - this.#busyShare) * (1 - Math.exp(-passedMs / UTILIZATION_SMOOTHING_MS));
     }
     return {
       ...copies,

@@ -71,7 +71,7 @@ export const LATENCY_BOUNDS_MS: readonly number[] = Array.from(
 );
 
 export class Histogram {
-  /** One count for each bound, and a last one for slower requests. */
+  /** One count for each latency bound, plus a final count for slower requests. */
   readonly counts = new Float64Array(LATENCY_BOUNDS_MS.length + 1);
   sumMs = 0;
 

@@ -75,7 +75,7 @@ import type {
   Gate,
   GetOutcome,
   GetRequest,
-  KeyFigures,
+  KeyStatistics,
   ListRequest,
   Store,
   TransactionRequest,
@@ -85,7 +85,7 @@ import type {
 import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
 import { MESSAGE_BYTES_MAX, RemotePeers } from './transport/remote-peers.ts';
 
-const REQUEST_MS = 3_000;
+const REQUEST_TIMEOUT_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
 const MESSAGE_OVERHEAD_BYTES = 64 * 1024;
 const PURGE_PAUSE_MS = 5_000;
@@ -93,7 +93,7 @@ const PURGE_PAUSE_MS = 5_000;
  * Purge rounds get this multiple of the request timeout, because a slot may hold very many keys.
  */
 const PURGE_TIMEOUT_FACTOR = 3;
-const ANTI_ENTROPY_MS = 10_000;
+const ANTI_ENTROPY_INTERVAL_MS = 10_000;
 /**
  * Time for the leave announcement to reach other nodes, and for their earlier requests to arrive.
  */
@@ -113,7 +113,7 @@ export async function startNode(host: Host, options: NodeOptions): Promise<Node>
     const known = { directory: engine.identity, joined: options.clusterUuid };
     const topology = await loadTopology(engine, configured);
     const map = new ClusterMap({ topology, self, clock: host.clock, random: host.random, preset });
-    const requestMs = options.requestMs ?? REQUEST_MS;
+    const requestMs = options.requestMs ?? REQUEST_TIMEOUT_MS;
     const context = baseContext(host, map, engine, requestMs);
     const loaded = await loadContext(context, options.hintLimits);
     const identity = await ClusterIdentity.load(host, map, known);
@@ -193,7 +193,7 @@ export class Node implements Store {
     this.plain = new FastPath(context, this.#coordinator, meters);
     this.#delivery = new HintDelivery(context);
     this.repairScheduler = new RepairScheduler(context, map, {
-      periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_MS,
+      periodMs: options.antiEntropyMs ?? ANTI_ENTROPY_INTERVAL_MS,
       moveBytesPerSecond: options.moveBytesPerSecond,
     });
     this.#rounds = new RoundMember(context);
@@ -410,7 +410,7 @@ export class Node implements Store {
     return await flushKeyspace(this.#sendRequest, members, keyspace, this.#map.formerWrites());
   }
 
-  keyFigures(): KeyFigures {
+  keyFigures(): KeyStatistics {
     return keyFigures(this.#context);
   }
 

@@ -5,7 +5,7 @@ import { ALL_SLOTS, type KeyspaceNumber, type Slot } from '../base/ids.ts';
 import { isPlainDatabase } from '../protocol/keyspace.ts';
 import {
   AntiEntropy,
-  type AntiEntropyPace,
+  type AntiEntropyOptions,
   type SyncState,
 } from '../replication/repair/anti-entropy.ts';
 import { Comparison, type ComparisonCounters } from '../replication/repair/comparison.ts';
@@ -34,7 +34,7 @@ export class RepairScheduler {
   readonly #repairs: Repairs;
   readonly #antiEntropy: AntiEntropy;
 
-  constructor(context: ReplicationContext, map: ClusterMap, pace: AntiEntropyPace) {
+  constructor(context: ReplicationContext, map: ClusterMap, pace: AntiEntropyOptions) {
     this.#context = context;
     this.#map = map;
     this.comparison = new Comparison(context);

@@ -36,7 +36,7 @@ export class ServerLink {
   #onChange: Replica['onChange'];
   #handler: (call: Buffer) => Buffer = () => NOTHING;
 
-  /** Called by the node when it can reach other nodes. */
+  /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
     this.#node = dependencies;
     dependencies.ended.setListener(this.#onKeyExpired);

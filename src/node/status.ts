@@ -12,7 +12,8 @@ export interface ClusterInfo {
   route(keyspace: KeyspaceNumber, slot: Slot): Route;
   status(): ClusterStatus;
   /**
-   * Returns a tag that changes whenever the owners in status() may have changed, and is cheaper.
+   * Returns a tag that changes whenever the slot owners in status() may have changed. It is cheaper
+   * to compute than status().
    */
   ownersTag(): string;
   /** Returns the owners that status() would report once this node is down. */

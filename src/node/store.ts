@@ -16,7 +16,7 @@ import type {
 } from '../protocol/request.ts';
 import type { Limits } from '../replication/eviction/size-limits.ts';
 import type { Gate } from '../replication/load/admission.ts';
-import type { KeyFigures } from '../replication/scan/key-listing.ts';
+import type { KeyStatistics } from '../replication/scan/key-listing.ts';
 import type { ChangeOutcome } from './control/member-changes.ts';
 import type { Explanation } from './explanation.ts';
 import type { ServerLink } from './server-link.ts';
@@ -43,7 +43,10 @@ export {
   type Keyspace,
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
-export { levelRule, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
+export {
+  describeValidLevels,
+  parseConsistencyLevel,
+} from '../protocol/quorum-requirement.ts';
 export type {
   Change,
   Condition,
@@ -88,7 +91,7 @@ export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
-export type { KeyFigures } from '../replication/scan/key-listing.ts';
+export type { KeyStatistics } from '../replication/scan/key-listing.ts';
 export { countValues, readCopies } from '../replication/scan/part-contents.ts';
 export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restorer.ts';
 export { readPart, type SlotPart, writePart } from '../replication/scan/slot-part.ts';
@@ -102,7 +105,7 @@ export type {
   MemberReport,
   TopologyReport,
 } from './control/member-changes.ts';
-export type { MovePreview, Moves } from './control/move-progress.ts';
+export type { MigrationProgress, MovePreview } from './control/move-progress.ts';
 export type { ScaleReport } from './control/scaler.ts';
 export type { StopAdvice } from './control/stop-advice.ts';
 export type { Explanation } from './explanation.ts';
@@ -163,7 +166,7 @@ export interface Store {
    * Returns key statistics for the slots of which this node is the first live primary, so that the
    * counts of all nodes add up.
    */
-  keyFigures(): KeyFigures;
+  keyFigures(): KeyStatistics;
   /**
    * Counts the keys in this node's replica of a slot, including expired keys that are not yet
    * erased.

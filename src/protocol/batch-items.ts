@@ -11,7 +11,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { KeySpan } from '../storage/engine.ts';
 
 const HEAD_BYTES = 8;
-const FIRST_BYTES = 4096;
+const INITIAL_BUFFER_BYTES = 4096;
 /** Total capacity of all pooled buffers, enough for a few full batches. */
 const SPARE_BYTES_MAX = 4 * 1024 * 1024;
 /** Enough for the batches that are in flight for the ten replica sets of a node among six. */
@@ -27,7 +27,7 @@ const spares: BatchItems[] = [];
 let spareBytes = 0;
 
 export class BatchItems {
-  #buffer = Buffer.allocUnsafe(FIRST_BYTES);
+  #buffer = Buffer.allocUnsafe(INITIAL_BUFFER_BYTES);
   #length = 0;
   #count = 0;
 

@@ -11,38 +11,47 @@
  * a row in docs/internals/wire-protocol.md. A number is never reused.
  */
 export const CAPABILITIES = {
-  /** Frames of up to 24 MiB instead of 16 MiB. */
+  /** Capability: frames of up to 24 MiB instead of 16 MiB. */
   'long-frames': 0,
-  /** The requests `store-many` and `compare-many`. */
+  /** Capability: the requests `store-many` and `compare-many`. */
   batches: 1,
-  /** The requests that decide topologies and move slots (consensus-messages.ts). */
+  /** Capability: the requests that decide topologies and move slots (consensus-messages.ts). */
   decrees: 2,
-  /** Edits (datatypes/edit.ts) in a `coordinate-write`, values with counters, and `ask-server`. */
+  /**
+   * Capability: read-modify-write operations (datatypes/edit.ts) in a `coordinate-write`, values
+   * with counters, and `ask-server`.
+   */
   edits: 3,
-  /** The requests `store-together` and `coordinate-together`. */
+  /** Capability: the transaction requests `store-together` and `coordinate-together`. */
   transactions: 4,
-  /** Frames of format 14. */
+  /** Capability: frames of format 14. */
   'frame-format-14': 5,
   /** Forwarded writes are timed by the monotonic clock of their receiver (leader-clocks.ts). */
   'receiver-clock': 6,
-  /** Objects of formats 3 and 4, whose writes have origins (causality/origin.ts). */
+  /** Capability: objects of formats 3 and 4, whose writes have origins (causality/origin.ts). */
   origins: 7,
-  /** Request types 7 to 9 and 20 of `ask-server`: settings, clients and loaded scripts. */
+  /**
+   * Capability: request types 7 to 9 and 20 of `ask-server`, for settings, clients and loaded
+   * scripts.
+   */
   'shared-server-state': 8,
   /** The sender's frames carry its cluster UUID if it has one. */
   'cluster-uuid': 9,
-  /** The request `reserve-stop`. */
+  /** Capability: the request `reserve-stop`. */
   'stop-reservations': 10,
-  /** Users of a topology with database rules, or with byte A0 in a pattern (access/user.ts). */
+  /**
+   * Capability: topologies whose users have database rules, or byte A0 in a pattern
+   * (access/user.ts).
+   */
   'user-rules': 11,
   /**
-   * The requests `coordinate-many`, `read-many` and `store-hints`, and a `store-many` that is
-   * relayed or is for migrating slots.
+   * Capability: the requests `coordinate-many`, `read-many` and `store-hints`, and a `store-many`
+   * that is relayed or is for migrating slots.
    */
   'forwarded-batches': 12,
-  /** Purge rounds of many slots, and digest snapshots (purge-messages.ts). */
+  /** Capability: purge rounds of many slots, and digest snapshots (purge-messages.ts). */
   'group-purge': 14,
-  /** The request `exchange-usage`. */
+  /** Capability: the request `exchange-usage`, for size limits. */
   'size-limits': 15,
 } as const;
 
@@ -86,7 +95,8 @@ export class CapabilitySet {
 
   /** Decodes a capability set. Accepts any bytes, and keeps no reference to them. */
   static decode(bytes: Buffer): CapabilitySet {
-    // This runs for every frame, and most frames come from the same release.
+    // Shortcut for this release's own capabilities, because decoding runs for every frame and most
+    // frames come from the same release.
     if (bytes.equals(OWN_CAPABILITIES.bits)) return OWN_CAPABILITIES;
     const bits = Buffer.alloc(CAPABILITY_BYTES);
     bytes.copy(bits);

@@ -7,7 +7,7 @@ import type { SlotSet } from '../base/slot-set.ts';
 import type { MemberIndex } from './addressing.ts';
 import type { Capability } from './capabilities.ts';
 import type { Keyspace } from './keyspace.ts';
-import type { PassedRequest, Reply, Request } from './messages.ts';
+import type { RelayableRequest, Reply, Request } from './messages.ts';
 
 export interface ClusterView {
   readonly self: MemberIndex;
@@ -267,7 +267,7 @@ export interface PeerCall {
 
 /** A call that another member may relay, because its request is idempotent. */
 export interface RelayableCall extends PeerCall {
-  readonly request: PassedRequest;
+  readonly request: RelayableRequest;
 }
 
 export interface RequestSender {

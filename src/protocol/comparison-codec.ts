@@ -23,11 +23,11 @@ import type {
   CopyPosition,
   CopyRequest,
   FingerprintedPart,
+  FlushPosition,
   FlushRequest,
   KeysRequest,
   KeyVersion,
   OpenRequest,
-  Position,
   RaiseRequest,
   Reply,
   TopologyRequest,
@@ -272,12 +272,12 @@ export function readRoundRequest(r: ByteReader, kind: RoundRequest['kind']): Rou
   }
 }
 
-export function writeFlushPosition(w: ByteWriter, reply: Position): void {
+export function writeFlushPosition(w: ByteWriter, reply: FlushPosition): void {
   w.u32(reply.token);
   writeDot(w, reply.last);
 }
 
-export function readFlushPosition(r: ByteReader): Position {
+export function readFlushPosition(r: ByteReader): FlushPosition {
   return { kind: 'position', token: r.u32(), last: readDot(r) };
 }
 

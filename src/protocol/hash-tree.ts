@@ -12,7 +12,7 @@
 
 import type { ByteSpan } from '../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { CLOSED, type VersionVector } from '../causality/version-vector.ts';
+import { CLOSED_NODE_OFFSET, type VersionVector } from '../causality/version-vector.ts';
 import type { Digest } from '../storage/engine-key.ts';
 import type { KeyAt } from './addressing.ts';
 
@@ -32,7 +32,7 @@ export const FAN_OUT = 8;
  * The first tree node that covers 64 slots. The engine tracks whether any slot of such a group has
  * changed.
  */
-export const FIRST_OF_64 = 33;
+export const FIRST_NODE_OF_64_SLOTS = 33;
 export const FIRST_LEAF = 2_337;
 export const NODE_COUNT = 18_721;
 export const DIGEST_BYTES = 8;
@@ -144,7 +144,7 @@ export class DigestSum implements Digest {
     let low = this.#keyLow;
     for (let i = 0; i < count; i++) {
       const first = this.#varint(bytes);
-      const node = first < CLOSED ? first * 2 : (first - CLOSED) * 2 + 1;
+      const node = first < CLOSED_NODE_OFFSET ? first * 2 : (first - CLOSED_NODE_OFFSET) * 2 + 1;
       const incarnation = this.#varint(bytes) | 0;
       const counter = this.#varint(bytes);
       const counterLow = counter | 0;
@@ -191,18 +191,18 @@ function contextDigest(key: Digest, context: VersionVector): Digest {
 }
 
 /** Hashes two words and a salt to 32 bits. */
-export function mixed(salt: number, high: number, low: number): number {
+export function hashWords(salt: number, high: number, low: number): number {
   return finalize(mixHigh(mixHigh(salt, high), low)) >>> 0;
 }
 
 function mixHigh(lane: number, word: number): number {
-  const mixed = Math.imul(lane ^ word, 0xcc9e2d51);
-  return (mixed << 15) | (mixed >>> 17);
+  const hashWords = Math.imul(lane ^ word, 0xcc9e2d51);
+  return (hashWords << 15) | (hashWords >>> 17);
 }
 
 function mixLow(lane: number, word: number): number {
-  const mixed = Math.imul(lane + word, 0x1b873593);
-  return (mixed << 13) | (mixed >>> 19);
+  const hashWords = Math.imul(lane + word, 0x1b873593);
+  return (hashWords << 13) | (hashWords >>> 19);
 }
 
 function finalize(lane: number): number {

@@ -56,8 +56,9 @@ export interface Keyspace {
   /** The merge rule. It is defined if and only if the conflict rule is `merge`. */
   readonly merge?: MergeRule | undefined;
   /**
-   * Whether each read and write happens at one moment for everybody (leader/linear-keys.ts).
-   * Then the rule is `latest`, and R and W are more than half of all copies.
+   * Whether each read and write takes effect at one instant for all clients
+   * (leader/linear-keys.ts). If so, the conflict rule is `latest`, and R and W are more than half
+   * of all copies.
    */
   readonly isLinearizable: boolean;
   /** Whether fallbacks replace absent primaries; if not, enough primaries must be alive. */

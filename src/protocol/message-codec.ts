@@ -90,7 +90,7 @@ const REQUEST_KINDS = [
   'compare-many',
   'prepare',
   'accept',
-  undefined, // Kind 19 is unused.
+  undefined, // Message kind 19 is unused.
   'read-birth',
   'read-watermarks',
   'exchange-topology',
@@ -129,7 +129,7 @@ const REPLY_KINDS = [
   'refused',
   'digests',
   'buckets',
-  undefined, // Kind 10 is unused.
+  undefined, // Message kind 10 is unused.
   'raised',
   'position',
   'flushed',
@@ -181,7 +181,7 @@ const CONDITIONS = [undefined, 'absent', 'present', 'unchanged'] as const;
  * Flags a response from a slot that is being rebuilt. Bit 0 indicates whether an optional field
  * follows.
  */
-const REBUILDING = 2;
+const REBUILDING_FLAG = 2;
 const PUT_EXPIRIES = ['given', 'keep', 'default'] as const;
 
 export function writeRequest(w: ByteWriter, request: Request): void {
@@ -445,7 +445,7 @@ export function writeReply(w: ByteWriter, reply: Reply): void {
       for (const index of reply.differing) w.varint(index);
       return;
     case 'version':
-      w.u8((reply.version === undefined ? 0 : 1) + (reply.isRebuilding ? REBUILDING : 0));
+      w.u8((reply.version === undefined ? 0 : 1) + (reply.isRebuilding ? REBUILDING_FLAG : 0));
       if (reply.version !== undefined) writeVersion(w, reply.version);
       return;
     case 'object':
@@ -586,7 +586,7 @@ function readVersionReply(r: ByteReader): Reply {
   const flags = r.u8();
   const version = (flags & 1) === 0 ? undefined : readVersion(r);
   const reply = { kind: 'version', version } as const;
-  return (flags & REBUILDING) === 0 ? reply : { ...reply, isRebuilding: true };
+  return (flags & REBUILDING_FLAG) === 0 ? reply : { ...reply, isRebuilding: true };
 }
 
 function writeKeyAt(w: ByteWriter, at: KeyAt): void {
@@ -683,7 +683,7 @@ function readPutExpiry(r: ByteReader): PutExpiry {
 }
 
 function writeListing(w: ByteWriter, listing: Listing): void {
-  w.u8((listing.next === undefined ? 0 : 1) + (listing.isRebuilding ? REBUILDING : 0));
+  w.u8((listing.next === undefined ? 0 : 1) + (listing.isRebuilding ? REBUILDING_FLAG : 0));
   if (listing.next !== undefined) writePosition(w, listing.next);
   w.varint(listing.entries.length);
   for (const entry of listing.entries) {
@@ -704,7 +704,7 @@ function readListing(r: ByteReader): Listing {
     version: readVersion(each),
   }));
   const listing = { kind: 'listing', next, entries } as const;
-  return (flags & REBUILDING) === 0 ? listing : { ...listing, isRebuilding: true };
+  return (flags & REBUILDING_FLAG) === 0 ? listing : { ...listing, isRebuilding: true };
 }
 
 function writePosition(w: ByteWriter, position: KeyPosition): void {

@@ -184,7 +184,7 @@ export interface StoreManyRequest extends ItemsRequest {
 }
 
 /** A request that a delegate may forward to the other replicas in its data center. */
-export type PassedRequest = StoreRequest | StoreManyRequest;
+export type RelayableRequest = StoreRequest | StoreManyRequest;
 
 /** Stores these objects, each with a hint for the node numbered `target`. Reply: `stored-many`. */
 export interface HintsRequest extends ItemsRequest {
@@ -285,7 +285,7 @@ export interface ComparedPart {
 export interface BeginFlushRequest {
   readonly kind: 'begin-flush';
   readonly keyspace: KeyspaceNumber;
-  /** The token from the reply `position`; 0 to begin a flush. */
+  /** The flush token from the `position` reply; 0 to begin a flush. */
   readonly token: number;
 }
 
@@ -299,7 +299,7 @@ export interface FlushRequest {
 export interface WatermarksRequest {
   readonly kind: 'read-watermarks';
   readonly keyspace: KeyspaceNumber;
-  /** One bit per slot, 2,048 bytes. */
+  /** A bitmap of the requested slots: one bit per slot, 2,048 bytes. */
   readonly slots: Buffer;
 }
 
@@ -307,7 +307,7 @@ export interface CopyRequest {
   readonly kind: 'copy-slots';
   readonly keyspace: KeyspaceNumber;
   readonly from: CopyPosition;
-  /** The last slot, inclusive. */
+  /** The last slot of the range, inclusive. */
   readonly toSlot: Slot;
 }
 
@@ -341,7 +341,7 @@ export interface Sent {
 export interface CountRequest {
   readonly kind: 'count-keys';
   readonly keyspace: KeyspaceNumber;
-  /** One bit per slot, 2,048 bytes. */
+  /** A bitmap of the requested slots: one bit per slot, 2,048 bytes. */
   readonly slots: Buffer;
 }
 
@@ -349,7 +349,7 @@ export interface SlotsRequest {
   readonly kind: 'list-slots';
   readonly keyspace: KeyspaceNumber;
   readonly from: KeyPosition;
-  /** The last slot, inclusive. */
+  /** The last slot of the range, inclusive. */
   readonly toSlot: Slot;
   readonly count: number;
 }
@@ -389,7 +389,7 @@ export type Reply =
   | KeysReply
   | PurgeReply
   | { readonly kind: 'raised' }
-  | Position
+  | FlushPosition
   | { readonly kind: 'flushed' }
   | ConsensusReply
   | Watermarks
@@ -453,7 +453,7 @@ export interface VersionReply {
 }
 
 /** The reply to `begin-flush`. */
-export interface Position {
+export interface FlushPosition {
   readonly kind: 'position';
   readonly token: number;
   /** A dot that is not older than the last write of this node. */
@@ -478,7 +478,10 @@ export type RemoteWriteOutcome =
 
 export interface Listing {
   readonly kind: 'listing';
-  /** Ordered by slot, hash and key; complete from the start of the request up to `next`. */
+  /**
+   * The listed keys, ordered by slot, hash and key. The list is complete from the start of the
+   * request up to `next`.
+   */
   readonly entries: readonly ListedKey[];
   /** Where the next page begins; undefined if the range has been listed to its end. */
   readonly next: KeyPosition | undefined;

@@ -17,7 +17,7 @@ const NO_RESPONSE_REASONS = [undefined, 'isBehind', 'isRebuilding'] as const;
 const MERGE_REPORTS = [undefined, 'merged', 'unmerged'] as const;
 export const DURABILITIES = ['fsync', 'interval'] as const satisfies readonly Durability[];
 /** A durability byte that means `fsync` followed by a token. Linearizable keyspaces use it. */
-const WITH_TOKEN = 2;
+const FSYNC_WITH_TOKEN = 2;
 export const NODE_ID_BYTES = 20;
 
 export function writeGetOutcome(w: ByteWriter, outcome: GetOutcome): void {
@@ -134,7 +134,7 @@ function writeReceipt(w: ByteWriter, receipt: Receipt): void {
   const { nodes, fallbacks, durability, epoch, token } = receipt;
   writeNodes(w, nodes);
   writeNodes(w, fallbacks);
-  w.u8(token === undefined ? DURABILITIES.indexOf(durability) : WITH_TOKEN);
+  w.u8(token === undefined ? DURABILITIES.indexOf(durability) : FSYNC_WITH_TOKEN);
   w.varint(epoch);
   if (token !== undefined) w.varint(token);
 }
@@ -144,7 +144,7 @@ function readReceipt(r: ByteReader): Receipt {
   const fallbacks = readNodes(r);
   const kind = r.u8();
   const replicas = { nodes, fallbacks };
-  if (kind === WITH_TOKEN) {
+  if (kind === FSYNC_WITH_TOKEN) {
     return { ...replicas, durability: 'fsync', epoch: r.varint(), token: r.varint() };
   }
   return { ...replicas, durability: oneOf(DURABILITIES, kind, 'durability'), epoch: r.varint() };

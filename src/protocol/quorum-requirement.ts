@@ -120,7 +120,7 @@ export function countsTowardShare(
 }
 
 /** Returns a copy of the requirement that counts only responses from the given members. */
-export function amongOnly(
+export function restrictToMembers(
   need: QuorumRequirement,
   among: readonly MemberIndex[],
 ): QuorumRequirement {
@@ -229,6 +229,6 @@ export function parseConsistencyLevel(text: string): ConsistencyLevel | undefine
 }
 
 /** Describes the accepted values of the option `letter`, for an error message. */
-export function levelRule(letter: string): string {
+export function describeValidLevels(letter: string): string {
   return `${letter} is a whole number from 1 to ${NUMBER_MAX}, or ${LEVEL_NAMES.join(', ')}`;
 }

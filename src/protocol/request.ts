@@ -34,7 +34,7 @@ export interface GetRequest {
 export type GetOutcome =
   | {
       readonly kind: 'found';
-      /** At least one value; the one with the latest hybrid time comes first. */
+      /** The live values of the key: at least one, with the latest hybrid time first. */
       readonly values: readonly LiveValue[];
       /** Outcome of the keyspace's merge function; absent if it had no siblings to merge. */
       readonly merge?: MergeReport | undefined;
@@ -44,7 +44,10 @@ export type GetOutcome =
   | { readonly kind: 'missing'; readonly context: VersionVector; readonly receipt: Receipt }
   | NoResponse;
 
-/** `merged`: the siblings became one value. `unmerged`: merging failed; `values` has them. */
+/**
+ * `merged`: the siblings became one value. `unmerged`: merging failed, and `values` contains the
+ * siblings.
+ */
 export type MergeReport =
   | { readonly kind: 'merged'; readonly siblingsCount: number }
   | { readonly kind: 'unmerged'; readonly why: string };
@@ -118,9 +121,12 @@ export interface TransactionRequest {
 
 export interface TransactionItem {
   readonly key: Buffer;
-  /** The context of the read. */
+  /** The causal context with which the transaction read the key. */
   readonly context: VersionVector;
-  /** Undefined if the key was only read. The expiry is in milliseconds since 1970; 0: never. */
+  /**
+   * The change to the key; undefined if the key was only read. The expiry is in milliseconds since
+   * 1970, and 0 means no expiry.
+   */
   readonly change:
     | { readonly kind: 'put'; readonly value: Buffer; readonly expiresAt: number }
     | { readonly kind: 'delete' }
@@ -157,8 +163,8 @@ export interface PutAll {
 }
 
 /**
- * Milliseconds since 1970, 0: never. `default`: the default of the keyspace. `keep`: the expiry of
- * the old value (KEEPTTL).
+ * The expiry of a put: milliseconds since 1970, or 0 for no expiry; `default` for the keyspace's
+ * default; `keep` for the expiry of the old value (KEEPTTL).
  */
 export type PutExpiry = number | 'default' | 'keep';
 
@@ -195,7 +201,7 @@ export interface WriteOk {
  * batched (replication/batch/fast-path.ts).
  */
 export interface FastPathRequests {
-  /** Absent if this implementation keeps no counters. */
+  /** The fast-path counters; absent if this implementation keeps none. */
   readonly counters?: FastPathCounters;
   /**
    * Reads a key. If this returns true, it has called one of the expect methods of `answers`, and
@@ -252,7 +258,7 @@ export interface PreparedReplies {
    */
   expectValue(found: FoundCopy, receipt: Receipt, isFinal: boolean): number;
   expectMissing(context: VersionVector | ByteSpan, receipt: Receipt, isFinal: boolean): number;
-  /** `dot` and `context` are those of the write. */
+  /** Records the speculative result of a write, with the write's `dot` and `context`. */
   expectWritten(receipt: WriteReceipt, dot: Dot, context: ByteSpan): number;
   /** Confirms that the speculative result is correct. Never called from within get() or put(). */
   confirm(response: number): void;
@@ -317,7 +323,7 @@ export interface ListRequest {
   readonly keyspace: KeyspaceNumber;
   /** The start position, or `next` of the previous page. */
   readonly from: KeyPosition;
-  /** Approximate number of keys to return. Even an empty page need not be the last one. */
+  /** Approximate number of keys to return. Even an empty page need not be the last page. */
   readonly count: number;
 }
 

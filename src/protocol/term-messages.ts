@@ -45,7 +45,7 @@ export type TermRequest =
   | {
       readonly kind: 'read-terms';
       readonly keyspace: KeyspaceNumber;
-      /** One bit per slot, 2,048 bytes. */
+      /** A bitmap of the requested slots: one bit per slot, 2,048 bytes. */
       readonly slots: Buffer;
     }
   /** Reads the receiver's monotonic clock (quorum/leader-clocks.ts). Reply: `clock`. */

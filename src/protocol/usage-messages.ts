@@ -11,7 +11,9 @@ export const LIMIT_FIELDS = ['bytes', 'policy', 'samples'] as const;
 /** One field of the limit as CONFIG SET has left it: a last-writer-wins register. */
 export interface LimitRegister {
   readonly field: (typeof LIMIT_FIELDS)[number];
-  /** A policy is given by its index in EVICTION_POLICIES. */
+  /**
+   * The value of the limit field. An eviction policy is given by its index in EVICTION_POLICIES.
+   */
   readonly value: number;
   /**
    * Cluster time of the change in milliseconds; always later than the time of the replaced value.
@@ -40,7 +42,7 @@ export interface KeyAccesses {
   readonly frequency: number;
 }
 
-interface Shared {
+interface SharedUsageFields {
   readonly registers: readonly LimitRegister[];
   /** For each access to a key that the receiver holds, the u32 hash of the key. */
   readonly accesses: Buffer;
@@ -50,16 +52,19 @@ interface Shared {
  * Sends limit settings and key accesses for the receiver to merge, and requests its usage. Reply:
  * `usage`.
  */
-export interface UsageRequest extends Shared {
+export interface UsageRequest extends SharedUsageFields {
   readonly kind: 'exchange-usage';
   /** Hash of a key whose accesses the sender wants to know; 0 for none. */
   readonly probe: number;
 }
 
-export interface UsageReply extends Shared {
+export interface UsageReply extends SharedUsageFields {
   readonly kind: 'usage';
   readonly usages: readonly Usage[];
-  /** Undefined if no key was probed, or if no access to it is recorded. */
+  /**
+   * The access statistics of the probed key; undefined if no key was probed, or if no access to it
+   * is recorded.
+   */
   readonly probed: KeyAccesses | undefined;
 }
 

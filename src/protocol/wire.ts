@@ -38,7 +38,7 @@ import {
   writeReply,
   writeRequest,
 } from './message-codec.ts';
-import type { PassedRequest, Reply, Request } from './messages.ts';
+import type { RelayableRequest, Reply, Request } from './messages.ts';
 
 const WIRE_FORMAT = 14;
 const TIME_OFFSET = 1;
@@ -90,7 +90,7 @@ export interface Relay {
   readonly kind: 'relay';
   readonly requestId: number;
   readonly targets: readonly number[];
-  readonly request: PassedRequest;
+  readonly request: RelayableRequest;
 }
 
 /** A forwarded request whose reply goes to the node with the number `requester`. */
@@ -98,7 +98,7 @@ export interface Relayed {
   readonly kind: 'relayed';
   readonly requestId: number;
   readonly requester: number;
-  readonly request: PassedRequest;
+  readonly request: RelayableRequest;
 }
 
 export function clusterTagOf(id: ClusterId): number {
@@ -204,7 +204,7 @@ export function readMessage(r: ByteReader): Message {
   throw badBytes(`unknown message direction ${direction}`);
 }
 
-function readCopy(r: ByteReader): PassedRequest {
+function readCopy(r: ByteReader): RelayableRequest {
   const request = readRequest(r);
   if (request.kind === 'store-copy' || request.kind === 'store-many') return request;
   throw badBytes(`a ${request.kind} request cannot be relayed`);

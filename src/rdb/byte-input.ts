@@ -8,10 +8,10 @@ import { Crc64 } from './crc64.ts';
 /** A parsing step that yields each time it needs more bytes. */
 export type Reading<Result> = Generator<undefined, Result, void>;
 
-const NOTHING = Buffer.alloc(0);
+const NO_BYTES = Buffer.alloc(0);
 
 export class ByteInput {
-  #bytes: Buffer = NOTHING;
+  #bytes: Buffer = NO_BYTES;
   #at = 0;
   readonly #checksum = new Crc64();
   /** The offset up to which the bytes have been added to the checksum. */

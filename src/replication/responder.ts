@@ -36,8 +36,8 @@ import { carriedBytesOf, transactionBytes } from './load/admission.ts';
 import type { Comparison } from './repair/comparison.ts';
 import { handleCopySlots } from './repair/slot-copier.ts';
 import type { ReplicationContext } from './replica/context.ts';
-import { countOwnKeys, listOwnKeys } from './replica/local-keys.ts';
-import type { Merged } from './replica/replica.ts';
+import { countLocalKeys, listLocalKeys } from './replica/local-keys.ts';
+import type { MergeResult } from './replica/replica.ts';
 import type { FlushMember } from './tombstone-gc/flush-round.ts';
 import { type RoundMember, refuseSingleSlotRound } from './tombstone-gc/round-member.ts';
 
@@ -141,7 +141,7 @@ export class Responder {
           return thenOrNow(coordinator.writeForwarded(request, lateMs), wroteReply);
         });
       case 'list-slots':
-        return admission.run('scan', 0, () => listOwnKeys(this.#context, request));
+        return admission.run('scan', 0, () => listLocalKeys(this.#context, request));
       case 'open-purge':
         return rounds.open(request);
       case 'raise-watermarks':
@@ -195,7 +195,7 @@ export class Responder {
         return admission.run('scan', 0, () => {
           return {
             kind: 'count',
-            count: countOwnKeys(this.#context, request.keyspace, SlotSet.ofBits(request.slots)),
+            count: countLocalKeys(this.#context, request.keyspace, SlotSet.ofBits(request.slots)),
           };
         });
     }
@@ -253,7 +253,7 @@ export class Responder {
     return this.#replyWhenStored(keyspace, stalls.run(object.length, merge));
   }
 
-  #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<Merged>): MaybePromise<Reply> {
+  #replyWhenStored(keyspace: Keyspace, merging: MaybePromise<MergeResult>): MaybePromise<Reply> {
     return thenOrNow(merging, (merged) => {
       const kept = this.#context.replica.whenKept(keyspace, merged);
       return thenOrNow(kept, (): Reply => ({ kind: 'stored', context: merged.context }));

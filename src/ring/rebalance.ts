@@ -91,7 +91,7 @@ const TRIALS_MIN = 8;
 /** Total number of candidates compared in one hand-over. Each takes about 50 µs. */
 const TRIALS_TOTAL = 4_000;
 /** The remainder of a run is transferred too if it is shorter than this fraction of a piece. */
-const SHORT_REST = 1 / 3;
+const SHORT_REMAINDER_FRACTION = 1 / 3;
 
 /** The constraints for one transfer: how many slots each member may give or receive. */
 interface Offer {
@@ -204,7 +204,9 @@ function transfersFrom(
   const all = runs.length(first);
   const lengthMax = Math.min(offer.spare(from), offer.room(to), all);
   const length =
-    all <= lengthMax && all < piece * (1 + SHORT_REST) ? all : Math.min(piece, lengthMax);
+    all <= lengthMax && all < piece * (1 + SHORT_REMAINDER_FRACTION)
+      ? all
+      : Math.min(piece, lengthMax);
   const starts = [first];
   if (length < all) starts.push(first + all - length);
   if (2 * length < all) starts.push(first + rng(all - length));

@@ -18,7 +18,10 @@ export class SharedTimeSlice {
     this.#clock = clock;
   }
 
-  /** Call it between two steps of a task. Returns a promise if the next step has to wait. */
+  /**
+   * Yields to the event loop if the time slice is used up. Call it between two steps of a task.
+   * Returns a promise if the next step has to wait.
+   */
   pause(): Promise<void> | undefined {
     if (this.#hasTime()) return undefined;
     return new Promise((resolve) => this.#waiting.push(resolve));

@@ -22,7 +22,8 @@ export class BackgroundLoop {
   #sleeping: { readonly timer: Timer; readonly wake: () => void } | undefined;
 
   /**
-   * `step` resolves with true if more work may remain. After false, the loop is idle until poke().
+   * The `step` callback resolves with true if more work may remain. After false, the loop is idle
+   * until poke().
    */
   constructor(host: Pick<Host, 'clock' | 'log'>, name: string, step: () => Promise<boolean>) {
     this.#host = host;

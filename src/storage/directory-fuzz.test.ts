@@ -12,7 +12,7 @@ import fc from 'fast-check';
 import { ByteWriter } from '../base/bytes.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
-import { expectCode, mutants, resealed } from '../base/test-fuzz.ts';
+import { expectCode, mutants, withFixedChecksum } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { checkDirectory } from './directory-check.ts';
 import type { Engine, SlotRange, Written } from './engine.ts';
@@ -170,7 +170,7 @@ function sealedMutant(name: string, original: Buffer): fc.Arbitrary<Buffer> {
   if (number !== undefined) return sealedSegment(number, original);
   const table = tableNumberOf(name);
   if (table !== undefined) return sealedTable(table, original);
-  return mutants([original]).map(resealed);
+  return mutants([original]).map(withFixedChecksum);
 }
 
 /** Mutates the first batch of the log segment and truncates the rest. */

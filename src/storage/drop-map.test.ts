@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
-import { keyAt, placeOf } from './compaction/key-region.ts';
+import { keyAt, slotIndexOf } from './compaction/key-region.ts';
 import { type Drop, LiveDrops, NO_DROPS } from './drop-map.ts';
 import type { TableInfo } from './table-entry.ts';
 import { EVERYTHING } from './test-engine.ts';
@@ -92,7 +92,7 @@ test('a table is hidden when all its slots were dropped after its last write', (
   ok(!map.hidesTable(table([0, 10, 2, 4])));
   ok(!map.hidesTable({ ...table([0, 10, 2, 3]), sequenceMax: 10 }));
   ok(!NO_DROPS.with([drop(0, 0, 16_383, 9), drop(2, 0, 9, 9)]).hidesTable(table([0, 0, 2, 3])));
-  const span = { from: placeOf(keyAt(5)), to: 20 };
+  const span = { from: slotIndexOf(keyAt(5)), to: 20 };
   equal(map.firstKept(span, 5), 5);
   equal(map.firstKept({ from: 12, to: 20 }, 5), 20);
   equal(map.firstKept({ from: 12, to: 20 }, 9), 12);

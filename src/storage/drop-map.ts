@@ -11,7 +11,7 @@
 
 import { type ByteReader, type ByteWriter, badBytes } from '../base/bytes.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
-import { placeOf, type Span, spanOf } from './compaction/key-region.ts';
+import { type Span, slotIndexOf, spanOf } from './compaction/key-region.ts';
 import type { SlotRange } from './engine.ts';
 import type { EngineKey } from './engine-key.ts';
 import type { TableInfo, TableKey } from './table-entry.ts';
@@ -23,17 +23,17 @@ export interface Drop extends SlotRange {
 type TableExtent = Pick<TableInfo, 'firstKey' | 'lastKey' | 'sequenceMax'>;
 
 /** A range of slots in one keyspace whose last drop has the same sequence. */
-interface Run extends Span {
+interface DroppedRange extends Span {
   readonly sequence: number;
 }
 
 export class DropMap {
   /** The dropped ranges, in ascending order and without overlaps. */
-  readonly #runs: readonly Run[];
+  readonly #runs: readonly DroppedRange[];
   readonly isEmpty: boolean;
 
-  /** Other files build maps with `NO_DROPS.with()`. */
-  constructor(runs: readonly Run[] = []) {
+  /** This constructor is internal: other files build maps with `NO_DROPS.with()`. */
+  constructor(runs: readonly DroppedRange[] = []) {
     this.#runs = runs;
     this.isEmpty = runs.length === 0;
   }
@@ -45,7 +45,7 @@ export class DropMap {
 
   /** Whether a drop hides the entry of `key` with this sequence. */
   hides(key: TableKey, sequence: number): boolean {
-    return !this.isEmpty && this.#sequenceOf(placeOf(key)) > sequence;
+    return !this.isEmpty && this.#sequenceOf(slotIndexOf(key)) > sequence;
   }
 
   /**
@@ -146,10 +146,10 @@ export class DropMap {
   }
 
   /** Returns the parts of the span that have drops after the sequence `after`. */
-  #within(span: Span, after: number): Run[] {
-    const parts: Run[] = [];
+  #within(span: Span, after: number): DroppedRange[] {
+    const parts: DroppedRange[] = [];
     for (let at = firstEndingAfter(this.#runs, span.from); at < this.#runs.length; at++) {
-      const { from, to, sequence } = this.#runs[at] as Run;
+      const { from, to, sequence } = this.#runs[at] as DroppedRange;
       if (from >= span.to) break;
       if (sequence <= after) continue;
       parts.push({ from: Math.max(from, span.from), to: Math.min(to, span.to), sequence });
@@ -158,13 +158,13 @@ export class DropMap {
   }
 
   /** Returns a copy of this map with the runs overlaid in order. */
-  #coveredBy(later: readonly Run[]): DropMap {
+  #coveredBy(later: readonly DroppedRange[]): DropMap {
     if (later.length === 0) return this;
     const runs = [...this.#runs];
     for (const run of later) {
       const first = firstEndingAfter(runs, run.from);
       let end = first;
-      while (end < runs.length && (runs[end] as Run).from < run.to) end += 1;
+      while (end < runs.length && (runs[end] as DroppedRange).from < run.to) end += 1;
       const covered = runs.slice(first, end);
       const [head = run, tail = run] = [covered[0], covered.at(-1)];
       const parts = [{ ...head, to: run.from }, run, { ...tail, from: run.to }];
@@ -177,19 +177,19 @@ export class DropMap {
 /**
  * Returns the index of the run that contains the slot index `slotIndex`, or else of the next run.
  */
-function firstEndingAfter(runs: readonly Run[], slotIndex: number): number {
+function firstEndingAfter(runs: readonly DroppedRange[], slotIndex: number): number {
   let low = 0;
   for (let high = runs.length; low < high; ) {
     const middle = (low + high) >>> 1;
-    if ((runs[middle] as Run).to <= slotIndex) low = middle + 1;
+    if ((runs[middle] as DroppedRange).to <= slotIndex) low = middle + 1;
     else high = middle;
   }
   return low;
 }
 
 /** Merges adjacent runs that have the same keyspace and sequence. */
-function mergeAdjacent(runs: readonly Run[]): Run[] {
-  const all: Run[] = [];
+function mergeAdjacent(runs: readonly DroppedRange[]): DroppedRange[] {
+  const all: DroppedRange[] = [];
   for (const run of runs) {
     const last = all.at(-1);
     const isAdjacent =

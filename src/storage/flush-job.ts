@@ -11,7 +11,7 @@
 
 import { SLOT_COUNT } from '../base/ids.ts';
 import type { Disk, DiskFile, JobPace } from '../host/host.ts';
-import { PACE_BYTES } from './compaction/paced-job.ts';
+import { BYTES_PER_PACE_CHECK } from './compaction/paced-job.ts';
 import { type Drop, NO_DROPS } from './drop-map.ts';
 import { type ExpiryFilter, ExpiryStripper, NO_EXPIRY } from './expiry-filter.ts';
 import { type ArenaImage, RecordArena } from './memtable/record-arena.ts';
@@ -87,7 +87,10 @@ interface FlushOutput {
   readonly stripper: ExpiryStripper;
 }
 
-/** Returns undefined if the job was cancelled or all entries were dropped. */
+/**
+ * Writes the memtable to a table. Returns undefined if the job was cancelled or all entries were
+ * dropped.
+ */
 async function writeTable(
   { file, large, stripper }: FlushOutput,
   { image, number, largeValueBytes, drops, droppedUpTo }: FlushJob,
@@ -114,7 +117,7 @@ async function writeTable(
       const writing = writer.add(kept);
       if (writing !== undefined) await writing;
       unpaced += entry.key.length + entry.value.length;
-      if (unpaced >= PACE_BYTES) {
+      if (unpaced >= BYTES_PER_PACE_CHECK) {
         await pace.spend(unpaced);
         unpaced = 0;
       }

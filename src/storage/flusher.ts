@@ -155,16 +155,16 @@ export class Flusher {
    * Runs the flush job. Rejects like runFlush(), with JOB_FAILED if the job's thread died, or with
    * CLOSED.
    */
-  async #run(order: FlushJob): Promise<readonly TableInfo[]> {
+  async #run(job: FlushJob): Promise<readonly TableInfo[]> {
     const { host, leastPace } = this.#dependencies;
-    this.#current = startPacedJob(host, { name: 'flush', order, leastPace });
+    this.#current = startPacedJob(host, { name: 'flush', order: job, leastPace });
     try {
       const result = (await this.#current.done) as FlushResult;
       if (result.kind === 'cancelled') throw engineClosed();
       this.#bytesStripped += result.bytesStripped;
       return result.tables.map(restoreTableInfo);
     } catch (error) {
-      const { number, valuesNumber } = order;
+      const { number, valuesNumber } = job;
       if (hasCode(error, 'JOB_FAILED')) {
         await this.#dependencies.tables.removeUnfinished(number, valuesNumber + 1);
       }

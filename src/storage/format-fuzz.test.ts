@@ -14,7 +14,7 @@ import {
   mutants,
   readOrExpectedError,
   refuseLargeAllocations,
-  resealed,
+  withFixedChecksum,
 } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import { decodeClusterRecord, encodeClusterRecord } from './cluster-file.ts';
@@ -135,7 +135,7 @@ const PARSERS: readonly Parser[] = [
     samples: [encodeIdentity(IDENTITY), encodeIdentity({ ...IDENTITY, closedAt: undefined })],
     codes: FORMATS,
     read(bytes) {
-      const identity = decodeIdentity(resealed(bytes));
+      const identity = decodeIdentity(withFixedChecksum(bytes));
       deepEqual(decodeIdentity(encodeIdentity(identity)), identity);
     },
   },
@@ -147,7 +147,7 @@ const PARSERS: readonly Parser[] = [
     ],
     codes: FORMATS,
     read(bytes) {
-      const record = decodeClusterRecord(resealed(bytes));
+      const record = decodeClusterRecord(withFixedChecksum(bytes));
       deepEqual(decodeClusterRecord(encodeClusterRecord(record)), record);
     },
   },
@@ -156,7 +156,7 @@ const PARSERS: readonly Parser[] = [
     samples: [manifestOf(0), manifestOf(1), manifestOf(7)],
     codes: FORMATS,
     read(bytes) {
-      const manifest = decodeManifest(resealed(bytes));
+      const manifest = decodeManifest(withFixedChecksum(bytes));
       deepEqual(decodeManifest(encodeManifest(manifest)), manifest);
     },
   },

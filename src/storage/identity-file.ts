@@ -38,7 +38,7 @@ import { readWhole, replaceWhole } from './whole-file.ts';
 
 export const IDENTITY_NAME = 'identity';
 const FORMAT = 3;
-const WITH_TOPOLOGY = 4;
+const FORMAT_WITH_TOPOLOGY = 4;
 /** The ASCII bytes "KVID". */
 const MAGIC = 0x4b564944;
 
@@ -127,7 +127,7 @@ function nextIdentity(clock: Clock, owner: TopologyOwner, previous: number): Ope
 export function encodeIdentity(identity: StoredIdentity): Buffer {
   const writer = new ByteWriter(64);
   writer.u32(MAGIC);
-  writer.u32(identity.topology === undefined ? FORMAT : WITH_TOPOLOGY);
+  writer.u32(identity.topology === undefined ? FORMAT : FORMAT_WITH_TOPOLOGY);
   writer.raw(Buffer.from(identity.clusterId, 'hex'));
   writer.raw(Buffer.from(identity.nodeId, 'hex'));
   writer.u32(identity.incarnation);
@@ -148,7 +148,7 @@ export function decodeIdentity(bytes: Buffer): StoredIdentity {
   if (reader.u32() !== MAGIC)
     throw corruption(IDENTITY_NAME, 'it is not an identity file (offset 0)');
   const format = reader.u32();
-  if (format !== FORMAT) checkFormat(IDENTITY_NAME, format, WITH_TOPOLOGY);
+  if (format !== FORMAT) checkFormat(IDENTITY_NAME, format, FORMAT_WITH_TOPOLOGY);
   try {
     return decodeBody(reader, format);
   } catch (error) {
@@ -164,7 +164,7 @@ function decodeBody(reader: ByteReader, format: number): StoredIdentity {
     incarnation: reader.u32(),
     isClean: reader.u8() === 1,
     lastSequence: reader.varint(),
-    topology: format === WITH_TOPOLOGY ? Buffer.from(reader.bytes()) : undefined,
+    topology: format === FORMAT_WITH_TOPOLOGY ? Buffer.from(reader.bytes()) : undefined,
   };
   reader.end();
   const { isClean, lastSequence, ...identity } = found;

@@ -90,7 +90,7 @@ export class LayeredView implements Reader {
     return this.#runRead(() => this.#getFromTables(at, after));
   }
 
-  /** See Engine.peek. */
+  /** Looks up a key in memory without copying; see Engine.peek. */
   peek(key: KeySpan, found: StoredSpan): PeekResult {
     const after = this.#drops.sequenceAt(key);
     const hash = this.#inMemory[0]?.hashOf(key);
@@ -101,7 +101,7 @@ export class LayeredView implements Reader {
     return this.tables.all.length === 0 ? 'absent' : this.#peekTables(key, after, found);
   }
 
-  /** See Engine.load. */
+  /** Loads the table blocks of a key into the cache; see Engine.load. */
   load(at: EngineKey): Promise<unknown> | undefined {
     if (this.tables.all.length === 0) return undefined;
     if (this.#inMemory.some((memtable) => memtable.get(at) !== undefined)) return undefined;

@@ -38,7 +38,7 @@ import {
   fileNumberOf,
   recoverTables,
 } from './tables/table-recovery.ts';
-import { newNameOf } from './whole-file.ts';
+import { temporaryNameOf } from './whole-file.ts';
 
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
 export { readIdentity, writeIdentity } from './identity-file.ts';
@@ -218,13 +218,15 @@ function isData(name: string): boolean {
 
 /** Whether a node writes a file of this name into its data directory. */
 export function isNodeFile(name: string): boolean {
-  const isOwn = [CLUSTER_NAME, LIMIT_NAME].some((own) => name === own || name === newNameOf(own));
+  const isOwn = [CLUSTER_NAME, LIMIT_NAME].some(
+    (own) => name === own || name === temporaryNameOf(own),
+  );
   return isEngineFile(name) || isOwn;
 }
 
 /** Whether the storage engine writes a file of this name. */
 export function isEngineFile(name: string): boolean {
-  const isWhole = WHOLE_FILES.some((each) => name === each || name === newNameOf(each));
+  const isWhole = WHOLE_FILES.some((each) => name === each || name === temporaryNameOf(each));
   return isWhole || name === UNFINISHED_NAME || isData(name);
 }
 

@@ -14,7 +14,7 @@ import type { SpaceUse } from './engine-key.ts';
  * Interval between free-space checks. At a combined 500 MB/s of log writes, flushes and
  * compactions, one interval uses up a quarter of the largest reserve.
  */
-const CHECK_MS = 1_000;
+const CHECK_INTERVAL_MS = 1_000;
 /**
  * Interval between checks while free space is below NEARLY_LOW_FACTOR times the reserve. It is
  * shorter because a small disk has a small reserve but can be written just as fast.
@@ -84,7 +84,7 @@ export class SpaceWatch {
     await this.#check();
     if (this.#isStopped) return;
     const isNearlyLow = this.#freeBytes < NEARLY_LOW_FACTOR * this.#reservedBytes;
-    const checkMs = isNearlyLow ? CHECK_NEARLY_LOW_MS : CHECK_MS;
+    const checkMs = isNearlyLow ? CHECK_NEARLY_LOW_MS : CHECK_INTERVAL_MS;
     this.#timer = this.#host.clock.about(checkMs, () => void this.start());
   }
 
@@ -96,7 +96,7 @@ export class SpaceWatch {
   /** Returns the DISK_FULL error for a write that refuses() rejects. */
   refusal(use: SpaceUse): KvorumError {
     const space = this.#space ?? { freeBytes: 0, totalBytes: 0 };
-    const refusal = use === 'data' ? diskLow : diskExhausted;
+    const refusal = use === 'data' ? diskLowError : diskExhaustedError;
     this.#refusals[use] ??= refusal(space, this.#reservedBytes);
     return this.#refusals[use];
   }
@@ -151,8 +151,8 @@ export interface SizeLimits {
  * smallest disk.
  */
 const FILE_BYTES_MIN = 64 * 1024;
-const SHARE = 0.05;
-const BYTES_MAX = 2 * 1024 ** 3;
+const DEFAULT_RESERVE_SHARE = 0.05;
+const DEFAULT_RESERVE_BYTES_MAX = 2 * 1024 ** 3;
 const RESUME_FACTOR = 1.25;
 
 /**
@@ -176,7 +176,8 @@ const RESUME_FACTOR = 1.25;
  * (SpaceUse), which use space before they free any.
  */
 export function reservedBytes(totalBytes: number, reserve: DiskReserve | undefined): number {
-  if (reserve === undefined) return Math.min(BYTES_MAX, totalBytes * SHARE);
+  if (reserve === undefined)
+    return Math.min(DEFAULT_RESERVE_BYTES_MAX, totalBytes * DEFAULT_RESERVE_SHARE);
   return reserve.kind === 'bytes' ? reserve.bytes : totalBytes * reserve.share;
 }
 
@@ -197,7 +198,7 @@ export function upkeepReservedBytes(reserved: number): number {
  * these limits exceed the default sizes and have no effect.
  */
 export function sizeLimitsOn(totalBytes: number): SizeLimits {
-  const reserved = totalBytes * SHARE;
+  const reserved = totalBytes * DEFAULT_RESERVE_SHARE;
   return {
     segmentBytesMax: Math.max(FILE_BYTES_MIN, Math.round(reserved / 8)),
     memtableBytesMax: Math.max(FILE_BYTES_MIN, Math.round(reserved / 16)),
@@ -214,7 +215,7 @@ export function isSpaceLow(freeBytes: number, reserved: number, wasLow: boolean)
  * Returns the error for when only the reserve is left: the node accepts deletes, but no other
  * writes.
  */
-export function diskLow(space: DiskSpace, reserved: number): KvorumError {
+export function diskLowError(space: DiskSpace, reserved: number): KvorumError {
   const reserve = formatByteSize(reserved);
   const kept = `the last ${reserve} are reserved for deletes, flushes and compaction`;
   const message = `${formatFreeSpace(space)}, and ${kept}: it accepts deletes, but no other writes`;
@@ -227,7 +228,7 @@ export function diskLow(space: DiskSpace, reserved: number): KvorumError {
 /**
  * Returns the error for when less than half of the reserve is left: the node rejects deletes too.
  */
-export function diskExhausted(space: DiskSpace, reserved: number): KvorumError {
+export function diskExhaustedError(space: DiskSpace, reserved: number): KvorumError {
   const left = formatByteSize(upkeepReservedBytes(reserved));
   const kept = `the last ${left} are reserved for flushes and compaction`;
   const message = `${formatFreeSpace(space)}, and ${kept}: it serves reads but rejects all writes`;

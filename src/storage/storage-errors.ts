@@ -99,7 +99,10 @@ export function diskFull(cause?: unknown): KvorumError {
   return new KvorumError('DISK_FULL', message, fix, cause);
 }
 
-/** `sealedMax` is the number of full memtables that may wait for the disk. */
+/**
+ * Returns the OVERLOADED error for a write. `sealedMax` is the number of full memtables that may
+ * wait for the disk.
+ */
 export function overloaded(sealedMax: number): KvorumError {
   const message =
     `this node is temporarily rejecting writes: ${sealedMax} full memtables are waiting to ` +

@@ -160,6 +160,6 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 export interface ValueUse {
   readonly file: number;
   readonly values: number;
-  /** Total length of their records. */
+  /** Total length of the value records that the table refers to in this file. */
   readonly bytes: number;
 }

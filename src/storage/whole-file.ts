@@ -26,12 +26,12 @@ export async function replaceWhole(disk: Disk, name: string, bytes: Buffer): Pro
 }
 
 /** Returns the name of the temporary file, which a crash may leave behind. */
-export function newNameOf(name: string): string {
+export function temporaryNameOf(name: string): string {
   return `${name}.new`;
 }
 
 async function writeNew(disk: Disk, name: string, bytes: Buffer): Promise<string> {
-  const newName = newNameOf(name);
+  const newName = temporaryNameOf(name);
   if ((await disk.list()).includes(newName)) await disk.remove(newName);
   const file = await disk.create(newName);
   try {

@@ -40,26 +40,26 @@ export interface LoadSheddingState {
   readonly coolMs?: number | undefined;
 }
 
-const STEP = 1 / 8;
+const REDUCTION_STEP = 1 / 8;
 const REDUCTION_MAX = 1 / 4;
 /**
  * Minimum utilization of a hot node. Below it a node has enough headroom, however idle the others
  * are.
  */
 const BUSY_MIN = 0.5;
-const HOT = 1.3;
-const COOL = 1.1;
+const HOT_FACTOR = 1.3;
+const COOL_FACTOR = 1.1;
 /**
  * If clients send all keys to a node, its fraction of own-slot requests equals its fraction of the
- * slots. A node is hot because of its slots only if the first exceeds the second by this part of
- * the distance to 1.
+ * slots. A node is hot because of its slots only if the request fraction exceeds the slot fraction
+ * by this part of the distance to 1.
  */
 const OWN_SLOT_BIAS = 1 / 4;
 /**
  * After a gap between samples of this fraction of `afterMs`, such as a process pause, earlier
  * samples are discarded.
  */
-const PAUSE = 1 / 6;
+const PAUSE_FRACTION = 1 / 6;
 /** Minimum gap that discards earlier samples. Shorter gaps are normal on a busy node. */
 const PAUSE_MS_MIN = 30_000;
 /**
@@ -74,22 +74,22 @@ export function decideLoadShedding(
   afterMs: number,
 ): LoadSheddingDecision {
   if (isChanging) return { relief, memory: {} };
-  const pauseMs = Math.max(PAUSE_MS_MIN, PAUSE * afterMs);
+  const pauseMs = Math.max(PAUSE_MS_MIN, PAUSE_FRACTION * afterMs);
   const isFresh = nowMs - (before.seenMs ?? nowMs) < pauseMs;
   const { hotMs, coolMs } = isFresh ? before : {};
   const hasOwnSlotBias = ownRequests > ownSlots + OWN_SLOT_BIAS * (1 - ownSlots);
-  const isHot = own > BUSY_MIN && own > HOT * mean && hasOwnSlotBias;
-  const isCool = relief > 0 && own / (1 - relief) < COOL * mean;
+  const isHot = own > BUSY_MIN && own > HOT_FACTOR * mean && hasOwnSlotBias;
+  const isCool = relief > 0 && own / (1 - relief) < COOL_FACTOR * mean;
   const memory = {
     seenMs: nowMs,
     hotMs: isHot ? (hotMs ?? nowMs) : undefined,
     coolMs: isCool ? (coolMs ?? nowMs) : undefined,
   };
   if (isHot && relief < REDUCTION_MAX && nowMs - (hotMs ?? nowMs) >= afterMs) {
-    return { relief: relief + STEP, memory: {} };
+    return { relief: relief + REDUCTION_STEP, memory: {} };
   }
   if (isCool && nowMs - (coolMs ?? nowMs) >= RESTORE_DELAY_FACTOR * afterMs) {
-    return { relief: relief - STEP, memory: {} };
+    return { relief: relief - REDUCTION_STEP, memory: {} };
   }
   return { relief, memory };
 }

@@ -75,8 +75,8 @@ export interface ScaleState {
   /** The time of the last change of the wanted count, or else of the first decision. */
   readonly changedMs: number;
   /**
-   * The smoothed load. Absent while the cluster is not calm, because load measured then does not
-   * predict later load.
+   * The smoothed load. Absent while a member is down or rebuilding or slots are migrating, because
+   * load measured then does not predict later load.
    */
   readonly trend?: Trend | undefined;
 }
@@ -98,18 +98,18 @@ interface Trend {
  * Utilization thresholds. Above `high` a cluster grows until it is at `goal`; it shrinks if it
  * would stay below `low`.
  */
-const BUSY = { high: 0.7, goal: 0.55, low: 0.5 } as const;
+const UTILIZATION_THRESHOLDS = { high: 0.7, goal: 0.55, low: 0.5 } as const;
 /** Disk usage thresholds. They leave compaction room for the files that it rewrites. */
-const FULL = { high: 0.75, goal: 0.6, low: 0.6 } as const;
+const DISK_USAGE_THRESHOLDS = { high: 0.75, goal: 0.6, low: 0.6 } as const;
 /**
  * Threshold for the smoothed fraction of rejecting members. It is reached after half the smoothing
  * time if all members reject, and never if only a third do.
  */
-const REFUSING = 0.4;
+const REJECTION_THRESHOLD = 0.4;
 /**
  * Cooldown after a change, in units of `upAfterMs`. It lets the load spread over the new members.
  */
-const COOLDOWN = 2.5;
+const COOLDOWN_FACTOR = 2.5;
 const GROWTH_MAX = 2;
 /** Maximum time that one sample counts for, however late it is, in units of `upAfterMs`. */
 const SAMPLE_WEIGHT_MAX = 1 / 12;
@@ -157,7 +157,7 @@ export function decideScale(
   const maxNodes = Math.max(rules.max, minNodes);
   const changedMs = memory?.changedMs ?? nowMs;
   const allowed = Math.min(maxNodes, Math.max(minNodes, wanted));
-  const isCooledDown = nowMs - changedMs >= COOLDOWN * rules.upAfterMs;
+  const isCooledDown = nowMs - changedMs >= COOLDOWN_FACTOR * rules.upAfterMs;
   const obstacle = findObstacle(cluster);
   const isCalm = obstacle === undefined;
   // A lower maximum waits for a calm cluster and the cooldown, because the operator who lowered it
@@ -181,8 +181,8 @@ export function decideScale(
 
 function findObstacle({ members, isMoving }: ScaledCluster): string | undefined {
   if (isMoving) return 'slots are moving';
-  const away = members.find(({ isAlive }) => !isAlive);
-  if (away !== undefined) return `${away.name} is down`;
+  const downMembers = members.find(({ isAlive }) => !isAlive);
+  if (downMembers !== undefined) return `${downMembers.name} is down`;
   const rebuilding = members.find(({ load }) => load.isRebuilding);
   if (rebuilding !== undefined) return `${rebuilding.name} is being rebuilt`;
   const silent = members.find(({ load }) => load.busyPercent === undefined);
@@ -200,8 +200,10 @@ function nextCount(
   const isHigh = highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
   // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
   // are hit one at a time, so more nodes would not help.
-  if (isHigh || (refusing > REFUSING && busy > BUSY.goal)) {
-    const enough = Math.ceil(count * Math.max(busy / BUSY.goal, full / FULL.goal));
+  if (isHigh || (refusing > REJECTION_THRESHOLD && busy > UTILIZATION_THRESHOLDS.goal)) {
+    const enough = Math.ceil(
+      count * Math.max(busy / UTILIZATION_THRESHOLDS.goal, full / DISK_USAGE_THRESHOLDS.goal),
+    );
     const grown = Math.min(GROWTH_MAX * count, Math.max(count + 1, enough));
     return Math.max(wanted, grown);
   }
@@ -220,11 +222,14 @@ function updateTrend(
     return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
   };
   const peaks = loads.map((load) => {
-    return Math.max(busyShare(load) / BUSY.high, fullShare([load]) / FULL.high);
+    return Math.max(
+      busyShare(load) / UTILIZATION_THRESHOLDS.high,
+      diskUsageFraction([load]) / DISK_USAGE_THRESHOLDS.high,
+    );
   });
   const sample = {
     busy: meanOf(loads, busyShare),
-    full: fullShare(loads),
+    full: diskUsageFraction(loads),
     peak: Math.max(...peaks),
     refusing: meanOf(loads, ({ refusedPerSecond }) => (refusedPerSecond > 0 ? 1 : 0)),
   };
@@ -236,12 +241,14 @@ function updateTrend(
   const busy = smoothed(before?.busy, sample.busy);
   const full = smoothed(before?.full, sample.full);
   const peak = smoothed(before?.peak, sample.peak);
-  // The rejection figure starts at 0, because a single rejection proves nothing.
+  // The smoothed rejection fraction starts at 0, because a single rejection proves nothing.
   const refusing = smoothed(before?.refusing ?? 0, sample.refusing);
   const withoutOne = members.length / (members.length - 1);
-  const isHigh = busy > BUSY.high || full > FULL.high;
+  const isHigh = busy > UTILIZATION_THRESHOLDS.high || full > DISK_USAGE_THRESHOLDS.high;
   const isLow =
-    busy * withoutOne < BUSY.low && full * withoutOne < FULL.low && peak * withoutOne < 1;
+    busy * withoutOne < UTILIZATION_THRESHOLDS.low &&
+    full * withoutOne < DISK_USAGE_THRESHOLDS.low &&
+    peak * withoutOne < 1;
   return {
     atMs: nowMs,
     busy,
@@ -257,7 +264,7 @@ function updateTrend(
  * Returns the fraction of its available disk space that the data uses. Other files on the disks are
  * excluded, because more nodes would not remove them.
  */
-function fullShare(loads: readonly Load[]): number {
+function diskUsageFraction(loads: readonly Load[]): number {
   const known = loads.filter(({ freePercent }) => freePercent <= 100);
   const data = meanOf(known, ({ dataPercent }) => dataPercent);
   const free = meanOf(known, ({ freePercent }) => freePercent);
@@ -270,10 +277,10 @@ function meanOf(loads: readonly Load[], value: (load: Load) => number): number {
 
 function describeLoad({ busy, full, refusing }: Trend, { requestsMax }: ScaleRules): string {
   const percent = (share: number) => `${Math.round(100 * share)} %`;
-  if (full > FULL.high) return `data uses ${percent(full)} of the disk space`;
+  if (full > DISK_USAGE_THRESHOLDS.high) return `data uses ${percent(full)} of the disk space`;
   const work =
     requestsMax === undefined
       ? `event loops are busy ${percent(busy)} of the time`
       : `nodes handle ${percent(busy)} of their limit of ${requestsMax} requests per second`;
-  return refusing > REFUSING ? `${work}, and requests are being rejected` : work;
+  return refusing > REJECTION_THRESHOLD ? `${work}, and requests are being rejected` : work;
 }

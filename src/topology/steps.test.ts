@@ -11,18 +11,18 @@ import {
 import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import {
-  changed,
   computeWaveSize,
   nextMigrationStep,
   type Progress,
   withCancelledMigration,
   withCapacity,
+  withChangedMember,
   withJoinedMember,
   withPlannedMigration,
   withReplacedMember,
   withSurplusMemberLeaving,
   withVoters,
-  withWanted,
+  withWantedNodeCount,
 } from './steps.ts';
 import {
   type AgreedTopology,
@@ -149,14 +149,14 @@ test('a capacity set by an operator stays until the configuration changes', () =
 });
 
 function wanting(topology: AgreedTopology, to: number): AgreedTopology {
-  return withWanted(topology, { from: topology.wanted, to });
+  return withWantedNodeCount(topology, { from: topology.wanted, to });
 }
 
 test('a decision on the node count applies only to the state it was based on', () => {
   const known = wanting(joining(), 4);
   const grown = wanting(known, 8);
-  equal(withWanted(known, { from: 4, to: 5 }).wanted, 5);
-  equal(withWanted(grown, { from: 4, to: 5 }), grown, 'another node has decided');
+  equal(withWantedNodeCount(known, { from: 4, to: 5 }).wanted, 5);
+  equal(withWantedNodeCount(grown, { from: 4, to: 5 }), grown, 'another node has decided');
   const { id } = member(4);
   equal(withSurplusMemberLeaving(known, id), known, 'all four are wanted');
   const fewer = withSurplusMemberLeaving(wanting(known, 3), id);
@@ -181,7 +181,7 @@ test('cancelling a change also cancels the wanted node count that caused it', ()
   equal(withCancelledMigration(wanting(grown, 5)).wanted, 3, 'no more machines start');
   const { moving } = grown.placement;
   const four = { ...grown, placement: { owners: moving?.owners ?? grown.placement.owners } };
-  const fewer = changed(wanting(four, 3), member(4).id, { membership: 'leaving' });
+  const fewer = withChangedMember(wanting(four, 3), member(4).id, { membership: 'leaving' });
   equal(
     withCancelledMigration(withPlannedMigration(fewer, 3)).wanted,
     4,
@@ -306,7 +306,7 @@ test('a leaving member keeps voting until enough others have reported disk ids',
   const configured = { clusterId: CLUSTER, epoch: 1, members, keyspaces: [DEFAULT_KEYSPACE] };
   const first = new PlacedTopology(configured);
   const { id } = first.members[0] as ClusterMember;
-  const leaving = changed(first, id, { membership: 'leaving' });
+  const leaving = withChangedMember(first, id, { membership: 'leaving' });
   const votersWith = (answering: readonly number[]) => {
     const diskIds = new Map(answering.map((index) => [index, 100 + index]));
     return withVoters({ ...leaving, voters: [] }, diskIds).voters.map((voter) => voter.member);

@@ -52,7 +52,10 @@ export interface Progress {
  * the copying.
  */
 const WAVES = 16;
-/** Minimum size of a wave. It takes a few seconds to copy, so small clusters need only one wave. */
+/**
+ * Minimum size of a migration wave. It takes a few seconds to copy, so small clusters need only one
+ * wave.
+ */
 const WAVE_BYTES_MIN = 64 * 1024 * 1024;
 
 /**
@@ -277,7 +280,7 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
   return next(topology, {
     members,
     placement: { owners: moving.owners, moving: { owners, stages } },
-    wanted: wantedWith(topology, members, 'cancelled'),
+    wanted: wantedCountAfterChange(topology, members, 'cancelled'),
   });
 }
 
@@ -303,14 +306,20 @@ export function withJoinedMember(topology: AgreedTopology, member: ClusterMember
     // slots.
     const relief = isBack ? undefined : known.relief;
     const back = { ...withKnownPlacement(topology, member), awayIn, membership, number, relief };
-    const changed = members.with(position, isBack ? withMembership(back, 'in') : back);
-    return next(topology, { members: changed, wanted: wantedWith(topology, changed, 'joined') });
+    const withChangedMember = members.with(position, isBack ? withMembership(back, 'in') : back);
+    return next(topology, {
+      members: withChangedMember,
+      wanted: wantedCountAfterChange(topology, withChangedMember, 'joined'),
+    });
   }
   const numbers = new Set(members.map(numberOf));
   let number = numberOf(member);
-  while (numbers.has(number)) number = 1 + (number % NUMBER_MAX);
+  while (numbers.has(number)) number = 1 + (number % NODE_NUMBER_MAX);
   const grown = [...members, { ...member, number }];
-  return next(topology, { members: grown, wanted: wantedWith(topology, grown, 'joined') });
+  return next(topology, {
+    members: grown,
+    wanted: wantedCountAfterChange(topology, grown, 'joined'),
+  });
 }
 
 /**
@@ -346,12 +355,12 @@ export function withReplacedMember(
 ): AgreedTopology {
   const isMember = topology.members.some((each) => each.id === member.id && isPresent(each));
   const grown = withJoinedMember(topology, member);
-  const { members } = isMember ? grown : changed(grown, id, { membership: to });
+  const { members } = isMember ? grown : withChangedMember(grown, id, { membership: to });
   return next(topology, { members });
 }
 
 /** Maximum node number, which has 21 bits in a dot. */
-const NUMBER_MAX = 2 ** 21 - 1;
+const NODE_NUMBER_MAX = 2 ** 21 - 1;
 
 /**
  * Returns the unchanged topology with the next epoch, so that its voters are chosen again
@@ -369,14 +378,14 @@ export function withCapacity(
 ): AgreedTopology {
   const known = topology.members.find((member) => member.id === id);
   const configuredCapacity = known?.configuredCapacity ?? known?.capacity;
-  return changed(topology, id, { capacity, configuredCapacity });
+  return withChangedMember(topology, id, { capacity, configuredCapacity });
 }
 
 /**
  * Returns the next topology with a changed membership, capacity or addresses of one member. Throws
  * BAD_OPTION.
  */
-export function changed(
+export function withChangedMember(
   topology: AgreedTopology,
   id: NodeId,
   to:
@@ -392,7 +401,7 @@ export function changed(
     throw new KvorumError('BAD_OPTION', 'the last member cannot leave', fix);
   }
   const { membership } = { membership: undefined, ...to };
-  return next(topology, { members, wanted: wantedWith(topology, members, membership) });
+  return next(topology, { members, wanted: wantedCountAfterChange(topology, members, membership) });
 }
 
 /**
@@ -462,7 +471,7 @@ function next(topology: AgreedTopology, change: Partial<AgreedTopology>): Agreed
  * Returns `topology` itself if its count is not `from`, because another node or an operator has
  * changed it.
  */
-export function withWanted(
+export function withWantedNodeCount(
   topology: AgreedTopology,
   { from, to }: { readonly from: number | undefined; readonly to: number },
 ): AgreedTopology {
@@ -477,7 +486,7 @@ export function withSurplusMemberLeaving(topology: AgreedTopology, id: NodeId): 
   const staying = topology.members.filter(isStaying);
   const isWanted = staying.length <= (topology.wanted ?? staying.length);
   if (isWanted || !staying.some((member) => member.id === id)) return topology;
-  return changed(topology, id, { membership: 'leaving' });
+  return withChangedMember(topology, id, { membership: 'leaving' });
 }
 
 /** Returns the next topology with changed users, or `topology` itself if they are unchanged. */
@@ -486,8 +495,8 @@ export function withUsers(
   change: (users: readonly UserRecord[]) => readonly UserRecord[],
 ): AgreedTopology {
   const { users = [] } = topology;
-  const changed = change(users);
-  return isSame(changed, users) ? topology : next(topology, { users: changed });
+  const withChangedMember = change(users);
+  return isSame(withChangedMember, users) ? topology : next(topology, { users: withChangedMember });
 }
 
 /**
@@ -499,8 +508,10 @@ export function withLibraries(
   change: (libraries: readonly string[]) => readonly string[],
 ): AgreedTopology {
   const { libraries = [] } = topology;
-  const changed = change(libraries);
-  return isSame(changed, libraries) ? topology : next(topology, { libraries: changed });
+  const withChangedMember = change(libraries);
+  return isSame(withChangedMember, libraries)
+    ? topology
+    : next(topology, { libraries: withChangedMember });
 }
 
 function isSame(list: readonly unknown[], other: readonly unknown[]): boolean {
@@ -511,7 +522,7 @@ function isSame(list: readonly unknown[], other: readonly unknown[]): boolean {
  * Returns the wanted node count after an operator's join, leave or cancellation, so that the
  * autoscaler does not undo it. A lost member does not change the count, so that it is replaced.
  */
-function wantedWith(
+function wantedCountAfterChange(
   { members: before, wanted }: AgreedTopology,
   members: readonly ClusterMember[],
   change: 'joined' | 'cancelled' | Membership | undefined,

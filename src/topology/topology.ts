@@ -97,10 +97,10 @@ export const ARRIVED = 3;
 export interface Placement {
   readonly owners: Uint16Array;
   /** During a migration, the next owner and the stage of each slot. */
-  readonly moving?: Moving | undefined;
+  readonly moving?: Migration | undefined;
 }
 
-export interface Moving {
+export interface Migration {
   readonly owners: Uint16Array;
   readonly stages: Uint8Array;
 }
@@ -140,7 +140,7 @@ export interface Topology extends Omit<AgreedTopology, 'placement' | 'voters'> {
   readonly voters?: readonly Voter[] | undefined;
 }
 
-const LETTERS = ['R', 'W'] as const;
+const QUORUM_LETTERS = ['R', 'W'] as const;
 
 type Members = readonly MemberIndex[];
 const VOTERS_MAX = 5;
@@ -179,8 +179,8 @@ export class PlacedTopology implements AgreedTopology {
   readonly #holders = new Map<Members, Map<Members, Members>>();
 
   /**
-   * Throws PLACEMENT_IMPOSSIBLE if the members cannot form a ring, and LEVEL_IMPOSSIBLE if the
-   * replicas of a keyspace cannot meet its consistency level.
+   * Computes the placement of a topology. Throws PLACEMENT_IMPOSSIBLE if the members cannot form a
+   * ring, and LEVEL_IMPOSSIBLE if the replicas of a keyspace cannot meet its consistency level.
    *
    * `before` is the node's previous topology. Most migration steps change no owner, so its
    * preference lists can be reused.
@@ -466,7 +466,7 @@ function keyspacesFor(
   const keyspaces = configured.map((each) => cappedTo(each, hosts, dataCenters));
   for (const each of keyspaces) {
     for (const home of dataCenters)
-      for (const letter of LETTERS) defaultRequirement(each, letter, home);
+      for (const letter of QUORUM_LETTERS) defaultRequirement(each, letter, home);
   }
   return keyspaces;
 }

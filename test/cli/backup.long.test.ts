@@ -1,5 +1,5 @@
-// `kvorum backup` of a cluster that loses a node, and `kvorum restore` into a larger one. Real
-// processes. sim/tests/backup.long.test.ts has what a restore makes of data that is there.
+// Tests `kvorum backup` of a cluster that loses a node, and `kvorum restore` into a larger cluster,
+// with real processes. sim/tests/backup.long.test.ts tests how a restore treats existing data.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';

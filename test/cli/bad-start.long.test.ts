@@ -86,7 +86,7 @@ test('the data directory belongs to another running or stopped node', async (t) 
   const foreign = /belongs to cluster .*\n.* add --cluster-name kvorum, /;
   const refusal = { code: 'FOREIGN_DIRECTORY', exitCode: 1, says: foreign } as const;
   assertStartFails(await runKvorum(foreignStart), refusal);
-  await cluster.restart(0); // the directory is intact
+  await cluster.restart(0); // A successful restart shows that the data directory is intact.
 });
 
 test('the data directory is not writable', async (t) => {

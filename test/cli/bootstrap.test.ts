@@ -1,5 +1,6 @@
-// The bootstrap scripts in bin/ and scripts/, run as processes: they pass on arguments, signals and
-// exit codes, two installations exclude each other, and a failed one is explained.
+// Runs the bootstrap scripts in bin/ and scripts/ as processes. The scripts pass on arguments,
+// signals and exit codes, two installations cannot run concurrently, and a failed installation
+// prints an explanation.
 
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
@@ -134,7 +135,8 @@ test('a process shuts down cleanly when its parent exits', () =>
 
 test('setups are mutually exclusive, and a stale lock is ignored', () =>
   withDirectory(async (directory) => {
-    const dead = 2 ** 30; // larger than any process id
+    // This number is larger than any process id, so no running process has it.
+    const dead = 2 ** 30;
     await mkdir(join(directory, 'setup-lock'));
     await writeFile(join(directory, 'setup-lock', 'pid'), String(dead));
     // Each process fails if it finds another process's marker file.

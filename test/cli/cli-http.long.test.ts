@@ -140,7 +140,8 @@ test('the HTTP port', async (t) => {
 test('one node of three serves nothing and reports that from startup', async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
   await Promise.all([0, 1, 2].map((index) => cluster.kill(index)));
-  const restarting = cluster.restart(0); // the node is alone, so it first waits for a quorum
+  // The restarted node has no running peers, so it first waits for a quorum.
+  const restarting = cluster.restart(0);
   const [node] = cluster.nodes as [RunningNode];
   let result = await waitForResponse(node);
   equal(result.status, 503);

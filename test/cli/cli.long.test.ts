@@ -40,7 +40,8 @@ async function startDev(
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
   t.after(async () => {
     if (child.exitCode === null && child.signalCode === null) {
-      child.kill('SIGKILL'); // the nodes notice and shut down on their own
+      // The nodes detect that `kvorum dev` was killed and shut down on their own.
+      child.kill('SIGKILL');
       await once(child, 'close');
     }
     await waitForFreePorts(port);

@@ -21,7 +21,7 @@ const NODE_TYPES = join(ROOT, 'node_modules/@types');
 const COMMAND_MS_MAX = 5 * 60_000;
 
 /**
- * A program that takes the address of a node as its argument and prints what it reads from the
+ * A program that receives the address of a node as its argument and prints what it reads from the
  * node.
  */
 const CLIENT_PROGRAM = `
@@ -174,7 +174,7 @@ async function install(t: TestContext): Promise<string> {
   return project;
 }
 
-/** Starts three nodes, and returns the port of the first one when they are ready. */
+/** Starts three nodes, and returns the port of the first node when all are ready. */
 async function startDev(t: TestContext, cwd: string, flags: readonly string[]): Promise<number> {
   const port = await freePorts(3);
   const args = ['node_modules/.bin/kvorum', 'dev', '--port', String(port), ...flags];

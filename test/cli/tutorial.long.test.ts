@@ -66,7 +66,7 @@ class Terminals {
     const command = this.#localize(step.command);
     const expected = patternOf(this.#localize(step.output));
     if (command.startsWith(DEV)) return match(await this.#startCluster(command), expected);
-    // The status is the only output that needs time to settle.
+    // `kvorum status` is the only command whose output needs time to settle.
     if (command === 'npx kvorum status') {
       await until(`the status ${expected}`, async () => expected.test(await this.#run(command)));
     } else match(await this.#run(command), expected, command);

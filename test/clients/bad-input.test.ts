@@ -102,16 +102,16 @@ test('bad input', async (t) => {
     );
   };
   const cases: (readonly [string, (t: TestContext) => Promise<void>])[] = [
-    ['mistakes', () => mistakes(cluster)],
+    ['mistakes', () => sendMistakes(cluster)],
     ['protocol violations', () => sendProtocolViolations(cluster)],
-    ['garbage', () => garbage(cluster)],
-    ['an incomplete command, then silence', () => halfCommands(cluster, assertHealthy)],
+    ['garbage', () => sendGarbage(cluster)],
+    ['an incomplete command, then silence', () => sendPartialCommands(cluster, assertHealthy)],
     ['the peer port', () => sendGarbageToPeerPort(cluster)],
   ];
   if (isThorough && isAvailable('20,000 open files')) {
     cases.push([
       'more connections than maxclients',
-      (t) => manyConnections(t, cluster, assertHealthy),
+      (t) => openManyConnections(t, cluster, assertHealthy),
     ]);
   }
   for (const [what, run] of cases) {
@@ -132,7 +132,7 @@ function firstOf(cluster: RunningCluster): RunningNode {
   return cluster.nodes[0] as RunningNode;
 }
 
-async function mistakes(cluster: RunningCluster): Promise<void> {
+async function sendMistakes(cluster: RunningCluster): Promise<void> {
   const raw = await RawSocket.open(firstOf(cluster).port);
   for (const [what, bytes, expectedError] of MISTAKES) {
     match(await raw.send(bytes).line(), expectedError, what);
@@ -158,7 +158,7 @@ async function sendProtocolViolations(cluster: RunningCluster): Promise<void> {
 }
 
 /** Sends random bytes and checks that every reply is an error. */
-async function garbage(cluster: RunningCluster): Promise<void> {
+async function sendGarbage(cluster: RunningCluster): Promise<void> {
   const tls = Buffer.concat([
     Buffer.from([0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]),
     randomBytes(512),
@@ -176,7 +176,7 @@ async function garbage(cluster: RunningCluster): Promise<void> {
   }
 }
 
-async function halfCommands(cluster: RunningCluster, assertHealthy: () => Promise<void>) {
+async function sendPartialCommands(cluster: RunningCluster, assertHealthy: () => Promise<void>) {
   const { port } = firstOf(cluster);
   const sockets = await Promise.all(Array.from({ length: 100 }, () => RawSocket.open(port)));
   for (const raw of sockets) raw.send('*3\r\n$3\r\nSET\r\n$4\r\nhalf\r\n$1000000\r\nbegun');
@@ -233,7 +233,7 @@ function buildForeignWrite(): Buffer {
   return writer.view();
 }
 
-async function manyConnections(
+async function openManyConnections(
   t: TestContext,
   cluster: RunningCluster,
   assertHealthy: () => Promise<void>,

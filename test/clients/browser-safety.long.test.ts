@@ -85,7 +85,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
   const keys = '/v1/keyspaces/default/keys';
   const visitSite = async (host: string) => {
     await browser.open(`http://${host}:${sitePort}/`);
-    await browser.see('Another site');
+    await browser.waitForText('Another site');
   };
   const probe = (url: string) => browser.evaluate<object>(`(${PROBE})(${JSON.stringify(url)})`);
   await redis.send('SET', 'found', SCRIPT);
@@ -108,13 +108,13 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
       deepEqual(found, await probe(`${node}${keys}/missing`), `${site} to ${node}`);
       match(JSON.stringify(found), /"cors":"error","opaque":"error","leaked":false/);
       await browser.evaluate(`location.href = '${node}${keys}/found'`);
-      await browser.see('FOREIGN_ORIGIN');
+      await browser.waitForText('FOREIGN_ORIGIN');
     }
   });
 
   await t.test('a DNS-rebinding host name is rejected', async () => {
     await browser.open(`http://other.test:${httpPort}${keys}/found`);
-    await browser.see('FOREIGN_HOST');
+    await browser.waitForText('FOREIGN_HOST');
   });
 
   await t.test('cross-site forms and requests run no command on any port', async () => {
@@ -130,7 +130,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     }))`);
     const form = `<form method="post" action="${namedUrl}/v1/repairs"></form>`;
     await browser.evaluate(`document.body.innerHTML = '${form}'; document.forms[0].submit()`);
-    await browser.see('FOREIGN_ORIGIN');
+    await browser.waitForText('FOREIGN_ORIGIN');
     equal(await redis.send('EXISTS', 'planted'), 0);
   });
 
@@ -161,7 +161,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     const edited = json.replace('false', 'true');
     await browser.type('Value', edited);
     await browser.click('JSON');
-    await browser.see('indented only for reading');
+    await browser.waitForText('indented only for reading');
     match(await browser.field('Value'), /^\{\n {2}"id": 12345678901234567890,\n.*true/s);
     await browser.click('Save');
     await untilStored('order', Buffer.from(edited));
@@ -187,9 +187,9 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     }`);
     await openKey('found');
     await upload();
-    await browser.see('Replace the stored value with photo.bin');
+    await browser.waitForText('Replace the stored value with photo.bin');
     await browser.click('No');
-    await browser.see('Upload a file');
+    await browser.waitForText('Upload a file');
     equal(String(await redis.send('GET', 'found')), SCRIPT);
     await upload();
     await browser.click('Replace');

@@ -67,8 +67,8 @@ async function testAllClients(t: TestContext, cluster: RunningCluster): Promise<
   deepEqual(warnings, []);
 }
 
-/** Sets and gets keys in all parts of the ring, and checks the answers. */
-async function roundTrips(client: ConnectedClient, name: string): Promise<void> {
+/** Sets and gets keys in all parts of the ring, and checks the replies. */
+async function checkRoundTrips(client: ConnectedClient, name: string): Promise<void> {
   const keys = Array.from({ length: FAIL_OVER_KEYS }, (_, i) => `${name}:${i}`);
   const one = async (key: string) => {
     equal(await client.set(key, key), 'OK');
@@ -83,18 +83,18 @@ async function testFailover(t: TestContext, cluster: RunningCluster): Promise<vo
   const clients = await Promise.all(
     kinds.map(async (kind) => ({
       name: kind.name,
-      // ignores errors about the lost node
+      // The error callback ignores errors about the lost node.
       client: await kind.connect(cluster.nodes, () => undefined),
     })),
   );
   const waitForAllClients = async (after: string) => {
-    const recoveries = clients.map(({ name, client }) => goesOn(client, name));
+    const recoveries = clients.map(({ name, client }) => waitForFailover(client, name));
     const figures = await Promise.all(recoveries);
     t.diagnostic(`after the node's ${after}: ${figures.join(', ')}`);
   };
   const python = isAvailable('redis-py') ? await startPython(cluster) : undefined;
   try {
-    for (const { name, client } of clients) await roundTrips(client, name);
+    for (const { name, client } of clients) await checkRoundTrips(client, name);
     await cluster.kill(VICTIM);
     await Promise.all([waitForAllClients('death'), python?.goesOn()]);
     await cluster.restart(VICTIM);
@@ -106,14 +106,14 @@ async function testFailover(t: TestContext, cluster: RunningCluster): Promise<vo
 }
 
 /** Waits until all keys are served again, and returns a message with the elapsed time. */
-async function goesOn(client: ConnectedClient, name: string): Promise<string> {
+async function waitForFailover(client: ConnectedClient, name: string): Promise<string> {
   const startedAt = performance.now();
   const late = AbortSignal.timeout(FAIL_OVER_MS_MAX);
   const tooLate = once(late, 'abort').then(() => {
     throw new Error(`${name} has not recovered after ${FAIL_OVER_MS_MAX} ms`);
   });
   for (;;) {
-    const failure = await Promise.race([roundTrips(client, name).catch(reasonOf), tooLate]);
+    const failure = await Promise.race([checkRoundTrips(client, name).catch(reasonOf), tooLate]);
     if (failure === undefined) break;
     late.throwIfAborted();
   }
@@ -143,15 +143,16 @@ async function testPythonClient(cluster: RunningCluster, kind: 'Redis' | 'RedisC
 async function startPython(cluster: RunningCluster) {
   const ports = cluster.nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'goes-on', ...ports]);
-  child.stderr.resume(); // redis-py logs a stack trace for each lost connection
+  // Discard standard error, because redis-py logs a stack trace for each lost connection.
+  child.stderr.resume();
   const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-  const goesOn = async () => {
+  const waitForFailover = async () => {
     child.stdin.write('go on\n');
     match(String((await lines.next()).value), /^went on after [\d.]+ s$/);
   };
-  await goesOn();
+  await waitForFailover();
   return {
-    goesOn,
+    goesOn: waitForFailover,
     async close() {
       child.stdin.end();
       if (child.exitCode === null) await once(child, 'close');

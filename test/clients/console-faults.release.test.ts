@@ -19,16 +19,16 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
   const go = (route: string) => browser.open(`${n1.httpUrl}/#/${route}`);
   const openKey = async (key: string) => {
     await go(`data/default/${encodeKey(key)}`);
-    await browser.see('Replicas');
+    await browser.waitForText('Replicas');
     await browser.field('Value');
   };
   const stored = async (key: string) => String(await redis.send('GET', key));
 
   await t.test('a mistyped URL leaves the other pages usable', async () => {
     await go('data/default/%');
-    await browser.see('does not contain a valid key');
+    await browser.waitForText('does not contain a valid key');
     await browser.click('Copies');
-    await browser.see('Are all replicas in sync?');
+    await browser.waitForText('Are all replicas in sync?');
   });
 
   await t.test('unedited parts of a value are preserved', async () => {
@@ -65,7 +65,7 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await redis.send('SET', 'order', 'theirs');
     await browser.type('Value', 'mine');
     await browser.click('Save');
-    await browser.see('Another client has changed this key');
+    await browser.waitForText('Another client has changed this key');
     equal(await stored('order'), 'theirs');
   });
 
@@ -74,42 +74,42 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await go('data/default');
     await browser.type('Part of a key, or a pattern with *', 'or');
     await browser.click('Find');
-    await browser.see('1 found among');
+    await browser.waitForText('1 found among');
     await browser.type('Part of a key, or a pattern with *', '');
     await browser.click('Find');
     await browser.click('the empty key');
-    await browser.see('Replicas');
+    await browser.waitForText('Replicas');
     equal(await browser.field('Value'), 'of the empty key');
   });
 
   await t.test('the cluster is not shown as healthy while the browser is offline', async () => {
     await go('');
-    await browser.see('Healthy');
+    await browser.waitForText('Healthy');
     await browser.block('*');
-    await browser.see('No node is responding');
+    await browser.waitForText('No node is responding');
     ok(!(await browser.text()).includes('can be read and written'));
     await browser.block();
-    await browser.see('Healthy', 60_000);
+    await browser.waitForText('Healthy', 60_000);
   });
 
   await t.test('the serving node works even if its advertised address is blocked', async () => {
     await browser.block('*//127.0.0.1:*');
     await browser.open(`${n1.httpUrl.replace('127.0.0.1', 'localhost')}/#/traffic`);
-    await browser.see('SET', 30_000);
-    await browser.see('cannot reach n2 and n3');
+    await browser.waitForText('SET', 30_000);
+    await browser.waitForText('cannot reach n2 and n3');
     await browser.block();
   });
 
   await t.test('a node that joins is polled too', async () => {
     await go('traffic');
-    await browser.see('SET', 30_000);
+    await browser.waitForText('SET', 30_000);
     const n4 = await cluster.join();
-    await browser.see(`Reload this page to see ${n4.name} too`, 30_000);
+    await browser.waitForText(`Reload this page to see ${n4.name} too`, 30_000);
     const isSeen = async () => {
       await browser.click('Copies');
-      await browser.see('Are all replicas in sync?');
+      await browser.waitForText('Are all replicas in sync?');
       await browser.click('Traffic');
-      await browser.see('SET', 30_000);
+      await browser.waitForText('SET', 30_000);
       return !(await browser.text()).includes('Reload');
     };
     await until('the new node is polled after navigating', isSeen, { msMax: 60_000 });
@@ -121,10 +121,10 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await admin.send('ACL', 'SETUSER', 'default', 'resetpass', '>secret');
     const failures = () => n1.log.split('login failed').length - 1;
     await go('');
-    await browser.see('Password');
+    await browser.waitForText('Password');
     await browser.type('Password', 'wrong');
     await browser.click('Log in');
-    await browser.see('the user or the password is wrong');
+    await browser.waitForText('the user or the password is wrong');
     const before = failures();
     ok(before > 0);
     await new Promise((resolve) => setTimeout(resolve, 4_000));
@@ -132,31 +132,31 @@ test('the console handles unusual situations', requires('chromium'), async (t) =
     await browser.type('User', 'shop');
     await browser.type('Password', 'secret');
     await browser.click('Log in');
-    await browser.see('no permission for info');
+    await browser.waitForText('no permission for info');
     await browser.type('User', 'default');
     await browser.type('Password', 'secret');
     await browser.click('Log in');
-    await browser.see('nodes are up');
+    await browser.waitForText('nodes are up');
   });
 
   await t.test('a node that is down is shown on the affected pages', async () => {
     await cluster.kill(2);
     await go('');
-    await browser.see('n3 is down');
+    await browser.waitForText('n3 is down');
     await browser.evaluate(`window.advice = document.querySelector('.advice span'); 1`);
     const before = await browser.text();
     await until('the page has updated', async () => (await browser.text()) !== before);
     ok(await browser.evaluate('window.advice.isConnected'), 'the element is not re-created');
     await go('ring');
-    await browser.see('down, ');
+    await browser.waitForText('down, ');
     await browser.click('Declare lost …');
-    await browser.see('n3 is declared lost');
+    await browser.waitForText('n3 is declared lost');
     await browser.click('No');
     await cluster.kill(0);
     await cluster.restart(0);
     await go('');
-    // although n1 has had no heartbeat from n3 since restarting
-    await browser.see('3 of 4 nodes are up');
+    // The console shows this count although n1 has received no heartbeat from n3 since restarting.
+    await browser.waitForText('3 of 4 nodes are up');
   });
 });
 

@@ -34,8 +34,8 @@ test('the console', requires('chromium'), async (t) => {
 
   await t.test('the first view is small and contacts no other host', async () => {
     await go('');
-    await browser.see('Healthy');
-    await browser.see('3 of 3 nodes are up');
+    await browser.waitForText('Healthy');
+    await browser.waitForText('3 of 3 nodes are up');
     const loaded = await browser.evaluate<string[]>(
       `performance.getEntriesByType('resource').map(({ name }) => name)`,
     );
@@ -50,15 +50,15 @@ test('the console', requires('chromium'), async (t) => {
     await redis.send('SET', 'user:1', '{"name":"Ann"}');
     await redis.send('SET', 'other', 'x');
     await go('data/default');
-    await browser.see('2 found among 2 keys');
+    await browser.waitForText('2 found among 2 keys');
     await browser.type('Part of a key, or a pattern with *', 'user:*');
     await browser.click('Find');
-    await browser.see('1 found among 2 keys');
+    await browser.waitForText('1 found among 2 keys');
     await browser.click('user:1');
-    await browser.see('All replicas agree.');
+    await browser.waitForText('All replicas agree.');
     equal(await browser.field('Value'), '{"name":"Ann"}');
     await browser.click('JSON');
-    await browser.see('indented only for reading');
+    await browser.waitForText('indented only for reading');
     equal(await browser.field('Value'), '{\n  "name": "Ann"\n}');
     await browser.click('Text');
     await browser.type('Value', '{"name":"Bo"}');
@@ -100,7 +100,7 @@ test('the console', requires('chromium'), async (t) => {
       await fetch(url, { method: 'PUT', body, headers: { 'x-kvorum-context': context } });
     }
     await go('data/siblings/Y2FydA');
-    await browser.see('2 conflicting values');
+    await browser.waitForText('2 conflicting values');
     await browser.click('Use value 2');
     await browser.type('Value', 'milk and eggs');
     await browser.click('Save');
@@ -112,35 +112,35 @@ test('the console', requires('chromium'), async (t) => {
 
   await t.test('shows traffic, repairs and connection snippets', async () => {
     await go('traffic');
-    await browser.see('SET', 30_000);
+    await browser.waitForText('SET', 30_000);
     for (const scheme of ['dark', 'light'] as const) {
       await browser.setScheme(scheme);
       await until(`the charts are ${scheme}`, () => browser.evaluate<boolean>(HAS_ITS_COLOUR));
     }
     await go('copies');
     await browser.click('Compare and repair now');
-    await browser.see('Done. ', 60_000);
+    await browser.waitForText('Done. ', 60_000);
     await go('connect');
-    await browser.see(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
+    await browser.waitForText(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
   });
 
   await t.test('warns about losing a replica before one of three nodes leaves', async () => {
     await go('ring');
     await browser.click('Remove …');
-    await browser.see('But keys would keep 2 of 3 copies');
-    await browser.see('slots would move without copying any data');
-    await browser.see('Yes, discard the replicas');
+    await browser.waitForText('But keys would keep 2 of 3 copies');
+    await browser.waitForText('slots would move without copying any data');
+    await browser.waitForText('Yes, discard the replicas');
     await browser.click('No');
   });
 
   await t.test('a share change is planned, confirmed and migrated', async () => {
     await go('ring');
-    await browser.see('Members in epoch 1');
+    await browser.waitForText('Members in epoch 1');
     await browser.type('Share', '2');
     await browser.click('Change …');
-    await browser.see('slots would move');
+    await browser.waitForText('slots would move');
     await browser.click('Yes, move them');
-    await browser.see('Migration in progress', 30_000);
+    await browser.waitForText('Migration in progress', 30_000);
     await until(
       'the slots have moved',
       async () => !(await browser.text()).includes('Migration in progress'),
@@ -150,20 +150,20 @@ test('the console', requires('chromium'), async (t) => {
 
   await t.test('a dead node is reported, even if it served the page', async () => {
     await go('');
-    await browser.see('3 of 3 nodes are up', 60_000);
+    await browser.waitForText('3 of 3 nodes are up', 60_000);
     for (const victim of [n3, n1]) {
       const diedMs = performance.now();
       await cluster.kill(cluster.nodes.indexOf(victim));
-      await browser.see(`${victim.name} is down`);
+      await browser.waitForText(`${victim.name} is down`);
       t.diagnostic(
         `${victim.name} was reported after ${Math.round(performance.now() - diedMs)} ms`,
       );
       if (victim === n3) {
         await cluster.restart(2);
-        await browser.see('3 of 3 nodes are up', 60_000);
+        await browser.waitForText('3 of 3 nodes are up', 60_000);
       }
     }
-    await browser.see(`as seen by ${n2.name}`);
+    await browser.waitForText(`as seen by ${n2.name}`);
   });
 });
 

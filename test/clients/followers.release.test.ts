@@ -12,7 +12,7 @@ import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fi
 import { until } from '../support/until.ts';
 
 /** Slot migration takes seconds, or up to a minute on a busy machine. */
-const PATIENT = { everyMs: 250, msMax: 240_000 };
+const MIGRATION_POLLING = { everyMs: 250, msMax: 240_000 };
 /**
  * Number of topology-aware clients: the cluster clients of ioredis, iovalkey and node-redis, the
  * script client, and the TypeScript client.
@@ -38,7 +38,7 @@ test('clients keep working while nodes join and leave', async (t) => {
         const owning = members.filter(({ slots }) => slots > 0).map(({ name }) => name);
         return moves === undefined && owning.sort().join() === names.join();
       },
-      PATIENT,
+      MIGRATION_POLLING,
     );
   };
   const client = await connect({ nodes: [address] });
@@ -56,7 +56,7 @@ test('clients keep working while nodes join and leave', async (t) => {
 
   const crowd = await ClientCrowd.start(cluster);
   try {
-    await until('cluster clients are detected', () => crowd.requests > REQUESTS, PATIENT);
+    await until('cluster clients are detected', () => crowd.requests > REQUESTS, MIGRATION_POLLING);
     const newcomer = await cluster.join();
     await settled('n1', 'n2', 'n3', 'n4');
     const redis = await newcomer.connect({ timeoutMs: 60_000 });
@@ -73,7 +73,7 @@ test('clients keep working while nodes join and leave', async (t) => {
     const isGone = async () => {
       return (await topology()).members.find(({ name }) => name === 'n2')?.state === 'gone';
     };
-    await until('n2 has left', isGone, PATIENT);
+    await until('n2 has left', isGone, MIGRATION_POLLING);
     await cluster.kill(1, 'SIGTERM');
   } finally {
     await crowd.stop();

@@ -21,7 +21,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 
 const EXAMPLE = fileURLToPath(new URL('../../examples/cart-merge.ts', import.meta.url));
 
-/** A module that passes the check and fails on the values of the test. */
+/** A merge module that passes the startup check but fails on the values that this test writes. */
 const FAULTY_MODULE = `export const values = 'json';
 export function merge(a, b) {
   for (const cart of [a, b]) {
@@ -199,7 +199,7 @@ const INVALID_MODULES: readonly (readonly [
   ],
 ];
 
-/** The check times out after five seconds. */
+/** The check of a merge function that never returns times out after five seconds. */
 const ENDLESS = [
   'export const merge = () => { for (;;); };',
   'BAD_MERGE',

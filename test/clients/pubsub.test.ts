@@ -50,7 +50,7 @@ it('messages keep their order, and shard channels have a separate namespace', as
   const listener = await cluster.connect(0, { protocol: 3, onPush });
   const publisher = await cluster.connect(2);
   t.after(() => Promise.all([listener.close(), publisher.close()]));
-  // the reply arrives as a push message
+  // The reply to SSUBSCRIBE arrives as a push message.
   listener.send('SSUBSCRIBE', 'orders').catch(() => undefined);
   await until('the subscription is confirmed', () => heard.length === 1);
   const numbers = Array.from({ length: 2_000 }, (_, n) => n);

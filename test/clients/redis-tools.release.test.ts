@@ -30,7 +30,8 @@ for (const nodes of isThorough ? [3, 5] : [3]) {
 /** Runs a tool that must succeed without warnings, and returns its standard output. */
 async function run(tool: Tool, args: readonly string[], input: string | Buffer = '') {
   const child = spawn(toolPath(tool), args);
-  child.stdin.on('error', () => undefined); // the process may exit before it has read all input
+  // Ignore write errors, because the process may exit before it has read all input.
+  child.stdin.on('error', () => undefined);
   child.stdin.end(input);
   const ended = once(child, 'close');
   const [out, stderr] = await Promise.all([text(child.stdout), text(child.stderr)]);
@@ -58,7 +59,8 @@ async function testCliModes(cluster: RunningCluster): Promise<void> {
     equal(await run('redis-cli', [...words(index + 2), 'del', key]), '1\n');
     equal(await run('redis-cli', [...words(index), 'get', key]), '\n');
   }
-  // Several commands in one session, because a connection that follows MOVED changes between nodes.
+  // Send several commands in one session, because a connection that follows MOVED switches between
+  // nodes.
   const keys = Array.from({ length: 20 }, (_, i) => `cli:${i}`);
   const lines = keys.flatMap((key) => [`set ${key} "${key}"`, `get ${key}`]);
   const session = await run('redis-cli', ['-c', ...portOf(cluster, 0)], `${lines.join('\n')}\n`);

@@ -9,9 +9,9 @@ import { type RunningCluster, startCluster } from '../support/cluster-fixture.ts
 import { until } from '../support/until.ts';
 
 const ACCOUNTS = Array.from({ length: 5 }, (_, n) => `{bank}${n}`);
-const OPENING = 1_000;
-const SUM = OPENING * ACCOUNTS.length;
-const MOVERS = 12;
+const OPENING_BALANCE = 1_000;
+const SUM = OPENING_BALANCE * ACCOUNTS.length;
+const TRANSFER_CLIENTS = 12;
 const COUNTERS = 50;
 const ROUNDS = 4;
 /** Number of transfers between two faults. */
@@ -125,12 +125,12 @@ async function testTransfers(
   const first = connect(urlOf(cluster, 0));
   await first
     .multi()
-    .mset(ACCOUNTS.flatMap((account) => [account, OPENING]))
+    .mset(ACCOUNTS.flatMap((account) => [account, OPENING_BALANCE]))
     .exec();
   let isRunning = true;
   let done = 0;
   const errors: string[] = [];
-  const movers = Array.from({ length: MOVERS }, async (_, n) => {
+  const movers = Array.from({ length: TRANSFER_CLIENTS }, async (_, n) => {
     const options = { maxRetriesPerRequest: 0, retryStrategy: () => 100, commandTimeout: 5_000 };
     const client = connect(urlOf(cluster, n % 3), options);
     for (let step = n; isRunning; step++) {

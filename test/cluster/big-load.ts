@@ -201,7 +201,7 @@ class PeakMemory {
  * Makes glibc return free memory to the system above 128 KiB. Without this setting, glibc may raise
  * that threshold at run time.
  */
-const THRIFTY_MALLOC = { MALLOC_TRIM_THRESHOLD_: '131072' };
+const MALLOC_TRIM_ENV = { MALLOC_TRIM_THRESHOLD_: '131072' };
 
 const silent: Progress = () => () => undefined;
 
@@ -224,7 +224,7 @@ async function main(): Promise<void> {
     nodes: 3,
     flags: ['--memory', values.memory],
     runtimeFlags: [`--max-old-space-size=${values.heap}`, `--max-semi-space-size=${values.young}`],
-    env: THRIFTY_MALLOC,
+    env: MALLOC_TRIM_ENV,
   });
   const keys = Number(values.keys);
   const valueBytes = Number(values['value-bytes']);

@@ -16,7 +16,7 @@ import { smallDisk } from '../support/small-disk.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const NEEDS = requires('the right to mount a tmpfs');
+const PREREQUISITES = requires('the right to mount a tmpfs');
 const MIB = 1024 * 1024;
 const BATCH = 64;
 const EXPIRING_BYTES = 12_000;
@@ -44,7 +44,7 @@ function isOutOfSpace(reply: RespValue): boolean {
   return reply instanceof ReplyError && /\[(DISK_FULL|NOT_ENOUGH_REPLICAS)\]$/.test(reply.text);
 }
 
-test('disks full of expiring keys accept writes again automatically', NEEDS, async (t) => {
+test('disks full of expiring keys accept writes again automatically', PREREQUISITES, async (t) => {
   const sites: NodeSite[] = [];
   while (sites.length < 3) {
     const disk = await smallDisk(t, 160);
@@ -70,25 +70,29 @@ test('disks full of expiring keys accept writes again automatically', NEEDS, asy
   await redis.close();
 });
 
-test('disks of 96 MB with 4 MB of live data never run low, with a node down', NEEDS, async (t) => {
-  const sites: NodeSite[] = [];
-  while (sites.length < 3) {
-    const directory = join(await smallDisk(t, 96), 'data');
-    sites.push({ host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [], directory });
-  }
-  const cluster = await startCluster({ nodes: sites.length, sites, owner: t });
-  await cluster.kill(2);
-  const redis = await cluster.connect(0, LONG_TIMEOUT);
-  // Each round writes 200 KB with a TTL of two seconds and lasts at least 100 ms. The total is 150
-  // MB.
-  for (let round = 0, accepted = 0; accepted < 15_000; round++) {
-    const writes = Array.from({ length: 20 }, (_, index) => {
-      return redis.send('SET', `${round}:${index}`, randomBytes(10_000), 'EX', 2);
-    });
-    const [replies] = await Promise.all([Promise.all(writes), sleep(100)]);
-    deepEqual(replies.filter(isOutOfSpace), []);
-    accepted += replies.filter((reply) => reply === 'OK').length;
-  }
-  for (const node of cluster.nodes.slice(0, 2)) ok(!node.log.includes('disk-space-low'));
-  await redis.close();
-});
+test(
+  'disks of 96 MB with 4 MB of live data never run low, with a node down',
+  PREREQUISITES,
+  async (t) => {
+    const sites: NodeSite[] = [];
+    while (sites.length < 3) {
+      const directory = join(await smallDisk(t, 96), 'data');
+      sites.push({ host: '127.0.0.1', peerHost: '127.0.0.1', launcher: [], directory });
+    }
+    const cluster = await startCluster({ nodes: sites.length, sites, owner: t });
+    await cluster.kill(2);
+    const redis = await cluster.connect(0, LONG_TIMEOUT);
+    // Each round writes 200 KB with a TTL of two seconds and lasts at least 100 ms. The total is
+    // 150 MB.
+    for (let round = 0, accepted = 0; accepted < 15_000; round++) {
+      const writes = Array.from({ length: 20 }, (_, index) => {
+        return redis.send('SET', `${round}:${index}`, randomBytes(10_000), 'EX', 2);
+      });
+      const [replies] = await Promise.all([Promise.all(writes), sleep(100)]);
+      deepEqual(replies.filter(isOutOfSpace), []);
+      accepted += replies.filter((reply) => reply === 'OK').length;
+    }
+    for (const node of cluster.nodes.slice(0, 2)) ok(!node.log.includes('disk-space-low'));
+    await redis.close();
+  },
+);

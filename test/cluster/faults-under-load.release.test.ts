@@ -33,9 +33,9 @@ const FULL_MIB = 25;
 const WRITES = 300;
 const FRAMES_LOST = 100;
 
-const NEEDS = requires('network namespaces with VXLAN', 'the right to mount a tmpfs');
+const PREREQUISITES = requires('network namespaces with VXLAN', 'the right to mount a tmpfs');
 
-test('no fault loses an acknowledged write', NEEDS, async (t) => {
+test('no fault loses an acknowledged write', PREREQUISITES, async (t) => {
   const lab = await networkLab(t, 3);
   const disk = await smallDisk(t, DISK_MIB);
   const flags = ['--memory', '6mb', '--disk-reserve', `${RESERVE_MIB}mb`];
@@ -44,13 +44,13 @@ test('no fault loses an acknowledged write', NEEDS, async (t) => {
   const cluster = await startCluster({ nodes: 3, sites, owner: t, flags });
   const ledger = new Ledger();
   const load = new Load({ cluster, ledger, writers: [[0], [1], [2], ALL, [2, 1]], readers: ALL });
-  await load.more(WRITES);
+  await load.waitForMoreWrites(WRITES);
   for (const { name, begin, hasEffect, end } of faults(lab, cluster, disk)) {
     await t.test(name, async () => {
       await begin();
-      await load.more(WRITES);
+      await load.waitForMoreWrites(WRITES);
       await until('the fault has an effect', hasEffect);
-      await load.more(WRITES);
+      await load.waitForMoreWrites(WRITES);
       await end();
       await waitUntilAllAlive(cluster);
     });

@@ -21,7 +21,7 @@ import { fillDisk, smallDisk } from '../support/small-disk.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const NEEDS = requires('the right to mount a tmpfs');
+const PREREQUISITES = requires('the right to mount a tmpfs');
 const MIB = 1024 * 1024;
 const DISK_MIB = 110;
 const BALLAST_MIB = 60;
@@ -82,7 +82,7 @@ async function waitUntilWritable(redis: RespConnection): Promise<void> {
   );
 }
 
-test('a node with a full disk reports it, serves reads and recovers', NEEDS, async (t) => {
+test('a node with a full disk reports it, serves reads and recovers', PREREQUISITES, async (t) => {
   const disk = await smallDisk(t, DISK_MIB);
   const ballast = join(disk, 'ballast');
   await writeFile(ballast, Buffer.alloc(BALLAST_MIB * MIB));
@@ -156,7 +156,7 @@ test('a node with a full disk reports it, serves reads and recovers', NEEDS, asy
     await makeRoom();
   });
 
-  await t.test('writes are accepted again once space is freed', NEEDS, async () => {
+  await t.test('writes are accepted again once space is freed', PREREQUISITES, async () => {
     await rm(ballast);
     await waitUntilWritable(redis);
     const wanted = filler.written.size + 1_000;

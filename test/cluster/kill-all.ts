@@ -66,7 +66,7 @@ async function killAllOnce(
 ): Promise<RoundResult> {
   const before = { ...ledger.counts };
   const load = new Load({ cluster, ledger, writers: WRITERS, readers: NODES });
-  await load.more(randomInt(1, ACKNOWLEDGED_MAX));
+  await load.waitForMoreWrites(randomInt(1, ACKNOWLEDGED_MAX));
   await sleepRandomly(DELAY_MS_MAX);
   const killed = killAll(cluster);
   await load.stop();

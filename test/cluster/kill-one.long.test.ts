@@ -29,12 +29,12 @@ test('a node is killed under load and comes back, twice', async (t) => {
     writers: [[0], [1], [2], ALL, [1, 2, 0], SURVIVORS],
     readers: ALL,
   });
-  await load.more(1_000);
+  await load.waitForMoreWrites(1_000);
   const victim = cluster.nodes[VICTIM] as RunningNode;
   const before = await metricsOf(victim);
   await cluster.kill(VICTIM);
   await removeStaleKeys(cluster, staleKeys);
-  await load.more(1_000);
+  await load.waitForMoreWrites(1_000);
   await load.stop();
 
   await t.test('clients of the other nodes got no errors', () => {
@@ -58,9 +58,9 @@ test('a node is killed under load and comes back, twice', async (t) => {
   await t.test('the node restarts with its data, and no client gets an error', async () => {
     const writers = [...SURVIVORS.map((node) => [node]), SURVIVORS];
     const second = new Load({ cluster, ledger, writers, readers: SURVIVORS, prefix: 'second-' });
-    await second.more(300);
+    await second.waitForMoreWrites(300);
     await cluster.restart(VICTIM);
-    await second.more(300);
+    await second.waitForMoreWrites(300);
     await second.stop();
     deepEqual(tally(second.complaints), {});
     deepEqual(second.wrongReads, []);
@@ -104,7 +104,8 @@ async function testIoredisClients(cluster: RunningCluster): Promise<void> {
   let isStopped = false;
   const programs = ALL.map(async (node) => {
     const redis = new Redis((cluster.nodes[node] as RunningNode).url);
-    redis.on('error', () => undefined); // ioredis reconnects automatically
+    // Ignore connection errors, because ioredis reconnects automatically.
+    redis.on('error', () => undefined);
     const loops = Array.from({ length: 32 }, async (_, i) => {
       while (!isStopped) {
         const attempt = ledger.begin(`p${node}-k${i}`);
@@ -121,11 +122,11 @@ async function testIoredisClients(cluster: RunningCluster): Promise<void> {
     await Promise.all(loops);
     redis.disconnect();
   });
-  await ledger.more(300);
+  await ledger.waitForMoreWrites(300);
   await cluster.kill(VICTIM);
-  await ledger.more(300);
+  await ledger.waitForMoreWrites(300);
   await cluster.restart(VICTIM);
-  await ledger.more(300);
+  await ledger.waitForMoreWrites(300);
   isStopped = true;
   await Promise.all(programs);
   deepEqual(tally(failures), {});

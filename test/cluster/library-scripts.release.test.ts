@@ -60,7 +60,9 @@ test('the scripts of libraries behave as on redis-server', requires('redis7'), a
       continue;
     }
     const source = loaded ?? sources.get(first);
-    if (source === undefined) continue; // The library got NOSCRIPT, and sent the text next.
+    // Skip a call of an unknown script: the library received NOSCRIPT and sent the script's source
+    // in its next command.
+    if (source === undefined) continue;
     const script = {
       source,
       keys: rest.slice(0, Number(second)),

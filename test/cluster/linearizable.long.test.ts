@@ -16,7 +16,7 @@ import { until } from '../support/until.ts';
 
 const KEYSPACE = '[[keyspaces]]\nnumber = 2\nname = "locks"\nconsistency = "linearizable"';
 const CLIENTS = isThorough ? 50 : 10;
-/** The keys share a slot, so a fault of its leader hits both. */
+/** The lock and counter keys share a slot, so a fault of that slot's leader affects both keys. */
 const LOCK = '{contended}lock';
 const COUNTER = '{contended}count';
 /**

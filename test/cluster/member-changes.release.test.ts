@@ -106,7 +106,7 @@ test('a node is added, and another one removed', async (t) => {
 
   await t.test('all keys remain after one node joins and another node leaves', async () => {
     const load = new Load({ cluster, ledger, writers: [[0], [1]] });
-    await load.more(500);
+    await load.waitForMoreWrites(500);
     await load.stop();
     await cluster.join();
     await until('n4 has its slots', async () => (await owners()) === 'n1 n2 n3 n4', LONG_WAIT);

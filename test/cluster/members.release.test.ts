@@ -26,7 +26,7 @@ test('a cluster grows to five nodes and shrinks under load while nodes are kille
   const cluster = await startCluster({ nodes: 3, owner: t, flags: ['--memory', '32mb'] });
   const ledger = new Ledger();
   const load = new Load({ cluster, ledger, writers: [[0], [2]], readers: SPARED });
-  await load.more(500);
+  await load.waitForMoreWrites(500);
 
   await t.test('a joining node is killed during slot migration, and resumes', async () => {
     await cluster.join(0);
@@ -60,7 +60,7 @@ test('a cluster grows to five nodes and shrinks under load while nodes are kille
     for (const index of [3, 4]) await cluster.kill(index, 'SIGTERM');
   });
 
-  await load.more(500);
+  await load.waitForMoreWrites(500);
   await load.stop();
   await t.test('clients got errors only for in-flight requests', () => {
     // A DEL is forwarded to the first primary of its key, which may have been killed. A SET may

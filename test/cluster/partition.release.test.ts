@@ -18,11 +18,11 @@ import { LONG_TIMEOUT } from '../support/load.ts';
 import { networkLab } from '../support/network-lab.ts';
 import { requires } from '../support/tools.ts';
 
-const NEEDS = requires('network namespaces with VXLAN');
+const PREREQUISITES = requires('network namespaces with VXLAN');
 const PARTITIONED = [[0], [1, 2]];
 const CONNECTED = [[0, 1, 2]];
 
-test('both sides of a partition accept writes, and no write is lost', NEEDS, async (t) => {
+test('both sides of a partition accept writes, and no write is lost', PREREQUISITES, async (t) => {
   const lab = await networkLab(t, 3);
   const cluster = await startCluster({ nodes: 3, sites: lab.sites, owner: t });
   const [minority, majority, third] = await connectCustomers(t, cluster);

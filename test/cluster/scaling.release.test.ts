@@ -44,7 +44,7 @@ test('a cluster adds a node under load, and removes it when idle', async (t) => 
       const response = await fetch(`http://127.0.0.1:${port + 1_000}/v1/scale`);
       return response.ok ? ((await response.json()) as ScaleReport) : undefined;
     } catch {
-      return undefined; // the node is not listening yet
+      return undefined; // The request fails while the node is not listening yet.
     }
   };
   const hasNodeCount = (count: number) => async () => (await scale())?.nodes === count;

@@ -53,7 +53,7 @@ test('clients on a cluster with TLS', async (t) => {
   const env = { ...certificateEnv(authority.issue('node')), KVORUM_TLS_CA: authority.ca };
   const cluster = await startCluster({ nodes: 3, owner: t, env });
   useTls(cluster);
-  // iovalkey is a fork of ioredis.
+  // Skip iovalkey, because it is a fork of ioredis.
   const kinds = CLIENT_KINDS.filter(({ name }) => !name.startsWith('iovalkey'));
   const tests = kinds.map((kind) => {
     return t.test(kind.name, async () => {
@@ -177,14 +177,14 @@ longTest('a cluster migrates to TLS and a secret node by node under load', async
         writers: [ALL, [1, 2, 0], [2, 0, 1]],
         readers: ALL,
       });
-      await load.more(300);
+      await load.waitForMoreWrites(300);
       const node = cluster.nodes[index] as RunningNode;
       const flags = ['--url', node.httpUrl, '--ca', authority.ca, '--timeout', '50s'];
       equal((await runKvorum(['safe-to-stop', node.name, '--wait', ...flags])).code, 0);
       await cluster.kill(index, 'SIGTERM');
       node.env = env;
       await cluster.restart(index);
-      await load.more(300);
+      await load.waitForMoreWrites(300);
       await load.stop();
       const others = ALL.filter((each) => each !== index);
       const unexplained = load.failuresOn(...others).filter(({ text }) => !/indeterm/i.test(text));

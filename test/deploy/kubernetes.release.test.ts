@@ -16,7 +16,7 @@ import { requires, type Tool, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import { ROOT } from '../tidy/source-file.ts';
 
-const NEEDS = requires('etcd', 'kube-apiserver', 'kubectl');
+const PREREQUISITES = requires('etcd', 'kube-apiserver', 'kubectl');
 const START = { everyMs: 200, msMax: 120_000 };
 const NEVER = new AbortController().signal;
 const MANIFEST = join(ROOT, 'deploy/kubernetes.yaml');
@@ -85,7 +85,7 @@ async function startKubernetes(t: TestContext) {
 
 test(
   'nodes scale their StatefulSet with the permissions granted by the manifest',
-  NEEDS,
+  PREREQUISITES,
   async (t) => {
     const { directory, port, caFile, kubectl } = await startKubernetes(t);
     const scale = () =>

@@ -17,7 +17,7 @@ export class BatchConnection {
   #resolve: (replies: RespValue[]) => void = () => undefined;
   #reject: (error: Error) => void = () => undefined;
 
-  /** Rejects if nothing listens on the port. */
+  /** Opens a connection. Rejects if nothing listens on the port. */
   static open(port: number): Promise<BatchConnection> {
     const socket = connect({ port, host: '127.0.0.1', noDelay: true });
     return new Promise((resolve, reject) => {
@@ -31,7 +31,8 @@ export class BatchConnection {
     const parser = new ReplyParser((reply) => this.#handleReply(reply));
     socket.on('data', (chunk: Buffer) => parser.push(chunk));
     socket.setTimeout(TIMEOUT_MS, () => socket.destroy());
-    socket.on('error', () => undefined); // 'close' follows
+    // Ignore socket errors, because a 'close' event follows each error.
+    socket.on('error', () => undefined);
     socket.on('close', () => this.#reject(new Error('the connection broke')));
   }
 

@@ -10,7 +10,7 @@ const STARTED = /DevTools listening on (ws:\S+)/;
 const FLAGS = [
   '--headless=new',
   '--remote-debugging-port=0',
-  '--no-sandbox', // CI runs as root
+  '--no-sandbox', // Chromium's sandbox is disabled because CI runs as root.
   '--disable-gpu',
   '--disable-background-networking',
   '--disable-component-update',
@@ -114,7 +114,7 @@ export class Browser {
   }
 
   /** Waits until the page shows the text. */
-  async see(text: string, msMax = 60_000): Promise<void> {
+  async waitForText(text: string, msMax = 60_000): Promise<void> {
     let seen = '';
     const isSeen = async () => {
       seen = await this.text();

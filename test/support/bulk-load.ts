@@ -90,7 +90,7 @@ export class BulkLoad {
     connection?.close();
   }
 
-  /** Returns whether the connection is still usable. */
+  /** Writes one batch of keys and returns whether the connection is still usable. */
   async #writeBatch(connection: BatchConnection, batch: readonly number[]): Promise<boolean> {
     const commands = batch.map((n): Command => ['SET', this.#keys.key(n), this.#keys.value(n)]);
     this.#batchesInFlight += 1;

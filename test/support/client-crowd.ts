@@ -172,7 +172,8 @@ async function setAndGet(
 function startPython({ nodes }: RunningCluster) {
   const ports = nodes.map(({ port }) => String(port));
   const child = spawn(toolPath('redis-py'), [PYTHON_CLIENT, 'load', ...ports]);
-  child.stderr.resume(); // redis-py logs a stack trace for each lost connection
+  // Discard standard error, because redis-py logs a stack trace for each lost connection.
+  child.stderr.resume();
   const output = text(child.stdout);
   return {
     async end(): Promise<Tally> {

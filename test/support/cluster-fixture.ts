@@ -326,7 +326,8 @@ export async function runKvorum(
     killSignal: 'SIGKILL',
   });
   runningProcesses.add(child);
-  child.stdin.on('error', () => undefined); // the process may exit before it has read all input
+  // Ignore write errors, because the process may exit before it has read all input.
+  child.stdin.on('error', () => undefined);
   child.stdin.end(stdin);
   const closed = once(child, 'close');
   let stderr = '';

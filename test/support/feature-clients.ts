@@ -50,7 +50,7 @@ export class FeatureClients {
   readonly #running: Promise<unknown>;
   /** Maps a key's URL path to its expected values. */
   readonly #stored = new Map<string, readonly string[]>();
-  #complaints: RequestFailure[] = [];
+  #failures: RequestFailure[] = [];
   #isStopping = false;
 
   constructor(cluster: RunningCluster) {
@@ -61,9 +61,9 @@ export class FeatureClients {
   }
 
   /** Returns and clears the errors recorded since the last call. */
-  takeComplaints(): RequestFailure[] {
-    const complaints = this.#complaints;
-    this.#complaints = [];
+  takeFailures(): RequestFailure[] {
+    const complaints = this.#failures;
+    this.#failures = [];
     return complaints;
   }
 
@@ -73,7 +73,7 @@ export class FeatureClients {
   }
 
   /** Reads the last stored value of every key through one node, and returns the mismatches. */
-  async mistakesThrough(node: number): Promise<string[]> {
+  async findMismatchesThrough(node: number): Promise<string[]> {
     const wrong: string[] = [];
     for (const [path, expected] of this.#stored) {
       const { values } = await this.#get(node, path);
@@ -204,7 +204,7 @@ export class FeatureClients {
     try {
       return await request();
     } catch (error) {
-      this.#complaints.push({ node, command, text: messageOf(error) });
+      this.#failures.push({ node, command, text: messageOf(error) });
       throw new RequestFailed(command, { cause: error });
     }
   }

@@ -69,7 +69,7 @@ export class Ledger {
   }
 
   /** Resolves when `acknowledged` more writes have succeeded. */
-  more(acknowledged: number): Promise<void> {
+  waitForMoreWrites(acknowledged: number): Promise<void> {
     const count = this.counts.acknowledged + acknowledged;
     return new Promise((resolve) => this.#waiters.push({ count, resolve }));
   }

@@ -64,11 +64,11 @@ export class Load {
   }
 
   /** Resolves when `acknowledged` more writes have succeeded; rejects if all clients have ended. */
-  async more(acknowledged: number): Promise<void> {
+  async waitForMoreWrites(acknowledged: number): Promise<void> {
     const allEnded = this.#running.then(() => {
       throw new Error(`all clients have stopped: ${JSON.stringify(this.complaints.slice(-3))}`);
     });
-    await Promise.race([this.#options.ledger.more(acknowledged), allEnded]);
+    await Promise.race([this.#options.ledger.waitForMoreWrites(acknowledged), allEnded]);
   }
 
   /**
@@ -86,8 +86,8 @@ export class Load {
   }
 
   /**
-   * A writer with one node ends when its connection breaks; a writer with several continues on the
-   * others.
+   * A writer with one node ends when its connection breaks; a writer with several nodes continues
+   * on the remaining nodes.
    */
   async #write(nodes: readonly number[], keys: readonly string[]): Promise<void> {
     const connections = new Map<number, RespConnection>();
@@ -103,7 +103,7 @@ export class Load {
     await Promise.all([...connections.values()].map((connection) => connection.close()));
   }
 
-  /** Returns whether the connection is still usable. */
+  /** Writes one batch of keys and returns whether the connection is still usable. */
   async #writeBatch(
     node: number,
     connection: RespConnection,

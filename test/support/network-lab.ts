@@ -112,7 +112,7 @@ class Lab implements NetworkLab {
     return this.#relay?.lost ?? 0;
   }
 
-  /** Removes all parts that exist, also after make() has failed. */
+  /** Removes all parts of the network lab that exist, even after make() has failed. */
   async remove(): Promise<void> {
     this.#relay?.close();
     const nodes = [...this.sites.keys()];

@@ -24,7 +24,8 @@ export class RawSocket {
     this.#closed.then(() => {
       this.#isClosed = true;
     });
-    socket.on('error', () => undefined); // a connection reset counts as a close
+    // Ignore socket errors, because a connection reset counts as a close.
+    socket.on('error', () => undefined);
     socket.on('data', (chunk: Buffer) => {
       this.#received = Buffer.concat([this.#received, chunk]);
     });

@@ -1,4 +1,4 @@
-// Loaded before every test file.
+// This setup module is loaded before every test file.
 //
 // Property tests generate the same examples in every run, so that only a code change can make `npm
 // test` fail. To generate different examples:

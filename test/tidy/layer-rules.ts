@@ -51,18 +51,21 @@ const BELOW_PROCESS = [
   'src/access/',
   'src/host/',
   'src/node/',
-  'src/topology/topology.ts', // the members that a configuration names
-  'src/topology/topology-codec.ts', // the topology with which a joining node starts
+  'src/topology/topology.ts', // Allowed because a configuration names the cluster members.
+  // Allowed because a joining node starts with an encoded topology.
+  'src/topology/topology-codec.ts',
   'src/server/',
   'src/client/',
   'src/rdb/',
-  'src/merge/', // the merge functions that a configuration may name
-  'src/protocol/keyspace.ts', // the presets that a configuration may name
-  'src/protocol/size-limit.ts', // the eviction policies that a configuration may name
-  'src/ring/slot.ts', // append-only files delete keys by slot
-  'src/storage/open-engine.ts', // loaded by the thread of background jobs
-  'src/storage/whole-file.ts', // the configured users, kept in the data directory
-  'src/storage/directory-check.ts', // the report of `kvorum doctor`
+  'src/merge/', // Allowed because a configuration may name merge functions.
+  'src/protocol/keyspace.ts', // Allowed because a configuration may name keyspace presets.
+  'src/protocol/size-limit.ts', // Allowed because a configuration may name eviction policies.
+  'src/ring/slot.ts', // Allowed because append-only files delete keys by slot.
+  'src/storage/open-engine.ts', // Allowed because the background job thread loads this file.
+  // Allowed because the configured users are stored in the data directory.
+  'src/storage/whole-file.ts',
+  // Allowed because `kvorum doctor` prints the report of the directory check.
+  'src/storage/directory-check.ts',
 ];
 /** These folders run on the real machine. Each may import the folders before it. */
 const PROCESS_FOLDERS = ['src/autoscale/', 'src/config/', 'src/admin/', 'src/daemon/', 'src/cli/'];
@@ -130,13 +133,13 @@ export const LAYERS: readonly Layer[] = [
       'src/base/',
       'src/access/',
       'src/rdb/',
-      'src/node/store.ts', // the narrow interface of a node; it names the types of lower layers
+      'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
-      'src/lua/lua.ts', // the language of scripts
-      ...HOST_SEAM, // Clock and Log
-      'src/host/cheap-sockets.ts', // for the sockets that it accepts
-      'src/ring/slot.ts', // Redis Cluster clients ask for the slot of a key
-      'src/console/console.ts', // the browser bundle that the server serves
+      'src/lua/lua.ts', // The Lua engine that runs scripts.
+      ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
+      'src/host/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
+      'src/ring/slot.ts', // Allowed because Redis Cluster clients request the slot of a key.
+      'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
     ],
     why: 'a server accesses a node only through node/store.ts',
   },
@@ -163,7 +166,7 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
   ...PROCESS_FOLDERS.map((folder) => ({ folder })),
   { folder: 'src/console/', only: ['preact', 'preact/hooks', 'uplot/dist/uPlot.esm.js'] },
   { folder: 'src/host/', only: ['pino'] },
-  // used by build.js, which runs after all dependencies are installed
+  // rolldown is used by build.js, which runs after all dependencies are installed.
   { folder: 'scripts/', only: ['rolldown'] },
   { folder: 'sim/' },
   { folder: 'bench/' },
@@ -174,7 +177,8 @@ const PACKAGE_USERS: readonly { readonly folder: string; readonly only?: readonl
 /** Folders that may import modules of Node.js; others use the host interface. */
 const NODE_USERS = ['src/host/', 'src/server/', 'src/client/', ...PROCESS_FOLDERS];
 const NODE_IN_CORE: Readonly<Record<string, readonly string[]>> = {
-  'src/base/checksum.ts': ['node:zlib'], // a pure function of its arguments
+  // The core may use the zlib checksum because it is a pure function of its arguments.
+  'src/base/checksum.ts': ['node:zlib'],
 };
 
 export function layerFindings(files: readonly SourceFile[]): Finding[] {

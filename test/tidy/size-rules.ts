@@ -14,14 +14,14 @@ export const LIMITS = {
   folderFiles: 40,
 } as const;
 
-const LATER = /\b(TODO|FIXME|XXX)\b/g;
+const TODO_MARKER = /\b(TODO|FIXME|XXX)\b/g;
 const KEBAB = /^[a-z0-9]+(-[a-z0-9]+)*(\.test|\.long\.test|\.release\.test|\.contract)?\.(ts|js)$/;
 /**
- * EMPTY_WORDS are too vague for any part of a file name. EMPTY_NAMES are forbidden only as whole
+ * VAGUE_WORDS are too vague for any part of a file name. VAGUE_NAMES are forbidden only as whole
  * names.
  */
-const EMPTY_WORDS = new Set(['util', 'utils', 'helper', 'helpers', 'manager', 'service', 'impl']);
-const EMPTY_NAMES = new Set(['common', 'types', 'index', 'misc', 'shared', 'lib']);
+const VAGUE_WORDS = new Set(['util', 'utils', 'helper', 'helpers', 'manager', 'service', 'impl']);
+const VAGUE_NAMES = new Set(['common', 'types', 'index', 'misc', 'shared', 'lib']);
 
 export function sizeFindings(files: readonly SourceFile[]): Finding[] {
   return [...files.flatMap(fileSize), ...files.flatMap(columns), ...folderSizes(files)];
@@ -61,7 +61,8 @@ function folderSizes(files: readonly SourceFile[]): Finding[] {
 
 export function headerFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap((file) => {
-    if (isTest(file.path)) return []; // the file under test has the header
+    // A test file needs no header, because the file under test has one.
+    if (isTest(file.path)) return [];
     const lines = headerLines(file.text);
     if (lines >= 1 && lines <= LIMITS.headerLines) return [];
     const rule = `a file needs a header comment of 1 to ${LIMITS.headerLines} lines, not ${lines}`;
@@ -81,13 +82,18 @@ export function nameFindings(files: readonly SourceFile[]): Finding[] {
     const name = posix.basename(path);
     const noun = name.replace(/(\.test|\.long\.test|\.release\.test|\.contract)?\.(ts|js)$/, '');
     if (!KEBAB.test(name)) return [{ path, line: 1, rule: 'file names must be kebab-case' }];
-    const isEmpty = EMPTY_NAMES.has(noun) || noun.split('-').some((word) => EMPTY_WORDS.has(word));
+    const isEmpty = VAGUE_NAMES.has(noun) || noun.split('-').some((word) => VAGUE_WORDS.has(word));
     return isEmpty ? [{ path, line: 1, rule: `"${noun}" does not say what is in the file` }] : [];
   });
 }
 
-export function laterFindings(files: readonly SourceFile[]): Finding[] {
+export function todoFindings(files: readonly SourceFile[]): Finding[] {
   return files.flatMap((file) =>
-    matches(file, file.comments, LATER, 'do not leave work for later: do it, or open an issue'),
+    matches(
+      file,
+      file.comments,
+      TODO_MARKER,
+      'do not leave work for later: do it, or open an issue',
+    ),
   );
 }

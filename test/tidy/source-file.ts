@@ -34,7 +34,7 @@ export interface Finding {
 }
 
 const IMPORT = /\b(?:import|export)\s(type\s)?[^;'"]*?\bfrom\s*['"]([^'"\n]+)['"]/g;
-/** `import 'x'` and `import('x')`. */
+/** Matches `import 'x'` and `import('x')`. */
 const BARE_IMPORT = /\bimport\s*\(?\s*()['"]([^'"\n]+)['"]/g;
 /** URL of a module for a worker thread, which counts as an import. */
 const WORKER_URL = /\bnew URL\(\s*()['"](\.[^'"\n]+\.ts)['"],\s*import\.meta\.url/g;
@@ -57,11 +57,14 @@ export function readSources(folders: readonly string[]): SourceFile[] {
 export function pathsUnder(folder: string, { isDeep = true } = {}): string[] {
   if (!existsSync(`${ROOT}/${folder}`)) return [];
   const entries = readdirSync(`${ROOT}/${folder}`, { withFileTypes: true, recursive: isDeep });
-  return entries
-    .filter((entry) => entry.isFile())
-    .map((entry) => posix.join(posix.relative(ROOT, entry.parentPath), entry.name))
-    .filter((path) => !path.includes('node_modules/')) // bench/rivals has its own node_modules
-    .sort();
+  return (
+    entries
+      .filter((entry) => entry.isFile())
+      .map((entry) => posix.join(posix.relative(ROOT, entry.parentPath), entry.name))
+      // Skip installed packages, because bench/rivals has its own node_modules.
+      .filter((path) => !path.includes('node_modules/'))
+      .sort()
+  );
 }
 
 export function isTest(path: string): boolean {
@@ -97,7 +100,7 @@ function isSource(path: string): boolean {
 function importsOf(path: string, text: string, code: string): Import[] {
   const found = [IMPORT, BARE_IMPORT, WORKER_URL].flatMap((form) => [...text.matchAll(form)]);
   return found
-    .filter((match) => code[match.index] !== ' ') // not within a comment or a string
+    .filter((match) => code[match.index] !== ' ') // Ignore matches inside a comment or a string.
     .map((match) => {
       const specifier = match[2] as string;
       return {

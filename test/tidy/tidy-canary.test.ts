@@ -16,7 +16,7 @@ import { strippedText } from './stripped-text.ts';
 
 type Rule = (files: readonly SourceFile[]) => Finding[];
 
-/** [path, text, whether it is reported] */
+/** A test case: a file path, the file's text, and whether the rule must report the file. */
 type Case = readonly [path: string, text: string, isReported: boolean];
 
 function canary(name: string, rule: Rule, cases: readonly Case[]): void {
@@ -166,7 +166,7 @@ canary('names', sizes.nameFindings, [
   ['src/storage/sstable-index.ts', '', false],
 ]);
 
-canary('TODO comments', sizes.laterFindings, [
+canary('TODO comments', sizes.todoFindings, [
   ['src/node/node.ts', '// TODO: more', true],
   ['src/node/node.ts', "const a = 'TODO';", false],
 ]);

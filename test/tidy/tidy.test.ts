@@ -69,7 +69,7 @@ test('files have a header comment', () => expectNone(sizes.headerFindings(files)
 
 test('file names are descriptive', () => expectNone(sizes.nameFindings(files)));
 
-test('no TODO comments remain', () => expectNone(sizes.laterFindings(files)));
+test('no TODO comments remain', () => expectNone(sizes.todoFindings(files)));
 
 test('every source file is reachable', () => expectNone(reachabilityFindings(files)));
 

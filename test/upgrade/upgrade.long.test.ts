@@ -21,7 +21,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const NEEDS = requires('the git history');
+const PREREQUISITES = requires('the git history');
 const PREVIOUS_RELEASE = '967a4e78';
 const ALL = [0, 1, 2];
 /** Number of writes in each phase of a step. */
@@ -35,7 +35,7 @@ const INCREMENTS = 10;
  */
 const IN_FLIGHT_MAX = 102;
 
-test('a cluster on the previous release is upgraded node by node', NEEDS, async (t) => {
+test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const flags = ['--anti-entropy', '1s'];
   const configuration = FEATURE_KEYSPACES;
@@ -95,14 +95,14 @@ class Clients {
     const cluster = this.#cluster;
     const others = ALL.filter((each) => each !== node);
     const load = this.#newLoad();
-    await load.more(WRITES);
+    await load.waitForMoreWrites(WRITES);
     await cluster.kill(node, signal);
     await change?.(cluster.nodes[node] as RunningNode);
-    await load.more(WRITES);
+    await load.waitForMoreWrites(WRITES);
     await cluster.restart(node);
-    await load.more(WRITES);
+    await load.waitForMoreWrites(WRITES);
     await load.stop();
-    const complaints = [...load.complaints, ...this.#featureClients.takeComplaints()];
+    const complaints = [...load.complaints, ...this.#featureClients.takeFailures()];
     const ofOthers = complaints.filter((each) => others.includes(each.node));
     // Requests that the other nodes had just forwarded to this node have an unknown outcome.
     const unexplained = ofOthers.filter(({ text }) => !/indeterminate/i.test(text));
@@ -117,9 +117,9 @@ class Clients {
   async checkHealthy(): Promise<void> {
     await this.#checkCounters();
     const load = this.#newLoad();
-    await load.more(WRITES);
+    await load.waitForMoreWrites(WRITES);
     await load.stop();
-    deepEqual([...load.complaints, ...this.#featureClients.takeComplaints()], []);
+    deepEqual([...load.complaints, ...this.#featureClients.takeFailures()], []);
     deepEqual([...load.wrongReads, ...this.#featureClients.mistakes], []);
     for (const node of ALL) {
       deepEqual(await findWrongReads(this.#cluster, node, this.#ledger), []);
@@ -133,7 +133,7 @@ class Clients {
 
   async stop(): Promise<void> {
     await this.#featureClients.stop();
-    for (const node of ALL) deepEqual(await this.#featureClients.mistakesThrough(node), []);
+    for (const node of ALL) deepEqual(await this.#featureClients.findMismatchesThrough(node), []);
     this.#t.diagnostic(
       `${JSON.stringify(this.#ledger.counts)}, ${this.#featureClients.rounds} errands`,
     );

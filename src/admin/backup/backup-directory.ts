@@ -31,7 +31,7 @@ export interface Manifest {
   /** Sequence number of the backup, starting at 1. */
   readonly number: number;
   readonly clusterId: string;
-  /** Absent if the cluster had no UUID; see backup-origin.ts. */
+  /** The cluster UUID; absent if the cluster had none (see backup-origin.ts). */
   readonly clusterUuid?: string | undefined;
   /** The Kvorum release that wrote the backup. */
   readonly release: string;

@@ -22,14 +22,14 @@ import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
 
 /** Counts of the data fetched for a backup. */
-export interface Fetched {
+export interface FetchCounts {
   slots: number;
   keys: number;
   bytes: number;
 }
 
 export interface BackupReport extends Manifest {
-  readonly fetched: Fetched;
+  readonly fetched: FetchCounts;
   /**
    * Numbers of the backups that `keep` did not delete, because they may belong to another cluster.
    */
@@ -164,7 +164,7 @@ function isEmpty({ files, definitions }: Manifest): boolean {
 class SlotFetcher {
   /** The finished data files. */
   readonly files: ManifestFile[] = [];
-  readonly #fetched: Fetched = { slots: 0, keys: 0, bytes: 0 };
+  readonly #fetched: FetchCounts = { slots: 0, keys: 0, bytes: 0 };
   readonly #request: BackupRequest;
   readonly #saved: SavedSlots;
   #lastNumber: number;
@@ -176,7 +176,7 @@ class SlotFetcher {
     this.#lastNumber = lastNumber;
   }
 
-  async run(keyspaces: readonly ClusterKeyspace[]): Promise<Fetched> {
+  async run(keyspaces: readonly ClusterKeyspace[]): Promise<FetchCounts> {
     const changed = new Map<ClusterKeyspace, readonly Slot[]>();
     for (const keyspace of keyspaces) {
       const { digests } = await this.#request.cluster.digests(keyspace.name);

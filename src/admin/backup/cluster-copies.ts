@@ -22,7 +22,7 @@ export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
 
 interface ClusterIdentity {
   readonly clusterId: string;
-  /** Absent until all members have run a release that supports cluster UUIDs. */
+  /** The cluster UUID; absent until all members have run a release that supports cluster UUIDs. */
   readonly clusterUuid?: string | undefined;
 }
 

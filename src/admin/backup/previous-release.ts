@@ -19,7 +19,8 @@ interface CommandReply<Result> {
 }
 
 /**
- * Rejects with NOT_PERMITTED if the node denies a command, and with the errors of the HTTP request.
+ * Reads the users and libraries through Redis commands. Rejects with NOT_PERMITTED if the node
+ * denies a command, and with the errors of the HTTP request.
  */
 export async function readDefinitionsByCommands(
   node: URL,

@@ -37,7 +37,7 @@ export interface RestoreRequest {
 
 export interface RestoredKeyspace extends RestoredKeys {
   readonly name: string;
-  /** Absent if no sibling was dropped. */
+  /** The siblings that the restore dropped; absent if there were none. */
   readonly dropped?: DroppedSiblings;
 }
 

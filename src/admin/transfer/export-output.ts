@@ -51,7 +51,8 @@ export class ExportOutput {
     if (this.#stream !== file) this.#stream.pipe(file);
     this.#finished = finished(file);
     this.#finished.catch((error: Error) => this.#stream.destroy(error));
-    this.#stream.on('error', () => undefined); // write() or complete() reports it
+    // A stream error is ignored here, because write() or complete() reports it.
+    this.#stream.on('error', () => undefined);
   }
 
   /** Resolves when the stream has accepted the text. Rejects with IO_ERROR. */

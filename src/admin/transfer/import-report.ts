@@ -65,7 +65,7 @@ export class ImportReport {
     }
   }
 
-  /** Throws IO_ERROR if the file is incomplete. */
+  /** Closes the report file. Throws IO_ERROR if the file is incomplete. */
   close(): void {
     this.flush();
     if (this.#file !== undefined) closeSync(this.#file.descriptor);

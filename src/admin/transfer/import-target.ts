@@ -10,7 +10,7 @@ export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;
 export type TargetRequest = Omit<ClusterRequest, 'signal'>;
 
 /** Number of clients per keyspace. Each client has a connection to every node. */
-const CLIENTS = 3;
+const CLIENTS_PER_KEYSPACE = 3;
 
 export class ImportTarget {
   readonly #options: TargetOptions;
@@ -25,7 +25,7 @@ export class ImportTarget {
   async open(keyspace: string): Promise<void> {
     if (this.#clients.has(keyspace)) return;
     const clients = Array.from(
-      { length: CLIENTS },
+      { length: CLIENTS_PER_KEYSPACE },
       () => new Cluster({ ...this.#options, keyspace }),
     );
     try {
@@ -40,7 +40,7 @@ export class ImportTarget {
   /** Sends a command to a keyspace, which must be open. Rejects with the target's error reply. */
   send(keyspace: string, request: TargetRequest): Promise<RespValue> {
     const clients = this.#clients.get(keyspace) as readonly Cluster[];
-    this.#next = (this.#next + 1) % CLIENTS;
+    this.#next = (this.#next + 1) % CLIENTS_PER_KEYSPACE;
     return (clients[this.#next] as Cluster).send({ ...request, signal: undefined });
   }
 
@@ -49,7 +49,10 @@ export class ImportTarget {
     return this.send(this.#anyKeyspace(), { ...request, key: undefined });
   }
 
-  /** Returns undefined if the target is a Redis server, or the user may not list keyspaces. */
+  /**
+   * Lists the target's keyspaces. Returns undefined if the target is a Redis server, or the user
+   * may not list keyspaces.
+   */
   async listKeyspaces(): Promise<readonly ListedKeyspace[] | undefined> {
     try {
       return await listKeyspaces({ ...this.#options, keyspace: this.#anyKeyspace() });

@@ -86,7 +86,7 @@ export class JsonSplitter {
     if (this.#isInArray) throw this.#syntaxError(this.#line, 'the closing ] is missing', fix);
   }
 
-  /** Returns whether the byte ends the object. */
+  /** Processes a structural JSON byte, and returns whether it ends the top-level object. */
   #readStructure(byte: number): boolean {
     if (byte === QUOTE) this.#isInString = true;
     else if (byte === COLON) this.#fields += 1;

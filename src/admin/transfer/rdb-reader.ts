@@ -32,7 +32,7 @@ const TEMPLATES_MAX = 1_000_000;
 
 const OPCODE = {
   hashTemplate: 242,
-  /** Key metadata in Redis, a slot import in Valkey. */
+  /** This opcode means key metadata in Redis, and a slot import in Valkey. */
   forked: KEY_METADATA,
   slotInfo: 244,
   library: 245,

@@ -67,7 +67,9 @@ const VALKEY_TYPES: TypeTable = {
   22: { name: 'hash', skip: (input) => skipItems(input, { strings: 2, bytes: WORD_BYTES }) },
 };
 
-/** Returns undefined for a type that no known server writes. */
+/**
+ * Looks up a non-string RDB value type. Returns undefined for a type that no known server writes.
+ */
 export function findOtherType(type: number, version: number): OtherType | undefined {
   return (version >= VALKEY_VERSION_MIN ? VALKEY_TYPES : REDIS_TYPES)[type];
 }
@@ -169,7 +171,10 @@ function* skipStream(input: ByteInput, generation: 1 | 2 | 3 | 4 | 5): Reading<v
   if (generation >= 4) yield* skipIdempotentProducers(input);
 }
 
-/** 2 settings │ count │ { producer │ count │ { message │ stream id }* }* │ 2 counters */
+/**
+ * Skips the idempotent producers of a stream: 2 settings │ count │ { producer │ count │ { message │
+ * stream id }* }* │ 2 counters
+ */
 function* skipIdempotentProducers(input: ByteInput): Reading<void> {
   yield* skipLengths(input, 2);
   for (let producers = yield* readLength(input); producers > 0; producers--) {

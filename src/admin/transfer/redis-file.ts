@@ -67,7 +67,7 @@ export class RedisFileReader {
     }
   }
 
-  /** Throws BAD_OPTION if the RDB part is incomplete. */
+  /** Ends the input. Throws BAD_OPTION if the RDB part is incomplete. */
   end(): RedisFileEnd {
     if (this.#isInRdb) {
       throw badOption(`${this.#name} is truncated`, 'Copy the complete file again.');

@@ -132,7 +132,7 @@ it('keys of a migrating slot are all found', requires('redis7', 'redis-cli'), as
   await owner.runAll([`CLUSTER SETSLOT ${slot} MIGRATING ${emptyId}`, move(empty, '{m}1')]);
   assert.deepEqual((await read(owner.url)).listing, expected);
 
-  // The slot ends up on the node that is scanned first, before the other one is scanned.
+  // The slot ends up on the node that is scanned first, before the other node is scanned.
   await owner.runAll([move(empty, '{m}2 {m}3')]);
   for (const node of [empty, owner]) await node.runAll([`CLUSTER SETSLOT ${slot} NODE ${emptyId}`]);
   const afterFirstKey = () => {

@@ -142,7 +142,8 @@ class LiveReader {
   async #readShard(shard: Shard, which: 'all' | 'missing'): Promise<void> {
     const scan = (cursor: string) => {
       const page = this.#servers.require(shard, 'SCAN', cursor, 'COUNT', SCAN_COUNT);
-      page.catch(() => undefined); // the rejection surfaces when the page is awaited
+      // Prevent an unhandled rejection: the error surfaces when the page is awaited.
+      page.catch(() => undefined);
       return page as Promise<readonly [cursor: Buffer, keys: readonly Buffer[]]>;
     };
     const isWanted = (key: Buffer) => {

@@ -57,7 +57,7 @@ export class SourceServers {
     }
   }
 
-  /** Returns the reply, which may be an error. */
+  /** Sends one command to a source server and returns the reply, which may be an error. */
   async send(shard: Shard, ...command: Command): Promise<RespValue> {
     return (await this.pipeline(shard, [command]))[0] as RespValue;
   }

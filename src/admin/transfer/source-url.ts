@@ -25,7 +25,7 @@ export function isUrl(text: string): boolean {
   return /^[a-z][a-z\d+.-]+:\/\//i.test(text);
 }
 
-/** Throws BAD_OPTION. */
+/** Parses the URL of a live source. Throws BAD_OPTION if it is invalid. */
 export function parseSourceUrl(text: string): SourceUrl {
   const scheme = SCHEME.exec(text);
   const rest = text.slice(scheme?.[0].length).trimEnd();

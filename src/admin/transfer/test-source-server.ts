@@ -117,7 +117,7 @@ export function listFound(all: Iterable<SourceItem>): Listing {
   return listing;
 }
 
-/** Starts a cluster of two primaries. `split` is the first slot of the second one. */
+/** Starts a cluster of two primaries. `split` is the first slot of the second primary. */
 export async function startSourceCluster(
   tool: SourceTool,
   split = 8_192,

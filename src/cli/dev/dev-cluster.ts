@@ -26,12 +26,12 @@ import {
 import { type ChildExit, NodeChild } from './node-child.ts';
 
 /** A node that has not stopped after this time is killed. */
-const STOP_MS = 10_000;
+const STOP_TIMEOUT_MS = 10_000;
 /** Timeout for a membership change. The voters have 10 seconds to decide. */
-const CHANGE_MS = 15_000;
+const MEMBERSHIP_CHANGE_TIMEOUT_MS = 15_000;
 const POLL_MS = 500;
 /** Interval between polls for the wanted number of nodes. */
-const SCALE_MS = 1_000;
+const SCALE_POLL_MS = 1_000;
 
 export interface DevOptions {
   readonly isVerbose: boolean;
@@ -105,7 +105,7 @@ export class DevCluster {
    */
   async #autoscale(): Promise<void> {
     while (!this.#isStopping) {
-      await sleep(SCALE_MS);
+      await sleep(SCALE_POLL_MS);
       try {
         const { wanted } = (await this.#request('GET', '/v1/scale')) as ScaleReport;
         const names = [...this.#started.keys()].sort((a, b) => numberOfNode(a) - numberOfNode(b));
@@ -187,7 +187,7 @@ export class DevCluster {
     });
     const target = others[0]?.node ?? this.#layout.nodeNumbered(numberOfNode(except ?? 'n1'));
     const url = new URL(path, `http://${target.httpAddress}`);
-    return await requestJson({ url, method, timeoutMs: CHANGE_MS });
+    return await requestJson({ url, method, timeoutMs: MEMBERSHIP_CHANGE_TIMEOUT_MS });
   }
 
   #start(node: DevNode, membership: readonly string[]): NodeChild {
@@ -217,7 +217,7 @@ export class DevCluster {
       onStop: () => {
         this.#isStopping = true;
         signalAll('SIGTERM');
-        setTimeout(signalAll, STOP_MS, 'SIGKILL').unref();
+        setTimeout(signalAll, STOP_TIMEOUT_MS, 'SIGKILL').unref();
       },
       onSecond: () => signalAll('SIGKILL'),
     });

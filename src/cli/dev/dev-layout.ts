@@ -25,7 +25,7 @@ export interface DevLayout {
 
 export interface DevNode {
   readonly name: string;
-  /** Undefined if all nodes are in one data center. */
+  /** The node's data center; undefined if all nodes are in one data center. */
   readonly dataCenter: string | undefined;
   readonly directory: string;
   readonly clientAddress: Address;
@@ -33,7 +33,9 @@ export interface DevNode {
   readonly peerAddress: Address;
 }
 
-/** More nodes would only be slow on one machine. */
+/**
+ * Maximum number of nodes in a development cluster. More nodes would only be slow on one machine.
+ */
 export const NODES_MAX = 16;
 const PORT_MAX = 65_535;
 const HOST = '127.0.0.1';

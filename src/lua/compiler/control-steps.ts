@@ -1,4 +1,4 @@
-// The steps for calls, returns and loops.
+// The compiled steps for Lua calls, returns and loops.
 
 import { call, callFromStep, codeOf, newSlots, pushFrame, tailCall } from '../runtime/calls.ts';
 import { runtimeError } from '../runtime/errors.ts';
@@ -63,7 +63,7 @@ export interface LoopLayout {
   readonly firstSlot: number;
   readonly variableCount: number;
   readonly line: number;
-  /** The work that one iteration is charged. */
+  /** The units of work charged for one loop iteration. */
   readonly cost: number;
   readonly bodyStep: number;
   readonly exitStep: number;
@@ -86,7 +86,10 @@ export function prepareRangeStep(firstSlot: number, line: number, next: number):
   };
 }
 
-/** The state is the counter, the limit and the step. */
+/**
+ * Returns the step of a numeric `for` loop, whose hidden state is the counter, the limit and the
+ * step size.
+ */
 export function rangeStep({ firstSlot, cost, bodyStep, exitStep }: LoopLayout): Step {
   return ({ slots }) => {
     const limit = slots[firstSlot + 1] as number;
@@ -100,7 +103,10 @@ export function rangeStep({ firstSlot, cost, bodyStep, exitStep }: LoopLayout): 
   };
 }
 
-/** The state is the iterator, its subject, the control value, and a table cursor for `pairs`. */
+/**
+ * Returns the step of a generic `for` loop, whose hidden state is the iterator, its subject, the
+ * control value, and a table cursor for `pairs`.
+ */
 export function iteratorStep(layout: LoopLayout): Step {
   const { firstSlot, variableCount, line, cost, bodyStep, exitStep } = layout;
   const origin = { kind: 'local', name: '(for generator)' } as const;
@@ -118,7 +124,7 @@ export function iteratorStep(layout: LoopLayout): Step {
     spend(cost);
     if (iterator === PAIRS_ITERATOR && subject instanceof LuaTable) {
       const previous = slots[firstSlot + 3] as number | undefined;
-      // An insertion may have moved the entries, and then the key is looked up again.
+      // An insertion may have moved the table's entries, in which case the key is looked up again.
       const isValid = previous !== undefined && subject.keyAt(previous) === control;
       const cursor = subject.nextCursor(isValid ? previous : subject.cursorOf(control));
       if (cursor === 0) return exitStep;

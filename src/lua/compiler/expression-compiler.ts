@@ -2,7 +2,7 @@
 // step of its own, so the operands that Lua evaluates before it are first saved in slots.
 
 import {
-  ALL,
+  ALL_RESULTS,
   type CallSite,
   Closure,
   type Frame,
@@ -10,7 +10,7 @@ import {
   type Prototype,
   type Step,
 } from '../runtime/functions.ts';
-import { allocate, BYTES, spend } from '../runtime/meter.ts';
+import { allocate, OBJECT_BYTES, spend } from '../runtime/meter.ts';
 import { LuaTable } from '../runtime/table.ts';
 import { allResults, type Box, isTruthy, type LuaValue, type Values } from '../runtime/values.ts';
 import type {
@@ -49,7 +49,10 @@ import {
   storeField,
 } from './table-closures.ts';
 
-/** Taller expressions are split into steps too, which bounds the use of the JavaScript stack. */
+/**
+ * Maximum height of a closure tree. Deeper expressions are split into steps, which bounds the use
+ * of the JavaScript stack.
+ */
 const TREE_HEIGHT_MAX = 12;
 const WORK_PER_NODE = 200;
 
@@ -58,7 +61,7 @@ type CallStepFactory = (site: CallSite, callee: Operand, args: OperandList) => S
 export class ExpressionCompiler {
   readonly #steps: StepList;
   readonly #newPrototype: (definition: FunctionDefinition) => Prototype;
-  /** For each chain whose links are being compiled: the value of the previous link. */
+  /** Maps each chain expression that is being compiled to the value of its previous link. */
   readonly #chainValues = new Map<Chain, Operand>();
 
   constructor(steps: StepList, newPrototype: (definition: FunctionDefinition) => Prototype) {
@@ -192,7 +195,7 @@ export class ExpressionCompiler {
 
   #compileAllValues(node: Expression): (frame: Frame) => Values {
     if (node.kind !== 'call') return readVarargs;
-    this.compileCall(node, { slot: 0, count: ALL });
+    this.compileCall(node, { slot: 0, count: ALL_RESULTS });
     return takeResults;
   }
 
@@ -283,12 +286,13 @@ export class ExpressionCompiler {
 
   #compileClosure(definition: FunctionDefinition): Operand {
     const prototype = this.#newPrototype(definition);
-    // A slot of this function, or the complement of the index of one of its upvalues.
+    // Each capture source is a slot of this function, or the bitwise complement of the index of one
+    // of its upvalues.
     const sources = definition.captures.map((source) => {
       return typeof source === 'number' ? ~source : this.#steps.slotOf(source);
     });
     return computedOperand((frame) => {
-      allocate(BYTES.function + BYTES.upvalue * sources.length);
+      allocate(OBJECT_BYTES.function + OBJECT_BYTES.upvalue * sources.length);
       const upvalues = sources.map((source) => {
         return source < 0 ? upvalueOf(frame, ~source) : (frame.slots[source] as Box);
       });

@@ -1,13 +1,13 @@
 // Compiles the statements of one function into its list of steps.
 
 import {
-  ALL,
+  ALL_RESULTS,
   type Frame,
   type FunctionCode,
   type Prototype,
   RETURNED,
 } from '../runtime/functions.ts';
-import { allocate, BYTES, spend } from '../runtime/meter.ts';
+import { allocate, OBJECT_BYTES, spend } from '../runtime/meter.ts';
 import { LuaTable } from '../runtime/table.ts';
 import { Box, type LuaValue } from '../runtime/values.ts';
 import type {
@@ -35,7 +35,9 @@ import { computedOperand, constantOperand, type Operand, read, slotOperand } fro
 import { Label, StepList } from './step-list.ts';
 import { assignIndexStep, GLOBALS } from './table-closures.ts';
 
-/** The work of a call or an iteration, in addition to one unit for each token. */
+/**
+ * The units of work charged for a call or a loop iteration, in addition to one unit for each token.
+ */
 const BASE_COST = 8;
 const NIL = constantOperand(undefined);
 
@@ -55,7 +57,7 @@ export function newPrototype(
 class FunctionCompiler {
   readonly #steps = new StepList();
   readonly #expressions: ExpressionCompiler;
-  /** The exit of the innermost loop. */
+  /** The jump label for the exit of the innermost loop. */
   #loopExit = new Label();
 
   constructor(prototype: Prototype) {
@@ -165,7 +167,7 @@ class FunctionCompiler {
       this.#expressions.compileInto(value, this.#steps.slotOf(target.variable));
       return;
     }
-    const operands = this.#expressions.compileOperands([...partsOf(target), value]);
+    const operands = this.#expressions.compileOperands([...targetOperands(target), value]);
     this.#assign(target, operands, line);
   }
 
@@ -173,7 +175,7 @@ class FunctionCompiler {
   #compileMultipleAssignment({ targets, values, line }: Assignment): void {
     const expressions = this.#expressions;
     const parts = targets.map((target) => {
-      return partsOf(target).map((part) => expressions.copy(expressions.compile(part)));
+      return targetOperands(target).map((part) => expressions.copy(expressions.compile(part)));
     });
     const first = this.#compileAdjusted(values, targets.length);
     for (let at = targets.length - 1; at >= 0; at--) {
@@ -182,7 +184,10 @@ class FunctionCompiler {
     }
   }
 
-  /** `operands` are the compiled partsOf() the target, followed by the value. */
+  /**
+   * Compiles one assignment. `operands` are the compiled targetOperands() of the target, followed
+   * by the value.
+   */
   #assign(target: Assignable, operands: Operand[], line: number): void {
     const value = operands.pop() as Operand;
     if (target.kind === 'local') this.#assignLocal(target.variable, value);
@@ -227,8 +232,8 @@ class FunctionCompiler {
   #compileReturn(values: readonly Expression[]): void {
     const [only] = values;
     if (values.length === 1 && only?.kind === 'call') {
-      this.#expressions.compileCall(only, { slot: 0, count: ALL }, tailCallStep);
-      // Only a call of a native function gets here, with its results already in place.
+      this.#expressions.compileCall(only, { slot: 0, count: ALL_RESULTS }, tailCallStep);
+      // Only a tail call of a native function reaches this step, with its results already in place.
       this.#steps.add(() => () => RETURNED);
       return;
     }
@@ -282,14 +287,14 @@ class FunctionCompiler {
   }
 }
 
-/** The expressions that are evaluated to find where an assignment stores its value. */
-function partsOf(target: Assignable): Expression[] {
+/** Returns the expressions that are evaluated to find where an assignment stores its value. */
+function targetOperands(target: Assignable): Expression[] {
   return target.kind === 'index' ? [target.object, target.key] : [];
 }
 
-/** The table `arg` of Lua 5.0, which a variadic function gets if it does not use `...`. */
+/** Creates the Lua 5.0 table `arg`, which a variadic function gets if it does not use `...`. */
 function newArgTable({ varargs }: Frame): LuaTable {
-  allocate(BYTES.arrayItem * varargs.length);
+  allocate(OBJECT_BYTES.arrayItem * varargs.length);
   const table = LuaTable.fromArray([...varargs]);
   table.set('n', varargs.length);
   return table;

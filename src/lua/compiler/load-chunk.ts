@@ -6,7 +6,7 @@ import { BYTES_PER_TOKEN, Lexer } from '../syntax/lexer.ts';
 import { parseChunk } from '../syntax/parser.ts';
 import { newPrototype } from './function-compiler.ts';
 
-/** Throws LuaError for a syntax error. */
+/** Compiles Lua source text into a function prototype. Throws LuaError for a syntax error. */
 export function loadChunk(text: string, chunkName: string): Prototype {
   const lexer = new Lexer(text, chunkName);
   const definition = parseChunk(lexer, state.nativeDepth);

@@ -7,14 +7,14 @@ export type Evaluate = (frame: Frame) => LuaValue;
 
 /** All operands have the same shape, so that V8 inlines read() into every closure that uses it. */
 export interface Operand {
-  /** -1 unless the value is in a slot. */
+  /** The frame slot that holds the operand's value; -1 if the value is not in a slot. */
   readonly slot: number;
   readonly evaluate: Evaluate | undefined;
   readonly constant: LuaValue;
   readonly origin: Origin | undefined;
 }
 
-/** The values of an expression list. `rest` gives those of a final call or `...`. */
+/** The operands of an expression list. `rest` yields the values of a final call or `...`. */
 export interface OperandList {
   readonly fixed: readonly Operand[];
   readonly rest: ((frame: Frame) => Values) | undefined;

@@ -27,31 +27,40 @@ export function arithmeticClosure(node: Arithmetic, left: Operand, right: Operan
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        return typeof a === 'number' && typeof b === 'number' ? a + b : slow(frame, site, a, b);
+        return typeof a === 'number' && typeof b === 'number'
+          ? a + b
+          : slowArithmetic(frame, site, a, b);
       };
     case '-':
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        return typeof a === 'number' && typeof b === 'number' ? a - b : slow(frame, site, a, b);
+        return typeof a === 'number' && typeof b === 'number'
+          ? a - b
+          : slowArithmetic(frame, site, a, b);
       };
     case '*':
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        return typeof a === 'number' && typeof b === 'number' ? a * b : slow(frame, site, a, b);
+        return typeof a === 'number' && typeof b === 'number'
+          ? a * b
+          : slowArithmetic(frame, site, a, b);
       };
     case '/':
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        return typeof a === 'number' && typeof b === 'number' ? a / b : slow(frame, site, a, b);
+        return typeof a === 'number' && typeof b === 'number'
+          ? a / b
+          : slowArithmetic(frame, site, a, b);
       };
     case '%':
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        if (typeof a !== 'number' || typeof b !== 'number') return slow(frame, site, a, b);
+        if (typeof a !== 'number' || typeof b !== 'number')
+          return slowArithmetic(frame, site, a, b);
         // The result for small integers stays an integer in V8, which needs no allocation.
         return (a | 0) === a && (b | 0) === b && a >= 0 && b > 0 ? (a % b) | 0 : modulo(a, b);
       };
@@ -59,13 +68,19 @@ export function arithmeticClosure(node: Arithmetic, left: Operand, right: Operan
       return (frame) => {
         const a = read(frame, left);
         const b = read(frame, right);
-        if (typeof a !== 'number' || typeof b !== 'number') return slow(frame, site, a, b);
+        if (typeof a !== 'number' || typeof b !== 'number')
+          return slowArithmetic(frame, site, a, b);
         return power(a, b);
       };
   }
 }
 
-function slow(frame: Frame, site: ArithmeticSite & { line: number }, a: LuaValue, b: LuaValue) {
+function slowArithmetic(
+  frame: Frame,
+  site: ArithmeticSite & { line: number },
+  a: LuaValue,
+  b: LuaValue,
+) {
   frame.line = site.line;
   return arithmetic(site, a, b);
 }
@@ -87,7 +102,7 @@ export function unaryClosure(
   const site = { operator: 'negate', line, leftOrigin: origin, rightOrigin: origin } as const;
   return (frame) => {
     const value = read(frame, operand);
-    return typeof value === 'number' ? -value : slow(frame, site, value, value);
+    return typeof value === 'number' ? -value : slowArithmetic(frame, site, value, value);
   };
 }
 

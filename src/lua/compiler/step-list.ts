@@ -4,7 +4,7 @@ import type { Step } from '../runtime/functions.ts';
 import { spend } from '../runtime/meter.ts';
 import type { Variable } from '../syntax/syntax-tree.ts';
 
-/** A position in the list. `step` is valid only inside a StepFactory. */
+/** A jump target in the step list. Its `step` is valid only inside a StepFactory. */
 export class Label {
   step = -1;
 }
@@ -15,7 +15,9 @@ export type StepFactory = (next: number) => Step;
 const WORK_PER_STEP = 500;
 
 export class StepList {
-  /** The first free slot. Slots are allocated like a stack, and freed by resetting this. */
+  /**
+   * The first free frame slot. Slots are allocated like a stack, and freed by resetting this field.
+   */
   freeSlot = 0;
   slotCount = 0;
   /** A label in this list is a forward jump, which link() removes. */
@@ -23,7 +25,7 @@ export class StepList {
   readonly #labels: Label[] = [];
   readonly #slots = new Map<Variable, number>();
 
-  /** Returns the first of `count` new slots. */
+  /** Allocates `count` frame slots and returns the first. */
   allocateSlots(count = 1): number {
     this.freeSlot += count;
     this.slotCount = Math.max(this.slotCount, this.freeSlot);
@@ -43,7 +45,10 @@ export class StepList {
     this.#items.push(factory);
   }
 
-  /** Only for forward jumps. A backward jump must be a step, which charges the iteration. */
+  /**
+   * Adds a forward jump. A backward jump must be a step instead, so that it charges the work of the
+   * iteration.
+   */
   jump(label: Label): void {
     this.#items.push(label);
   }

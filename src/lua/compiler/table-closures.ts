@@ -31,7 +31,10 @@ export function indexClosure(object: Operand, key: Operand, line: number): Evalu
   };
 }
 
-/** Tables that one expression reads usually have a field at the same index, so it is remembered. */
+/**
+ * Returns a closure that reads a named field. It caches the field's entry index, because the tables
+ * that one expression reads usually have the field at the same index.
+ */
 function fieldClosure(object: Operand, name: string, line: number): Evaluate {
   let cached = 0;
   return (frame) => {
@@ -52,7 +55,9 @@ function fieldClosure(object: Operand, name: string, line: number): Evaluate {
   };
 }
 
-/** V8 compares property names by address, and a string that has been a property name is one. */
+/**
+ * Interns a string by using it as a property name, because V8 compares interned strings by address.
+ */
 function intern(name: string): string {
   const names: Record<string, true> = Object.create(null);
   names[name] = true;
@@ -99,7 +104,10 @@ function isPendingItem(key: LuaValue, itemCount: number): boolean {
   return key > itemCount - (itemCount % ITEMS_PER_BATCH);
 }
 
-/** The size of a part of a new table: the count, rounded up to four significant bits. */
+/**
+ * Returns the initial size of the array or hash part of a new table: the count, rounded up to four
+ * significant bits.
+ */
 export function initialSize(count: number): number {
   const unit = 2 ** Math.max(0, 28 - Math.clz32(count));
   return Math.ceil(count / unit) * unit;

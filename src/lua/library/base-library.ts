@@ -42,7 +42,10 @@ const COLLECTOR_OPTIONS = [
   ...['stop', 'restart', 'collect', 'count', 'step', 'setpause', 'setstepmul'],
 ] as const;
 
-/** Objects are numbered in the order in which a run shows them, so a rerun shows the same. */
+/**
+ * The displayed addresses of Lua objects. Objects are numbered in the order in which a run displays
+ * them, so a rerun produces the same text.
+ */
 const addresses = new RunLocal(() => ({ count: 0, known: new WeakMap<object, number>() }));
 /** The settings of the collector are only stored: the memory limit decides when it runs. */
 const collectorSettings = new RunLocal(() => ({ setpause: 200, setstepmul: 200 }));
@@ -97,7 +100,10 @@ export const BASE_FUNCTIONS: Members = {
   },
 };
 
-/** The results of `pcall` and `coroutine.resume`. */
+/**
+ * Builds the results of `pcall` and `coroutine.resume`: a status followed by the values or the
+ * error.
+ */
 export function withStatus(outcome: Results | LuaError): Values {
   if (outcome instanceof LuaError) return [false, outcome.value];
   const values = allResults(outcome);
@@ -116,7 +122,7 @@ function handleError(handler: LuaValue, error: LuaError): LuaError {
   return new LuaError('error in error handling');
 }
 
-/** The text of a value without its metamethod. */
+/** Converts a value to text, ignoring its `__tostring` metamethod. */
 export function toDisplayText(value: LuaValue): string {
   if (value === undefined) return 'nil';
   if (typeof value !== 'object') return toText(value) ?? String(value);
@@ -139,7 +145,7 @@ function collectgarbage(args: Values): Results {
     return previous;
   }
   if (option === 'collect' || option === 'step') meter.collect(0);
-  // Every step completes a cycle.
+  // `collectgarbage("step")` returns true, because every step completes a collection cycle.
   return option === 'step' ? true : 0;
 }
 
@@ -157,7 +163,7 @@ function load(args: Values): Results {
   }, chunkName);
 }
 
-/** Returns a function, or nil and a message. */
+/** Loads a chunk and returns its function, or nil and an error message. */
 function tryLoading(readText: () => string, chunkName: string): Results {
   const { frame, nativeDepth } = state;
   // The loader takes the place of the calling native function, and adds no level of its own.
@@ -201,7 +207,10 @@ function tonumber(args: Values): Results {
   return parseUnsigned(text, base);
 }
 
-/** As `strtoul` of C: a minus sign wraps around, and a value that is too large saturates. */
+/**
+ * Parses an unsigned integer like C's `strtoul`: a minus sign wraps around, and a value that is too
+ * large saturates.
+ */
 function parseUnsigned(text: string, base: number): number | undefined {
   let at = skipSpaces(text, 0);
   const isNegative = text[at] === '-';

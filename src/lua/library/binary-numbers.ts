@@ -4,7 +4,7 @@ import { spend } from '../runtime/meter.ts';
 
 const scratch = Buffer.alloc(8);
 
-/** The low `size` bytes of an integer in two's complement. */
+/** Returns the low `size` bytes of an integer in two's complement. */
 export function integerBytes(value: number | bigint, size: number): string {
   let bytes = '';
   if (typeof value === 'number' && size <= 4) {
@@ -16,7 +16,9 @@ export function integerBytes(value: number | bigint, size: number): string {
   return scratch.toString('latin1', Math.max(0, 8 - size)).padStart(size, '\0');
 }
 
-/** Of more than eight bytes, only the last eight count. */
+/**
+ * Decodes an integer from its bytes. If there are more than eight bytes, only the last eight count.
+ */
 export function integerOfBytes(bytes: string, isSigned: boolean): number {
   const size = Math.min(bytes.length, 8);
   if (size <= 6) {
@@ -31,7 +33,7 @@ export function integerOfBytes(bytes: string, isSigned: boolean): number {
 }
 
 export function floatBytes(value: number, size: 4 | 8): string {
-  // The same NaN that 0/0 gives on x86-64, whatever bits V8 has kept.
+  // Encode NaN with the bits that 0/0 gives on x86-64, regardless of the bits that V8 has kept.
   if (Number.isNaN(value)) return (size === 4 ? '\xff\xc0' : '\xff\xf8').padEnd(size, '\0');
   spend(100);
   if (size === 4) scratch.writeFloatBE(value);

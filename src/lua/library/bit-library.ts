@@ -5,11 +5,17 @@ import type { NativeBody } from '../runtime/functions.ts';
 import type { Values } from '../runtime/values.ts';
 import type { Members } from './library-table.ts';
 
-/** Adding this leaves no room for a fraction, so the sum is rounded to the nearest even integer. */
+/**
+ * Adding this offset to a double leaves no room for a fraction, so the sum is rounded to the
+ * nearest even integer.
+ */
 const ROUNDING_OFFSET = 2 ** 52 + 2 ** 51;
 const scratch = new DataView(new ArrayBuffer(8));
 
-/** Beyond ±2^51 the result is unspecified; the low bits of the sum are what redis-server gives. */
+/**
+ * Converts an argument to a 32-bit integer. Beyond ±2^51 the result is unspecified; the low bits of
+ * the rounded sum match redis-server.
+ */
 function checkBits(args: Values, at: number): number {
   const value = checkNumber(args, at);
   if ((value | 0) === value) return value | 0;

@@ -2,7 +2,7 @@
 
 import { argumentError, checkInt32, checkOption, checkString } from '../runtime/arguments.ts';
 import type { NativeBody } from '../runtime/functions.ts';
-import { allocate, BYTES } from '../runtime/meter.ts';
+import { allocate, OBJECT_BYTES } from '../runtime/meter.ts';
 import { RunLocal } from '../runtime/run-state.ts';
 import { type LuaValue, NULL, type Results, type Values } from '../runtime/values.ts';
 import { type DecodeSettings, decodeJson } from './json-decoder.ts';
@@ -10,13 +10,15 @@ import { type EncodeSettings, encodeJson } from './json-encoder.ts';
 import { type Members, newLibrary } from './library-table.ts';
 
 interface Settings extends EncodeSettings, DecodeSettings {
-  /** It has no effect here. */
+  /**
+   * The cjson setting for reusing the encoding buffer. It is stored, but has no effect in Kvorum.
+   */
   readonly keepsBuffer: boolean;
 }
 
 type MutableSettings = { -readonly [Name in keyof Settings]: Settings[Name] };
 /** Checks the argument at a position, and returns the new value of a setting. */
-type Parse = (args: Values, at: number) => LuaValue;
+type SettingParser = (args: Values, at: number) => LuaValue;
 
 const INT32_MAX = 2 ** 31 - 1;
 const DEFAULTS: Settings = {
@@ -36,8 +38,13 @@ const sharedSettings = new RunLocal<MutableSettings>(() => ({ ...DEFAULTS }));
 export const CJSON_FUNCTIONS = cjsonMembers(() => sharedSettings.get());
 
 function cjsonMembers(settings: () => MutableSettings): Members {
-  /** A function that sets each setting whose argument is not nil, and returns them all. */
-  const accessor = (...fields: readonly (readonly [keyof Settings, Parse])[]): NativeBody => {
+  /**
+   * Returns a Lua function that sets each setting whose argument is not nil, and returns all these
+   * settings.
+   */
+  const accessor = (
+    ...fields: readonly (readonly [keyof Settings, SettingParser])[]
+  ): NativeBody => {
     return (args) => {
       if (args.length > fields.length)
         throw argumentError(fields.length, 'found too many arguments');
@@ -73,7 +80,7 @@ function cjsonMembers(settings: () => MutableSettings): Members {
 }
 
 function newInstance(): Results {
-  allocate(32 * BYTES.function);
+  allocate(32 * OBJECT_BYTES.function);
   const settings = { ...DEFAULTS };
   return newLibrary(cjsonMembers(() => settings));
 }
@@ -88,7 +95,7 @@ function parseSwitch(args: Values, at: number): boolean {
   return typeof value === 'boolean' ? value : checkOption(args, at, ['off', 'on']) === 'on';
 }
 
-function integerBetween(lowest: number, highest: number): Parse {
+function integerBetween(lowest: number, highest: number): SettingParser {
   return (args, at) => {
     const value = checkInt32(args, at);
     if (value >= lowest && value <= highest) return value;

@@ -9,7 +9,7 @@ import {
   NATIVE_VALUES_MAX,
 } from '../runtime/arguments.ts';
 import { libraryError } from '../runtime/errors.ts';
-import { BYTES, spend } from '../runtime/meter.ts';
+import { OBJECT_BYTES, spend } from '../runtime/meter.ts';
 import { hold } from '../runtime/run-state.ts';
 import { StringBuilder, substring } from '../runtime/strings.ts';
 import { LuaTable } from '../runtime/table.ts';
@@ -17,7 +17,7 @@ import type { LuaValue, Values } from '../runtime/values.ts';
 import { floatBytes, floatOfBytes, integerBytes, integerOfBytes } from './binary-numbers.ts';
 import type { Members } from './library-table.ts';
 
-/** Deeper tables are packed as nil, which also ends a cycle. */
+/** Maximum nesting depth for packing. Deeper tables are packed as nil, which also ends a cycle. */
 const PACK_DEPTH_MAX = 16;
 const UNPACK_DEPTH_MAX = 1_000;
 
@@ -75,7 +75,10 @@ function packValue(value: LuaValue, output: StringBuilder, depth: number): void 
   else output.add(byte(TAG.nil));
 }
 
-/** The tags for 1, 2, 4 and 8 bytes follow each other. */
+/**
+ * Packs an unsigned integer. The MessagePack tags for 1, 2, 4 and 8 bytes are consecutive, starting
+ * at `firstTag`.
+ */
 function packUnsigned(firstTag: number, value: number): string {
   let step = 0;
   while (value >= 256 ** (1 << step)) step++;
@@ -94,7 +97,7 @@ function packNumber(value: number): string {
   return byte(TAG.int8 + step) + integerBytes(value, 1 << step);
 }
 
-/** A table is an array if its keys are exactly 1 to n. */
+/** Packs a table, as an array if its keys are exactly 1 to n, and otherwise as a map. */
 function packTable(table: LuaTable, output: StringBuilder, depth: number): void {
   let count = 0;
   let largestKey = 0;
@@ -120,7 +123,10 @@ function packTable(table: LuaTable, output: StringBuilder, depth: number): void 
   }
 }
 
-/** With a limit or an offset, the first result is the next offset, or -1 at the end. */
+/**
+ * Unpacks MessagePack data. With a limit or an offset, the first result is the next offset, or -1
+ * at the end.
+ */
 function unpack(data: string, { limit, offset }: { limit: number; offset: number }): Values {
   if (offset < 0 || limit < 0) {
     throw libraryError(
@@ -150,7 +156,7 @@ class Unpacker {
   }
 
   readValue(depth: number): LuaValue {
-    hold(BYTES.hashEntry / 2);
+    hold(OBJECT_BYTES.hashEntry / 2);
     spend(40);
     const tag = this.#data.charCodeAt(this.#skip(1));
     if (tag < TAG.fixMap) return tag;
@@ -178,7 +184,7 @@ class Unpacker {
     throw libraryError('Bad data format in input.');
   }
 
-  /** Returns the offset of the skipped bytes. */
+  /** Skips `count` bytes and returns their offset. */
   #skip(count: number): number {
     if (this.offset + count > this.#data.length) throw libraryError('Missing bytes in input.');
     this.offset += count;
@@ -199,7 +205,7 @@ class Unpacker {
     if (depth >= UNPACK_DEPTH_MAX) {
       throw libraryError(`stack overflow (more than ${UNPACK_DEPTH_MAX} nested tables)`);
     }
-    hold(BYTES.table);
+    hold(OBJECT_BYTES.table);
     const table = new LuaTable();
     for (let index = 1; index <= count; index++) {
       const key = isMap ? this.readValue(depth + 1) : index;

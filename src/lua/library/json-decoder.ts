@@ -3,7 +3,7 @@
 
 import { libraryError } from '../runtime/errors.ts';
 import type { LuaError } from '../runtime/lua-error.ts';
-import { BYTES, spend } from '../runtime/meter.ts';
+import { OBJECT_BYTES, spend } from '../runtime/meter.ts';
 import { scanNumber } from '../runtime/number-parse.ts';
 import { hold } from '../runtime/run-state.ts';
 import { StringBuilder, substring } from '../runtime/strings.ts';
@@ -33,7 +33,7 @@ const LITERALS = [
 const ESCAPES = new Map([...'"\\/btnfr'].map((letter, at) => [letter, '"\\/\b\t\n\f\r'[at]]));
 const PLAIN_CHARACTERS = /[^"\\\0]*/y;
 const NONSTANDARD_NUMBER = /\+|-?(?:0[\dx]|inf|nan)/iy;
-/** One UTF-16 code unit, or two if the first is a high surrogate. */
+/** Matches a JSON `\u` escape: one UTF-16 code unit, or two if the first is a high surrogate. */
 const UNICODE_ESCAPE = /\\u(?:([dD][89abAB][\da-fA-F]{2})\\u)?([\da-fA-F]{4})/y;
 
 export function decodeJson(text: string, settings: DecodeSettings): LuaValue {
@@ -68,7 +68,7 @@ class JsonDecoder {
 
   /** Reads the value that begins with the current token. */
   #readValue(depth: number): LuaValue {
-    hold(BYTES.hashEntry / 2);
+    hold(OBJECT_BYTES.hashEntry / 2);
     if (this.#value !== undefined) return this.#value;
     const isArray = this.#type === 'T_ARR_BEGIN';
     if (!isArray && this.#type !== 'T_OBJ_BEGIN') throw this.#unexpected('value');
@@ -77,7 +77,7 @@ class JsonDecoder {
         `Found too many nested data structures (${depth}) at character ${this.#at}`,
       );
     }
-    hold(BYTES.table);
+    hold(OBJECT_BYTES.table);
     const table = new LuaTable();
     const closer = isArray ? 'T_ARR_END' : 'T_OBJ_END';
     if (this.#advance() === closer) return table;
@@ -151,7 +151,7 @@ class JsonDecoder {
       PLAIN_CHARACTERS.test(text);
       const end = PLAIN_CHARACTERS.lastIndex;
       if (text[end] === '"') {
-        hold(BYTES.string + end - from);
+        hold(OBJECT_BYTES.string + end - from);
         content?.add(text.slice(from, end));
         this.#value = content?.finish() ?? substring(text, from, end);
         this.#at = end + 1;
@@ -169,7 +169,9 @@ class JsonDecoder {
     }
   }
 
-  /** The bytes that an escape sequence stands for; undefined if it is invalid. */
+  /**
+   * Scans an escape sequence and returns the bytes that it represents; undefined if it is invalid.
+   */
   #scanEscape(): string | undefined {
     const short = ESCAPES.get(this.#text[this.#at + 1] ?? '');
     if (short !== undefined) {

@@ -11,7 +11,10 @@ import { type LuaValue, NULL, typeName } from '../runtime/values.ts';
 export interface EncodeSettings {
   /** Whether an excessively sparse array becomes an object instead of an error. */
   readonly convertsSparseArrays: boolean;
-  /** An array is excessively sparse if it is longer than both this times its items and the next. */
+  /**
+   * An array is excessively sparse if its length exceeds both `sparseRatio` times its item count
+   * and `sparseSafeLength`.
+   */
   readonly sparseRatio: number;
   readonly sparseSafeLength: number;
   readonly encodeDepthMax: number;
@@ -19,7 +22,9 @@ export interface EncodeSettings {
   readonly encodesInvalidNumbers: boolean | 'null';
 }
 
-/** Encoding and decoding are recursive, so no setting allows more nested tables than this. */
+/**
+ * Maximum nesting depth that any cjson setting allows, because encoding and decoding are recursive.
+ */
 export const JSON_DEPTH_MAX = 2_000;
 
 const NEEDS_ESCAPE = /[^ !#-.0-[\]-~\x80-\xff]/g;
@@ -68,7 +73,10 @@ class JsonEncoder {
     return Number.isNaN(value) ? 'nan' : formatGeneral(value, precision);
   }
 
-  /** The largest key if all keys are positive integers; 0 if the table is an object. */
+  /**
+   * Returns the table's largest key if all keys are positive integers, or 0 if the table is a JSON
+   * object.
+   */
   #arrayLength(table: LuaTable): number {
     let length = 0;
     let count = 0;

@@ -14,7 +14,7 @@ export function newLibrary(members: Members): LuaTable {
   return table;
 }
 
-/** A table that all runs share, and that therefore no script may modify. */
+/** Builds a library table that all script runs share, and that therefore no script may modify. */
 export function readOnlyLibrary(members: Members): LuaTable {
   const table = newLibrary(members);
   table.isReadOnly = true;

@@ -24,7 +24,10 @@ function unary(apply: (x: number) => Results): NativeBody {
   return (args) => apply(checkNumber(args, 0));
 }
 
-/** With two invalid arguments, redis-server reports the second. */
+/**
+ * Wraps a math function of two arguments. If both arguments are invalid, it reports the second, as
+ * redis-server does.
+ */
 function binary(apply: (x: number, y: number) => number): NativeBody {
   return (args) => {
     const y = checkNumber(args, 1);
@@ -91,14 +94,14 @@ export const MATH_FUNCTIONS: Members = {
 function frexp(x: number): Results {
   if (x === 0 || !Number.isFinite(x)) return [x, 0];
   let exponent = Math.floor(Math.log2(Math.abs(x))) + 1;
-  // The logarithm may be rounded across a power of two.
+  // The exponent needs a correction, because the logarithm may be rounded across a power of two.
   const estimate = Math.abs(scaleByPowerOfTwo(x, -exponent));
   if (estimate < 0.5) exponent--;
   else if (estimate >= 1) exponent++;
   return [scaleByPowerOfTwo(x, -exponent), exponent];
 }
 
-/** A number in [0, 1). */
+/** Returns the next random number in [0, 1). */
 function nextFraction(): number {
   const low = state.randomState % HALF;
   const high = Math.floor(state.randomState / HALF);

@@ -17,9 +17,15 @@ export class PatternMatcher {
   end = 0;
   readonly #subject: string;
   readonly #pattern: Pattern;
-  /** The start and the end of each capture. Patterns have no alternatives, so none is undone. */
+  /**
+   * The start and the end of each capture. Lua patterns have no alternation, so backtracking never
+   * undoes a capture.
+   */
   readonly #bounds: number[] = [];
-  /** For each open choice: its item, the position at which the item began, and the one tried. */
+  /**
+   * The backtracking stack. Each choice point holds its pattern item, the position at which the
+   * item began, and the position last tried.
+   */
   readonly #choices: number[] = [];
 
   constructor(subject: string, pattern: string) {
@@ -47,7 +53,7 @@ export class PatternMatcher {
     return substring(this.#subject, this.start, this.end);
   }
 
-  /** A pattern without captures has the whole match as its first capture. */
+  /** Returns a capture. A pattern without captures has the whole match as its first capture. */
   capture(index: number): LuaValue {
     const kind = this.#pattern.captures[index];
     if (kind === undefined) {
@@ -99,7 +105,7 @@ export class PatternMatcher {
     return at < this.#subject.length && set[this.#subject.charCodeAt(at)] === 1;
   }
 
-  /** The position after the first way in which an item matches at `from`. */
+  /** Returns the position after the first way in which a pattern item matches at `from`. */
   #advance(item: PatternItem, from: number): number {
     const subject = this.#subject;
     switch (item.kind) {
@@ -121,7 +127,7 @@ export class PatternMatcher {
       case 'end':
         return from === subject.length ? from : NO_MATCH;
       case 'frontier': {
-        // Both ends of the subject count as a zero byte.
+        // Both ends of the subject string count as a zero byte.
         const isInSet = (at: number) => item.set[subject.charCodeAt(at) || 0] === 1;
         return !isInSet(from - 1) && isInSet(from) ? from : NO_MATCH;
       }

@@ -7,7 +7,7 @@ import { spend } from '../runtime/meter.ts';
 import { hold } from '../runtime/run-state.ts';
 import { truncateAtNul } from '../runtime/strings.ts';
 
-/** For each byte, 1 if it is in the set. */
+/** A set of bytes: element b is 1 if byte b is in the set. */
 type ByteSet = Uint8Array;
 
 export interface PatternItem {
@@ -80,12 +80,13 @@ function literal(character: string): ByteSet {
   return set;
 }
 
-/** `text` has no leading anchor. */
+/** Compiles a Lua pattern. `text` must have no leading anchor. */
 export function compilePattern(text: string): Pattern {
   if (text.length > CACHED_LENGTH_MAX) return new PatternCompiler(text, true).compile();
   let pattern = cache.get(text);
   if (pattern === undefined) {
-    // Not charged as memory, so that the memory of a run does not depend on earlier runs.
+    // A cached pattern is not charged as memory, so that the memory of a run does not depend on
+    // earlier runs.
     pattern = new PatternCompiler(text, false).compile();
     if (cache.size >= CACHED_PATTERNS_MAX) cache.clear();
     cache.set(text, pattern);

@@ -131,7 +131,10 @@ function signOf({ flags }: Directive, isNegative: boolean): string {
   return flags.includes(' ') ? ' ' : '';
 }
 
-/** A precision is the minimum number of digits, and turns the flag `0` off. */
+/**
+ * Pads a formatted integer. A precision is the minimum number of digits, and turns the flag `0`
+ * off.
+ */
 function padInteger(directive: Directive, prefix: string, digits: string): string {
   const { precision } = directive;
   if (precision === undefined) return padNumber(directive, prefix, digits);

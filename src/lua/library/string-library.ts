@@ -17,7 +17,10 @@ import type { Members } from './library-table.ts';
 import { format } from './string-format.ts';
 import { absolutePosition, find, gmatch, gsub, match } from './string-search.ts';
 
-/** How a precompiled chunk of Lua 5.1 begins. The first byte makes `loadstring` reject it. */
+/**
+ * The signature at the start of a precompiled Lua 5.1 chunk. Its first byte makes `loadstring`
+ * reject the chunk.
+ */
 const DUMP_SIGNATURE = '\x1bLuaQ';
 const NOT_ASCII = /[\x80-\xff]/;
 const gmatchFunction = new NativeFunction(gmatch);
@@ -34,7 +37,7 @@ export const STRING_FUNCTIONS: Members = {
     if (codes.length === 1) return String.fromCharCode(codes[0] as number);
     return Buffer.from(codes).toString('latin1');
   },
-  // Redis refuses to load what this returns, so a dump has no use there, and no content here.
+  // Redis refuses to load the result of `string.dump`, so Kvorum returns a dump without content.
   dump(args) {
     if (checkFunction(args, 0) instanceof Closure) return DUMP_SIGNATURE;
     throw libraryError('unable to dump given function');
@@ -51,7 +54,8 @@ export const STRING_FUNCTIONS: Members = {
     const text = checkString(args, 0);
     const count = Math.max(0, checkInt32(args, 1));
     allocateString(text.length * count);
-    // V8 fills the string when it is first read, which cannot be interrupted.
+    // Charge the work in advance, because V8 fills the repeated string when it is first read, which
+    // cannot be interrupted.
     spend(text.length * count);
     return text.repeat(count);
   },

@@ -10,7 +10,7 @@ import {
 import { call } from '../runtime/calls.ts';
 import { libraryError } from '../runtime/errors.ts';
 import { isFunction, NativeFunction } from '../runtime/functions.ts';
-import { allocate, BYTES, spend } from '../runtime/meter.ts';
+import { allocate, OBJECT_BYTES, spend } from '../runtime/meter.ts';
 import { index, toText } from '../runtime/operations.ts';
 import { StringBuilder, truncateAtNul } from '../runtime/strings.ts';
 import { LuaTable } from '../runtime/table.ts';
@@ -30,7 +30,10 @@ const SPECIAL_CHARACTER = /[$%(*+\-.?[^]/;
 const NEEDLE_PREFIX_LENGTH = 16;
 const WINDOW_LENGTH = 64 * 1024;
 
-/** A position from 1 on; a negative position counts from the end. The result is at least 0. */
+/**
+ * Converts a Lua string position to a 1-based position; a negative position counts from the end.
+ * The result is at least 0.
+ */
 export function absolutePosition(position: number, length: number): number {
   return position < 0 ? Math.max(0, length + position + 1) : position;
 }
@@ -77,10 +80,11 @@ export function match(args: Values): Results {
 }
 
 export function gmatch(args: Values): Results {
-  // The list is read on each call, because a heap traversal may replace its strings by equal ones.
+  // The retained strings are read from this list on each call, because a heap traversal may replace
+  // them with equal strings.
   const retained: [string, string] = [checkString(args, 0), checkString(args, 1)];
   let from = 0;
-  allocate(2 * BYTES.function);
+  allocate(2 * OBJECT_BYTES.function);
   return new NativeFunction(() => {
     const [subject, pattern] = retained;
     const matcher = new PatternMatcher(subject, pattern);

@@ -39,7 +39,10 @@ const NATIVE_ALIGNMENT = 8;
 
 export const STRUCT_FUNCTIONS: Members = { pack, size, unpack };
 
-/** `struct.size` passes `ignored`: redis-server skips unknown letters and digits only there. */
+/**
+ * Parses a struct format. `struct.size` passes `ignored`, because redis-server skips unknown
+ * letters and digits only in that function.
+ */
 function* parseFormat(text: string, ignored = / /): Generator<Field> {
   const format = truncateAtNul(text);
   let at = 0;

@@ -10,7 +10,7 @@ import { truncateAtNul } from './strings.ts';
 import { LuaTable } from './table.ts';
 import { type LuaValue, typeName, type Values } from './values.ts';
 
-/** How many arguments and results a native function may have together. */
+/** Maximum combined number of arguments and results of a native function. */
 export const NATIVE_VALUES_MAX = 8_000;
 
 export function argumentError(at: number, problem: string): LuaError {
@@ -67,7 +67,7 @@ export function checkInt64(args: Values, at: number, fallback?: number): number 
   return toInt64(checkNumber(args, at, fallback));
 }
 
-/** Keeps the low 32 bits, as redis-server does. */
+/** Checks an integer argument and keeps its low 32 bits, as redis-server does. */
 export function checkInt32(args: Values, at: number, fallback?: number): number {
   return checkInt64(args, at, fallback) | 0;
 }

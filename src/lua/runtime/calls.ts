@@ -2,7 +2,7 @@
 
 import { operandError, runtimeError } from './errors.ts';
 import {
-  ALL,
+  ALL_RESULTS,
   CALLED,
   type CallSite,
   Closure,
@@ -18,18 +18,21 @@ import {
   YIELDED,
 } from './functions.ts';
 import { LuaError } from './lua-error.ts';
-import { allocate, BYTES, spend } from './meter.ts';
+import { allocate, OBJECT_BYTES, spend } from './meter.ts';
 import { state } from './run-state.ts';
 import { LuaTable } from './table.ts';
 import { allResults, firstResult, type LuaValue, type Results, type Values } from './values.ts';
 
 /** The limit of nested calls through native code (`pcall`, metamethods) and of nested syntax. */
 export const NATIVE_DEPTH_MAX = 200;
-/** The message handler of a stack overflow needs frames of its own. */
+/** Extra call depth for the message handler of a stack overflow, which needs frames of its own. */
 const HANDLER_DEPTH = 200;
 const NATIVE_CALL_COST = 30;
 
-/** What `coroutine.yield` returns to make the loop stop. It is compared by identity. */
+/**
+ * The sentinel that `coroutine.yield` returns to stop the interpreter loop. It is compared by
+ * identity.
+ */
 const YIELD: Values = [];
 
 export function codeOf({ prototype }: Closure): FunctionCode {
@@ -37,7 +40,7 @@ export function codeOf({ prototype }: Closure): FunctionCode {
 }
 
 export function newSlots(code: FunctionCode): LuaValue[] {
-  allocate(BYTES.frame + 8 * code.emptySlots.length);
+  allocate(OBJECT_BYTES.frame + 8 * code.emptySlots.length);
   spend(code.cost);
   return code.emptySlots.slice();
 }
@@ -60,13 +63,13 @@ function newFrame(
   for (let at = 0; at < given; at++) slots[at] = args[at];
   const frame = new Frame(caller, closure, slots, site);
   if (code.isVariadic && args.length > parameterCount) {
-    allocate(BYTES.arrayItem * args.length);
+    allocate(OBJECT_BYTES.arrayItem * args.length);
     frame.varargs = parameterCount === 0 ? args : args.slice(parameterCount);
   }
   return frame;
 }
 
-/** The `__call` metamethod of a value that is not a function. */
+/** Returns the `__call` metamethod of a value that is not a function. */
 function callHandlerOf(callee: LuaValue, origin: Origin | undefined): LuaFunction {
   const handler = callee instanceof LuaTable ? callee.metatable?.get('__call') : undefined;
   if (!isFunction(handler)) throw operandError('call', callee, origin);
@@ -107,7 +110,7 @@ export function tailCall(frame: Frame, site: CallSite, callee: LuaValue, args: V
 function storeResults(frame: Frame, site: CallSite, results: Results): void {
   const { resultCount, resultSlot } = site;
   if (resultCount === 1) frame.slots[resultSlot] = firstResult(results);
-  else if (resultCount === ALL) frame.results = results;
+  else if (resultCount === ALL_RESULTS) frame.results = results;
   else if (resultCount > 0) {
     const values = allResults(results);
     for (let at = 0; at < resultCount; at++) {
@@ -186,7 +189,8 @@ export function protectedCall(
   } catch (thrown) {
     const error = toLuaError(thrown);
     if (onError === undefined) return error;
-    // One level stays in use, so that handlers which fail inside handlers cannot nest without end.
+    // One level of native depth stays in use, so that error handlers which fail inside handlers
+    // cannot nest indefinitely.
     state.nativeDepth = nativeDepth + 1;
     state.depthMax = depthMax + HANDLER_DEPTH;
     return onError(error);

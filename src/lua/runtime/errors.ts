@@ -6,10 +6,12 @@ import { state } from './run-state.ts';
 import { truncateAtNul } from './strings.ts';
 import { type LuaValue, typeName } from './values.ts';
 
-/** The room for a chunk name in a runtime error. */
+/** Maximum width of a chunk name in a runtime error message. */
 const CHUNK_NAME_WIDTH = 60;
 
-/** A chunk name as messages show it: `=name` and `@name` are names, anything else is source. */
+/**
+ * Formats a chunk name for messages: `=name` and `@name` are names, anything else is source text.
+ */
 export function displayChunkName(source: string, width = CHUNK_NAME_WIDTH): string {
   if (source.startsWith('=')) return source.slice(1, width);
   if (source.startsWith('@')) {
@@ -25,7 +27,10 @@ function positionOf(frame: Frame | undefined): string {
   return `${displayChunkName(frame.closure.prototype.source)}:${frame.line}: `;
 }
 
-/** The position of the function `level` calls below the running function; empty if unknown. */
+/**
+ * Returns the source position of the function `level` calls below the running function; empty if
+ * unknown.
+ */
 export function positionAtLevel(level: number): string {
   let frame: Frame | undefined = state.frame;
   let left = level;
@@ -33,12 +38,15 @@ export function positionAtLevel(level: number): string {
   return left === 0 ? positionOf(frame) : '';
 }
 
-/** An error of an operation. It has a position only if a Lua function is running. */
+/**
+ * Builds the error for a failed Lua operation. It has a source position only if a Lua function is
+ * running.
+ */
 export function runtimeError(message: string): LuaError {
   return new LuaError(positionOf(state.frame) + message);
 }
 
-/** An error of a library function, with the position of its caller. */
+/** Builds the error for a failed library function, with the source position of its caller. */
 export function libraryError(message: string): LuaError {
   return new LuaError(positionAtLevel(1) + message);
 }

@@ -5,28 +5,31 @@
 // objects, so the depth of Lua calls does not depend on the JavaScript stack, a tail call replaces
 // its frame, and a suspended coroutine is a chain of frames.
 
-import { allocate, BYTES } from './meter.ts';
+import { allocate, OBJECT_BYTES } from './meter.ts';
 import { type Box, type LuaValue, NO_VALUES, type Results, type Values } from './values.ts';
 
 export type LuaFunction = Closure | NativeFunction;
 
 export type Step = (frame: Frame) => number;
 
-/** A new frame is on top of the stack. */
+/** Step signal: a new frame is on top of the stack. */
 export const CALLED = -1;
-/** The function has finished, with its results in `frame.results`. */
+/** Step signal: the function has finished, with its results in `frame.results`. */
 export const RETURNED = -2;
-/** The running coroutine has yielded. */
+/** Step signal: the running coroutine has yielded. */
 export const YIELDED = -3;
 
 export interface FunctionCode {
   readonly steps: readonly Step[];
   readonly firstStep: number;
-  /** A copy of this array has one representation in V8, whatever is stored in it later. */
+  /**
+   * The template for a frame's slots. A copy of this array keeps one representation in V8, whatever
+   * is stored in it later.
+   */
   readonly emptySlots: readonly undefined[];
   readonly parameterCount: number;
   readonly isVariadic: boolean;
-  /** The work that one call is charged. Loops are charged separately. */
+  /** The units of work charged for one call. Loops are charged separately. */
   readonly cost: number;
 }
 
@@ -37,7 +40,7 @@ export interface Origin {
 }
 
 /** A `resultCount` that keeps all results, in `frame.results` of the caller. */
-export const ALL = -1;
+export const ALL_RESULTS = -1;
 
 export interface CallSite {
   readonly line: number;
@@ -51,18 +54,27 @@ export interface CallSite {
 
 export class Frame {
   readonly caller: Frame | undefined;
-  /** Undefined for a native function. */
+  /** The Lua closure that the frame runs; undefined for a native function. */
   readonly closure: Closure | undefined;
-  /** Locals and temporaries; a captured local is in a Box. A native function has its arguments. */
+  /**
+   * The frame's locals and temporaries; a captured local is in a Box. For a native function, the
+   * slots hold its arguments.
+   */
   readonly slots: (LuaValue | Box)[];
-  /** Undefined if the function was called by native code, which then receives the results. */
+  /**
+   * The call site of the frame; undefined if the function was called by native code, which then
+   * receives the results.
+   */
   readonly site: CallSite | undefined;
   readonly depth: number;
   varargs = NO_VALUES;
   results: Results = undefined;
   /** The source line; set only before an operation that can fail or call. */
   line = 0;
-  /** How many frames this frame has replaced. They count as levels for `error`. */
+  /**
+   * Number of frames that this frame has replaced through tail calls. They count as levels for
+   * `error`.
+   */
   tailCalls = 0;
   /** The memory of a native function's unfinished result, which no Lua value refers to yet. */
   heldBytes = 0;
@@ -81,13 +93,18 @@ export class Frame {
   }
 }
 
-/** What all closures of one function expression share. It holds no state of a run. */
+/**
+ * The compiled form that all closures of one function expression share. It holds no state of a run.
+ */
 export interface Prototype {
   /** The chunk name, such as `@user_script`. */
   readonly source: string;
   /** The approximate memory of the whole chunk, and the last heap traversal that counted it. */
   readonly chunk: { readonly bytes: number; mark: number };
-  /** Undefined until the first call: most functions of a large script never run. */
+  /**
+   * The compiled code; undefined until the first call, because most functions of a large script
+   * never run.
+   */
   code: FunctionCode | undefined;
   compile(): FunctionCode;
 }
@@ -139,7 +156,7 @@ export class Coroutine {
   mark = 0;
 
   constructor(body: Closure) {
-    allocate(BYTES.function);
+    allocate(OBJECT_BYTES.function);
     this.body = body;
   }
 

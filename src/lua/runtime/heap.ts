@@ -2,14 +2,17 @@
 
 import type { Frame } from './functions.ts';
 import { Closure, type Coroutine, NativeFunction } from './functions.ts';
-import { BYTES, spend } from './meter.ts';
+import { OBJECT_BYTES, spend } from './meter.ts';
 import { state } from './run-state.ts';
 import { LuaTable } from './table.ts';
 import { allResults, Box, type LuaValue, NULL } from './values.ts';
 
 type HeapObject = LuaTable | Closure | NativeFunction | Coroutine;
 
-/** Shorter strings are counted once for each reference. */
+/**
+ * Minimum length at which equal strings are counted only once. Shorter strings are counted once for
+ * each reference.
+ */
 const SHARED_LENGTH_MIN = 64;
 const FINGERPRINT_SAMPLES = 24;
 
@@ -53,8 +56,9 @@ class Traversal {
   }
 
   /**
-   * JavaScript cannot tell whether two equal strings share their memory. The caller stores the
-   * result, so that they do. Reading a character also flattens a chain of concatenations.
+   * Counts a string and returns its canonical copy. JavaScript cannot tell whether two equal
+   * strings share their memory, so the caller stores the result to make them share it. Reading a
+   * character also flattens a chain of concatenations.
    */
   #visitString(text: string): string {
     const { length } = text;
@@ -69,7 +73,7 @@ class Traversal {
       if (known === text) return known;
       this.#strings.set(fingerprint, text);
     }
-    if (!Number.isNaN(fingerprint)) this.#bytes += BYTES.string + length;
+    if (!Number.isNaN(fingerprint)) this.#bytes += OBJECT_BYTES.string + length;
     return text;
   }
 
@@ -86,7 +90,7 @@ class Traversal {
     for (let frame = top; frame !== undefined; frame = frame.caller) {
       const results = allResults(frame.results);
       const count = frame.slots.length + frame.varargs.length + results.length;
-      this.#bytes += BYTES.frame + BYTES.arrayItem * count + frame.heldBytes;
+      this.#bytes += OBJECT_BYTES.frame + OBJECT_BYTES.arrayItem * count + frame.heldBytes;
       this.#visit(frame.closure);
       this.#visitList(frame.slots);
       this.#visitList(frame.varargs);
@@ -100,13 +104,13 @@ class Traversal {
       this.#visitTable(object);
       return;
     }
-    this.#bytes += BYTES.function;
+    this.#bytes += OBJECT_BYTES.function;
     if (object instanceof NativeFunction) this.#visitList(object.retained);
     else if (object instanceof Closure) {
       const { chunk } = object.prototype;
       if (chunk.mark !== this.#mark) this.#bytes += chunk.bytes;
       chunk.mark = this.#mark;
-      this.#bytes += BYTES.upvalue * object.upvalues.length;
+      this.#bytes += OBJECT_BYTES.upvalue * object.upvalues.length;
       this.#visitList(object.upvalues);
     } else {
       this.#visit(object.body);
@@ -117,8 +121,8 @@ class Traversal {
 
   #visitTable(table: LuaTable): void {
     const { array, entries, metatable } = table;
-    this.#bytes += BYTES.table + BYTES.arrayItem * array.length;
-    this.#bytes += (BYTES.hashEntry * entries.length) / 2;
+    this.#bytes += OBJECT_BYTES.table + OBJECT_BYTES.arrayItem * array.length;
+    this.#bytes += (OBJECT_BYTES.hashEntry * entries.length) / 2;
     this.#visit(metatable);
     const mode = metatable?.get('__mode');
     const hasWeakKeys = typeof mode === 'string' && mode.slice(0, 16).includes('k');

@@ -3,7 +3,10 @@
 
 import type { LuaValue } from './values.ts';
 
-/** It does not extend Error, because capturing a stack trace costs more than most scripts. */
+/**
+ * A Lua error. The class does not extend Error, because capturing a stack trace costs more than
+ * most scripts.
+ */
 export class LuaError {
   readonly value: LuaValue;
 

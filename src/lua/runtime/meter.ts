@@ -21,7 +21,7 @@ export interface Limits {
 }
 
 /** The approximate sizes of objects in V8. */
-export const BYTES = {
+export const OBJECT_BYTES = {
   string: 24,
   table: 160,
   arrayItem: 16,
@@ -31,10 +31,15 @@ export const BYTES = {
   frame: 128,
 } as const;
 
-/** Short enough that the clock is read in time even if an estimate is too low by a factor of 50. */
+/**
+ * Units of work between two calls of onWork(). The interval is short enough that the clock is read
+ * in time even if an estimate is too low by a factor of 50.
+ */
 const WORK_INTERVAL = 20_000;
-/** Near the limit, this share of it may be allocated between two measurements. */
-const OVERDRAFT = 1 / 16;
+/**
+ * Near the memory limit, this fraction of the limit may be allocated between two heap measurements.
+ */
+const OVERDRAFT_SHARE = 1 / 16;
 
 export class Meter {
   workLeft = WORK_INTERVAL;
@@ -74,12 +79,14 @@ export class Meter {
       this.#limits.onMemoryExhausted?.();
       throw new LuaError('not enough memory');
     }
-    this.bytesLeft = Math.max(freeBytes, Math.floor(memoryBytesMax * OVERDRAFT));
+    this.bytesLeft = Math.max(freeBytes, Math.floor(memoryBytesMax * OVERDRAFT_SHARE));
     this.#ceilingBytes = liveBytes + requestedBytes + this.bytesLeft;
   }
 }
 
-/** Between runs, for example while the libraries are built, nothing is limited. */
+/**
+ * The current meter. Between runs, for example while the libraries are built, nothing is limited.
+ */
 export let meter = new Meter({ memoryBytesMax: 2 ** 30, onWork() {} }, () => 0);
 
 export function setMeter(next: Meter): void {
@@ -97,5 +104,5 @@ export function allocate(bytes: number): void {
 }
 
 export function allocateString(length: number): void {
-  allocate(BYTES.string + length);
+  allocate(OBJECT_BYTES.string + length);
 }

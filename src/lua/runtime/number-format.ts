@@ -5,12 +5,12 @@
 
 import { spend } from './meter.ts';
 
-/** The text of `tostring`: `%.14g`. */
+/** Formats a number as Lua's `tostring` does, with `%.14g`. */
 export function formatNumber(value: number): string {
   return formatGeneral(value, 14);
 }
 
-/** `%.{precision}g`. */
+/** Formats a number like `%.{precision}g` in C. */
 export function formatGeneral(value: number, precision: number): string {
   if ((value | 0) === value && value !== 0 && precision >= 10) return String(value);
   return formatFloat(value, { style: 'g', precision, keepsPoint: false });
@@ -18,14 +18,15 @@ export function formatGeneral(value: number, precision: number): string {
 
 export interface FloatFormat {
   readonly style: 'e' | 'f' | 'g';
-  /** At most 99. */
+  /** The printf precision, at most 99. */
   readonly precision: number;
-  /** The flag `#`. */
+  /** Whether the printf flag `#` is set, which keeps the decimal point. */
   readonly keepsPoint: boolean;
 }
 
 export function formatFloat(value: number, format: FloatFormat): string {
-  // JavaScript has no reliable sign for NaN. On x86-64, invalid operations such as 0/0 set it.
+  // NaN is printed with a minus sign, because JavaScript has no reliable sign for NaN and on x86-64
+  // invalid operations such as 0/0 set the sign.
   if (Number.isNaN(value)) return '-nan';
   const sign = value < 0 || Object.is(value, -0) ? '-' : '';
   const magnitude = Math.abs(value);
@@ -33,9 +34,9 @@ export function formatFloat(value: number, format: FloatFormat): string {
   spend(500 + 20 * format.precision);
   const { style, precision, keepsPoint } = format;
   let text: string;
-  if (style === 'g') text = general(magnitude, Math.max(precision, 1), keepsPoint);
-  else if (style === 'f') text = fixed(magnitude, precision);
-  else text = scientific(significantDigits(magnitude, precision + 1));
+  if (style === 'g') text = formatGeneralStyle(magnitude, Math.max(precision, 1), keepsPoint);
+  else if (style === 'f') text = formatFixed(magnitude, precision);
+  else text = formatScientific(significantDigits(magnitude, precision + 1));
   return sign + (keepsPoint && !text.includes('.') ? text.replace(/e|$/, '.$&') : text);
 }
 
@@ -45,7 +46,7 @@ interface Digits {
   readonly exponent: number;
 }
 
-function general(magnitude: number, precision: number, keepsZeros: boolean): string {
+function formatGeneralStyle(magnitude: number, precision: number, keepsZeros: boolean): string {
   if (!keepsZeros && magnitude >= 1e-4 && magnitude < 1e15) {
     // Up to 15 digits, the shortest text that identifies a double is also its rounded value.
     const shortest = String(magnitude);
@@ -58,12 +59,12 @@ function general(magnitude: number, precision: number, keepsZeros: boolean): str
   let end = precision;
   while (!keepsZeros && end > 1 && rounded.digits[end - 1] === '0') end--;
   const digits = rounded.digits.slice(0, end);
-  if (exponent < -4 || exponent >= precision) return scientific({ digits, exponent });
+  if (exponent < -4 || exponent >= precision) return formatScientific({ digits, exponent });
   if (exponent < 0) return `0.${'0'.repeat(-exponent - 1)}${digits}`;
   return insertPoint(digits.padEnd(exponent + 1, '0'), exponent + 1);
 }
 
-function scientific({ digits, exponent }: Digits): string {
+function formatScientific({ digits, exponent }: Digits): string {
   const power = String(Math.abs(exponent)).padStart(2, '0');
   return `${insertPoint(digits, 1)}e${exponent < 0 ? '-' : '+'}${power}`;
 }
@@ -72,7 +73,7 @@ function insertPoint(digits: string, at: number): string {
   return at >= digits.length ? digits : `${digits.slice(0, at)}.${digits.slice(at)}`;
 }
 
-function fixed(magnitude: number, decimals: number): string {
+function formatFixed(magnitude: number, decimals: number): string {
   if (magnitude < 1e21 && !mayBeTie(magnitude, decimals)) return magnitude.toFixed(decimals);
   const digits = roundExactly(magnitude, decimals).padStart(decimals + 1, '0');
   return insertPoint(digits, digits.length - decimals);
@@ -92,14 +93,17 @@ function significantDigits(magnitude: number, count: number): Digits {
   return { digits: exact.length === count ? exact : digits, exponent };
 }
 
-/** A value with exactly one more decimal than `decimals` has exactly as many binary places. */
+/**
+ * Whether rounding to `decimals` places may be a tie. A value with exactly one more decimal than
+ * `decimals` has exactly as many binary places.
+ */
 function mayBeTie(magnitude: number, decimals: number): boolean {
   if (decimals < 0) return Number.isInteger(magnitude);
   const scaled = magnitude * 2 ** decimals;
   return !Number.isInteger(scaled) && Number.isInteger(2 * scaled);
 }
 
-/** The digits of `magnitude * 10^decimals`, rounded half to even. */
+/** Returns the digits of `magnitude * 10^decimals`, rounded half to even. */
 function roundExactly(magnitude: number, decimals: number): string {
   spend(5_000);
   let whole = magnitude;

@@ -6,7 +6,9 @@ import { truncateAtNul } from './strings.ts';
 const DECIMAL = /[-+]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[-+]?\d+)?/iy;
 const HEXADECIMAL = /([-+]?)0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([-+]?\d+))?/iy;
 const NOT_FINITE = /([-+]?)(?:(inf(?:inity)?)|nan(?:\(\w*\))?)/iy;
-/** More hexadecimal digits than a double can hold. */
+/**
+ * Maximum number of hexadecimal digits that are evaluated, which is more than a double can hold.
+ */
 const HEX_DIGITS_MAX = 20;
 
 export interface ScannedNumber {
@@ -30,7 +32,7 @@ function matchAt(pattern: RegExp, text: string, from: number): RegExpExecArray |
   return pattern.exec(text);
 }
 
-/** The longest number that starts at `from`. */
+/** Scans the longest number that starts at `from`. */
 export function scanNumber(text: string, from: number): ScannedNumber | undefined {
   spend(100);
   const decimal = matchAt(DECIMAL, text, from)?.[0];
@@ -56,14 +58,14 @@ function hexadecimalValue([, sign, whole = '', fraction = '', exponent = '0']: s
   return sign === '-' ? -value : value;
 }
 
-/** `value * 2^exponent`, also where that power alone is out of range. */
+/** Returns `value * 2^exponent`, even if that power alone is out of range. */
 export function scaleByPowerOfTwo(value: number, exponent: number): number {
   const clamped = Math.max(-2_200, Math.min(2_200, exponent));
   const third = Math.trunc(clamped / 3);
   return value * 2 ** third * 2 ** third * 2 ** (clamped - 2 * third);
 }
 
-/** The number that a whole string denotes, with optional spaces around it. */
+/** Parses a whole string as a number, allowing spaces around it. */
 export function parseNumber(text: string): number | undefined {
   const small = parseDigits(text);
   if (small !== undefined) return small;

@@ -34,7 +34,7 @@ export function modulo(a: number, b: number): number {
   return a - Math.floor(a / b) * b;
 }
 
-/** As `pow` of C, which unlike JavaScript defines 1^NaN and (±1)^∞ as 1. */
+/** Computes a power like C's `pow`, which unlike JavaScript defines 1^NaN and (±1)^∞ as 1. */
 export function power(base: number, exponent: number): number {
   if (base === 1 || (base === -1 && Math.abs(exponent) === Infinity)) return 1;
   return base ** exponent;
@@ -45,7 +45,7 @@ export function toNumber(value: LuaValue): number | undefined {
   return typeof value === 'string' ? parseNumber(value) : undefined;
 }
 
-/** A string, or the text of a number; undefined for all other values. */
+/** Returns a string unchanged, or the text of a number; undefined for all other values. */
 export function toText(value: LuaValue): string | undefined {
   if (typeof value === 'string') return value;
   return typeof value === 'number' ? formatNumber(value) : undefined;
@@ -163,7 +163,10 @@ export function equals(a: LuaValue, b: LuaValue): boolean {
   return compareByMetamethod(a, b, '__eq') ?? false;
 }
 
-/** Undefined unless both operands have the same metamethod. */
+/**
+ * Compares two values by their metamethod. Returns undefined unless both operands have the same
+ * metamethod.
+ */
 function compareByMetamethod(a: LuaValue, b: LuaValue, event: string): boolean | undefined {
   const handler = metamethod(a, event);
   if (handler === undefined || handler !== metamethod(b, event)) return undefined;

@@ -17,14 +17,14 @@ export class RunState {
   readonly stringMetatable: LuaObject;
   /** The 48 bits of the random number generator. */
   randomState: number;
-  /** The bottom of the stack. */
+  /** The frame at the bottom of the Lua call stack, which represents the host. */
   readonly hostFrame = new Frame(undefined, undefined, [], undefined);
-  /** The top of the stack. */
+  /** The frame at the top of the Lua call stack. */
   frame = this.hostFrame;
   coroutine: Coroutine | undefined = undefined;
-  /** How many calls from native code to Lua are open; each uses the JavaScript stack. */
+  /** Number of unfinished calls from native code to Lua; each uses the JavaScript stack. */
   nativeDepth = 0;
-  /** One more than the limit, for the frame of the host. */
+  /** Maximum stack depth: one more than CALL_DEPTH_MAX, to allow for the frame of the host. */
   depthMax = CALL_DEPTH_MAX + 1;
   locals: Map<object, unknown> | undefined = undefined;
 
@@ -56,7 +56,7 @@ export class RunLocal<Value> {
   }
 }
 
-/** Keeps a value that only the host refers to in the memory account until the run ends. */
+/** Counts a value that only the host refers to as script memory until the run ends. */
 export function retain<Value extends LuaValue>(value: Value): Value {
   state.hostFrame.slots.push(value);
   return value;

@@ -1,4 +1,4 @@
-// String operations that keep the memory accounting true.
+// String operations that keep the script's memory accounting accurate.
 
 import { allocateString, spend } from './meter.ts';
 import { hold } from './run-state.ts';
@@ -7,7 +7,7 @@ import { hold } from './run-state.ts';
 const SLICE_LENGTH_MIN = 13;
 const PARTS_PER_CHUNK = 1_024;
 
-/** A substring that does not keep `text` alive. */
+/** Returns a substring that does not keep `text` alive. */
 export function substring(text: string, from: number, to: number): string {
   if (to - from === text.length) return text;
   if (to <= from) return '';
@@ -16,7 +16,7 @@ export function substring(text: string, from: number, to: number): string {
   return slice.length < SLICE_LENGTH_MIN ? slice : ` ${slice}`.slice(1);
 }
 
-/** The part before the first zero byte, where the C implementation of Lua stops reading. */
+/** Returns the part before the first zero byte, where the C implementation of Lua stops reading. */
 export function truncateAtNul(text: string): string {
   spend(text.length >>> 3);
   const end = text.indexOf('\0');

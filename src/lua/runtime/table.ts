@@ -6,7 +6,7 @@
 // length operator finds in a table with holes.
 
 import { runtimeError } from './errors.ts';
-import { allocate, BYTES, spend } from './meter.ts';
+import { allocate, OBJECT_BYTES, spend } from './meter.ts';
 import type { LuaValue, Values } from './values.ts';
 
 /** Up to this many entries, a linear search is faster than a Map. */
@@ -14,19 +14,27 @@ const LINEAR_ENTRIES_MAX = 8;
 const ARRAY_BITS_MAX = 26;
 /** V8 hashes longer strings by their length alone, so all such keys may collide. */
 const HASHED_LENGTH_MAX = 16_383;
-/** Shared by all tables that have no hash part. It is replaced before the first insertion. */
+/**
+ * The empty entry list shared by all tables that have no hash part. It is replaced before the first
+ * insertion.
+ */
 const NO_ENTRIES: LuaValue[] = [];
 
 export class LuaTable {
-  /** The values of the keys from 1 on. Invariant: the last item is not nil. */
+  /** The array part: the values of the keys from 1 on. Invariant: the last item is not nil. */
   array: LuaValue[] = [];
-  /** Key, value, key, value and so on. A removed key stays with nil, so that `next` can go on. */
+  /**
+   * The hash part: alternating keys and values. A removed key stays with a nil value, so that
+   * `next` can continue.
+   */
   entries = NO_ENTRIES;
   metatable: LuaTable | undefined = undefined;
   isReadOnly = false;
   /** The last heap traversal that visited this table. */
   mark = 0;
-  /** The keys from 1 to this belong to the array part. Invariant: array.length <= arraySize. */
+  /**
+   * The keys from 1 to this size belong to the array part. Invariant: array.length <= arraySize.
+   */
   #arraySize: number;
   /** The number of nils in `array`. */
   #holes = 0;
@@ -37,14 +45,16 @@ export class LuaTable {
   #indexes: Map<LuaValue, number> | undefined = undefined;
 
   constructor(arraySize = 0, hashSize = 0) {
-    allocate(BYTES.table);
+    allocate(OBJECT_BYTES.table);
     this.#arraySize = arraySize;
     this.#hashSize = ceilPowerOfTwo(hashSize);
   }
 
-  /** A table with these items, as `{...}` builds it. It takes ownership of the array. */
+  /**
+   * Creates a table with these items, as `{...}` builds it. The table takes ownership of the array.
+   */
   static fromArray(items: LuaValue[], arraySize = items.length): LuaTable {
-    allocate(BYTES.arrayItem * items.length);
+    allocate(OBJECT_BYTES.arrayItem * items.length);
     const table = new LuaTable(arraySize);
     while (items.length > 0 && items[items.length - 1] === undefined) items.pop();
     for (let at = 0; at < items.length; at++) if (items[at] === undefined) table.#holes++;
@@ -70,7 +80,7 @@ export class LuaTable {
     return at < 0 ? undefined : this.entries[at + 1];
   }
 
-  /** The index of a key in `entries`, or -1. */
+  /** Returns the index of a key in `entries`, or -1. */
   indexOfKey(key: LuaValue): number {
     const { entries } = this;
     if (typeof key === 'string' && key.length > 256) {
@@ -109,7 +119,10 @@ export class LuaTable {
     for (let at = 0; at < values.length; at++) this.#setItem(firstKey - 1 + at, values[at]);
   }
 
-  /** A border: a key n with a value (or 0) for which n + 1 has none. */
+  /**
+   * Returns the table's length, which Lua defines as a border: a key n with a value (or 0) for
+   * which n + 1 has none.
+   */
   length(): number {
     const used = this.array.length;
     if (used < this.#arraySize) {
@@ -176,7 +189,7 @@ export class LuaTable {
     const { array } = this;
     if (at >= array.length) {
       if (value === undefined) return;
-      allocate(BYTES.arrayItem * (at + 1 - array.length));
+      allocate(OBJECT_BYTES.arrayItem * (at + 1 - array.length));
       this.#holes += at - array.length;
       while (array.length < at) array.push(undefined);
       array.push(value);
@@ -189,7 +202,8 @@ export class LuaTable {
     if (at < array.length - 1) return;
     let length = array.length;
     for (; length > 0 && array[length - 1] === undefined; length--) this.#holes--;
-    // Unlike pop(), this makes V8 release the storage of an array that has become much shorter.
+    // Unlike pop(), setting the length makes V8 release the storage of an array that has become
+    // much shorter.
     if (length === at && length % 64 !== 0) array.pop();
     else array.length = length;
   }
@@ -207,7 +221,7 @@ export class LuaTable {
       }
     }
     if (value === undefined) return;
-    allocate(BYTES.hashEntry);
+    allocate(OBJECT_BYTES.hashEntry);
     if (this.entries.length > 4 * this.#hashCount + 2 * LINEAR_ENTRIES_MAX) this.#rebuildEntries();
     this.#appendEntry(key, value);
   }
@@ -283,7 +297,8 @@ export class LuaTable {
     this.entries = NO_ENTRIES;
     this.#indexes = undefined;
     this.#hashCount = 0;
-    // No allocate() here: a memory error in the middle would lose entries.
+    // allocate() is not called here, because a memory error in the middle of the rebuild would lose
+    // entries.
     for (let at = 0; at < old.length; at += 2) {
       const key = old[at];
       const value = old[at + 1];

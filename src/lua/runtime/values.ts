@@ -15,7 +15,7 @@ export interface LuaObject {
 
 /** A list of arguments or results. It is never modified after it has been passed on. */
 export type Values = readonly LuaValue[];
-/** What a function returns. A single result needs no array. */
+/** The results of a Lua function. A single result needs no array. */
 export type Results = LuaValue | Values;
 
 export const NO_VALUES: Values = [];

@@ -26,7 +26,9 @@ const PRECEDENCE = new Map(
 const COMPARISON_PRECEDENCE = 3;
 const UNARY_PRECEDENCE = 7;
 const SUFFIX_STARTS = new Set(['.', '[', ':', '(', '{', '<string>']);
-/** The number of left-associative operations after which a chain is cut. */
+/**
+ * Number of left-associative operations after which a chain expression is split into another link.
+ */
 const LINK_LENGTH = 8;
 
 export abstract class ExpressionParser {
@@ -34,7 +36,7 @@ export abstract class ExpressionParser {
   protected scope: FunctionScope;
   #depth: number;
 
-  /** `depth` is the nesting that the caller has already used. */
+  /** `depth` is the syntax nesting depth that the caller has already used. */
   constructor(lexer: Lexer, depth: number) {
     this.lexer = lexer;
     this.scope = new FunctionScope(lexer, undefined, 0);

@@ -25,7 +25,10 @@ export class FunctionScope {
     this.#line = line;
   }
 
-  /** A new local that is not visible yet. `pending` more are being declared before it. */
+  /**
+   * Creates a local variable that is not visible yet. `pending` is the number of other locals being
+   * declared before it.
+   */
   newVariable(name: string, pending: number): Variable {
     this.checkLimit(this.visible.length + pending + 1, LOCALS_MAX, 'local variables');
     return { name, isCaptured: false };
@@ -45,7 +48,7 @@ export class FunctionScope {
     return { kind: 'local', height: 1, line, variable: found };
   }
 
-  /** A local, the index of an upvalue, or undefined for a global. */
+  /** Resolves a name to a local variable or the index of an upvalue; undefined for a global. */
   #find(name: string): Variable | number | undefined {
     const { visible, captures } = this;
     spend(visible.length * (1 + (name.length >>> 3)));

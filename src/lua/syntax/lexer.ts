@@ -8,9 +8,11 @@ import { hold } from '../runtime/run-state.ts';
 import { StringBuilder, truncateAtNul } from '../runtime/strings.ts';
 
 export interface Token {
-  /** A keyword or symbol, or one of `<name>`, `<string>`, `<number>` and `<eof>`. */
+  /**
+   * The token type: a keyword or symbol, or one of `<name>`, `<string>`, `<number>` and `<eof>`.
+   */
   readonly type: string;
-  /** The name, the content of the string, or the digits of the number. */
+  /** The token's text: the name, the content of the string, or the digits of the number. */
   readonly text: string;
   /** The opening delimiter of a string. */
   readonly quote: string;
@@ -19,7 +21,7 @@ export interface Token {
 /** The approximate memory of the syntax tree and the closures for one token. */
 export const BYTES_PER_TOKEN = 160;
 const WORK_PER_TOKEN = 200;
-/** The room for a chunk name in a syntax error. */
+/** Maximum width of a chunk name in a syntax error message. */
 const CHUNK_NAME_WIDTH = 80;
 
 const fixedToken = (type: string): Token => ({ type, text: type, quote: '' });
@@ -149,7 +151,10 @@ export class Lexer {
     return symbol ?? (CHARACTERS[code] as Token);
   }
 
-  /** Consumes what a sticky pattern matches; every pattern here also matches the empty string. */
+  /**
+   * Consumes the text that a sticky pattern matches; every pattern of the lexer also matches the
+   * empty string.
+   */
   #take(pattern: RegExp): string {
     const from = this.#at;
     pattern.lastIndex = from;
@@ -218,7 +223,10 @@ export class Lexer {
     }
   }
 
-  /** The character after a backslash; undefined if its code is above 255. */
+  /**
+   * Scans an escape sequence and returns its character; undefined if the character code is above
+   * 255.
+   */
   #scanEscape(): string | undefined {
     if (this.#at >= this.#source.length) return '';
     if (this.#skipNewline()) return '\n';

@@ -16,7 +16,10 @@ const BLOCK_ENDS = new Set(['end', 'else', 'elseif', 'until', '<eof>']);
 /** The hidden state of a `for` loop counts against the limit of local variables. */
 const FOR_STATE_SIZE = 3;
 
-/** Throws LuaError. `depth` is the nesting that the caller has already used. */
+/**
+ * Parses a Lua chunk. Throws LuaError for a syntax error. `depth` is the nesting depth that the
+ * caller has already used.
+ */
 export function parseChunk(lexer: Lexer, depth: number): FunctionDefinition {
   return new Parser(lexer, depth).parseChunk();
 }

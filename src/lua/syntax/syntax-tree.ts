@@ -48,14 +48,14 @@ export interface Index extends Node<'index'> {
 }
 
 export interface Call extends Node<'call'> {
-  /** In a method call, the object. */
+  /** The called expression or, in a method call, the object. */
   readonly callee: Expression;
   readonly method: { readonly name: string; readonly line: number } | undefined;
   readonly args: readonly Expression[];
 }
 
 export interface Field {
-  /** Undefined for a positional item. */
+  /** The key of a table constructor field; undefined for a positional item. */
   readonly key: Expression | undefined;
   readonly value: Expression;
   readonly line: number;

@@ -5,15 +5,18 @@
 
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
-import { changed } from '../../topology/steps.ts';
+import { withChangedMember } from '../../topology/steps.ts';
 import type { Addresses, AgreedTopology, ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Controller } from './controller.ts';
 
-/** Delay between attempts. Nodes that start together have contacted each other within this time. */
+/**
+ * Delay between attempts to announce the addresses. Nodes that start together have contacted each
+ * other within this time.
+ */
 const RETRY_MS = 2_000;
 
-interface AddressAnnouncerDependencies {
+interface AddressUpdaterDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
@@ -22,12 +25,12 @@ interface AddressAnnouncerDependencies {
   readonly addresses: Addresses;
 }
 
-export class Relocation {
-  readonly #dependencies: AddressAnnouncerDependencies;
+export class AddressUpdater {
+  readonly #dependencies: AddressUpdaterDependencies;
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(dependencies: AddressAnnouncerDependencies) {
+  constructor(dependencies: AddressUpdaterDependencies) {
     this.#dependencies = dependencies;
     const { map, addresses } = dependencies;
     if (!this.#isKnown) map.recordAddresses(map.self, addresses);
@@ -54,7 +57,7 @@ export class Relocation {
     // Only update the addresses, never rejoin: a member that has left stays out until it is added
     // again.
     const withAddresses = (latest: AgreedTopology) => {
-      return changed(latest, map.nodeId(map.self), addresses);
+      return withChangedMember(latest, map.nodeId(map.self), addresses);
     };
     try {
       const { kind } = await controller.change(withAddresses);

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { KvorumError } from '../../base/errors.ts';
 import { type Address, asNodeId, type ClusterId } from '../../base/ids.ts';
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../protocol/keyspace.ts';
-import { changed, withJoinedMember } from '../../topology/steps.ts';
+import { withChangedMember, withJoinedMember } from '../../topology/steps.ts';
 import { type ClusterMember, PlacedTopology } from '../../topology/topology.ts';
 import { checkPlacementPossible, withNextPlan } from './change-preview.ts';
 
@@ -53,7 +53,9 @@ test('the quick check rejects a change exactly when planning it would fail', () 
     for (const overrides of NEWCOMERS) {
       const grown = overrides === undefined ? first : withJoinedMember(first, member(4, overrides));
       for (const leaver of [undefined, ...members]) {
-        const next = leaver ? changed(grown, leaver.id, { membership: 'leaving' }) : grown;
+        const next = leaver
+          ? withChangedMember(grown, leaver.id, { membership: 'leaving' })
+          : grown;
         const expected = errorCodeOf(() => withNextPlan(next, keyspaces));
         const found = errorCodeOf(() => checkPlacementPossible(next, keyspaces));
         equal(found, expected, JSON.stringify([keyspaces, overrides, leaver?.name]));

@@ -4,8 +4,8 @@ import { type Address, asNodeId } from '../../base/ids.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
   assignContiguousOwners,
-  changed,
   isBalanced,
+  withChangedMember,
   withJoinedMember,
   withPlannedMigration,
 } from '../../topology/steps.ts';
@@ -31,8 +31,8 @@ const NEWCOMER_ID = asNodeId('0'.repeat(40));
 const PLACEHOLDER_ADDRESS = 'nowhere:1' as Address;
 
 /**
- * Returns the topology with these changes, before any slot moves. Throws like joined() and
- * changed().
+ * Returns the topology with these changes, before any slot moves. Throws like withJoinedMember()
+ * and withChangedMember().
  */
 export function withProposedChange(
   topology: AgreedTopology,
@@ -52,11 +52,11 @@ export function withProposedChange(
   }
   const leaver = findMember(remove);
   if (leaver !== undefined && isPresent(leaver)) {
-    next = changed(next, leaver.id, { membership: 'leaving' });
+    next = withChangedMember(next, leaver.id, { membership: 'leaving' });
   }
   for (const [name, share] of Object.entries(capacity)) {
     const known = findMember(name);
-    if (known !== undefined) next = changed(next, known.id, { capacity: share });
+    if (known !== undefined) next = withChangedMember(next, known.id, { capacity: share });
   }
   return next;
 }

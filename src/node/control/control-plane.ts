@@ -9,9 +9,9 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { NodeOptions } from '../node-options.ts';
 import type { RemotePeers } from '../transport/remote-peers.ts';
-import { Relocation } from './address-updater.ts';
+import { AddressUpdater } from './address-updater.ts';
 import { Controller } from './controller.ts';
-import { HeatWatch } from './hot-node-detector.ts';
+import { HotNodeDetector } from './hot-node-detector.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
 import { type ScaleReport, Scaler, scaleOf } from './scaler.ts';
@@ -34,7 +34,7 @@ export interface ControlPlaneDependencies {
  * Default delay before hot-node rebalancing. It outlasts most load peaks, because moving slots away
  * and back costs more than it saves.
  */
-const RELIEVE_AFTER_MS = 10 * 60_000;
+const REBALANCE_HOT_NODE_AFTER_MS = 10 * 60_000;
 
 export class ControlPlane {
   readonly proposer: Proposer;
@@ -44,8 +44,8 @@ export class ControlPlane {
   readonly #moves: MoveProgress;
   /** The autoscaler; undefined without autoscaling. */
   readonly #scaler: Scaler | undefined;
-  readonly #heat: HeatWatch | undefined;
-  readonly #relocation: Relocation | undefined;
+  readonly #hotNodeDetector: HotNodeDetector | undefined;
+  readonly #addressUpdater: AddressUpdater | undefined;
 
   constructor(options: NodeOptions, dependencies: ControlPlaneDependencies) {
     const { context, map, identity, peers, voter, follower, reservations, requestWithin } =
@@ -63,11 +63,19 @@ export class ControlPlane {
       slotBytes: () => this.#moves.slotBytes,
     });
     this.controller = controller;
-    const { addresses, scaling, relieveAfterMs: afterMs = RELIEVE_AFTER_MS } = options;
+    const { addresses, scaling, relieveAfterMs: afterMs = REBALANCE_HOT_NODE_AFTER_MS } = options;
     if (Number.isFinite(afterMs)) {
-      this.#heat = new HeatWatch({ map, clock, log, controller, traffic, afterMs });
+      this.#hotNodeDetector = new HotNodeDetector({
+        map,
+        clock,
+        log,
+        controller,
+        traffic,
+        afterMs,
+      });
     }
-    this.#relocation = addresses && new Relocation({ map, clock, log, controller, addresses });
+    this.#addressUpdater =
+      addresses && new AddressUpdater({ map, clock, log, controller, addresses });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, peers, reservations, controller, progress });
@@ -81,12 +89,15 @@ export class ControlPlane {
 
   start(): void {
     this.controller.follow();
-    this.#relocation?.start();
-    this.#heat?.start();
+    this.#addressUpdater?.start();
+    this.#hotNodeDetector?.start();
     this.#scaler?.start();
   }
 
-  /** Must be called after the cluster map has switched to a new topology. */
+  /**
+   * Notifies the control plane of a new topology. Must be called after the cluster map has switched
+   * to it.
+   */
   followTopology(): void {
     this.#moves.follow();
     this.controller.follow();
@@ -94,8 +105,8 @@ export class ControlPlane {
 
   async close(): Promise<void> {
     this.controller.close();
-    this.#relocation?.close();
-    this.#heat?.close();
+    this.#addressUpdater?.close();
+    this.#hotNodeDetector?.close();
     await this.#scaler?.close();
   }
 }

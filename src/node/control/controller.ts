@@ -42,8 +42,8 @@ import { decodeTopology, encodeTopology } from '../../topology/topology-codec.ts
 import type { ClusterMap } from '../cluster-map.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
-/** Interval between two rounds. */
-const ROUND_MS = 500;
+/** Interval between two controller rounds. */
+const ROUND_INTERVAL_MS = 500;
 /** A migration proceeds without a member that has been down this long. Most restarts take less. */
 const UNREACHABLE_MS = 10_000;
 /** A member counts as silent after this long. No heartbeat takes as long, however it is relayed. */
@@ -53,7 +53,7 @@ const SILENT_MS = 6_000;
  */
 const SILENCE_CHECK_MS_MAX = 10_000;
 /** Time limit for deciding one topology. */
-const DECIDE_MS = 10_000;
+const DECISION_TIMEOUT_MS = 10_000;
 
 export interface ControllerDependencies {
   readonly map: ClusterMap;
@@ -90,7 +90,7 @@ export class Controller {
 
   constructor(dependencies: ControllerDependencies) {
     this.#dependencies = dependencies;
-    this.#voteDueMs = dependencies.clock.monotonicMs() + DECIDE_MS;
+    this.#voteDueMs = dependencies.clock.monotonicMs() + DECISION_TIMEOUT_MS;
   }
 
   /** Finishes abandoned decisions when a check is due. Call it regularly. */
@@ -101,7 +101,7 @@ export class Controller {
     this.#finishAccepted()
       .catch((error) => log.warn('topology not changed', { why: messageOf(error) }))
       .finally(() => {
-        this.#voteDueMs = clock.monotonicMs() + DECIDE_MS;
+        this.#voteDueMs = clock.monotonicMs() + DECISION_TIMEOUT_MS;
       });
   }
 
@@ -113,7 +113,7 @@ export class Controller {
     const next = decodeTopology(vote.accepted.value);
     const voters = decidersOf(map.topology, next);
     const alive = voters.filter(({ member }) => map.isAlive(member));
-    if (alive.length >= quorumOf(voters)) await this.#propose(next, DECIDE_MS);
+    if (alive.length >= quorumOf(voters)) await this.#propose(next, DECISION_TIMEOUT_MS);
   }
 
   /**
@@ -125,7 +125,8 @@ export class Controller {
   }
 
   #scheduleRound(): void {
-    if (!this.#isClosed) this.#timer = this.#dependencies.clock.about(ROUND_MS, () => this.#run());
+    if (!this.#isClosed)
+      this.#timer = this.#dependencies.clock.about(ROUND_INTERVAL_MS, () => this.#run());
   }
 
   close(): void {
@@ -141,7 +142,7 @@ export class Controller {
    */
   async change(change: (topology: AgreedTopology) => AgreedTopology): Promise<Outcome> {
     const { clock, map } = this.#dependencies;
-    const endMs = clock.monotonicMs() + DECIDE_MS;
+    const endMs = clock.monotonicMs() + DECISION_TIMEOUT_MS;
     for (;;) {
       const { topology } = map;
       const wanted = change(topology);
@@ -165,7 +166,7 @@ export class Controller {
    */
   async recover(change: (topology: AgreedTopology) => AgreedTopology): Promise<void> {
     const { proposer, follower, map } = this.#dependencies;
-    await this.#pollStates(); // fetches any later topology
+    await this.#pollStates(); // Polling the members also fetches any later topology.
     const diskIds = await proposer.fetchDiskIds(
       map.present.filter((member) => map.isAlive(member)),
     );
@@ -196,7 +197,7 @@ export class Controller {
       const silentMs = map.gossip.detector.silentMs(member, nowMs) ?? nowMs - fromMs;
       if (silentMs >= SILENT_MS) return true;
       if (nowMs - fromMs >= SILENCE_CHECK_MS_MAX) return false;
-      await sleep(clock, ROUND_MS);
+      await sleep(clock, ROUND_INTERVAL_MS);
     }
     return false;
   }
@@ -245,10 +246,10 @@ export class Controller {
     const { topology } = map;
     const states = await this.#pollStates();
     if (map.topology !== topology) return;
-    const away = this.#findUnreachableMembers(states);
-    if (away === 'unknown') return;
-    if (away !== undefined) {
-      await this.#propose(withDownMembers(topology, away), DECIDE_MS);
+    const unreachable = this.#findUnreachableMembers(states);
+    if (unreachable === 'unknown') return;
+    if (unreachable !== undefined) {
+      await this.#propose(withDownMembers(topology, unreachable), DECISION_TIMEOUT_MS);
       return;
     }
     const isIdle = topology.placement.moving === undefined;
@@ -256,13 +257,13 @@ export class Controller {
       isIdle && !isBalanced(topology)
         ? withPlannedMigration(topology, balancedCopies(topology.configured))
         : nextMigrationStep(topology, this.#progressOf(states));
-    if (next !== undefined) await this.#propose(next, DECIDE_MS);
+    if (next !== undefined) await this.#propose(next, DECISION_TIMEOUT_MS);
   }
 
   /**
-   * Returns the members to mark as away in the next topology. Returns undefined if they already are
-   * and all others have adopted the current topology, and `unknown` while it is waiting for a
-   * member.
+   * Returns the members to mark as unreachable in the next topology. Returns undefined if they are
+   * already marked and all other members have adopted the current topology, and `unknown` while the
+   * controller is waiting for a member.
    */
   #findUnreachableMembers(
     states: ReadonlyMap<MemberIndex, TopologyReply>,
@@ -270,14 +271,14 @@ export class Controller {
     const { clock, map } = this.#dependencies;
     const { epoch, members, slotHolders } = map.topology;
     const nowMs = clock.monotonicMs();
-    const away = new Set<MemberIndex>();
+    const unreachable = new Set<MemberIndex>();
     let hasChanged = false;
     for (const [index, member] of members.entries()) {
       if (map.isAlive(index)) this.#downSinceMs.delete(index);
       else if (!this.#downSinceMs.has(index)) this.#downSinceMs.set(index, nowMs);
       const taken = states.get(index)?.taken ?? map.gossip.heartbeat(index).epoch;
       if (!isAwaited(member, taken)) {
-        if (isPresent(member)) away.add(index);
+        if (isPresent(member)) unreachable.add(index);
         continue;
       }
       if (taken === epoch && states.has(index)) {
@@ -286,10 +287,10 @@ export class Controller {
       }
       if (!slotHolders.includes(index)) continue;
       if (nowMs - (this.#downSinceMs.get(index) ?? nowMs) < UNREACHABLE_MS) return 'unknown';
-      away.add(index);
+      unreachable.add(index);
       hasChanged = true;
     }
-    return hasChanged ? away : undefined;
+    return hasChanged ? unreachable : undefined;
   }
 
   /**
@@ -399,8 +400,8 @@ export class Controller {
       if (voters.every(({ member, birth }) => birth !== UNKNOWN_DISK_ID || diskIds.has(member))) {
         return diskIds;
       }
-      if (clock.monotonicMs() + ROUND_MS >= endMs) return undefined;
-      await sleep(clock, ROUND_MS);
+      if (clock.monotonicMs() + ROUND_INTERVAL_MS >= endMs) return undefined;
+      await sleep(clock, ROUND_INTERVAL_MS);
     }
   }
 }

@@ -18,7 +18,7 @@ import { contactOf } from '../cluster-info.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Controller } from './controller.ts';
 
-interface HotNodeMonitorDependencies {
+interface HotNodeDetectorDependencies {
   readonly map: ClusterMap;
   readonly clock: Clock;
   readonly log: Log;
@@ -33,14 +33,14 @@ const CHECKS_PER_PERIOD = 60;
 /** A slot is hot if it gets this share of a node's requests. A fair share is one in thousands. */
 const HOT_SHARE = 0.05;
 
-export class HeatWatch {
-  readonly #dependencies: HotNodeMonitorDependencies;
+export class HotNodeDetector {
+  readonly #dependencies: HotNodeDetectorDependencies;
   #memory: LoadSheddingState = {};
   #timer: Timer | undefined;
   #checks = 0;
   #isClosed = false;
 
-  constructor(dependencies: HotNodeMonitorDependencies) {
+  constructor(dependencies: HotNodeDetectorDependencies) {
     this.#dependencies = dependencies;
   }
 

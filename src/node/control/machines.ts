@@ -30,7 +30,7 @@ export interface Machines {
    * that it does not know.
    */
   reconcile(target: MachineTarget | undefined, isLatest: () => Promise<boolean>): void;
-  /** Why the last attempt failed; undefined if it succeeded. */
+  /** The reason why the provider's last attempt failed; undefined if it succeeded. */
   readonly problem: string | undefined;
   /** Cancels in-flight operations. */
   close(): Promise<void>;

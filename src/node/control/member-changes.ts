@@ -13,9 +13,9 @@ import { UNKNOWN_DISK_ID } from '../../consensus/acceptor.ts';
 import { quorumOf } from '../../consensus/proposer.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import {
-  changed,
   withCancelledMigration,
   withCapacity,
+  withChangedMember,
   withDownMembers,
   withJoinedMember,
   withKnownPlacement,
@@ -45,7 +45,7 @@ import {
 } from './change-preview.ts';
 import { type Controller, decidersOf } from './controller.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
-import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
+import type { MigrationProgress, MovePreview, MoveProgress } from './move-progress.ts';
 import { type StopAdvice, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
 
@@ -58,7 +58,7 @@ export interface TopologyReport {
   /** Names of the members that decide the next topology. */
   readonly voters: readonly string[];
   /** The progress of slot migration; undefined if no slot is migrating. */
-  readonly moves: Moves | undefined;
+  readonly moves: MigrationProgress | undefined;
 }
 
 type MemberDescription = Omit<
@@ -229,7 +229,10 @@ export class MemberChanges {
       const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
       throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
-    return await this.#change((latest) => changed(latest, id, { membership: to }), confirmation);
+    return await this.#change(
+      (latest) => withChangedMember(latest, id, { membership: to }),
+      confirmation,
+    );
   }
 
   /**
@@ -322,7 +325,9 @@ export class MemberChanges {
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
       const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
-      next = changed(next, (this.#map.members[index] as ClusterMember).id, { membership });
+      next = withChangedMember(next, (this.#map.members[index] as ClusterMember).id, {
+        membership,
+      });
     }
     const planned = withNextPlan(withDownMembers(next, down), topology.configured);
     const { keyspaces } = planned.layouts.at(-1) as Layout;

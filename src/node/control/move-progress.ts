@@ -12,7 +12,7 @@ import { ARRIVED, areSameOwners, FILLING, type PlacedTopology } from '../../topo
 import type { ClusterMap } from '../cluster-map.ts';
 
 /** The progress of the current slot migration. */
-export interface Moves {
+export interface MigrationProgress {
   readonly slotsTotal: number;
   readonly slotsLeft: number;
   /** Bytes left to copy, estimated from this node's slots; undefined if it has no slots. */
@@ -78,7 +78,7 @@ export class MoveProgress {
     this.follow();
   }
 
-  /** Call this whenever the topology has changed. */
+  /** Updates the tracked migration plan. Call this whenever the topology has changed. */
   follow(): void {
     const { topology } = this.#map;
     const owners = topology.placement.moving?.owners;
@@ -91,7 +91,7 @@ export class MoveProgress {
   }
 
   /** The migration progress; undefined if no slot is migrating. */
-  get moves(): Moves | undefined {
+  get moves(): MigrationProgress | undefined {
     if (this.#plan === undefined) return undefined;
     const { initialCopies, sinceMs, initialSlots } = this.#plan;
     const moves = movesIn(this.#map.topology);
@@ -129,7 +129,7 @@ export class MoveProgress {
   /** Average size of a slot on this node; undefined if the node has no slots. */
   get slotBytes(): number | undefined {
     const { self, topology } = this.#map;
-    const widest = widestOf(topology.configured);
+    const widest = keyspaceWithMostReplicas(topology.configured);
     const held = topology.heldBy(widest, self).size;
     if (held === 0) return undefined;
     const { liveBytes, memoryBytes, valueLiveBytes } = this.#engine.stats();
@@ -185,10 +185,10 @@ function movesIn(topology: PlacedTopology): Move[] {
 
 /** Returns the preference tables before and after the plan. */
 function tablesOf({ configured, layouts }: PlacedTopology): PreferenceTable[] {
-  const widest = widestOf(configured);
+  const widest = keyspaceWithMostReplicas(configured);
   return layouts.map((layout) => layout.tableOf(widest));
 }
 
-function widestOf(keyspaces: readonly Keyspace[]): Keyspace {
+function keyspaceWithMostReplicas(keyspaces: readonly Keyspace[]): Keyspace {
   return keyspaces.reduce((a, b) => (b.n > a.n ? b : a));
 }

@@ -9,7 +9,7 @@
 import { messageOf } from '../../base/errors.ts';
 import type { Clock, Log, Timer } from '../../host/host.ts';
 import { decideScale, nodesNeeded, type ScaleState } from '../../topology/scaling.ts';
-import { withSurplusMemberLeaving, withWanted } from '../../topology/steps.ts';
+import { withSurplusMemberLeaving, withWantedNodeCount } from '../../topology/steps.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import { withNextPlan } from './change-preview.ts';
@@ -107,7 +107,7 @@ export class Scaler {
     this.#why = decision.why;
     if (decision.wanted !== topology.wanted) {
       const change = { from: topology.wanted, to: decision.wanted };
-      const outcome = await controller.change((latest) => withWanted(latest, change));
+      const outcome = await controller.change((latest) => withWantedNodeCount(latest, change));
       if (outcome.kind !== 'decided' || outcome.topology.wanted !== decision.wanted) return;
       const { why } = decision;
       if (decision.wanted !== wanted) log.info('nodes wanted', { nodes: decision.wanted, why });

@@ -44,7 +44,7 @@ function reasonToStay(
     const besides = unable.length === 0 ? '' : `; down or full: ${namesOf(map, unable)}`;
     return `without it some keys have too few replicas for reads or writes${besides}`;
   }
-  if (isDecisive(map, leaver, alive)) {
+  if (isNeededForMajority(map, leaver, alive)) {
     return 'without it too few voters are left to decide membership changes';
   }
   const staying = new Set([...alive].filter((member) => !reserved.has(member)));
@@ -85,7 +85,7 @@ function keepsMajority({ topology: { voters } }: ClusterMap, alive: ReadonlySet<
 }
 
 /** Whether the live voters form a majority only with `leaver`. */
-function isDecisive(
+function isNeededForMajority(
   { topology: { voters } }: ClusterMap,
   leaver: MemberIndex,
   alive: ReadonlySet<MemberIndex>,

@@ -22,7 +22,7 @@ import type { StopAdvice } from './stop-advice.ts';
  * down.
  */
 export const RESERVATION_MS = 60_000;
-const REPLY_MS = 1_000;
+const REPLY_TIMEOUT_MS = 1_000;
 const ATTEMPTS_MAX = 5;
 /** Maximum pause between two attempts: much longer than an attempt takes. */
 const PAUSE_MS_MAX = 200;
@@ -105,13 +105,13 @@ export class StopReservations {
     const replies = members.map(async (member) => {
       if (member === map.self) return this.respond(request).nodes;
       if (peers.supports(member, 'stop-reservations') === undefined) return undefined;
-      const reply = await callPeer(peers, member, request, REPLY_MS);
+      const reply = await callPeer(peers, member, request, REPLY_TIMEOUT_MS);
       return reply.kind === 'reserved' ? reply.nodes : undefined;
     });
     return Promise.all(replies);
   }
 
-  /** Removes expired reservations and returns the node numbers of the remaining ones. */
+  /** Removes expired reservations and returns the node numbers of the remaining reservations. */
   #listReserved(): number[] {
     const { clock, map } = this.#dependencies;
     const nowMs = clock.monotonicMs();

@@ -35,14 +35,14 @@ import type { ClusterMap } from '../cluster-map.ts';
 const FETCH_DELAY_MS = 50;
 const FETCH_DELAY_STEPS_MAX = 8;
 /** Interval between checks while a topology is not settled. */
-const CHECK_MS = 50;
+const CHECK_INTERVAL_MS = 50;
 /**
  * Interval between checks while a caller waits for the topology to be recorded, which takes a few
  * syncs.
  */
-const RECORD_MS = 5;
+const RECORD_POLL_MS = 5;
 /** Interval between attempts to drop slots that still have hints. */
-const DROP_MS = 5_000;
+const DROP_RETRY_MS = 5_000;
 /** Assumed throughput of the slowest write, in bytes per millisecond; as in admission.ts. */
 const BYTES_PER_MS = 2 * 1024;
 
@@ -61,11 +61,11 @@ export interface FollowerDependencies {
 export class TopologyFollower {
   readonly #dependencies: FollowerDependencies;
   #encoded: Buffer;
-  #taken: number;
+  #adoptedEpoch: number;
   /** The epoch of the topology that is in the data directory. */
-  #recorded: number;
+  #recordedEpoch: number;
   /** Whether this node may still have replicas of slots that it has given up. */
-  #hasGivenUp = true;
+  #mayHaveReleasedSlots = true;
   #timer: Timer | undefined;
   #isClosed = false;
   /** Members from which a later topology has been requested and that have not responded yet. */
@@ -75,8 +75,8 @@ export class TopologyFollower {
     this.#dependencies = dependencies;
     const { topology } = dependencies.map;
     this.#encoded = encodeTopology(topology);
-    this.#taken = topology.epoch;
-    this.#recorded = topology.epoch;
+    this.#adoptedEpoch = topology.epoch;
+    this.#recordedEpoch = topology.epoch;
   }
 
   get encoded(): Buffer {
@@ -94,16 +94,16 @@ export class TopologyFollower {
   async hasStored(epoch: number): Promise<boolean> {
     const { context, host } = this.#dependencies;
     const endMs = host.clock.monotonicMs() + context.requestMs;
-    while (this.#recorded < epoch) {
+    while (this.#recordedEpoch < epoch) {
       if (this.#isClosed || host.clock.monotonicMs() >= endMs) return false;
-      await sleep(host.clock, RECORD_MS);
+      await sleep(host.clock, RECORD_POLL_MS);
     }
     return true;
   }
 
-  /** The latest epoch such that no in-flight request of this node began under an earlier one. */
+  /** The latest epoch such that no in-flight request of this node began under an earlier epoch. */
   get taken(): number {
-    return this.#taken;
+    return this.#adoptedEpoch;
   }
 
   start(): void {
@@ -129,10 +129,10 @@ export class TopologyFollower {
     return {
       kind: 'topology',
       epoch: map.epoch,
-      taken: this.#taken,
+      taken: this.#adoptedEpoch,
       topology: map.epoch > epoch ? this.#encoded : undefined,
       handedOver: this.#dependencies.handedOver(),
-      keepsForOthers: !map.isSettled || this.#hasGivenUp || !context.hints.isEmpty,
+      keepsForOthers: !map.isSettled || this.#mayHaveReleasedSlots || !context.hints.isEmpty,
       incarnation: context.engine.identity.incarnation,
     };
   }
@@ -187,7 +187,7 @@ export class TopologyFollower {
     this.#coverGained(before, placed);
     onSwap.after(before);
     this.#encoded = Buffer.from(encoded);
-    this.#hasGivenUp = true;
+    this.#mayHaveReleasedSlots = true;
     host.log.info('topology', { epoch: agreed.epoch, ...describeChanges(agreed, before) });
     this.#record(agreed.epoch);
   }
@@ -214,7 +214,7 @@ export class TopologyFollower {
       await context.rebuild.record();
       if (map.epoch === epoch) {
         await engine.followTopology(this.#encoded);
-        this.#recorded = epoch;
+        this.#recordedEpoch = epoch;
       }
     } catch (error) {
       host.log.warn('topology not recorded', { epoch, why: messageOf(error) });
@@ -222,39 +222,39 @@ export class TopologyFollower {
       return;
     }
     while (admission.hasEarlier && clock.monotonicMs() < endMs && map.epoch === epoch) {
-      await sleep(clock, CHECK_MS);
+      await sleep(clock, CHECK_INTERVAL_MS);
     }
     if (map.epoch !== epoch || this.#isClosed) return;
-    this.#taken = epoch;
+    this.#adoptedEpoch = epoch;
     map.gossip.setEpoch(epoch);
     this.#check();
   }
 
   /**
-   * Checks whether all nodes have taken the topology, and drops the slots that this node has given
-   * up.
+   * Checks whether all nodes have adopted the topology, and drops the slots that this node has
+   * given up.
    */
   #check(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (this.#isClosed) return;
     const { map } = this.#dependencies;
-    if (!map.isSettled && this.#isTakenByAll()) {
+    if (!map.isSettled && this.#isAdoptedByAll()) {
       map.isSettled = true;
       map.gossip.isAwaited = false;
       this.#dependencies.onSettled();
     }
-    if (map.isSettled && this.#hasGivenUp) this.#drop();
-    else if (!map.isSettled) this.#scheduleCheck(CHECK_MS);
+    if (map.isSettled && this.#mayHaveReleasedSlots) this.#drop();
+    else if (!map.isSettled) this.#scheduleCheck(CHECK_INTERVAL_MS);
   }
 
   #scheduleCheck(ms: number): void {
     this.#timer = this.#dependencies.host.clock.after(ms, () => this.#check());
   }
 
-  #isTakenByAll(): boolean {
+  #isAdoptedByAll(): boolean {
     const { map } = this.#dependencies;
-    if (this.#taken !== map.epoch) return false;
+    if (this.#adoptedEpoch !== map.epoch) return false;
     return map.topology.slotHolders.every((index) => {
       const taken = map.gossip.heartbeat(index).epoch;
       return taken >= map.epoch || !isAwaited(map.members[index] as ClusterMember, taken);
@@ -266,12 +266,12 @@ export class TopologyFollower {
     const { epoch } = this.#dependencies.map;
     try {
       const isDone = await dropReleased(context, rounds);
-      if (epoch === this.#dependencies.map.epoch) this.#hasGivenUp = !isDone;
+      if (epoch === this.#dependencies.map.epoch) this.#mayHaveReleasedSlots = !isDone;
     } catch (error) {
       // A disk that fails here also fails writes, which report the problem.
       host.log.warn('given-up slots not dropped', { why: messageOf(error) });
     }
-    if (this.#hasGivenUp && !this.#isClosed) this.#scheduleCheck(DROP_MS);
+    if (this.#mayHaveReleasedSlots && !this.#isClosed) this.#scheduleCheck(DROP_RETRY_MS);
   }
 }
 

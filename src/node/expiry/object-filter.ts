@@ -19,7 +19,8 @@ const plain = new PlainObject();
 
 export const OBJECT_FILTER: ExpiryFilter = {
   expiryOf(keyspace: KeyspaceNumber, value: Buffer): number {
-    // This keyspace and the one after it hold the node's own records, which are not objects.
+    // The hints keyspace and the keyspace after it hold the node's own records, which are not
+    // objects.
     if (keyspace >= HINTS_KEYSPACE) return NEVER;
     // Every entry of every flush and compaction passes here, so typical entries are not fully
     // decoded.

@@ -61,7 +61,7 @@ export class ClusterIdentity {
     const identity = new ClusterIdentity(host, map, isEmpty);
     let stored = (await readIntactRecord(host))?.uuid;
     if (isEmpty && stored !== undefined) {
-      // The file has outlived the data that it described.
+      // The cluster record is reset because it has outlived the data that it described.
       await writeClusterRecord(host.disk, { uuid: undefined });
       stored = undefined;
     }
@@ -156,8 +156,8 @@ export async function readIntactRecord({
 function generateUuid(wallMs: number, randomBytes: Uint8Array): Buffer {
   const bytes = Buffer.from(randomBytes);
   bytes.writeUIntBE(Math.max(0, wallMs), 0, TIME_BYTES);
-  bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6); // version
-  bytes.writeUInt8(0x80 | (bytes.readUInt8(8) & 0x3f), 8); // variant
+  bytes.writeUInt8(0x70 | (bytes.readUInt8(6) & 0x0f), 6); // Set the UUID version to 7.
+  bytes.writeUInt8(0x80 | (bytes.readUInt8(8) & 0x3f), 8); // Set the UUID variant bits (RFC 9562).
   return bytes;
 }
 

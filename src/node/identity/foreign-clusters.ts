@@ -19,9 +19,9 @@ import type { Rejoin } from './rejoin.ts';
 /** Minimum time between two requests for the topology of one caller. */
 const REQUEST_PERIOD_MS = 500;
 /** A caller whose topology has not arrived within this time is reported as foreign. */
-const REPLY_MS = 3_000;
+const REPLY_TIMEOUT_MS = 3_000;
 /** A caller is forgotten after this much silence. A running node gossips several times a second. */
-const FORGET_MS = 30_000;
+const FORGET_AFTER_MS = 30_000;
 /** Maximum number of callers that are tracked at once. */
 const CALLERS_MAX = 64;
 
@@ -131,7 +131,8 @@ export class ForeignClusters {
     const predecessor = stamps.find(({ member }) => member === map.selfNumber);
     if (predecessor !== undefined) caller.hasSeenPredecessor = predecessor.generation > 0;
     const isCandidate = mayBeReplacement(this.#compareWith(caller, header));
-    if (!isCandidate || nowMs - caller.firstContactMs > REPLY_MS) this.#report(caller, from);
+    if (!isCandidate || nowMs - caller.firstContactMs > REPLY_TIMEOUT_MS)
+      this.#report(caller, from);
     if (!isCandidate || nowMs - caller.requestedMs < REQUEST_PERIOD_MS) return;
     caller.requestedMs = nowMs;
     requestTopology(from);
@@ -195,7 +196,7 @@ export class ForeignClusters {
   }
 
   #forgetSilent(): void {
-    const sinceMs = this.#dependencies.clock.monotonicMs() - FORGET_MS;
+    const sinceMs = this.#dependencies.clock.monotonicMs() - FORGET_AFTER_MS;
     for (const [address, { lastContactMs }] of this.#callers) {
       if (lastContactMs < sinceMs) this.#callers.delete(address);
     }

@@ -22,7 +22,10 @@ export interface MembershipClaim {
   readonly hasData: boolean;
   /** Whether this node's cluster was founded since this process started. */
   readonly isFirstRun: boolean;
-  /** Whether the caller has seen that member alive since the caller's own start. */
+  /**
+   * Whether the caller has seen the member with this node's id and address alive since the caller's
+   * own start.
+   */
   readonly hasSeenPredecessor: boolean;
 }
 

@@ -28,7 +28,10 @@ export interface Rejoin {
  */
 export type MoveFiles = (names: readonly string[], folder: string) => Promise<void>;
 
-/** Runs step 1. The node must be closed. Rejects with DIRECTORY_LOCKED, DISK_FULL or IO_ERROR. */
+/**
+ * Runs step 1 of a rejoin, which records it in the file `cluster`. The node must be closed. Rejects
+ * with DIRECTORY_LOCKED, DISK_FULL or IO_ERROR.
+ */
 export async function beginRejoin(
   { disk }: Pick<Host, 'disk'>,
   { uuid, topology }: Rejoin,
@@ -42,7 +45,10 @@ export async function beginRejoin(
   }
 }
 
-/** Runs steps 2 to 4 if step 1 was taken. Call it before each start. Rejects like beginRejoin(). */
+/**
+ * Runs steps 2 to 4 of a rejoin if step 1 has been recorded. Call it before each start. Rejects
+ * like beginRejoin().
+ */
 export async function finishRejoin(
   host: Pick<Host, 'disk' | 'log'>,
   nodeId: NodeId,

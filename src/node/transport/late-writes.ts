@@ -16,7 +16,7 @@ const CLOCK_STEP_MS = 100_000;
 export interface LateWritesDependencies {
   readonly map: Pick<ClusterMap, 'topology'>;
   readonly clock: Clock;
-  /** The time after which the sender of a write has given up. */
+  /** The request timeout in milliseconds, after which the sender of a write has given up. */
   readonly requestMs: number;
 }
 
@@ -79,7 +79,8 @@ const WINDOW_MS = 10_000;
 interface Lags {
   windowStartMs: number;
   /**
-   * Smallest difference between our clock and the sender's, in this window and the previous one.
+   * Smallest difference between this node's clock and the sender's clock, in the current and the
+   * previous measurement window.
    */
   minLag: number;
   previousMinLag: number;

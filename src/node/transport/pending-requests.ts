@@ -44,7 +44,7 @@ export class PendingRequests {
   #size = 0;
   #lastId: number;
 
-  /** Ids have 32 bits and continue after `lastId`. */
+  /** Request ids have 32 bits and continue after `lastId`. */
   constructor(lastId: number) {
     this.#lastId = lastId;
   }

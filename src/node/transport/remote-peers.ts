@@ -2,8 +2,8 @@
 //
 // All messages for one node in one event-loop tick are sent in one frame (`Outbox`). A reply is
 // matched to its request by an id. A request without a reply is reported as lost: immediately if
-// the connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_MS checks
-// the budgets, which is cheaper than a timer for each request.
+// the connection breaks, otherwise when its time budget is spent. One sweep every SWEEP_INTERVAL_MS
+// checks the budgets, which is cheaper than a timer for each request.
 //
 // A request for several nodes of another data center crosses the slow link once: one of them, the
 // delegate, relays it to the others there (docs/internals/replication.md).
@@ -60,7 +60,7 @@ import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-re
 import { SilentPeers } from './silent-peers.ts';
 import { UnknownMembers } from './unknown-members.ts';
 
-const SWEEP_MS = 20;
+const SWEEP_INTERVAL_MS = 20;
 
 /**
  * How long to wait for the replies to a relayed request before contacting the members directly:
@@ -142,7 +142,7 @@ export class RemotePeers implements Peers, Receiver {
   readonly #silentPeers = new SilentPeers();
   readonly #unknownMembers: UnknownMembers;
   readonly #sender: SenderIdentity;
-  /** Undefined until open() is called. No frame arrives before that. */
+  /** The message handlers; undefined until open() is called. No frame arrives before that call. */
   #handlers: MessageHandlers | undefined;
   #endpoint: Endpoint | undefined;
   #isSweeping = false;
@@ -186,7 +186,7 @@ export class RemotePeers implements Peers, Receiver {
   async close(): Promise<void> {
     const endpoint = this.#endpoint;
     this.#endpoint = undefined;
-    for (const { id, members } of this.#pendingRequests.list()) this.#loseAll(id, members);
+    for (const { id, members } of this.#pendingRequests.list()) this.#reportAllLost(id, members);
     await endpoint?.close();
   }
 
@@ -499,7 +499,7 @@ export class RemotePeers implements Peers, Receiver {
    * again. From a node with a later topology it is accepted, because this node is about to hold the
    * slot.
    *
-   * Requests from a member that was away while slots moved are rejected until it has the new
+   * Requests from a member that was unreachable while slots moved are rejected until it has the new
    * topology.
    *
    * This node does not coordinate for a member that is more than one epoch ahead, and does not
@@ -520,7 +520,7 @@ export class RemotePeers implements Peers, Receiver {
       return refusal(slotNotHeldError());
     if (request.kind === 'compare-digests' && epoch !== map.epoch) return OTHER_TOPOLOGY;
     if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;
-    if (COORDINATED.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
+    if (COORDINATED_REQUESTS.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
     const isFarBehind = epoch < map.epoch - 1;
     if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
     const isRead = request.kind === 'read-version' || request.kind === 'read-object';
@@ -584,14 +584,14 @@ export class RemotePeers implements Peers, Receiver {
     call.onResponse(member, response);
   }
 
-  #loseAll(id: number, members: readonly MemberIndex[]): void {
+  #reportAllLost(id: number, members: readonly MemberIndex[]): void {
     for (const member of members) this.#settle(id, member, { kind: 'lost', wasSent: true });
   }
 
   #sweepSoon(): void {
     if (this.#isSweeping) return;
     this.#isSweeping = true;
-    this.#dependencies.clock.after(SWEEP_MS, () => {
+    this.#dependencies.clock.after(SWEEP_INTERVAL_MS, () => {
       this.#isSweeping = false;
       this.#sweep();
       if (this.#pendingRequests.size > 0) this.#sweepSoon();
@@ -608,7 +608,7 @@ export class RemotePeers implements Peers, Receiver {
       if (open.relay !== undefined && open.relay.untilMs <= nowMs) this.#resendDirectly(open);
       if (open.deadlineMs > nowMs) continue;
       this.#reportTimeouts(open, nowMs);
-      this.#loseAll(open.id, open.members);
+      this.#reportAllLost(open.id, open.members);
     }
   }
 
@@ -633,7 +633,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   'exchange-usage',
 ]);
 
-const COORDINATED: ReadonlySet<Request['kind']> = new Set([
+const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
   ...(['coordinate-get', 'coordinate-write', 'coordinate-together', 'lead-many'] as const),
   'coordinate-many',
 ]);
@@ -682,9 +682,9 @@ const REMEMBERED_MIN = 32_768;
  */
 export class RequestDeduplicator {
   /**
-   * Two generations of entries, each the sender and id in one number. When the later set is full,
-   * it replaces the earlier one, because repeatedly removing the first element of a Set gets ever
-   * slower.
+   * Two generations of request ids; each entry encodes the sender and the id in one number. When
+   * the later set is full, it replaces the earlier set, because repeatedly removing the first
+   * element of a Set gets ever slower.
    */
   #later = new Set<number>();
   #earlier = new Set<number>();
@@ -705,7 +705,7 @@ export class RequestDeduplicator {
 /** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
 const FULL_BYTES = 64 * 1024;
 /** The buffer of a frame larger than this is not reused for the next frame. */
-const KEPT_BYTES = 1024 * 1024;
+const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
 
 /** The longest message that add() accepts: a frame that is not full has room for one more. */
 export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
@@ -740,7 +740,7 @@ export class Outbox {
   take(time: HybridTime): Buffer {
     setTime(this.#frame, time);
     const frame = this.#frame.view();
-    if (frame.length > KEPT_BYTES) this.#frame = new ByteWriter(1024);
+    if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
     else this.#frame.clear();
     return frame;
   }

@@ -29,8 +29,8 @@ export interface UnknownMembersDependencies {
 export class UnknownMembers {
   readonly #dependencies: UnknownMembersDependencies;
   /**
-   * The epoch in which an unknown member made contact, and when the topology may be requested from
-   * one.
+   * The epoch in which an unknown member made contact, and the time from which the topology may be
+   * requested from such a member.
    */
   #contact = { epoch: 0, dueMs: 0, hasRequested: false };
 

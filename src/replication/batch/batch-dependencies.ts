@@ -6,7 +6,7 @@ import type { Coordinator } from '../coordinator/coordinator.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { BatchScheduler } from './batch-scheduler.ts';
-import type { OpenPuts } from './pending-puts.ts';
+import type { PendingPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 import type { ReplicaSets } from './replica-sets.ts';
 
@@ -21,7 +21,7 @@ export interface BatchDependencies {
   readonly meters: Meters;
   readonly counters: FastPathCounters;
   readonly copies: FastPathCopies;
-  readonly openPuts: OpenPuts;
+  readonly openPuts: PendingPuts;
   readonly sets: ReplicaSets;
   readonly scheduler: BatchScheduler;
 }

@@ -23,7 +23,7 @@ export class BatchResponder {
   readonly #copies: FastPathCopies;
   readonly #store: (request: StoreRequest) => MaybePromise<Reply>;
 
-  /** `store` handles a request to store a single copy. */
+  /** The `store` callback handles a request to store a single copy. */
   constructor(context: ReplicationContext, store: (request: StoreRequest) => MaybePromise<Reply>) {
     this.#context = context;
     this.#copies = new FastPathCopies(context, context.replica);

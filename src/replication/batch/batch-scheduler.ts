@@ -7,7 +7,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { Clock, Timer } from '../../host/host.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { GetBatch } from './get-batch.ts';
-import type { KeepBatch } from './leader-write-batch.ts';
+import type { LeaderWriteBatch } from './leader-write-batch.ts';
 import { MergedRequests } from './merged-requests.ts';
 import type { PutBatch, PutListener } from './put-batch.ts';
 
@@ -15,9 +15,10 @@ import type { PutBatch, PutListener } from './put-batch.ts';
 export interface BatchQueue {
   gets: GetBatch | undefined;
   /**
-   * The pending write batch: always a KeepBatch in a linearizable keyspace, otherwise a PutBatch.
+   * The pending write batch: always a LeaderWriteBatch in a linearizable keyspace, otherwise a
+   * PutBatch.
    */
-  puts: PutBatch | KeepBatch | undefined;
+  puts: PutBatch | LeaderWriteBatch | undefined;
   readonly window: SendWindow;
 }
 
@@ -63,7 +64,7 @@ const IN_FLIGHT_MAX = 8;
  * while this node processes the next reads. Sending puts early would gain nothing and cost more
  * syncs.
  */
-const EARLY_GETS = 128;
+const EARLY_SEND_GET_COUNT = 128;
 /**
  * Maximum time that a batch is held back, in milliseconds, in case a member has stopped responding.
  */
@@ -80,7 +81,7 @@ export class BatchScheduler {
   /** Windows with batches that may be sent at the end of this tick. */
   #due: SendWindow[] = [];
   /** Batches that accept no more requests, in send order. */
-  #full: (GetBatch | PutBatch | KeepBatch)[] = [];
+  #full: (GetBatch | PutBatch | LeaderWriteBatch)[] = [];
   #isTickEndAwaited = false;
 
   /** `onTickEnd` runs before the batches of a tick are sent. */
@@ -119,13 +120,15 @@ export class BatchScheduler {
     };
   }
 
-  /** Sends the batches of the set at the end of the tick, or when there is room. */
+  /**
+   * Sends the batches of the replica set at the end of the tick, or when the send window has room.
+   */
   sendLater(set: BatchQueue): void {
     set.window.queues.add(set);
     this.#markDue(set.window);
   }
 
-  /** Sends a forwarded batch at the end of the tick, or when there is room. */
+  /** Sends a forwarded batch at the end of the tick, or when the send window has room. */
   forwardLater(window: SendWindow, batch: ForwardedRequests, isReadOnly: boolean): void {
     (isReadOnly ? window.forwardedGets : window.forwardedPuts).push(batch);
     this.#markDue(window);
@@ -137,7 +140,8 @@ export class BatchScheduler {
    */
   maybeSendEarly(set: BatchQueue): boolean {
     const { gets, puts } = set;
-    if (gets === undefined || gets.count < EARLY_GETS || this.#full.length > 0) return false;
+    if (gets === undefined || gets.count < EARLY_SEND_GET_COUNT || this.#full.length > 0)
+      return false;
     if (puts !== undefined && gets.lastSequence >= puts.firstSequence) return false;
     set.gets = undefined;
     set.window.getsInFlight += gets.count;
@@ -262,7 +266,7 @@ function notePutsSent(window: SendWindow, count: number): void {
  * A batch can be empty because it is created for the first put of a tick, which may turn out not to
  * be batchable.
  */
-function sendUnlessEmpty(batch: GetBatch | PutBatch | KeepBatch, via: MergedRequests): void {
+function sendUnlessEmpty(batch: GetBatch | PutBatch | LeaderWriteBatch, via: MergedRequests): void {
   if (batch.count > 0) batch.send(via);
   else batch.items.release();
 }

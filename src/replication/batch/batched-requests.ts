@@ -25,7 +25,7 @@ interface PendingRequest {
   readonly promise: PromiseWithResolvers<GetOutcome | WriteOutcome>;
 }
 
-/** Longer keys and values are sent unbatched, because they would fill a batch. */
+/** Keys and values longer than this limit are sent unbatched, because they would fill a batch. */
 const PART_BYTES_MAX = 16 * 1024;
 
 /** Reusable spans for the arguments of the current request. No callee retains them. */
@@ -37,7 +37,7 @@ export class BatchedRequests implements PreparedReplies {
   readonly isForwarded = false;
   /** Remaining byte budget for the values that are read. */
   valueBytesMax: number;
-  readonly #plain: FastPathRequests;
+  readonly #fastPath: FastPathRequests;
   readonly #keyspace: KeyspaceNumber;
   readonly #waiting = new Map<number, PendingRequest>();
   #count = 0;
@@ -50,7 +50,7 @@ export class BatchedRequests implements PreparedReplies {
     valueBytesMax = Number.POSITIVE_INFINITY,
   ) {
     this.valueBytesMax = valueBytesMax;
-    this.#plain = plain;
+    this.#fastPath = plain;
     this.#keyspace = keyspace;
   }
 
@@ -61,7 +61,7 @@ export class BatchedRequests implements PreparedReplies {
   get(key: Buffer): MaybePromise<GetOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
-    if (!this.#plain.get(this.#keyspace, keySpan, this)) return undefined;
+    if (!this.#fastPath.get(this.#keyspace, keySpan, this)) return undefined;
     return this.#last as MaybePromise<GetOutcome>;
   }
 
@@ -74,7 +74,7 @@ export class BatchedRequests implements PreparedReplies {
     keySpan.pointAt(key);
     valueSpan.pointAt(value);
     valueSpan.expiresAt = expiresAt;
-    if (!this.#plain.put(this.#keyspace, keySpan, valueSpan, this)) return undefined;
+    if (!this.#fastPath.put(this.#keyspace, keySpan, valueSpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;
   }
 
@@ -82,7 +82,7 @@ export class BatchedRequests implements PreparedReplies {
   delete(key: Buffer): Promise<WriteOutcome> | undefined {
     if (key.length > PART_BYTES_MAX) return undefined;
     keySpan.pointAt(key);
-    if (!this.#plain.delete(this.#keyspace, keySpan, this)) return undefined;
+    if (!this.#fastPath.delete(this.#keyspace, keySpan, this)) return undefined;
     return this.#last as Promise<WriteOutcome>;
   }
 
@@ -117,7 +117,7 @@ export class BatchedRequests implements PreparedReplies {
     unbatched: () => MaybePromise<Outcome>,
   ): MaybePromise<Outcome> {
     keySpan.pointAt(key);
-    const loading = this.#plain.load(this.#keyspace, keySpan);
+    const loading = this.#fastPath.load(this.#keyspace, keySpan);
     return loading === undefined ? unbatched() : loading.then(() => attempt() ?? unbatched());
   }
 
@@ -140,12 +140,12 @@ export class BatchedRequests implements PreparedReplies {
   }
 
   confirm(reply: number): void {
-    const { expected, promise } = this.#take(reply);
+    const { expected, promise } = this.#removePending(reply);
     promise.resolve(expected);
   }
 
   correct(reply: number, outcome: GetOutcome | WriteOutcome | Failure): void {
-    const { promise } = this.#take(reply);
+    const { promise } = this.#removePending(reply);
     if (outcome.kind === 'failed') promise.reject(outcome.error);
     else promise.resolve(outcome);
   }
@@ -160,7 +160,7 @@ export class BatchedRequests implements PreparedReplies {
     return this.#count;
   }
 
-  #take(reply: number): PendingRequest {
+  #removePending(reply: number): PendingRequest {
     const waiting = this.#waiting.get(reply) as PendingRequest;
     this.#waiting.delete(reply);
     return waiting;

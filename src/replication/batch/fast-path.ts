@@ -28,7 +28,7 @@ import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
 import { LinearizableRequests } from './linearizable-requests.ts';
-import { OpenPuts } from './pending-puts.ts';
+import { PendingPuts } from './pending-puts.ts';
 import { PlainDeletes } from './plain-deletes.ts';
 import { PlainForwarder } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
@@ -92,7 +92,7 @@ export class FastPath implements FastPathRequests {
       this.#linearizable.endTick();
     });
     const sets = new ReplicaSets(context, coordinator, scheduler);
-    const openPuts = new OpenPuts();
+    const openPuts = new PendingPuts();
     const dependencies = {
       context,
       coordinator,

@@ -122,8 +122,8 @@ function execute(
     return local.put(key, readPutItem(value, putValue), results);
   } catch (error) {
     if (results.count !== previousCount) throw error;
-    // The disk may be full, for example. The sender retries the request unbatched and then receives
-    // the error.
+    // The write may fail, for example because the disk is full. The sender retries the request
+    // unbatched and then receives the error.
     return false;
   }
 }

@@ -11,9 +11,12 @@ import type { BatchDependencies } from './batch-dependencies.ts';
 import type { Readers } from './direct-reads.ts';
 import type { Rules } from './replica-sets.ts';
 
-/** Penalties, in multiples of the number of members. A lower rank is better. */
-const REMOTE = 1;
-const IMPAIRED = 2;
+/**
+ * Ranking penalties, in multiples of the number of members. A member with a lower rank is
+ * preferred.
+ */
+const REMOTE_PENALTY = 1;
+const IMPAIRED_PENALTY = 2;
 const UNUSABLE = Number.POSITIVE_INFINITY;
 
 /** A member's ranks and status, cached for one tick. */
@@ -158,11 +161,11 @@ export class ForwardRoutes {
       return { tick, readRank: UNUSABLE, writeRank: UNUSABLE, isRemote, isLate: false };
     const isLate = this.#hedger.isLate(member, nowMs);
     const rank =
-      ((member - self + memberCount) % memberCount) + (isRemote ? REMOTE * memberCount : 0);
+      ((member - self + memberCount) % memberCount) + (isRemote ? REMOTE_PENALTY * memberCount : 0);
     const isRebuilding = view.isRebuilding(member);
     const isUnfit = isRebuilding || view.isSlow(member) || view.isDiskFull(member);
-    const readRank = rank + (isLate || isRebuilding ? IMPAIRED * memberCount : 0);
-    const writeRank = rank + (isUnfit ? IMPAIRED * memberCount : 0);
+    const readRank = rank + (isLate || isRebuilding ? IMPAIRED_PENALTY * memberCount : 0);
+    const writeRank = rank + (isUnfit ? IMPAIRED_PENALTY * memberCount : 0);
     return { tick, readRank, writeRank, isRemote, isLate };
   }
 }

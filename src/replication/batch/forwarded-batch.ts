@@ -33,7 +33,7 @@ type Outcome = GetOutcome | WriteOutcome | Failure;
 /** A client request in a forwarded batch. A read may be in several batches. */
 export interface ForwardedRequest {
   readonly replies: PreparedReplies;
-  /** The request's number in `answers`. */
+  /** The index of the request's reply among the client's pending replies. */
   readonly reply: number;
   readonly isWrite: boolean;
   /** Length of the value of a put. */
@@ -130,7 +130,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     this.isFinished = true;
     // The member has restarted, or the batch arrived too late.
     if (reply.kind === 'clock') coordinator.leaderClocks.forget(member);
-    if (this.options.isReadOnly) this.#measure(reply);
+    if (this.options.isReadOnly) this.#recordResponseTime(reply);
     const outcomes = this.#decodeOutcomes(reply);
     const unfinished = outcomes === undefined ? this.requests.length : this.#endAll(outcomes);
     if (unfinished === 0) this.#finish();
@@ -155,7 +155,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     return { kind: 'coordinate-many', keyspace, sentMs, items: this.items.view() };
   }
 
-  #measure(reply: PeerResponse): void {
+  #recordResponseTime(reply: PeerResponse): void {
     const { context, coordinator } = this.#dependencies;
     const { times } = coordinator.forwardHedger;
     const { member } = this.options;
@@ -231,7 +231,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
    * batches keeps waiting.
    */
   #retryReads(mode: 'hedge' | 'elsewhere' | 'alone'): void {
-    const reader = this.#read();
+    const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       const { state } = request;
@@ -246,7 +246,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
     const deletes: Promise<void>[] = [];
-    const reader = this.#read();
+    const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (request.state === 'ended') continue;
@@ -297,7 +297,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
     return noProgress(this.options.rules.w ?? []);
   }
 
-  #read(): ItemReader {
+  #createItemReader(): ItemReader {
     return new ItemReader(this.options.rules.keyspace.number, this.items.view());
   }
 

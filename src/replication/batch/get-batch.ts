@@ -16,7 +16,7 @@ import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type OpenPuts } from './pending-puts.ts';
+import { nameOf, type PendingPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 export interface GetBatchDependencies {
@@ -24,7 +24,7 @@ export interface GetBatchDependencies {
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<GetOutcome['kind']>;
   readonly counters: FastPathCounters;
-  readonly openPuts: OpenPuts;
+  readonly openPuts: PendingPuts;
 }
 
 export interface GetBatchOptions {
@@ -123,12 +123,12 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     return this.#isFinished;
   }
 
-  /** Number of requests. */
+  /** Number of reads in the batch. */
   get count(): number {
     return this.#numbers.length;
   }
 
-  /** Sequence of the latest copy that was read. */
+  /** Sequence number of the latest copy that was read. */
   get lastSequence(): number {
     return this.#sequence;
   }
@@ -163,8 +163,8 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     const { keyspace, needed, call: kind } = this.#options;
     const { replica } = this.#dependencies.context;
     this.request = { kind, keyspace: keyspace.number, items: this.items.view() };
-    const kept = replica.whenKept(keyspace, { sequence: this.#sequence });
-    if (kept !== undefined) this.#awaitLocalDurability(kept);
+    const durable = replica.whenKept(keyspace, { sequence: this.#sequence });
+    if (durable !== undefined) this.#awaitLocalDurability(durable);
     for (let i = 0; i < needed; i++) this.#sendToNext(via);
     this.#conclude();
   }
@@ -207,12 +207,12 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     if (!this.#isFinished) this.#unbatchAll();
   }
 
-  #awaitLocalDurability(kept: Promise<void>): void {
+  #awaitLocalDurability(durable: Promise<void>): void {
     const { coordinator } = this.#dependencies;
     this.#isLocalDurable = false;
     coordinator.ownDisk.add(this);
     const end = () => coordinator.ownDisk.delete(this);
-    kept.then(
+    durable.then(
       () => {
         end();
         this.#isLocalDurable = true;
@@ -261,13 +261,13 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
       if (replies.isForwarded) forwarded += 1;
       replies.confirm(this.#numbers[index] as number);
     }
-    const own = count - (unbatched?.size ?? 0) - forwarded;
+    const confirmedCount = count - (unbatched?.size ?? 0) - forwarded;
     // Usually few items differ, so counting exactly how many of them were missing keys is not
     // worthwhile.
-    const missing = Math.min(this.#missing, own);
+    const missing = Math.min(this.#missing, confirmedCount);
     this.items.release();
     this.#dependencies.meter.end('missing', missing, 0, this.#startMs);
-    this.#dependencies.meter.end('found', own - missing, 0, this.#startMs);
+    this.#dependencies.meter.end('found', confirmedCount - missing, 0, this.#startMs);
     this.#dependencies.meter.end('forwarded', forwarded, 0, this.#startMs);
   }
 

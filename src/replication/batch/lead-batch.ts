@@ -29,7 +29,7 @@ import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 /** A read that has no response is sent again after this many milliseconds. */
-const READ_MS = 1_000;
+const READ_RETRY_MS = 1_000;
 const EXPIRY_BYTES = 8;
 /** The leader omits values that would make its response longer than this limit. */
 const RESPONSE_BYTES_MAX = 1024 * 1024;
@@ -67,7 +67,7 @@ interface Forwarded {
 
 export class LeadBatch implements PeerCall {
   readonly items = BatchItems.take();
-  readonly slowAfterMs = READ_MS;
+  readonly slowAfterMs = READ_RETRY_MS;
   /**
    * The batch waits for its full timeout, because an indeterminate write that a client's later read
    * does not find must never take effect.
@@ -218,12 +218,12 @@ export async function leadMany(
   const batched = new BatchedRequests(led, keyspace, RESPONSE_BYTES_MAX);
   const reader = new ItemReader(keyspace, items);
   const outcomes: MaybePromise<GetOutcome | WriteOutcome | undefined>[] = [];
-  while (reader.next()) outcomes.push(lead(batched, reader));
+  while (reader.next()) outcomes.push(executeAsLeader(batched, reader));
   return { kind: 'led-many', outcomes: await Promise.all(outcomes) };
 }
 
 /** Executes one forwarded request. Returns undefined if it was not executed. */
-function lead(
+function executeAsLeader(
   batched: BatchedRequests,
   reader: ItemReader,
 ): MaybePromise<GetOutcome | WriteOutcome | undefined> {

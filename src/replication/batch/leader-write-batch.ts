@@ -21,12 +21,12 @@ import { bitCount } from '../quorum/write-quorum.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { type BatchMeter, keysIn, type PutListener, type WrittenCopy } from './put-batch.ts';
 
-export interface KeepBatchDependencies {
+export interface LeaderWriteBatchDependencies {
   readonly context: ReplicationContext;
   readonly meter: BatchMeter<WriteOutcome['kind']>;
 }
 
-export interface KeepBatchOptions {
+export interface LeaderWriteBatchOptions {
   readonly keyspace: Keyspace;
   readonly primaries: readonly MemberIndex[];
 }
@@ -60,9 +60,9 @@ class LeaderPut implements WriteReceipt, PendingWrite {
   readonly leadership: Leadership;
   /** The key as a latin1 string. */
   readonly name: string;
-  readonly #batch: KeepBatch;
+  readonly #batch: LeaderWriteBatch;
 
-  constructor(batch: KeepBatch, { replies, key, leadership }: PutOrigin, written: PlainPut) {
+  constructor(batch: LeaderWriteBatch, { replies, key, leadership }: PutOrigin, written: PlainPut) {
     this.#batch = batch;
     this.replies = replies;
     this.leadership = leadership;
@@ -92,10 +92,10 @@ class LeaderPut implements WriteReceipt, PendingWrite {
   }
 }
 
-export class KeepBatch implements PeerCall {
+export class LeaderWriteBatch implements PeerCall {
   /**
-   * Infinite, because no read in a linearizable keyspace can have seen a put that has not been sent
-   * yet.
+   * The first sequence number is infinite, because no read in a linearizable keyspace can have seen
+   * a put that has not been sent yet.
    */
   readonly firstSequence = Number.POSITIVE_INFINITY;
   readonly items: BatchItems;
@@ -103,7 +103,7 @@ export class KeepBatch implements PeerCall {
   readonly epoch: number;
   readonly budgetMs: number;
   request: Request;
-  readonly #dependencies: KeepBatchDependencies;
+  readonly #dependencies: LeaderWriteBatchDependencies;
   readonly #primaries: readonly MemberIndex[];
   readonly #listener: PutListener;
   readonly #startMs: number;
@@ -112,15 +112,15 @@ export class KeepBatch implements PeerCall {
   readonly #done = Promise.withResolvers<boolean>();
   readonly #settled = Promise.withResolvers<void>();
   #sequence = 0;
-  #open = 0;
-  #areDone = true;
+  #pendingCount = 0;
+  #haveAllSucceeded = true;
   /** Number of primaries that have not responded yet. */
   #waiting: number;
   #timer: Timer | undefined;
 
   constructor(
-    dependencies: KeepBatchDependencies,
-    options: KeepBatchOptions,
+    dependencies: LeaderWriteBatchDependencies,
+    options: LeaderWriteBatchOptions,
     items: BatchItems,
     listener: PutListener,
   ) {
@@ -137,7 +137,7 @@ export class KeepBatch implements PeerCall {
     this.request = { kind: 'keep-many', keyspace: options.keyspace.number, items: items.view() };
   }
 
-  /** Number of requests. */
+  /** Number of puts in the batch. */
   get count(): number {
     return this.#puts.length;
   }
@@ -165,7 +165,7 @@ export class KeepBatch implements PeerCall {
   add(sequence: number, { written, context }: WrittenCopy, origin: PutOrigin): void {
     const put = new LeaderPut(this, origin, written);
     this.#sequence = sequence;
-    this.#open += 1;
+    this.#pendingCount += 1;
     this.#puts.push(put);
     put.leadership.pendingWrites.set(put.name, put);
     put.reply = put.replies.expectWritten(put, written, context);
@@ -228,13 +228,13 @@ export class KeepBatch implements PeerCall {
    * majority.
    */
   #conclude(): void {
-    if (this.#open === 0) return;
+    if (this.#pendingCount === 0) return;
     const needed = majority(this.#primaries.length);
     const spare = this.#primaries.length - needed;
     const kept = this.#end((put) => bitCount(put.kept) >= needed, true);
     const lost = this.#end((put) => bitCount(put.failed) > spare, false);
-    if (this.#open === 0) {
-      this.#done.resolve(this.#areDone);
+    if (this.#pendingCount === 0) {
+      this.#done.resolve(this.#haveAllSucceeded);
       this.#listener.onFinished();
     }
     for (const { reply, replies } of kept) replies.confirm(reply);
@@ -252,8 +252,8 @@ export class KeepBatch implements PeerCall {
       put.leadership.end(put.name, put, isDone);
       bytes += put.valueLength;
     }
-    this.#open -= ended.length;
-    if (ended.length > 0) this.#areDone &&= isDone;
+    this.#pendingCount -= ended.length;
+    if (ended.length > 0) this.#haveAllSucceeded &&= isDone;
     const kind = isDone ? 'ok' : 'indeterminate';
     this.#dependencies.meter.end(kind, ended.length, bytes, this.#startMs);
     return ended;

@@ -11,7 +11,7 @@ import type { KeySpan } from '../../storage/engine.ts';
 import { leadersOf } from '../leader/leadership.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import { LeadBatch, type LeadDependencies } from './lead-batch.ts';
-import { KeepBatch } from './leader-write-batch.ts';
+import { LeaderWriteBatch } from './leader-write-batch.ts';
 import { nameOf } from './pending-puts.ts';
 import type { PlainReads } from './plain-reads.ts';
 import type { ReplicaSet, Rules } from './replica-sets.ts';
@@ -132,7 +132,7 @@ export class LinearizableRequests {
     if (set === undefined || !set.isWritable || rebuild.isRebuilding(key)) return false;
     const leadership = coordinator.leaderships.current(key);
     if (leadership === undefined) return false;
-    const batch = (set.puts as KeepBatch | undefined) ?? this.#beginWriteBatch(set);
+    const batch = (set.puts as LeaderWriteBatch | undefined) ?? this.#beginWriteBatch(set);
     const time = leadership.nextTime();
     const sequence = copies.put(keyspace, key, value, batch.items, time);
     if (sequence === 0) return false;
@@ -149,11 +149,11 @@ export class LinearizableRequests {
     return { nodes: this.#self, fallbacks: [], durability, epoch: view.epoch, token };
   }
 
-  #beginWriteBatch(set: ReplicaSet): KeepBatch {
+  #beginWriteBatch(set: ReplicaSet): LeaderWriteBatch {
     const { context, meters, scheduler } = this.#dependencies;
     const options = { keyspace: set.rules.keyspace, primaries: set.primaries };
     const listener = scheduler.listenerOf(set, () => batch.count);
-    const batch = new KeepBatch(
+    const batch = new LeaderWriteBatch(
       { context, meter: meters.puts },
       options,
       BatchItems.take(),

@@ -91,7 +91,7 @@ class MergedCall implements PeerCall {
     this.slowAfterMs = Math.min(this.slowAfterMs, call.slowAfterMs ?? this.slowAfterMs);
   }
 
-  /** Builds the request. Nothing is added afterwards. */
+  /** Builds the merged request. No batch may be added afterwards. */
   seal(): this {
     if (this.#parts.length > 1) {
       this.request = { ...this.request, items: Buffer.concat(this.#parts, this.length) };

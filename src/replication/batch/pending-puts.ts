@@ -11,8 +11,8 @@ import type { PlainObject } from '../../causality/plain-object.ts';
 import type { WriteOutcome } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
-/** The part of PutBatch that OpenPuts uses. */
-export interface OpenBatch {
+/** The part of PutBatch that PendingPuts uses. */
+export interface PendingBatch {
   readonly firstDot: Dot;
   readonly firstSequence: number;
   mayShareKeysWith(other: this): boolean;
@@ -21,18 +21,18 @@ export interface OpenBatch {
 }
 
 /** A put that has finished while earlier puts are still pending. */
-interface Overtaking {
+interface OvertakingPut {
   readonly dot: Dot;
   readonly outcome: Promise<WriteOutcome>;
 }
 
-export class OpenPuts {
+export class PendingPuts {
   /** The pending batches, in the order in which they were started. */
-  readonly #batches = new Set<OpenBatch>();
+  readonly #batches = new Set<PendingBatch>();
   /** Maps a key to the outcome of its put that has left its batch. */
   readonly #resumed = new Map<string, Promise<WriteOutcome>>();
   /** The last overtaking put of each key, in order of completion. */
-  readonly #overtaking = new Map<string, Overtaking>();
+  readonly #overtaking = new Map<string, OvertakingPut>();
 
   /** For each slot, the sequence number of its latest put in any keyspace. */
   readonly #lastSequences = new Float64Array(SLOT_COUNT);
@@ -41,23 +41,23 @@ export class OpenPuts {
   #firstDot: Dot | undefined;
 
   /** Registers a batch. Must be called when the batch gets its first put. */
-  add(batch: OpenBatch): void {
+  add(batch: PendingBatch): void {
     this.#batches.add(batch);
     this.#firstDot ??= batch.firstDot;
   }
 
-  delete(batch: OpenBatch): void {
+  delete(batch: PendingBatch): void {
     this.#batches.delete(batch);
     this.#firstDot = this.#batches.values().next().value?.firstDot;
     if (this.#overtaking.size === 0) return;
     for (const [name, { dot }] of this.#overtaking) {
-      if (this.#isOpenBefore(dot)) break;
+      if (this.#isPendingBefore(dot)) break;
       this.#overtaking.delete(name);
     }
   }
 
   /** Whether an earlier batch that may contain puts of the same keys is still pending. */
-  hasOpenBefore(batch: OpenBatch): boolean {
+  hasOpenBefore(batch: PendingBatch): boolean {
     for (const earlier of this.#batches) {
       if (earlier === batch) break;
       if (earlier.mayShareKeysWith(batch)) return true;
@@ -66,8 +66,8 @@ export class OpenPuts {
   }
 
   /** Records a finished put. Must be called if earlier puts of its key may still be pending. */
-  recordFinished(name: string, put: Overtaking): void {
-    if (!this.#isOpenBefore(put.dot) || this.laterThan(name, put.dot) !== undefined) return;
+  recordFinished(name: string, put: OvertakingPut): void {
+    if (!this.#isPendingBefore(put.dot) || this.laterThan(name, put.dot) !== undefined) return;
     this.#overtaking.delete(name);
     this.#overtaking.set(name, put);
   }
@@ -78,7 +78,7 @@ export class OpenPuts {
     return put !== undefined && compareDots(put.dot, dot) > 0 ? put.outcome : undefined;
   }
 
-  #isOpenBefore(dot: Dot): boolean {
+  #isPendingBefore(dot: Dot): boolean {
     return this.#firstDot !== undefined && compareDots(this.#firstDot, dot) < 0;
   }
 
@@ -116,8 +116,8 @@ export class OpenPuts {
   }
 
   /**
-   * Continues the last pending put of each of these keys as an individual write, unless it already
-   * is one.
+   * Continues the last pending put of each given key as an individual write, unless that put has
+   * already left its batch.
    */
   resume(names: Iterable<string>): void {
     const wanted = new Set(names);

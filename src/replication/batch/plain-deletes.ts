@@ -34,7 +34,7 @@ import type { ReadCoverage } from '../replica/change.ts';
 import { NOTHING_TO_DELETE } from '../replica/fast-path-copies.ts';
 import type { BatchDependencies } from './batch-dependencies.ts';
 import type { BatchQueue } from './batch-scheduler.ts';
-import { OpenPuts } from './pending-puts.ts';
+import { PendingPuts } from './pending-puts.ts';
 import { NO_CONTEXT, NO_DOT, NO_RECEIPT } from './plain-forwarder.ts';
 import {
   type BatchMeter,
@@ -48,7 +48,7 @@ import type { ReplicaSet } from './replica-sets.ts';
 interface DeletePlan {
   /** Holds the batch of tombstones that is being filled. */
   readonly queue: BatchQueue;
-  /** The requirement and the coverage of the read before a delete. */
+  /** The quorum requirement and the coverage of the read that precedes a delete. */
   readonly need: QuorumRequirement;
   readonly coverage: ReadCoverage;
 }
@@ -69,7 +69,7 @@ export class PlainDeletes {
     this.#dependencies = dependencies;
     // Deletes are tracked separately, because a repeated put must never mistake a later tombstone
     // for its replacement.
-    const openPuts = new OpenPuts();
+    const openPuts = new PendingPuts();
     this.#batchDependencies = { context, coordinator, counters, openPuts, meter: NO_METER };
   }
 

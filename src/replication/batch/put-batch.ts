@@ -50,14 +50,14 @@ import { WriteQuorum } from '../quorum/write-quorum.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { FastPathCopies } from '../replica/fast-path-copies.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type OpenPuts } from './pending-puts.ts';
+import { nameOf, type PendingPuts } from './pending-puts.ts';
 
 export interface PutBatchDependencies {
   readonly context: ReplicationContext;
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<WriteOutcome['kind']>;
   readonly counters: FastPathCounters;
-  readonly openPuts: OpenPuts;
+  readonly openPuts: PendingPuts;
 }
 
 /** Counts the requests of a batch for admission control and metrics. */
@@ -133,7 +133,10 @@ export class PutBatch implements RelayableCall, PendingWrite {
   #sequence = 0;
   /** Resolves when the puts are locally durable. Undefined before the batch is sent. */
   #durable: Promise<void> | undefined;
-  /** Resolves when the engine's delay of the last put that it may have throttled has passed. */
+  /**
+   * Resolves when the engine's throttling delay has passed for the last put that may have been
+   * throttled.
+   */
   #delayed: Promise<void> | undefined;
   /** Indexes of the items whose contexts can be shortened if all primaries confirm them. */
   #closable: Set<number> | undefined;
@@ -176,12 +179,12 @@ export class PutBatch implements RelayableCall, PendingWrite {
     this.receipt = this.#growingReceipt;
   }
 
-  /** Number of requests. */
+  /** Number of puts in the batch. */
   get count(): number {
     return this.#numbers.length;
   }
 
-  /** Sequence of the first put. */
+  /** Sequence number of the first put in the batch. */
   get firstSequence(): number {
     return this.#firstSequence;
   }
@@ -254,13 +257,13 @@ export class PutBatch implements RelayableCall, PendingWrite {
    */
   resumeLast(names: ReadonlySet<string>): Iterable<string> {
     const last = new Map<string, number>();
-    for (const { key, index } of this.#read()) {
+    for (const { key, index } of this.#readItems()) {
       const name = nameOf(key);
       if (names.has(name) && !this.#unbatched?.has(index)) last.set(name, index);
     }
     if (last.size === 0) return [];
     const wanted = new Set(last.values());
-    for (const item of this.#read()) if (wanted.has(item.index)) this.#resume(item);
+    for (const item of this.#readItems()) if (wanted.has(item.index)) this.#resume(item);
     return last.keys();
   }
 
@@ -290,7 +293,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     if (isPerPut) this.#unbatch(this.#numbers.keys());
     for (const write of this.#unbatched?.values() ?? []) write?.onResponse(member, response);
     this.#lost.push(member);
-    this.#quorum.noteAbsent(member);
+    this.#quorum.recordAbsent(member);
     if (isPerPut) this.#quorum.addFailure(member);
     else this.#sendToFallback(member);
   }
@@ -338,7 +341,8 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   /**
-   * Called when the local disk has not responded in time. Each put then reports its own progress.
+   * Stops waiting when the local disk has not responded in time. Each put then reports its own
+   * progress.
    */
   giveUp(): void {
     this.#unbatch(this.#numbers.keys());
@@ -364,7 +368,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
     const state = this.#isDecided ? 'reached' : quorum.state();
     if (state === 'impossible') this.#unbatch(this.#numbers.keys());
     if (!this.#isDecided && state === 'reached') {
-      if (!quorum.mayDoWithoutFallbacks()) this.#confirm();
+      if (!quorum.canSucceedWithoutFallbacks()) this.#confirm();
       else this.#primariesTimer ??= awaitPrimaries(clock, this.deadlineMs, () => this.#confirm());
     } else if (quorum.waitsOnlyFor(view.self)) this.#dependencies.coordinator.ownDisk.add(this);
     if (!quorum.isComplete()) return;
@@ -397,13 +401,13 @@ export class PutBatch implements RelayableCall, PendingWrite {
       if (replies.isForwarded) forwarded += 1;
       replies.confirm(this.#numbers[index] as number);
     }
-    const own = count - (unbatched?.size ?? 0) - forwarded;
-    if (own > 0) this.#count('ok', own);
+    const confirmedCount = count - (unbatched?.size ?? 0) - forwarded;
+    if (confirmedCount > 0) this.#count('ok', confirmedCount);
     if (forwarded > 0) this.#count('forwarded', forwarded);
   }
 
   #recordOvertaking(): void {
-    for (const { index, key, value } of this.#read()) {
+    for (const { index, key, value } of this.#readItems()) {
       if (this.#unbatched?.has(index)) continue;
       const object = decodeObject(value.view());
       const known = { dot: firstSibling(object).dot, context: object.context, previous: undefined };
@@ -436,11 +440,11 @@ export class PutBatch implements RelayableCall, PendingWrite {
     if (this.#isDecided) {
       // The clients already have their replies. All that remains is to store hints for unreachable
       // members.
-      for (const item of this.#read()) if (wanted.has(item.index)) this.#resume(item);
+      for (const item of this.#readItems()) if (wanted.has(item.index)) this.#resume(item);
       return;
     }
     const puts = [];
-    for (const { index, key, value } of this.#read()) {
+    for (const { index, key, value } of this.#readItems()) {
       if (!wanted.has(index)) continue;
       const [name, { dot }] = [nameOf(key), firstSibling(decodeObject(value.view()))];
       puts.push({ index, name, dot, later: openPuts.laterThan(name, dot) });
@@ -473,10 +477,10 @@ export class PutBatch implements RelayableCall, PendingWrite {
       : { kind: 'put', value: put, expiresAt };
     const request = { keyspace: key.keyspace, key: Buffer.from(key.view()), change };
     const durable = this.#durable ?? this.#whenDurable();
-    const minted = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
+    const applied = { kind: 'minted', dot, context, object, previous: undefined, durable } as const;
     const { need, holders } = this.#options;
     const sent = { need, holders, deadlineMs: this.deadlineMs };
-    const { write, outcome } = this.#dependencies.coordinator.resumePut(request, minted, sent);
+    const { write, outcome } = this.#dependencies.coordinator.resumePut(request, applied, sent);
     this.#addUnbatched(index, write);
     for (const member of this.#confirmed) write.onResponse(member, { kind: 'stored', context });
     for (const member of this.#lost) write.onResponse(member, { kind: 'lost', wasSent: true });
@@ -486,7 +490,7 @@ export class PutBatch implements RelayableCall, PendingWrite {
   }
 
   /** Yields the items in order, reusing one reader object. */
-  *#read(): Iterable<ItemReader> {
+  *#readItems(): Iterable<ItemReader> {
     const reader = new ItemReader(this.#options.keyspace.number, this.items.view());
     while (reader.next()) yield reader;
   }
@@ -494,9 +498,9 @@ export class PutBatch implements RelayableCall, PendingWrite {
   /** Resolves when the puts that were added so far are as durable as the keyspace requires. */
   #whenDurable(): Promise<void> {
     const { replica } = this.#dependencies.context;
-    const kept = replica.whenKept(this.#options.keyspace, { sequence: this.#sequence });
-    if (this.#delayed === undefined) return Promise.resolve(kept);
-    return Promise.all([kept, this.#delayed]).then(() => undefined);
+    const durable = replica.whenKept(this.#options.keyspace, { sequence: this.#sequence });
+    if (this.#delayed === undefined) return Promise.resolve(durable);
+    return Promise.all([durable, this.#delayed]).then(() => undefined);
   }
 
   async #correctWith(index: number, outcome: Promise<WriteOutcome>): Promise<void> {

@@ -17,7 +17,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 /** Values that would make the response longer than this limit are omitted. */
 const REPLY_BYTES_MAX = 1024 * 1024;
 /** Initial size of the response buffer, small enough for the Node.js buffer pool. */
-const FIRST_BYTES = 2048;
+const INITIAL_BUFFER_BYTES = 2048;
 
 /** Scratch objects that are reused for each item. */
 const found = new StoredSpan();
@@ -56,7 +56,7 @@ export function handleDirectReads(
 class ReadReply {
   readonly #context: ReplicationContext;
   readonly #keyspace: ItemsRequest['keyspace'];
-  readonly #entries = new ByteWriter(FIRST_BYTES);
+  readonly #entries = new ByteWriter(INITIAL_BUFFER_BYTES);
   #lastSequence = 0;
 
   constructor(context: ReplicationContext, { keyspace }: ItemsRequest) {

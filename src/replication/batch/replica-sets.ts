@@ -17,10 +17,10 @@ import {
 } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  amongOnly,
   countsTowardShare,
   defaultRequirement,
   type QuorumRequirement,
+  restrictToMembers,
 } from '../../protocol/quorum-requirement.ts';
 import type { Receipt } from '../../protocol/request.ts';
 import type { KeySpan } from '../../storage/engine.ts';
@@ -208,7 +208,10 @@ export class ReplicaSets {
     const other = holders === primaries ? undefined : view.otherSide(keyspace, slot);
     if (other !== undefined) {
       const needThere = defaultRequirement(other.keyspace, 'W', home) ?? [];
-      need = [...amongOnly(need, primaries), ...amongOnly(needThere, other.primaries)];
+      need = [
+        ...restrictToMembers(need, primaries),
+        ...restrictToMembers(needThere, other.primaries),
+      ];
     }
     return {
       ...{ rules, keyspace, slot, primaries, holders, absent, need, r: share.needed, orders },

@@ -318,8 +318,8 @@ export class CoordinatedWrites {
     const { keyspace, at } = located;
     const { deadlineMs, read: need } = options;
     const keys = [{ key: request.key, value }, ...others];
-    const places = keys.map(({ key }) => ({ ...located, at: { ...at, key } }));
-    const reading = places.map((each) => this.#readIntoCopy(each, { need, deadlineMs }));
+    const locatedKeys = keys.map(({ key }) => ({ ...located, at: { ...at, key } }));
+    const reading = locatedKeys.map((each) => this.#readIntoCopy(each, { need, deadlineMs }));
     for (const read of await Promise.all(reading)) {
       if (read.kind === 'no-answer') return { ...read, kind: 'not-applied' };
     }
@@ -337,7 +337,7 @@ export class CoordinatedWrites {
     if (applied === undefined || 'kind' in applied)
       return this.#replicate(applied, located, options);
     const replicating = applied.map((minted, place) => {
-      const where = this.#writeOptions(places[place] as LocatedKey, options);
+      const where = this.#writeOptions(locatedKeys[place] as LocatedKey, options);
       return new ReplicatedWrite(this.#context, minted, where).run();
     });
     const outcomes = await Promise.all(replicating);

@@ -107,7 +107,7 @@ export class Coordinator {
     return this.#linear.clocks;
   }
 
-  /** Call this when members have been added. */
+  /** Extends the coordinator's state to new members. Call this when members have been added. */
   extend(): void {
     this.reader.hedger.extend();
     this.#forwarder.extend();
@@ -119,7 +119,7 @@ export class Coordinator {
    */
   get(request: GetRequest, endMs?: number): MaybePromise<GetOutcome> {
     const located = this.#placement.locate(request);
-    if (located.keyspace.isLinearizable) return this.#linear.get(request, placeOf(located));
+    if (located.keyspace.isLinearizable) return this.#linear.get(request, linearSlotOf(located));
     const need = this.#placement.needOfRead(request, located);
     if (this.#placement.mayCoordinate(located)) return this.#getLocally(request, located, need);
     const near = localFirst(this.#context.view, this.#placement.coordinators(located));
@@ -139,7 +139,7 @@ export class Coordinator {
   getForwarded(request: GetRequest): MaybePromise<GetOutcome | undefined> {
     const located = this.#placement.locate(request);
     const { isLinearizable } = located.keyspace;
-    if (isLinearizable) return this.#linear.getForwarded(request, placeOf(located));
+    if (isLinearizable) return this.#linear.getForwarded(request, linearSlotOf(located));
     const need = this.#placement.needOfRead(request, located);
     return this.#placement.acceptsForwarded(located)
       ? this.#getLocally(request, located, need)
@@ -191,7 +191,7 @@ export class Coordinator {
     const located = this.#placement.locate(request);
     const { clock } = this.#context;
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
-    if (located.keyspace.isLinearizable) return this.#linear.write(request, placeOf(located));
+    if (located.keyspace.isLinearizable) return this.#linear.write(request, linearSlotOf(located));
     const need = this.#placement.needOfWrite(request, located);
     const { change } = request;
     if (change.kind === 'edit' && located.keyspace.merge !== undefined) {
@@ -202,7 +202,7 @@ export class Coordinator {
       this.#placement.belongsToLeader(request, located)
     ) {
       const forwarded = this.#forward(request, located, need);
-      const led = needsRead(request) ? placeOf(located) : undefined;
+      const led = needsRead(request) ? linearSlotOf(located) : undefined;
       const again = (untilMs: number) => this.write(request, untilMs);
       return retryIfUnclaimed(this.#context, forwarded, again, endMs, led);
     }
@@ -234,7 +234,7 @@ export class Coordinator {
   writeForwarded(request: WriteRequest, lateMs: number): MaybePromise<WriteOutcome | undefined> {
     const located = this.#placement.locate(request);
     const { isLinearizable } = located.keyspace;
-    if (isLinearizable) return this.#linear.writeForwarded(request, placeOf(located), lateMs);
+    if (isLinearizable) return this.#linear.writeForwarded(request, linearSlotOf(located), lateMs);
     const need = this.#placement.needOfWrite(request, located);
     const { keyspace, at } = located;
     // The sender may consider this node the leader based on a topology that only one of the two
@@ -248,8 +248,8 @@ export class Coordinator {
 
   /** See Transactor.run, and LinearRequests.transact. */
   transact(request: TransactionRequest, endMs?: number): Promise<WriteOutcome> {
-    const place = this.#linearSlotOf(request);
-    if (place.keyspace.isLinearizable) return this.#linear.transact(request, place);
+    const linearSlot = this.#linearSlotOf(request);
+    if (linearSlot.keyspace.isLinearizable) return this.#linear.transact(request, linearSlot);
     const run = this.transactor.run(request);
     return retryIfUnclaimed(
       this.#context,
@@ -267,9 +267,9 @@ export class Coordinator {
     request: TransactionRequest,
     lateMs: number,
   ): Promise<WriteOutcome | undefined> {
-    const place = this.#linearSlotOf(request);
-    if (!place.keyspace.isLinearizable) return this.transactor.runForwarded(request);
-    return this.#linear.transactForwarded(request, place, lateMs);
+    const linearSlot = this.#linearSlotOf(request);
+    if (!linearSlot.keyspace.isLinearizable) return this.transactor.runForwarded(request);
+    return this.#linear.transactForwarded(request, linearSlot, lateMs);
   }
 
   /**
@@ -281,8 +281,12 @@ export class Coordinator {
     const located = this.#placement.locate(request, true);
     const need = this.#placement.needOfWrite(request, located);
     const { keyspace, primaries } = located;
-    const rest = primaries.slice(primaries.indexOf(lost) + 1);
-    return this.#forwarder.retry({ keyspace, need }, this.#placement.withHome(request), rest);
+    const laterPrimaries = primaries.slice(primaries.indexOf(lost) + 1);
+    return this.#forwarder.retry(
+      { keyspace, need },
+      this.#placement.withHome(request),
+      laterPrimaries,
+    );
   }
 
   resumePut: CoordinatedWrites['resumePut'] = (...put) => this.#writer.resumePut(...put);
@@ -345,6 +349,6 @@ export class Coordinator {
   }
 }
 
-function placeOf({ keyspace, at }: LocatedKey): LinearSlot {
+function linearSlotOf({ keyspace, at }: LocatedKey): LinearSlot {
   return { keyspace, slot: at.slot };
 }

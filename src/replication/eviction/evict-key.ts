@@ -18,7 +18,7 @@ import { ReplicatedWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
-import { KeyFacts } from './key-lists.ts';
+import { KeyMetadata } from './key-lists.ts';
 import { describeObject } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
@@ -33,7 +33,7 @@ const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined
 export class KeyEvictor {
   readonly #context: ReplicationContext;
   readonly #coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
-  readonly #facts = new KeyFacts();
+  readonly #facts = new KeyMetadata();
 
   constructor(context: ReplicationContext, coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>) {
     this.#context = context;

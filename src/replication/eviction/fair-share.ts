@@ -13,7 +13,7 @@ import type { Usage } from '../../protocol/usage-messages.ts';
 /** Number of bisection steps, enough for an error of less than one byte. */
 const BISECTIONS = 60;
 
-/** The part of a usage that the policy may not evict. */
+/** Returns the number of used bytes that the policy may not evict. */
 export function pinnedBytes(policy: EvictionPolicy, { bytes, volatileBytes }: Usage): number {
   if (policy === 'noeviction') return bytes;
   return policy.startsWith('volatile') ? bytes - volatileBytes : 0;

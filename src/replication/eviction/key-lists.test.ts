@@ -2,7 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Slot } from '../../base/ids.ts';
-import { KeyFacts, KeyLists } from './key-lists.ts';
+import { KeyLists, KeyMetadata } from './key-lists.ts';
 
 const SLOT = 7 as Slot;
 
@@ -11,7 +11,7 @@ test('a list is complete or dropped, and stays within its budget', () => {
   fc.assert(
     fc.property(changes, fc.integer({ min: 300, max: 3_000 }), (steps, bytesMax) => {
       const budget = { usedBytes: 0, bytesMax };
-      const [lists, model, facts] = [new KeyLists(budget), new Map(), new KeyFacts()];
+      const [lists, model, facts] = [new KeyLists(budget), new Map(), new KeyMetadata()];
       lists.begin(SLOT);
       for (const [number, bytes] of steps) {
         const key = 'k'.repeat(number);

@@ -11,7 +11,7 @@ import { ByteSpan } from '../../base/bytes.ts';
 import type { Slot } from '../../base/ids.ts';
 
 /** The eviction metadata of a live key. One object is reused for many keys. */
-export class KeyFacts {
+export class KeyMetadata {
   readonly key = new ByteSpan();
   /** The key's hash, from hashKey(). */
   hash = 0;
@@ -37,8 +37,8 @@ const [BYTES_AT, WRITTEN_AT, EXPIRY_AT, LENGTH_AT, KEY_AT] = [4, 8, 16, 24, 26];
 const LIST_BYTES_MAX = 64 * 1024;
 /** Memory overhead of the JavaScript objects behind a buffer. */
 const LIST_OVERHEAD_BYTES = 256;
-const GROWTH = 1.5;
-const FIRST_BYTES = 192;
+const GROWTH_FACTOR = 1.5;
+const INITIAL_BUFFER_BYTES = 192;
 
 interface List {
   buffer: Buffer;
@@ -50,7 +50,7 @@ const NO_RECORDS = Buffer.alloc(0);
 export class KeyLists {
   readonly #budget: ListBudget;
   readonly #lists = new Map<Slot, List>();
-  readonly #facts = new KeyFacts();
+  readonly #facts = new KeyMetadata();
 
   constructor(budget: ListBudget) {
     this.#budget = budget;
@@ -80,8 +80,11 @@ export class KeyLists {
     for (const slot of this.#lists.keys()) this.drop(slot);
   }
 
-  /** Adds, changes or removes a key if its slot has a list. Drops a list that outgrows its room. */
-  update(slot: Slot, facts: KeyFacts): void {
+  /**
+   * Adds, changes or removes a key if its slot has a list. Drops a list that outgrows its memory
+   * limit.
+   */
+  update(slot: Slot, facts: KeyMetadata): void {
     const list = this.#lists.get(slot);
     if (list === undefined) return;
     const at = find(list, facts);
@@ -108,7 +111,7 @@ export class KeyLists {
   }
 
   /** Visits the keys of a slot that has a list, and removes those for which `visit` is false. */
-  filter(slot: Slot, visit: (facts: KeyFacts) => boolean): void {
+  filter(slot: Slot, visit: (facts: KeyMetadata) => boolean): void {
     const list = this.#lists.get(slot) as List;
     const { buffer } = list;
     const facts = this.#facts;
@@ -132,7 +135,7 @@ export class KeyLists {
   #reserve(list: List, bytes: number): boolean {
     const before = list.buffer.length;
     if (bytes <= before) return true;
-    const size = Math.max(bytes, FIRST_BYTES, Math.ceil(before * GROWTH));
+    const size = Math.max(bytes, INITIAL_BUFFER_BYTES, Math.ceil(before * GROWTH_FACTOR));
     const budget = this.#budget;
     if (bytes > LIST_BYTES_MAX || budget.usedBytes + size - before > budget.bytesMax) return false;
     // Avoid the shared buffer pool, because a small buffer would keep 8 KB of it alive.
@@ -145,7 +148,7 @@ export class KeyLists {
 }
 
 /** Returns the offset of the key's record, or the length of the list if there is none. */
-function find({ buffer, length }: List, { hash, key }: KeyFacts): number {
+function find({ buffer, length }: List, { hash, key }: KeyMetadata): number {
   let at = 0;
   while (at < length) {
     const end = at + KEY_AT + buffer.readUInt16LE(at + LENGTH_AT);

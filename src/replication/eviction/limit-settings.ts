@@ -55,9 +55,9 @@ export class LimitSettings {
   /** Returns the registers for a change made at cluster time `nowMs`. */
   registersFor(change: Partial<SizeLimit>, nowMs: number): LimitRegister[] {
     return LIMIT_FIELDS.flatMap((field) => {
-      const given = change[field];
-      if (given === undefined) return [];
-      const value = typeof given === 'number' ? given : EVICTION_POLICIES.indexOf(given);
+      const newValue = change[field];
+      if (newValue === undefined) return [];
+      const value = typeof newValue === 'number' ? newValue : EVICTION_POLICIES.indexOf(newValue);
       return { field, value, timeMs: Math.max(nowMs, (this.#find(field)?.timeMs ?? 0) + 1) };
     });
   }
@@ -66,10 +66,11 @@ export class LimitSettings {
   merge(registers: readonly LimitRegister[]): boolean {
     const before = this.#registers;
     for (const register of registers) {
-      const own = this.#find(register.field);
+      const local = this.#find(register.field);
       const isLater =
-        own === undefined || (register.timeMs - own.timeMs || register.value - own.value) > 0;
-      if (isLater) this.#registers = [...this.#registers.filter((each) => each !== own), register];
+        local === undefined || (register.timeMs - local.timeMs || register.value - local.value) > 0;
+      if (isLater)
+        this.#registers = [...this.#registers.filter((each) => each !== local), register];
     }
     return this.#registers !== before;
   }

@@ -11,7 +11,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { AccessTable } from './access-table.ts';
 import type { KeyEvictor } from './evict-key.ts';
 import { allowance, pinnedBytes } from './fair-share.ts';
-import type { KeyFacts, ListBudget } from './key-lists.ts';
+import type { KeyMetadata, ListBudget } from './key-lists.ts';
 import { SlotLedger } from './slot-ledger.ts';
 import { type Candidate, VictimSampler } from './victims.ts';
 
@@ -41,7 +41,7 @@ const BATCHES_IN_FLIGHT = 8;
  * Candidates older than this are discarded when eviction resumes, because better victims may have
  * been written since.
  */
-const CANDIDATE_MS = 1_000;
+const CANDIDATE_AGE_MS_MAX = 1_000;
 /** Amount of work in one measuring step (SlotLedger.measure), and the pause after each step. */
 const STEP_WORK = 16_384;
 const STEP_PAUSE_MS = 2;
@@ -51,7 +51,7 @@ const STEP_PAUSE_MS = 2;
  */
 const EXPIRED_SHARE_MIN = 0.05;
 /** Interval at which an idle cluster looks for expired keys. */
-const MEASURE_MS = 250;
+const MEASURE_INTERVAL_MS = 250;
 
 export class LimitedKeys {
   /** Identifies the limit in usage reports (see Usage.scope). */
@@ -129,7 +129,7 @@ export class LimitedKeys {
     return bytes > 0 && this.#total.pinnedBytes + growth + KEY_OVERHEAD_BYTES > bytes;
   }
 
-  /** Whether writes have outrun eviction. */
+  /** Whether usage is far above the limit because writes have outrun eviction. */
   get isFarAbove(): boolean {
     return this.#exceedsOvershoot(1);
   }
@@ -158,14 +158,17 @@ export class LimitedKeys {
   }
 
   /** Records a write to a local copy. Call this only while there is a limit. */
-  recordWrite(keyspace: KeyspaceNumber, slot: Slot, before: KeyFacts, after: KeyFacts): void {
+  recordWrite(keyspace: KeyspaceNumber, slot: Slot, before: KeyMetadata, after: KeyMetadata): void {
     const pinnedGrowth = this.#pinned(after) - this.#pinned(before);
     const ledger = this.#ledgers.get(keyspace) ?? this.#openLedger(keyspace);
     this.#growth.bytes += ledger.recordWrite(slot, before, after);
     this.#growth.pinnedBytes += pinnedGrowth;
   }
 
-  /** Call this when the topology or the live members have changed. */
+  /**
+   * Updates the set of slots that this node leads. Call this when the topology or the live members
+   * have changed.
+   */
   followLeaders(): void {
     const { view } = this.#context;
     const keyspace = view.keyspace(this.keyspaces[0] as KeyspaceNumber);
@@ -225,10 +228,10 @@ export class LimitedKeys {
     this.#growthInTotal = growth;
     this.#others = others;
     if (!this.isFarAbove) this.#admittedAtBytes = Number.POSITIVE_INFINITY;
-    if (bytes > 0 && !this.#isWorking) this.#work();
+    if (bytes > 0 && !this.#isWorking) this.#runEvictionLoop();
   }
 
-  #pinned({ bytes, expiresAt }: KeyFacts): number {
+  #pinned({ bytes, expiresAt }: KeyMetadata): number {
     const { policy } = this.#limit;
     return policy === 'noeviction' || (expiresAt === 0 && policy[0] === 'v') ? bytes : 0;
   }
@@ -257,12 +260,12 @@ export class LimitedKeys {
    * Runs the measure-and-evict loop. It is the only caller of SlotLedger.measure, so measurements
    * never overlap.
    */
-  async #work(): Promise<void> {
+  async #runEvictionLoop(): Promise<void> {
     const { clock, log } = this.#context;
     this.#isWorking = true;
     try {
       const chosenMs = this.#candidates.at(-1)?.chosenMs ?? 0;
-      if (clock.monotonicMs() - chosenMs > CANDIDATE_MS) this.#candidates = [];
+      if (clock.monotonicMs() - chosenMs > CANDIDATE_AGE_MS_MAX) this.#candidates = [];
       // Keys that were just read through other nodes must not look idle.
       if (this.#excessBytes(false) > 0) await this.#dependencies.refresh();
       let isEvicting = false;
@@ -295,7 +298,7 @@ export class LimitedKeys {
     const positions = SLOT_COUNT * ledgers.length;
     const nowMs = view.wallMs();
     let [work, before, after, hasUnknown] = [0, 0, 0, false];
-    this.#measureDueMs = clock.monotonicMs() + MEASURE_MS;
+    this.#measureDueMs = clock.monotonicMs() + MEASURE_INTERVAL_MS;
     for (let step = 0; step < positions && work < STEP_WORK; step++) {
       const position = this.#measureHand % positions;
       this.#measureHand = position + 1;

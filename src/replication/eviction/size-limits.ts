@@ -31,7 +31,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { SizeListener } from '../replica/copy-writer.ts';
 import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.ts';
 import { KeyEvictor } from './evict-key.ts';
-import { KeyFacts, type ListBudget } from './key-lists.ts';
+import { KeyMetadata, type ListBudget } from './key-lists.ts';
 import type { LimitSettings } from './limit-settings.ts';
 import { LimitedKeys } from './limited-keys.ts';
 import { describeObject, describePlain, LEDGER_BYTES } from './slot-ledger.ts';
@@ -99,9 +99,9 @@ const EVICTION_WAIT_MS = 2_000;
 /** Pause between exchange rounds while writes are waiting. */
 const EVICTION_POLL_MS = 2;
 /** Maximum time that eviction waits for the accesses that other nodes have seen. */
-const REFRESH_MS = 25;
+const REFRESH_TIMEOUT_MS = 25;
 /** Maximum time that INFO waits for the usage of other nodes. */
-const STATUS_MS = 100;
+const STATUS_TIMEOUT_MS = 100;
 
 /** The limits of a store without a node. */
 export const NO_LIMITS: Limits = {
@@ -131,8 +131,8 @@ export class SizeLimits implements Limits, SizeListener {
    */
   readonly #waits = new Map<LimitedKeys, Promise<KvorumError | undefined>>();
   #table: AccessTable | undefined;
-  readonly #before = new KeyFacts();
-  readonly #after = new KeyFacts();
+  readonly #before = new KeyMetadata();
+  readonly #after = new KeyMetadata();
   /** Identifies the topology and the set of live members on which the ledgers are based. */
   #leadersTag = '';
   #reconciledSequence = -1;
@@ -155,7 +155,7 @@ export class SizeLimits implements Limits, SizeListener {
       evictor: new KeyEvictor(context, coordinator),
       table: () => this.#table,
       mayEvict: () => this.#mayEvict(),
-      refresh: () => this.#refreshWithin(REFRESH_MS),
+      refresh: () => this.#refreshWithin(REFRESH_TIMEOUT_MS),
     };
     const databases = context.keyspaces.filter(sharesSizeLimit).map(({ number }) => number);
     this.#shared = new LimitedKeys(SHARED_SCOPE, databases, dependencies);
@@ -194,7 +194,7 @@ export class SizeLimits implements Limits, SizeListener {
 
   refresh(): Promise<void> | undefined {
     const isLimited = this.#all.some(({ limit }) => limit.bytes > 0);
-    return isLimited ? this.#refreshWithin(STATUS_MS) : undefined;
+    return isLimited ? this.#refreshWithin(STATUS_TIMEOUT_MS) : undefined;
   }
 
   async change(change: Partial<SizeLimit>): Promise<void> {
@@ -266,7 +266,7 @@ export class SizeLimits implements Limits, SizeListener {
     return await wait;
   }
 
-  notePlain(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void {
+  recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void {
     const keys = this.#byKeyspace[at.keyspace];
     if (keys === undefined || keys.limit.bytes === 0) return;
     this.#before.key.pointAt(at.bytes, at.from, at.length);

@@ -20,13 +20,13 @@ import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from '../replica/base-context.ts';
 import { hashKey } from './access-table.ts';
-import { KeyFacts, KeyLists, type ListBudget } from './key-lists.ts';
+import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
 
-/** Receives each live key of a slot. The facts are valid only during the call. */
-export type KeyVisitor = (facts: KeyFacts) => void;
+/** Receives each live key of a slot. The key's metadata is valid only during the call. */
+export type KeyVisitor = (facts: KeyMetadata) => void;
 
 const NEVER = Number.POSITIVE_INFINITY;
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
+const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024, skipsCorrupt: true };
 /**
  * A slot with more keys than this is not rescanned just because it was written to during its scan.
  */
@@ -47,7 +47,7 @@ export const LEDGER_BYTES = SLOT_COUNT * (4 * 8 + 4 + 1);
 /**
  * Fills in `facts` from a stored object. A key with siblings lives as long as any of its siblings.
  */
-export function describeObject(facts: KeyFacts, { siblings }: StoredObject): void {
+export function describeObject(facts: KeyMetadata, { siblings }: StoredObject): void {
   let [bytes, writtenMs, expiresAt] = [0, 0, 0];
   for (const sibling of siblings) {
     if (sibling.isTombstone) continue;
@@ -60,7 +60,7 @@ export function describeObject(facts: KeyFacts, { siblings }: StoredObject): voi
   facts.expiresAt = expiresAt === NEVER ? 0 : expiresAt;
 }
 
-export function describePlain(facts: KeyFacts, copy: PlainObject | undefined): void {
+export function describePlain(facts: KeyMetadata, copy: PlainObject | undefined): void {
   const isLive = copy !== undefined && !copy.isTombstone;
   facts.bytes = isLive ? facts.key.length + copy.valueLength + KEY_OVERHEAD_BYTES : 0;
   facts.writtenMs = isLive ? millisOf(copy.time) : 0;
@@ -74,7 +74,7 @@ class Tally {
   nextExpiry = NEVER;
   keys = 0;
 
-  add({ bytes, expiresAt }: KeyFacts): void {
+  add({ bytes, expiresAt }: KeyMetadata): void {
     this.keys += 1;
     this.bytes += bytes;
     if (expiresAt === 0) return;
@@ -85,7 +85,7 @@ class Tally {
 
 export class SlotLedger {
   readonly keyspace: KeyspaceNumber;
-  /** Sums over the slots that this node leads. */
+  /** Byte totals over the slots that this node leads. */
   readonly led = { bytes: 0, volatileBytes: 0 };
   readonly #context: BaseContext;
   readonly #lists: KeyLists;
@@ -108,7 +108,7 @@ export class SlotLedger {
   readonly #isLed = new Uint8Array(SLOT_COUNT);
   /** No counted key expires before this time. */
   #nextExpiry = NEVER;
-  readonly #facts = new KeyFacts();
+  readonly #facts = new KeyMetadata();
   readonly #plain = new PlainObject();
   /** The slot that is being scanned, and whether it has changed since the scan began. */
   readonly #scanning = { slot: -1, hasChanged: false };
@@ -136,7 +136,7 @@ export class SlotLedger {
   /** Whether the slot holds expired keys, or has had an unreported change. */
   isDue(slot: Slot, nowMs: number): boolean {
     const dueAt = this.#dueAt[slot] as number;
-    // Only the leader needs to know what has expired.
+    // Only the slot leader needs to know which keys have expired.
     return dueAt === 0 || (dueAt <= nowMs && this.isLed(slot));
   }
 
@@ -145,7 +145,7 @@ export class SlotLedger {
   }
 
   /** Records a write. Returns by how many bytes the slot has grown. */
-  recordWrite(slot: Slot, before: KeyFacts, after: KeyFacts): number {
+  recordWrite(slot: Slot, before: KeyMetadata, after: KeyMetadata): number {
     if (slot === this.#scanning.slot) this.#scanning.hasChanged = true;
     const isEmpty = this.#expectedKeys[slot] === 0 && !this.isUnknown(slot);
     if (isEmpty && this.isLed(slot) && slot !== this.#scanning.slot) this.#lists.begin(slot);
@@ -233,7 +233,7 @@ export class SlotLedger {
       visit?.(facts);
       return true;
     });
-    this.#settle(slot, tally, nowMs);
+    this.#recordMeasurement(slot, tally, nowMs);
     return 1 + tally.keys;
   }
 
@@ -248,7 +248,7 @@ export class SlotLedger {
     try {
       let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
       while (range !== undefined) {
-        const found = engine.scan(range, PAGE);
+        const found = engine.scan(range, SCAN_PAGE_OPTIONS);
         const page = found instanceof Promise ? await found : found;
         for (const { key, value } of page.entries) {
           work += ENTRY_WORK + value.length / BYTES_PER_WORK;
@@ -262,7 +262,7 @@ export class SlotLedger {
         range = page.next;
         if (range !== undefined) await this.#yield();
       }
-      this.#settle(slot, tally, nowMs);
+      this.#recordMeasurement(slot, tally, nowMs);
       this.#expectedKeys[slot] = engine.countOf(keyspace, slot);
       if (scanning.hasChanged && tally.keys <= RESCANNED_KEYS_MAX) this.#dueAt[slot] = 0;
     } catch (error) {
@@ -287,7 +287,7 @@ export class SlotLedger {
     else describeObject(this.#facts, decodeObject(object));
   }
 
-  #settle(slot: Slot, { bytes, volatileBytes, nextExpiry }: Tally, nowMs: number): void {
+  #recordMeasurement(slot: Slot, { bytes, volatileBytes, nextExpiry }: Tally, nowMs: number): void {
     this.#set(slot, bytes, volatileBytes);
     this.#dueAt[slot] = nextExpiry;
     this.#nextExpiry = Math.min(this.#nextExpiry, nextExpiry);

@@ -20,12 +20,12 @@ export interface ExchangeListener {
   onReply(reply: UsageReply): void;
 }
 
-const IDLE_MS = 1_000;
+const IDLE_INTERVAL_MS = 1_000;
 /**
  * Interval between rounds while clients are active. It grows in large clusters, because every node
  * polls every other node.
  */
-const ACTIVE_MS = 50;
+const ACTIVE_INTERVAL_MS = 50;
 const ACTIVE_MS_PER_MEMBER = 8;
 /** Rounds stay frequent for this long after the last activity, until evictions have settled. */
 const ACTIVE_FOR_MS = 500;
@@ -48,7 +48,7 @@ export class UsageExchange {
   readonly #outboxes: (ByteWriter | undefined)[] = [];
   readonly #reports = new Map<MemberIndex, readonly Usage[]>();
   #isRunning = false;
-  /** Resolves at the end of the next round to begin. */
+  /** Resolves when the next exchange round that has not yet begun has ended. */
   #next: PromiseWithResolvers<void> | undefined;
   #timer: Timer | undefined;
   #wasActive = false;
@@ -148,8 +148,8 @@ export class UsageExchange {
     const nowMs = clock.monotonicMs();
     if (this.#wasActive) this.#activeUntilMs = nowMs + ACTIVE_FOR_MS;
     this.#wasActive = false;
-    const activeMs = Math.max(ACTIVE_MS, ACTIVE_MS_PER_MEMBER * alive.length);
-    const pauseMs = nowMs < this.#activeUntilMs ? activeMs : Math.max(activeMs, IDLE_MS);
+    const activeMs = Math.max(ACTIVE_INTERVAL_MS, ACTIVE_MS_PER_MEMBER * alive.length);
+    const pauseMs = nowMs < this.#activeUntilMs ? activeMs : Math.max(activeMs, IDLE_INTERVAL_MS);
     this.#schedule(this.#next === undefined ? pauseMs : 0);
   }
 }

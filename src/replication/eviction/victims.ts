@@ -9,7 +9,7 @@ import type { KeyAt } from '../../protocol/addressing.ts';
 import type { EvictionPolicy, SizeLimit } from '../../protocol/size-limit.ts';
 import type { BaseContext } from '../replica/base-context.ts';
 import { type AccessTable, frequencyRank, withWrite } from './access-table.ts';
-import type { KeyFacts } from './key-lists.ts';
+import type { KeyMetadata } from './key-lists.ts';
 import type { SlotLedger } from './slot-ledger.ts';
 
 export interface Candidate extends KeyAt {
@@ -32,13 +32,13 @@ const CUTOFF_MARGIN = 1.25;
 /** Maximum number of candidates. It bounds the memory used for a slot with very many keys. */
 const CANDIDATES_MAX = 4_096;
 
-export function isEvictable(policy: EvictionPolicy, { expiresAt }: KeyFacts): boolean {
+export function isEvictable(policy: EvictionPolicy, { expiresAt }: KeyMetadata): boolean {
   return policy.startsWith('allkeys') || (policy !== 'noeviction' && expiresAt !== 0);
 }
 
 export class VictimSampler {
   readonly #context: BaseContext;
-  /** The next position of the hand: slot × number of ledgers + index of the ledger. */
+  /** The next position of the clock hand: slot × number of ledgers + index of the ledger. */
   #hand = 0;
 
   constructor(context: BaseContext) {
@@ -95,7 +95,7 @@ export class VictimSampler {
    * Returns the ranking function. Ranks are relative to the start of the sample, however long
    * sampling takes.
    */
-  #ranking(policy: EvictionPolicy, table: AccessTable | undefined): (facts: KeyFacts) => number {
+  #ranking(policy: EvictionPolicy, table: AccessTable | undefined): (facts: KeyMetadata) => number {
     const { clock, random, view } = this.#context;
     if (policy.endsWith('random')) return () => random.u32();
     if (policy === 'volatile-ttl') return ({ expiresAt }) => expiresAt;

@@ -40,7 +40,7 @@ export interface Intent {
  * Whether all objects are unchanged since the transaction read them. `objects` is in the order of
  * `items`.
  */
-export function areAsRead(
+export function areUnchangedSinceRead(
   objects: readonly StoredObject[],
   items: readonly TransactionItem[],
 ): boolean {
@@ -48,8 +48,8 @@ export function areAsRead(
 }
 
 /**
- * Like areAsRead(), for a transaction that was validated before its intent was stored. Ignores
- * purge rounds since then, because they must not prevent the transaction from completing.
+ * Like areUnchangedSinceRead(), for a transaction that was validated before its intent was stored.
+ * Ignores purge rounds since then, because they must not prevent the transaction from completing.
  */
 export function haveNoOtherWrites(
   objects: readonly StoredObject[],
@@ -109,7 +109,7 @@ export function toRewriteChange(
 }
 
 /** Returns the intent item that marks a transaction as having already written other keys. */
-export function begunItem(slot: Slot): TransactionItem {
+export function createStartedMarker(slot: Slot): TransactionItem {
   return { key: intentKeyOf(slot), context: EMPTY_VECTOR, change: undefined };
 }
 
@@ -121,7 +121,7 @@ export function encodeIntent({ time, items }: Intent): Buffer {
   return w.copy();
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes a stored intent. Throws BAD_BYTES if it is malformed. */
 export function decodeIntent(bytes: Buffer): Intent {
   const r = new ByteReader(bytes);
   const format = r.u8();
@@ -153,7 +153,7 @@ export function intentKeyOf(slot: Slot): Buffer {
 
 function intentKeyWith(tag: number): Buffer {
   const text = `${KEY_PREFIX}{..}`;
-  // Not Buffer.from(): a cached key would keep its buffer pool of 64 KiB in memory.
+  // Buffer.from() is avoided because a cached key would keep its buffer pool of 64 KiB in memory.
   const key = Buffer.alloc(Buffer.byteLength(text), text);
   key.writeUInt16BE(tag, key.length - 3);
   return key;

@@ -44,7 +44,7 @@ const DIGEST_WAIT_MS = 20;
  * Initial backoff when two nodes compete for a slot. The delay is randomized and doubles with each
  * attempt.
  */
-const PAUSE_MS = 5;
+const BACKOFF_INITIAL_MS = 5;
 /**
  * Maximum number of term-check batches in flight. At the limit, new checks accumulate in the next
  * batch.
@@ -157,7 +157,7 @@ export class Leaderships {
     const { clock, random, rebuild, terms, view } = this.#context;
     const at = { keyspace, slot };
     const name = keyspace * SLOT_COUNT + slot;
-    for (let pauseMs = PAUSE_MS; clock.monotonicMs() < deadlineMs; pauseMs *= 2) {
+    for (let pauseMs = BACKOFF_INITIAL_MS; clock.monotonicMs() < deadlineMs; pauseMs *= 2) {
       const placement = placementOf(view, keyspace, slot);
       const { got, needed } = this.reachable(placement.voters);
       const mayLead = placement.voters[0]?.includes(view.self) && !rebuild.isRebuilding(at);
@@ -201,8 +201,8 @@ export class Leaderships {
     const { self } = this.#context.view;
     const confirmed = new Votes(leadership.placement, self);
     if (confirmed.isUnanimous()) return true;
-    // Check now, because a copy that is being rebuilt may be complete again by the time the
-    // responses arrive.
+    // Check the leadership before sending, because a copy that is being rebuilt may be complete
+    // again by the time the responses arrive.
     if (!this.holds(leadership)) return false;
     const known = this.#checks.get(leadership);
     if (known !== undefined) return known.decided;

@@ -37,7 +37,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { MultiKeyLock } from '../replica/multi-key-lock.ts';
 import { termIn, termOf } from '../replica/term-store.ts';
 import {
-  areAsRead,
+  areUnchangedSinceRead,
   decodeIntent,
   encodeIntent,
   findRemainingWrites,
@@ -100,12 +100,12 @@ export class LinearKeys {
   }
 
   /**
-   * This method and the following methods run on the leader; linear-requests.ts routes requests
-   * there. Rejects with the errors of Engine.get.
+   * Reads a key. This method and the following methods run on the slot leader; linear-requests.ts
+   * routes requests there. Rejects with the errors of Engine.get.
    */
   async get(place: LinearSlot, key: Buffer, deadlineMs: number): Promise<GetOutcome> {
     const object = await this.#withLeadership(place, deadlineMs, (leadership) => {
-      return this.#read(leadership, atOf(place, key), deadlineMs);
+      return this.#read(leadership, keyAtOf(place, key), deadlineMs);
     });
     if (object === undefined) return { kind: 'no-answer', ...this.reachable(place) };
     // Expiry was checked before the other replicas confirmed the term, and is not checked again.
@@ -116,7 +116,10 @@ export class LinearKeys {
     return { kind: 'found', context, receipt, values };
   }
 
-  /** Rejects with the errors of decide(), checkObjectGrowth() and Engine.write. */
+  /**
+   * Writes a key on the slot leader. Rejects with the errors of decide(), checkObjectGrowth() and
+   * Engine.write.
+   */
   async write(place: LinearSlot, request: WriteRequest, deadlineMs: number): Promise<WriteOutcome> {
     const { change, key } = request;
     if (change.kind === 'put-all') {
@@ -156,7 +159,7 @@ export class LinearKeys {
     return this.#update(place, keys, deadlineMs, {
       isBlind: false,
       decideAll: (objects) => {
-        areSame = areAsRead(objects, items);
+        areSame = areUnchangedSinceRead(objects, items);
         return areSame && !isReading ? changes : undefined;
       },
       refusal: () => (areSame ? this.#readOnlyOutcome(place) : CONFLICT),
@@ -194,7 +197,7 @@ export class LinearKeys {
     const outcome = await this.#withLeadership(place, deadlineMs, async (leadership) => {
       if (!isBlind) {
         const known = keys.map((key) =>
-          this.#ensureCurrent(leadership, atOf(place, key), deadlineMs),
+          this.#ensureCurrent(leadership, keyAtOf(place, key), deadlineMs),
         );
         if ((await Promise.all(known)).includes(false)) return undefined;
       }
@@ -227,7 +230,7 @@ export class LinearKeys {
       const { got, needed } = this.reachable(place);
       if (got < needed) return undefined;
       // Yield to the event loop, because otherwise no state could change before the retry.
-      await sleep(clock, PAUSE_MS);
+      await sleep(clock, RETRY_DELAY_MS);
     }
     return undefined;
   }
@@ -435,7 +438,7 @@ export class LinearKeys {
       const own = all.get(name);
       if (own?.change !== undefined) continue;
       const key = Buffer.from(name, 'latin1');
-      const at = atOf(leadership.placement, key);
+      const at = keyAtOf(leadership.placement, key);
       const stored = engine.get(at);
       if (stored === undefined || stored instanceof Promise) return undefined;
       const { context } = replica.objectOf(at, stored.value);
@@ -488,7 +491,7 @@ export class LinearKeys {
   async #resolveIntent(leadership: Leadership, deadlineMs: number): Promise<boolean> {
     const { engine, replica, view, watermarks } = this.#context;
     const { isSettled, placement } = leadership;
-    const at = atOf(placement, intentKeyOf(placement.slot));
+    const at = keyAtOf(placement, intentKeyOf(placement.slot));
     if (!isSettled && !(await this.#readFromMajority(leadership, at, deadlineMs))) return false;
     const stored = await engine.get(at);
     const intended = stored && latestOf(replica.objectOf(at, stored.value));
@@ -497,7 +500,7 @@ export class LinearKeys {
     const { items } = decodeIntent(intended.value);
     const keys = items.map(({ key }) => key);
     const learned = keys.map((key) => {
-      return isSettled || this.#readFromMajority(leadership, atOf(placement, key), deadlineMs);
+      return isSettled || this.#readFromMajority(leadership, keyAtOf(placement, key), deadlineMs);
     });
     if ((await Promise.all(learned)).includes(false)) return false;
     let rest: RemainingWrites | undefined;
@@ -571,7 +574,7 @@ export class LinearKeys {
 }
 
 /** Delay before a request is retried under a new leadership. */
-const PAUSE_MS = 2;
+const RETRY_DELAY_MS = 2;
 const DELETE = { kind: 'delete' } as const;
 const NOTHING_LEFT: RemainingWrites = { isDone: false, changes: undefined };
 const NO_SIZE = { siblings: 0, bytes: 0 };
@@ -586,7 +589,7 @@ function isLastIntent(
   return intentKeyOf(placement.slot).equals(keys[0] as Buffer);
 }
 
-function atOf({ keyspace, slot }: LinearSlot, key: Buffer): KeyAt {
+function keyAtOf({ keyspace, slot }: LinearSlot, key: Buffer): KeyAt {
   return { keyspace: keyspace.number, slot, key };
 }
 

@@ -26,13 +26,13 @@ import type { Leaderships } from './leaderships.ts';
 import { LinearKeys, type LinearSlot } from './linear-keys.ts';
 
 /** Timeout in milliseconds after which an unanswered read is sent to the next primary. */
-const READ_MS = 1_000;
+const READ_TIMEOUT_MS = 1_000;
 /** Milliseconds added to the leader's time limit to allow for delivery of its response. */
 const GRACE_MS = 200;
 /**
  * Retry delay while all primaries reject a request, because one of them is about to become ready.
  */
-const PAUSE_MS = 50;
+const RETRY_DELAY_MS = 50;
 
 /** The operations that execute a request locally or on another node. */
 interface RoutedRequest<Outcome> {
@@ -64,14 +64,17 @@ export class LinearRequests {
     return this.#keys.leaderships;
   }
 
-  /** Rejects with BAD_OPTION if the request names a consistency level, and with OVERLOADED. */
-  async get(request: GetRequest, place: LinearSlot): Promise<GetOutcome> {
-    rejectConsistencyLevel(place, 'R', request.r);
+  /**
+   * Routes a read to the slot leader. Rejects with BAD_OPTION if the request names a consistency
+   * level, and with OVERLOADED.
+   */
+  async get(request: GetRequest, linearSlot: LinearSlot): Promise<GetOutcome> {
+    rejectConsistencyLevel(linearSlot, 'R', request.r);
     const { keyspace, key } = request;
-    const none = (): NoResponse => ({ kind: 'no-answer', ...this.#keys.reachable(place) });
-    return await this.#runAtLeader(place, this.#deadlineMs(), none, {
+    const none = (): NoResponse => ({ kind: 'no-answer', ...this.#keys.reachable(linearSlot) });
+    return await this.#runAtLeader(linearSlot, this.#deadlineMs(), none, {
       here: (untilMs) => {
-        const reading = this.#keys.get(place, key, untilMs).catch((error: unknown) => {
+        const reading = this.#keys.get(linearSlot, key, untilMs).catch((error: unknown) => {
           if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
           if (error.code === 'OVERLOADED') throw error;
           // Executing the read may require rewriting the key, which fails if the local disk is
@@ -81,7 +84,7 @@ export class LinearRequests {
         return this.#withDeadline(reading, untilMs, none);
       },
       at: async (member, deadlineMs) => {
-        const leftMs = Math.min(READ_MS, deadlineMs - this.#context.clock.monotonicMs());
+        const leftMs = Math.min(READ_TIMEOUT_MS, deadlineMs - this.#context.clock.monotonicMs());
         const response = await this.#sendRequest(
           member,
           { kind: 'coordinate-get', keyspace, key },
@@ -93,19 +96,22 @@ export class LinearRequests {
     });
   }
 
-  /** Rejects with BAD_OPTION like get(), and with the errors of LinearKeys.write. */
-  async write(request: WriteRequest, place: LinearSlot): Promise<WriteOutcome> {
-    rejectConsistencyLevel(place, 'W', request.w);
-    return await this.#writeAtLeader(place, extraMs(request), {
-      here: (untilMs) => this.#keys.write(place, request, untilMs),
+  /**
+   * Routes a write to the slot leader. Rejects with BAD_OPTION like get(), and with the errors of
+   * LinearKeys.write.
+   */
+  async write(request: WriteRequest, linearSlot: LinearSlot): Promise<WriteOutcome> {
+    rejectConsistencyLevel(linearSlot, 'W', request.w);
+    return await this.#writeAtLeader(linearSlot, extraMs(request), {
+      here: (untilMs) => this.#keys.write(linearSlot, request, untilMs),
       request: (sentMs) => ({ kind: 'coordinate-write', sentMs, ...request }),
     });
   }
 
-  /** Rejects with the errors of LinearKeys.transact. */
-  async transact(request: TransactionRequest, place: LinearSlot): Promise<WriteOutcome> {
-    return await this.#writeAtLeader(place, 0, {
-      here: (untilMs) => this.#keys.transact(place, request.items, untilMs),
+  /** Routes a transaction to the slot leader. Rejects with the errors of LinearKeys.transact. */
+  async transact(request: TransactionRequest, linearSlot: LinearSlot): Promise<WriteOutcome> {
+    return await this.#writeAtLeader(linearSlot, 0, {
+      here: (untilMs) => this.#keys.transact(linearSlot, request.items, untilMs),
       request: (sentMs) => ({ kind: 'coordinate-together', sentMs, ...request }),
     });
   }
@@ -116,33 +122,35 @@ export class LinearRequests {
    * not start once the client has been told that the outcome is unknown, because from then on reads
    * decide the outcome.
    */
-  getForwarded({ key }: GetRequest, place: LinearSlot): Promise<GetOutcome> | undefined {
-    return this.#mayLead(place) ? this.#keys.get(place, key, this.#deadlineMs()) : undefined;
+  getForwarded({ key }: GetRequest, linearSlot: LinearSlot): Promise<GetOutcome> | undefined {
+    return this.#mayLead(linearSlot)
+      ? this.#keys.get(linearSlot, key, this.#deadlineMs())
+      : undefined;
   }
 
   writeForwarded(
     request: WriteRequest,
-    place: LinearSlot,
+    linearSlot: LinearSlot,
     lateMs: number,
   ): Promise<WriteOutcome> | undefined {
-    if (!this.#mayLead(place)) return undefined;
+    if (!this.#mayLead(linearSlot)) return undefined;
     const deadlineMs = this.#deadlineMs() - lateMs + extraMs(request);
-    return this.#writeLocally(place, () => this.#keys.write(place, request, deadlineMs));
+    return this.#writeLocally(linearSlot, () => this.#keys.write(linearSlot, request, deadlineMs));
   }
 
   transactForwarded(
     { items }: TransactionRequest,
-    place: LinearSlot,
+    linearSlot: LinearSlot,
     lateMs: number,
   ): Promise<WriteOutcome> | undefined {
-    if (!this.#mayLead(place)) return undefined;
+    if (!this.#mayLead(linearSlot)) return undefined;
     const deadlineMs = this.#deadlineMs() - lateMs;
-    return this.#writeLocally(place, () => this.#keys.transact(place, items, deadlineMs));
+    return this.#writeLocally(linearSlot, () => this.#keys.transact(linearSlot, items, deadlineMs));
   }
 
   /** Executes a write locally. Rejects only if the request itself is invalid. */
   async #writeLocally(
-    place: LinearSlot,
+    linearSlot: LinearSlot,
     write: () => Promise<WriteOutcome>,
   ): Promise<WriteOutcome> {
     try {
@@ -151,18 +159,18 @@ export class LinearRequests {
       // After a local failure such as a full disk, another node may take over as leader.
       if (!(error instanceof KvorumError) || isRequestError(error.code)) throw error;
       return {
-        ...this.#notApplied(place),
+        ...this.#notApplied(linearSlot),
         why: { code: error.code, message: formatErrorWithFix(error) },
       };
     }
   }
 
-  #notApplied(place: LinearSlot): NotApplied {
-    return { kind: 'not-applied', ...this.#keys.writable(place) };
+  #notApplied(linearSlot: LinearSlot): NotApplied {
+    return { kind: 'not-applied', ...this.#keys.writable(linearSlot) };
   }
 
-  #unknown(place: LinearSlot): WriteOutcome {
-    return { kind: 'indeterminate', ...this.#keys.writable(place) };
+  #unknownOutcome(linearSlot: LinearSlot): WriteOutcome {
+    return { kind: 'indeterminate', ...this.#keys.writable(linearSlot) };
   }
 
   /**
@@ -187,7 +195,7 @@ export class LinearRequests {
    * leader's clock.
    */
   #writeAtLeader(
-    place: LinearSlot,
+    linearSlot: LinearSlot,
     moreMs: number,
     {
       here,
@@ -199,26 +207,36 @@ export class LinearRequests {
     const { clock } = this.#context;
     const begunMs = clock.monotonicMs();
     const deadlineMs = this.#deadlineMs() + moreMs;
-    return this.#runAtLeader<WriteOutcome>(place, deadlineMs, () => this.#notApplied(place), {
-      here: (untilMs) => {
-        const writing = this.#writeLocally(place, () => here(untilMs));
-        return this.#withDeadline(writing, untilMs, () => this.#unknown(place));
+    return this.#runAtLeader<WriteOutcome>(
+      linearSlot,
+      deadlineMs,
+      () => this.#notApplied(linearSlot),
+      {
+        here: (untilMs) => {
+          const writing = this.#writeLocally(linearSlot, () => here(untilMs));
+          return this.#withDeadline(writing, untilMs, () => this.#unknownOutcome(linearSlot));
+        },
+        at: async (member, untilMs) => {
+          const sentMs = await this.clocks.whenKnown(member, begunMs);
+          const leftMs = untilMs - clock.monotonicMs();
+          if (sentMs === undefined || leftMs <= 0) return 'refused';
+          // Once the client has been told that the outcome is unknown, a write that its reads do
+          // not see must never take effect.
+          const response = await this.#sendRequest(
+            member,
+            request(sentMs),
+            leftMs + GRACE_MS,
+            true,
+          );
+          if (response.kind === 'lost' && response.wasSent) return this.#unknownOutcome(linearSlot);
+          if (response.kind !== 'wrote') return 'refused';
+          const { outcome } = response;
+          if (outcome.kind !== 'ok') return outcome;
+          return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
+        },
+        hadNoEffect: ({ kind }) => kind === 'not-applied',
       },
-      at: async (member, untilMs) => {
-        const sentMs = await this.clocks.whenKnown(member, begunMs);
-        const leftMs = untilMs - clock.monotonicMs();
-        if (sentMs === undefined || leftMs <= 0) return 'refused';
-        // Once the client has been told that the outcome is unknown, a write that its reads do not
-        // see must never take effect.
-        const response = await this.#sendRequest(member, request(sentMs), leftMs + GRACE_MS, true);
-        if (response.kind === 'lost' && response.wasSent) return this.#unknown(place);
-        if (response.kind !== 'wrote') return 'refused';
-        const { outcome } = response;
-        if (outcome.kind !== 'ok') return outcome;
-        return { ...outcome, receipt: { ...outcome.receipt, settled: Promise.resolve() } };
-      },
-      hadNoEffect: ({ kind }) => kind === 'not-applied',
-    });
+    );
   }
 
   /**
@@ -246,7 +264,7 @@ export class LinearRequests {
   }
 
   async #runAtLeader<Outcome>(
-    place: LinearSlot,
+    linearSlot: LinearSlot,
     deadlineMs: number,
     none: () => Outcome & Progress,
     routed: RoutedRequest<Outcome>,
@@ -254,7 +272,7 @@ export class LinearRequests {
     const { clock, view } = this.#context;
     for (;;) {
       let last: Outcome | undefined;
-      for (const member of this.#candidates(place)) {
+      for (const member of this.#candidates(linearSlot)) {
         // An attempt after the deadline could only end with an unknown outcome.
         if (clock.monotonicMs() >= deadlineMs) break;
         const isHere = member === view.self;
@@ -266,9 +284,9 @@ export class LinearRequests {
         last = outcome as Outcome;
       }
       const { got, needed } = none();
-      const mayWait = got >= needed && clock.monotonicMs() + PAUSE_MS < deadlineMs;
+      const mayWait = got >= needed && clock.monotonicMs() + RETRY_DELAY_MS < deadlineMs;
       if (!mayWait) return last ?? none();
-      await sleep(clock, PAUSE_MS);
+      await sleep(clock, RETRY_DELAY_MS);
     }
   }
 

@@ -13,7 +13,7 @@ import type { TermCopies } from '../../protocol/term-messages.ts';
 import { GrowingReceipt } from '../quorum/replicated-write.ts';
 import { WriteQuorum } from '../quorum/write-quorum.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Kept } from '../replica/multi-key-lock.ts';
+import type { WriteDurability } from '../replica/multi-key-lock.ts';
 
 export interface MultiKeyWriteOptions {
   readonly keyspace: Keyspace;
@@ -32,7 +32,7 @@ export interface MultiKeyWriteOptions {
    * Identifies the local write whose durability to wait for. Undefined if this node does not count
    * toward the quorum.
    */
-  readonly own: Kept | undefined;
+  readonly own: WriteDurability | undefined;
 }
 
 const NO_MEMBERS: readonly MemberIndex[] = [];

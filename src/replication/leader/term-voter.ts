@@ -44,7 +44,7 @@ export class TermVoter {
       case 'learn-key':
         return this.#readKey(request);
       case 'keep-together':
-        return this.#keep(request);
+        return this.#storeCopy(request);
       case 'read-terms':
         return this.#read(request);
       case 'read-clock':
@@ -53,8 +53,8 @@ export class TermVoter {
   }
 
   /**
-   * Stores a batch of copies with the same rules as #keep. In the common case, where the slot's
-   * leader is known, no object is allocated per copy. Throws or rejects with the errors of
+   * Stores a batch of copies with the same rules as #storeCopy. In the common case, where the
+   * slot's leader is known, no object is allocated per copy. Throws or rejects with the errors of
    * Engine.write and Engine.get.
    */
   keepMany({ keyspace, items }: ItemsRequest): MaybePromise<Reply> {
@@ -64,7 +64,7 @@ export class TermVoter {
     let last = 0;
     while (reader.next()) {
       const { index, key, value } = reader;
-      const sequence = this.#mayKeep(key, value) ? this.#copies.merge(key, value) : 0;
+      const sequence = this.#mayStore(key, value) ? this.#copies.merge(key, value) : 0;
       if (sequence > 0) {
         last = sequence;
         kept.push({ index, at: { keyspace, slot: key.slot } });
@@ -75,7 +75,7 @@ export class TermVoter {
       const object = Buffer.from(value.view());
       const copies = [{ key: Buffer.from(key.view()), object }];
       const term = termOf(decodeObject(object));
-      const keeping = this.#keep({ keyspace, slot: key.slot, term, copies });
+      const keeping = this.#storeCopy({ keyspace, slot: key.slot, term, copies });
       single.push(
         keeping.then(
           (reply) => ({ index, reply }),
@@ -85,18 +85,20 @@ export class TermVoter {
     }
     const { engine } = this.#context;
     const durable = last > engine.durableSequence() ? engine.whenDurable(last) : undefined;
-    if (durable === undefined && single.length === 0) return this.#keptMany(kept, []);
-    return Promise.all([Promise.all(single), durable]).then(([each]) => this.#keptMany(kept, each));
+    if (durable === undefined && single.length === 0) return this.#replyToStoredBatch(kept, []);
+    return Promise.all([Promise.all(single), durable]).then(([each]) =>
+      this.#replyToStoredBatch(kept, each),
+    );
   }
 
   /** Whether this node votes for the slot and has promised exactly the object's term. */
-  #mayKeep(key: KeySpan, { bytes, from, length }: ByteSpan): boolean {
+  #mayStore(key: KeySpan, { bytes, from, length }: ByteSpan): boolean {
     const object = this.#incoming;
     if (!object.read(bytes, from, length)) return false;
     return this.#context.terms.promised(key) === termIn(object.time) && this.#hasVote(key);
   }
 
-  #keptMany(
+  #replyToStoredBatch(
     kept: readonly { readonly index: number; readonly at: SlotAt }[],
     single: readonly CopyResult[],
   ): Reply {
@@ -166,7 +168,7 @@ export class TermVoter {
     return { kind: 'object', object: absent === EMPTY_OBJECT ? undefined : encodeObject(absent) };
   }
 
-  async #keep(request: TermCopies): Promise<Reply> {
+  async #storeCopy(request: TermCopies): Promise<Reply> {
     const { replica, terms, view } = this.#context;
     const { copies, keyspace: number, slot, term } = request;
     const keyspace = view.keyspace(number, slot);
@@ -174,7 +176,7 @@ export class TermVoter {
     if (!isHolder) return refused();
     const keys = copies.map(({ key }) => key);
     const kept = await replica.together({ keyspace, slot }, keys, (turn) => {
-      // This check and the write must run without interruption.
+      // The term check and the write must run without interruption.
       if (terms.promised(request) > term) return undefined;
       const promise = terms.promise(request, term);
       // Prevent an unhandled rejection: the promise is awaited below, but not if the merge throws.

@@ -41,8 +41,8 @@ import type { QuorumReadOptions, ReadResult } from '../quorum/quorum-reader.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MultiKeyLock, MultiKeyWriteResult } from '../replica/multi-key-lock.ts';
 import {
-  areAsRead,
-  begunItem,
+  areUnchangedSinceRead,
+  createStartedMarker,
   decodeIntent,
   encodeIntent,
   haveNoOtherWrites,
@@ -229,11 +229,11 @@ export class Transactor {
     const { clock, requestMs } = this.#context;
     const name = nameOf(at);
     const deadlineMs = clock.monotonicMs() + requestMs;
-    const kept = this.#reservations.get(name);
-    if (kept !== undefined && kept.retrier === request.retrier) {
+    const reservation = this.#reservations.get(name);
+    if (reservation !== undefined && reservation.retrier === request.retrier) {
       this.#reservations.delete(name);
-      kept.timer.cancel();
-      return this.#runWithSlotLock(request, at, { deadlineMs, end: kept.end });
+      reservation.timer.cancel();
+      return this.#runWithSlotLock(request, at, { deadlineMs, end: reservation.end });
     }
     const before = this.#queueTails.get(name);
     const over = Promise.withResolvers<void>();
@@ -292,19 +292,26 @@ export class Transactor {
       return this.#notApplied(at, deadlineMs);
     const act = async (turn: MultiKeyLock): Promise<WriteOutcome | StartedWrite> => {
       const { items } = request;
-      if (!areAsRead(turn.objects, items)) return CONFLICT;
-      if (!hasChanges(request)) return this.#readOnly(at);
+      if (!areUnchangedSinceRead(turn.objects, items)) return CONFLICT;
+      if (!hasChanges(request)) return this.#readOnlyOutcome(at);
       const intent = { time: replica.nextTime(), items };
       return await this.#write(at, turn, { intent, changes: changesOf(items), deadlineMs });
     };
-    const begun = await this.#together(at, { keys, deadlineMs }, act);
-    if (begun === undefined) return this.#notApplied(at, deadlineMs);
-    if (begun.kind !== 'begun') return begun;
-    const write = this.#replicate(at, begun, deadlineMs);
+    const startedWrite = await this.#withKeyLocks(at, { keys, deadlineMs }, act);
+    if (startedWrite === undefined) return this.#notApplied(at, deadlineMs);
+    if (startedWrite.kind !== 'begun') return startedWrite;
+    const write = this.#replicate(at, startedWrite, deadlineMs);
     if (!(await write.run())) return { kind: 'indeterminate', ...write.quorum.progress() };
-    if (begun.intentInfo !== undefined) this.#completedIntents.set(nameOf(at), begun.intentInfo);
+    if (startedWrite.intentInfo !== undefined)
+      this.#completedIntents.set(nameOf(at), startedWrite.intentInfo);
     const { receipt } = write;
-    return { kind: 'ok', dot: begun.dot, context: EMPTY_VECTOR, previous: undefined, receipt };
+    return {
+      kind: 'ok',
+      dot: startedWrite.dot,
+      context: EMPTY_VECTOR,
+      previous: undefined,
+      receipt,
+    };
   }
 
   /** Stores the intent on a quorum, then applies the changes to the local copies. */
@@ -360,12 +367,12 @@ export class Transactor {
    */
   async #acquireLease(at: TransactionTarget, deadlineMs: number): Promise<boolean> {
     const { clock, view } = this.#context;
-    const place = { keyspace: at.keyspace.number, slot: at.slot };
+    const slotAt = { keyspace: at.keyspace.number, slot: at.slot };
     const self = view.nodeNumber(view.self);
     while (!this.#holdsLease(at, this.leases.leaseMs / 2)) {
       const requestedMs = clock.monotonicMs();
       if (requestedMs >= deadlineMs) return false;
-      const isOwn = this.leases.promise(place, self);
+      const isOwn = this.leases.promise(slotAt, self);
       const asked = isOwn ? NOTHING : { ...NOTHING, own: undefined };
       const isPromised =
         view.holders(at.keyspace, at.slot).length === 1 ||
@@ -423,11 +430,11 @@ export class Transactor {
     if (this.#queueTails.has(name)) return;
     const isHeld = this.#holdsLease(at);
     this.#heldLeases.delete(name);
-    const place = { keyspace: at.keyspace.number, slot: at.slot };
+    const slotAt = { keyspace: at.keyspace.number, slot: at.slot };
     const leader = view.nodeNumber(next);
-    this.leases.promise(place, leader, self);
+    this.leases.promise(slotAt, leader, self);
     if (!isHeld) return;
-    const request = { kind: 'store-together', ...place, copies: [], leader } as const;
+    const request = { kind: 'store-together', ...slotAt, copies: [], leader } as const;
     const others = view.holders(at.keyspace, at.slot).filter((member) => member !== view.self);
     await Promise.all(others.map((member) => callPeer(peers, member, request, waitMs)));
   }
@@ -482,20 +489,20 @@ export class Transactor {
     const reads = await this.#readAll(at, wanted, deadlineMs);
     if (reads.some(({ kind }) => kind === 'no-answer') || !this.#holdsLease(at)) return false;
     let intentInfo = latest.dot;
-    const copies = await this.#together(at, { keys, deadlineMs }, async (turn) => {
+    const copies = await this.#withKeyLocks(at, { keys, deadlineMs }, async (turn) => {
       const changes = findRemainingChanges(
         { ...intent, dot: latest.dot, hasBegun },
         turn.objects,
         changed,
       );
       if (changes === undefined) return turn.currentCopies();
-      const left = changed.filter((_, place) => changes[place] !== undefined);
+      const left = changed.filter((_, slotAt) => changes[slotAt] !== undefined);
       const isPart = hasBegun || left.length < changed.length;
       // The new intent omits the keys that are already written, so those keys must reach a quorum
       // first.
       if (isPart && !(await this.#replicate(at, turn.currentCopies(), deadlineMs).run()))
         return undefined;
-      const items = isPart ? [...left, begunItem(at.slot)] : intent.items;
+      const items = isPart ? [...left, createStartedMarker(at.slot)] : intent.items;
       const toWrite = { intent: { time: intent.time, items }, changes, deadlineMs };
       const written = await this.#write(at, turn, { ...toWrite, isRepeated: true });
       if (written.kind !== 'begun') return undefined;
@@ -512,7 +519,7 @@ export class Transactor {
    * Runs `act` through Replica.together(). Resolves with undefined, and never calls `act`, if the
    * copies have not been read from disk by the deadline.
    */
-  #together<T>(
+  #withKeyLocks<T>(
     at: TransactionTarget,
     { keys, deadlineMs }: { readonly keys: readonly Buffer[]; readonly deadlineMs: number },
     act: (turn: MultiKeyLock) => Promise<T>,
@@ -556,7 +563,7 @@ export class Transactor {
    * Returns the outcome of a read-only transaction whose keys are unchanged, which means that its
    * reads formed a consistent snapshot.
    */
-  #readOnly({ keyspace }: TransactionTarget): WriteOutcome {
+  #readOnlyOutcome({ keyspace }: TransactionTarget): WriteOutcome {
     const { actor, view } = this.#context;
     const receipt = {
       nodes: [view.nodeId(view.self)],
@@ -611,7 +618,7 @@ interface WritePlan {
   /** The changes, in the order of the locked keys. */
   readonly changes: readonly TransactionItem['change'][];
   readonly deadlineMs: number;
-  /** Whether this completes the transaction of an earlier leader. */
+  /** Whether this write completes the transaction of an earlier leader. */
   readonly isRepeated?: boolean;
 }
 
@@ -649,13 +656,13 @@ function findRemainingChanges(
     const hasHadIt = object.context.some((each) => each.actor === actor && each.counter > counter);
     return hasHadIt || latestOf(object)?.time === intentInfo.time;
   });
-  const areOpen = items.map((item, place) => {
-    return !areDone[place] && haveNoOtherWrites([objects[place] as StoredObject], [item]);
+  const areOpen = items.map((item, slotAt) => {
+    return !areDone[slotAt] && haveNoOtherWrites([objects[slotAt] as StoredObject], [item]);
   });
   const hasBegun = intentInfo.hasBegun || areDone.includes(true);
   if (!hasBegun && areOpen.includes(false)) return undefined;
   if (!areOpen.includes(true)) return undefined;
-  return items.map(({ change }, place) => (areOpen[place] ? change : undefined));
+  return items.map(({ change }, slotAt) => (areOpen[slotAt] ? change : undefined));
 }
 
 function hasChanges({ items }: TransactionRequest): boolean {

@@ -54,12 +54,12 @@ const BYTES_MAX = 64 * 1024 * 1024;
 const COOLDOWN_MS = 1_000;
 
 /** A longer gap between two calls of recordTick() means that the process was paused. */
-const STOPPED_MS = 3_000;
+const PAUSE_THRESHOLD_MS = 3_000;
 /**
  * How long writes are rejected after a pause. Stale commands are read in the first event-loop
  * ticks.
  */
-const WAKING_MS = 1_000;
+const REJECT_AFTER_PAUSE_MS = 1_000;
 /**
  * Number of initial recordTick() calls to ignore, because startup on a busy machine can look like a
  * pause.
@@ -128,7 +128,7 @@ export class Admission implements Gate {
    * Number of batched requests, and the fraction of a permit that each holds beyond BATCHED_PERMIT.
    */
   #batched = 0;
-  #surcharge = 0;
+  #extraPermitFraction = 0;
   #slowBatchMs = Number.NEGATIVE_INFINITY;
   #bytes = 0;
   #refusedMs = Number.NEGATIVE_INFINITY;
@@ -185,7 +185,7 @@ export class Admission implements Gate {
   }
 
   get #load(): number {
-    return this.#inFlight + this.#batched * this.#surcharge;
+    return this.#inFlight + this.#batched * this.#extraPermitFraction;
   }
 
   /**
@@ -195,14 +195,15 @@ export class Admission implements Gate {
   recordTick(nowMs: number): void {
     this.#ticks += 1;
     if (this.#ticks <= STARTING_TICKS) return;
-    if (nowMs - this.#awakeMs > STOPPED_MS) this.#wokeMs = nowMs;
+    if (nowMs - this.#awakeMs > PAUSE_THRESHOLD_MS) this.#wokeMs = nowMs;
     this.#awakeMs = nowMs;
   }
 
   get afterStop(): KvorumError | undefined {
     const nowMs = this.#clock.monotonicMs();
     // After a pause, sockets may be read before the next call of recordTick().
-    const isWaking = nowMs - this.#awakeMs > STOPPED_MS || nowMs - this.#wokeMs < WAKING_MS;
+    const isWaking =
+      nowMs - this.#awakeMs > PAUSE_THRESHOLD_MS || nowMs - this.#wokeMs < REJECT_AFTER_PAUSE_MS;
     return isWaking ? STOPPED : undefined;
   }
 
@@ -264,7 +265,7 @@ export class Admission implements Gate {
   leaveBatch(count: number, bytes: number, tookMs: number, nowMs: number): void {
     if (tookMs > SLOW_BATCH_MS) this.#slowBatchMs = nowMs;
     const isCooledDown = nowMs - Math.max(this.#slowBatchMs, this.#refusedMs) >= COOLDOWN_MS;
-    this.#surcharge = isCooledDown ? 0 : 1 - BATCHED_PERMIT;
+    this.#extraPermitFraction = isCooledDown ? 0 : 1 - BATCHED_PERMIT;
     this.#limit.recordLatency(tookMs, this.#load, nowMs);
     this.#batched -= count;
     this.#leaveEarlier(count * BATCHED_PERMIT, nowMs - tookMs);
@@ -297,13 +298,13 @@ export class Admission implements Gate {
 }
 
 /**
- * Upper bound of the limit. It allows 12,000 requests per second at a round-trip time of a third of
- * a second.
+ * Upper bound of the concurrency limit. It allows 12,000 requests per second at a round-trip time
+ * of a third of a second.
  */
 export const IN_FLIGHT_MAX = 4_096;
 /**
- * Lower bound of the limit. This many requests form good batches, yet the queue stays short even if
- * each is slow.
+ * Lower bound of the concurrency limit. This many requests form good batches, yet the queue stays
+ * short even if each is slow.
  */
 export const IN_FLIGHT_MIN = 256;
 const IN_FLIGHT_INITIAL = 512;
@@ -311,9 +312,9 @@ const IN_FLIGHT_INITIAL = 512;
 const INTERVAL_MS = 100;
 /** Tolerated queueing time: batches need a queue, and garbage collections cause one. */
 const SLACK_MS = 40;
-const SHRINKS_TO = 0.8;
-const GROWS_TO = 1.05;
-/** A probe begins after all permits have been in use for this long. */
+const SHRINK_FACTOR = 0.8;
+const GROWTH_FACTOR = 1.05;
+/** A probe of the baseline latency begins after all permits have been in use for this long. */
 const PROBE_AFTER_MS = 10_000;
 /** Duration of a probe, in intervals. */
 const PROBE_INTERVALS = 5;
@@ -322,7 +323,7 @@ const PROBE_INTERVALS = 5;
  * first.
  */
 const DRAIN_INTERVALS = 2;
-/** The limit during a probe. */
+/** The concurrency limit while the baseline latency is being probed. */
 const PROBE_LIMIT = 64;
 
 /**
@@ -362,8 +363,8 @@ export class ConcurrencyLimit {
   }
 
   /**
-   * The limit ignoring any running probe. It applies to requests that cannot wait for the probe to
-   * end.
+   * The concurrency limit, ignoring any running probe. It applies to requests that cannot wait for
+   * the probe to end.
    */
   get steady(): number {
     return this.#probeIntervalsLeft > 0 ? this.#limitAfterProbe : this.#limit;
@@ -392,9 +393,9 @@ export class ConcurrencyLimit {
       return;
     }
     if (medianMs <= 2 * this.#minMedianMs + SLACK_MS) {
-      this.#limit = Math.min(IN_FLIGHT_MAX, Math.ceil(this.#limit * GROWS_TO));
+      this.#limit = Math.min(IN_FLIGHT_MAX, Math.ceil(this.#limit * GROWTH_FACTOR));
     } else {
-      this.#limit = Math.max(IN_FLIGHT_MIN, Math.floor(busy * SHRINKS_TO));
+      this.#limit = Math.max(IN_FLIGHT_MIN, Math.floor(busy * SHRINK_FACTOR));
     }
     if (nowMs - this.#fullSinceMs >= PROBE_AFTER_MS) this.#beginProbe();
   }

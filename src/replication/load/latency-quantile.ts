@@ -3,7 +3,7 @@
 
 /** Bucket boundaries are multiples of this fraction of a millisecond. */
 const UNITS_PER_MS = 32;
-/** 2^19 units are 16 s. Longer latencies count as 16 s. */
+/** Maximum recorded latency: 2^19 units, which is 16 s. Longer latencies count as 16 s. */
 const UNITS_MAX = 2 ** 19 - 1;
 const BUCKETS = 72;
 

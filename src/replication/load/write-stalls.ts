@@ -19,13 +19,21 @@ export interface WriteStallsDependencies {
   readonly requestMs: number;
 }
 
-/** The share of a request's deadline that it may wait. The rest is for replicas and fallbacks. */
+/**
+ * The fraction of a request's timeout for which a stalled write may wait. The rest is reserved for
+ * replicas and fallbacks.
+ */
 const WAIT_SHARE = 0.8;
-/** Twice the size of the large values that the Redis connections of one node keep in flight. */
+/**
+ * Maximum total size of stalled writes: twice the size of the large values that the Redis
+ * connections of one node keep in flight.
+ */
 export const STALLED_BYTES_MAX = 32 * 1024 * 1024;
 /** Memory of a stalled request in addition to its value. */
 const REQUEST_BYTES = 1_024;
-/** Interval between checks for room. A flush takes at least ten times as long. */
+/**
+ * Interval between checks for room in the storage engine. A flush takes at least ten times as long.
+ */
 const POLL_MS = 2;
 
 interface StalledWrite extends PromiseWithResolvers<unknown> {

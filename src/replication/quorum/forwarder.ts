@@ -53,7 +53,7 @@ export class Forwarder {
     this.hedger = new Hedger(context, hedges);
   }
 
-  /** Call this when members have been added. */
+  /** Extends the hedger's per-member state. Call this when members have been added. */
   extend(): void {
     this.hedger.extend();
   }
@@ -88,8 +88,8 @@ export class Forwarder {
       const isLate = clock.monotonicMs() >= deadlineMs;
       if (response.kind === 'lost' && response.wasSent) {
         const isFinished = isLate || !mayRepeat(options.keyspace, request);
-        const rest = isFinished ? [] : members.slice(index + 1);
-        return this.retry(options, { ...request, before }, rest);
+        const remaining = isFinished ? [] : members.slice(index + 1);
+        return this.retry(options, { ...request, before }, remaining);
       }
       if (response.kind === 'lost' && (isLate || (needsRead(request) && view.isAlive(member)))) {
         return { ...unwritten, why: NO_ANSWER };
@@ -226,7 +226,7 @@ export class ForwardedGet implements PeerCall, PendingRead {
 
   onResponse(member: MemberIndex, response: PeerResponse): void {
     this.#outstanding -= 1;
-    this.#measure(member, response);
+    this.#recordResponseTime(member, response);
     if (this.#completion === undefined) return;
     if (response.kind === 'refused' && isRequestError(response.code)) {
       this.#completion.reject(errorOf(response));
@@ -284,7 +284,7 @@ export class ForwardedGet implements PeerCall, PendingRead {
     this.#send(this.#probed);
   }
 
-  #measure(member: MemberIndex, response: PeerResponse): void {
+  #recordResponseTime(member: MemberIndex, response: PeerResponse): void {
     if (member !== this.#first && member !== this.#probed) return;
     const hedger = this.#hedger;
     if (response.kind === 'lost') {

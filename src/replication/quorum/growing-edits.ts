@@ -7,7 +7,10 @@ import type { MaybePromise } from '../../base/maybe-promise.ts';
 
 /** No further edit starts while the edits in flight create this many bytes. */
 export const CREATED_BYTES_MAX = 32 * 1024 * 1024;
-/** Smaller values are exempt, because admission control already limits the number of requests. */
+/**
+ * Values below this size are exempt from queueing, because admission control already limits the
+ * number of requests.
+ */
 const LARGE_BYTES = 16 * 1024;
 
 export class GrowingEdits {

@@ -69,7 +69,7 @@ export class Hedger {
     this.extend();
   }
 
-  /** Call this when members have been added. */
+  /** Extends the per-member state. Call this when members have been added. */
   extend(): void {
     while (this.#queues.length < this.#view.memberCount) {
       this.times.add(this.#view.dataCenterOf(this.#queues.length));
@@ -174,8 +174,8 @@ class ReadQueue {
 
 /** Fraction of all reads that may be hedged. */
 const HEDGE_SHARE = 0.05;
-/** Maximum number of saved hedges. */
-const SAVED_MAX = 20;
+/** Maximum number of unused hedges that the hedge budget accumulates. */
+const SAVED_HEDGES_MAX = 20;
 
 /**
  * Limits hedges to a fraction of all reads, so that hedging cannot cause the overload that it is
@@ -183,11 +183,11 @@ const SAVED_MAX = 20;
  * hedge any of them (Dean and Barroso: "The Tail at Scale", CACM 2013).
  */
 export class HedgeBudget {
-  #saved = SAVED_MAX;
+  #saved = SAVED_HEDGES_MAX;
 
   /** Adds to the budget. Called for each read that contacts other members. */
   earn(): void {
-    this.#saved = Math.min(SAVED_MAX, this.#saved + HEDGE_SHARE);
+    this.#saved = Math.min(SAVED_HEDGES_MAX, this.#saved + HEDGE_SHARE);
   }
 
   get isSpent(): boolean {

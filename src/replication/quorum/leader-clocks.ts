@@ -15,7 +15,7 @@ import type { Refused, Request } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 
 /** Upper bound on the relative drift rate of two clocks. */
-const DRIFT = 500e-6;
+const DRIFT_RATE_MAX = 500e-6;
 /**
  * A clock that is in use is read again after this many milliseconds, minus LATENCY_FACTOR times the
  * round-trip time of the last reading.
@@ -130,7 +130,7 @@ export class LeaderClocks {
 }
 
 function extrapolate({ ownMs, theirMs }: Reading, nowMs: number): number {
-  return theirMs + (nowMs - ownMs) - DRIFT * Math.abs(nowMs - ownMs);
+  return theirMs + (nowMs - ownMs) - DRIFT_RATE_MAX * Math.abs(nowMs - ownMs);
 }
 
 function isOld({ ownMs, tookMs }: Reading, nowMs: number): boolean {

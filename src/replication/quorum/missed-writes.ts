@@ -20,7 +20,10 @@ export type Repeat =
   | { readonly kind: 'discard'; readonly dots: readonly Dot[] }
   | { readonly kind: 'write-again' };
 
-/** `object` covers the put and the `missed` writes. */
+/**
+ * Plans how a put handles the writes that it missed. `object` covers the put and the `missed`
+ * writes.
+ */
 export function planRepeat(
   { conflictRule }: Keyspace,
   object: StoredObject,

@@ -32,7 +32,9 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { DISK_SLOW_MS, type HedgeCounters, Hedger, type PendingRead } from './hedger.ts';
 import { ReadQuorum } from './read-quorum.ts';
 
-/** Maximum number of concurrent repairs. Beyond it a repair is left to a later read. */
+/**
+ * Maximum number of concurrent read repairs. Beyond this limit, a repair is left to a later read.
+ */
 const REPAIRS_MAX = 256;
 
 export type ReadResult =
@@ -193,11 +195,11 @@ export class QuorumReader {
  * A filter for selecting members. `quick` means that the member appears alive and has not been late
  * recently.
  */
-type Fitness = 'quick' | 'alive' | 'any';
+type MemberFilter = 'quick' | 'alive' | 'any';
 
-const QUICK: readonly Fitness[] = ['quick'];
-const ALIVE: readonly Fitness[] = ['quick', 'alive'];
-const ANY_MEMBER: readonly Fitness[] = ['quick', 'alive', 'any'];
+const QUICK: readonly MemberFilter[] = ['quick'];
+const ALIVE: readonly MemberFilter[] = ['quick', 'alive'];
+const ANY_MEMBER: readonly MemberFilter[] = ['quick', 'alive', 'any'];
 
 interface ReadTask {
   readonly keyspace: Keyspace;
@@ -305,7 +307,7 @@ class ResponseCollector implements PeerCall, PendingRead {
 
   onResponse(member: MemberIndex, response: PeerResponse): void {
     const { quorum } = this.task;
-    this.#measure(member, response);
+    this.#recordResponseTime(member, response);
     if (response.kind !== 'version') quorum.addFailure(member);
     else if (response.isRebuilding) quorum.addRebuilding(member, response.version);
     // A fallback without a copy does not count as a response, because it is not expected to have a
@@ -439,7 +441,7 @@ class ResponseCollector implements PeerCall, PendingRead {
     return this.task.quorum.need.some(({ dataCenter = this.#home }) => dataCenter === where);
   }
 
-  #measure(member: MemberIndex, response: PeerResponse): void {
+  #recordResponseTime(member: MemberIndex, response: PeerResponse): void {
     if ((this.#measured & (1 << this.#primaries.indexOf(member))) === 0) return;
     const hedger = this.#hedger;
     if (response.kind === 'lost') {
@@ -457,8 +459,9 @@ class ResponseCollector implements PeerCall, PendingRead {
   #contactMissing(): boolean {
     const { quorum } = this.task;
     for (const share of quorum.need) {
-      const lacking = quorum.lacking(share);
-      if (lacking > 0) this.#contact(lacking - this.#outstandingIn(share), share.dataCenter);
+      const missingCount = quorum.missingResponses(share);
+      if (missingCount > 0)
+        this.#contact(missingCount - this.#outstandingIn(share), share.dataCenter);
     }
     if (!quorum.isFull()) return false;
     // If the responses do not cover what the client has seen, another replica may have the missing
@@ -507,10 +510,10 @@ class ResponseCollector implements PeerCall, PendingRead {
   }
 
   /** Returns an additional, uncontacted member that could fill an unmet quorum share. */
-  #nextExtraMember(fitness: readonly Fitness[]): MemberIndex | undefined {
+  #nextExtraMember(fitness: readonly MemberFilter[]): MemberIndex | undefined {
     const { quorum } = this.task;
     for (const share of quorum.need) {
-      if (quorum.lacking(share) === 0) continue;
+      if (quorum.missingResponses(share) === 0) continue;
       const member = this.#nextPrimary(share.dataCenter, fitness);
       if (member !== undefined) return member;
     }
@@ -523,7 +526,7 @@ class ResponseCollector implements PeerCall, PendingRead {
    */
   #nextPrimary(
     dataCenter: string | undefined,
-    fitness: readonly Fitness[],
+    fitness: readonly MemberFilter[],
   ): MemberIndex | undefined {
     for (const wanted of fitness) {
       const near = this.#nextInRotation(dataCenter ?? this.#home, wanted);
@@ -539,7 +542,7 @@ class ResponseCollector implements PeerCall, PendingRead {
   }
 
   /** Returns the next uncontacted primary in the rotation, excluding this node. */
-  #nextInRotation(dataCenter: string | undefined, wanted: Fitness): MemberIndex | undefined {
+  #nextInRotation(dataCenter: string | undefined, wanted: MemberFilter): MemberIndex | undefined {
     const hedger = this.#hedger;
     const { view } = this.#context;
     const count = this.#primaries.length;

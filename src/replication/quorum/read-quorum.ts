@@ -87,22 +87,25 @@ export class ReadQuorum {
     this.#responseCount -= 1;
   }
 
-  /** Whether every share is met and the merged responses cover `after`. */
+  /**
+   * Whether every share of the quorum requirement is met and the merged responses cover the context
+   * `after`.
+   */
   isDecided(): boolean {
     return this.isFull() && !this.isBehind();
   }
 
-  /** Returns the number of responses that the share still needs. */
-  lacking(share: Share): number {
+  /** Returns the number of responses that one share of the quorum requirement still needs. */
+  missingResponses(share: Share): number {
     return Math.max(0, share.needed - this.#responseCountOf(share));
   }
 
   isFull(): boolean {
-    for (const share of this.need) if (this.lacking(share) > 0) return false;
+    for (const share of this.need) if (this.missingResponses(share) > 0) return false;
     return true;
   }
 
-  /** Whether the merged responses fail to cover `after`. */
+  /** Whether the merged responses fail to cover the required context `after`. */
   isBehind(): boolean {
     if (this.#after.length === 0) return false;
     return !descends(this.merged().context, this.#after);
@@ -177,8 +180,8 @@ export class ReadQuorum {
   }
 
   #progress(): Progress {
-    const lacking = this.need.find((share) => this.lacking(share) > 0);
-    const share = lacking ?? (this.need[0] as Share);
+    const missingResponses = this.need.find((share) => this.missingResponses(share) > 0);
+    const share = missingResponses ?? (this.need[0] as Share);
     return { ...share, got: this.#responseCountOf(share) };
   }
 

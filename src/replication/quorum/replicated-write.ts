@@ -150,7 +150,7 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
 
   onResponse(member: MemberIndex, response: PeerResponse): void {
     if (response.kind !== 'stored') {
-      this.#quorum.noteAbsent(member);
+      this.#quorum.recordAbsent(member);
       this.#sendToFallbackFor(member);
       if (this.#primariesTimer !== undefined && this.#resolve !== undefined) this.#maybeDecide();
       return;
@@ -254,7 +254,7 @@ export class ReplicatedWrite implements RelayableCall, PendingWrite {
     const quorum = this.#quorum;
     const state = quorum.state();
     if (state === 'reached') {
-      if (quorum.mayDoWithoutFallbacks()) this.#awaitPrimaries();
+      if (quorum.canSucceedWithoutFallbacks()) this.#awaitPrimaries();
       else this.#succeed();
     } else if (state === 'impossible') this.giveUp();
     else if (quorum.waitsOnlyFor(this.#options.own)) this.#options.ownDisk.add(this);
@@ -372,8 +372,11 @@ export interface PendingWrite {
   readonly giveUp: () => void;
 }
 
-/** Interval between deadline checks. It is precise enough because deadlines are seconds away. */
-const SWEEP_MS = 20;
+/**
+ * Interval between deadline checks. The interval is precise enough because deadlines are seconds
+ * away.
+ */
+const SWEEP_INTERVAL_MS = 20;
 
 /**
  * Enforces the deadlines of writes that wait only for the local disk, because a hung disk neither
@@ -401,7 +404,7 @@ export class DeadlineSweep {
 
   #sweepLater(): void {
     this.#isSweeping = true;
-    this.#clock.after(SWEEP_MS, () => {
+    this.#clock.after(SWEEP_INTERVAL_MS, () => {
       this.#sweep();
       this.#isSweeping = false;
       if (this.#waiting.size > 0) this.#sweepLater();

@@ -5,10 +5,10 @@ import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import {
-  amongOnly,
   limitedTo,
   type QuorumRequirement,
   requirementOf,
+  restrictToMembers,
 } from '../../protocol/quorum-requirement.ts';
 import type { GetRequest, WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
@@ -114,7 +114,10 @@ export class RequestPlacement {
     const { w } = request;
     const level = typeof w === 'number' ? Math.min(w, other.keyspace.n) : w;
     const needThere = this.needOfSide({ ...request, w: level }, other.keyspace);
-    return [...amongOnly(need, primaries), ...amongOnly(needThere, other.primaries)];
+    return [
+      ...restrictToMembers(need, primaries),
+      ...restrictToMembers(needThere, other.primaries),
+    ];
   }
 
   needOfSide({ w, home }: Pick<WriteRequest, 'w' | 'home'>, keyspace: Keyspace): QuorumRequirement {

@@ -30,9 +30,9 @@ const LATE_MS = 20;
 const LATE_FACTOR = 4;
 const SILENT_MS = 50;
 /** Minimum time between two probes of a member that reads avoid. */
-const PROBE_MS = 100;
+const PROBE_INTERVAL_MS = 100;
 
-interface Times {
+interface MemberTimes {
   readonly dataCenter: string;
   readonly p95: LatencyQuantile;
   /** Smoothed response time; undefined before the first response. */
@@ -44,9 +44,9 @@ interface Times {
 }
 
 export class ResponseTimes {
-  readonly #times: Times[] = [];
+  readonly #times: MemberTimes[] = [];
 
-  /** `dataCenters` has the data center of each member. */
+  /** `dataCenters` lists the data center of each member. */
   constructor(dataCenters: readonly string[]) {
     for (const dataCenter of dataCenters) this.add(dataCenter);
   }
@@ -97,21 +97,23 @@ export class ResponseTimes {
     return isLate || nowMs - silentSinceMs > SILENT_MS + 2 * (smoothedMs ?? 0);
   }
 
-  /** Whether a member that reads avoid should be probed now; true at most once in PROBE_MS. */
+  /**
+   * Whether a member that reads avoid should be probed now; true at most once in PROBE_INTERVAL_MS.
+   */
   maybeProbe(member: MemberIndex, nowMs: number): boolean {
     const times = this.#timesOf(member);
-    if (nowMs - times.probedMs < PROBE_MS) return false;
+    if (nowMs - times.probedMs < PROBE_INTERVAL_MS) return false;
     times.probedMs = nowMs;
     return true;
   }
 
-  #timesOf(member: MemberIndex): Times {
-    return this.#times[member] as Times;
+  #timesOf(member: MemberIndex): MemberTimes {
+    return this.#times[member] as MemberTimes;
   }
 
-  #measure(times: Times, tookMs: number): void {
+  #measure(times: MemberTimes, tookMs: number): void {
     const { smoothedMs = 0, isLate } = times;
-    // Nearly all responses take this path.
+    // Fast path for a timely response from a member that is not late, which is the common case.
     if (tookMs <= LATE_MS && !isLate) {
       times.smoothedMs = smoothedMs + (tookMs - smoothedMs) * SAMPLE_WEIGHT;
       return;

@@ -93,15 +93,15 @@ export class WriteQuorum {
   }
 
   /** Records that the primary did not store the write. A fallback may still store it instead. */
-  noteAbsent(primary: MemberIndex): void {
+  recordAbsent(primary: MemberIndex): void {
     this.#absent |= this.#bitOf(primary);
   }
 
   /**
-   * Whether some share has too few copies on primaries, but could get enough from the outstanding
-   * responses.
+   * Whether some share of the quorum has too few copies on primaries, but could get enough from the
+   * outstanding responses.
    */
-  mayDoWithoutFallbacks(): boolean {
+  canSucceedWithoutFallbacks(): boolean {
     if (this.#fallbacks === undefined) return false;
     const possible = this.#acked | ~(this.#held | this.#failed | this.#absent);
     return this.#need.some((share) => {
@@ -129,7 +129,7 @@ export class WriteQuorum {
     return isReached ? 'reached' : isImpossible ? 'impossible' : 'waiting';
   }
 
-  /** Returns the counts of the first unmet share. */
+  /** Returns the received and required acknowledgement counts of the first unmet quorum share. */
   progress(): Progress {
     const counts = this.#need.map((share) => {
       return { ...share, got: bitCount(this.#held & this.#bitsOf(share)) };

@@ -25,7 +25,7 @@ export interface SyncState {
   readonly oldestSlotMs: number;
 }
 
-export interface AntiEntropyPace {
+export interface AntiEntropyOptions {
   /** Milliseconds between two comparisons with all members. */
   readonly periodMs: number;
   /** Rate limit for copying whole slots from other members. Unlimited by default. */
@@ -56,7 +56,7 @@ export class AntiEntropy {
   #slotsRecovered = 0;
   #timer: Timer | undefined;
 
-  constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyPace) {
+  constructor(context: ReplicationContext, comparison: Comparison, pace: AntiEntropyOptions) {
     this.#context = context;
     this.#comparison = comparison;
     this.#periodMs = pace.periodMs;

@@ -11,7 +11,7 @@ import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { corruption } from '../../storage/storage-errors.ts';
 import { OWNER } from '../../storage/test-engine.ts';
-import { listOwnKeys } from '../replica/local-keys.ts';
+import { listLocalKeys } from '../replica/local-keys.ts';
 import type { ComparisonResult } from './comparison.ts';
 import { Side, Traffic } from './test-sides.ts';
 
@@ -81,7 +81,7 @@ class Pair {
   async contents(side: Side): Promise<string[]> {
     const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
     const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listOwnKeys(side.context, { kind: 'list-slots', ...request, from });
+    const listing = listLocalKeys(side.context, { kind: 'list-slots', ...request, from });
     const { entries, next } = await this.world.settle(listing);
     equal(next, undefined);
     return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
@@ -150,7 +150,7 @@ test('a large slot that is missing on one side is compared in several messages',
   const pair = await Pair.open();
   for (let n = 0; n < 5_000; n++) await pair.put(pair.two, `{tag}-${n}`);
   const { result } = await pair.compare();
-  deepEqual([result.differing, result.lacking.size], [1, 0]);
+  deepEqual([result.differing, result.slotsMissingData.size], [1, 0]);
   deepEqual(pair.moved, { sent: 0, fetched: 5_000 });
   deepEqual(await pair.contents(pair.one), await pair.contents(pair.two));
 });
@@ -199,7 +199,7 @@ test('a slot that the peer cannot read does not block the repair of other slots'
   for (const name of names) await pair.put(pair.one, name);
   const { result, traffic } = await pair.compare(false);
   deepEqual(pair.moved, { sent: names.length - 1, fetched: 0 });
-  deepEqual([[...result.lacking], [...result.outOfSync]], [[corruptSlot], [corruptSlot]]);
+  deepEqual([[...result.slotsMissingData], [...result.outOfSync]], [[corruptSlot], [corruptSlot]]);
   // Five requests find the forty slots, which form three groups. A group with a corrupt slot needs
   // three requests.
   ok(traffic.messages <= 2 * (5 + 5 + names.length), `${traffic.messages} messages`);
@@ -213,6 +213,6 @@ test("a stale copy is dropped if the peer has purged the key's tombstone", async
   const purged = [{ actor: actorOf(9, 1), counter: 2 }];
   await world.settle(two.context.watermarks.raise(at.keyspace, [{ ...at, watermark: purged }], 1));
   const { result } = await pair.compare();
-  equal(result.lacking.size, 0);
+  equal(result.slotsMissingData.size, 0);
   equal(one.engine.countOf(KEYSPACE.number, at.slot), 0);
 });

@@ -43,9 +43,9 @@ import { PacedWindow } from './paced-window.ts';
 import { type ComparedSlots, SlotSharing, SyncTimes } from './shared-slots.ts';
 import {
   type ExchangeCounters,
-  type Exchanged,
   SLOTS_PER_MESSAGE,
   SlotRepair,
+  type SlotRepairOutcome,
 } from './slot-repair.ts';
 import { LARGE_SLOT_KEYS, SnapshotComparison } from './snapshot-comparison.ts';
 
@@ -73,7 +73,7 @@ export interface ComparisonResult {
   /** Number of slots in which at least one key differed. */
   readonly differing: number;
   /** Slots in which the peer may hold data that is missing on this node. */
-  readonly lacking: ReadonlySet<Slot>;
+  readonly slotsMissingData: ReadonlySet<Slot>;
   /** Slots in which the two copies may still differ. */
   readonly outOfSync: ReadonlySet<Slot>;
   /** Whether the peer responded to every request. */
@@ -89,7 +89,7 @@ export interface RecordedResult extends ComparisonResult {
 }
 
 /** Pause between the two comparisons: a write in flight reaches all replicas in this time. */
-const CONFIRM_MS = 500;
+const RECHECK_DELAY_MS = 500;
 
 /**
  * Number of slot groups repaired concurrently, because each group waits for several responses. A
@@ -107,10 +107,10 @@ const SLOTS_PER_REQUEST_MAX = 1_024;
 type Differing = ReadonlyMap<Slot, string>;
 
 const NO_SLOTS: ReadonlySet<Slot> = new Set();
-const NO_OUTCOMES: ReadonlyMap<Slot, Exchanged> = new Map();
+const NO_OUTCOMES: ReadonlyMap<Slot, SlotRepairOutcome> = new Map();
 const IN_SYNC: ComparisonResult = {
   differing: 0,
-  lacking: NO_SLOTS,
+  slotsMissingData: NO_SLOTS,
   outOfSync: NO_SLOTS,
   isComplete: true,
 };
@@ -153,7 +153,9 @@ export class Comparison {
     return this.#isClosed;
   }
 
-  /** Call this when the topology has changed. */
+  /**
+   * Adapts the comparison state to the current topology. Call this when the topology has changed.
+   */
   follow(): void {
     this.syncTimes.forget();
     this.#ignoredDigests.clear();
@@ -205,8 +207,9 @@ export class Comparison {
     // Discard the result if the topology changed, because the topology determines which slots were
     // compared.
     if (result === undefined || this.#isClosed || view.epoch !== epoch) return undefined;
-    if (watermarks !== undefined) await this.handOver.end(compared, watermarks, result.lacking);
-    const inSync = { except: result.lacking, fromMs, fromSlot, toSlot };
+    if (watermarks !== undefined)
+      await this.handOver.end(compared, watermarks, result.slotsMissingData);
+    const inSync = { except: result.slotsMissingData, fromMs, fromSlot, toSlot };
     const recovered = rebuild.noteInSync(keyspace, member, inSync);
     if (result !== DATABASE_MISSING) this.syncTimes.note(compared, result.outOfSync, startedMs);
     return { ...result, recovered };
@@ -242,14 +245,14 @@ export class Comparison {
     const slots = this.sharing.with(member, keyspace).slots.within({ fromSlot, toSlot }).size;
     onSlots?.({ slots: slots - first.size, keys: 0, bytes: 0 });
     if (first.size === 0) return IN_SYNC;
-    await sleep(clock, CONFIRM_MS);
+    await sleep(clock, RECHECK_DELAY_MS);
     const second = await this.#findDifferingSlots(compared, [...first.keys()].map(leafOf));
     if (second === undefined || second === 'not-there' || this.#isClosed) return undefined;
     const confirmed = [...second].filter(([slot, digests]) => {
       return this.#ignoredDigests.get(nameOf(compared, slot)) !== digests;
     });
     onSlots?.({ slots: first.size - confirmed.length, keys: 0, bytes: 0 });
-    const left = await this.#slotsLeftTo(compared, confirmed);
+    const left = await this.#slotsRebuiltBy(compared, confirmed);
     const toRepair = confirmed.filter(([slot]) => !left.has(slot));
     const agreed = await this.#findInSyncDespiteWrites(compared, toRepair, first);
     if (agreed.size > 0) onSlots?.({ slots: agreed.size, keys: 0, bytes: 0 });
@@ -287,7 +290,7 @@ export class Comparison {
    * these slots (slot-copier.ts) and then compares them itself. Sending them key by key would cost
    * both nodes several times as much.
    */
-  async #slotsLeftTo(
+  async #slotsRebuiltBy(
     { keyspace: { number: keyspace }, member }: ComparisonScope,
     differing: readonly [Slot, string][],
   ): Promise<ReadonlySet<Slot>> {
@@ -300,13 +303,16 @@ export class Comparison {
     return response.kind === 'watermarks' ? new Set(response.rebuilding) : NO_SLOTS;
   }
 
-  /** `left` contains slots that also differ but are left for the peer to repair. */
+  /**
+   * Repairs the differing slots. `left` contains slots that also differ but are left for the peer
+   * to repair.
+   */
   async #repairAll(
     compared: ComparisonScope,
     slots: readonly [Slot, string][],
     left: ReadonlySet<Slot>,
   ): Promise<ComparisonResult> {
-    const lacking = new Set(left);
+    const slotsMissingData = new Set(left);
     const outOfSync = new Set(left);
     let differing = left.size;
     let isComplete = true;
@@ -315,13 +321,13 @@ export class Comparison {
       for (const [slot] of group) {
         const exchanged = outcomes.get(slot);
         if (exchanged?.keys !== 0) differing += 1;
-        if (exchanged?.hasAll !== true) lacking.add(slot);
+        if (exchanged?.hasAll !== true) slotsMissingData.add(slot);
         if (exchanged?.isInSync !== true) outOfSync.add(slot);
         if (exchanged === undefined) isComplete = false;
         else compared.onSlots?.({ slots: 1, keys: exchanged.keys, bytes: exchanged.bytes });
       }
     });
-    return { differing, lacking, outOfSync, isComplete };
+    return { differing, slotsMissingData, outOfSync, isComplete };
   }
 
   /**
@@ -331,7 +337,7 @@ export class Comparison {
   async #repairGroup(
     compared: ComparisonScope,
     group: readonly [Slot, string][],
-  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+  ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     if (this.#isClosed) return NO_OUTCOMES;
     const slots = group.map(([slot]) => slot);
     const outcomes = await this.#repair.run(compared.member, compared.keyspace, slots);

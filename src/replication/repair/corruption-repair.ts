@@ -56,7 +56,7 @@ const CHECK_CONCURRENCY = 8;
 /** Number of slots dropped together, so that one record marks them all as rebuilding. */
 const DROP_BATCH_SLOTS = 256;
 /** Digest of a slot without data. */
-const EMPTY: Digest = { high: 0, low: 0 };
+const EMPTY_DIGEST: Digest = { high: 0, low: 0 };
 const NO_FILES: ReadonlySet<string> = new Set();
 
 export class CorruptionRepairer {
@@ -168,7 +168,7 @@ export class CorruptionRepairer {
     const lockedSlots = replica.lockedSlots(keyspace.number);
     return this.#corruptSlots(keyspace, files).filter((slot) => {
       if (lockedSlots.has(slot)) return false;
-      if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY)) return true;
+      if (isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST)) return true;
       return hints.isEmpty && !view.holders(keyspace, slot).includes(view.self);
     });
   }
@@ -236,9 +236,9 @@ export class CorruptionRepairer {
     const { engine, hints, keyspaces, log, view } = this.#context;
     if (engine.damagedSlots(HINTS_KEYSPACE).size === 0) return;
     for (const each of keyspaces) {
-      await this.#dropRestorable(each, this.#keptForOthers(each), NO_FILES);
+      await this.#dropRestorable(each, this.#slotsHeldForOtherNodes(each), NO_FILES);
     }
-    const isKept = keyspaces.some((keyspace) => this.#keptForOthers(keyspace).length > 0);
+    const isKept = keyspaces.some((keyspace) => this.#slotsHeldForOtherNodes(keyspace).length > 0);
     const targets = [...hints.pending.keys()].map((number) => view.memberNumbered(number));
     const areAllAlive = targets.every((member) => member === undefined || view.isAlive(member));
     if (isKept || !areAllAlive || this.#isClosed) return;
@@ -250,13 +250,13 @@ export class CorruptionRepairer {
   /**
    * Returns the slots that this node does not replicate but has data for, or is about to write to.
    */
-  #keptForOthers(keyspace: Keyspace): Slot[] {
+  #slotsHeldForOtherNodes(keyspace: Keyspace): Slot[] {
     const { replica, view } = this.#context;
     const lockedSlots = replica.lockedSlots(keyspace.number);
     const slots: Slot[] = [];
     for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
       if (view.holders(keyspace, slot).includes(view.self)) continue;
-      const isEmpty = isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY);
+      const isEmpty = isSame(this.#digestOf({ keyspace: keyspace.number, slot }), EMPTY_DIGEST);
       if (!isEmpty || lockedSlots.has(slot)) slots.push(slot);
     }
     return slots;
@@ -278,7 +278,7 @@ export function dropSlots(
     rounds.leave({ keyspace, slot });
     // Dropping an empty copy loses nothing, and the copy is not rebuilt. Keep its watermark, which
     // may be the only trace of a delete that this node acknowledged.
-    const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY);
+    const isEmpty = isSame(digestOfCopy(engine, { keyspace, slot }), EMPTY_DIGEST);
     if (how === 'giveUp' || !isEmpty) watermarks.lower({ keyspace, slot });
     dead.clear({ keyspace, slot });
   }
@@ -291,7 +291,7 @@ export function dropSlots(
 /** The digest of everything written to this copy, whether it is still readable or not. */
 function digestOfCopy(engine: Engine, { keyspace, slot }: SlotAt): Digest {
   const words = engine.digests(keyspace)?.words;
-  if (words === undefined) return EMPTY;
+  if (words === undefined) return EMPTY_DIGEST;
   return { high: words[2 * slot] as number, low: words[2 * slot + 1] as number };
 }
 

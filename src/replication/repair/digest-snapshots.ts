@@ -57,7 +57,7 @@ export class DigestSnapshots {
     this.#context = context;
   }
 
-  /** Rejects if the local disk fails. */
+  /** Handles a snapshot request from another node. Rejects if the local disk fails. */
   respond(request: SnapshotRequest): MaybePromise<Reply> {
     if (request.kind === 'snapshot-digests') return this.#begin(request);
     const snapshot = this.#snapshots.get(request.token);

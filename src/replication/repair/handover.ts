@@ -35,12 +35,12 @@ interface PendingHandover {
 const NO_BYTES = Buffer.alloc(0);
 
 /** The two sides of a slot's handover: each receiver must take the slot over from every source. */
-interface Sides {
+interface HandoverSides {
   readonly receivers: readonly MemberIndex[];
   readonly sources: readonly MemberIndex[];
 }
 
-const NO_SIDES: Sides = { receivers: [], sources: [] };
+const NO_SIDES: HandoverSides = { receivers: [], sources: [] };
 
 /**
  * A slot is handed over twice: while it is filling, so that the new primaries can serve reads, and
@@ -52,7 +52,7 @@ function sidesOf(
   view: Pick<ClusterView, 'primaries' | 'otherSide' | 'isFilling'>,
   keyspace: Keyspace,
   slot: Slot,
-): Sides {
+): HandoverSides {
   const reading = view.primaries(keyspace, slot);
   const others = view.otherSide(keyspace, slot)?.primaries;
   if (others === undefined) return NO_SIDES;
@@ -94,10 +94,11 @@ export class Handover {
   }
 
   /**
-   * Call this when the topology has changed. The handover restarts if a member was declared lost,
-   * because until just now some nodes still counted its acknowledgements for writes that reached no
-   * other node. It also restarts when a member returns that the migration did not wait for, because
-   * that member may have written to the old side alone.
+   * Updates the pending handovers. Call this when the topology has changed. The handover restarts
+   * if a member was declared lost, because until just now some nodes still counted its
+   * acknowledgements for writes that reached no other node. It also restarts when a member returns
+   * that the migration did not wait for, because that member may have written to the old side
+   * alone.
    */
   follow(): void {
     const { keyspaces, view } = this.#context;
@@ -130,7 +131,10 @@ export class Handover {
     return { filling, switching: slots.without(filling), owed };
   }
 
-  /** Call this when all nodes that hold slots have adopted the topology. */
+  /**
+   * Lets later comparisons count toward the handover. Call this when all nodes that hold slots have
+   * adopted the topology.
+   */
   settle(): void {
     this.#countsFromMs = Math.min(this.#countsFromMs, this.#context.clock.monotonicMs());
   }
@@ -151,7 +155,7 @@ export class Handover {
   }
 
   needsMemberIn({ number }: Pick<Keyspace, 'number'>, member: MemberIndex): boolean {
-    return (this.#owedBy(member, number)?.size ?? 0) > 0;
+    return (this.#slotsPendingFrom(member, number)?.size ?? 0) > 0;
   }
 
   /**
@@ -179,7 +183,7 @@ export class Handover {
   async begin({ keyspace, member }: ComparedSlots): Promise<Watermarks | undefined> {
     const { clock, peers, requestMs } = this.#context;
     if (clock.monotonicMs() < this.#countsFromMs) return undefined;
-    const due = this.#owedBy(member, keyspace.number);
+    const due = this.#slotsPendingFrom(member, keyspace.number);
     if (due === undefined || due.size === 0) return undefined;
     const request = {
       kind: 'read-watermarks',
@@ -200,7 +204,7 @@ export class Handover {
     { rebuilding, watermarks, whole }: Watermarks,
     lacking: ReadonlySet<Slot>,
   ): Promise<void> {
-    const due = this.#owedBy(member, keyspace.number);
+    const due = this.#slotsPendingFrom(member, keyspace.number);
     if (due === undefined) return;
     const unfinished = SlotSet.of(lacking).union(SlotSet.of(rebuilding));
     const inSync = due.within({ fromSlot, toSlot }).without(unfinished);
@@ -220,11 +224,11 @@ export class Handover {
     // Meanwhile the migration plan may have been cancelled and the slots scheduled for handover
     // again.
     if (view.epoch !== epoch) return;
-    const left = this.#owedBy(member, keyspace.number) as SlotSet;
+    const left = this.#slotsPendingFrom(member, keyspace.number) as SlotSet;
     this.#expected.get(keyspace.number)?.owed.set(member, left.without(inSync));
   }
 
-  #owedBy(member: MemberIndex, keyspace: KeyspaceNumber): SlotSet | undefined {
+  #slotsPendingFrom(member: MemberIndex, keyspace: KeyspaceNumber): SlotSet | undefined {
     return this.#expected.get(keyspace)?.owed.get(member);
   }
 }

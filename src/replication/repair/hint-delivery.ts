@@ -20,12 +20,12 @@ import type { Hint } from '../replica/hint-store.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** Interval between checks for targets that have come back. */
-const IDLE_MS = 500;
+const IDLE_INTERVAL_MS = 500;
 /**
  * The check interval when all remaining hints are too large for targets that run an earlier
  * release.
  */
-const TOO_LARGE_MS = 10_000;
+const TOO_LARGE_RETRY_MS = 10_000;
 /** A response that takes longer than this threshold slows the delivery down. */
 const SLOW_MS = 50;
 
@@ -56,7 +56,7 @@ export class HintDelivery {
   }
 
   start(): void {
-    const idleMs = this.#tooLarge > 0 ? TOO_LARGE_MS : IDLE_MS;
+    const idleMs = this.#tooLarge > 0 ? TOO_LARGE_RETRY_MS : IDLE_INTERVAL_MS;
     this.#timer = this.#context.clock.about(idleMs, () => this.#run());
   }
 

@@ -19,7 +19,7 @@ import {
   BUCKETS_BYTES,
   digestOf,
   FINGERPRINT_BYTES,
-  mixed,
+  hashWords,
 } from '../../protocol/hash-tree.ts';
 import type {
   ComparedPart,
@@ -31,7 +31,7 @@ import type {
 import type { Engine, ScanRange } from '../../storage/engine.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { listOwnKeys } from '../replica/local-keys.ts';
+import { listLocalKeys } from '../replica/local-keys.ts';
 
 /** A key of one node, with its hash and the digest of its version. */
 export interface DigestedKey extends KeyVersion {
@@ -127,7 +127,7 @@ export function findDifferences({
 }
 
 function fingerprintOf({ high, low }: Digest, salt: number): number {
-  return mixed(salt, high, low) >>> 8;
+  return hashWords(salt, high, low) >>> 8;
 }
 
 function sumOf(keys: readonly DigestedKey[]): Digest {
@@ -147,7 +147,7 @@ function nameOf({ key }: KeyVersion): string {
 // They are computed by reading the slot, and only when it differs, so that only a few of its keys
 // have to be listed.
 
-const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
 /** Returns one digest per bucket: 32 × u64. Rejects if Engine.scan rejects. */
 export async function bucketDigests(
@@ -159,7 +159,7 @@ export async function bucketDigests(
   const bytes = Buffer.alloc(BUCKETS_BYTES);
   let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
   while (range !== undefined) {
-    const page = await engine.scan(range, PAGE);
+    const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
     for (const { key, value } of page.entries) {
       const { context } = readVersion(new ByteReader(value));
       const { high, low } = digestOf(seed, { keyspace, slot, key }, context);
@@ -175,7 +175,7 @@ export async function bucketDigests(
 // The local keys in a hash range, and the response to a key comparison request.
 
 export interface SlotKeys {
-  /** The keys in listing order, which is by hash. */
+  /** The keys of the hash range in listing order, which is by hash. */
   readonly keys: readonly DigestedKey[];
   /** The keys are complete up to this hash, inclusive. */
   readonly toHash: number;
@@ -200,7 +200,7 @@ export async function readSlotKeys(
 ): Promise<SlotKeys> {
   const from = { slot, hash: fromHash };
   const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
-  const { entries, next } = await listOwnKeys(context, { kind: 'list-slots', ...requested });
+  const { entries, next } = await listLocalKeys(context, { kind: 'list-slots', ...requested });
   const end = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
   const keys: DigestedKey[] = [];
   for (const { hash, key, version } of entries) {

@@ -11,7 +11,7 @@ export interface WindowSizes {
 }
 
 /** Default window sizes, for tasks that handle one key each. */
-const SIZES: WindowSizes = { atStart: 4, max: 64 };
+const DEFAULT_SIZES: WindowSizes = { atStart: 4, max: 64 };
 
 export class PacedWindow {
   readonly #max: number;
@@ -22,7 +22,7 @@ export class PacedWindow {
   /** Callbacks that wake the callers of begin() and drained() when a task finishes. */
   readonly #waiting: (() => void)[] = [];
 
-  constructor({ atStart, max, min = 1 } = SIZES) {
+  constructor({ atStart, max, min = 1 } = DEFAULT_SIZES) {
     this.#min = min;
     this.#size = atStart;
     this.#max = max;

@@ -37,7 +37,7 @@ export async function dropReleased(
 /** Number of slots dropped in one event-loop tick, which takes at most a few milliseconds. */
 const SLOTS_PER_TICK = 128;
 
-/** Returns the number of dropped slots. */
+/** Drops the released slots of one keyspace, and returns the number of dropped slots. */
 async function dropInKeyspace(
   context: ReplicationContext,
   rounds: RoundMember,

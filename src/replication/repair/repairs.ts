@@ -29,7 +29,7 @@ export interface Repair {
    */
   readonly keys: number;
   readonly bytes: number;
-  /** Duration so far, or in total if the repair has ended. */
+  /** Duration of the repair so far, or in total if the repair has ended. */
   readonly tookMs: number;
   /** Estimated remaining time at the current rate, or undefined if there is no estimate yet. */
   readonly leftMs: number | undefined;
@@ -53,7 +53,7 @@ interface Progress extends Omit<Repair, 'tookMs' | 'leftMs' | 'isRunning'> {
  */
 const RUNNING_MAX = 4;
 /** Maximum number of repairs remembered. The oldest finished repairs are discarded first. */
-const KEPT_MAX = 32;
+const REMEMBERED_REPAIRS_MAX = 32;
 
 export class Repairs {
   readonly #context: ReplicationContext;
@@ -93,7 +93,7 @@ export class Repairs {
     }
     this.#all.set(progress.id, progress);
     for (const [id, { endedMs }] of this.#all) {
-      if (this.#all.size > KEPT_MAX && endedMs !== undefined) this.#all.delete(id);
+      if (this.#all.size > REMEMBERED_REPAIRS_MAX && endedMs !== undefined) this.#all.delete(id);
     }
     return progress;
   }

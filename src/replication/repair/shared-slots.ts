@@ -19,7 +19,7 @@ import {
   digestCountOf,
   FAN_OUT,
   FIRST_LEAF,
-  FIRST_OF_64,
+  FIRST_NODE_OF_64_SLOTS,
   firstChildOf,
   isLeaf,
   type NodeDigests,
@@ -62,9 +62,9 @@ export class SharedSlots {
       const from = firstChildOf(top);
       let hasChanged = false;
       for (let node = from; node < from + FAN_OUT; node++) {
-        const changes = table.changes[node - FIRST_OF_64] as number;
-        if (changes === this.#changes[node - FIRST_OF_64]) continue;
-        this.#changes[node - FIRST_OF_64] = changes;
+        const changes = table.changes[node - FIRST_NODE_OF_64_SLOTS] as number;
+        if (changes === this.#changes[node - FIRST_NODE_OF_64_SLOTS]) continue;
+        this.#changes[node - FIRST_NODE_OF_64_SLOTS] = changes;
         const first = firstChildOf(node);
         for (let child = first; child < first + FAN_OUT; child++) this.#sumSlots(child);
         this.#recompute(node);
@@ -165,7 +165,7 @@ export interface SyncedSlots {
 }
 
 /** Sync times of the slots of one keyspace with one member, in ms since 1970; 0 for never. */
-interface Times {
+interface KeyspaceSyncTimes {
   /** Sync time of every shared slot that has no entry in `exceptions`. */
   commonMs: number;
   readonly exceptions: Map<Slot, number>;
@@ -180,7 +180,7 @@ interface Times {
 export class SyncTimes {
   readonly #view: ClusterView;
   readonly #sharing: SlotSharing;
-  readonly #times = new Map<string, Times>();
+  readonly #times = new Map<string, KeyspaceSyncTimes>();
 
   constructor(view: ClusterView, sharing: SlotSharing) {
     this.#view = view;
@@ -250,7 +250,7 @@ export class SyncTimes {
     return Math.min(...others);
   }
 
-  #timesOf(keyspace: Keyspace, member: MemberIndex): Times {
+  #timesOf(keyspace: Keyspace, member: MemberIndex): KeyspaceSyncTimes {
     const name = nameOf(keyspace, member);
     const times = this.#times.get(name) ?? { commonMs: 0, exceptions: new Map() };
     this.#times.set(name, times);

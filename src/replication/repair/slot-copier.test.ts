@@ -10,7 +10,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { OWNER } from '../../storage/test-engine.ts';
-import { listOwnKeys } from '../replica/local-keys.ts';
+import { listLocalKeys } from '../replica/local-keys.ts';
 import { SlotCopier } from './slot-copier.ts';
 import { Side, Traffic } from './test-sides.ts';
 
@@ -70,7 +70,7 @@ class DiskLossScenario {
   async contents({ context }: Side): Promise<string[]> {
     const request = { keyspace: KEYSPACE.number, toSlot: ALL_SLOTS.toSlot, count: 10_000 } as const;
     const from = { slot: 0 as Slot, hash: 0 };
-    const listing = listOwnKeys(context, { kind: 'list-slots', ...request, from });
+    const listing = listLocalKeys(context, { kind: 'list-slots', ...request, from });
     const { entries } = await this.world.settle(listing);
     return entries.map(({ key, version }) => `${key} ${JSON.stringify(version)}`);
   }

@@ -30,7 +30,7 @@ const STEP_MS = 0.5;
 /**
  * Number of requests in flight. Each request keeps both the reading node and the writing node busy.
  */
-const IN_FLIGHT = { atStart: 1, max: 2 };
+const IN_FLIGHT_WINDOW = { atStart: 1, max: 2 };
 /** A response slower than this threshold is treated as a sign of load. */
 const SLOW_MS = 50;
 /**
@@ -67,7 +67,7 @@ export class SlotCopier {
   readonly #context: ReplicationContext;
   readonly #bytesPerSecond: number;
   readonly #copies: FastPathCopies;
-  readonly #window = new PacedWindow(IN_FLIGHT);
+  readonly #window = new PacedWindow(IN_FLIGHT_WINDOW);
   /** Earliest monotonic time at which the next request may be sent. */
   #nextMs = 0;
   #isClosed = false;

@@ -34,7 +34,7 @@ interface Part extends HashRange {
   readonly slot: Slot;
 }
 
-/** A part whose fingerprints were sent, up to `toHash` (inclusive). */
+/** A hash range whose fingerprints were sent, up to `toHash` (inclusive). */
 interface SentPart {
   readonly part: Part;
   /** The keys of this node up to `toHash`. */
@@ -45,7 +45,7 @@ interface SentPart {
 interface Task {
   readonly member: MemberIndex;
   readonly keyspace: Keyspace;
-  readonly exchanged: Map<Slot, Exchanged>;
+  readonly exchanged: Map<Slot, SlotRepairOutcome>;
   /** Slots that could not be compared completely. */
   readonly incomplete: Set<Slot>;
   readonly queue: Part[];
@@ -102,7 +102,7 @@ export class SlotRepair {
     member: MemberIndex,
     keyspace: Keyspace,
     slots: readonly Slot[],
-  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+  ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     const exchanged = new Map(slots.map((slot) => [slot, emptyOutcome()]));
     const task: Task = { member, keyspace, exchanged, incomplete: new Set(), queue: [] };
     await fanOut(slots, SLOT_CONCURRENCY, (slot) => this.#enqueue(task, slot));
@@ -120,7 +120,7 @@ export class SlotRepair {
     member: MemberIndex,
     keyspace: Keyspace,
     keys: readonly SlotKey[],
-  ): Promise<ReadonlyMap<Slot, Exchanged>> {
+  ): Promise<ReadonlyMap<Slot, SlotRepairOutcome>> {
     const exchanged = new Map(keys.map(({ slot }) => [slot, emptyOutcome()]));
     const window = new PacedWindow(IN_FLIGHT_WINDOW);
     const exchange = new ObjectExchange(this.#context, window);
@@ -133,7 +133,7 @@ export class SlotRepair {
         missingLocally: false,
         missingRemotely: true,
       };
-      await exchange.begin(member, keyspace, difference, exchanged.get(slot) as Exchanged);
+      await exchange.begin(member, keyspace, difference, exchanged.get(slot) as SlotRepairOutcome);
     }
     await window.drained();
     return this.#window.isClosed ? new Map() : exchanged;
@@ -231,7 +231,7 @@ export class SlotRepair {
     });
     if (!isComplete || end < part.fromHash) task.incomplete.add(part.slot);
     for (const difference of found) {
-      const slot = task.exchanged.get(part.slot) as Exchanged;
+      const slot = task.exchanged.get(part.slot) as SlotRepairOutcome;
       await this.#exchange.begin(member, keyspace, { ...difference, ...at }, slot);
     }
     const isOpen = end >= part.fromHash && end < part.toHash;
@@ -252,7 +252,7 @@ async function unlessCorrupt<T>(reading: Promise<T>): Promise<T | undefined> {
   }
 }
 
-function emptyOutcome(): Exchanged {
+function emptyOutcome(): SlotRepairOutcome {
   return { keys: 0, bytes: 0, hasAll: true, isInSync: true };
 }
 
@@ -275,12 +275,12 @@ export interface ExchangeCounters {
 }
 
 /** Outcome of the repair of one slot. */
-export interface Exchanged {
+export interface SlotRepairOutcome {
   /** Number of keys that differed. */
   keys: number;
   /** Size of the objects sent and fetched. */
   bytes: number;
-  /** Whether this node has every write that the other side had. */
+  /** Whether this node has every write that the peer had in the slot. */
   hasAll: boolean;
   /** Whether both sides have every write of the other. */
   isInSync: boolean;
@@ -310,7 +310,7 @@ class ObjectExchange {
     member: MemberIndex,
     keyspace: Keyspace,
     difference: KeyDifference & SlotAt,
-    slot: Exchanged,
+    slot: SlotRepairOutcome,
   ): Promise<void> {
     slot.keys += 1;
     if (difference.missingLocally) {
@@ -329,7 +329,7 @@ class ObjectExchange {
     member: MemberIndex,
     keyspace: Keyspace,
     { slot, key }: KeyAt,
-    exchanged: Exchanged,
+    exchanged: SlotRepairOutcome,
   ): Promise<void> {
     const { peers, requestMs } = this.#context;
     const at = { keyspace: keyspace.number, slot, key };
@@ -364,7 +364,7 @@ class ObjectExchange {
     member: MemberIndex,
     keyspace: Keyspace,
     difference: KeyDifference & SlotAt,
-    exchanged: Exchanged,
+    exchanged: SlotRepairOutcome,
   ): Promise<void> {
     const { clock, peers, replica, requestMs } = this.#context;
     const { slot, key, missingLocally } = difference;

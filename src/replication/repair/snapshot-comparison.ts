@@ -24,7 +24,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey, SnapshotRequest } from '../../protocol/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { DigestSnapshots } from './digest-snapshots.ts';
-import type { Exchanged, SlotRepair } from './slot-repair.ts';
+import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
 
 export interface SnapshotDependencies {
   readonly context: ReplicationContext;
@@ -174,7 +174,10 @@ const LOST: PeerResponse = { kind: 'lost', wasSent: true };
 export async function syncAll(
   others: readonly MemberIndex[],
   slots: readonly Slot[],
-  repair: (member: MemberIndex, slots: readonly Slot[]) => Promise<ReadonlyMap<Slot, Exchanged>>,
+  repair: (
+    member: MemberIndex,
+    slots: readonly Slot[],
+  ) => Promise<ReadonlyMap<Slot, SlotRepairOutcome>>,
 ): Promise<Set<Slot>> {
   let synced = slots;
   for (const member of others.length > 1 ? [...others, ...others] : others) {

@@ -16,7 +16,7 @@ import type { ReplicationContext } from '../replica/context.ts';
 import { DeadSlots } from '../replica/dead-slots.ts';
 import { ExpiringKeys } from '../replica/expiring-keys.ts';
 import { HintStore } from '../replica/hint-store.ts';
-import { countOwnKeys, listOwnKeys } from '../replica/local-keys.ts';
+import { countLocalKeys, listLocalKeys } from '../replica/local-keys.ts';
 import { OwnActor } from '../replica/own-actor.ts';
 import { PurgeWatermarks } from '../replica/purge-watermarks.ts';
 import { RebuildState } from '../replica/rebuild-state.ts';
@@ -128,11 +128,11 @@ export class Side {
       case 'digest-keys':
         return comparison.snapshots.respond(request);
       case 'list-slots':
-        return listOwnKeys(this.context, request);
+        return listLocalKeys(this.context, request);
       case 'count-keys':
         return {
           kind: 'count',
-          count: countOwnKeys(this.context, request.keyspace, SlotSet.ofBits(request.slots)),
+          count: countLocalKeys(this.context, request.keyspace, SlotSet.ofBits(request.slots)),
         };
       case 'read-watermarks':
         return watermarksIn(this.context, request);

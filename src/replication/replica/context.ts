@@ -8,7 +8,7 @@ import type { WriteStalls } from '../load/write-stalls.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
-/** Step 3: adds the local replica and the connections to the other nodes. */
+/** Startup step 3: adds the local replica and the connections to the other nodes. */
 export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;

@@ -17,7 +17,7 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { KeySpan, Written } from '../../storage/engine.ts';
 import type { Change, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
 import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
-import { deadFrom, isUnder } from './purge-watermarks.ts';
+import { deadFrom, isCoveredByWatermark } from './purge-watermarks.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
 const NO_CHANGES: readonly Change[] = [];
@@ -33,7 +33,7 @@ export interface SizeListener {
    * Reports a fast-path write. Only the numeric fields of `before` are valid, because its bytes may
    * have been overwritten.
    */
-  notePlain(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
+  recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
 }
 
 export class CopyWriter {
@@ -57,7 +57,10 @@ export class CopyWriter {
   ): Written {
     const { watermarks, digestSeed, expiring } = this.#context;
     const { before, after } = step;
-    if (after.siblings.length === 0 && isUnder(after.context, watermarks.watermarkOf(at))) {
+    if (
+      after.siblings.length === 0 &&
+      isCoveredByWatermark(after.context, watermarks.watermarkOf(at))
+    ) {
       const removed = this.#write([removalOf(digestSeed, at, before)], time, neededHints);
       expiring.note(at, before, EMPTY_OBJECT);
       this.sizes?.noteObject(at, before, EMPTY_OBJECT);
@@ -114,7 +117,7 @@ export class CopyWriter {
   removeHint(hint: Hint, object: StoredObject | undefined, time: HybridTime): void {
     const removed = object && [removalOf(this.#context.digestSeed, hint.at, object)];
     this.#write([hintRemoval(hint), ...(removed ?? NO_CHANGES)], time, NO_HINTS);
-    this.#context.hints.delivered(hint);
+    this.#context.hints.recordDelivered(hint);
     if (object !== undefined) this.#context.expiring.note(hint.at, object, EMPTY_OBJECT);
   }
 
@@ -129,7 +132,7 @@ export class CopyWriter {
     const missing = neededHints.filter(isUnwritten);
     const hintPuts = missing.map(({ hint }) => hintPut(hint));
     const written = engine.write([...changes, ...hintPuts], time, use);
-    for (const { hint } of missing) hints.kept(hint);
+    for (const { hint } of missing) hints.recordStored(hint);
     return written;
   }
 }
@@ -147,7 +150,7 @@ export interface ObjectChange {
    */
   readonly before: StoredObject;
   readonly after: StoredObject;
-  /** `after` in encoded form. */
+  /** The object after the change, in encoded form. */
   readonly encoded: Buffer;
 }
 

@@ -45,7 +45,7 @@ export class DeadSlot implements SlotAt {
   isErasing = false;
   /**
    * Monotonic time of the last purge round, or the time at which a slot without dying keys got its
-   * first.
+   * first dying key.
    */
   triedMs = 0;
   /** Number of consecutive rounds that erased nothing and left dead keys behind. */
@@ -196,7 +196,7 @@ export class DeadSlots {
     const { deadFromMs, index } = slot;
     if (deadFromMs === NEVER) slot.triedMs = this.#clock.monotonicMs();
     if (fromMs < deadFromMs) this.checkAt(slot, 0);
-    // A sweep is due, and will find the key.
+    // The key need not be indexed, because a sweep of the slot is due and will find it.
     if (index.unindexedFromMs <= Math.min(fromMs, this.#nowMs)) return;
     this.addTo(index, at instanceof KeySpan ? at : at.key, fromMs);
   }

@@ -126,8 +126,7 @@ export class DyingKeys {
 
   #resize(capacity: number): void {
     if (capacity === this.#buffer.length) return;
-    // Copies the key into an unpooled buffer, because a pooled buffer would keep the whole pool in
-    // memory.
+    // The buffer is unpooled, because a pooled buffer would keep the whole pool in memory.
     const buffer = capacity === 0 ? EMPTY : Buffer.allocUnsafeSlow(capacity);
     this.#buffer.copy(buffer, 0, 0, this.#length);
     this.#memory.bytes += capacity - this.#buffer.length;
@@ -211,7 +210,7 @@ function hashAt(buffer: Buffer, at: number): number {
 }
 
 function isSameKey(buffer: Buffer, one: number, other: number): boolean {
-  // Starts at the length field, so that the key lengths are compared first.
+  // The comparison starts at the length field, so that the key lengths are compared first.
   for (let i = 6, size = endOf(buffer, one) - one; i < size; i++) {
     if (buffer[one + i] !== buffer[other + i]) return false;
   }

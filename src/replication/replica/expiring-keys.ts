@@ -31,12 +31,12 @@ import { deadFrom } from './purge-watermarks.ts';
 export interface ExpiryStats {
   /** Number of keys that will expire. */
   readonly keys: number;
-  /** The average remaining TTL of those keys in milliseconds; 0 if there are none. */
+  /** The average remaining TTL of the expiring keys in milliseconds; 0 if there are none. */
   readonly meanLeftMs: number;
 }
 
 /** The expiry counts for all slots that have the same primaries. */
-interface Group {
+interface ExpiryGroup {
   /** A representative slot of the group. */
   readonly slot: Slot;
   /**
@@ -56,7 +56,7 @@ const BUCKETS_MAX = 4 * BUCKETS_PER_TTL;
  */
 const STEP_MS = 5;
 const PAUSE_FACTOR = 5;
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /**
  * Maximum attempts to count a slot without a concurrent write. The result of the last attempt is
  * always used.
@@ -71,7 +71,7 @@ export class ExpiringKeys {
   /** Lists every slot that has keys with an expiry. */
   readonly #dead: DeadSlots;
   /** The groups, indexed by keyspace number and then by list of primaries. */
-  readonly #groups: (Map<readonly MemberIndex[], Group> | undefined)[] = [];
+  readonly #groups: (Map<readonly MemberIndex[], ExpiryGroup> | undefined)[] = [];
   /**
    * The slots whose keys from before startup are not counted yet, as keyspace × SLOT_COUNT + slot.
    */
@@ -84,7 +84,7 @@ export class ExpiringKeys {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  /** `dead` must already be loaded from the data directory. */
+  /** The dead-slot index `dead` must already be loaded from the data directory. */
   constructor(context: BaseContext, dead: DeadSlots) {
     this.ended = new ExpiryNotifier(context, dead);
     this.#context = context;
@@ -120,7 +120,7 @@ export class ExpiringKeys {
     if (group.byExpiry.size >= group.bucketsMax) this.#combinePast(group);
   }
 
-  #combinePast(group: Group): void {
+  #combinePast(group: ExpiryGroup): void {
     this.#countExpired();
     const untilMs = Math.min(this.#expiredUntilMs, this.#context.view.erasableMs());
     let past = 0;
@@ -195,7 +195,7 @@ export class ExpiringKeys {
     return { keys, meanLeftMs: keys === 0 ? 0 : Math.round(leftMs / keys) };
   }
 
-  #leads(number: KeyspaceNumber, { slot }: Group): boolean {
+  #leads(number: KeyspaceNumber, { slot }: ExpiryGroup): boolean {
     const { view } = this.#context;
     return view.leader(view.keyspace(number), slot) === view.self;
   }
@@ -204,11 +204,11 @@ export class ExpiringKeys {
    * Returns the group of a slot, or undefined if its keyspace has been removed from the
    * configuration.
    */
-  #groupOf({ keyspace: number, slot }: SlotAt): Group | undefined {
+  #groupOf({ keyspace: number, slot }: SlotAt): ExpiryGroup | undefined {
     const { keyspaces, view } = this.#context;
     const keyspace = keyspaces.find((each) => each.number === number);
     if (keyspace === undefined) return undefined;
-    const groups = (this.#groups[number] ??= new Map<readonly MemberIndex[], Group>());
+    const groups = (this.#groups[number] ??= new Map<readonly MemberIndex[], ExpiryGroup>());
     const primaries = view.primaries(keyspace, slot);
     let group = groups.get(primaries);
     if (group === undefined) {
@@ -261,7 +261,7 @@ export class ExpiringKeys {
     const moments: number[] = [];
     let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
-      const page = await this.#context.engine.scan(range, PAGE);
+      const page = await this.#context.engine.scan(range, SCAN_PAGE_OPTIONS);
       for (const { value } of page.entries) {
         const moment = expiryBucketOf(readVersion(new ByteReader(value)));
         if (moment !== NEVER) moments.push(moment);
@@ -285,7 +285,7 @@ function expiryBucketOf(object: ObjectVersion): number {
   return Math.ceil(expiresAt / grainMs) * grainMs;
 }
 
-function add({ byExpiry }: Group, moment: number, difference: number): void {
+function add({ byExpiry }: ExpiryGroup, moment: number, difference: number): void {
   const count = (byExpiry.get(moment) ?? 0) + difference;
   if (count === 0) byExpiry.delete(moment);
   else byExpiry.set(moment, count);

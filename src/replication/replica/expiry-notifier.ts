@@ -172,7 +172,8 @@ export class ExpiryNotifier {
     for (const slot of this.#slots.values()) {
       if (slot.nextMs > view.wallMs()) continue;
       if (this.#copyListener !== undefined || this.#leads(slot)) await this.#read(slot);
-      else slot.reportedUntilMs = view.wallMs(); // the slot's leader reports the expiries
+      // The slot's leader reports the expiries, so this node skips them.
+      else slot.reportedUntilMs = view.wallMs();
       if (!this.#isOn) return;
     }
     this.#scheduleCheck(Math.max(CHECK_INTERVAL_MS, PAUSE_FACTOR * (clock.monotonicMs() - fromMs)));

@@ -25,7 +25,7 @@ import type { Growth } from '../../storage/engine-key.ts';
 import type { Replica, VersionOptions } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
-const NOTHING = Buffer.alloc(0);
+const NO_BYTES = Buffer.alloc(0);
 
 /** Special results of compare(), which otherwise returns a sequence number. */
 export const DIFFERS = -1;
@@ -69,7 +69,7 @@ export class FastPathCopies implements FoundCopy {
     counter: 0,
     time: 0,
     expiresAt: 0,
-    value: NOTHING,
+    value: NO_BYTES,
     valueFrom: 0,
     valueLength: 0,
   };

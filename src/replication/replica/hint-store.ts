@@ -36,7 +36,7 @@ export const HINT_LIMITS: HintLimits = { bytesMax: 64 * 1024 ** 2, windowMs: 24 
  * A small scan page suffices, because the first hint in a slot nearly always shows whether the slot
  * has any.
  */
-const PAGE = { entriesMax: 16, bytesMax: 4 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 16, bytesMax: 4 * 1024 };
 
 /** The hints for one target. */
 export interface PendingHints {
@@ -144,7 +144,7 @@ export class HintStore {
     if (this.#pending.size === 0) return false;
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
-      const page = await this.#engine.scan(range, PAGE);
+      const page = await this.#engine.scan(range, SCAN_PAGE_OPTIONS);
       if (page.entries.some((entry) => this.#keyspaces.has(readHint(entry).at.keyspace)))
         return true;
       range = page.next;
@@ -154,8 +154,8 @@ export class HintStore {
 
   /**
    * Returns the hint that records that `target` is missing the key. If the hint is not stored yet,
-   * the caller must write it and then call kept(). Throws or rejects with HINTS_FULL. The caller
-   * must hold the key lock.
+   * the caller must write it and then call recordStored(). Throws or rejects with HINTS_FULL. The
+   * caller must hold the key lock.
    */
   hintFor(target: number, at: KeyAt): MaybePromise<NeededHint> {
     return thenOrNow(this.sequenceOf(target, at), (sequence) => {
@@ -171,14 +171,14 @@ export class HintStore {
   }
 
   /** Counts a hint that was written. */
-  kept(hint: Hint): void {
+  recordStored(hint: Hint): void {
     this.counters.kept += 1;
     this.#changes += 1;
     count(this.#pending, hint, this.#clock);
   }
 
   /** Counts a hint that was removed, because its target has the copy. */
-  delivered({ target, at }: Hint): void {
+  recordDelivered({ target, at }: Hint): void {
     this.counters.delivered += 1;
     this.#changes += 1;
     const pending = this.#pending.get(target);

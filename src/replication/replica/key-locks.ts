@@ -57,14 +57,14 @@ export class KeyLocks {
   #queue(at: KeyAt, operation: Promise<unknown>): void {
     const [name, slot] = [nameOf(at), at.slot];
     const finished: Promise<void> = operation.then(
-      () => this.#leave(name, slot, finished),
-      () => this.#leave(name, slot, finished),
+      () => this.#release(name, slot, finished),
+      () => this.#release(name, slot, finished),
     );
     this.#queueTails.set(name, finished);
     this.#countBySlot.set(slot, (this.#countBySlot.get(slot) ?? 0) + 1);
   }
 
-  #leave(name: string, slot: Slot, finished: Promise<unknown>): void {
+  #release(name: string, slot: Slot, finished: Promise<unknown>): void {
     const count = (this.#countBySlot.get(slot) as number) - 1;
     if (count === 0) this.#countBySlot.delete(slot);
     else this.#countBySlot.set(slot, count);

@@ -16,7 +16,7 @@ import type { KeyPosition } from '../../protocol/request.ts';
 import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from './context.ts';
 
-const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
 /**
  * Limits of one response, regardless of the requested count, because it must fit into one
@@ -29,7 +29,7 @@ const KEY_BYTES_MAX = 1024 * 1024;
 const STEP_MS = 4;
 
 /** Lists the keys that this node has. Keys with the same hash are always on the same page. */
-export async function listOwnKeys(
+export async function listLocalKeys(
   context: ReplicationContext,
   request: SlotsRequest,
 ): Promise<Listing> {
@@ -88,7 +88,7 @@ async function* keysBySlot(
   let smallest: SmallestHashes | undefined;
   let steppedMs = clock.monotonicMs();
   while (range !== undefined) {
-    const page = await engine.scan(range, PAGE);
+    const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
     for (const entry of page.entries) {
       if (smallest?.slot !== entry.slot) {
         if (smallest !== undefined) yield smallest.keys();
@@ -155,8 +155,8 @@ function isSame(a: KeyPosition, b: KeyPosition | undefined): boolean {
   return b !== undefined && a.slot === b.slot && a.hash === b.hash;
 }
 
-/** Number of live keys in these slots. */
-export function countOwnKeys(
+/** Returns the number of live keys that this node stores in the given slots. */
+export function countLocalKeys(
   { engine, expiring }: ReplicationContext,
   keyspace: KeyspaceNumber,
   slots: SlotSet,

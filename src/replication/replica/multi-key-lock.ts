@@ -38,7 +38,7 @@ export interface MultiKeyLockDependencies {
   readonly successor: (copy: FoundCopy, sibling: Sibling, order: WriteOrder) => Sibling;
   /** Updates this node's causal state from an object received from another node. */
   readonly learn: (object: StoredObject) => void;
-  readonly put: (steps: readonly KeyChange[]) => Kept;
+  readonly put: (steps: readonly KeyChange[]) => WriteDurability;
 }
 
 export interface FoundCopy {
@@ -49,7 +49,7 @@ export interface FoundCopy {
 }
 
 /** Identifies the write that makes local copies durable: see Replica.whenKept(). */
-export interface Kept {
+export interface WriteDurability {
   /** Sequence number of the write that produced the current state of the copies. */
   readonly sequence: number;
   /** Resolves when that write is durable; undefined if nothing had to be written. */
@@ -68,10 +68,10 @@ export interface MultiKeyWriteOptions {
 export interface MultiKeyWriteResult {
   /** The new copies, encoded for sending to the other replicas. */
   readonly copies: readonly MultiKeyCopy[];
-  readonly own: Kept;
+  readonly own: WriteDurability;
 }
 
-export interface MultiKeyMergeResult extends Kept {
+export interface MultiKeyMergeResult extends WriteDurability {
   /** The local copies that contain writes which the incoming objects do not cover. */
   readonly others: readonly OtherCopy[];
   /** The latest timestamp of any sibling in the merged copies. */

@@ -160,7 +160,8 @@ export class OwnActor {
     this.#isStale = false;
     this.#isRetired = false;
     const actor = actorOf(this.#nodeNumber, incarnation);
-    // The incarnation only had to be recorded, and the actor may have created dots since.
+    // The actor is unchanged if its incarnation only had to be recorded. It may have created dots
+    // since.
     if (actor === this.#actor) return;
     this.#actor = actor;
     if (this.#previousActor !== undefined) {

@@ -8,8 +8,13 @@ import fc from 'fast-check';
 import { type Actor, actorOf, type Dot } from '../../causality/dot.ts';
 import { EMPTY_OBJECT, mergeObjects, writeSibling } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
-import { CUT, covers, EMPTY_VECTOR, type VersionVector } from '../../causality/version-vector.ts';
-import { deadFrom, isErasable, isUnder, raisedWatermark } from './purge-watermarks.ts';
+import {
+  CUT_ACTOR,
+  covers,
+  EMPTY_VECTOR,
+  type VersionVector,
+} from '../../causality/version-vector.ts';
+import { deadFrom, isCoveredByWatermark, isErasable, raisedWatermark } from './purge-watermarks.ts';
 
 const PRIMARIES = 3;
 const KEYS = 2;
@@ -239,8 +244,13 @@ test('an object is dead when all its siblings have expired or are tombstones', (
 
 test('a watermark covers a truncated context if it covers its remaining nodes', () => {
   const entry = { actor: actorOf(3, 9), counter: 2 };
-  const cut = [{ actor: CUT, counter: 8 }, entry];
-  ok(isUnder(cut, [{ ...entry, isClosed: true }]));
-  ok(!isUnder(cut, [{ actor: actorOf(3, 9), counter: 1, isClosed: true }]));
-  ok(!isUnder([...cut, { actor: actorOf(4, 1), counter: 1 }], [{ ...entry, isClosed: true }]));
+  const cut = [{ actor: CUT_ACTOR, counter: 8 }, entry];
+  ok(isCoveredByWatermark(cut, [{ ...entry, isClosed: true }]));
+  ok(!isCoveredByWatermark(cut, [{ actor: actorOf(3, 9), counter: 1, isClosed: true }]));
+  ok(
+    !isCoveredByWatermark(
+      [...cut, { actor: actorOf(4, 1), counter: 1 }],
+      [{ ...entry, isClosed: true }],
+    ),
+  );
 });

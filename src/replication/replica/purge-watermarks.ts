@@ -29,7 +29,7 @@ import type { HybridTime } from '../../causality/hybrid-clock.ts';
 import { EMPTY_OBJECT, isLive, type ObjectVersion } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
-  CUT,
+  CUT_ACTOR,
   descends,
   EMPTY_VECTOR,
   mergeVectors,
@@ -70,7 +70,7 @@ export class PurgeWatermarks {
   readonly #raiseTimes: (Float64Array | undefined)[] = [];
   #lastCover = EMPTY_OBJECT;
 
-  /** `unreadable`: the slots whose records could not be loaded. */
+  /** `unreadable` lists the slots whose watermark records could not be loaded. */
   constructor(engine: Engine, bystandersOf: BystandersOf, unreadable: ReadonlySet<Slot>) {
     this.#engine = engine;
     this.#bystandersOf = bystandersOf;
@@ -249,7 +249,7 @@ export class PurgeWatermarks {
     const before = this.watermarkOf(at);
     const context = mergeVectors(before, watermark);
     if (context === before) return;
-    // The slots of a round share one object.
+    // The slots of a purge round share one watermark object.
     if (this.#lastCover.context !== context) this.#lastCover = { context, siblings: [] };
     put(this.#objects, at, this.#lastCover);
   }
@@ -299,7 +299,7 @@ export function isErasable(
   watermark: VersionVector,
   nowMs: number,
 ): boolean {
-  return deadFrom(object) <= nowMs && isUnder(object.context, watermark);
+  return deadFrom(object) <= nowMs && isCoveredByWatermark(object.context, watermark);
 }
 
 /**
@@ -307,8 +307,8 @@ export function isErasable(
  * nodes that it still contains. A watermark that covers the later incarnations also covers the
  * earlier incarnations.
  */
-export function isUnder(context: VersionVector, watermark: VersionVector): boolean {
-  const whole = context[0]?.actor === CUT ? context.slice(1) : context;
+export function isCoveredByWatermark(context: VersionVector, watermark: VersionVector): boolean {
+  const whole = context[0]?.actor === CUT_ACTOR ? context.slice(1) : context;
   return descends(watermark, whole);
 }
 
@@ -326,7 +326,7 @@ export function deadFrom({ siblings }: ObjectVersion): number {
   return fromMs;
 }
 
-// The records of purging in the engine. Each exists only for the slots that need it.
+// The types of purge records in the engine. Each record exists only for the slots that need it.
 //
 //   keyspace 255, slot;   key: 00 | u8 keyspace   value: vector          watermark of the slot
 //                         key: 01 | u8 keyspace   value: varint sinceMs  the slot has dead data
@@ -363,7 +363,8 @@ export function keyspaceWatermarkPut(
 }
 
 function vectorPut(at: EngineKey, watermark: VersionVector, isFirst: boolean): Put {
-  // The bytes are not cached with the watermark: each would keep a buffer pool of 64 KiB in memory.
+  // The encoded bytes are not cached with the watermark, because each cached buffer would keep a
+  // buffer pool of 64 KiB in memory.
   const w = new ByteWriter(64);
   writeVector(w, watermark);
   const { keyspace, slot, key } = at;
@@ -374,7 +375,10 @@ export function watermarkRemoval(at: SlotAt): Removal {
   return { ...keyOf(WATERMARK, at), kind: 'removal', growth: -1 };
 }
 
-/** `sinceMs` is the wall clock of this node in milliseconds since 1970. */
+/**
+ * Builds the record that marks a slot as having dead data. `sinceMs` is the wall clock of this node
+ * in milliseconds since 1970.
+ */
 export function markPut(at: SlotAt, sinceMs: number): Put {
   const w = new ByteWriter(8);
   w.varint(sinceMs);

@@ -13,7 +13,7 @@ import {
   type ScanRange,
 } from '../../storage/engine.ts';
 
-const PAGE = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 1_000, bytesMax: 1024 * 1024 };
 
 /**
  * Yields all entries of the keyspace, except for slots with corrupt entries, which are added to
@@ -69,7 +69,7 @@ async function* entriesBySlot(
 async function readPage(
   engine: Engine,
   range: ScanRange,
-  limits: ScanLimits = PAGE,
+  limits: ScanLimits = SCAN_PAGE_OPTIONS,
 ): Promise<ScanPage | undefined> {
   try {
     return await engine.scan(range, limits);
@@ -86,10 +86,10 @@ export async function* readableIn(
   { keyspace, slot }: SlotAt,
 ): AsyncGenerator<Entry, void> {
   let remaining: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
-  let limits: ScanLimits = PAGE;
+  let limits: ScanLimits = SCAN_PAGE_OPTIONS;
   while (remaining !== undefined) {
     const page: ScanPage | undefined = await readPage(engine, remaining, limits);
-    if (page === undefined) limits = { ...PAGE, skipsCorrupt: true };
+    if (page === undefined) limits = { ...SCAN_PAGE_OPTIONS, skipsCorrupt: true };
     else {
       yield* page.entries;
       remaining = page.next;

@@ -35,7 +35,7 @@ interface RebuildProgress {
   readonly byMember: Map<MemberIndex, SlotSet>;
   /** The union of all slot sets in `byMember`. */
   slots: SlotSet;
-  /** Whether the engine has the current state. */
+  /** Whether the current rebuild progress has been written to the engine. */
   isSaved: boolean;
   /** Whether the engine has no record of the keyspace yet. */
   isFirst: boolean;
@@ -44,7 +44,10 @@ interface RebuildProgress {
 /** The previous topology. */
 type PreviousTopology = Pick<ClusterView, 'epoch' | 'heldBy'>;
 
-/** The slots that a comparison found to be in sync: all, or those of a range, except `except`. */
+/**
+ * The slots that a comparison found to be in sync: all slots or a range of slots, minus the slots
+ * in `except`.
+ */
 interface SyncedSlots {
   readonly fromSlot?: Slot;
   readonly toSlot?: Slot;
@@ -276,7 +279,7 @@ function isFresh({ identity }: Engine): boolean {
   return identity.incarnationBefore === 0;
 }
 
-const BYTES = SLOT_COUNT / 8;
+const BITMAP_BYTES = SLOT_COUNT / 8;
 
 /**
  * The record of complete slots, one for each keyspace. It is stored beside the purge watermarks, so
@@ -295,9 +298,9 @@ export function rebuiltPut(keyspace: KeyspaceNumber, complete: SlotSet, isFirst:
   return { ...rebuiltKey(keyspace), kind: 'put', value, growth: isFirst ? 1 : 0 };
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes the stored bitmap of complete slots. Throws BAD_BYTES. */
 export function readRebuilt(value: Buffer): SlotSet {
-  if (value.length !== BYTES)
+  if (value.length !== BITMAP_BYTES)
     throw badBytes(`a slot set record has an invalid length of ${value.length} bytes`);
   return SlotSet.ofBits(value);
 }

@@ -9,7 +9,7 @@ import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './rebuild-state.ts';
 import type { TermStore } from './term-store.ts';
 
-/** Step 2: adds the replication metadata that the node loads from its disk. */
+/** Startup step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
   readonly hints: HintStore;
   readonly watermarks: PurgeWatermarks;

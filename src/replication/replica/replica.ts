@@ -66,9 +66,9 @@ import type { Hint, HintStore, NeededHint } from './hint-store.ts';
 import { KeyLocks } from './key-locks.ts';
 import {
   type FoundCopy,
-  type Kept,
   MultiKeyLock,
   type MultiKeyLockDependencies,
+  type WriteDurability,
 } from './multi-key-lock.ts';
 import type { OwnActor } from './own-actor.ts';
 import { isErasable, type PurgeWatermarks } from './purge-watermarks.ts';
@@ -133,7 +133,7 @@ export interface ReplicaWriteOptions extends VersionOptions {
 }
 
 /** The state of this copy after a merge. */
-export interface Merged extends Kept {
+export interface MergeResult extends WriteDurability {
   readonly context: VersionVector;
 }
 
@@ -231,7 +231,7 @@ export class Replica {
 
   /** Records a write that did not go through this class. */
   noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
-    this.#writer.sizes?.notePlain(at, before, written);
+    this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.hasSeenOrigins ||= written.hasOrigins;
     this.#writtenSlots.note(at);
@@ -360,12 +360,17 @@ export class Replica {
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
    * wait for durability.
    */
-  merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
+  merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<MergeResult> {
     return this.#withKeyLock(at, (before) => this.#mergeInto(keyspace, at, incoming, before));
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */
-  mergeFor(target: number, keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
+  mergeFor(
+    target: number,
+    keyspace: Keyspace,
+    at: KeyAt,
+    incoming: Buffer,
+  ): MaybePromise<MergeResult> {
     return this.#withKeyLockAndHints([target], at, (before, neededHints) => {
       return this.#mergeInto(keyspace, at, incoming, before, neededHints);
     });
@@ -520,7 +525,7 @@ export class Replica {
    */
   whenKept(
     { durability }: Keyspace,
-    { durable, sequence }: Partial<Kept> & Pick<Kept, 'sequence'>,
+    { durable, sequence }: Partial<WriteDurability> & Pick<WriteDurability, 'sequence'>,
   ): MaybePromise<void> {
     if (durability === 'interval') return undefined;
     if (durable !== undefined) return durable;
@@ -643,7 +648,8 @@ export class Replica {
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
     const order = hasOrder && !isInputMissing ? orderOf(request, previous, coverage) : 'blind';
     const sibling = this.#successor(keyspace, at, known, plain, { order, effect, mayCount });
-    // With `latest`, the writer counts as having seen only this copy: keepLatest explains why.
+    // With the `latest` conflict rule, the writer counts as having seen only this copy: keepLatest
+    // explains why.
     const seen = keyspace.conflictRule === 'latest' ? known.context : decision.seen;
     const object = applyConflictRule(keyspace, writeSibling(kept, seen, sibling));
     const encoded = encodeObject(object);
@@ -692,7 +698,7 @@ export class Replica {
     incoming: Buffer,
     stored: Stored | undefined,
     neededHints: readonly NeededHint[] = NO_HINTS,
-  ): Merged {
+  ): MergeResult {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
     this.learnContext(theirs.context);

@@ -19,7 +19,7 @@ import { PURGE_KEYSPACE } from '../../protocol/keyspace.ts';
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { Put } from '../../storage/engine-key.ts';
 
-const RECORD = 6;
+const TERM_RECORD_TYPE = 6;
 
 /** Maximum number of writes in one term: the number of hybrid times in 16 seconds. */
 export const WRITES_PER_TERM = 2 ** 25;
@@ -43,7 +43,7 @@ export function termOf(object: ObjectVersion): number {
   return termIn(latestOf(object)?.time ?? 0);
 }
 
-interface Promised extends SlotAt {
+interface PromisedTerm extends SlotAt {
   term: number;
   /** Sequence number of the write that persisted the promise. */
   sequence: number;
@@ -52,7 +52,7 @@ interface Promised extends SlotAt {
 export class TermStore {
   readonly #engine: Engine;
   /** The promises, indexed by keyspace and then by slot. */
-  readonly #promised: Map<number, Promised>[] = [];
+  readonly #promised: Map<number, PromisedTerm>[] = [];
 
   constructor(engine: Engine) {
     this.#engine = engine;
@@ -64,7 +64,7 @@ export class TermStore {
   }
 
   /** All promises in the keyspace. */
-  in(keyspace: KeyspaceNumber): Iterable<Readonly<Promised>> {
+  in(keyspace: KeyspaceNumber): Iterable<Readonly<PromisedTerm>> {
     return this.#promised[keyspace]?.values() ?? [];
   }
 
@@ -88,7 +88,7 @@ export class TermStore {
   /** Loads a persisted record at startup. Other kinds of records in its keyspace are ignored. */
   load({ slot, key, value, sequence }: Entry): void {
     const r = new ByteReader(key);
-    if (r.u8() !== RECORD) return;
+    if (r.u8() !== TERM_RECORD_TYPE) return;
     const keyspace = r.u8() as KeyspaceNumber;
     const term = new ByteReader(value).varint();
     (this.#promised[keyspace] ??= new Map()).set(slot, { keyspace, slot, term, sequence });
@@ -100,10 +100,10 @@ export class TermStore {
   }
 }
 
-function putOf({ keyspace, slot, term }: Omit<Promised, 'sequence'>, isFirst: boolean): Put {
+function putOf({ keyspace, slot, term }: Omit<PromisedTerm, 'sequence'>, isFirst: boolean): Put {
   const w = new ByteWriter(8);
   w.varint(term);
-  const key = Buffer.from([RECORD, keyspace]);
+  const key = Buffer.from([TERM_RECORD_TYPE, keyspace]);
   const growth = isFirst ? 1 : 0;
   return { kind: 'put', keyspace: PURGE_KEYSPACE, slot, key, value: w.view(), growth };
 }

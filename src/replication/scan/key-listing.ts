@@ -32,10 +32,10 @@ import type { ReplicationContext } from '../replica/context.ts';
 import type { ExpiryStats } from '../replica/expiring-keys.ts';
 import {
   commonEnd,
-  countOwnKeys,
+  countLocalKeys,
   isBefore,
   type KeyVersions,
-  listOwnKeys,
+  listLocalKeys,
   versionsByKey,
 } from '../replica/local-keys.ts';
 
@@ -84,7 +84,7 @@ export async function countKeys(
   let total = 0;
   const pending: ReturnType<typeof sendToEach>[] = [];
   for (const [leader, slots] of slotsByLeader(context, keyspace)) {
-    if (leader === view.self) total += countOwnKeys(context, keyspace, slots);
+    if (leader === view.self) total += countLocalKeys(context, keyspace, slots);
     else {
       const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
       pending.push(sendToEach(context, [leader], request));
@@ -101,31 +101,31 @@ export async function countKeys(
  * Number of live keys, and of keys with an expiry, in the slots of which this node is the first
  * live primary.
  */
-export interface OwnFigures {
+export interface LocalKeyCounts {
   readonly number: KeyspaceNumber;
   readonly keys: number;
   readonly expiring: ExpiryStats;
 }
 
 /** The key counts of this node for INFO. Each key counts on one node only. */
-export interface KeyFigures {
+export interface KeyStatistics {
   /** Keyspaces to which this node has written anything. */
-  readonly keyspaces: readonly OwnFigures[];
+  readonly keyspaces: readonly LocalKeyCounts[];
   /** Number of keys that have expired since the node started. */
   readonly expired: number;
 }
 
-export function keyFigures(context: ReplicationContext): KeyFigures {
+export function keyFigures(context: ReplicationContext): KeyStatistics {
   const own = context.keyspaces.flatMap((keyspace) => ownFigures(context, keyspace) ?? []);
   return { keyspaces: own, expired: context.expiring.expired };
 }
 
-function ownFigures(context: ReplicationContext, keyspace: Keyspace): OwnFigures | undefined {
+function ownFigures(context: ReplicationContext, keyspace: Keyspace): LocalKeyCounts | undefined {
   const { engine, expiring, view } = context;
   const { number } = keyspace;
   if (engine.digests(number) === undefined) return undefined;
   const slots = view.slotsWhere((slot) => view.leader(keyspace, slot) === view.self);
-  const keys = countOwnKeys(context, number, slots);
+  const keys = countLocalKeys(context, number, slots);
   return { number, keys, expiring: expiring.expiringIn(number) };
 }
 
@@ -257,7 +257,7 @@ async function localListing(
   request: SlotsRequest,
 ): Promise<Listing | undefined> {
   try {
-    return await listOwnKeys(context, request);
+    return await listLocalKeys(context, request);
   } catch (error) {
     if (error instanceof KvorumError) return undefined;
     throw error;

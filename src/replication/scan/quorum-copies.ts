@@ -40,7 +40,7 @@ export interface CopiesRequest {
   readonly keyspace: KeyspaceNumber;
   /** The slots to read, in ascending order. */
   readonly slots: readonly Slot[];
-  /** `next` of the previous page. */
+  /** The position at which to continue: the `next` field of the previous page. */
   readonly from?: CopyPosition | undefined;
 }
 
@@ -61,8 +61,8 @@ const SURVEY_SLOTS = 256;
 /** Number of keys that are merged concurrently. */
 const MERGE_CONCURRENCY = 64;
 /** Digest value that marks a slot whose replicas differ. */
-const DIFFERENT = 2n ** 64n - 1n;
-const NOTHING: Copies = { items: Buffer.alloc(0), next: undefined };
+const DIFFERING_DIGEST = 2n ** 64n - 1n;
+const NO_COPIES: Copies = { items: Buffer.alloc(0), next: undefined };
 
 export class QuorumCopies {
   readonly #context: ReplicationContext;
@@ -85,7 +85,7 @@ export class QuorumCopies {
     for (let slot = ALL_SLOTS.fromSlot; slot < SLOT_COUNT; slot++) {
       const verdict = survey.verdictOn(slot);
       const digest = verdict instanceof KvorumError ? undefined : verdict.digest;
-      digests.writeBigUInt64BE(digest ?? DIFFERENT, slot * DIGEST_BYTES);
+      digests.writeBigUInt64BE(digest ?? DIFFERING_DIGEST, slot * DIGEST_BYTES);
     }
     return digests;
   }
@@ -153,11 +153,11 @@ export class QuorumCopies {
 
   #read(range: SourceRange): Promise<Copies> | Copies {
     if (range.digest === undefined) return this.#mergedCopies(range);
-    return range.digest === 0n ? NOTHING : this.#copyOfOne(range);
+    return range.digest === 0n ? NO_COPIES : this.#readFromOneMember(range);
   }
 
   /** Reads the slots from the first member that can serve them. */
-  async #copyOfOne(range: SourceRange): Promise<Copies> {
+  async #readFromOneMember(range: SourceRange): Promise<Copies> {
     let failure = noResponseError();
     for (const member of range.members) {
       try {

@@ -51,7 +51,7 @@ export interface RestoreRequest {
 }
 
 /** Key counts of a restore, by outcome. */
-export interface Restored {
+export interface RestoreCounts {
   /** Number of keys restored to their backed-up values. */
   written: number;
   deleted: number;
@@ -90,11 +90,12 @@ export class Restorer {
   }
 
   /**
-   * Idempotent. Rejects with BAD_BYTES if the parts are malformed. If a key could not be written,
-   * rejects with NO_ANSWER, NOT_ENOUGH_REPLICAS, or the error of Coordinator.write.
+   * Restores parts of a backup, idempotently. Rejects with BAD_BYTES if the parts are malformed. If
+   * a key could not be written, rejects with NO_ANSWER, NOT_ENOUGH_REPLICAS, or the error of
+   * Coordinator.write.
    */
-  async restore(request: RestoreRequest): Promise<Restored> {
-    const restored: Restored = { written: 0, deleted: 0, left: 0 };
+  async restore(request: RestoreRequest): Promise<RestoreCounts> {
+    const restored: RestoreCounts = { written: 0, deleted: 0, left: 0 };
     for (const parts of groupIntoRanges(request.parts))
       await this.#restoreParts(request, parts, restored);
     return restored;
@@ -104,7 +105,7 @@ export class Restorer {
   async #restoreParts(
     request: RestoreRequest,
     parts: readonly SlotPart[],
-    restored: Restored,
+    restored: RestoreCounts,
   ): Promise<void> {
     const { keyspace } = request;
     const saved = new Map<string, KeyPair>();
@@ -128,7 +129,7 @@ export class Restorer {
     await this.#restoreKeys(request, [...saved.values()], restored);
   }
 
-  async #restoreKeys(request: RestoreRequest, pairs: readonly KeyPair[], restored: Restored) {
+  async #restoreKeys(request: RestoreRequest, pairs: readonly KeyPair[], restored: RestoreCounts) {
     await fanOut(pairs, WRITE_CONCURRENCY, async (pair) => {
       const result = await this.#restoreKey(request, pair);
       restored[result] += 1;

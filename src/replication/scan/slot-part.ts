@@ -26,12 +26,12 @@ export interface SlotPart {
   readonly items: Buffer;
 }
 
-const CONTINUES = 1;
-const ENDS = 2;
+const FLAG_CONTINUES_SLOT = 1;
+const FLAG_ENDS_SLOT = 2;
 
 export function writePart(w: ByteWriter, part: SlotPart): void {
   w.u16(part.slot);
-  w.u8((part.after === undefined ? 0 : CONTINUES) | (part.isLast ? ENDS : 0));
+  w.u8((part.after === undefined ? 0 : FLAG_CONTINUES_SLOT) | (part.isLast ? FLAG_ENDS_SLOT : 0));
   if (part.after !== undefined) w.bytes(part.after);
   w.varint(part.keys);
   w.u32(part.digest.high >>> 0);
@@ -44,13 +44,13 @@ export function writePart(w: ByteWriter, part: SlotPart): void {
 export function readPart(r: ByteReader): SlotPart {
   const slot = r.u16();
   const flags = r.u8();
-  if (slot >= SLOT_COUNT || flags > (CONTINUES | ENDS)) {
+  if (slot >= SLOT_COUNT || flags > (FLAG_CONTINUES_SLOT | FLAG_ENDS_SLOT)) {
     throw badBytes(`invalid backup part: slot ${slot} or flags ${flags} out of range`);
   }
   return {
     slot: slot as Slot,
-    after: (flags & CONTINUES) === 0 ? undefined : r.bytes(),
-    isLast: (flags & ENDS) !== 0,
+    after: (flags & FLAG_CONTINUES_SLOT) === 0 ? undefined : r.bytes(),
+    isLast: (flags & FLAG_ENDS_SLOT) !== 0,
     keys: r.varint(),
     digest: { high: r.u32() | 0, low: r.u32() | 0 },
     items: r.raw(r.u32()),

@@ -12,7 +12,7 @@ import { type ClusterView, localFirst } from '../../protocol/cluster-view.ts';
 import {
   DIGEST_BYTES,
   FAN_OUT,
-  FIRST_OF_64,
+  FIRST_NODE_OF_64_SLOTS,
   firstChildOf,
   slotOfLeaf,
 } from '../../protocol/hash-tree.ts';
@@ -51,7 +51,7 @@ export interface SurveyedSlots {
   readonly toSlot: Slot;
 }
 
-const SLOTS_OF_64 = 64;
+const SLOTS_PER_TREE_NODE = 64;
 
 export class SlotSurvey {
   readonly #view: ClusterView;
@@ -152,10 +152,13 @@ async function queryMember(
 ): Promise<MemberReport | undefined> {
   const count = toSlot - fromSlot + 1;
   const slots = SlotSet.ofSpans([{ fromSlot, toSlot }]).toBits();
-  const first = Math.floor(fromSlot / SLOTS_OF_64);
-  const last = Math.floor(toSlot / SLOTS_OF_64);
+  const first = Math.floor(fromSlot / SLOTS_PER_TREE_NODE);
+  const last = Math.floor(toSlot / SLOTS_PER_TREE_NODE);
   const nodes = Array.from({ length: last - first + 1 }, (_, i) => {
-    return { node: FIRST_OF_64 + first + i, digests: Buffer.alloc(FAN_OUT * DIGEST_BYTES) };
+    return {
+      node: FIRST_NODE_OF_64_SLOTS + first + i,
+      digests: Buffer.alloc(FAN_OUT * DIGEST_BYTES),
+    };
   });
   // When compared with itself, a member shares all of its slots, and it reports every non-empty
   // slot because its digest differs from 0.

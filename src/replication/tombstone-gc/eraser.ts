@@ -8,7 +8,7 @@ import type { Slot } from '../../base/ids.ts';
 import { nodeNumberOf } from '../../causality/dot.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { ObjectVersion } from '../../causality/siblings.ts';
-import { CUT, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
+import { CUT_ACTOR, descends, EMPTY_VECTOR, mergeVectors } from '../../causality/version-vector.ts';
 import { sleep } from '../../host/host.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { ScanRange } from '../../storage/engine.ts';
@@ -27,13 +27,13 @@ export interface PurgeCounters {
 }
 
 const NEVER = Number.POSITIVE_INFINITY;
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of keys to process (about two milliseconds of work) before yielding to the event loop. */
 const STEP_KEYS = 500;
-const DISK_READS_AT_ONCE = 32;
+const DISK_READ_CONCURRENCY = 32;
 
-/** The work for one round. */
-interface Pass {
+/** The state of erasing dead keys for one purge round. */
+interface ErasePass {
   /** Values that expire by this wall-clock time count as dead. */
   readonly nowMs: number;
   /** Number of keys processed since the last pause. */
@@ -64,7 +64,7 @@ export class Eraser {
   async erase(slots: readonly SlotAt[], swept: ReadonlySet<Slot>, nowMs: number): Promise<void> {
     const { dead, log } = this.#context;
     const sets = { progressed: new Set<DeadSlot>(), blocked: new Set<DeadSlot>() };
-    const pass: Pass = { nowMs, keys: 0, pending: [], ...sets, failure: undefined };
+    const pass: ErasePass = { nowMs, keys: 0, pending: [], ...sets, failure: undefined };
     const marked = slots.flatMap((at) => dead.at(at) ?? []).sort((a, b) => a.slot - b.slot);
     for (const slot of marked) {
       slot.isErasing = true;
@@ -94,7 +94,7 @@ export class Eraser {
     }
   }
 
-  async #sweepAll(pass: Pass, slots: readonly DeadSlot[]): Promise<void> {
+  async #sweepAll(pass: ErasePass, slots: readonly DeadSlot[]): Promise<void> {
     if (slots.length === 0) return;
     const { clock, dead } = this.#context;
     const fromMs = clock.monotonicMs();
@@ -115,7 +115,7 @@ export class Eraser {
   }
 
   async #sweep(
-    pass: Pass,
+    pass: ErasePass,
     slot: DeadSlot,
     found: SlotIndex,
     cost: { keys: number; deadKeys: number },
@@ -124,7 +124,7 @@ export class Eraser {
     const { keyspace } = slot;
     let range: ScanRange | undefined = { keyspace, fromSlot: slot.slot, toSlot: slot.slot };
     while (range !== undefined) {
-      const page = await engine.scan(range, PAGE);
+      const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
       for (const { key, value } of page.entries) {
         const fromMs = deadFrom(readVersion(new ByteReader(value)));
         if (fromMs <= pass.nowMs) {
@@ -140,7 +140,7 @@ export class Eraser {
   }
 
   /** Begins to erase the key. Returns whether the caller must pause. */
-  #eraseKey(pass: Pass, slot: DeadSlot, key: Buffer): boolean {
+  #eraseKey(pass: ErasePass, slot: DeadSlot, key: Buffer): boolean {
     const { dead, replica } = this.#context;
     const at = { keyspace: slot.keyspace, slot: slot.slot, key };
     // If the slot was dropped meanwhile, its mark and the key are both gone.
@@ -167,19 +167,19 @@ export class Eraser {
       fail(error);
     }
     pass.keys += 1;
-    return pass.keys >= STEP_KEYS || pass.pending.length >= DISK_READS_AT_ONCE;
+    return pass.keys >= STEP_KEYS || pass.pending.length >= DISK_READ_CONCURRENCY;
   }
 
   /**
    * Records the dots in a dead object that the watermark does not cover and that come from
    * outsiders (nodes that are not primaries of the slot).
    */
-  #noteBlocked(pass: Pass, slot: DeadSlot, { context }: ObjectVersion): void {
+  #noteBlocked(pass: ErasePass, slot: DeadSlot, { context }: ObjectVersion): void {
     const { view, watermarks } = this.#context;
     const watermark = watermarks.watermarkOf(slot);
     const primaries = view.primaries(view.keyspace(slot.keyspace, slot.slot), slot.slot);
     const outsiders = context.filter((entry) => {
-      if (entry.actor === CUT || descends(watermark, [entry])) return false;
+      if (entry.actor === CUT_ACTOR || descends(watermark, [entry])) return false;
       return !primaries.some((member) => view.nodeNumber(member) === nodeNumberOf(entry.actor));
     });
     // The next round can cover dots of primaries, so only outsiders are a reason to back off.
@@ -188,7 +188,7 @@ export class Eraser {
     pass.blocked.add(slot);
   }
 
-  async #pause(pass: Pass): Promise<void> {
+  async #pause(pass: ErasePass): Promise<void> {
     await Promise.all(pass.pending.splice(0));
     if (pass.keys < STEP_KEYS) return;
     pass.keys = 0;

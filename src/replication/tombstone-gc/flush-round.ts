@@ -21,8 +21,8 @@ import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
   BeginFlushRequest,
+  FlushPosition,
   FlushRequest,
-  Position,
   Reply,
   Request,
 } from '../../protocol/messages.ts';
@@ -32,11 +32,11 @@ import type { SlotRecord } from '../replica/dead-slots.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
 import type { SendRequest } from './purge-round.ts';
 
-const PAGE = { entriesMax: 500, bytesMax: 1024 * 1024 };
+const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of possible tokens: 32 bits without 0, which begins a flush. */
-const TOKENS = 2 ** 32 - 1;
+const TOKEN_COUNT = 2 ** 32 - 1;
 
-interface BegunFlush {
+interface StartedFlush {
   readonly token: number;
   readonly record: SlotRecord;
 }
@@ -44,21 +44,24 @@ interface BegunFlush {
 export class FlushMember {
   readonly #context: ReplicationContext;
   /** The latest flush of each keyspace, until its third step. */
-  readonly #begun = new Map<KeyspaceNumber, BegunFlush>();
+  readonly #startedFlushes = new Map<KeyspaceNumber, StartedFlush>();
 
   constructor(context: ReplicationContext) {
     this.#context = context;
   }
 
-  /** Rejects if this node must continue as a new actor and its disk cannot record that. */
+  /**
+   * Runs the first or second step of a flush. Rejects if this node must continue as a new actor and
+   * its disk cannot record that.
+   */
   async begin({ keyspace, token }: BeginFlushRequest): Promise<Reply> {
     const { actor, random, replica } = this.#context;
     if (actor.isStale) await actor.renewed();
-    let begun = this.#begun.get(keyspace);
+    let begun = this.#startedFlushes.get(keyspace);
     if (token === 0) {
       if (begun !== undefined) replica.endRecord(begun.record);
-      begun = { token: 1 + (random.u32() % TOKENS), record: replica.beginRecord(keyspace) };
-      this.#begun.set(keyspace, begun);
+      begun = { token: 1 + (random.u32() % TOKEN_COUNT), record: replica.beginRecord(keyspace) };
+      this.#startedFlushes.set(keyspace, begun);
     }
     if (begun === undefined || (token !== 0 && token !== begun.token)) return refused();
     return { kind: 'position', token: begun.token, last: actor.skipAhead() };
@@ -70,9 +73,9 @@ export class FlushMember {
    */
   async flush({ keyspace, token, watermark }: FlushRequest): Promise<Reply> {
     const { engine, watermarks, replica } = this.#context;
-    const begun = this.#begun.get(keyspace);
+    const begun = this.#startedFlushes.get(keyspace);
     if (begun?.token !== token) return refused();
-    this.#begun.delete(keyspace);
+    this.#startedFlushes.delete(keyspace);
     try {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
       const touched = replica.slotsWritten(begun.record);
@@ -112,7 +115,7 @@ export class FlushMember {
     const absent = encodeObject(replica.objectOf({ keyspace: number, slot }, undefined));
     let range: ScanRange | undefined = { keyspace: number, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
-      const page = await engine.scan(range, PAGE);
+      const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
       for (const { key } of page.entries) {
         const at = { keyspace: number, slot, key };
         await replica.whenKept(keyspace, await replica.merge(keyspace, at, absent));
@@ -143,7 +146,7 @@ export async function flushKeyspace(
     token: 0,
   }));
   if (begun === undefined) return false;
-  const token = (index: number) => (begun[index] as Position).token;
+  const token = (index: number) => (begun[index] as FlushPosition).token;
   const reached = await collectPositions(sendRequest, members, (index) => {
     return { kind: 'begin-flush', keyspace, token: token(index) };
   });
@@ -163,7 +166,7 @@ async function collectPositions(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   requestOf: (index: number) => Request,
-): Promise<readonly Position[] | undefined> {
+): Promise<readonly FlushPosition[] | undefined> {
   const responses = await Promise.all(
     members.map((member, index) => sendRequest(member, requestOf(index))),
   );

@@ -89,9 +89,12 @@ export class PurgeRound {
     this.#task = task;
   }
 
-  /** Resolves when this node has erased its dead keys. Rejects if the local disk fails. */
+  /**
+   * Runs the purge round. Resolves when this node has erased its dead keys. Rejects if the local
+   * disk fails.
+   */
   async run(): Promise<void> {
-    let decision: Decision = NOTHING;
+    let decision: Decision = EMPTY_DECISION;
     try {
       decision = await this.#decide();
     } finally {
@@ -103,7 +106,7 @@ export class PurgeRound {
     const { context, member } = this.#dependencies;
     const termsBefore = await this.#readAgreedTerms(this.#task.slots);
     const opened = await this.#open([...termsBefore.keys()]);
-    if (opened === undefined) return NOTHING;
+    if (opened === undefined) return EMPTY_DECISION;
     // No reported dot is later than this time, and step 2 gives this node every earlier write.
     const openedTime = context.replica.time;
     const watermarks = watermarksAfter(opened);
@@ -300,7 +303,7 @@ export class PurgeRound {
 /** The result of a round, which is sent to the primaries. */
 type Decision = Pick<LocalRaiseRequest, 'slots' | 'swept' | 'nowMs' | 'coveredTime'>;
 
-const NOTHING: Decision = { slots: [], swept: [], nowMs: 0 };
+const EMPTY_DECISION: Decision = { slots: [], swept: [], nowMs: 0 };
 
 /** Returns the new watermarks of the slots that all primaries have opened. */
 function watermarksAfter(opened: readonly PurgeOpened[]): Map<Slot, VersionVector> {

@@ -42,7 +42,7 @@ export interface LocalRaiseRequest extends RaiseWatermarksRequest {
 
 interface OpenRound {
   readonly token: number;
-  /** The node number of the leader. */
+  /** The node number of the purge round's leader. */
   readonly leader: number;
   readonly slots: readonly SlotAt[];
   readonly last: Dot;

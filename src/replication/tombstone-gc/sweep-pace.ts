@@ -8,7 +8,9 @@ import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { BaseContext } from '../replica/base-context.ts';
 
 const KEYS_PER_DEAD_KEY = 4;
-/** The pause as a multiple of the time spent on live keys, with and without clients. */
+/**
+ * The pause after a sweep, as a multiple of the time spent on live keys, with and without clients.
+ */
 const PAUSE_FACTOR = 20;
 const IDLE_PAUSE_FACTOR = 1;
 const PAUSE_MS_MAX = 60_000;
@@ -39,7 +41,7 @@ export class SweepPace {
     return clock.monotonicMs() < this.#pausedUntilMs && engine.condition().state !== 'disk-full';
   }
 
-  /** Returns as many of the first `slots` as one round may currently sweep. */
+  /** Returns the longest prefix of `slots` that one purge round may currently sweep. */
   choose(keyspace: KeyspaceNumber, slots: Iterable<Slot>): Set<Slot> {
     const chosen = new Set<Slot>();
     let keys = this.isPaused ? SWEEP_KEYS_MAX : 0;

@@ -83,7 +83,7 @@ interface CollectorOptions {
 }
 
 /** The due slots that have the same primaries. */
-interface Group extends RoundTask {
+interface DueSlotGroup extends RoundTask {
   readonly slots: Slot[];
   readonly isSweep: boolean;
 }
@@ -103,8 +103,8 @@ export class TombstoneCollector {
   readonly #window = new PacedWindow();
   readonly #dependencies: RoundDependencies;
   /** The rounds that are waiting to start. */
-  #queue: Group[] = [];
-  readonly #running = new Set<Group>();
+  #queue: DueSlotGroup[] = [];
+  readonly #running = new Set<DueSlotGroup>();
   #timer: Timer | undefined;
   #isClosed = false;
   /** Whether some slots are due for a sweep that has not been scheduled yet. */
@@ -186,7 +186,7 @@ export class TombstoneCollector {
     }
   }
 
-  async #lead(group: Group): Promise<void> {
+  async #lead(group: DueSlotGroup): Promise<void> {
     this.#running.add(group);
     try {
       await new PurgeRound(this.#dependencies, group).run();
@@ -198,7 +198,10 @@ export class TombstoneCollector {
     if (group.isSweep && this.#hasWaitingSweeps && this.#maySweep) this.#checkLater(0);
   }
 
-  /** A disk that fails here also fails writes, which report the problem. */
+  /**
+   * Logs a purge failure as a warning. That is enough, because a failing disk also fails writes,
+   * which report the problem.
+   */
   #warn(error: unknown): void {
     if (this.#isClosed) return;
     this.#context.log.warn('deleted keys not forgotten', { why: messageOf(error) });
@@ -212,7 +215,7 @@ export class TombstoneCollector {
   /**
    * Groups the due slots into rounds and marks them as tried. Throws the errors of Engine.write.
    */
-  #dueRounds(): Group[] {
+  #dueRounds(): DueSlotGroup[] {
     const { clock, engine, view } = this.#context;
     const isFull = engine.condition().state === 'disk-full';
     const [nowMs, wallMs, erasableMs] = [clock.monotonicMs(), view.wallMs(), view.erasableMs()];
@@ -222,8 +225,8 @@ export class TombstoneCollector {
     const swept = this.#maySweep ? this.#nextToSweep(unindexed) : [];
     if (this.#maySweep) this.#hasWaitingSweeps = false;
     if (swept.length < unindexed.length) this.#hasWaitingSweeps = true;
-    const rounds: Group[] = [];
-    const filling = new Map<string, Group>();
+    const rounds: DueSlotGroup[] = [];
+    const filling = new Map<string, DueSlotGroup>();
     for (const slot of [...due.filter((each) => !needsSweep(each)), ...swept]) {
       const keyspace = view.keyspace(slot.keyspace, slot.slot);
       const primaries = view.primaries(keyspace, slot.slot);
@@ -349,7 +352,7 @@ export interface PurgeState {
   readonly expiring: ExpiringKeys;
   /** The promised terms, which are stored in the same keyspace as the purge records. */
   readonly terms: TermStore;
-  /** The slots for which some of this state is unreadable. */
+  /** The slots for which part of the purge state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
 }
 

@@ -23,7 +23,7 @@ import { reloadedSettings, type UserSettings, type UserSettingsSource } from './
 /** The view of a user that sessions hold. */
 export interface Account {
   readonly name: string;
-  /** Undefined if the client has not logged in or the user has been deleted. */
+  /** The account's user; undefined if the client has not logged in or the user has been deleted. */
   readonly user: User | undefined;
   readonly rights: Rights;
   /** Copy of `rights.mayAll`. For most users it is the only check made per command. */

@@ -12,7 +12,7 @@ import { noSuchPassword, RuleError } from '../../access/user-rules.ts';
 import { KvorumError } from '../../base/errors.ts';
 
 /** The scrypt parameters that OWASP recommends for 16 MiB. */
-const COST = { log2N: 14, r: 8, p: 5 };
+const SCRYPT_COST = { log2N: 14, r: 8, p: 5 };
 const SALT_BYTES = 16;
 const HASH_BYTES = 32;
 /**
@@ -35,13 +35,17 @@ export class Passwords {
   /**
    * A dummy secret that is checked for unknown users, so that timing does not reveal which exist.
    */
-  readonly #dummySecret = formatSecret(COST, randomBytes(SALT_BYTES), randomBytes(HASH_BYTES));
+  readonly #dummySecret = formatSecret(
+    SCRYPT_COST,
+    randomBytes(SALT_BYTES),
+    randomBytes(HASH_BYTES),
+  );
 
   /** Hashes a password into a secret that can be stored. Rejects with OVERLOADED. */
   async hashPassword(password: string): Promise<string> {
     const salt = randomBytes(SALT_BYTES);
-    const hash = await this.#withPermit(() => deriveHash(password, salt, COST));
-    const secret = formatSecret(COST, salt, hash);
+    const hash = await this.#withPermit(() => deriveHash(password, salt, SCRYPT_COST));
+    const secret = formatSecret(SCRYPT_COST, salt, hash);
     this.#remember(this.#digest(password, secret));
     return secret;
   }
@@ -160,7 +164,7 @@ export function tokenHash(token: string): string {
   return createHash('sha256').update(token, 'latin1').digest('hex');
 }
 
-function deriveHash(password: string, salt: Buffer, cost: typeof COST): Promise<Buffer> {
+function deriveHash(password: string, salt: Buffer, cost: typeof SCRYPT_COST): Promise<Buffer> {
   const options = { N: 2 ** cost.log2N, r: cost.r, p: cost.p };
   return new Promise((resolve, reject) => {
     scrypt(Buffer.from(password, 'latin1'), salt, HASH_BYTES, options, (error, hash) => {
@@ -170,7 +174,7 @@ function deriveHash(password: string, salt: Buffer, cost: typeof COST): Promise<
   });
 }
 
-function formatSecret({ log2N, r, p }: typeof COST, salt: Buffer, hash: Buffer): string {
+function formatSecret({ log2N, r, p }: typeof SCRYPT_COST, salt: Buffer, hash: Buffer): string {
   const words = ['scrypt', log2N, r, p, salt.toString('base64url'), hash.toString('base64url')];
   return words.join(':');
 }

@@ -16,7 +16,7 @@ const STYLE = new URL('../../console/console.css', import.meta.url);
 const SCRIPT = new URL('../../console/console.ts', import.meta.url);
 
 /** The placeholder through which the page receives the addresses of the nodes that it may query. */
-const NODES = '<meta name="nodes" content="">';
+const NODES_PLACEHOLDER = '<meta name="nodes" content="">';
 
 /** Maps each package that the scripts import to the file name under which the browser loads it. */
 const PACKAGES: ReadonlyMap<string, string> = new Map([
@@ -39,7 +39,7 @@ export function addConsole(app: FastifyInstance, view: NodeView): void {
       request,
       reply,
       'text/html',
-      page.replace(NODES, () => nodes),
+      page.replace(NODES_PLACEHOLDER, () => nodes),
     );
   });
   app.get('/console/console.css', hidden, async (request, reply) => {

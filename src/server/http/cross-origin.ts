@@ -37,9 +37,10 @@ const ISOLATION_HEADERS = {
 } as const;
 
 /** The headers that the console of another member may read and send. */
-const READABLE =
+const CORS_EXPOSED_HEADERS =
   'date, etag, x-kvorum-context, x-kvorum-expires, x-kvorum-receipt, content-range, location';
-const SENDABLE = 'authorization, range, if-match, if-none-match, x-kvorum-context, content-type';
+const CORS_ALLOWED_HEADERS =
+  'authorization, range, if-match, if-none-match, x-kvorum-context, content-type';
 
 /** PowerShell and some probes also begin with "Mozilla", but name no rendering engine. */
 const BROWSER = /^Mozilla\/5\.0 .*\b(?:AppleWebKit|Gecko)\//;
@@ -96,8 +97,8 @@ export function judgeOrigin(
 
 function allowCors(reply: FastifyReply, origin: string | undefined): void {
   reply.header('access-control-allow-origin', origin).header('vary', 'origin');
-  reply.header('access-control-expose-headers', READABLE);
-  reply.header('access-control-allow-headers', SENDABLE);
+  reply.header('access-control-expose-headers', CORS_EXPOSED_HEADERS);
+  reply.header('access-control-allow-headers', CORS_ALLOWED_HEADERS);
   reply.header('access-control-allow-methods', 'GET, PUT, POST, PATCH, DELETE');
 }
 

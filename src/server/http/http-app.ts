@@ -69,7 +69,7 @@ const BODY_BYTES_MAX = 64 * 1024;
 const HEADER_BYTES_MAX = 64 * 1024;
 /** A name in DNS has at most 253 characters; a dot and a port may follow. */
 const HOST_CHARACTERS_MAX = 260;
-const OPEN = { config: { right: 'open' } };
+const UNAUTHENTICATED_ROUTE = { config: { right: 'open' } };
 
 export interface HttpAppOptions {
   readonly names: readonly string[];
@@ -172,7 +172,7 @@ function handleOtherMethods(app: FastifyInstance, methods: ReadonlyMap<string, s
       url,
       exposeHeadRoute: false,
       schema: { hide: true },
-      ...OPEN,
+      ...UNAUTHENTICATED_ROUTE,
       async handler(request, reply) {
         reply.header('allow', allowed);
         if (request.method === 'OPTIONS') return reply.code(204).send();
@@ -224,7 +224,7 @@ function addHealth(app: FastifyInstance, view: NodeView): void {
     tags,
     response: { 200: { description: 'The process is alive.', ...HealthResponse } },
   };
-  app.get('/healthz', { schema: health, ...OPEN }, async () => ({
+  app.get('/healthz', { schema: health, ...UNAUTHENTICATED_ROUTE }, async () => ({
     isAlive: true,
     node: view.name,
   }));
@@ -246,7 +246,7 @@ function addHealth(app: FastifyInstance, view: NodeView): void {
   };
   app.get<{ Querystring: { for?: RequestKind } }>(
     '/readyz',
-    { schema: ready, ...OPEN, ...SERIALIZE_UNCHANGED },
+    { schema: ready, ...UNAUTHENTICATED_ROUTE, ...SERIALIZE_UNCHANGED },
     async ({ query }, reply) => {
       const readiness = readinessOf(view, query.for && [query.for]);
       return reply.code(readiness.isReady ? 200 : 503).send(readiness);

@@ -17,10 +17,11 @@ export interface HttpConnectionLimits {
 }
 
 export const DEFAULT_HTTP_CONNECTION_LIMITS: HttpConnectionLimits = {
-  // With 10,000 Redis connections this stays below a limit of 16,384 open files.
+  // The default connection limit. Together with 10,000 Redis connections it stays below a limit of
+  // 16,384 open files.
   connectionsMax: 5_000,
   activeMax: 4_000,
-  // Matches the stall timeout for Redis clients.
+  // The default HTTP stall timeout matches the stall timeout for Redis clients.
   stalledMs: 30_000,
 };
 
@@ -79,8 +80,9 @@ export class HttpConnections {
   }
 
   /**
-   * Called when no byte has moved for `stalledMs`, or for the keep-alive time. A request that the
-   * node is still working on, or an event stream without events, keeps its connection.
+   * Handles a connection on which no byte has moved for `stalledMs`, or for the keep-alive time. A
+   * request that the node is still working on, or an event stream without events, keeps its
+   * connection.
    */
   #handleSilence(socket: Socket): void {
     if (!this.#active.has(socket) || socket.writableLength > 0) socket.destroy();

@@ -17,11 +17,14 @@ import type { MetricsPage } from './metric-table.ts';
 import type { NodeView } from './node-view.ts';
 import { malformedRequest, ProblemError, problemBody } from './problem.ts';
 
-const HEADERS_MS = 5_000;
+const HEADERS_TIMEOUT_MS = 5_000;
 /** Request timeout: enough for a 16 MiB value at 300 KB/s. */
-const REQUEST_MS = 60_000;
-/** Interval at which Node.js checks both timeouts. Its timer wakes up an idle node. */
-const CHECK_MS = 5_000;
+const REQUEST_TIMEOUT_MS = 60_000;
+/**
+ * Interval at which Node.js checks the header and request timeouts. Its timer wakes up an idle
+ * node.
+ */
+const TIMEOUT_CHECK_INTERVAL_MS = 5_000;
 /** How long a client has to read the error response after its input was rejected. */
 const LINGER_MS = 1_000;
 /** These routes are served however many requests are in progress. */
@@ -53,7 +56,11 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const app = await newHttpApp({
     ...options,
     metricsPage: () => metrics.page(),
-    times: { requestMs: REQUEST_MS, headersMs: HEADERS_MS, checkMs: CHECK_MS },
+    times: {
+      requestMs: REQUEST_TIMEOUT_MS,
+      headersMs: HEADERS_TIMEOUT_MS,
+      checkMs: TIMEOUT_CHECK_INTERVAL_MS,
+    },
     onUnreadable: rejectMalformedRequest,
   });
   limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);

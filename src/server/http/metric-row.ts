@@ -18,7 +18,10 @@ export interface MetricRow {
    * from the samples that exist at startup.
    */
   readonly label?: string;
-  /** `node` is undefined while the node starts; then only the servers have samples. */
+  /**
+   * Reads the metric's samples. `node` is undefined while the node starts; then only the servers
+   * have samples.
+   */
   readonly read: (view: NodeView, node: NodeMetrics | undefined) => readonly Sample[];
 }
 

@@ -24,7 +24,7 @@ interface Backlog {
 export function limitPipelining(app: FastifyInstance, { memory, slice }: SharedResources): void {
   const backlogs = new WeakMap<Socket, Backlog>();
   app.addHook('onRequest', ({ raw: { socket, rawHeaders }, url }, reply, done) => {
-    // A response has no socket while it is queued behind another one.
+    // A response has no socket while it is queued behind another response.
     if (reply.raw.socket !== null) return done();
     if (socket.destroyed) return;
     const backlog = backlogs.get(socket) ?? { running: 0, waiting: [] };

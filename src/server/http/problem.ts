@@ -60,7 +60,7 @@ export const STATUSES: Readonly<Record<ErrorCode, number>> = {
 
 export function problemBody({ code, message, cause, fix }: Problem): Record<string, unknown> {
   const isKvorumCode = ERROR_CODES.some((each) => each === code);
-  // Errors that exist only over HTTP share one heading.
+  // Errors that exist only over HTTP share one heading in the error reference.
   const heading = isKvorumCode ? code.toLowerCase() : 'over-http';
   return { code, message, cause, fix, docs: `docs/reference/errors.md#${heading}` };
 }

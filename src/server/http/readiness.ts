@@ -2,7 +2,13 @@
 // kvorum_serving.
 
 import type { NodeMetrics } from '../../node/metrics.ts';
-import type { ClusterWarning, Extent, MemberStatus, Moves, SyncState } from '../../node/store.ts';
+import type {
+  ClusterWarning,
+  Extent,
+  MemberStatus,
+  MigrationProgress,
+  SyncState,
+} from '../../node/store.ts';
 import type { NodeView, RunningNode, Stage } from './node-view.ts';
 
 /** The values of `for` in /readyz?for=. If it is omitted, both kinds are checked. */
@@ -22,7 +28,7 @@ export interface Readiness {
   readonly reason: string | undefined;
 }
 
-const NOTHING = { reads: 'none', writes: 'none', hasQuorum: false } as const;
+const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as const;
 
 /**
  * A node is ready if it serves at least some keys. All other nodes reject the same keys, so
@@ -33,7 +39,7 @@ export function readinessOf(
   kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): Readiness {
   const stage = view.stage();
-  const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING;
+  const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING_SERVED;
   const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
   const isReady = stage === 'serving' && refused.length === 0;
   const why = hasQuorum ? 'the disks of too many nodes are full' : 'too few nodes are alive';
@@ -75,7 +81,7 @@ export interface StatusPage {
    * rebuilt.
    */
   readonly slotsRefilling: number;
-  readonly moves: Moves | undefined;
+  readonly moves: MigrationProgress | undefined;
 }
 
 type StatusView = Pick<NodeView, 'name' | 'stage' | 'security' | 'directoryWarnings'>;

@@ -52,7 +52,8 @@ export class RequestMemory {
     const { bodyLimit } = request.routeOptions;
     const declared = Number(request.headers['content-length'] ?? 0);
     let refusal = declared > bodyLimit ? bodyTooLarge(bodyLimit) : undefined;
-    // One growing buffer, because a list of tiny chunks would take many times their size.
+    // The body is collected in one growing buffer, because a list of tiny chunks would take many
+    // times their size.
     let body = EMPTY;
     let length = 0;
     let [chunks, received] = [0, 0];

@@ -7,7 +7,7 @@ import {
   EXTENTS,
   type MemberHealth,
   type MemberStatus,
-  type Moves,
+  type MigrationProgress,
   STANDINGS,
 } from '../../node/store.ts';
 import type { Readiness, StatusPage } from './readiness.ts';
@@ -136,7 +136,7 @@ export const MovesResponse = Type.Object(
     waitsFor: Type.Array(Type.String(), {
       description: 'Names of the nodes that block the migration.',
     }),
-  } satisfies Described<Moves>,
+  } satisfies Described<MigrationProgress>,
   { description: 'Slot migration progress; absent if no slot is migrating.' },
 );
 

@@ -20,7 +20,7 @@ import { ProblemError } from './problem.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** The name of a command, or `open`. */
+    /** The permission that the route requires: the name of a command, or `open`. */
     readonly right?: string;
     /** Whether a GET that requires @admin is logged, as the other methods are. */
     readonly isLogged?: boolean;

@@ -22,8 +22,8 @@ import {
   type GetOutcome,
   type GetRequest,
   HEALTHY,
-  type KeyFigures,
   type KeyPage,
+  type KeyStatistics,
   type ListRequest,
   type LiveValue,
   type MemberStatus,
@@ -214,7 +214,7 @@ export class TestStore implements Store, ClusterInfo {
     return true;
   }
 
-  keyFigures(): KeyFigures {
+  keyFigures(): KeyStatistics {
     const keyspaces = this.keyspaces.map(({ number }) => {
       const liveValues = [...this.#entries[number]!.values()].flatMap(({ key }) => {
         const live = this.route(number, slotOf(key)).isLocal && this.#liveValue(number, key);

@@ -31,7 +31,7 @@ import {
 import { openValueFile } from '../values/value-file.ts';
 import { bytesOf } from './compaction-plan.ts';
 import { type OutputRequest, type Outputs, OutputTables } from './output-tables.ts';
-import { PACE_BYTES } from './paced-job.ts';
+import { BYTES_PER_PACE_CHECK } from './paced-job.ts';
 
 export interface CompactionJob extends OutputRequest {
   /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */
@@ -121,7 +121,7 @@ async function writeMerged(
       if (writing !== undefined) await writing;
       passed += entry.key.length + entry.value.length;
       const unpaced = passed + outputs.valueBytesRead - paced;
-      if (unpaced < PACE_BYTES) continue;
+      if (unpaced < BYTES_PER_PACE_CHECK) continue;
       await pace.spend(unpaced);
       if (pace.isCancelled) return;
       paced += unpaced;

@@ -11,7 +11,7 @@ import {
   type TablesToPlan,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
-import { keyAt, placeOf } from './key-region.ts';
+import { keyAt, slotIndexOf } from './key-region.ts';
 
 /**
  * Tables of 10 bytes, fan-out 4, last level 5. In the drawings a letter is a table, and a column is
@@ -64,7 +64,7 @@ function inputsOf(plan: CompactionPlan | undefined): string {
 
 /** Returns `level:column` for each output. */
 function outputsOf(plan: CompactionPlan | undefined): string {
-  const outputs = plan?.outputs.map(({ from, level }) => `${level}:${placeOf(from) / EIGHTH}`);
+  const outputs = plan?.outputs.map(({ from, level }) => `${level}:${slotIndexOf(from) / EIGHTH}`);
   return outputs?.join(' ') ?? '';
 }
 
@@ -196,7 +196,7 @@ test('removals are dropped at the bottom level unless a suspect table overlaps',
   );
   const bottoms = (suspects: readonly TableInfo[]) =>
     planOf(sound, { suspects })?.outputs.map(({ from, isBottom }) => {
-      return isBottom ? placeOf(from) / EIGHTH : '-';
+      return isBottom ? slotIndexOf(from) / EIGHTH : '-';
     });
   deepEqual(bottoms([]), [0, '-', '-', 6]);
   deepEqual(bottoms(parseTables('3 ......s.')), [0, '-', '-', '-']);
@@ -268,7 +268,7 @@ class Model {
     }
     const read = plan.inputs.reduce((sum, { bytes }) => sum + bytes, 0);
     this.stepBytesMax = Math.max(this.stepBytesMax, read);
-    const cuts = plan.outputs.map((output) => ({ place: placeOf(output.from), ...output }));
+    const cuts = plan.outputs.map((output) => ({ place: slotIndexOf(output.from), ...output }));
     const cutOf = (place: number) => cuts.findLastIndex((each) => each.place <= place);
     const kept = [...merged].filter(([place, sequence]) => {
       if (drops.hides(keyAt(place), Math.abs(sequence))) return false;
@@ -336,11 +336,12 @@ class Model {
 
   /** Returns the maximum number of tables that overlap at any key. */
   depth(): number {
-    const starts = this.infos.map(({ firstKey }) => placeOf(firstKey));
+    const starts = this.infos.map(({ firstKey }) => slotIndexOf(firstKey));
     return Math.max(
       ...starts.map(
         (at) =>
-          this.infos.filter((t) => placeOf(t.firstKey) <= at && at <= placeOf(t.lastKey)).length,
+          this.infos.filter((t) => slotIndexOf(t.firstKey) <= at && at <= slotIndexOf(t.lastKey))
+            .length,
       ),
     );
   }
@@ -366,6 +367,7 @@ class Model {
 
 interface Load {
   readonly name: string;
+  readonly seed: string;
   /**
    * Number of keys. Each key has its own slot, so the keys cover one keyspace and part of the next.
    */
@@ -393,6 +395,7 @@ const FLUSH = 128;
 const LOADS: readonly Load[] = [
   {
     name: 'uniform overwrites of many keys',
+    seed: 'load uniform overwrites of much',
     keys: 20_000,
     flushes: 900,
     nextKey: (random, written) => (written < 20_000 ? written : random.between(0, 19_999)),
@@ -400,6 +403,7 @@ const LOADS: readonly Load[] = [
   },
   {
     name: 'uniform overwrites of few keys',
+    seed: 'load uniform overwrites of little',
     keys: 1_000,
     flushes: 400,
     nextKey: (random) => random.between(0, 999),
@@ -407,6 +411,7 @@ const LOADS: readonly Load[] = [
   },
   {
     name: 'a tenth of the slots gets nearly all writes',
+    seed: 'load a tenth of the slots gets nearly all writes',
     keys: 20_000,
     flushes: 700,
     nextKey: (random) =>
@@ -421,7 +426,7 @@ for (const load of LOADS) {
   test(`${load.name}: amplification is bounded and compaction terminates`, () => {
     const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
     const model = new Model(options);
-    const random = new SimRandom(`load ${load.name}`);
+    const random = new SimRandom(load.seed);
     const live = new Set<number>();
     let written = 0;
     let depth = 0;

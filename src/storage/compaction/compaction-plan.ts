@@ -208,7 +208,7 @@ function groupSimilarRuns(
 function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined {
   const { fanOut, tableBytesTarget } = options;
   const { above, aboveBytes, flushed, last, lastBytes } = stacks;
-  if (lastBytes === 0) return firstBottom(stacks, options);
+  if (lastBytes === 0) return firstBottomStep(stacks, options);
   const urgency = (stacks.weightOf(above) / stacks.weightOf(last)) * fanOut;
   if (urgency < 1) return undefined;
   const small = STEP_TABLES_MAX * tableBytesTarget;
@@ -233,7 +233,7 @@ function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined
  * Returns the step that merges all tables into the last level while that level is still empty. A
  * single table without removals can serve as the last level, so it is left unchanged.
  */
-function firstBottom(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
+function firstBottomStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefined {
   const isAtRest = stacks.all.every(({ removals }) => removals === 0);
   if (stacks.all.length < 2 && isAtRest) return undefined;
   return { kind: 'bottom', inputs: stacks.all, urgency: Math.max(1, stacks.all.length / fanOut) };
@@ -322,7 +322,7 @@ export class TableStacks {
   readonly #suspectSpans: readonly Span[];
   readonly #spans: ReadonlyMap<TableInfo, Span>;
 
-  /** `suspects` are not part of the levels. */
+  /** Indexes the tables by level. The corrupt tables in `suspects` are not part of any level. */
   constructor(tables: readonly TableInfo[], suspects: readonly TableInfo[], lastLevel: number) {
     this.all = tables;
     this.#suspectSpans = suspects.map(spanOf);

@@ -31,7 +31,7 @@ export type Region = Span;
 
 const EVERYWHERE: Region = { from: 0, to: 2 ** SLOT_INDEX_BITS };
 
-export function placeOf(key: TableKey): number {
+export function slotIndexOf(key: TableKey): number {
   return (((key[0] as number) << SLOT_BITS) | key.readUInt16BE(1)) >>> 0;
 }
 
@@ -45,8 +45,8 @@ export function keyAt(slotIndex: number): TableKey {
 
 /** Returns the smallest region that contains the whole table. */
 export function regionOf({ firstKey, lastKey }: TableInfo): Region {
-  const first = placeOf(firstKey);
-  const bits = 32 - Math.clz32(first ^ placeOf(lastKey));
+  const first = slotIndexOf(firstKey);
+  const bits = 32 - Math.clz32(first ^ slotIndexOf(lastKey));
   const from = (first >>> bits) << bits;
   return { from, to: from + 2 ** bits };
 }
@@ -76,7 +76,7 @@ export function spanWithin(tables: readonly TableInfo[], region: Region): Span {
 }
 
 export function spanOf({ firstKey, lastKey }: Pick<TableInfo, 'firstKey' | 'lastKey'>): Span {
-  return { from: placeOf(firstKey), to: placeOf(lastKey) + 1 };
+  return { from: slotIndexOf(firstKey), to: slotIndexOf(lastKey) + 1 };
 }
 
 export function spanOfSlots({ keyspace, fromSlot, toSlot }: SlotRange): Span {

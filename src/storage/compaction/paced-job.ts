@@ -95,7 +95,7 @@ export const PACE_START = 8 * MIB;
  * Number of bytes that a job processes between calls to JobPace.spend(). That takes about a
  * millisecond, which bounds how long a request waits for the job when no core is free.
  */
-export const PACE_BYTES = 64 * 1024;
+export const BYTES_PER_PACE_CHECK = 64 * 1024;
 
 /**
  * Returns the next pace in bytes per second: halved if timers were late, otherwise raised by a

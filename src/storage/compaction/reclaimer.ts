@@ -19,7 +19,7 @@ export interface ReclaimerDependencies {
   readonly options: PlanOptions;
   /** Returns the current size of the commit log and the total bytes written to it. */
   readonly logStats: () => { readonly logBytes: number; readonly logBytesWritten: number };
-  /** See Engine.setExpiryHorizon. */
+  /** Returns the time up to which expired values are stripped (see Engine.setExpiryHorizon). */
   readonly horizonMs: () => number;
   /** Flushes the active memtable and frees the log. */
   readonly flush: () => void;
@@ -27,7 +27,7 @@ export interface ReclaimerDependencies {
   readonly onDue: () => void;
 }
 
-const PASS_MS = 1_000;
+const PASS_INTERVAL_MS = 1_000;
 /**
  * Estimating one table takes about 0.1 ms. These limits keep an event-loop stall under 1 ms, and
  * estimation under 1 % of the total time.
@@ -81,7 +81,7 @@ export class Reclaimer {
     this.#dependencies = parts;
     this.estimator = new DeadBytesEstimator(parts.tables, parts.memtables);
     this.#window = { startMs: parts.clock.monotonicMs(), logBytesWritten: 0 };
-    this.#timer = parts.clock.about(PASS_MS, () => this.#beginPass());
+    this.#timer = parts.clock.about(PASS_INTERVAL_MS, () => this.#beginPass());
   }
 
   /** Minimum compaction rate in bytes per second, regardless of CPU load. */
@@ -116,7 +116,7 @@ export class Reclaimer {
 
   #beginPass(): void {
     const outdated = this.estimator.outdated(this.#dependencies.horizonMs());
-    this.#continuePass(outdated, Math.max(PASS_MS, PAUSE_MS_PER_TABLE * outdated.length));
+    this.#continuePass(outdated, Math.max(PASS_INTERVAL_MS, PAUSE_MS_PER_TABLE * outdated.length));
   }
 
   #continuePass(outdated: number[], pauseMs: number): void {
@@ -136,7 +136,10 @@ export class Reclaimer {
     if (isDue) onDue();
   }
 
-  /** `replaced` is the number of bytes in tables that memtables make obsolete. */
+  /**
+   * Ends a write-rate window. `replaced` is the number of bytes in tables that memtables make
+   * obsolete.
+   */
   #endWindow(replaced: number): void {
     const { clock, flush, logStats, memtables, options, tables } = this.#dependencies;
     const { logBytes, logBytesWritten } = logStats();

@@ -58,8 +58,9 @@ const GARBAGE_SHARE_MAX = 0.4;
 const ROOM_SHARE = 1 / 8;
 
 /**
- * Returns undefined if relocation is not due. `files` are the readable value files. Files that a
- * suspect table refers to are kept, because suspect tables are never rewritten.
+ * Plans a relocation of large values. Returns undefined if relocation is not due. `files` are the
+ * readable value files. Files that a suspect table refers to are kept, because suspect tables are
+ * never rewritten.
  */
 export function planRelocation(
   sound: readonly TableInfo[],

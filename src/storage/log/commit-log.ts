@@ -197,7 +197,7 @@ export class CommitLog {
     return this.#nextSequence(batch);
   }
 
-  /** Throws the same errors as append(). */
+  /** Appends a drop of a slot range. Throws the same errors as append(). */
   appendDrop(range: SlotRange): Written {
     const batch = this.#openBatch();
     batch.addDrop(range);

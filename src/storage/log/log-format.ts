@@ -49,9 +49,12 @@ export const LOG_FORMAT = 3;
 export const SEGMENT_HEADER_BYTES = 16;
 export const BATCH_HEADER_BYTES = 12;
 
-/** "KVLG". */
+/** The magic number of a log segment: the ASCII bytes "KVLG". */
 const SEGMENT_MAGIC = 0x4b564c47;
-/** 0xf5 "KVB". UTF-8 text never contains the first byte, so values rarely look like batches. */
+/**
+ * The magic number of a batch: 0xf5 followed by "KVB". UTF-8 text never contains the first byte, so
+ * values rarely look like batches.
+ */
 export const BATCH_MAGIC = 0xf54b5642;
 
 /** Fields in the head of an entry. The kinds of a put and a removal are VALUE and REMOVAL. */
@@ -240,7 +243,7 @@ function headOf({ kind, growth, digestHigh, digestLow }: ChangeView): number {
 
 /** Receives the changes of the log during a replay, in order. */
 export interface ChangeTarget {
-  /** `change` is reused for the next change after the call returns. */
+  /** Applies a replayed change. `change` is reused for the next change after the call returns. */
   apply(change: ChangeView, sequence: number): void;
   drop(range: SlotRange, sequence: number): void;
   noteTime(time: number): void;

@@ -7,7 +7,7 @@ import type { Change, Growth } from '../engine-key.ts';
 import { KeySpan } from '../engine-key.ts';
 import { type EntryKind, REMOVAL, VALUE } from '../table-entry.ts';
 
-const NOTHING: Buffer = Buffer.alloc(0);
+const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export class ChangeView {
   readonly key = new KeySpan();
@@ -26,7 +26,7 @@ export class ChangeView {
     this.digestHigh = change.digest?.high ?? 0;
     this.digestLow = change.digest?.low ?? 0;
     this.kind = change.kind === 'put' ? VALUE : REMOVAL;
-    this.value.pointAt(change.kind === 'put' ? change.value : NOTHING);
+    this.value.pointAt(change.kind === 'put' ? change.value : NO_BYTES);
     return this;
   }
 }

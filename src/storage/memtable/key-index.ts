@@ -42,7 +42,7 @@ export class KeyIndex {
   #directory = new Int32Array(1);
   #depth = 0;
 
-  /** `memory` need not be zeroed. */
+  /** Creates an index in `memory`, which need not be zeroed. */
   constructor(arena: RecordArena, memory: SharedArrayBuffer) {
     this.#arena = arena;
     this.#words = new Int32Array(memory);

@@ -27,7 +27,7 @@ import { ARENA_BYTES_MAX } from './record-arena.ts';
  * Memory overhead of a change beyond its key and value, including the index. Measured with 1 M keys
  * and rounded up.
  */
-const CHANGE_BYTES = 40;
+const CHANGE_OVERHEAD_BYTES = 40;
 
 export interface MemtableLimits {
   /** Number of bytes at which a memtable is full. */
@@ -76,8 +76,8 @@ export class MemtableStack implements ChangeTarget {
     this.#seed = random.u32();
     this.#bytesMax = Math.min(memtableBytesMax, ARENA_BYTES_MAX);
     this.#sealedMax = sealedMax;
-    // This memory holds only the records, whereas CHANGE_BYTES includes the index. Changes that fit
-    // according to the byte count therefore always fit in the memory.
+    // This memory holds only the records, whereas CHANGE_OVERHEAD_BYTES includes the index. Changes
+    // that fit according to the byte count therefore always fit in the memory.
     this.#memory = new MemtableMemory(Math.ceil(this.#bytesMax / 4) * 4, sealedMax + 1);
     this.summary = summary;
     this.#drops = drops;
@@ -138,7 +138,9 @@ export class MemtableStack implements ChangeTarget {
    */
   hasRoomFor(bytes: number, changes: number): boolean {
     if (this.fill >= 1) return false;
-    return bytes + changes * CHANGE_BYTES <= this.#active.freeBytes || this.#active.isEmpty;
+    return (
+      bytes + changes * CHANGE_OVERHEAD_BYTES <= this.#active.freeBytes || this.#active.isEmpty
+    );
   }
 
   /** The cached memtables whose entries have all been flushed to tables. */
@@ -147,7 +149,7 @@ export class MemtableStack implements ChangeTarget {
   }
 
   apply(change: ChangeView, sequence: number): void {
-    this.#makeRoom(change.key.length + change.value.length + CHANGE_BYTES, sequence);
+    this.#makeRoom(change.key.length + change.value.length + CHANGE_OVERHEAD_BYTES, sequence);
     this.#active.apply(change, sequence);
     this.summary.apply(change);
   }

@@ -299,7 +299,10 @@ class MemtablePageBuilder {
     this.#limits = limits;
   }
 
-  /** Returns false if the page is full and `entry` belongs to the next page. */
+  /**
+   * Adds an entry to the page. Returns false if the page is full and `entry` belongs to the next
+   * page.
+   */
   add(entry: TableEntry): boolean {
     const bytes = entry.key.length - TABLE_KEY_PREFIX_BYTES + entry.value.length;
     const { entriesMax, bytesMax } = this.#limits;

@@ -153,7 +153,7 @@ export class SlotLists {
  * Maximum number of keys sorted at once, which takes about 1 ms. A key's index and five digits fit
  * exactly in a float64: 2^12 × 257^5 < 2^53.
  */
-const FEW_KEYS = 4096;
+const PACKED_SORT_KEYS_MAX = 4096;
 const DIGITS = 5;
 const DIGIT_VALUES = 257;
 
@@ -164,7 +164,7 @@ const DIGIT_VALUES = 257;
 export function sortKeys(arena: RecordArena, keys: Int32Array, depth = 0): void {
   if (keys.length < 2) return;
   const common = commonLength(arena, keys, depth);
-  if (keys.length <= FEW_KEYS) sortFew(arena, keys, common);
+  if (keys.length <= PACKED_SORT_KEYS_MAX) sortFew(arena, keys, common);
   else sortMany(arena, keys, common);
 }
 
@@ -185,7 +185,8 @@ function sortFew(arena: RecordArena, keys: Int32Array, common: number): void {
   const count = keys.length;
   const packed = new Float64Array(count);
   for (let index = 0; index < count; index++) {
-    packed[index] = arena.digitsAt(keys[index] as number, common, DIGITS) * FEW_KEYS + index;
+    packed[index] =
+      arena.digitsAt(keys[index] as number, common, DIGITS) * PACKED_SORT_KEYS_MAX + index;
   }
   packed.sort();
   const before = keys.slice();
@@ -193,8 +194,8 @@ function sortFew(arena: RecordArena, keys: Int32Array, common: number): void {
   let digitsBefore = -1;
   for (let index = 0; index < count; index++) {
     const number = packed[index] as number;
-    const digits = Math.floor(number / FEW_KEYS);
-    keys[index] = before[number - digits * FEW_KEYS] as number;
+    const digits = Math.floor(number / PACKED_SORT_KEYS_MAX);
+    keys[index] = before[number - digits * PACKED_SORT_KEYS_MAX] as number;
     if (digits === digitsBefore) continue;
     if (index - tied > 1) sortKeys(arena, keys.subarray(tied, index), common + DIGITS);
     tied = index;

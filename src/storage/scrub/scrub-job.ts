@@ -36,23 +36,27 @@ export function scrubbedName({ kind, number }: ScrubRequest): string {
 }
 
 /** Verifies a file. Rejects with CLOSED if the job is cancelled, or with IO_ERROR. */
-export async function scrub(disk: Disk, order: ScrubRequest, pace: JobPace): Promise<ScrubVerdict> {
-  if (!(await disk.list()).includes(scrubbedName(order))) return { kind: 'missing' };
+export async function scrub(
+  disk: Disk,
+  request: ScrubRequest,
+  pace: JobPace,
+): Promise<ScrubVerdict> {
+  if (!(await disk.list()).includes(scrubbedName(request))) return { kind: 'missing' };
   let bytesRead = 0;
   const onRead = async (bytes: number) => {
     bytesRead += bytes;
     await pace.spend(bytes);
     if (pace.isCancelled) throw engineClosed();
   };
-  const first = await detectCorruption(() => verify(disk, order, onRead));
+  const first = await detectCorruption(() => verify(disk, request, onRead));
   const why =
-    first === undefined ? undefined : await detectCorruption(() => verify(disk, order, onRead));
+    first === undefined ? undefined : await detectCorruption(() => verify(disk, request, onRead));
   return why === undefined ? { kind: 'sound', bytesRead } : { kind: 'bad', why, bytesRead };
 }
 
-async function verify(disk: Disk, order: ScrubRequest, onRead: OnRead): Promise<void> {
-  const { kind, number } = order;
-  if (kind === 'log') return verifySegment(disk, { number, bytes: order.bytes }, onRead);
+async function verify(disk: Disk, request: ScrubRequest, onRead: OnRead): Promise<void> {
+  const { kind, number } = request;
+  if (kind === 'log') return verifySegment(disk, { number, bytes: request.bytes }, onRead);
   const file =
     kind === 'table'
       ? await openTable(disk, number, new BlockCache(0))
@@ -78,13 +82,13 @@ async function detectCorruption(act: () => Promise<void>): Promise<string | unde
 }
 
 /** Entry point of the background job. */
-export async function runJob(disk: Disk, order: unknown, pace: JobPace): Promise<unknown> {
-  return scrub(disk, order as ScrubRequest, pace);
+export async function runJob(disk: Disk, request: unknown, pace: JobPace): Promise<unknown> {
+  return scrub(disk, request as ScrubRequest, pace);
 }
 
 export const SCRUB_NAME = 'scrub';
 const FORMAT = 1;
-/** "KVSC". */
+/** The magic number of the scrub progress file: the ASCII bytes "KVSC". */
 const MAGIC = 0x4b565343;
 
 /**
@@ -103,7 +107,10 @@ export interface ScrubProgress {
   readonly checkedAsOfMs: number;
 }
 
-/** Resolves with undefined if the file is missing or unreadable. Rejects with IO_ERROR. */
+/**
+ * Reads the scrub progress file. Resolves with undefined if the file is missing or unreadable.
+ * Rejects with IO_ERROR.
+ */
 export async function readScrubProgress(disk: Disk): Promise<ScrubProgress | undefined> {
   const bytes = await readWhole(disk, SCRUB_NAME);
   return bytes === undefined ? undefined : decodeScrubProgress(bytes);
@@ -125,7 +132,9 @@ export function encodeScrubProgress({ pass, checkedAsOfMs }: ScrubProgress): Buf
   return writer.copy();
 }
 
-/** Returns undefined if the checksum is wrong or the format is unknown. */
+/**
+ * Decodes the scrub progress. Returns undefined if the checksum is wrong or the format is unknown.
+ */
 export function decodeScrubProgress(bytes: Buffer): ScrubProgress | undefined {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) return undefined;

@@ -5,7 +5,7 @@ import type { Engine } from '../engine.ts';
 import type { EngineOptions } from '../open-engine.ts';
 import { MANIFEST_NAME } from '../tables/manifest.ts';
 import { put, TestServer, textAt } from '../test-engine.ts';
-import { newNameOf } from '../whole-file.ts';
+import { temporaryNameOf } from '../whole-file.ts';
 import type { ScrubPass } from './scrub-job.ts';
 import { type NumberedFile, nextStep } from './scrubber.ts';
 
@@ -155,7 +155,7 @@ test('a suspect is counted once, after it is listed, even if the disk fails', as
   await scrubbed.periods(1);
   const [table = ''] = scrubbed.files('.kvtable');
   scrubbed.rot(table);
-  server.machine.directory.failNextSync(newNameOf(MANIFEST_NAME));
+  server.machine.directory.failNextSync(temporaryNameOf(MANIFEST_NAME));
   await server.world.runUntil(() => engine.stats().scrub.damageFound > 0);
   deepEqual(
     engine.stats().damaged.map(({ file }) => file),

@@ -104,7 +104,10 @@ export class Scrubber {
     await stopped;
   }
 
-  /** Returns false only if regular passes are disabled and no file is suspected. */
+  /**
+   * Runs one scrub step. Returns false only if regular passes are disabled and no file is
+   * suspected.
+   */
   async #step(): Promise<boolean> {
     if (await this.#checkSuspected()) return true;
     if (this.#dependencies.periodMs === Number.POSITIVE_INFINITY) return false;
@@ -226,7 +229,7 @@ function reasonOf(verdict: ScrubVerdict): string {
 
 export interface NumberedFile {
   readonly kind: 'table' | 'values';
-  /** Unique among all tables and value files of the directory. */
+  /** The file number, which is unique among all tables and value files of the directory. */
   readonly number: number;
   readonly bytes: number;
 }

@@ -14,7 +14,7 @@
 
 const HEADER_BYTES = 16;
 const [TABLE, BLOCK, LENGTH, HIT] = [0, 1, 2, 3];
-/** Compacting a segment of the maximum size takes about 0.1 ms. */
+/** Maximum size of a cache segment. Compacting a segment of this size takes about 0.1 ms. */
 const SEGMENT_BYTES_MAX = 1024 * 1024;
 /** Minimum segment size: twice the size of the largest typical block. */
 const SEGMENT_BYTES_MIN = 64 * 1024;

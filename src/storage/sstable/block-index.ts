@@ -62,7 +62,8 @@ export class BlockIndex {
   readonly #offsets: Float64Array;
 
   /**
-   * Throws BAD_BYTES if the index is malformed or the block lengths do not add up to `blocksBytes`.
+   * Decodes a block index. Throws BAD_BYTES if the index is malformed or the block lengths do not
+   * add up to `blocksBytes`.
    */
   constructor(payload: Buffer, blocksBytes: number) {
     const reader = new ByteReader(payload);

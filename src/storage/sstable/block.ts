@@ -29,7 +29,7 @@ const RECORD_KIND_MASK = 3;
  * Largest record tag from which the kind bits can be removed with a shift, which is cheaper than a
  * division.
  */
-const SMALL_MAX = 2 ** 32 - 1;
+const SHIFTABLE_TAG_MAX = 2 ** 32 - 1;
 
 /** Returns the entry of `key`. Its key is `key` itself, and its value is a view of the block. */
 export function findInBlock(block: Buffer, key: TableKey): TableEntry | undefined {
@@ -168,7 +168,7 @@ function peekRecord(block: Buffer, at: number, bytes: number, found: StoredSpan)
   found.bytes = block;
   found.from = valueAt;
   found.length = end - valueAt;
-  found.sequence = tag <= SMALL_MAX ? tag >>> 2 : Math.floor(tag / 4);
+  found.sequence = tag <= SHIFTABLE_TAG_MAX ? tag >>> 2 : Math.floor(tag / 4);
   return kind;
 }
 

@@ -38,7 +38,7 @@ export class Filter {
    */
   readonly #shapes: Float64Array;
 
-  /** Keeps a reference to `payload`. Throws BAD_BYTES. */
+  /** Decodes a filter and keeps a reference to `payload`. Throws BAD_BYTES if it is malformed. */
   constructor(payload: Buffer) {
     const reader = new ByteReader(payload);
     this.#bytes = payload;

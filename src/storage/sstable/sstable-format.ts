@@ -70,7 +70,7 @@ export function payloadOf(piece: Buffer, number: number, offset: number): Buffer
 }
 
 /** Runs `decode`, and reports undecodable bytes as CORRUPTION at this offset. */
-export function decoding<T>(number: number, offset: number, decode: () => T): T {
+export function decodeOrThrowCorruption<T>(number: number, offset: number, decode: () => T): T {
   return decodingAt(tableName(number), offset, decode);
 }
 

@@ -25,8 +25,8 @@ import { Filter } from './filter.ts';
 import { openPiece } from './piece.ts';
 import {
   decodeFooter,
+  decodeOrThrowCorruption,
   decodeProperties,
-  decoding,
   FOOTER_BYTES,
   type Layout,
   payloadOf,
@@ -76,9 +76,15 @@ async function readParts(file: DiskFile, number: number): Promise<Parts> {
   const properties = await readPart(file, number, propertiesPart);
   return {
     layout,
-    filter: decoding(number, filterPart.offset, () => new Filter(filter)),
-    index: decoding(number, indexPart.offset, () => new BlockIndex(index, layout.blocksBytes)),
-    properties: decoding(number, propertiesPart.offset, () => decodeProperties(properties)),
+    filter: decodeOrThrowCorruption(number, filterPart.offset, () => new Filter(filter)),
+    index: decodeOrThrowCorruption(
+      number,
+      indexPart.offset,
+      () => new BlockIndex(index, layout.blocksBytes),
+    ),
+    properties: decodeOrThrowCorruption(number, propertiesPart.offset, () =>
+      decodeProperties(properties),
+    ),
   };
 }
 
@@ -113,7 +119,7 @@ export class Table {
   #filterNegatives = 0;
   #filterFalsePositives = 0;
 
-  /** Use openTable(). */
+  /** This constructor is internal: open a table with openTable(). */
   constructor(file: DiskFile, number: number, parts: Parts, cache: BlockCache) {
     const { rawBytes: _, sample, ...about } = parts.properties;
     this.sample = sample;
@@ -455,7 +461,7 @@ class BlockFile {
     await this.#file.close();
   }
 
-  /** Returns undefined if the block cannot be read without waiting. */
+  /** Reads a block synchronously. Returns undefined if the block cannot be read without waiting. */
   #readNow(block: number): Buffer | undefined {
     const length = this.index.length(block);
     const offset = this.index.offset(block);

@@ -26,9 +26,15 @@ export interface SamplePoint {
   readonly expiresAt: number;
 }
 
-/** With 64 to 127 points, the standard error of an estimated share is at most 0.045 to 0.06. */
+/**
+ * Maximum number of sample points. With 64 to 127 points, the standard error of an estimated share
+ * is at most 0.045 to 0.06.
+ */
 const POINTS_MAX = 128;
-/** A point takes about 30 bytes, so the sample of even the smallest table is a small part of it. */
+/**
+ * Minimum number of table bytes between sample points. A point takes about 30 bytes, so the sample
+ * of even the smallest table is a small part of it.
+ */
 const STRIDE_MIN = 256;
 /**
  * Maximum total size of the keys in a sample, because samples stay in memory. A table with very
@@ -68,7 +74,10 @@ export class TableSampler {
     }
   }
 
-  /** `tableBytes` is the size of the table on disk, where its entries may be compressed. */
+  /**
+   * Encodes the sample. `tableBytes` is the size of the table on disk, where its entries may be
+   * compressed.
+   */
   encode(tableBytes: number): Buffer {
     while (this.#chosen.length >= 2 * POINTS_MIN && this.#keyBytes > KEY_BYTES_MAX) {
       this.#doubleStride();

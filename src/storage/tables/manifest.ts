@@ -38,7 +38,7 @@ import { readWhole, replaceWhole } from '../whole-file.ts';
 
 export const MANIFEST_NAME = 'manifest';
 const FORMAT = 4;
-/** "KVMF". */
+/** The magic number of the manifest: the ASCII bytes "KVMF". */
 const MAGIC = 0x4b564d46;
 const SUSPECT = 1;
 /**
@@ -80,8 +80,8 @@ export const EMPTY_MANIFEST: Manifest = {
 };
 
 /**
- * Resolves with undefined if the directory has no manifest. Rejects with CORRUPTION, NEWER_FORMAT
- * or OLDER_FORMAT.
+ * Reads the manifest. Resolves with undefined if the directory has none. Rejects with CORRUPTION,
+ * NEWER_FORMAT or OLDER_FORMAT.
  */
 export async function readManifest(disk: Disk): Promise<Manifest | undefined> {
   const bytes = await readWhole(disk, MANIFEST_NAME);
@@ -125,7 +125,7 @@ export function encodeManifest(manifest: Manifest): Buffer {
   return writer.copy();
 }
 
-/** Decodes the contents of an identity file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
+/** Decodes the contents of a manifest file. Throws CORRUPTION, NEWER_FORMAT or OLDER_FORMAT. */
 export function decodeManifest(bytes: Buffer): Manifest {
   const body = bytes.subarray(0, -4);
   if (bytes.length < 12 || crc32(body) !== bytes.readUInt32BE(body.length)) {

@@ -26,7 +26,7 @@ import type { BlockCache } from '../sstable/block-cache.ts';
 import { corruption } from '../storage-errors.ts';
 import { tableName, tableNumberOf } from '../table-entry.ts';
 import { valuesName, valuesNumberOf } from '../values/value-file.ts';
-import { newNameOf } from '../whole-file.ts';
+import { temporaryNameOf } from '../whole-file.ts';
 import { EMPTY_MANIFEST, MANIFEST_NAME, type Manifest, readManifest } from './manifest.ts';
 import { TableStore } from './table-store.ts';
 
@@ -95,7 +95,7 @@ export function leftoversOf(names: readonly string[], { tables }: Manifest): str
     ]),
   );
   return names.filter((name) => {
-    if (name === newNameOf(MANIFEST_NAME)) return true;
+    if (name === temporaryNameOf(MANIFEST_NAME)) return true;
     return fileNumberOf(name) !== undefined && !needed.has(name);
   });
 }

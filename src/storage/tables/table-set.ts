@@ -63,7 +63,7 @@ export class LiveTable {
 
   covers(key: TableKey): boolean {
     const { firstKey, lastKey } = this.info;
-    return isNotAbove(firstKey, key) && isNotAbove(key, lastKey);
+    return sortsAtOrBefore(firstKey, key) && sortsAtOrBefore(key, lastKey);
   }
 
   enterSet(): void {
@@ -205,7 +205,7 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
   while (low < high) {
     const middle = (low + high) >>> 1;
     const { firstKey } = (level[middle] as LiveTable).info;
-    if (isNotAbove(firstKey, key)) low = middle + 1;
+    if (sortsAtOrBefore(firstKey, key)) low = middle + 1;
     else high = middle;
   }
   return level[low - 1];
@@ -215,7 +215,7 @@ function lastTableFrom(level: readonly LiveTable[], key: TableKey): LiveTable | 
  * Returns whether `one` sorts at or before `other`. Keys usually differ in their slot bytes, so
  * this loop is much faster than a call to Buffer.compare().
  */
-function isNotAbove(one: TableKey, other: TableKey): boolean {
+function sortsAtOrBefore(one: TableKey, other: TableKey): boolean {
   const common = Math.min(one.length, other.length);
   for (let at = 0; at < common; at++) {
     if (one[at] !== other[at]) return (one[at] as number) < (other[at] as number);

@@ -15,9 +15,9 @@ const VERIFY_BYTES = 256 * 1024;
  * Maximum size for which a non-blocking read is attempted. Larger values are rarely entirely in the
  * page cache, so no memory is allocated for the attempt.
  */
-const NOW_BYTES_MAX = 64 * 1024;
+const SYNC_READ_BYTES_MAX = 64 * 1024;
 
-/** Rejects with CORRUPTION, NEWER_FORMAT or IO_ERROR. */
+/** Opens a value file. Rejects with CORRUPTION, NEWER_FORMAT or IO_ERROR. */
 export async function openValueFile(disk: Disk, number: number): Promise<ValueFile> {
   const file = await disk.open(valuesName(number));
   try {
@@ -43,7 +43,7 @@ export class ValueFile {
   /** Reads in flight, by offset of the piece. */
   readonly #loading = new Map<number, Promise<Buffer>>();
 
-  /** Use openValueFile(). */
+  /** This constructor is internal: open a value file with openValueFile(). */
   constructor(file: DiskFile, number: number, footer: ValueFooter) {
     this.number = number;
     this.bytes = file.size();
@@ -104,7 +104,7 @@ export class ValueFile {
 
   #readNow(pointer: ValuePointer): Buffer | undefined {
     const { offset, pieceBytes } = pointer;
-    if (pieceBytes > NOW_BYTES_MAX) return undefined;
+    if (pieceBytes > SYNC_READ_BYTES_MAX) return undefined;
     const piece = Buffer.allocUnsafeSlow(pieceBytes);
     const read = this.#file.readNow(piece, offset);
     return read === undefined ? undefined : this.#decodeValue(piece.subarray(0, read), pointer);
@@ -184,7 +184,7 @@ export class ValueFile {
 
 export const VALUES_FORMAT = 1;
 export const FOOTER_BYTES = 28;
-/** "KVVF". */
+/** The magic number of a value file: the ASCII bytes "KVVF". */
 const MAGIC = 0x4b565646;
 
 export interface ValueFooter {

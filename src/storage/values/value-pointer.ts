@@ -59,7 +59,7 @@ export function encodePointer(
   return writer.view();
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes a value pointer. Throws BAD_BYTES if it is malformed. */
 export function decodePointer(bytes: Buffer): ValuePointer {
   const reader = new ByteReader(bytes);
   const pointer = readPointer(reader);
@@ -134,7 +134,7 @@ export function encodeUses(writer: ByteWriter, uses: readonly ValueUse[]): void 
   }
 }
 
-/** Throws BAD_BYTES. */
+/** Decodes a table's list of value-file uses. Throws BAD_BYTES if it is malformed. */
 export function decodeUses(reader: ByteReader): ValueUse[] {
   const uses: ValueUse[] = [];
   for (let left = reader.varint(); left > 0; left--) {

@@ -13,9 +13,9 @@ import {
   type Condition,
   type ConsistencyLevel,
   decodeContext,
+  describeValidLevels,
   encodeContext,
   type Keyspace,
-  levelRule,
   parseConsistencyLevel,
   type VersionVector,
 } from '../../../node/store.ts';
@@ -54,7 +54,7 @@ export function parseLevelParameter(
 ): ConsistencyLevel | undefined {
   const level = text === undefined ? undefined : parseConsistencyLevel(text);
   if (level !== undefined || text === undefined) return level;
-  throw badRequest(`${name} cannot be "${text}"`, `${levelRule(name)}.`);
+  throw badRequest(`${name} cannot be "${text}"`, `${describeValidLevels(name)}.`);
 }
 
 /** Parses the context that the response to a read must cover. Throws BAD_CONTEXT. */

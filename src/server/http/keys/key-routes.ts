@@ -61,11 +61,12 @@ import {
   ExplanationResponse,
   KEY_HEADERS,
   KeyParams,
-  type KeyParamsOf,
   multipartOf,
+  type ParsedKeyParams,
+  type ParsedReadQuery,
+  type ParsedWriteQuery,
   ReadHeaders,
   ReadQuery,
-  type ReadQueryOf,
   randomBoundary,
   SiblingsResponse,
   siblingsJson,
@@ -73,17 +74,16 @@ import {
   ValueBody,
   WriteHeaders,
   WriteQuery,
-  type WriteQueryOf,
 } from './key-schemas.ts';
 
 interface ReadRoute {
-  Params: KeyParamsOf;
-  Querystring: ReadQueryOf;
+  Params: ParsedKeyParams;
+  Querystring: ParsedReadQuery;
 }
 
 interface WriteRoute {
-  Params: KeyParamsOf;
-  Querystring: WriteQueryOf;
+  Params: ParsedKeyParams;
+  Querystring: ParsedWriteQuery;
 }
 
 const PATH = '/v1/keyspaces/:keyspace/keys/:key';
@@ -101,7 +101,7 @@ const WRITE_FAILURES = {
   507: 'The disks of too many replicas are full. Nothing was written.',
 };
 const LARGE_VALUE_FIX = 'Compress it, or split it over several keys.';
-const NOTHING = { type: 'null' } as const;
+const EMPTY_BODY_SCHEMA = { type: 'null' } as const;
 const PART_HEADERS = {
   ...VALUE_HEADERS,
   'Content-Range': {
@@ -167,7 +167,11 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
         headers: KEY_HEADERS,
         ...SiblingsResponse,
       },
-      304: { description: 'The value has not changed.', headers: KEY_HEADERS, ...NOTHING },
+      304: {
+        description: 'The value has not changed.',
+        headers: KEY_HEADERS,
+        ...EMPTY_BODY_SCHEMA,
+      },
       ...problems({
         ...FAILURES,
         404: {
@@ -250,7 +254,11 @@ interface WriteDependencies {
 function addWrites(app: FastifyInstance, dependencies: WriteDependencies): void {
   const { store } = dependencies;
   const about = { tags: ['keys'], params: KeyParams, headers: WriteHeaders };
-  const done = (description: string) => ({ description, headers: KEY_HEADERS, ...NOTHING });
+  const done = (description: string) => ({
+    description,
+    headers: KEY_HEADERS,
+    ...EMPTY_BODY_SCHEMA,
+  });
   const put = {
     ...about,
     operationId: 'putKey',
@@ -364,7 +372,7 @@ function siblings(
  */
 function parseKeyAddress(
   store: Store,
-  { params, query }: { params: KeyParamsOf; query: { encoding?: 'utf8' | 'base64url' } },
+  { params, query }: { params: ParsedKeyParams; query: { encoding?: 'utf8' | 'base64url' } },
 ): KeyAddress {
   const keyspace = findKeyspace(store.keyspaces, params.keyspace);
   const key = parseKey(params.key, query.encoding);
@@ -424,7 +432,7 @@ function retryable(reply: FastifyReply, what: Problem): ProblemError {
 
 export interface ByteRange {
   readonly from: number;
-  /** The end offset, exclusive. */
+  /** The end offset of the byte range, exclusive. */
   readonly end: number;
 }
 

@@ -227,10 +227,10 @@ export const ExplanationResponse = Type.Object({
   isAgreed: Type.Boolean({ description: 'Whether all replicas responded with the same state.' }),
 } satisfies Described<Explanation>);
 
-export type KeyParamsOf = Static<typeof KeyParams>;
-export type ReadQueryOf = Static<typeof ReadQuery>;
-export type WriteQueryOf = Static<typeof WriteQuery>;
-export type ListQueryOf = Static<typeof ListQuery>;
+export type ParsedKeyParams = Static<typeof KeyParams>;
+export type ParsedReadQuery = Static<typeof ReadQuery>;
+export type ParsedWriteQuery = Static<typeof WriteQuery>;
+export type ParsedListQuery = Static<typeof ListQuery>;
 
 export interface TextJson {
   readonly text: string;

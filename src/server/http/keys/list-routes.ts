@@ -24,8 +24,8 @@ import {
   KeyspacesResponse,
   KeysResponse,
   ListQuery,
-  type ListQueryOf,
   PAGE_KEYS,
+  type ParsedListQuery,
 } from './key-schemas.ts';
 
 interface KeyspaceRoute {
@@ -88,7 +88,7 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
     querystring: ListQuery,
     response: { 200: { description: 'A page of keys.', ...KeysResponse }, ...FAILURES },
   };
-  app.get<KeyspaceRoute & { Querystring: ListQueryOf }>(
+  app.get<KeyspaceRoute & { Querystring: ParsedListQuery }>(
     '/v1/keyspaces/:keyspace/keys',
     { schema: list, config: { right: 'scan' } },
     async ({ params, query }, reply) => {

@@ -9,7 +9,7 @@ import { FREE_BYTES } from '../request-memory.ts';
 import { type SharedResources, textPieces } from '../response-body.ts';
 
 /** Memory overhead of a queued message, in addition to its bytes. */
-const MESSAGE_BYTES = 400;
+const MESSAGE_OVERHEAD_BYTES = 400;
 const WRITE_CHARACTERS = 64 * 1024;
 
 export class EventStream {
@@ -98,7 +98,7 @@ export class EventStream {
 }
 
 function sizeOf(message: readonly Reply[]): number {
-  return bytesOf(message) + MESSAGE_BYTES;
+  return bytesOf(message) + MESSAGE_OVERHEAD_BYTES;
 }
 
 /**

@@ -39,7 +39,7 @@ type Steps = Iterable<Words | undefined>;
 
 const PREFIX = '/redis';
 /** Memory overhead of a word in addition to its bytes, as in resp-parser.ts. */
-const WORD_BYTES = 150;
+const WORD_OVERHEAD_BYTES = 150;
 const MULTI = [Buffer.from('MULTI')];
 const EXEC = [Buffer.from('EXEC')];
 const BEARER = /^bearer +[^ ]/i;
@@ -167,7 +167,8 @@ function addStreams(scope: FastifyInstance, routes: RedisRoutes): void {
       },
     });
   }
-  // An open stream would otherwise block the node's shutdown.
+  // End the event streams on close, because an open stream would otherwise block the node's
+  // shutdown.
   scope.addHook('preClose', async () => routes.endStreams());
 }
 
@@ -271,7 +272,7 @@ class RedisRoutes {
       if (reply.request.socket.destroyed) throw interrupted();
     }
     const { words, longest } = step.value;
-    const bytes = Math.min(words, longest + WORDS_IN_FLIGHT_MAX) * WORD_BYTES;
+    const bytes = Math.min(words, longest + WORDS_IN_FLIGHT_MAX) * WORD_OVERHEAD_BYTES;
     if (bytes > FREE_BYTES) {
       if (!resp.reserveMemory(bytes)) throw memoryExhausted();
       onResponseFinished(reply, () => resp.reserveMemory(-bytes));

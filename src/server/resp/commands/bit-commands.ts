@@ -173,7 +173,7 @@ function readRange(
 }
 
 interface BitRange {
-  /** The bounds are bit offsets, both inclusive. */
+  /** The start of the range. Both bounds are bit offsets and inclusive. */
   readonly from: number;
   readonly to: number;
 }

@@ -101,7 +101,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<LIB-NAME libname | LIB-VER libver>',
     summary: 'Sets the client library name or version; shown by LIST.',
     since: '7.2.0',
-    /** Behaves as in Redis 7.2. */
+    /** CLIENT SETINFO behaves as in Redis 7.2. */
     run({ args, session }) {
       const [attribute, value] = [argumentAt(args, 2), argumentAt(args, 3)];
       const isName = attribute.toLowerCase() === 'lib-name';
@@ -123,7 +123,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF>',
     summary: 'Sets the no-evict flag; Kvorum never evicts connections anyway.',
     since: '7.0.0',
-    /** The flag is only shown by CLIENT LIST, because no client is ever evicted. */
+    /** The NO-EVICT flag is only shown by CLIENT LIST, because no client is ever evicted. */
     run({ args, session }) {
       const isOn = parseOnOff(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
@@ -137,7 +137,10 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF>',
     summary: 'Controls whether this connection updates the access time of keys.',
     since: '7.2.0',
-    /** The access time matters only for eviction under a size limit. */
+    /**
+     * NO-TOUCH keeps a key's access time unchanged, which matters only for eviction under a size
+     * limit.
+     */
     run({ args, session }) {
       const isOn = parseOnOff(argumentAt(args, 2));
       if (isOn === undefined) return SYNTAX_ERROR;
@@ -169,7 +172,7 @@ const SUBCOMMANDS: readonly Row[] = [
     syntax: '<ON | OFF | SKIP>',
     summary: 'Suppresses all following replies, or only the next one.',
     since: '3.2.0',
-    /** ON gets a reply; OFF and SKIP do not. */
+    /** CLIENT REPLY ON gets a reply; OFF and SKIP do not. */
     run({ args, session }) {
       const mode = argumentAt(args, 2).toLowerCase();
       if (mode === 'on') {

@@ -12,14 +12,14 @@ import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 const NONDETERMINISTIC = 'nondeterministic_output';
 const PER_NODE = 'O(N) for N nodes';
 
-const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const subcommandRow = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,
   flags: 'stale',
   categories: '@slow',
 });
 
 const SUBCOMMANDS: readonly Row[] = [
-  part({
+  subcommandRow({
     name: 'slots',
     arity: 2,
     tips: NONDETERMINISTIC,
@@ -31,7 +31,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return slotsReply(store.cluster.status(), session.localAddress);
     },
   }),
-  part({
+  subcommandRow({
     name: 'shards',
     arity: 2,
     tips: NONDETERMINISTIC,
@@ -43,7 +43,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return shardsReply(store.cluster.status(), session.localAddress);
     },
   }),
-  part({
+  subcommandRow({
     name: 'nodes',
     arity: 2,
     tips: NONDETERMINISTIC,
@@ -51,14 +51,14 @@ const SUBCOMMANDS: readonly Row[] = [
     since: '3.0.0',
     complexity: PER_NODE,
     /**
-     * People and tools also run this on non-cluster connections, so it does not mark the client as
-     * cluster-aware.
+     * People and tools also run this subcommand on non-cluster connections, so it does not mark the
+     * client as cluster-aware.
      */
     run({ session, store }) {
       return { kind: 'verbatim', text: nodesText(store.cluster.status(), session.localAddress) };
     },
   }),
-  part({
+  subcommandRow({
     name: 'info',
     arity: 2,
     tips: NONDETERMINISTIC,
@@ -68,7 +68,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return { kind: 'verbatim', text: infoText(store.cluster.status()) };
     },
   }),
-  part({
+  subcommandRow({
     name: 'myid',
     arity: 2,
     summary: 'Returns the id of this node.',
@@ -77,7 +77,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return store.cluster.status().self;
     },
   }),
-  part({
+  subcommandRow({
     name: 'keyslot',
     arity: 3,
     syntax: 'key',
@@ -88,13 +88,16 @@ const SUBCOMMANDS: readonly Row[] = [
       return slotOf(args[2] as Buffer);
     },
   }),
-  part({
+  subcommandRow({
     name: 'countkeysinslot',
     arity: 3,
     syntax: 'slot',
     summary: 'Counts the keys that this node stores for a slot.',
     since: '3.0.0',
-    /** Counts the local replicas, whether this node is a primary or a fallback of the slot. */
+    /**
+     * Counts the keys in the local replica, whether this node is a primary or a fallback of the
+     * slot.
+     */
     run({ args, session, store }) {
       const slot = integer64(args[2]);
       if (slot === undefined) return NOT_AN_INTEGER;
@@ -102,7 +105,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return store.countKeysInSlot(session.keyspace, Number(slot) as Slot);
     },
   }),
-  part({
+  subcommandRow({
     name: 'getkeysinslot',
     arity: 4,
     tips: NONDETERMINISTIC,
@@ -130,13 +133,16 @@ const SUBCOMMANDS: readonly Row[] = [
       return keys;
     },
   }),
-  part({
+  subcommandRow({
     name: 'links',
     arity: 2,
     tips: NONDETERMINISTIC,
     summary: 'Returns an empty list, because the links between nodes are internal.',
     since: '7.0.0',
-    /** Redis lists the connections of its cluster bus; ours are internal. */
+    /**
+     * Redis lists the connections of its cluster bus here; Kvorum's inter-node connections are
+     * internal and not listed.
+     */
     run() {
       return [];
     },

@@ -134,7 +134,7 @@ export interface ExpiryUnit {
 }
 
 export type ExpiryTime =
-  /** The time may be in the past, and even negative. */
+  /** An absolute expiry time, which may be in the past and even negative. */
   | { readonly kind: 'at'; readonly wallMs: number }
   | { readonly kind: 'refused'; readonly reply: Reply };
 

@@ -84,20 +84,20 @@ export function functionCommands(find: FindCommand): CommandEntry[] {
   ]);
 }
 
-const ALL = 'request_policy:all_shards response_policy:all_succeeded';
+const ALL_SHARDS_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 
 type Part = Omit<Row, 'flags' | 'categories' | 'since'> & { readonly flags?: string };
 
-const part = ({ flags = '', ...row }: Part): Row => {
+const subcommandRow = ({ flags = '', ...row }: Part): Row => {
   return { ...row, flags: `noscript ${flags}`.trim(), categories: CATEGORIES, since: '7.0.0' };
 };
-const writing = ({ flags = '', ...row }: Part): Row => ({
+const writeSubcommandRow = ({ flags = '', ...row }: Part): Row => ({
   ...{ ...row, flags: `write ${flags} noscript`.replace('  ', ' ') },
-  ...{ categories: `@write ${CATEGORIES}`, tips: ALL, since: '7.0.0' },
+  ...{ categories: `@write ${CATEGORIES}`, tips: ALL_SHARDS_TIPS, since: '7.0.0' },
 });
 
 const SUBCOMMANDS: readonly Row[] = [
-  writing({
+  writeSubcommandRow({
     name: 'load',
     arity: -3,
     flags: 'denyoom',
@@ -114,7 +114,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return reply === OK ? Buffer.from(library.name) : reply;
     },
   }),
-  writing({
+  writeSubcommandRow({
     name: 'delete',
     arity: 3,
     syntax: 'library-name',
@@ -127,7 +127,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return await changeLibraries(call, (texts) => texts.filter((text) => text !== libraryText));
     },
   }),
-  writing({
+  writeSubcommandRow({
     name: 'flush',
     arity: -2,
     syntax: '[ASYNC | SYNC]',
@@ -140,7 +140,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return await changeLibraries(call, () => []);
     },
   }),
-  part({
+  subcommandRow({
     name: 'list',
     arity: -2,
     tips: 'nondeterministic_output_order',
@@ -148,13 +148,13 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Describes the libraries and their functions.',
     run: list,
   }),
-  part({
+  subcommandRow({
     name: 'dump',
     arity: 2,
     summary: 'Serializes all libraries for FUNCTION RESTORE, in the format of Redis.',
     run: ({ store }) => dumpOfLibraries(store.libraries.map((text) => Buffer.from(text, 'latin1'))),
   }),
-  writing({
+  writeSubcommandRow({
     name: 'restore',
     arity: -3,
     flags: 'denyoom',
@@ -162,7 +162,7 @@ const SUBCOMMANDS: readonly Row[] = [
     summary: 'Restores libraries from the output of FUNCTION DUMP.',
     run: restore,
   }),
-  part({
+  subcommandRow({
     name: 'kill',
     arity: 2,
     flags: 'allow_busy',
@@ -171,7 +171,7 @@ const SUBCOMMANDS: readonly Row[] = [
     run: async ({ server, store }) =>
       (await killEverywhere(server.scripts, store)) ? OK : NOT_BUSY,
   }),
-  part({
+  subcommandRow({
     name: 'stats',
     arity: 2,
     flags: 'allow_busy',
@@ -211,7 +211,10 @@ async function changeLibraries({ store }: Call, next: ChangeLibraries): Promise<
   return replyOf('BAD_OPTION', `${oldNodes.join(', ')}: ${what} ${fix}`);
 }
 
-/** A change has found libraries that another client added after this node read the libraries. */
+/**
+ * Signals that a change has found libraries that another client added after this node read the
+ * libraries.
+ */
 class UnreadLibraries extends Error {
   readonly texts: readonly string[];
 
@@ -221,7 +224,7 @@ class UnreadLibraries extends Error {
   }
 }
 
-/** Rejects with LibraryError or ScriptAborted. */
+/** Adds function libraries. Rejects with LibraryError or ScriptAborted. */
 async function addLibraries(
   call: Call,
   added: readonly Library[],

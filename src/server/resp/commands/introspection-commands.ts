@@ -13,7 +13,7 @@ const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
 const PER_COMMAND = 'O(N) for N requested commands';
 
-const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
+const subcommandRow = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
   ...row,
   flags: 'loading stale',
   categories: '@slow @connection',
@@ -24,7 +24,7 @@ const part = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
  */
 export function introspectionCommands(index: CommandIndex): CommandEntry[] {
   return commandGroup('server', [
-    part({
+    subcommandRow({
       name: 'command',
       arity: -1,
       tips: UNORDERED,
@@ -41,14 +41,14 @@ export function introspectionCommands(index: CommandIndex): CommandEntry[] {
 
 function subcommandRows(index: CommandIndex): Row[] {
   return [
-    part({
+    subcommandRow({
       name: 'count',
       arity: 2,
       summary: 'Counts the commands.',
       since: '2.8.13',
       run: () => index.commands.length,
     }),
-    part({
+    subcommandRow({
       name: 'info',
       arity: -2,
       tips: UNORDERED,
@@ -61,7 +61,7 @@ function subcommandRows(index: CommandIndex): Row[] {
         return wanted.map((command) => (command ? commandInfo(command, server.redirect) : null));
       },
     }),
-    part({
+    subcommandRow({
       name: 'docs',
       arity: -2,
       tips: UNORDERED,
@@ -75,7 +75,7 @@ function subcommandRows(index: CommandIndex): Row[] {
       },
     }),
     listRow(index),
-    part({
+    subcommandRow({
       name: 'getkeys',
       arity: -4,
       syntax: 'command [arg [arg ...]]',
@@ -99,7 +99,7 @@ function subcommandRows(index: CommandIndex): Row[] {
 }
 
 function listRow(index: CommandIndex): Row {
-  return part({
+  return subcommandRow({
     name: 'list',
     arity: -2,
     tips: UNORDERED,
@@ -107,7 +107,7 @@ function listRow(index: CommandIndex): Row {
     summary: 'Lists the names of commands.',
     since: '7.0.0',
     complexity: PER_COMMAND,
-    /** With a filter the subcommands are listed too. */
+    /** With a filter, COMMAND LIST includes subcommands too. */
     run({ args }) {
       const names = index.commands.map(({ name }) => name);
       if (args.length === 2) return names;

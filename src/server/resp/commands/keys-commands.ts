@@ -12,7 +12,7 @@ const PER_KEY = 'O(N) for N keys';
 const MOVE_REFUSED = error(
   'ERR MOVE is not allowed in cluster mode (SELECT the other database and write the key there)',
 );
-const SUMMED = 'request_policy:multi_shard response_policy:agg_sum';
+const SUM_ACROSS_SHARDS_TIPS = 'request_policy:multi_shard response_policy:agg_sum';
 
 export const KEY_COMMANDS = commandGroup('generic', [
   {
@@ -21,7 +21,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     flags: 'write',
     keys: allKeys('RM delete'),
     categories: '@keyspace @write @slow',
-    tips: SUMMED,
+    tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
     summary: 'Deletes keys and returns how many existed.',
     since: '1.0.0',
@@ -34,7 +34,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     flags: 'write fast',
     keys: allKeys('RM delete'),
     categories: '@keyspace @write @fast',
-    tips: SUMMED,
+    tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
     summary: 'The same as DEL.',
     since: '4.0.0',
@@ -47,7 +47,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     flags: 'readonly fast',
     keys: allKeys('RO'),
     categories: '@keyspace @read @fast',
-    tips: SUMMED,
+    tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
     summary: 'Counts the keys that exist; a repeated key counts each time.',
     since: '1.0.0',
@@ -60,7 +60,7 @@ export const KEY_COMMANDS = commandGroup('generic', [
     flags: 'readonly fast',
     keys: allKeys('RO'),
     categories: '@keyspace @read @fast',
-    tips: SUMMED,
+    tips: SUM_ACROSS_SHARDS_TIPS,
     syntax: 'key [key ...]',
     summary: 'Counts the keys that exist, and marks them as used for eviction.',
     since: '3.2.1',

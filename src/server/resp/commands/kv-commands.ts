@@ -22,9 +22,9 @@ import {
   type Condition,
   type ConsistencyLevel,
   decodeContext,
+  describeValidLevels,
   encodeContext,
   type GetOutcome,
-  levelRule,
   type MergeReport,
   parseConsistencyLevel,
   type Receipt,
@@ -235,7 +235,7 @@ export function parseLevelOption(
   word: Buffer | undefined,
 ): ConsistencyLevel | undefined | ReplyNode {
   if (word === undefined) return undefined;
-  return parseConsistencyLevel(word.toString('latin1')) ?? badOption(levelRule(name));
+  return parseConsistencyLevel(word.toString('latin1')) ?? badOption(describeValidLevels(name));
 }
 
 function badOption(rule: string): ReplyNode {

@@ -12,12 +12,17 @@ import { NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
  * 5,792 bytes then, so a cell fits into 16 bits.
  */
 const CELLS_MAX = 2 ** 25;
-/** A table of this size takes about a millisecond. Larger ones are filled in time slices. */
+/**
+ * Number of table cells filled in one step, which takes about a millisecond. Larger tables are
+ * filled in time slices.
+ */
 const CELLS_PER_STEP = 2 ** 17;
 const TOO_LARGE = error(
   `ERR LCS requires the product of the two lengths to be at most ${CELLS_MAX}`,
 );
-const BOTH = error('ERR If you want both the length and indexes, please just use IDX.');
+const LEN_WITH_IDX_ERROR = error(
+  'ERR If you want both the length and indexes, please just use IDX.',
+);
 
 interface LcsOptions {
   readonly isLength: boolean;
@@ -41,7 +46,7 @@ export async function longestCommonSubsequence(
 ): Promise<Reply> {
   const options = parseOptions(args.slice(3));
   if ('reply' in options) return options.reply;
-  if (options.isLength && options.isIndexed) return BOTH;
+  if (options.isLength && options.isIndexed) return LEN_WITH_IDX_ERROR;
   const cells = (a.length + 1) * (b.length + 1);
   if (cells > CELLS_MAX) return TOO_LARGE;
   const compare = async () => replyOf(a, b, await computeLengths(a, b, server.clock), options);

@@ -29,7 +29,7 @@ const FIRST_PIECE_KEYS = 4;
 const PIECE_KEYS = 1_024;
 const PIECE_BYTES = 4 * 1024 * 1024;
 /** Number of sets among which SeenKeys divides the keys. */
-const SETS = 1024;
+const SEEN_KEY_SET_COUNT = 1024;
 
 export class ManyKeys {
   readonly #call: Call;
@@ -105,7 +105,7 @@ export class ManyKeys {
     return streamedArray(keys.length, () => {
       if (from === keys.length) return undefined;
       const wanted = keys.slice(from, from + pieceKeys);
-      const piece = new Piece(wanted.length);
+      const piece = new ReplyPiece(wanted.length);
       const filled = this.#forEach(wanted.keys(), (index) => {
         if (!piece.hasRoomFor(index)) return undefined;
         const reply = this.#replyOf(wanted[index] as Buffer, toReply);
@@ -161,7 +161,8 @@ export class ManyKeys {
       try {
         await first;
         for (;;) {
-          // Another worker may use up the new slice before this one continues.
+          // Check in a loop, because another worker may use up the new time slice before this
+          // worker continues.
           for (let tick = slices.next(); tick !== undefined; tick = slices.next()) await tick;
           const step = iterator.next();
           if (step.done || isBroken) return;
@@ -282,7 +283,7 @@ export class WriteSummary {
  * One part of a long reply, limited in bytes. Values beyond the limit are dropped and read again
  * for the next part.
  */
-class Piece {
+class ReplyPiece {
   readonly items: Reply[];
   readonly #count: number;
   #bytes = 0;
@@ -305,7 +306,7 @@ class Piece {
     }
   }
 
-  /** Estimates from this part how many keys fit into the next one. */
+  /** Estimates from this part of the reply how many keys fit into the next part. */
   nextPieceKeys(): number {
     const { length } = this.items;
     if (length < this.#count) return length;
@@ -325,7 +326,7 @@ export class SeenKeys {
 
   /** Adds a key and returns whether it is new. */
   add(key: Buffer): boolean {
-    const part = keyHash(key) % SETS;
+    const part = keyHash(key) % SEEN_KEY_SET_COUNT;
     const known = this.#sets.get(part) ?? new Set<string>();
     const { size } = known;
     if (size === 0) this.#sets.set(part, known);

@@ -366,7 +366,7 @@ function flushStopped(
 ): Reply {
   const others = unknown === 0 ? '' : `, and perhaps ${unknown} more`;
   const known = `at least ${deleted} keys were deleted${others}`;
-  // INDETERMINATE would keep clients from retrying.
+  // The error code INDETERMINATE is replaced because it would keep clients from retrying.
   const retriable = code === 'INDETERMINATE' ? 'NOT_ENOUGH_REPLICAS' : code;
   return replyOf(retriable, `(${message}; ${known}; safe to retry)`);
 }

@@ -39,8 +39,8 @@ export const NOT_BUSY = error('NOTBUSY No scripts in execution right now.');
 export const TOO_MANY_KEYS = error("ERR Number of keys can't be greater than number of args");
 export const NEGATIVE_KEYS = error("ERR Number of keys can't be negative");
 const NO_CLUSTER = error("ERR Can not run script on cluster, 'no-cluster' flag is set.");
-const WRITES = error('ERR Can not execute a script with write flag using *_ro command.');
-const FULL = error('ERR the script cache is full: SCRIPT FLUSH clears it');
+const WRITE_FLAG_ERROR = error('ERR Can not execute a script with write flag using *_ro command.');
+const SCRIPT_CACHE_FULL = error('ERR the script cache is full: SCRIPT FLUSH clears it');
 
 export function keys(access: string, notes?: string): KeySpec {
   return { first: 3, last: 3, step: 1, countAt: 2, access: access.split(' '), notes };
@@ -118,14 +118,16 @@ export function scriptCommands(find: FindCommand): CommandEntry[] {
   ]);
 }
 
-const part = (row: Omit<Row, 'flags' | 'categories'> & { readonly flags?: string }): Row => ({
+const subcommandRow = (
+  row: Omit<Row, 'flags' | 'categories'> & { readonly flags?: string },
+): Row => ({
   ...row,
   flags: `noscript ${row.flags ?? ''}`.trim(),
   categories: CATEGORIES,
 });
 
 const SUBCOMMANDS: readonly Row[] = [
-  part({
+  subcommandRow({
     name: 'debug',
     arity: 3,
     syntax: '<YES | SYNC | NO>',
@@ -139,7 +141,7 @@ const SUBCOMMANDS: readonly Row[] = [
         : error('ERR there is no debugger for scripts: use redis-server --ldb');
     },
   }),
-  part({
+  subcommandRow({
     name: 'exists',
     arity: -3,
     tips: 'request_policy:all_shards response_policy:agg_logical_and',
@@ -154,7 +156,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return shas.map((sha) => (server.scripts.known.find(sha) === undefined ? 0 : 1));
     },
   }),
-  part({
+  subcommandRow({
     name: 'flush',
     arity: -2,
     tips: 'request_policy:all_nodes response_policy:all_succeeded',
@@ -170,7 +172,7 @@ const SUBCOMMANDS: readonly Row[] = [
       return OK;
     },
   }),
-  part({
+  subcommandRow({
     name: 'kill',
     arity: 2,
     flags: 'allow_busy',
@@ -180,7 +182,7 @@ const SUBCOMMANDS: readonly Row[] = [
     run: async ({ server, store }) =>
       (await killEverywhere(server.scripts, store)) ? OK : NOT_BUSY,
   }),
-  part({
+  subcommandRow({
     name: 'load',
     arity: 3,
     flags: 'stale',
@@ -199,12 +201,14 @@ const SUBCOMMANDS: readonly Row[] = [
 
 type Added = Script | { readonly refused: Reply };
 
-/** Caches a script if it compiles. A string is the problem of its first line. */
+/**
+ * Caches a script if it compiles. A string argument is the error found in the script's first line.
+ */
 async function addScript(scripts: Scripts, script: Script | string): Promise<Added> {
   if (typeof script === 'string') return { refused: error(`ERR ${script}`) };
   const slices = new TimeSlices(scripts.clock);
   // An EVALSHA may follow in the same pipeline, and must find the script during a slow check.
-  if (!scripts.known.add(script)) return { refused: FULL };
+  if (!scripts.known.add(script)) return { refused: SCRIPT_CACHE_FULL };
   // Hashing and copying a long text have already taken a part of this tick.
   if (script.isSlow) await slices.nextTick();
   try {
@@ -261,7 +265,8 @@ export async function runScriptCall(
   const { flags } = script;
   const isReadOnly = given.isReadOnly || flags.includes('no-writes');
   if (flags.includes('no-cluster')) return NO_CLUSTER;
-  if (given.isReadOnly && flags.includes('shebang') && !flags.includes('no-writes')) return WRITES;
+  if (given.isReadOnly && flags.includes('shebang') && !flags.includes('no-writes'))
+    return WRITE_FLAG_ERROR;
   const firstArgument = 3 + count;
   const [declaredKeys, args] = [call.args.slice(3, firstArgument), call.args.slice(firstArgument)];
   const { limits } = call.store;

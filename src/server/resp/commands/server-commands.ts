@@ -2,7 +2,7 @@
 
 import { arch, platform, totalmem } from 'node:os';
 import { thenOrNow } from '../../../base/maybe-promise.ts';
-import type { ClusterStatus, KeyFigures } from '../../../node/store.ts';
+import type { ClusterStatus, KeyStatistics } from '../../../node/store.ts';
 import { error } from '../protocol/reply.ts';
 import { KVORUM_VERSION, REDIS_VERSION } from '../protocol/versions.ts';
 import { type Call, commandGroup } from '../session/command.ts';
@@ -130,7 +130,7 @@ type Fields = readonly (readonly [name: string, value: string | number])[];
 
 interface Section {
   readonly title: string;
-  readonly fields: (call: Call, status: ClusterStatus, figures: KeyFigures) => Fields;
+  readonly fields: (call: Call, status: ClusterStatus, figures: KeyStatistics) => Fields;
   /** If set, the section is shown only when requested by its name or by `all`. */
   readonly isExtra?: true;
 }
@@ -232,7 +232,7 @@ function persistenceFields({ server }: Call): Fields {
 function statsFields(
   { server: { channels, counters, diagnostics, scripts } }: Call,
   _: ClusterStatus,
-  { expired }: KeyFigures,
+  { expired }: KeyStatistics,
 ): Fields {
   const { calls, bytesIn, bytesOut } = diagnostics.rates.perSecond;
   return [
@@ -319,7 +319,7 @@ function errorFields({ server: { counters } }: Call): Fields {
  * counts of all nodes. No other node is contacted, because many clients send INFO whenever they
  * connect.
  */
-function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyFigures): Fields {
+function keyspaceFields(_: Call, __: ClusterStatus, { keyspaces }: KeyStatistics): Fields {
   const used = keyspaces.filter(({ keys }) => keys > 0);
   return used.map(({ number, keys, expiring }) => {
     const expires = Math.min(expiring.keys, keys);

@@ -18,8 +18,8 @@ const NOT_UNDONE = error(
     'value; read the target before writing again [INDETERMINATE]',
 );
 const NO_SUCH_KEY = error('ERR no such key');
-const SAME = error('ERR source and destination objects are the same');
-const BUSY = error('BUSYKEY Target key name already exists.');
+const SAME_KEY_ERROR = error('ERR source and destination objects are the same');
+const BUSY_KEY_ERROR = error('BUSYKEY Target key name already exists.');
 const BAD_CHECKSUM = error('ERR DUMP payload version or checksum are wrong');
 const NOT_A_STRING = error('ERR Bad data format (only strings can be restored)');
 const RESTORE_SYNTAX =
@@ -197,7 +197,7 @@ async function copy(call: Call): Promise<Reply> {
       keyspace = found.number;
     } else return SYNTAX_ERROR;
   }
-  if (keyspace === session.keyspace && from.equals(to)) return SAME;
+  if (keyspace === session.keyspace && from.equals(to)) return SAME_KEY_ERROR;
   const targets = new KeyAccess(call, keyspace, 'copy_to');
   const live = await read(new KeyAccess(call), from);
   if (live === undefined) return 0;
@@ -219,7 +219,7 @@ async function restore(call: Call): Promise<Reply> {
   if (isError(value)) {
     // Redis checks for the key before it validates the payload.
     const live = options.replaces ? undefined : await read(keys, key);
-    return live === undefined ? value : 'value' in live ? BUSY : live.reply;
+    return live === undefined ? value : 'value' in live ? BUSY_KEY_ERROR : live.reply;
   }
   const ms = Number(integer64(ttl));
   const at = ms === 0 || options.isAbsolute ? ms : store.wallMs() + ms;
@@ -228,7 +228,7 @@ async function restore(call: Call): Promise<Reply> {
   const change = { kind: 'put', value, expiresAt } as const;
   const outcome = await keys.write(key, change, writeOptions);
   if (isFailedWrite(outcome)) return writeFailedReply(outcome);
-  return outcome.kind === 'ok' ? OK : BUSY;
+  return outcome.kind === 'ok' ? OK : BUSY_KEY_ERROR;
 }
 
 function restoredValue(

@@ -15,7 +15,7 @@ import {
   writtenReply,
 } from './string-commands.ts';
 
-const UPDATES = 'RW access update';
+const UPDATE_KEY_FLAGS = 'RW access update';
 const GETEX_NOTES = 'The key is written too, since its expiry time may change';
 
 function setExpiringRow(name: string, time: string, unit: ExpiryUnit, since: string): Row {
@@ -61,7 +61,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     name: 'getset',
     arity: 3,
     flags: 'write denyoom fast',
-    keys: oneKey(UPDATES),
+    keys: oneKey(UPDATE_KEY_FLAGS),
     categories: '@write @string @fast',
     syntax: 'key value',
     summary: 'Sets a key and returns its previous value.',
@@ -92,7 +92,7 @@ export const VALUE_COMMANDS = commandGroup('string', [
     name: 'getex',
     arity: -2,
     flags: 'write fast',
-    keys: oneKey(UPDATES, GETEX_NOTES),
+    keys: oneKey(UPDATE_KEY_FLAGS, GETEX_NOTES),
     categories: '@write @string @fast',
     syntax:
       'key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]',

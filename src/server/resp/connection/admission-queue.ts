@@ -15,7 +15,7 @@ export interface Waiter {
 }
 
 /** Interval between checks for overdue waiters. A wait may exceed its limit by this much. */
-const SWEEP_MS = 20;
+const SWEEP_INTERVAL_MS = 20;
 
 export class AdmissionQueue {
   readonly #store: Pick<Store, 'gate'>;
@@ -43,12 +43,15 @@ export class AdmissionQueue {
     this.#waiting.delete(waiter);
   }
 
-  /** Called for every request that finishes. Many finish in one tick, so the work is deferred. */
+  /**
+   * Handles a freed admission permit. Many requests finish in one event-loop tick, so the work is
+   * deferred.
+   */
   readonly #onFree = (): void => {
-    this.#clock.atTickEnd(this.#serve);
+    this.#clock.atTickEnd(this.#resumeWaiters);
   };
 
-  readonly #serve = (): void => {
+  readonly #resumeWaiters = (): void => {
     const { gate } = this.#store;
     for (const waiter of this.#waiting) {
       if (gate.isFull('write')) break;
@@ -64,7 +67,7 @@ export class AdmissionQueue {
 
   #sweepLater(): void {
     this.#isSweeping = true;
-    this.#clock.after(SWEEP_MS, () => {
+    this.#clock.after(SWEEP_INTERVAL_MS, () => {
       this.#isSweeping = false;
       const nowMs = this.#clock.monotonicMs();
       for (const waiter of [...this.#waiting]) if (waiter.isOverdue(nowMs)) this.#resume(waiter);

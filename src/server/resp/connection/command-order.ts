@@ -45,7 +45,10 @@ interface KeyGroup<Item> {
   readonly effect: Effect;
   /** Number of unfinished commands. Invariant: more than 0 while the group is reachable. */
   unfinished: number;
-  /** Commands that wait until this group is the first of its key; undefined once it is. */
+  /**
+   * Commands that wait until this group is the first of its key; undefined once the group is the
+   * first.
+   */
   waiting: ScheduledCommand<Item>[] | undefined;
   latest: ScheduledCommand<Item>;
   next: KeyGroup<Item> | undefined;
@@ -56,7 +59,7 @@ interface KeyGroup<Item> {
 const NOTHING: readonly never[] = [];
 
 export class CommandOrder<Item> {
-  /** The last group of each key. The first group is the one that runs. */
+  /** The last command group of each key. Only the first group of a key runs. */
   readonly #lastGroups: KeyGroups<KeyGroup<Item>>;
   /** Commands that wait behind a barrier or a free command, and are in no group yet. */
   #held: ScheduledCommand<Item>[] = [];

@@ -93,7 +93,7 @@ const BUDGET_POLL_MS = 20;
  */
 const PAUSE_MS = 2;
 const WORK_DEBT_MS_MAX = 5 * SLICE_MS;
-const NOTHING = Buffer.alloc(0);
+const NO_BYTES = Buffer.alloc(0);
 
 export class Connection implements Waiter {
   readonly session: Session;
@@ -208,7 +208,10 @@ export class Connection implements Waiter {
     return nowMs - this.#receivedMs >= (isSilent ? silentWaitMsMax : waitMsMax);
   }
 
-  /** Called when the node may admit the waiting command, or when it has waited too long. */
+  /**
+   * Resumes the connection when the node may admit the waiting command, or when the command has
+   * waited too long.
+   */
   resume(): void {
     this.#isQueued = false;
     this.#pump();
@@ -604,7 +607,7 @@ export class Connection implements Waiter {
 
   #close(): void {
     this.#isClosed = true;
-    closeGracefully(this.#socket, NOTHING, this.#dependencies.clock);
+    closeGracefully(this.#socket, NO_BYTES, this.#dependencies.clock);
   }
 }
 

@@ -115,7 +115,7 @@ export interface PipelineDependencies {
 }
 
 interface Pending {
-  /** Undefined if the command was rejected with `reply`. */
+  /** The command to run; undefined if it was rejected with `reply`. */
   readonly command: Command | undefined;
   args: readonly Buffer[];
   reply: Reply;
@@ -324,7 +324,9 @@ export class Pipeline {
     this.#refuse(error(text));
   }
 
-  /** Called when the connection is closed: commands that have not started never will. */
+  /**
+   * Closes the pipeline when its connection has closed. Commands that have not started never will.
+   */
   close(): void {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
@@ -601,7 +603,8 @@ export class Pipeline {
     const queue = [...ready];
     let sinceMs = 0;
     for (let i = 0; i < queue.length; i++) {
-      // A single command does not pay for reading the clock.
+      // The clock is read only from the second command on, so that a single command avoids that
+      // cost.
       if (i === 1) sinceMs = clock.monotonicMs();
       else if (i > 1 && clock.monotonicMs() - sinceMs >= SLICE_MS) {
         this.#defer(queue.slice(i), previousReply);

@@ -66,20 +66,22 @@ export interface PlainCommandsDependencies {
 /**
  * Longer keys and values take the regular path, which accounts for the memory of large commands.
  */
-const PLAIN_BYTES_MAX = 16 * 1024;
+const FAST_PATH_BYTES_MAX = 16 * 1024;
 
 /** The state of an expected reply is a sum of the following flags. */
 const OPEN = 1;
 const WRITE = 2;
 const FOUND = 4;
 const TIMED = 8;
-/** The reply is stored in `#others` instead of among the encoded replies. */
+/** State flag: the reply is stored in `#others` instead of among the encoded replies. */
 const OTHER = 16;
-/** The command is KV.GET or KV.PUT, and the encoded reply is still missing its receipt. */
+/**
+ * State flag: the command is KV.GET or KV.PUT, and the encoded reply is still missing its receipt.
+ */
 const KV = 32;
-/** The command is SETEX. */
+/** State flag: the command is SETEX. */
 const SETEX = 64;
-/** The command is DEL or UNLINK. */
+/** State flag: the command is DEL or UNLINK. */
 const DELETE = 128;
 const UNLINK = 256;
 
@@ -133,9 +135,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   readonly #keyStarts: number[] = [];
   readonly #keyLengths: number[] = [];
   readonly #writeReceipts: (WriteReceipt | undefined)[] = [];
-  #open = 0;
-  #openReads = 0;
-  #openDeletes = 0;
+  #pendingCount = 0;
+  #pendingReads = 0;
+  #pendingDeletes = 0;
   /** Maps reply numbers to large and corrected replies. */
   readonly #others = new Map<number, Reply>();
   /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
@@ -156,7 +158,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const { argumentsMax, bulkBytesMax, commandBytesMax, keyBytesMax, valueBytesMax } =
       dependencies.server.limits;
     const partMax = Math.min(keyBytesMax, valueBytesMax, bulkBytesMax, commandBytesMax / 4);
-    this.#bytesMax = argumentsMax < 3 ? -1 : Math.min(partMax, PLAIN_BYTES_MAX);
+    this.#bytesMax = argumentsMax < 3 ? -1 : Math.min(partMax, FAST_PATH_BYTES_MAX);
   }
 
   /** Number of replies that are not released. */
@@ -165,7 +167,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   }
 
   get hasOpenWrite(): boolean {
-    return this.#open > this.#openReads;
+    return this.#pendingCount > this.#pendingReads;
   }
 
   get nextNumber(): number {
@@ -177,7 +179,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   }
 
   conflictsWith(other: Buffer, effect: Effect): boolean {
-    if (this.#open === 0) return false;
+    if (this.#pendingCount === 0) return false;
     otherKey.pointAt(other);
     return effect === 'read'
       ? this.#hasRequest(otherKey, OPEN + WRITE, OPEN + WRITE)
@@ -321,17 +323,18 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const { limits } = store;
     // A delete takes effect some time after it starts, so it must not overlap other requests on its
     // key.
-    if (this.#openDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE)) return false;
+    if (this.#pendingDeletes > 0 && this.#hasRequest(key, OPEN + DELETE, OPEN + DELETE))
+      return false;
     const isDelete = (this.#command.kind & DELETE) !== 0;
     if (isDelete) {
       if (this.#hasRequest(key, OPEN, OPEN)) return false;
       if (!store.plain.delete(session.keyspace, key, this)) return false;
-      this.#openDeletes += 1;
+      this.#pendingDeletes += 1;
     } else if (isGet) {
       if (!store.plain.get(session.keyspace, key, this)) return false;
     } else {
       // The store may have to repeat an earlier in-flight read, which must not see this write.
-      if (this.#openReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
+      if (this.#pendingReads > 0 && this.#hasRequest(key, OPEN + WRITE, OPEN)) return false;
       if (limits.isOn && !limits.hasRoom(session.keyspace)) return false;
       if (!store.plain.put(session.keyspace, key, value, this)) return false;
     }
@@ -344,7 +347,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       this.#timed.set(this.#first + at, { chunk: key.bytes, keyStart: key.from, counts, fromMs });
       if (((this.#states[at] as number) & OPEN) === 0) this.#countTime(this.#first + at);
       else (this.#states[at] as number) |= TIMED;
-    } else if (at === 0 && this.#open > 0) {
+    } else if (at === 0 && this.#pendingCount > 0) {
       const leading = this.#leading;
       leading.reply = this.#first;
       leading.chunk = key.bytes;
@@ -399,8 +402,8 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
       this.#countRead(state);
       return this.#first + at;
     }
-    this.#open += 1;
-    if ((state & WRITE) === 0) this.#openReads += 1;
+    this.#pendingCount += 1;
+    if ((state & WRITE) === 0) this.#pendingReads += 1;
     return this.#first + at;
   }
 
@@ -426,9 +429,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     const at = reply - this.#first;
     const state = this.#states[at] as number;
     this.#states[at] = state & ~OPEN;
-    this.#open -= 1;
-    if ((state & WRITE) === 0) this.#openReads -= 1;
-    else if ((state & DELETE) !== 0) this.#openDeletes -= 1;
+    this.#pendingCount -= 1;
+    if ((state & WRITE) === 0) this.#pendingReads -= 1;
+    else if ((state & DELETE) !== 0) this.#pendingDeletes -= 1;
     if ((state & TIMED) !== 0) this.#countTime(reply);
     const leading = this.#leading;
     if (reply === leading.reply) {

@@ -23,7 +23,7 @@ const SOCKET_OPTIONS = {
   // A client that closes its side still expects the replies to what it sent.
   allowHalfOpen: true,
   keepAlive: true,
-  // The default of Redis (tcp-keepalive).
+  // The keep-alive delay is the default of Redis (tcp-keepalive).
   keepAliveInitialDelay: 300_000,
 };
 

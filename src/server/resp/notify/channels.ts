@@ -38,7 +38,7 @@ export interface SubscriptionLimits {
 
 const MIB = 1024 * 1024;
 /** Heap used by a subscription in addition to its name, rounded up. */
-const SUBSCRIPTION_BYTES = 160;
+const SUBSCRIPTION_OVERHEAD_BYTES = 160;
 /** Maximum length of a channel name; enough for the keyspace events of the longest key. */
 export const CHANNEL_BYTES_MAX = 17 * 1024;
 
@@ -47,10 +47,12 @@ export const DEFAULT_SUBSCRIPTION_LIMITS: SubscriptionLimits = {
   // All names must fit into the single frame in which another node receives them for PUBSUB
   // CHANNELS.
   node: {
-    count: Math.floor(fitToHeap(500_000 * SUBSCRIPTION_BYTES) / SUBSCRIPTION_BYTES),
+    count: Math.floor(
+      fitToHeap(500_000 * SUBSCRIPTION_OVERHEAD_BYTES) / SUBSCRIPTION_OVERHEAD_BYTES,
+    ),
     bytes: 16 * MIB,
   },
-  // Matching a message against this many patterns takes a millisecond or two.
+  // The pattern limit: matching a message against this many patterns takes a millisecond or two.
   patterns: { count: 25_000, bytes: MIB },
   // With this limit the longest channel name takes 35 million steps, and a typical name 100,000.
   stepsPerByteMax: 2_000,
@@ -136,7 +138,7 @@ export class Channels {
     this.#leave(listener, scope, name.toString('latin1'));
   }
 
-  /** Called when the connection is closed or reset. */
+  /** Removes all subscriptions of a listener. Called when its connection is closed or reset. */
   leaveAll(listener: Listener): void {
     const { listening } = listener;
     if (listening === undefined) return;

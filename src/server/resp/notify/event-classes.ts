@@ -24,22 +24,22 @@ const CLASS_OF = {
 export type EventName = keyof typeof CLASS_OF;
 
 /** All class letters in the order in which Redis prints them. Kvorum has no list or set events. */
-const LETTERS = 'g$lshzxetdnKEm';
+const CLASS_LETTERS = 'g$lshzxetdnKEm';
 /** The classes that `A` stands for. */
-const ALL = 'g$lshzxetd';
+const ALL_CLASSES = 'g$lshzxetd';
 
 /**
  * Normalizes class letters to the canonical order. Returns undefined if `text` has an invalid
  * letter.
  */
 export function parseEventClasses(text: string): string | undefined {
-  const requested = new Set(text.replaceAll('A', ALL));
-  if ([...requested].some((letter) => !LETTERS.includes(letter))) return undefined;
-  const letters = [...LETTERS].filter((letter) => requested.has(letter)).join('');
-  return letters.replace(ALL, 'A');
+  const requested = new Set(text.replaceAll('A', ALL_CLASSES));
+  if ([...requested].some((letter) => !CLASS_LETTERS.includes(letter))) return undefined;
+  const letters = [...CLASS_LETTERS].filter((letter) => requested.has(letter)).join('');
+  return letters.replace(ALL_CLASSES, 'A');
 }
 
 export function isEventEnabled(classes: string, event: EventName): boolean {
   const letter = CLASS_OF[event];
-  return classes.includes(letter) || (classes.includes('A') && ALL.includes(letter));
+  return classes.includes(letter) || (classes.includes('A') && ALL_CLASSES.includes(letter));
 }

@@ -173,7 +173,7 @@ const EVENT_OF_EDIT = {
   'bit-field': 'setbit',
 } as const satisfies Record<string, EventName>;
 
-/** See datatypes/expiry-edit.ts. */
+/** Returns the keyspace event for an expiry change (see datatypes/expiry-edit.ts). */
 function eventOfExpiry([at, ...conditions]: readonly Buffer[]): EventName {
   if (conditions.some((word) => word.toString('latin1') === 'past')) return 'del';
   return at?.toString('latin1') === '0' ? 'persist' : 'expire';

@@ -29,13 +29,13 @@ const TABLE_BYTES_MAX = 256 * 1024 * 1024;
 /** A name longer than this counts as several entries towards the limits for known writes. */
 const TYPICAL_NAME_BYTES = 128;
 /** Maximum number of known writes per client. A forgotten write causes a duplicate invalidation. */
-const KNOWN_MAX = 10_000;
+const KNOWN_WRITES_MAX = 10_000;
 /** Maximum number of known writes of all clients together. Each takes about 250 bytes. */
-const ALL_KNOWN_MAX = 1_000_000;
+const TOTAL_KNOWN_WRITES_MAX = 1_000_000;
 /** Interval between checks for expired keys. */
 const EXPIRY_CHECK_MS = 250;
 /** The id of a write that has no dot. */
-const UNKNOWN = '';
+const UNKNOWN_WRITE_ID = '';
 /**
  * A full map is trimmed to this share of its limit. Entries are evicted in bulk because finding a
  * Map's first entry scans past all deleted entries.
@@ -73,7 +73,9 @@ export class Tracking {
     sessionOf: (id: number) => Session | undefined = () => undefined,
   ) {
     this.#sessionOf = sessionOf;
-    this.#expiries = new KeyExpiries(host.clock, (name) => this.#invalidateReaders(name, UNKNOWN));
+    this.#expiries = new KeyExpiries(host.clock, (name) =>
+      this.#invalidateReaders(name, UNKNOWN_WRITE_ID),
+    );
     this.#merger = new ChangeMerger(host.clock, (change) => this.#broadcastChange(change));
     this.news = new WriteNotifier(store.servers, host, {
       changed: (change) => {
@@ -167,9 +169,9 @@ export class Tracking {
       const session = this.#clients.get(id);
       const { known, isNoLoop } = session?.tracking ?? {};
       if (session === undefined || known === undefined) return false;
-      if (write !== UNKNOWN && known.get(name) === write) return true;
+      if (write !== UNKNOWN_WRITE_ID && known.get(name) === write) return true;
       // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
-      this.#invalidate(session, name, isNoLoop ? write : UNKNOWN);
+      this.#invalidate(session, name, isNoLoop ? write : UNKNOWN_WRITE_ID);
       return isNoLoop;
     });
     if (left.length > 0) {
@@ -202,7 +204,7 @@ export class Tracking {
     session.afterReplies(() => {
       const { tracking } = session;
       if (tracking === undefined) return;
-      if (write !== UNKNOWN) {
+      if (write !== UNKNOWN_WRITE_ID) {
         if (tracking.known.get(name) === write) return;
         if (tracking.prefixes === undefined) this.#recordKnownWrite(tracking, name, write);
       }
@@ -214,7 +216,8 @@ export class Tracking {
     known.delete(name);
     known.set(name, write);
     const weight = Math.ceil(name.length / TYPICAL_NAME_BYTES);
-    const maximum = Math.min(KNOWN_MAX, ALL_KNOWN_MAX / this.#clients.size) / weight;
+    const maximum =
+      Math.min(KNOWN_WRITES_MAX, TOTAL_KNOWN_WRITES_MAX / this.#clients.size) / weight;
     if (known.size <= maximum) return;
     for (const oldest of known.keys()) {
       known.delete(oldest);
@@ -252,7 +255,7 @@ export class Tracking {
       this.#forget(name);
       for (const id of readers) {
         const session = this.#clients.get(id);
-        if (session !== undefined) this.#invalidate(session, name, UNKNOWN);
+        if (session !== undefined) this.#invalidate(session, name, UNKNOWN_WRITE_ID);
       }
     }
   }
@@ -338,7 +341,7 @@ function idsOf(readers: Readers | undefined): readonly number[] {
 }
 
 function writeOf(actor: number, counter: number): string {
-  return counter === 0 ? UNKNOWN : `${actor}:${counter}`;
+  return counter === 0 ? UNKNOWN_WRITE_ID : `${actor}:${counter}`;
 }
 
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {

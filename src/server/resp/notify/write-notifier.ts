@@ -49,9 +49,9 @@ const LEASE_MS = 5_000;
  * Interval between full invalidations while a node is unreachable. If links are cut one by one,
  * other nodes may see writes that this node never learns of.
  */
-const UNSURE_MS = 10_000;
+const FULL_INVALIDATION_INTERVAL_MS = 10_000;
 const MESSAGE_BYTES = 64 * 1024;
-const EVERYTHING = 255 as KeyspaceNumber;
+const ALL_KEYSPACES = 255 as KeyspaceNumber;
 const NOTHING = Buffer.alloc(0);
 
 export function isExpiry({ actor, counter }: CopyChange): boolean {
@@ -138,7 +138,7 @@ export class WriteNotifier {
       const keyspace = r.u8() as KeyspaceNumber;
       const change = { keyspace, key: r.bytes(), actor: r.varint(), counter: r.varint() };
       if (!this.#isReading) continue;
-      if (keyspace === EVERYTHING) this.#reader.missed();
+      if (keyspace === ALL_KEYSPACES) this.#reader.missed();
       else this.#reader.changed(change);
     }
     return NOTHING;
@@ -180,7 +180,7 @@ export class WriteNotifier {
     }
     if (this.#watchers.size === 0) return;
     if (this.#changes.length === 0) this.#tickEnd.add();
-    this.#changes.u8(change?.keyspace ?? EVERYTHING);
+    this.#changes.u8(change?.keyspace ?? ALL_KEYSPACES);
     this.#changes.bytes(change?.key ?? NOTHING);
     this.#changes.varint(change?.actor ?? 0);
     this.#changes.varint(change?.counter ?? 0);
@@ -216,7 +216,7 @@ export class WriteNotifier {
       const nowMs = this.#clock.monotonicMs();
       const isUnsure = this.#servers.others.some((number) => !this.#sources.get(number)?.isSure);
       if (!isUnsure) this.#unsureMs = nowMs;
-      if (!isSame || nowMs - this.#unsureMs >= UNSURE_MS) {
+      if (!isSame || nowMs - this.#unsureMs >= FULL_INVALIDATION_INTERVAL_MS) {
         this.#unsureMs = nowMs;
         this.#miss();
       }

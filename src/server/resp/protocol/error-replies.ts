@@ -20,7 +20,10 @@ import { commonError, error, isError, OK, type Reply } from './reply.ts';
 
 const GENERIC = 'ERR';
 const DISK = 'MISCONF Errors writing to the disk.';
-/** ioredis, redis-py and go-redis pause and retry automatically. */
+/**
+ * The start of the overload error. On TRYAGAIN, ioredis, redis-py and go-redis pause and retry
+ * automatically.
+ */
 const BUSY = 'TRYAGAIN The node cannot keep up.';
 const OOM = "OOM command not allowed when used memory > 'maxmemory'.";
 const NOT_SERVED = 'CLUSTERDOWN Hash slot not served.';

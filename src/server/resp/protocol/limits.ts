@@ -47,38 +47,42 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 
 export const DEFAULT_RESP_LIMITS: RespLimits = {
-  // As in Redis: enough for a DEL of a million keys or an MSET of half a million pairs. The
-  // arguments take at most 150 MB.
+  // The default argument limit is that of Redis: enough for a DEL of a million keys or an MSET of
+  // half a million pairs. The arguments take at most 150 MB.
   argumentsMax: 1_048_576,
-  // Equal to valueBytesMax.
+  // The default maximum argument size equals valueBytesMax.
   bulkBytesMax: 16 * MIB,
-  // Redis' PROTO_INLINE_MAX_SIZE.
+  // The default inline command limit is Redis' PROTO_INLINE_MAX_SIZE.
   inlineBytesMax: 64 * KIB,
-  // Enough for a million keys of 60 bytes.
+  // The default command size limit is enough for a million keys of 60 bytes.
   commandBytesMax: 64 * MIB,
-  // Enough for one command of the maximum size, or sixteen values of the maximum size.
+  // The default receive budget is enough for one command of the maximum size, or sixteen values of
+  // the maximum size.
   receivedBytesMax: 256 * MIB,
   keyBytesMax: 16 * KIB,
-  // Enough for rendered pages, images and results of jobs. A larger value would delay all other
-  // clients of the event loop, and would not fit into a frame between nodes.
+  // The default value size limit is enough for rendered pages, images and results of jobs. A larger
+  // value would delay all other clients of the event loop, and would not fit into a frame between
+  // nodes.
   valueBytesMax: 16 * MIB,
-  // Redis' default for maxclients.
+  // The default connection limit is Redis' default for maxclients.
   connectionsMax: 10_000,
-  // Eight pipelines of 16 commands. A larger limit would only move the queue from the kernel into
-  // the heap.
+  // The default in-flight limit allows eight pipelines of 16 commands. A larger limit would only
+  // move the queue from the kernel into the heap.
   inFlightMax: 128,
-  // For a reply within half a second, this leaves 300 ms for the network and the work.
+  // For a reply within half a second, the default admission wait leaves 300 ms for the network and
+  // the work.
   waitMsMax: 200,
-  // Equal to the deadline of a request.
+  // The default admission wait of a silent client equals the request timeout.
   silentWaitMsMax: 3_000,
   outputBytesMax: 32 * MIB,
   repliesBytesMax: 256 * MIB,
-  // A 10 Gbit/s link carries this much in 13 ms, which is enough to keep network and disk busy.
+  // A 10 Gbit/s link carries the default pipeline budget in 13 ms, which is enough to keep network
+  // and disk busy.
   pipelinedBytesMax: 16 * MIB,
   // The largest value arrives in this time at 560 KB/s. A slower link gets more time: see
   // connection.ts.
   halfCommandMs: 30_000,
-  // Clients log in with their first command.
+  // The default login timeout can be short, because clients log in with their first command.
   loginMs: 10_000,
 };
 

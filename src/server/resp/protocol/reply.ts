@@ -8,10 +8,11 @@ export type Reply = Buffer | string | number | bigint | null | readonly Reply[] 
 
 export type ReplyNode =
   /**
-   * `encoded` is the whole line as it is sent, if it is cached or differs from the UTF-8 of `text`.
+   * A simple string. `encoded` is the whole line as it is sent, if it is cached or differs from the
+   * UTF-8 of `text`.
    */
   | { readonly kind: 'simple'; readonly text: string; readonly encoded?: Buffer }
-  /** `text` begins with the word that clients match: `ERR …`, `WRONGTYPE …`. */
+  /** An error reply. `text` begins with the word that clients match: `ERR …`, `WRONGTYPE …`. */
   | {
       readonly kind: 'error';
       readonly text: string;

@@ -34,15 +34,15 @@ const EMPTY = Buffer.alloc(0);
 const NEGATIVE = -1;
 const INVALID = -2;
 const INCOMPLETE = -3;
-/** Represents every larger length: it exceeds all limits and is still a small integer. */
-const HUGE = 2 ** 30 - 1;
+/** A sentinel for every larger length: it exceeds all limits and is still a small integer. */
+const HUGE_LENGTH = 2 ** 30 - 1;
 /**
  * The default of Redis' proto-max-bulk-len. A client that announces a longer argument does not
  * speak this protocol.
  */
 const SKIPPED_BYTES_MAX = 512 * 1024 ** 2;
 /** Memory of an argument in addition to its bytes, measured with a million of them. */
-const ARGUMENT_BYTES = 150;
+const ARGUMENT_OVERHEAD_BYTES = 150;
 const REFUSED: Buffer[] = [];
 /** Longer blank lines are parsed as inline commands without words. */
 const BLANK_LINE_BYTES_MAX = 32;
@@ -58,9 +58,9 @@ const UNLINK = prefixOf('unlink', 2);
 const SET_WITH_TTL = prefixOf('set', 5);
 const KV_PUT_WITH_TTL = prefixOf('kv.put', 5);
 /** Offsets within a prefix of the word count, the name length, and the first letter of the name. */
-const WORDS_AT = 1;
-const LETTERS_AT = 5;
-const NAME_AT = 8;
+const WORD_COUNT_OFFSET = 1;
+const NAME_LENGTH_OFFSET = 5;
+const NAME_OFFSET = 8;
 /**
  * Maximum fast-path TTL: 31 years. A longer TTL may be a mistake and is left to the command
  * handler.
@@ -148,12 +148,12 @@ export class RespParser {
     if (!this.hasPartialCommand) return 0;
     const unparsed = this.#isOwnBuffer ? this.#bytes.length : this.#end - this.#from;
     const parsed = this.#commandBytes - Math.max(0, this.#bulkLength);
-    return parsed + ARGUMENT_BYTES * this.#args.length + unparsed;
+    return parsed + ARGUMENT_OVERHEAD_BYTES * this.#args.length + unparsed;
   }
 
   /** Returns the memory used by the command that next() returned last. */
   bytesOf(args: readonly Buffer[]): number {
-    return this.#commandBytes + ARGUMENT_BYTES * args.length;
+    return this.#commandBytes + ARGUMENT_OVERHEAD_BYTES * args.length;
   }
 
   /**
@@ -198,11 +198,11 @@ export class RespParser {
     if (at === this.#end) return this.#incomplete();
     // These bytes may not have arrived yet. Then only the prefix common to all commands is
     // compared.
-    const words = this.#bytes[at + WORDS_AT];
-    const hasTtl = words === SET_WITH_TTL.head[WORDS_AT];
-    const isSetex = words === SETEX.head[WORDS_AT];
-    const isWrite = hasTtl || isSetex || words === SET.head[WORDS_AT];
-    const isLong = this.#bytes[at + LETTERS_AT] === KV_GET.head[LETTERS_AT];
+    const words = this.#bytes[at + WORD_COUNT_OFFSET];
+    const hasTtl = words === SET_WITH_TTL.head[WORD_COUNT_OFFSET];
+    const isSetex = words === SETEX.head[WORD_COUNT_OFFSET];
+    const isWrite = hasTtl || isSetex || words === SET.head[WORD_COUNT_OFFSET];
+    const isLong = this.#bytes[at + NAME_LENGTH_OFFSET] === KV_GET.head[NAME_LENGTH_OFFSET];
     const put = isLong ? KV_PUT : isSetex ? SETEX : SET;
     const plain = isWrite ? put : this.#commandWithoutValue(isLong);
     const head = hasTtl ? (isLong ? KV_PUT_WITH_TTL : SET_WITH_TTL).head : plain.head;
@@ -222,8 +222,8 @@ export class RespParser {
   /** Returns the only two-word fast-path command that the unparsed bytes can begin with. */
   #commandWithoutValue(isLong: boolean) {
     const deletion = isLong ? UNLINK : DEL;
-    const letter = (this.#bytes[this.#from + NAME_AT] ?? 0) | CAPITAL_BIT;
-    if (letter === deletion.head[NAME_AT]) return deletion;
+    const letter = (this.#bytes[this.#from + NAME_OFFSET] ?? 0) | CAPITAL_BIT;
+    if (letter === deletion.head[NAME_OFFSET]) return deletion;
     return isLong ? KV_GET : GET;
   }
 
@@ -358,7 +358,7 @@ export class RespParser {
     const count = this.#readLength('too big mbulk count string');
     if (count === INCOMPLETE) return false;
     if (count === INVALID) return this.#fail('invalid multibulk length');
-    if (count === HUGE) return this.#fail('invalid multibulk length');
+    if (count === HUGE_LENGTH) return this.#fail('invalid multibulk length');
     if (count > LOGIN_ARGUMENTS_MAX && !this.#isAuthenticated()) {
       return this.#fail('unauthenticated multibulk length');
     }
@@ -435,7 +435,7 @@ export class RespParser {
     const first = this.#from + 1;
     let at = first;
     let value = 0;
-    for (; at < this.#end && value < HUGE / 16; at++) {
+    for (; at < this.#end && value < HUGE_LENGTH / 16; at++) {
       const digit = (bytes[at] as number) - ZERO;
       if (digit < 0 || digit > 9) break;
       value = value * 10 + digit;
@@ -457,7 +457,7 @@ export class RespParser {
     const isLine = this.#bytes[start + length + 1] === LF;
     this.#consume(length + 2);
     if (!isLine || !/^(0|-?[1-9][0-9]*)$/.test(digits)) return INVALID;
-    return digits.startsWith('-') ? NEGATIVE : Math.min(HUGE, Number(digits));
+    return digits.startsWith('-') ? NEGATIVE : Math.min(HUGE_LENGTH, Number(digits));
   }
 
   /**

@@ -18,7 +18,10 @@ export const INLINE_WORK_MAX = 50_000_000;
 const RENEWAL_WORK_MAX = INLINE_WORK_MAX / 10;
 const RENEWALS_MAX = 2;
 const UNITS_PER_MS = 1_000_000;
-/** It also bounds what cannot be interrupted: copying one string, and collecting garbage. */
+/**
+ * The memory limit of a script on the main thread. It also bounds the work that cannot be
+ * interrupted: copying one string, and collecting garbage.
+ */
 const INLINE_BYTES_MAX = 16 * 1024 * 1024;
 
 export class BudgetExceeded extends Error {
@@ -36,7 +39,7 @@ export class InlineBudget implements Limits {
   #msLeft = INLINE_MS_MAX;
   #deadlineMs = 0;
 
-  /** The timer starts immediately. */
+  /** Creates the budget and starts its timer immediately. */
   constructor(clock: Clock) {
     this.#clock = clock;
     this.resume();

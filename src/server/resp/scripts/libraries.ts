@@ -34,7 +34,10 @@ interface LibraryIndex {
   readonly functions: ReadonlyMap<string, LibraryFunction>;
 }
 
-/** Reading a library may need a worker thread, so all methods can reject with ScriptAborted. */
+/**
+ * Looks up function libraries. Reading a library may need a worker thread, so all methods can
+ * reject with ScriptAborted.
+ */
 export class Libraries {
   readonly #dependencies: CheckDependencies;
   #latest: { readonly texts: readonly string[]; readonly index: Promise<LibraryIndex> } | undefined;
@@ -59,7 +62,8 @@ export class Libraries {
     if (this.#latest?.texts === texts) return this.#latest.index;
     const index = this.#buildIndex(texts);
     this.#latest = { texts, index };
-    // The callers get the rejection, and the next caller tries again.
+    // If building the index fails, the current callers get the rejection, and the next caller tries
+    // again.
     index.catch(() => {
       if (this.#latest?.index === index) this.#latest = undefined;
     });
@@ -84,7 +88,8 @@ export class Libraries {
       return await this.read(bytes);
     } catch (thrown) {
       if (!(thrown instanceof LibraryError)) throw thrown;
-      // The top-level code succeeded on the node that loaded the library, so it reads the clock.
+      // The library's top-level code succeeded on the node that loaded it, so a failure here means
+      // that the code depends on the clock.
       this.#dependencies.log.warn('library not read', { why: thrown.message });
       return { name: parseName(bytes), text: bytes, functions: [] };
     }

@@ -93,7 +93,10 @@ function toOneLine(text: string): string {
   return mapBytes(text, (code) => (code === 0x0a || code === 0x0d ? 0x20 : code));
 }
 
-/** `origin` is the value that the script has returned or raised. */
+/**
+ * Builds an error value from its text. `origin` is the Lua value that the script has returned or
+ * raised.
+ */
 export function errorValue(text: string, origin?: LuaValue): ScriptText {
   const line = toOneLine(trimLineEnds(`-${text}`)).slice(1);
   const isCounted = origin instanceof LuaTable && origin.get(COUNTED_FIELD) === true;

@@ -31,7 +31,10 @@ import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
 import { type Protocol, toBuffer, VALUE_BYTES_MAX, ValueLimitError } from './script-values.ts';
 
 const WORK_PER_COMMAND = 1_000;
-/** The host keeps the readings for a restart, and this charge bounds their number. */
+/**
+ * The work charged for each clock reading. The host keeps the readings for a restart, and this
+ * charge bounds their number.
+ */
 const WORK_PER_CLOCK_READING = 1_000;
 const WORK_PER_LOG_LINE = 30_000;
 const LOG_LINE_BYTES_MAX = 16 * 1024;
@@ -65,7 +68,7 @@ export const BASIC_API: Members = {
   REPL_REPLICA: 2,
   REPL_ALL: REPLICATE_ALL,
   REDIS_VERSION,
-  // 7.4.0 is 0x070400.
+  // The Redis version as a number, with one byte per component: 7.4.0 is 0x070400.
   REDIS_VERSION_NUM: REDIS_VERSION.split('.').reduce((sum, part) => sum * 256 + Number(part), 0),
   SERVER_NAME: 'kvorum',
   log,

@@ -12,7 +12,7 @@ import type { Call } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
-import { isLongText, notCompiled, type Script } from './script-cache.ts';
+import { isLongText, type Script, syntaxErrorReply } from './script-cache.ts';
 import { type FindCommand, ScriptCalls } from './script-calls.ts';
 import { runProgram, type ScriptInput, type ScriptSource } from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';
@@ -42,7 +42,10 @@ export interface ScriptJob {
  */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
 
-/** A script that always overruns starts on the main thread in one of 2^6 runs. */
+/**
+ * Maximum backoff exponent: a script that always overruns its budget starts on the main thread in
+ * one of 2^6 runs.
+ */
 const BACKOFF_EXPONENT_MAX = 6;
 
 /**
@@ -101,7 +104,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#logLineCount = 0;
     try {
       const program = this.#call.server.scripts.compiled.compile(this.#input, this);
-      if (typeof program === 'string') return notCompiled(program);
+      if (typeof program === 'string') return syntaxErrorReply(program);
       const value = runProgram(program, this.#input, this);
       this.#script.overrunCount = 0;
       return toReply(value);
@@ -144,7 +147,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
       replies: this.#replies,
       clockReadings: this.#clockReadings,
       loggedLineCount: this.#loggedLineCount,
-      // The HTTP API turns replies into JSON.
+      // The reply must not be pre-encoded for an HTTP session, because the HTTP API turns replies
+      // into JSON.
       mayEncode: !this.#call.session.isHttp,
     };
     let commandMs = 0;
@@ -164,7 +168,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     // A script that would have fit into the budget starts on the server's thread the next time.
     const isLong = work > INLINE_WORK_MAX || commandMs > INLINE_MS_MAX;
     const isLarge = this.#replyBytes > REPLIES_BYTES_MAX || isLongText(this.#script.text);
-    // Work is only an estimate of time, so a script that keeps overrunning tries less and less.
+    // Work is only an estimate of time, so a script that keeps overrunning is tried on the main
+    // thread less and less often.
     const exponent = Math.min(Math.max(this.#script.overrunCount - 1, 0), BACKOFF_EXPONENT_MAX);
     this.#script.isSlow = isLong || isLarge || random.u32() % 2 ** exponent !== 0;
     return reply;

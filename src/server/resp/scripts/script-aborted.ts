@@ -2,7 +2,9 @@
 
 import type { Reply } from '../protocol/reply.ts';
 
-/** The client gets this reply, and all writes of the script are discarded. */
+/**
+ * Aborts a script. The client gets the error's reply, and all writes of the script are discarded.
+ */
 export class ScriptAborted extends Error {
   readonly reply: Reply;
 

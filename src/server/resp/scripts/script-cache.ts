@@ -34,7 +34,7 @@ const EVALUATED_MAX = 500;
 const EVALUATED_BYTES_MAX = 16 * 1024 * 1024;
 const LOADED_BYTES_MAX = 64 * 1024 * 1024;
 /** The memory of a loaded script in addition to its text. */
-const ENTRY_BYTES = 400;
+const ENTRY_OVERHEAD_BYTES = 400;
 const SHEBANG_BYTES_MAX = 1_024;
 const LONG_TEXT_BYTES = 512 * 1024;
 /** The function flags, in the order in which FUNCTION LIST shows them. */
@@ -59,7 +59,7 @@ export class ScriptCache {
     return this.#loaded.size + this.#evaluated.size;
   }
 
-  /** `sha` must be in lower case. */
+  /** Returns the cached script with this SHA-1, which must be in lower case. */
   find(sha: string): Script | undefined {
     const evaluated = this.#evaluated.get(sha);
     if (evaluated === undefined) return this.#loaded.get(sha);
@@ -68,12 +68,12 @@ export class ScriptCache {
     return evaluated;
   }
 
-  /** Returns false if there is no room for the script. */
+  /** Adds a script to the cache. Returns false if there is no room for it. */
   add(script: Script): boolean {
     const { sha, text } = script;
     if (this.#loaded.has(sha)) return true;
     if (script.isLoaded) {
-      const bytes = text.length + ENTRY_BYTES;
+      const bytes = text.length + ENTRY_OVERHEAD_BYTES;
       if (this.#loadedBytes + bytes > LOADED_BYTES_MAX) return false;
       this.#loadedBytes += bytes;
       this.#forget(sha);
@@ -94,7 +94,7 @@ export class ScriptCache {
 
   remove(sha: string): void {
     const loaded = this.#loaded.get(sha);
-    if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_BYTES;
+    if (loaded !== undefined) this.#loadedBytes -= loaded.text.length + ENTRY_OVERHEAD_BYTES;
     this.#loaded.delete(sha);
     this.#forget(sha);
   }
@@ -123,7 +123,7 @@ export function isLongText(text: Buffer): boolean {
 }
 
 /** The reply to a script with a syntax error. */
-export function notCompiled(message: string): Reply {
+export function syntaxErrorReply(message: string): Reply {
   return error(`ERR Error compiling script (new function): ${message}`);
 }
 

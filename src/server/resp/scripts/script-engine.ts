@@ -60,7 +60,10 @@ export interface ScriptInput {
 const CACHED_SCRIPTS_MAX = 1_000;
 const CACHED_BYTES_MAX = 32 * 1024 * 1024;
 
-/** Work, not time, limits the top-level code of a library, so that all nodes come to one result. */
+/**
+ * The top-level code of a library is limited by work instead of time, so that all nodes get the
+ * same result.
+ */
 const LOAD_WORK_MAX = 50_000_000;
 const LOAD_TIMEOUT = new Error('ERR FUNCTION LOAD timeout');
 

@@ -9,8 +9,8 @@ export const LOG_LEVELS = ['debug', 'debug', 'info', 'warn'] as const;
 export type LogLevel = (typeof LOG_LEVELS)[number];
 
 /**
- * Command arguments hold one byte per character. An exception thrown by the host stops the script,
- * which cannot catch it.
+ * The operations that a running script can request from the server. Command arguments hold one byte
+ * per character. An exception thrown by the host stops the script, which cannot catch it.
  */
 export interface ScriptHost extends Limits {
   call(words: readonly string[], protocol: Protocol): ScriptValue;

@@ -21,7 +21,7 @@ const LIBRARIES = 19;
 const LOAD = 20;
 /** A response must fit into a frame. It has one script of any size, or several up to this size. */
 const RESPONSE_BYTES = 4 * 1024 * 1024;
-const NOTHING = Buffer.alloc(0);
+const EMPTY_RESPONSE = Buffer.alloc(0);
 
 /** Returns the response to a request about scripts; undefined for any other request. */
 export function handleScriptRequest(scripts: Scripts, request: Buffer): Buffer | undefined {
@@ -31,9 +31,9 @@ export function handleScriptRequest(scripts: Scripts, request: Buffer): Buffer |
   if (kind === FIND) {
     let foundBytes = 0;
     while (r.left > 0) {
-      const text = scripts.known.find(r.bytes().toString('latin1'))?.text ?? NOTHING;
+      const text = scripts.known.find(r.bytes().toString('latin1'))?.text ?? EMPTY_RESPONSE;
       const fits = foundBytes === 0 || foundBytes + text.length <= RESPONSE_BYTES;
-      w.bytes(fits ? text : NOTHING);
+      w.bytes(fits ? text : EMPTY_RESPONSE);
       if (fits) foundBytes += text.length;
     }
   } else if (kind === FORGET) scripts.forgetAll();

@@ -4,7 +4,7 @@
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
 import { isError } from '../protocol/reply.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
-import { notCompiled } from './script-cache.ts';
+import { syntaxErrorReply } from './script-cache.ts';
 import { CompiledScripts, checkSource, runProgram } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';
 import {
@@ -16,7 +16,10 @@ import {
 } from './script-values.ts';
 import type { ThreadData, ThreadJob, ThreadRequest, ThreadResponse } from './slow-scripts.ts';
 
-/** The main thread converts a result of this size, or 8,000 items, in a few milliseconds. */
+/**
+ * Maximum size of a result that is sent to the main thread unencoded. That thread converts a result
+ * of this size, or 8,000 items, in a few milliseconds.
+ */
 const UNENCODED_BYTES_MAX = 128 * 1024;
 
 const port = parentPort as NonNullable<typeof parentPort>;
@@ -54,7 +57,7 @@ port.on('message', ({ job, sinceMs }: ThreadJob) => {
     const program = compiled.compile(job, host);
     const value =
       typeof program === 'string'
-        ? toScriptValue(notCompiled(program), 2)
+        ? toScriptValue(syntaxErrorReply(program), 2)
         : runProgram(program, job, host);
     const isLarge = job.mayEncode && sizeOf(value) > UNENCODED_BYTES_MAX;
     if (!isLarge || !sendEncoded(value, work)) send({ kind: 'done', value, work });

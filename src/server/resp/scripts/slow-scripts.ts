@@ -11,7 +11,7 @@ import type { CheckResult, ScriptInput, ScriptSource } from './script-engine.ts'
 import type { LogLevel, ScriptHost } from './script-host.ts';
 import { type Protocol, type ScriptValue, toReply } from './script-values.ts';
 
-/** A source to check. */
+/** A worker-thread job that checks the source of a script or library. */
 export interface CheckJob extends ScriptSource {
   /** The number of lines that the script logged on the main thread, which are not repeated. */
   readonly loggedLineCount: number;

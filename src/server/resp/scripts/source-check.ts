@@ -16,7 +16,10 @@ export interface CheckDependencies {
   readonly slow: SlowScripts;
 }
 
-/** Rejects with ScriptAborted if no thread is free, or if SCRIPT KILL stops the check. */
+/**
+ * Checks a script or library. Rejects with ScriptAborted if no thread is free, or if SCRIPT KILL
+ * stops the check.
+ */
 export function checkScript(
   dependencies: CheckDependencies,
   script: Script,

@@ -2,7 +2,7 @@
 
 import type { TestRedisServer } from '../commands/test-redis-server.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
-import { notCompiled, sha1Of } from './script-cache.ts';
+import { sha1Of, syntaxErrorReply } from './script-cache.ts';
 import { CompiledScripts, runProgram } from './script-engine.ts';
 import type { ScriptHost } from './script-host.ts';
 import { type ScriptValue, toBuffer, toReply } from './script-values.ts';
@@ -34,7 +34,7 @@ export function evaluate(script: TestScript, host = PLAIN_HOST): ScriptValue {
   const program = compiled.compile({ sha, text, luaFrom: 0 }, host);
   if (typeof program !== 'string')
     return runProgram(program, { sha, keys, args, randomState }, host);
-  return { kind: 'error', text: (notCompiled(program) as { text: string }).text };
+  return { kind: 'error', text: (syntaxErrorReply(program) as { text: string }).text };
 }
 
 export function toResp(value: ScriptValue): string {

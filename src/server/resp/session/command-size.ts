@@ -9,7 +9,7 @@ import { replyOf } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Command } from './command.ts';
 
-const SLICED = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'];
+const TIME_SLICED_COMMANDS = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'];
 const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'];
 /** After a reconnect, client libraries renew all their subscriptions in one command. */
 const SUBSCRIPTIONS = ['', 'p', 's'].flatMap((kind) => [`${kind}subscribe`, `${kind}unsubscribe`]);
@@ -17,20 +17,28 @@ const COUNTS = ['pubsub|numsub', 'pubsub|shardnumsub', 'command|getkeys'];
 
 /** Default maximum number of arguments, not counting the command name. */
 const DEFAULT_ARGUMENTS_MAX = 10_000;
-/** No command has a lower maximum. */
+/** The lowest argument limit of any command. */
 const LOWEST_ARGUMENTS_MAX = 1_000;
 const ARGUMENTS_MAX = new Map([
-  ...each(SLICED, Number.POSITIVE_INFINITY),
+  ...each(TIME_SLICED_COMMANDS, Number.POSITIVE_INFINITY),
   ...each([...SCRIPTS, ...SUBSCRIPTIONS, ...COUNTS, 'watch', 'bitop'], 100_000),
   ...each(['bitfield', 'bitfield_ro'], 30_000),
-  // Each argument adds kilobytes to the reply, or a pass over a table.
+  // These commands have a low argument limit, because each argument adds kilobytes to the reply, or
+  // a pass over a table.
   ...each(['command|info', 'command|docs', 'config|get', 'info'], LOWEST_ARGUMENTS_MAX),
 ]);
 
 /** Maximum size of commands without keys, whose arguments are names, options and rules. */
 const KEYLESS_BYTES_MAX = 1024 * 1024;
 /** These commands have no keys, but their arguments are client data. */
-const CARRY_DATA = new Set([...SUBSCRIPTIONS, ...COUNTS, 'echo', 'ping', 'publish', 'script|load']);
+const KEYLESS_DATA_COMMANDS = new Set([
+  ...SUBSCRIPTIONS,
+  ...COUNTS,
+  'echo',
+  'ping',
+  'publish',
+  'script|load',
+]);
 
 function each(names: readonly string[], maximum: number): (readonly [string, number])[] {
   return names.map((name) => [name, maximum]);
@@ -44,7 +52,7 @@ export function checkCommandSize(command: Command, args: readonly Buffer[]): Rep
     const maximum = ARGUMENTS_MAX.get(name) ?? DEFAULT_ARGUMENTS_MAX;
     if (count > maximum) return tooLarge(name, `${count} arguments; the maximum is ${maximum}`);
   }
-  if (keys.first !== 0 || CARRY_DATA.has(name)) return undefined;
+  if (keys.first !== 0 || KEYLESS_DATA_COMMANDS.has(name)) return undefined;
   let bytes = 0;
   for (const word of args) bytes += word.length;
   if (bytes <= KEYLESS_BYTES_MAX) return undefined;

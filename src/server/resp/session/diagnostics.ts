@@ -34,7 +34,7 @@ const SECRET_PARAMETERS = /^(requirepass|(master|primary)(auth|user)|tls-.*-pass
 const SCRIPTS = ['eval', 'evalsha', 'fcall'];
 
 export class SlowLog {
-  /** The threshold in microseconds; a negative number disables the log. */
+  /** The slow log threshold in microseconds; a negative number disables the log. */
   slowerThanUs = 10_000;
   lengthMax = 128;
   /** The logged commands, oldest first. */
@@ -173,7 +173,7 @@ export class Diagnostics {
 }
 
 function mustWait(command: CommandSpec, { transaction }: Session, { isForWrites }: Pause): boolean {
-  // CLIENT UNPAUSE must get through.
+  // CLIENT commands are never paused, so that CLIENT UNPAUSE gets through.
   if (command.name.startsWith('client')) return false;
   if (transaction === undefined) return !isForWrites || mayWrite(command);
   // Commands between MULTI and EXEC are only queued, and must keep their order.

@@ -13,8 +13,8 @@ export interface HotKey {
   readonly count: number;
 }
 
-const COUNTED_MAX = 1_024;
-const KEPT = 256;
+const TRACKED_KEYS_MAX = 1_024;
+const KEYS_KEPT_AFTER_TRIM = 256;
 /** Longer keys are not tracked, because they would take too much memory. */
 const KEY_BYTES_MAX = 1_024;
 
@@ -25,7 +25,8 @@ export class HotKeys {
     if (key.length > KEY_BYTES_MAX) return;
     const name = `${keyspace}:${key.toString('latin1')}`;
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
-    if (this.#counts.size > COUNTED_MAX) this.#counts = new Map(this.#topKeys(KEPT, 2));
+    if (this.#counts.size > TRACKED_KEYS_MAX)
+      this.#counts = new Map(this.#topKeys(KEYS_KEPT_AFTER_TRIM, 2));
   }
 
   /** Returns the keys with the most calls since the previous take(), and resets the counts. */

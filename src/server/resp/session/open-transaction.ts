@@ -39,7 +39,7 @@ const FULL = error(
   'ERR the commands since MULTI use too much memory: send them in several transactions',
 );
 /** Memory overhead of a queued argument, in addition to its bytes. */
-const ARGUMENT_BYTES = 150;
+const ARGUMENT_OVERHEAD_BYTES = 150;
 /** Maximum number of words in one transaction, because EXEC scans them without pausing. */
 export const QUEUED_WORDS_MAX = 200_000;
 const TOO_MANY_WORDS = error(
@@ -72,7 +72,7 @@ export class OpenTransaction {
       this.isBroken = true;
       return TOO_MANY_WORDS;
     }
-    const bytes = args.reduce((sum, { length }) => sum + length + ARGUMENT_BYTES, 0);
+    const bytes = args.reduce((sum, { length }) => sum + length + ARGUMENT_OVERHEAD_BYTES, 0);
     if (!this.#memory.take(bytes)) {
       this.isBroken = true;
       return FULL;
@@ -100,7 +100,7 @@ export function forgetTransaction(session: TransactionState): void {
  * Returns the memory of a watched key: a Buffer, its name in the map, its version and two entries.
  */
 export function watchedBytes(key: Buffer): number {
-  return 2 * key.length + 2 * ARGUMENT_BYTES;
+  return 2 * key.length + 2 * ARGUMENT_OVERHEAD_BYTES;
 }
 
 export function unwatchAll({ watched }: TransactionState): void {

@@ -157,7 +157,8 @@ export interface Tracker {
    */
   readonly prefixes: readonly string[] | undefined;
   /**
-   * `in` tracks only reads after CLIENT CACHING YES; `out` tracks all but those after CACHING NO.
+   * The OPTIN or OPTOUT mode: `in` tracks only reads after CLIENT CACHING YES; `out` tracks all
+   * reads except those after CACHING NO.
    */
   readonly choice: 'in' | 'out' | undefined;
   /** Whether the client is not notified of its own writes (NOLOOP). */

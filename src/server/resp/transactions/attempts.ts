@@ -22,7 +22,7 @@ import { StagedStore } from './staged-store.ts';
 /** Number of keys that are read concurrently before a transaction runs. */
 const LOAD_BATCH_SIZE = 1_000;
 /** The reply to EXEC if a watched key has changed. */
-const CHANGED: Reply = { kind: 'null-array' };
+const WATCHED_KEY_CHANGED: Reply = { kind: 'null-array' };
 
 export interface AtomicWork {
   readonly keyspace: KeyspaceNumber;
@@ -63,7 +63,7 @@ async function runWithRetries(call: Call, work: AtomicWork): Promise<Reply> {
       const unread = await staged.load(work.keys.slice(from, from + LOAD_BATCH_SIZE));
       if (unread !== undefined) return readFailedReply(unread);
     }
-    if (work.watched.some((watched) => hasChanged(watched, staged))) return CHANGED;
+    if (work.watched.some((watched) => hasChanged(watched, staged))) return WATCHED_KEY_CHANGED;
     const events = new HeldEvents(server.events);
     const reply = await server.transactions.quota.run(clock, () => {
       return work.run({ ...call, store: staged, events });

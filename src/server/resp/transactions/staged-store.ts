@@ -74,7 +74,7 @@ export class StagedStore implements Store {
   /** Side effects that cannot be undone, to be run after the commit. */
   readonly afterCommit: (() => void)[] = [];
 
-  /** If `slot` is undefined, the first key determines it. */
+  /** Creates a staged store for one slot. If `slot` is undefined, the first key determines it. */
   constructor(store: Store, keyspace: KeyspaceNumber, slot: Slot | undefined) {
     this.#store = store;
     this.#keyspace = store.keyspaces.find(({ number }) => number === keyspace) as Keyspace;
@@ -332,7 +332,7 @@ export class StagedStore implements Store {
   wallMs: Store['wallMs'] = () => this.#store.wallMs();
 }
 
-/** A longer value cannot be a counter. */
+/** Maximum length of a counter value. A longer value cannot be a counter. */
 const DIGITS_MAX = 40;
 
 /**
