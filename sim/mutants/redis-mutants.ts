@@ -112,8 +112,8 @@ const MUTANTS: readonly Mutant[] = [
     oracle: /^useless cache:/,
     isCostly: true,
     file: NEWS,
-    text: 'const UNSURE_MS = 10_000;',
-    becomes: 'const UNSURE_MS = 0;',
+    text: 'const FULL_INVALIDATION_INTERVAL_MS = 10_000;',
+    becomes: 'const FULL_INVALIDATION_INTERVAL_MS = 0;',
   },
   {
     name: 'BCAST reports a write only for the first replica that has it',

@@ -8,7 +8,7 @@ import type { RedisCluster } from './redis-cluster.ts';
 export interface Workload {
   /** Violated guarantees, each beginning with the name of its oracle. */
   readonly findings: readonly string[];
-  /** Runs before the faults begin. */
+  /** Prepares the workload before fault injection begins. */
   prepare(): Promise<void>;
   /** Runs clients during fault injection, until `isFinished` returns true. */
   run(isFinished: () => boolean): Promise<void>;

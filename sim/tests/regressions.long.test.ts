@@ -1,4 +1,4 @@
-// Directed schedules for bugs that random seeds reach too rarely. Each has its mutant in
+// Directed schedules for bugs that random seeds reach too rarely. Each bug has a mutant in
 // mutants/regression-mutants.ts.
 
 import { deepEqual, equal } from 'node:assert/strict';

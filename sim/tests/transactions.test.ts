@@ -39,7 +39,7 @@ test('transactions complete while the cluster shrinks to one node', async () => 
   const { world, cluster } = await started({}, 2);
   world.network.setQuality({ delayMsMin: 20 });
   const change = { membership: 'leaving' } as const;
-  const leave = (known: AgreedTopology) => changed(known, cluster.idOf('n2'), change);
+  const leave = (known: AgreedTopology) => withChangedMember(known, cluster.idOf('n2'), change);
   await world.settle(cluster.change(leave));
   const isMoving = () => cluster.topology.placement.moving !== undefined;
   await world.runUntil(isMoving, 60_000);

@@ -8,6 +8,7 @@ import {
   changed,
   finalPlacement,
   isBalanced,
+  withChangedMember,
   withJoinedMember,
 } from '../../topology/steps.ts';
 import {
@@ -55,11 +56,11 @@ export function withProposedChange(
   }
   const leaver = findMember(remove);
   if (leaver !== undefined && isPresent(leaver)) {
-    next = changed(next, leaver.id, { membership: 'leaving' });
+    next = withChangedMember(next, leaver.id, { membership: 'leaving' });
   }
   for (const [name, share] of Object.entries(capacity)) {
     const known = findMember(name);
-    if (known !== undefined) next = changed(next, known.id, { capacity: share });
+    if (known !== undefined) next = withChangedMember(next, known.id, { capacity: share });
   }
   return next;
 }

@@ -15,9 +15,9 @@ import { findKeyspace } from '../../protocol/keyspace.ts';
 import { checkReplicationFactors, type KeyspaceCopies } from '../../topology/keyspace-copies.ts';
 import { refuseAgainstConfiguration, withChoice } from '../../topology/partitions.ts';
 import {
-  changed,
   withCancelledMigration,
   withCapacity,
+  withChangedMember,
   withDownMembers,
   withJoinedMember,
   withKnownPlacement,
@@ -235,7 +235,10 @@ export class MemberChanges {
       const fix = `Stop it first, or remove it gracefully: kvorum leave ${name}`;
       throw new KvorumError('BAD_OPTION', `${name} is alive, so it cannot be declared lost`, fix);
     }
-    return await this.#change((latest) => changed(latest, id, { membership: to }), confirmation);
+    return await this.#change(
+      (latest) => withChangedMember(latest, id, { membership: to }),
+      confirmation,
+    );
   }
 
   /**
@@ -351,7 +354,9 @@ export class MemberChanges {
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
       const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
-      next = changed(next, (this.#map.members[index] as ClusterMember).id, { membership });
+      next = withChangedMember(next, (this.#map.members[index] as ClusterMember).id, {
+        membership,
+      });
     }
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);

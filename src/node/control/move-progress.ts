@@ -14,7 +14,7 @@ import type { ClusterMap } from '../cluster-map.ts';
 import type { PartitionReport } from './partition-report.ts';
 
 /** The progress of the current slot migration. */
-export interface Moves {
+export interface MigrationProgress {
   readonly slotsTotal: number;
   readonly slotsLeft: number;
   /** Bytes left to copy, estimated from this node's slots; undefined if it has no slots. */
@@ -81,7 +81,7 @@ export class MoveProgress {
     this.follow();
   }
 
-  /** Call this whenever the topology has changed. */
+  /** Updates the tracked migration plan. Call this whenever the topology has changed. */
   follow(): void {
     const { topology } = this.#map;
     const owners = topology.placement.moving?.owners;
@@ -92,7 +92,7 @@ export class MoveProgress {
   }
 
   /** The migration progress; undefined if no slot is migrating. */
-  get moves(): Moves | undefined {
+  get moves(): MigrationProgress | undefined {
     if (this.#plan === undefined) return undefined;
     const { initialMoves, sinceMs } = this.#plan;
     const { topology } = this.#map;
@@ -235,6 +235,6 @@ function measuredKeyspaces({ configured, layouts }: PlacedTopology) {
     .map((represented) => ({ keyspace: widestOf(represented), represented }));
 }
 
-function widestOf(keyspaces: readonly Keyspace[]): Keyspace {
+function keyspaceWithMostReplicas(keyspaces: readonly Keyspace[]): Keyspace {
   return keyspaces.reduce((a, b) => (b.n > a.n ? b : a));
 }

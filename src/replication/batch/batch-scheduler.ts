@@ -59,7 +59,7 @@ const IN_FLIGHT_MAX = 8;
  * while this node processes the next reads. Sending puts early would gain nothing and cost more
  * syncs.
  */
-const EARLY_GETS = 128;
+const EARLY_SEND_GET_COUNT = 128;
 /**
  * Maximum time that a batch is held back, in milliseconds, in case a member has stopped responding.
  */
@@ -115,13 +115,15 @@ export class BatchScheduler {
     };
   }
 
-  /** Sends the batches of the set at the end of the tick, or when there is room. */
+  /**
+   * Sends the batches of the replica set at the end of the tick, or when the send window has room.
+   */
   sendLater(set: BatchQueue): void {
     set.window.queues.add(set);
     this.#markDue(set.window);
   }
 
-  /** Sends a forwarded batch at the end of the tick, or when there is room. */
+  /** Sends a forwarded batch at the end of the tick, or when the send window has room. */
   forwardLater(window: SendWindow, batch: ForwardedRequests, isReadOnly: boolean): void {
     (isReadOnly ? window.forwardedGets : window.forwardedPuts).push(batch);
     this.#markDue(window);
@@ -133,7 +135,8 @@ export class BatchScheduler {
    */
   maybeSendEarly(set: BatchQueue): boolean {
     const { gets, puts } = set;
-    if (gets === undefined || gets.count < EARLY_GETS || this.#full.length > 0) return false;
+    if (gets === undefined || gets.count < EARLY_SEND_GET_COUNT || this.#full.length > 0)
+      return false;
     if (puts !== undefined && gets.lastSequence >= puts.firstSequence) return false;
     set.gets = undefined;
     set.window.getsInFlight += gets.count;

@@ -68,7 +68,7 @@ export class FastPath implements FastPathRequests {
     const copies = new FastPathCopies(context, context.replica);
     const scheduler = new BatchScheduler(context, () => this.#reads.endTick());
     const sets = new ReplicaSets(context, coordinator, scheduler);
-    const openPuts = new OpenPuts();
+    const openPuts = new PendingPuts();
     const dependencies = {
       context,
       coordinator,

@@ -15,7 +15,7 @@ import { DISK_SLOW_MS, type PendingRead } from '../quorum/hedger.ts';
 import type { PendingWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { MergedRequests } from './merged-requests.ts';
-import { nameOf, type OpenPuts } from './pending-puts.ts';
+import { nameOf, type PendingPuts } from './pending-puts.ts';
 import type { BatchMeter } from './put-batch.ts';
 
 export interface GetBatchDependencies {
@@ -23,7 +23,7 @@ export interface GetBatchDependencies {
   readonly coordinator: Coordinator;
   readonly meter: BatchMeter<GetOutcome['kind']>;
   readonly counters: FastPathCounters;
-  readonly openPuts: OpenPuts;
+  readonly openPuts: PendingPuts;
 }
 
 export interface GetBatchOptions {
@@ -112,12 +112,12 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     return this.#isFinished;
   }
 
-  /** Number of requests. */
+  /** Number of reads in the batch. */
   get count(): number {
     return this.#numbers.length;
   }
 
-  /** Sequence of the latest copy that was read. */
+  /** Sequence number of the latest copy that was read. */
   get lastSequence(): number {
     return this.#sequence;
   }
@@ -182,12 +182,12 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
     if (!this.#isFinished) this.#unbatchAll();
   }
 
-  #awaitLocalDurability(kept: Promise<void>): void {
+  #awaitLocalDurability(durable: Promise<void>): void {
     const { coordinator } = this.#dependencies;
     this.#isLocalDurable = false;
     coordinator.ownDisk.add(this);
     const end = () => coordinator.ownDisk.delete(this);
-    kept.then(
+    durable.then(
       () => {
         end();
         this.#isLocalDurable = true;
@@ -235,13 +235,13 @@ export class GetBatch implements PeerCall, PendingRead, PendingWrite {
       if (replies.isForwarded) forwarded += 1;
       replies.confirm(this.#numbers[index] as number);
     }
-    const own = count - (unbatched?.size ?? 0) - forwarded;
+    const confirmedCount = count - (unbatched?.size ?? 0) - forwarded;
     // Usually few items differ, so counting exactly how many of them were missing keys is not
     // worthwhile.
-    const missing = Math.min(this.#missing, own);
+    const missing = Math.min(this.#missing, confirmedCount);
     this.items.release();
     this.#dependencies.meter.end('missing', missing, 0, this.#startMs);
-    this.#dependencies.meter.end('found', own - missing, 0, this.#startMs);
+    this.#dependencies.meter.end('found', confirmedCount - missing, 0, this.#startMs);
     this.#dependencies.meter.end('forwarded', forwarded, 0, this.#startMs);
   }
 

@@ -15,7 +15,7 @@ import type { Coordinator } from '../coordinator/coordinator.ts';
 import { ReplicatedWrite } from '../quorum/replicated-write.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { LocallyAppliedWrite } from '../replica/replica.ts';
-import { KeyFacts } from './key-lists.ts';
+import { KeyMetadata } from './key-lists.ts';
 import { describeObject } from './slot-ledger.ts';
 import { type Candidate, isEvictable } from './victims.ts';
 
@@ -24,7 +24,7 @@ const OUTDATED = Promise.resolve({ kind: 'condition-failed', previous: undefined
 export class KeyEvictor {
   readonly #context: ReplicationContext;
   readonly #coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>;
-  readonly #facts = new KeyFacts();
+  readonly #facts = new KeyMetadata();
 
   constructor(context: ReplicationContext, coordinator: Pick<Coordinator, 'ownDisk' | 'stores'>) {
     this.#context = context;

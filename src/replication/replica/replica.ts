@@ -118,7 +118,7 @@ export interface Kept {
 }
 
 /** The state of this copy after a merge. */
-export interface Merged extends Kept {
+export interface MergeResult extends WriteDurability {
   readonly context: VersionVector;
 }
 
@@ -220,7 +220,7 @@ export class Replica {
 
   /** Records a write that did not go through this class. */
   noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
-    this.#writer.sizes?.notePlain(at, before, written);
+    this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.hasSeenOrigins ||= written.hasOrigins;
     this.#writtenSlots.note(at);
@@ -344,7 +344,12 @@ export class Replica {
   }
 
   /** Like merge(), with a hint for the node numbered `target`. Also rejects with HINTS_FULL. */
-  mergeFor(target: number, keyspace: Keyspace, at: KeyAt, incoming: Buffer): MaybePromise<Merged> {
+  mergeFor(
+    target: number,
+    keyspace: Keyspace,
+    at: KeyAt,
+    incoming: Buffer,
+  ): MaybePromise<MergeResult> {
     return this.#withKeyLockAndHints([target], at, (before, neededHints) => {
       return this.#mergeInto(keyspace, at, incoming, before, neededHints);
     });
@@ -453,7 +458,7 @@ export class Replica {
    */
   whenKept(
     { durability }: Keyspace,
-    { durable, sequence }: Partial<Kept> & Pick<Kept, 'sequence'>,
+    { durable, sequence }: Partial<WriteDurability> & Pick<WriteDurability, 'sequence'>,
   ): MaybePromise<void> {
     if (durability === 'interval') return undefined;
     if (durable !== undefined) return durable;

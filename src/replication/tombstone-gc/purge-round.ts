@@ -88,9 +88,12 @@ export class PurgeRound {
     this.#task = task;
   }
 
-  /** Resolves when this node has erased its dead keys. Rejects if the local disk fails. */
+  /**
+   * Runs the purge round. Resolves when this node has erased its dead keys. Rejects if the local
+   * disk fails.
+   */
   async run(): Promise<void> {
-    let decision: Decision = NOTHING;
+    let decision: Decision = EMPTY_DECISION;
     try {
       decision = await this.#decide();
     } finally {
@@ -261,7 +264,7 @@ export class PurgeRound {
 /** The result of a round, which is sent to the primaries. */
 type Decision = Pick<LocalRaiseRequest, 'slots' | 'swept' | 'nowMs' | 'coveredTime'>;
 
-const NOTHING: Decision = { slots: [], swept: [], nowMs: 0 };
+const EMPTY_DECISION: Decision = { slots: [], swept: [], nowMs: 0 };
 
 /** Returns the new watermarks of the slots that all primaries have opened. */
 function watermarksAfter(opened: readonly PurgeOpened[]): Map<Slot, VersionVector> {

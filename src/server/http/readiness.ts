@@ -29,7 +29,7 @@ export interface Readiness {
   readonly reason: string | undefined;
 }
 
-const NOTHING = { reads: 'none', writes: 'none', hasQuorum: false } as const;
+const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as const;
 
 /**
  * A node is ready if it serves at least some keys. All other nodes reject the same keys, so
@@ -40,7 +40,7 @@ export function readinessOf(
   kinds: readonly RequestKind[] = REQUEST_KINDS,
 ): Readiness {
   const stage = view.stage();
-  const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING;
+  const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING_SERVED;
   const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
   const isReady = stage === 'serving' && refused.length === 0;
   const why = hasQuorum ? 'the disks of too many nodes are full' : 'too few nodes are alive';

@@ -139,7 +139,7 @@ export const MovesResponse = Type.Object(
     waitsFor: Type.Array(Type.String(), {
       description: 'Names of the nodes that block the migration.',
     }),
-  } satisfies Described<Moves>,
+  } satisfies Described<MigrationProgress>,
   { description: 'Slot migration progress; absent if no slot is migrating.' },
 );
 

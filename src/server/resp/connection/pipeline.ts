@@ -120,7 +120,7 @@ export interface PipelineDependencies {
 }
 
 interface Pending {
-  /** Undefined if the command was rejected with `reply`. */
+  /** The command to run; undefined if it was rejected with `reply`. */
   readonly command: Command | undefined;
   args: readonly Buffer[];
   reply: Reply;
@@ -335,7 +335,9 @@ export class Pipeline {
     this.#refuse(error(text));
   }
 
-  /** Called when the connection is closed: commands that have not started never will. */
+  /**
+   * Closes the pipeline when its connection has closed. Commands that have not started never will.
+   */
   close(): void {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
@@ -638,7 +640,8 @@ export class Pipeline {
     const queue = [...ready];
     let sinceMs = 0;
     for (let i = 0; i < queue.length; i++) {
-      // A single command does not pay for reading the clock.
+      // The clock is read only from the second command on, so that a single command avoids that
+      // cost.
       if (i === 1) sinceMs = clock.monotonicMs();
       else if (i > 1 && clock.monotonicMs() - sinceMs >= SLICE_MS) {
         this.#defer(queue.slice(i), previousReply);
