@@ -74,7 +74,7 @@ const order: WorkerRequest = {
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
-  ...(options.mutant === undefined ? {} : orderFor(mutantNamed(options.mutant))),
+  ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.mutants) await runMutants(MUTANTS);
 else if (options.seed !== undefined) await runOne(Number(options.seed));

@@ -12,7 +12,7 @@
 import { KvorumError } from '../../src/base/errors.ts';
 import type { Node } from '../../src/node/node.ts';
 import { needsPlan } from '../../src/topology/partitions.ts';
-import { changed, withCancelledMigration } from '../../src/topology/steps.ts';
+import { withCancelledMigration, withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { History } from '../oracles/history.ts';

@@ -15,7 +15,7 @@ import { Faults } from '../faults/faults.ts';
 import { DiskInspector } from '../oracles/disk-inspector.ts';
 import { History } from '../oracles/history.ts';
 import { Coverage } from '../runs/coverage.ts';
-import { heal, type RecoveredNodes } from '../runs/recovery.ts';
+import { type RecoveredNodes, waitForRecovery } from '../runs/recovery.ts';
 import type { Report, ScenarioOptions } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -88,7 +88,7 @@ export async function runSerial(seed: number, options: SerialRunOptions = {}): P
     ]);
     await world.settle(running);
     const nodes = { world, cluster, history, names: cluster.names };
-    await heal(nodes);
+    await waitForRecovery(nodes);
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
     cluster.crash(random.pick(cluster.names));
@@ -136,6 +136,6 @@ async function waitUntilRebuilt(nodes: RecoveredNodes): Promise<void> {
   const endMs = world.nowMs + REBUILD_MS_MAX;
   while (!names.every((name) => isHealthy(cluster, world, name))) {
     if (world.nowMs > endMs) throw new Error('not rebuilt');
-    await heal(nodes);
+    await waitForRecovery(nodes);
   }
 }

@@ -23,12 +23,12 @@ if (workerRequest.mutant !== undefined) loadWithMutant(mutantNamed(workerRequest
 const run = await loadRun();
 
 async function loadRun(): Promise<(seed: number) => Promise<Report>> {
-  if (order.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
-  if (order.isSerial) {
+  if (workerRequest.isRedis) return (await import('../redis/redis-run.ts')).runRedis;
+  if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
-    return (seed) => runSerial(seed, order.scenario);
+    return (seed) => runSerial(seed, workerRequest.scenario);
   }
-  if (order.isShort) {
+  if (workerRequest.isShort) {
     const { ShortRun } = await import('./short-run.ts');
     return (seed) => new ShortRun(seed, workerRequest.scenario?.faultProfile?.hasMoves).report();
   }

@@ -3,7 +3,7 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { changed } from '../../src/topology/steps.ts';
+import { withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { findRoles, started } from '../cluster/led-slot.ts';

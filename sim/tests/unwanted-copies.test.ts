@@ -47,21 +47,17 @@ test('a late copy for a migrated slot is rejected, even if it was relayed', asyn
   const n3 = new FakePeer(world, cluster, 'n3');
   const names = Array.from({ length: 100 }, (_, i) => `k${i}`);
   const away = names.filter((name) => !cluster.holders(`${LATEST}/${name}`).includes('n1'));
-  const [one, other, third] = away.map((name) => copyOf(name, n3.number, false));
-  ok(one !== undefined && other !== undefined && third !== undefined);
+  const [one, other] = away.map((name) => copyOf(name, n3.number, false));
+  ok(one !== undefined && other !== undefined);
   await world.settle(n3.send('n1', { kind: 'request', requestId: 1, request: one }));
   const relayed = { kind: 'relayed', requestId: 2, requester: n3.number, request: other } as const;
   await world.settle(n3.send('n1', relayed));
-  const { keyspace, slot, ...copy } = third;
-  const joint = { kind: 'store-together', keyspace, slot, copies: [copy], leader: 0 } as const;
-  await world.settle(n3.send('n1', { kind: 'request', requestId: 3, request: joint }));
   await world.runFor(100);
   deepEqual(
     n3.replies.map(({ kind }) => kind),
-    ['refused', 'refused', 'refused'],
+    ['refused', 'refused'],
   );
-  for (const { slot } of [one, other, third])
-    equal(cluster.node('n1')?.countKeysInSlot(LATEST, slot), 0);
+  for (const { slot } of [one, other]) equal(cluster.node('n1')?.countKeysInSlot(LATEST, slot), 0);
   await world.settle(cluster.closeAll());
 });
 

@@ -26,7 +26,8 @@ export function integer64(word: Buffer | undefined): bigint | undefined {
  */
 export function parseShortInteger(word: Buffer): number | undefined {
   const { length } = word;
-  if (length === 0 || length > SHORT_DIGITS_MAX || (length > 1 && word[0] === ZERO)) return undefined;
+  if (length === 0 || length > SHORT_DIGITS_MAX || (length > 1 && word[0] === ZERO))
+    return undefined;
   let value = 0;
   for (let at = 0; at < length; at++) {
     const digit = (word[at] as number) - ZERO;

@@ -303,7 +303,6 @@ export class Node implements Store {
   async close(): Promise<void> {
     await this.#coordinator.log.stop();
     this.#gossip.leave();
-    this.#coordinator.transactor.leave();
     const limitsClosed = this.limits.close();
     this.#follower.close();
     this.partitioning.close();

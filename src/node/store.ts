@@ -58,7 +58,7 @@ export {
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
 export type { Partitioning } from '../protocol/partitioning.ts';
-export { levelRule, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
+export { describeValidLevels, parseConsistencyLevel } from '../protocol/quorum-requirement.ts';
 export type {
   Change,
   CommandStream,
@@ -117,7 +117,7 @@ export type {
   MemberReport,
   TopologyReport,
 } from './control/member-changes.ts';
-export type { MovePreview, Moves } from './control/move-progress.ts';
+export type { MigrationProgress, MovePreview } from './control/move-progress.ts';
 export type { PartitionReport } from './control/partition-report.ts';
 export type { ScaleReport } from './control/scaler.ts';
 export type { StopAdvice } from './control/stop-advice.ts';

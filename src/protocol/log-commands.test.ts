@@ -22,8 +22,19 @@ const dot = { actor: LOG, counter: 2 ** 52 };
 const nodes = ['a'.repeat(40) as NodeId];
 const receipt = { nodes, fallbacks: [], durability: 'fsync', epoch: 3, token: 9 } as const;
 const request = {
-  ...{ keyspace: 1 as KeyspaceNumber, key, change: { kind: 'delete' } as const, returnPrevious: true },
-  ...{ condition: 'unchanged', context: [dot], w: 'all', home: 'east', before: 5 },
+  ...{
+    keyspace: 1 as KeyspaceNumber,
+    key,
+    change: { kind: 'delete' } as const,
+    returnPrevious: true,
+  },
+  ...{
+    condition: 'unchanged' as const,
+    context: [dot],
+    w: 'all' as const,
+    home: 'east',
+    before: 5,
+  },
 } as const;
 
 const COMMANDS = (

@@ -12,7 +12,12 @@ import {
   withChoice,
   withPlan,
 } from './partitions.ts';
-import { changed, nextMigrationStep, withCancelledMigration, withJoinedMember } from './steps.ts';
+import {
+  nextMigrationStep,
+  withCancelledMigration,
+  withChangedMember,
+  withJoinedMember,
+} from './steps.ts';
 import {
   type AgreedTopology,
   type ClusterMember,
@@ -108,7 +113,7 @@ test('when a node leaves, all slots of an unpartitioned keyspace take each step 
   const five = settled(choose(cluster(5), 'none'));
   const [leaver, ...staying] = five.primaries(JOBS, 0 as Slot) as [number, ...number[]];
   const id = five.members[leaver]?.id as NodeId;
-  const steps = stepsFrom(adopt(changed(five, id, { membership: 'leaving' }), five));
+  const steps = stepsFrom(adopt(withChangedMember(five, id, { membership: 'leaving' }), five));
   for (const each of steps) {
     equal(groupsOf(each, JOBS).length, 1);
     ok(isOneGroup(each, JOBS));

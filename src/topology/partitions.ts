@@ -17,7 +17,7 @@ import {
   balancedCopies,
   type Homes,
   type Layout,
-  type Moving,
+  type Migration,
   type PartitionChoice,
   PlacedTopology,
   type Placement,
@@ -112,7 +112,7 @@ export function withPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[
     ? withMigrationTo(ready, placement.owners)
     : withPlannedMigration(ready, balancedCopies(keyspaces));
   const homes = chooseHomes(new PlacedTopology({ ...planned, keyspaces }, current));
-  const moving = { ...(planned.placement.moving as Moving), homes };
+  const moving = { ...(planned.placement.moving as Migration), homes };
   return { ...planned, epoch: ready.epoch, placement: { ...planned.placement, moving } };
 }
 

@@ -206,8 +206,10 @@ function nextCount(
   const isHigh = highSinceMs !== undefined && nowMs - highSinceMs >= upAfterMs;
   // Rejections count only on busy nodes. Idle nodes that reject requests are waiting for a disk or
   // are hit one at a time, so more nodes would not help.
-  if (isHigh || (refusing > REFUSING && busy > BUSY.goal)) {
-    const enough = Math.ceil(count * Math.max(busy / BUSY.goal, full / FULL.goal));
+  if (isHigh || (refusing > REJECTION_THRESHOLD && busy > UTILIZATION_THRESHOLDS.goal)) {
+    const enough = Math.ceil(
+      count * Math.max(busy / UTILIZATION_THRESHOLDS.goal, full / DISK_USAGE_THRESHOLDS.goal),
+    );
     const most = members.every((each) => each.holdsUnpartitioned) ? count + 1 : GROWTH_MAX * count;
     const grown = Math.min(most, Math.max(count + 1, enough));
     return Math.max(wanted, grown);
@@ -228,7 +230,10 @@ function updateTrend(
     return requestsMax === undefined ? busyPercent / 100 : requestsPerSecond / requestsMax;
   };
   const peaks = members.map(({ load }) => {
-    return Math.max(busyShare(load) / BUSY.high, fullShare([load]) / FULL.high);
+    return Math.max(
+      busyShare(load) / UTILIZATION_THRESHOLDS.high,
+      diskUsageFraction([load]) / DISK_USAGE_THRESHOLDS.high,
+    );
   });
   const sample = {
     busy: meanOf(loads, busyShare),

@@ -296,7 +296,7 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
     members,
     placement: { ...finalPlacement(topology), moving: { ...earlier, stages } },
     partitions: topology.partitions?.flatMap((choice) => revertChoice(choice, topology.placement)),
-    wanted: wantedWith(topology, members, 'cancelled'),
+    wanted: wantedCountAfterChange(topology, members, 'cancelled'),
   });
 }
 

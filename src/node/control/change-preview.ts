@@ -5,7 +5,6 @@ import type { Keyspace } from '../../protocol/keyspace.ts';
 import { needsPlan, withPlan } from '../../topology/partitions.ts';
 import {
   assignContiguousOwners,
-  changed,
   finalPlacement,
   isBalanced,
   withChangedMember,

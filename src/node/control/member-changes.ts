@@ -48,7 +48,7 @@ import {
 } from './change-preview.ts';
 import { type Controller, decidersOf } from './controller.ts';
 import { describeCopyLoss, refuseCopyLoss } from './copy-guard.ts';
-import type { MovePreview, MoveProgress, Moves } from './move-progress.ts';
+import type { MigrationProgress, MovePreview, MoveProgress } from './move-progress.ts';
 import { type PartitionReport, reportPartitions } from './partition-report.ts';
 import { type StopAdvice, stopAdvice } from './stop-advice.ts';
 import type { StopReservations } from './stop-reservations.ts';
@@ -62,7 +62,7 @@ export interface TopologyReport {
   /** Names of the members that decide the next topology. */
   readonly voters: readonly string[];
   /** The progress of slot migration; undefined if no slot is migrating. */
-  readonly moves: Moves | undefined;
+  readonly moves: MigrationProgress | undefined;
   readonly partitions: readonly PartitionReport[];
 }
 

@@ -232,7 +232,7 @@ function measuredKeyspaces({ configured, layouts }: PlacedTopology) {
   const groups = [partitioned, ...configured.filter(hasHome).map((keyspace) => [keyspace])];
   return groups
     .filter((group) => group.length > 0)
-    .map((represented) => ({ keyspace: widestOf(represented), represented }));
+    .map((represented) => ({ keyspace: keyspaceWithMostReplicas(represented), represented }));
 }
 
 function keyspaceWithMostReplicas(keyspaces: readonly Keyspace[]): Keyspace {

@@ -79,9 +79,9 @@ export class TopologyFollower {
     const { topology } = dependencies.map;
     this.#encoded = encodeTopology(topology);
     // The barriers of a migration may not have been passed before the restart.
-    this.#taken = topology.epoch - Number(topology.placement.moving !== undefined);
-    dependencies.map.gossip.setEpoch(this.#taken);
-    this.#recorded = topology.epoch;
+    this.#adoptedEpoch = topology.epoch - Number(topology.placement.moving !== undefined);
+    dependencies.map.gossip.setEpoch(this.#adoptedEpoch);
+    this.#recordedEpoch = topology.epoch;
   }
 
   get encoded(): Buffer {
@@ -113,7 +113,7 @@ export class TopologyFollower {
 
   start(): void {
     const { epoch } = this.#dependencies.map;
-    if (this.#taken < epoch) void this.#take(epoch);
+    if (this.#adoptedEpoch < epoch) void this.#take(epoch);
     else this.#check();
   }
 
@@ -237,9 +237,9 @@ export class TopologyFollower {
   async #take(epoch: number): Promise<void> {
     const { host, map, passBarriers } = this.#dependencies;
     const isCurrent = () => map.epoch === epoch && !this.#isClosed;
-    while (isCurrent() && !(await passBarriers())) await sleep(host.clock, CHECK_MS);
+    while (isCurrent() && !(await passBarriers())) await sleep(host.clock, CHECK_INTERVAL_MS);
     if (!isCurrent()) return;
-    this.#taken = epoch;
+    this.#adoptedEpoch = epoch;
     map.gossip.setEpoch(epoch);
     this.#check();
   }

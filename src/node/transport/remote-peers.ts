@@ -634,7 +634,7 @@ const SLOT_INDEPENDENT: ReadonlySet<Request['kind']> = new Set([
   'exchange-usage',
 ]);
 
-const COORDINATED: ReadonlySet<Request['kind']> = new Set([
+const COORDINATED_REQUESTS: ReadonlySet<Request['kind']> = new Set([
   ...(['coordinate-get', 'coordinate-write', 'coordinate-many'] as const),
 ]);
 

@@ -39,7 +39,7 @@ export class BatchResponder {
     while (reader.next()) {
       const { key } = reader;
       // While a slot is filling, its current primaries are responsible for earlier writes.
-      const isKnown = !rebuild.isRebuilding(key) || view.isFilling(key.slot);
+      const isKnown = !rebuild.isRebuilding(key) || view.isFilling(storing.keyspace, key.slot);
       if (!isKnown && (checks ??= new RebuildChecks(this.#context, keyspace)).add(reader)) continue;
       this.#storeItem(storing, reader, isKnown);
     }

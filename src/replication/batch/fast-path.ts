@@ -29,7 +29,7 @@ import type { Meters } from './batch-dependencies.ts';
 import { BatchScheduler } from './batch-scheduler.ts';
 import type { LocalRequests } from './forward-responder.ts';
 import { LoggedRequests } from './logged-requests.ts';
-import { OpenPuts } from './pending-puts.ts';
+import { PendingPuts } from './pending-puts.ts';
 import { PlainForwarder } from './plain-forwarder.ts';
 import { PlainReads } from './plain-reads.ts';
 import { PlainWrites } from './plain-writes.ts';

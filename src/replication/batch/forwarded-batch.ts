@@ -242,7 +242,7 @@ export class ForwardedBatch implements PeerCall, PendingRead {
   /** Retries the pending requests unbatched, sequentially within each lane. */
   async #retryInOrder(mayBeExecuted: boolean): Promise<void> {
     const lanes = new Map<number | undefined, Promise<void>>();
-    const reader = this.#read();
+    const reader = this.#createItemReader();
     while (reader.next()) {
       const request = this.requests[reader.index] as ForwardedRequest;
       if (request.state === 'ended') continue;

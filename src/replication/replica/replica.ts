@@ -110,7 +110,7 @@ export interface ReplicaWriteOptions extends VersionOptions {
 }
 
 /** Identifies the write that makes a local copy durable: see Replica.whenKept(). */
-export interface Kept {
+export interface WriteDurability {
   /** Sequence number of the write that produced the current state of the copy. */
   readonly sequence: number;
   /** Resolves when that write is durable; undefined if nothing had to be written. */
@@ -337,7 +337,12 @@ export class Replica {
    * Merges `incoming` into the local copy. The result is visible immediately; use whenKept() to
    * wait for durability. `use` overrides which disk space the write may take.
    */
-  merge(keyspace: Keyspace, at: KeyAt, incoming: Buffer, use?: SpaceUse): MaybePromise<Merged> {
+  merge(
+    keyspace: Keyspace,
+    at: KeyAt,
+    incoming: Buffer,
+    use?: SpaceUse,
+  ): MaybePromise<MergeResult> {
     return this.#withKeyLock(at, (before) => {
       return this.#mergeInto(keyspace, at, incoming, before, NO_HINTS, use);
     });
@@ -595,7 +600,7 @@ export class Replica {
     stored: Stored | undefined,
     neededHints: readonly NeededHint[],
     use?: SpaceUse,
-  ): Merged {
+  ): MergeResult {
     const theirs = decodeObject(incoming);
     for (const { time } of theirs.siblings) this.observeCopy(keyspace, time);
     this.learnContext(theirs.context);

@@ -180,7 +180,8 @@ export class Eraser {
     const watermark = watermarks.watermarkOf(slot);
     const primaries = view.primaries(view.keyspace(slot.keyspace, slot.slot), slot.slot);
     const outsiders = context.filter((entry) => {
-      if (entry.actor === CUT || entry.actor === LOG || descends(watermark, [entry])) return false;
+      if (entry.actor === CUT_ACTOR || entry.actor === LOG || descends(watermark, [entry]))
+        return false;
       return !primaries.some((member) => view.nodeNumber(member) === nodeNumberOf(entry.actor));
     });
     // The next round can cover dots of primaries, so only outsiders are a reason to back off.

@@ -104,7 +104,7 @@ export class PurgeRound {
   async #decide(): Promise<Decision> {
     const { context, member } = this.#dependencies;
     const opened = await this.#open(this.#task.slots);
-    if (opened === undefined) return NOTHING;
+    if (opened === undefined) return EMPTY_DECISION;
     // No reported dot is later than this time, and step 2 gives this node every earlier write.
     const openedTime = context.replica.time;
     const watermarks = watermarksAfter(opened);

@@ -6,7 +6,7 @@ import type {
   ClusterWarning,
   Extent,
   MemberStatus,
-  Moves,
+  MigrationProgress,
   PartitionReport,
   SyncState,
 } from '../../node/store.ts';
@@ -82,7 +82,7 @@ export interface StatusPage {
    * rebuilt.
    */
   readonly slotsRefilling: number;
-  readonly moves: Moves | undefined;
+  readonly moves: MigrationProgress | undefined;
   readonly partitions: readonly PartitionReport[];
 }
 

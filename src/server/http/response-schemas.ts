@@ -7,7 +7,7 @@ import {
   EXTENTS,
   type MemberHealth,
   type MemberStatus,
-  type Moves,
+  type MigrationProgress,
   PARTITION_CHOOSERS,
   PARTITION_STATES,
   type PartitionReport,

@@ -166,7 +166,7 @@ export class Tracking {
   /** Invalidates a key that the session has read without a call of beforeRead(). */
   invalidateKey(session: Session, keyspace: KeyspaceNumber, key: Buffer): void {
     if (session.tracking?.prefixes !== undefined) return;
-    this.#invalidate(session, nameOf(keyspace, key), UNKNOWN);
+    this.#invalidate(session, nameOf(keyspace, key), UNKNOWN_WRITE_ID);
   }
 
   #invalidateReaders(name: string, write: string): void {

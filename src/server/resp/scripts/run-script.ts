@@ -13,7 +13,7 @@ import { declineUnlessMayWait, type ProgramContext } from '../session/program-co
 import { TimeSlices } from '../session/time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
-import { isLongText, notCompiled, type Script } from './script-cache.ts';
+import { isLongText, type Script, syntaxErrorReply } from './script-cache.ts';
 import { ScriptCalls } from './script-calls.ts';
 import { runProgram, type ScriptInput, type ScriptSource } from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';

@@ -117,7 +117,7 @@ export function forgetTransaction(session: TransactionState): void {
  * Returns the memory of a watched key: a Buffer, its name in the map, its version and two entries.
  */
 export function watchedBytes(key: Buffer): number {
-  return 2 * key.length + 2 * ARGUMENT_OVERHEAD_BYTES;
+  return 2 * key.length + 2 * ARGUMENT_BYTES;
 }
 
 export function unwatchAll({ watched }: TransactionState): void {
