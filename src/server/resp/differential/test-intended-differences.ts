@@ -1,0 +1,34 @@
+// The intended differences between our replies and those of redis-server 7.0. Users find them in
+// docs/reference/redis.md.
+
+import type { Words } from './test-wire-client.ts';
+
+/** A command, and both replies as formatWire() prints them. */
+export interface Observed {
+  readonly words: Words;
+  readonly ours: string;
+  readonly theirs: string;
+}
+
+interface IntendedDifference {
+  readonly why: string;
+  /** Matches the words of the command, joined by spaces. */
+  readonly command: RegExp;
+  readonly ours?: RegExp;
+  readonly theirs?: RegExp;
+}
+
+const INTENDED: readonly IntendedDifference[] = [
+  {
+    why: 'A value has at most 20 MiB, and 512 MiB in Redis.',
+    command: /^(setrange|setbit|bitfield) /i,
+    ours: /\[VALUE_TOO_LARGE\]/,
+  },
+];
+
+export function isIntendedDifference({ words, ours, theirs }: Observed): boolean {
+  return INTENDED.some((each) => {
+    const isCommand = each.command.test(words.join(' '));
+    return isCommand && (each.ours?.test(ours) ?? true) && (each.theirs?.test(theirs) ?? true);
+  });
+}
