@@ -47,6 +47,7 @@ export {
   type ProgramRequest,
   type ProgramRunner,
   type Programs,
+  type StoredPages,
 } from '../protocol/execution.ts';
 export {
   consistentReadLevel,

@@ -9,6 +9,8 @@
 import type { KvorumError } from '../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../base/ids.ts';
 import type { MaybePromise } from '../base/maybe-promise.ts';
+import type { CollectionId } from '../collections/envelope.ts';
+import type { Pages } from '../collections/pages.ts';
 import type { Keyspace } from './keyspace.ts';
 import type {
   CommandStream,
@@ -61,6 +63,14 @@ export type ProgramOutcome =
  */
 export type ProgramRunner = (program: Buffer, execution: Execution) => MaybePromise<Buffer>;
 
+/** The pages of one collection. Their changes are undone and logged like the writes of keys. */
+export interface StoredPages extends Pages {
+  /** NO_PAGES until the first page is written. */
+  readonly id: CollectionId;
+  /** Gives the pages to another key. Returns false if they must be copied instead. */
+  moveTo(key: Buffer): boolean;
+}
+
 /** The keyspace as one run of a program sees it: with all earlier commands and its own writes. */
 export interface Execution {
   readonly keyspace: Keyspace;
@@ -78,6 +88,8 @@ export interface Execution {
    * VALUE_TOO_LARGE, TOO_MANY_SIBLINGS and the error of refusalOf(), and has then changed nothing.
    */
   write(request: WriteRequest): Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>;
+  /** Returns the pages of the key's collection, or with NO_PAGES those of a new collection. */
+  pagesOf(key: Buffer, id: CollectionId): StoredPages;
   /** Returns the reason why the program cannot use keys of the slot, or undefined if it can. */
   refusalOf(slot: Slot): KvorumError | undefined;
   /**

@@ -85,6 +85,8 @@ export interface LiveValue {
   /** The dot of the write that created the value. */
   readonly dot: Dot;
   readonly time: HybridTime;
+  /** Set if the value is no string, but the envelope of a collection (collections/envelope.ts). */
+  readonly isCollection?: true | undefined;
 }
 
 /** A change of one key. The coordinator checks its condition after a quorum read. */
@@ -123,7 +125,13 @@ export interface WriteRequest {
 export type Condition = 'absent' | 'present' | 'unchanged';
 
 export type Change =
-  | { readonly kind: 'put'; readonly value: Buffer; readonly expiresAt: PutExpiry }
+  | {
+      readonly kind: 'put';
+      readonly value: Buffer;
+      readonly expiresAt: PutExpiry;
+      /** See LiveValue. Only a program on the leader may set this. */
+      readonly isCollection?: true | undefined;
+    }
   /** Writes a tombstone if the key has a live value; otherwise condition-failed. */
   | { readonly kind: 'delete' }
   /** Changes the expiry of the live value (0: never, PERSIST); otherwise condition-failed. */

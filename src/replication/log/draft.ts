@@ -205,6 +205,10 @@ export class Draft implements Author {
     this.#store(read, replacement(this.#current(read), put), order);
   }
 
+  pagesOf(_slot: Slot, _key: Buffer, _id: number): never {
+    throw new KvorumError('BAD_OPTION', 'the log does not store pages yet', 'Use strings.');
+  }
+
   /** Adds a key to the entry as it is, so that a majority gets it. */
   replicate(slot: Slot, key: Buffer): void {
     const read = this.#read(slot, key);

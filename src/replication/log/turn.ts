@@ -329,6 +329,7 @@ export class Turn {
       },
       get: (key) => draft.get(enter(key), key),
       write: (request) => draft.write(enter(request.key), request, true),
+      pagesOf: (key, id) => draft.pagesOf(enter(key), key, id),
       refusalOf,
       load: (keys) =>
         loadKeys(

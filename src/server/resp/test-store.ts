@@ -2,6 +2,7 @@
 // and its failures. For a single client it behaves like the real store, which is tested elsewhere
 // with real clients.
 
+import { assert } from '../../base/assert.ts';
 import { ByteSpan } from '../../base/bytes.ts';
 import { crc32 } from '../../base/checksum.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -38,6 +39,7 @@ import {
   type Programs,
   type Route,
   type Store,
+  type StoredPages,
   type WriteOk,
   type WriteOutcome,
   type WriteReceipt,
@@ -125,6 +127,7 @@ export class TestStore implements Store, ClusterInfo {
   #writes = 0;
   #entries = this.keyspaces.map(() => new Map<string, StoredEntry>());
 
+  readonly #pages = new Map<string, Buffer>();
   #runner: ProgramRunner | undefined;
   #lastProgram: Promise<unknown> = Promise.resolve();
   readonly programs: Programs = {
@@ -170,7 +173,14 @@ export class TestStore implements Store, ClusterInfo {
       const value = Buffer.from(change.kind === 'put' ? change.value : previous!.value);
       const kept = change.expiresAt === 'keep' ? (previous?.expiresAt ?? 0) : 0;
       const expiresAt = typeof change.expiresAt === 'number' ? change.expiresAt : kept;
-      const live = { value, expiresAt, dot, time: this.#writes };
+      const { isCollection } = change.kind === 'put' ? change : previous!;
+      const live = {
+        value,
+        expiresAt,
+        dot,
+        time: this.#writes,
+        ...(isCollection && { isCollection }),
+      };
       held.set(name, { key: Buffer.from(key), live });
     }
     return { kind: 'ok', dot, context: [], previous, receipt: this.receipt() };
@@ -193,6 +203,7 @@ export class TestStore implements Store, ClusterInfo {
         undoSteps.push(() => (before ? held.set(name, before) : held.delete(name)));
         return this.#write(request);
       },
+      pagesOf: (_, id) => this.#pagesOf(id, undoSteps),
       refusalOf: (slot) => (slot === firstSlot ? undefined : this.partitioning.refusal(keyspace)),
       load: () => undefined,
       checkpoint: () => undoTo.bind(undefined, undoSteps.length),
@@ -209,6 +220,35 @@ export class TestStore implements Store, ClusterInfo {
       undoTo(0);
       throw thrown;
     }
+  }
+
+  /** Only free() removes pages: on a node, a background task frees all others. */
+  #pagesOf(id: number, undoSteps: (() => unknown)[]): StoredPages {
+    const all = this.#pages;
+    const set = (number: number, page: Buffer | undefined) => {
+      const name = `${pages.id}:${number}`;
+      const before = all.get(name);
+      undoSteps.push(() => (before ? all.set(name, before) : all.delete(name)));
+      if (page === undefined) all.delete(name);
+      else all.set(name, page);
+    };
+    const pages = {
+      id,
+      read: (number: number) => {
+        const page = all.get(`${pages.id}:${number}`);
+        assert(page !== undefined, 'a page that is referred to exists');
+        return page;
+      },
+      prefetch: () => undefined,
+      write: (number: number, page: Buffer) => {
+        pages.id ||= ++this.#writes;
+        set(number, page);
+      },
+      free: (number: number) => set(number, undefined),
+      detach: (number: number) => set(number, undefined),
+      moveTo: () => true,
+    };
+    return pages;
   }
 
   async changeLibraries(change: ChangeLibraries): Promise<ChangeOutcome> {
@@ -332,7 +372,8 @@ function plainChange(change: Change, previous: LiveValue | undefined) {
   if (next === undefined) return undefined;
   if (next === 'deleted') return { kind: 'delete' } as const;
   const expiresAt = next.expiresAt ?? previous?.expiresAt ?? 'default';
-  return { kind: 'put', value: next.make(), expiresAt } as const;
+  const isCollection = change.name === 'expiry' ? previous?.isCollection : undefined;
+  return { kind: 'put', value: next.make(), expiresAt, isCollection } as const;
 }
 
 type Corrected = Parameters<PreparedReplies['correct']>[1];

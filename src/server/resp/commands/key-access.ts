@@ -10,6 +10,7 @@ import {
   BatchedRequests,
   type Change,
   type Edit,
+  type Execution,
   evaluateEdit,
   type GetRequest,
   type LiveValue,
@@ -54,6 +55,28 @@ export class KeyAccess {
 
   publish(event: EventName, key: Buffer): void {
     this.#events.publish(event, this.#keyspace, key);
+  }
+
+  wants(event: EventName): boolean {
+    return this.#events.wants(event);
+  }
+
+  /** Reads a key on the leader, and records the read. */
+  readNow(execution: Execution, key: Buffer): LiveValue | undefined {
+    this.#trackRead(key);
+    const outcome = execution.get(key);
+    this.#recordRead(key, outcome);
+    return outcome.kind === 'found' ? outcome.values[0] : undefined;
+  }
+
+  /** Writes a key on the leader, without an event. Returns whether the key has changed. */
+  writeNow(execution: Execution, key: Buffer, change: Change): boolean {
+    const outcome = execution.write({ keyspace: this.#keyspace, key, change });
+    if (outcome.kind !== 'ok') return false;
+    const journal = this.#call.program?.journal;
+    if (journal?.options.isNoLoop)
+      journal.add(['written', key, outcome.dot.actor, outcome.dot.counter]);
+    return true;
   }
 
   get #batched(): BatchedRequests {

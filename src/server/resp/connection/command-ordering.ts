@@ -27,7 +27,10 @@ function each(ordering: Ordering, names: string): (readonly [string, Ordering])[
 }
 
 /** Returns undefined for a command that must wait for the earlier commands on its keys. */
-export function orderingOf({ keys, name }: Command, args: readonly Buffer[]): Ordering | undefined {
+export function orderingOf(command: Command, args: readonly Buffer[]): Ordering | undefined {
+  const { keys, name, run } = command;
+  if (run?.isOnLeader)
+    return keys.first > 0 && keys.last === keys.first && !keys.countAt ? 'leader' : 'program';
   const ordering = ORDERINGS.get(name);
   if (ordering === undefined || ordering === 'program') return ordering;
   if (keys.last === -1 && args.length > 2) return undefined;

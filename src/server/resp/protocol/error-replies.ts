@@ -75,6 +75,10 @@ const WORDS: Readonly<Record<ErrorCode, string>> = {
 
 const UNSERVED = /\[(INDETERMINATE|NO_ANSWER|NOT_ENOUGH_REPLICAS|OVERLOADED|UNREACHABLE)\]$/;
 
+export const WRONG_TYPE = commonError(
+  'WRONGTYPE Operation against a key holding the wrong kind of value',
+);
+
 const INTERNAL_ERROR = error('ERR internal error');
 
 const refusals = new WeakMap<KvorumError, Reply>();

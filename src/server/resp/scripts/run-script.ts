@@ -195,7 +195,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   }
 
   #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {
-    return thenOrNow(this.#calls.run(words.map(toBuffer)), (reply) => {
+    return thenOrNow(this.#calls.run(words.map(toBuffer), protocol), (reply) => {
       return toScriptValue(reply, protocol);
     });
   }

@@ -77,7 +77,7 @@ export class ScriptCalls {
   }
 
   /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
-  run(words: readonly Buffer[]): Reply | Promise<Reply> {
+  run(words: readonly Buffer[], protocol: 2 | 3 = 2): Reply | Promise<Reply> {
     const found = this.#find(words);
     if (found.kind !== 'command') {
       return this.#reject(unknownCommand(String(words[0])));
@@ -88,7 +88,7 @@ export class ScriptCalls {
     if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
       declineUnlessMayWait(this.#program);
     }
-    const call = { ...this.#call, args: words };
+    const call = { ...this.#call, args: words, protocol };
     const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
       const run = isMessage(command) ? () => this.#publish(command, call) : command.run;

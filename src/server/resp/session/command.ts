@@ -20,7 +20,11 @@ export interface Command extends CommandSpec {
  * Executes a command whose arity has been checked. `args[0]` is the name as the client typed it;
  * for a subcommand, `args[1]` is the subcommand's name.
  */
-export type Handler = (call: Call) => Reply | Promise<Reply>;
+export interface Handler {
+  (call: Call): Reply | Promise<Reply>;
+  /** Set if the command always runs on the leader (commands/collection-keys.ts). */
+  readonly isOnLeader?: boolean;
+}
 
 export interface Call {
   /** Views of the received bytes, valid until the reply is written. */
@@ -30,6 +34,8 @@ export interface Call {
   readonly server: RespServerInfo;
   /** Set if the command runs as a part of a transaction or script. */
   readonly program?: ProgramContext | undefined;
+  /** The protocol that a script has chosen for the reply; by default that of the session. */
+  readonly protocol?: 2 | 3 | undefined;
   /** Set if earlier commands of the connection may still be on their way to the leader. */
   readonly turn?: Turn | undefined;
   /** Whether the client caches what it reads and must be notified of changes (CLIENT TRACKING). */

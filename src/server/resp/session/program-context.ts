@@ -4,7 +4,7 @@
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
-import type { GetOutcome, WriteOutcome, WriteRequest } from '../../../node/store.ts';
+import type { Execution, GetOutcome, WriteOutcome, WriteRequest } from '../../../node/store.ts';
 import type { Journal } from './journal.ts';
 
 export interface ProgramContext {
@@ -35,6 +35,10 @@ export interface ProgramKeys {
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Returns a function that undoes the writes made after this call. */
   checkpoint(): () => void;
+  /** Returns the leader's view of the keys, which collections need. Elsewhere it throws DECLINED. */
+  onLeader(): Execution;
+  /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
+  prepare(args: readonly Buffer[]): Promise<void> | undefined;
 }
 
 /** Thrown to abandon a run of a program that should run on another node. */

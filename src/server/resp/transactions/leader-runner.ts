@@ -9,6 +9,7 @@ import type { Execution, ProgramRunner, Store, WriteRequest } from '../../../nod
 import { replyOfFailure } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { FindCommand } from '../session/command.ts';
+import { keysOf } from '../session/command-keys.ts';
 import { Journal, type JournalContent } from '../session/journal.ts';
 import { DECLINED, type ProgramKeys } from '../session/program-context.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
@@ -24,7 +25,7 @@ import {
   type ProgramResult,
 } from './program-codec.ts';
 import { ProgramStore } from './program-store.ts';
-import { declaredKeys, runCommands } from './run-commands.ts';
+import { commandOf, declaredKeys, runCommands } from './run-commands.ts';
 
 export interface LeaderDependencies {
   readonly server: RespServerInfo;
@@ -148,6 +149,7 @@ class LeaderRun implements ProgramKeys {
     });
     session.keyspace = this.#execution.keyspace.number;
     session.isHttp = isHttp;
+    session.protocol = program.flags.isResp3 ? 3 : 2;
     session.isNoTouch = isNoTouch;
     const { seed, subscriptions } = program;
     const journal = new Journal({ ...program.journal, isNoLoop });
@@ -173,6 +175,15 @@ class LeaderRun implements ProgramKeys {
 
   write(request: WriteRequest) {
     return thenOrNow(this.#loadIfSlow(request.key), () => this.#execution.write(request));
+  }
+
+  onLeader(): Execution {
+    return this.#execution;
+  }
+
+  prepare(args: readonly Buffer[]): Promise<void> | undefined {
+    if (!(this.#program as CommandsProgram).flags.mayWait) return undefined;
+    return this.#execution.load(keysOf(commandOf(this.#dependencies.find, args), args));
   }
 
   /** A slow script waits for the disk, because it would take too long to repeat. */

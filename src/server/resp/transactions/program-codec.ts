@@ -75,6 +75,7 @@ const FLAG_NAMES = [
   'isNoLoop',
   'isNoTouch',
   'isHttp',
+  'isResp3',
 ] as const;
 
 export type ProgramFlags = Readonly<Record<(typeof FLAG_NAMES)[number], boolean>>;

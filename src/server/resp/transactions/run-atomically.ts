@@ -27,6 +27,7 @@ import {
 import type { Reply } from '../protocol/reply.ts';
 import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, FindCommand } from '../session/command.ts';
+import { keysOf } from '../session/command-keys.ts';
 import { CommandList } from '../session/command-list.ts';
 import { Journal, type JournalOptions } from '../session/journal.ts';
 import { DECLINED } from '../session/program-context.ts';
@@ -42,7 +43,7 @@ import {
 } from './program-codec.ts';
 import { ProgramStore } from './program-store.ts';
 import { replayJournal } from './replay-journal.ts';
-import { declaredKeys, runCommands } from './run-commands.ts';
+import { commandOf, declaredKeys, runCommands } from './run-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
 
 export interface AtomicWork {
@@ -81,6 +82,15 @@ const TOO_BUSY = replyOf('OVERLOADED', 'other clients keep writing these keys; n
 /** Runs `work` atomically. Rejects with the errors of Programs.submit and Store.get. */
 export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): Promise<Reply> {
   return new AtomicRun(call, find, work).run();
+}
+
+/** Runs the single command of `call` on the leader. Rejects like runAtomically(). */
+export function runOnLeader(call: Call): Promise<Reply> {
+  const { findCommand } = call.server;
+  const command = commandOf(findCommand, call.args);
+  const commands = listOfCall(call, keysOf(command, call.args));
+  const isReadOnly = !command.flags.includes('write');
+  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false });
 }
 
 /** Returns the list that consists of the command of `call`. */
@@ -175,6 +185,7 @@ class AtomicRun {
         isNoLoop: journal.isNoLoop,
         isNoTouch: session.isNoTouch,
         isHttp: session.isHttp,
+        isResp3: session.protocol === 3,
       },
       rights: server.access.exportRights(session.account),
       libraries: server.scripts.libraries.checksumOf(store.libraries),
@@ -277,8 +288,10 @@ class AtomicRun {
         return runCommands(call, this.#find, list);
       });
     } catch (thrown) {
-      if (thrown === DECLINED) return { kind: 'declined' };
-      throw thrown;
+      if (thrown !== DECLINED) throw thrown;
+      // A trial run leaves it to the leader to find out whether it must wait.
+      if (keys.needsLeader && isFinal) this.#conflictCount = CONFLICTS_MAX;
+      return { kind: 'declined' };
     }
     // On this node, the commands register each key with client tracking before they read it.
     this.#trackedKeys = undefined;

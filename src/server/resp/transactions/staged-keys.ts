@@ -20,7 +20,7 @@ import {
   type WriteRequest,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { ProgramKeys } from '../session/program-context.ts';
+import { DECLINED, type ProgramKeys } from '../session/program-context.ts';
 import { type KnownOutcome, versionOf } from './key-version.ts';
 import type { CommitProgram, CommittedChange } from './program-codec.ts';
 
@@ -64,6 +64,8 @@ const NO_RECEIPT: WriteReceipt = {
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
 export class StagedKeys implements ProgramKeys {
+  /** Whether the run was abandoned because it has used a collection. */
+  needsLeader = false;
   readonly #options: StagedKeysOptions;
   #slot: Slot | undefined;
   #otherSlot: Slot | undefined;
@@ -123,6 +125,16 @@ export class StagedKeys implements ProgramKeys {
     return thenOrNow(this.#load(request.key), (staged) => {
       return 'kind' in staged ? { ...staged, kind: 'not-applied' } : this.#write(staged, request);
     });
+  }
+
+  /** Pages can be read only on the leader. */
+  onLeader(): never {
+    this.needsLeader = true;
+    throw DECLINED;
+  }
+
+  prepare(): undefined {
+    return undefined;
   }
 
   /** Returns the program that commits the writes, or undefined if there is nothing to check. */

@@ -1,0 +1,47 @@
+// The value under the key of a collection: its head, and the id under which its pages are stored.
+//
+//   u8 format (1) │ varint id, or 0 if there are no pages │ head (collection.ts)
+//
+// The first byte is neither a digit nor a sign, so the value is never taken for a counter.
+
+import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
+import { type CollectionType, typeOfHead } from './collection.ts';
+
+const FORMAT = 1;
+const FRONT_BYTES_MAX = 9;
+
+/** Identifies the pages of a collection within its slot. An id is never used again. */
+export type CollectionId = number;
+
+export const NO_PAGES: CollectionId = 0;
+
+export interface Envelope {
+  readonly id: CollectionId;
+  readonly head: Buffer;
+}
+
+export type ValueType = 'string' | CollectionType;
+
+export function encodeEnvelope({ id, head }: Envelope): Buffer {
+  const w = new ByteWriter(FRONT_BYTES_MAX + head.length);
+  w.u8(FORMAT);
+  w.varint(id);
+  w.raw(head);
+  return w.view();
+}
+
+/** Returns an envelope whose head is a view of `value`. Throws BAD_BYTES. */
+export function decodeEnvelope(value: Buffer): Envelope {
+  const r = new ByteReader(value);
+  const format = r.u8();
+  if (format !== FORMAT) throw badBytes(`a collection has format ${format}; expected ${FORMAT}`);
+  return { id: r.varint(), head: r.rest() };
+}
+
+/** Returns the type of a key's value, as TYPE names it. */
+export function typeOfValue(live: {
+  readonly value: Buffer;
+  readonly isCollection?: true | undefined;
+}): ValueType {
+  return live.isCollection ? typeOfHead(decodeEnvelope(live.value).head) : 'string';
+}
