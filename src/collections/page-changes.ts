@@ -1,0 +1,61 @@
+// The pages of an open collection, with the changes that have not been saved yet. A command that
+// fails before it saves has therefore changed nothing, and a page that it edits many times is
+// written once.
+
+import type { PageNumber, PageSizes, Pages } from './pages.ts';
+
+export class PageChanges {
+  readonly sizes: PageSizes;
+  nextPage: PageNumber;
+  readonly #pages: Pages;
+  /** The first page number that storage has never seen. */
+  #firstUnsaved: PageNumber;
+  /** Maps a page to its new content, or to undefined if it is freed. */
+  #changed: Map<PageNumber, Buffer | undefined> | undefined;
+  #detached: PageNumber[] | undefined;
+
+  constructor(pages: Pages, sizes: PageSizes, nextPage: PageNumber) {
+    this.#pages = pages;
+    this.sizes = sizes;
+    this.nextPage = nextPage;
+    this.#firstUnsaved = nextPage;
+  }
+
+  read(page: PageNumber): Buffer {
+    return this.#changed?.get(page) ?? this.#pages.read(page);
+  }
+
+  prefetch(page: PageNumber): boolean {
+    return this.#changed?.has(page) === true || this.#pages.prefetch(page);
+  }
+
+  add(node: Buffer): PageNumber {
+    this.write(this.nextPage, node);
+    return this.nextPage++;
+  }
+
+  write(page: PageNumber, node: Buffer): void {
+    (this.#changed ??= new Map()).set(page, node);
+  }
+
+  free(page: PageNumber): void {
+    if (page >= this.#firstUnsaved) this.#changed?.delete(page);
+    else (this.#changed ??= new Map()).set(page, undefined);
+  }
+
+  detach(page: PageNumber): void {
+    (this.#detached ??= []).push(page);
+  }
+
+  /** Passes the changes to storage. Detached subtrees come last, since they may have new pages. */
+  save(): void {
+    for (const [page, node] of this.#changed ?? []) {
+      if (node === undefined) this.#pages.free(page);
+      else this.#pages.write(page, node);
+    }
+    for (const page of this.#detached ?? []) this.#pages.detach(page);
+    this.#changed = undefined;
+    this.#detached = undefined;
+    this.#firstUnsaved = this.nextPage;
+  }
+}

@@ -1,0 +1,35 @@
+// The interface between a collection and the storage of its pages.
+//
+// A head refers to pages, and a page refers to further pages. Each page is referred to exactly
+// once. So storage can free, copy and verify any collection with pagesOfHead() and pagesOfPage(),
+// without knowing its type.
+
+/** Page numbers begin at 1, and a collection never uses a number again. */
+export type PageNumber = number;
+
+/**
+ * The pages of one collection. Neither side modifies a buffer that it has passed or received. Only
+ * Collection.save() calls the methods that change pages.
+ */
+export interface Pages {
+  /** May throw if the page is not in memory. The caller then abandons the open collection. */
+  read(page: PageNumber): Buffer;
+  /** Starts to load a page that will be read, and returns whether it can be read already. */
+  prefetch(page: PageNumber): boolean;
+  write(page: PageNumber, bytes: Buffer): void;
+  /** Frees one page, but not the pages that it refers to. */
+  free(page: PageNumber): void;
+  /** Gives up a page and all pages below it. Storage may free them later. */
+  detach(page: PageNumber): void;
+}
+
+/** The sizes at which nodes are split. They are no part of the format, and tests use tiny ones. */
+export interface PageSizes {
+  /** A page is larger only if it has a single element, or a few long separators. */
+  readonly pageBytes: number;
+  /** Up to this size, the elements of a tree are stored in the head. */
+  readonly inlineBytes: number;
+}
+
+/** Each change logs whole pages and the whole head, so both are small. */
+export const PAGE_SIZES: PageSizes = { pageBytes: 1024, inlineBytes: 2048 };
