@@ -1,11 +1,11 @@
 // The value under the key of a collection: its head, and the id under which its pages are stored.
 //
-//   u8 format (1) │ varint id, or 0 if there are no pages │ head (collection.ts)
+//   u8 format (1) │ varint id, or 0 if there are no pages │ head (head.ts)
 //
 // The first byte is neither a digit nor a sign, so the value is never taken for a counter.
 
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
-import { type CollectionType, typeOfHead } from './collection.ts';
+import { type CollectionType, typeOfHead } from './head.ts';
 
 const FORMAT = 1;
 const FRONT_BYTES_MAX = 9;

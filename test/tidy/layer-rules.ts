@@ -31,6 +31,7 @@ const BELOW_PROTOCOL = [
   ...HOST_SEAM,
   ...PURE,
   'src/datatypes/',
+  'src/collections/',
   'src/storage/engine.ts',
   'src/storage/engine-key.ts',
   'src/merge/merge-function.ts',
@@ -109,6 +110,7 @@ export const LAYERS: readonly Layer[] = [
     may: ['src/base/', 'src/causality/'],
     why: 'pure operations on values',
   },
+  { folder: 'src/collections/', may: ['src/base/'], why: 'pure data structures on pages' },
   { folder: 'src/rdb/', may: ['src/base/'], why: 'a file format of Redis, without I/O' },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
   {
@@ -133,6 +135,7 @@ export const LAYERS: readonly Layer[] = [
       'src/base/',
       'src/access/',
       'src/rdb/',
+      'src/collections/', // Command handlers run the pure operations on collections.
       'src/node/store.ts', // The narrow interface of a node, which names the types of lower layers.
       'src/node/metrics.ts',
       'src/lua/lua.ts', // The Lua engine that runs scripts.

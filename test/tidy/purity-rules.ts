@@ -26,6 +26,7 @@ const PURE: readonly string[] = [
   'src/topology/keyspace-copies.ts',
   'src/topology/topology.ts',
   'src/datatypes/',
+  'src/collections/',
   'src/protocol/consistency-level.ts',
   'src/protocol/hash-tree.ts',
   'src/protocol/keyspace.ts',

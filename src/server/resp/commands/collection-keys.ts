@@ -7,13 +7,10 @@
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
-import {
-  Collection,
-  type CollectionType,
-  pagesOfHead,
-  pagesOfPage,
-} from '../../../collections/collection.ts';
+import { Collection } from '../../../collections/collection.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../collections/envelope.ts';
+import { type CollectionType, pagesOfHead } from '../../../collections/head.ts';
+import { pagesOfPage } from '../../../collections/node.ts';
 import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../../../node/store.ts';
 import type { EventName } from '../notify/event-classes.ts';
 import { WRONG_TYPE } from '../protocol/error-replies.ts';
@@ -218,7 +215,7 @@ export class CollectionKeys {
     if (isMove && source.moveTo(to)) return value;
     const target = this.#execution.pagesOf(to, NO_PAGES);
     for (let level = pagesOfHead(head); level.length > 0; ) {
-      source.prefetch(level);
+      for (const number of level) source.prefetch(number);
       level = level.flatMap((number) => {
         const page = source.read(number);
         target.write(number, page);
