@@ -23,6 +23,7 @@ export class Collection {
   readonly #pages: PageChanges;
   readonly #trees: Tree[];
   #saved: Head;
+  #isTouched = false;
 
   private constructor(head: Head, pages: Pages, sizes: PageSizes) {
     this.type = head.type;
@@ -57,8 +58,13 @@ export class Collection {
   /** Whether anything has changed since the collection was created, opened or saved. */
   get isChanged(): boolean {
     const { encoding, metadata, roots } = this.#saved;
-    if (this.encoding !== encoding || this.metadata !== metadata) return true;
+    if (this.#isTouched || this.encoding !== encoding || this.metadata !== metadata) return true;
     return this.#trees.some((tree, index) => tree.root !== (roots[index] ?? EMPTY_ROOT));
+  }
+
+  /** Makes the collection count as changed, for a write that WATCH sees although it is a no-op. */
+  touch(): void {
+    this.#isTouched = true;
   }
 
   /** Returns one of the trees, which are numbered from 0. A tree that was never used is empty. */
@@ -72,6 +78,7 @@ export class Collection {
     const { type, encoding, metadata } = this;
     const roots = this.#trees.map((tree) => tree.root);
     this.#pages.save();
+    this.#isTouched = false;
     this.#saved = { type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
     return encodeHead(this.#saved);
   }

@@ -103,8 +103,9 @@ export class Cell {
   }
 
   /** Returns a negative number if the cell's key is lower than `key`, and 0 if they are equal. */
-  compareKey(key: Buffer): number {
-    const { node, keyFrom, valueFrom } = this;
+  compareKey(key: Buffer, skipped = 0): number {
+    const { node, valueFrom } = this;
+    const keyFrom = this.keyFrom + skipped;
     const length = valueFrom - keyFrom;
     const shared = Math.min(length, key.length);
     for (let at = 0; at < shared; at++) {
@@ -115,8 +116,10 @@ export class Cell {
     return length - key.length;
   }
 
-  hasKey(key: Buffer): boolean {
-    return this.valueFrom - this.keyFrom === key.length && this.compareKey(key) === 0;
+  /** Whether the cell's key, without its first `skipped` bytes, equals `key`. */
+  hasKey(key: Buffer, skipped = 0): boolean {
+    const length = this.valueFrom - this.keyFrom - skipped;
+    return length === key.length && this.compareKey(key, skipped) === 0;
   }
 
   #readVarint(): number {

@@ -118,6 +118,17 @@ export class Tree {
     return index >= 0 && index < this.count ? this.#seekIndex(index, []).entry() : undefined;
   }
 
+  /** Returns the elements at the indexes, whose pages are loaded side by side. */
+  pick(indexes: readonly number[]): Entry[] {
+    // For this many indexes, one pass over all elements is faster than a descent for each.
+    if (indexes.length > this.count / 4) {
+      const all = this.slice();
+      return indexes.map((index) => all[index]!);
+    }
+    if (indexes.length > 1) for (const index of indexes) this.prefetchRange(index, index + 1);
+    return indexes.map((index) => this.#seekIndex(index, []).entry());
+  }
+
   /** Inserts elements into a sequence, before the element at `index`. */
   insertAt(index: number, entries: readonly Entry[]): void {
     assert(index >= 0 && index <= this.count, 'elements are inserted within the tree');
@@ -208,24 +219,25 @@ export class Tree {
     }
   }
 
-  /** Searches a sequence for a key in linear time. Returns the index, or -1. */
-  indexOfKey(key: Buffer): number {
+  /** Searches in linear time for a key without its first `skipped` bytes. */
+  find(key: Buffer, skipped = 0): { index: number; entry: Entry } | undefined {
     const { count } = this;
     for (let index = 0; index < count; ) {
       const cell = this.#seekForScan(index, index, count);
-      do if (cell.hasKey(key)) return index;
+      do if (cell.hasKey(key, skipped)) return { index, entry: cell.entry() };
       while (++index < count && cell.next());
     }
-    return -1;
+    return undefined;
   }
 
-  /** Starts to load the pages that lead to a key, so that many keys are loaded side by side. */
-  prefetchKey(key: Buffer): void {
+  /** Starts to load the pages that lead to a key, and returns whether they can be read already. */
+  prefetchKey(key: Buffer): boolean {
     for (let { node } = this.#root; !isLeaf(node); ) {
       const { page } = childForKey(node, key);
-      if (!this.#pages.prefetch(page)) return;
+      if (!this.#pages.prefetch(page)) return false;
       node = this.#pages.read(page);
     }
+    return true;
   }
 
   /** Starts to load the elements from `start` to before `end`. */

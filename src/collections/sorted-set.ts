@@ -1,0 +1,334 @@
+// The semantics of a Redis sorted set.
+//
+//   tree 0, the order   key: u64 score in sortable form │ member       value: empty
+//   tree 1, the index   a hashed tree from the member to its score in the same form
+//
+// The order alone defines the content. While it fits into the head it is searched linearly, and
+// there is no index.
+//
+// Removing a long range would rewrite the whole index, because its members are scattered there. So
+// their index entries are left behind as stale entries. While the index has more entries than the
+// order, each look-up is confirmed in the order, and each write removes some stale entries. The
+// metadata is the u32 scan cursor of that cleaning, or empty.
+
+import type { Collection } from './collection.ts';
+import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
+import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from './hashed-tree.ts';
+import { type Entry, NO_BYTES, storeBytes } from './node.ts';
+import type { Tree } from './tree.ts';
+
+export interface Scored {
+  readonly member: Buffer;
+  readonly score: number;
+}
+
+/** The ranks from `start` to before `end`, counted from the lowest score. */
+export interface RankRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface Bound<Value> {
+  readonly value: Value;
+  readonly isExclusive: boolean;
+}
+
+/** A bound on members. `-` and `+` are below and above all members. */
+export type MemberBound = Bound<Buffer> | '-' | '+';
+
+/** The options of ZADD. */
+export interface AddOptions {
+  readonly only?: 'new' | 'existing' | undefined;
+  /** An existing member is updated only if its score changes in this direction. */
+  readonly direction?: 'greater' | 'less' | undefined;
+  readonly isIncrement?: boolean;
+}
+
+export type AddOutcome =
+  | { readonly kind: 'added' | 'updated' | 'unchanged'; readonly score: number }
+  | { readonly kind: 'skipped' | 'not-a-number' };
+
+const SCORE_BYTES = 8;
+/** One command removes or rebuilds this many index entries at most, which logs about 4 MiB. */
+const INDEX_EDITS_MAX = 4096;
+/** Each write checks this many index entries while some are stale. */
+const CLEANED_PER_WRITE = 8;
+
+export class SortedSet {
+  readonly #collection: Collection;
+  readonly #limits: EncodingLimits;
+  readonly #order: Tree;
+  readonly #index: HashedTree;
+
+  constructor(collection: Collection, limits = DEFAULT_ENCODING_LIMITS) {
+    this.#collection = collection;
+    this.#limits = limits;
+    this.#order = collection.tree(0);
+    this.#index = new HashedTree(collection.tree(1));
+  }
+
+  get size(): number {
+    return this.#order.count;
+  }
+
+  scoreOf(member: Buffer): number | undefined {
+    const key = this.#keyOf(member);
+    return key === undefined ? undefined : readScore(key);
+  }
+
+  scoresOf(members: readonly Buffer[]): (number | undefined)[] {
+    this.#prefetch(members, this.#hasStaleEntries);
+    return members.map((member) => this.scoreOf(member));
+  }
+
+  rankOf(member: Buffer): number | undefined {
+    const key = this.#keyOf(member);
+    return key === undefined ? undefined : this.#order.rank(key);
+  }
+
+  add(member: Buffer, score: number, options: AddOptions = {}): AddOutcome {
+    return this.addAll([{ member, score }], options)[0]!;
+  }
+
+  addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
+    if (elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex) {
+      this.#prefetch(elements.map(memberOf), true);
+      for (const { member, score } of elements) this.#order.prefetchKey(orderKey(score, member));
+    }
+    const outcomes = elements.map((element) => this.#add(element, options));
+    if (outcomes.some(({ kind }) => kind === 'added' || kind === 'updated')) this.#cleanIndex();
+    return outcomes;
+  }
+
+  /** Fills an empty set with distinct members in ascending order, faster than addAll(). */
+  fill(elements: readonly Scored[]): void {
+    const entries = elements.map(({ member, score }) => {
+      return { key: orderKey(score, member), value: NO_BYTES };
+    });
+    this.#order.append(entries);
+    for (const { member } of elements) this.#adaptEncoding(member);
+    this.#rebuildIndex(entries);
+  }
+
+  /** Returns the number of members that existed. */
+  deleteAll(members: readonly Buffer[]): number {
+    this.#prefetch(members, true);
+    const before = this.size;
+    for (const member of members) {
+      const key = this.#keyOf(member);
+      if (key === undefined) continue;
+      this.#order.delete(key);
+      this.#index.delete(member);
+    }
+    if (this.size < before) this.#cleanIndex();
+    return before - this.size;
+  }
+
+  /** Removes a range that lies within the set. Its cost is bounded, however long the range is. */
+  removeRange({ start, end }: RankRange): void {
+    if (start >= end) return;
+    if (this.#hasIndex && end - start <= INDEX_EDITS_MAX) {
+      const members = this.slice(start, end).map(memberOf);
+      this.#prefetch(members, false);
+      for (const member of members) this.#index.delete(member);
+    }
+    this.#order.removeRange(start, end);
+    this.#cleanIndex();
+  }
+
+  /** Removes up to `count` members at one end, and returns them beginning at that end. */
+  pop(end: 'min' | 'max', count: number): Scored[] {
+    const taken = Math.min(count, this.size);
+    const start = end === 'min' ? 0 : this.size - taken;
+    const elements = this.slice(start, start + taken);
+    this.removeRange({ start, end: start + taken });
+    return end === 'min' ? elements : elements.reverse();
+  }
+
+  /** Returns the elements from rank `start` to before `end`; by default all. */
+  slice(start?: number, end?: number): Scored[] {
+    return this.#order.slice(start, end).map(scoredOf);
+  }
+
+  pick(ranks: readonly number[]): Scored[] {
+    return this.#order.pick(ranks).map(scoredOf);
+  }
+
+  rangeOfScores(min: Bound<number>, max: Bound<number>): RankRange {
+    const start = this.#countBelowScore(min.value, min.isExclusive);
+    return { start, end: Math.max(start, this.#countBelowScore(max.value, !max.isExclusive)) };
+  }
+
+  /** As in Redis, the result is defined only if the members ascend with their ranks. */
+  rangeOfMembers(min: MemberBound, max: MemberBound): RankRange {
+    const start = this.#rankOfBound(min, true);
+    return { start, end: Math.max(start, this.#rankOfBound(max, false)) };
+  }
+
+  scan(cursor: number, count: number): ScanStep<Scored> {
+    if (!this.#hasIndex || this.#collection.encoding === 'listpack') {
+      return { cursor: 0, elements: this.slice() };
+    }
+    const step = this.#index.scan(cursor, count);
+    const stale = new Set(this.#hasStaleEntries ? this.#staleAmong(step.elements) : []);
+    const elements = step.elements
+      .filter((entry) => !stale.has(entry))
+      .map(({ key, value }) => ({ member: key, score: readScore(value) }));
+    return { cursor: step.cursor, elements };
+  }
+
+  get #hasIndex(): boolean {
+    return this.#index.tree.count > 0;
+  }
+
+  get #hasStaleEntries(): boolean {
+    return this.#index.tree.count > this.size;
+  }
+
+  /** Returns the member's key in the order. */
+  #keyOf(member: Buffer): Buffer | undefined {
+    if (!this.#hasIndex) return this.#order.find(member, SCORE_BYTES)?.entry.key;
+    const score = this.#index.get(member);
+    if (score === undefined) return undefined;
+    const key = joinKey(score, member);
+    return this.#hasStaleEntries && this.#order.get(key) === undefined ? undefined : key;
+  }
+
+  #add({ member, score: given }: Scored, options: AddOptions): AddOutcome {
+    const { only, direction, isIncrement } = options;
+    const oldKey = this.#keyOf(member);
+    if (only === (oldKey === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
+    let score = given;
+    if (oldKey !== undefined) {
+      const old = readScore(oldKey);
+      if (isIncrement) score += old;
+      if (Number.isNaN(score)) return { kind: 'not-a-number' };
+      if (direction === 'greater' ? score <= old : direction === 'less' && score >= old) {
+        return { kind: 'skipped' };
+      }
+      if (score === old) return { kind: 'unchanged', score };
+      this.#order.delete(oldKey);
+    }
+    const key = orderKey(score, member);
+    this.#order.set(key, NO_BYTES);
+    if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
+    else if (!this.#order.isInline) this.#rebuildIndex(this.#order.slice());
+    if (oldKey === undefined) this.#adaptEncoding(member);
+    return { kind: oldKey === undefined ? 'added' : 'updated', score };
+  }
+
+  #adaptEncoding(newMember: Buffer): void {
+    const { sortedSetEntries, sortedSetValueBytes } = this.#limits;
+    if (this.size > sortedSetEntries || newMember.length > sortedSetValueBytes) {
+      this.#collection.encoding = 'skiplist';
+    }
+  }
+
+  /** Returns the number of members with a lower score, or with `orEqual` no higher score. */
+  #countBelowScore(score: number, orEqual: boolean): number {
+    if (score === (orEqual ? Infinity : -Infinity)) return orEqual ? this.size : 0;
+    const key = orderKey(score, NO_BYTES);
+    if (orEqual) key.writeBigUInt64BE(key.readBigUInt64BE() + 1n);
+    return this.#order.rank(key);
+  }
+
+  #rankOfBound(bound: MemberBound, isMin: boolean): number {
+    if (bound === '-' || this.size === 0) return 0;
+    if (bound === '+') return this.size;
+    // The lowest member above another one is that member followed by a zero byte.
+    const isAbove = bound.isExclusive === isMin;
+    const lowest = isAbove ? Buffer.concat([bound.value, Buffer.alloc(1)]) : bound.value;
+    const [first, last] = this.pick([0, this.size - 1]) as [Scored, Scored];
+    if (first.score === last.score) return this.#order.rank(orderKey(first.score, lowest));
+    let [low, high] = [0, this.size];
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      if (scoredOf(this.#order.at(middle)!).member.compare(lowest) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Starts to load the index entries of many members, and optionally their places in the order. */
+  #prefetch(members: readonly Buffer[], withOrder: boolean): void {
+    if (members.length < PREFETCHED_NAMES_MIN || !this.#hasIndex) return;
+    for (const member of members) {
+      const score = this.#index.prefetch(member) && withOrder ? this.#index.get(member) : undefined;
+      if (score !== undefined) this.#order.prefetchKey(joinKey(score, member));
+    }
+  }
+
+  /** Makes the index from all entries of the order, or removes it if it is not needed. */
+  #rebuildIndex(entries: readonly Entry[]): void {
+    const indexed = this.#order.isInline ? [] : entries;
+    this.#index.fill(
+      indexed.map(({ key }) => {
+        return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
+      }),
+    );
+    this.#collection.metadata = NO_BYTES;
+  }
+
+  #cleanIndex(): void {
+    if (!this.#hasIndex) return;
+    if (this.#order.isInline || (this.#hasStaleEntries && this.size <= INDEX_EDITS_MAX)) {
+      this.#rebuildIndex(this.#order.slice());
+    } else if (this.#hasStaleEntries) {
+      const { metadata } = this.#collection;
+      const cursor = metadata.length === 0 ? 0 : metadata.readUInt32BE();
+      const step = this.#index.scan(cursor, CLEANED_PER_WRITE);
+      for (const { key } of this.#staleAmong(step.elements)) this.#index.delete(key);
+      this.#collection.metadata = Buffer.alloc(4);
+      this.#collection.metadata.writeUInt32BE(step.cursor);
+    }
+  }
+
+  #staleAmong(indexEntries: readonly Entry[]): Entry[] {
+    const keys = indexEntries.map(({ key, value }) => joinKey(value, key));
+    for (const key of keys) this.#order.prefetchKey(key);
+    return indexEntries.filter((_, at) => this.#order.get(keys[at]!) === undefined);
+  }
+}
+
+/** The order of a sorted set: by score, and then by member. */
+export function compareScored(a: Scored, b: Scored): number {
+  if (a.score === b.score) return a.member.compare(b.member);
+  return a.score < b.score ? -1 : 1;
+}
+
+export function memberOf({ member }: Scored): Buffer {
+  return member;
+}
+
+function scoredOf({ key }: Entry): Scored {
+  return { member: key.subarray(SCORE_BYTES), score: readScore(key) };
+}
+
+const scoreBytes = new DataView(new ArrayBuffer(SCORE_BYTES));
+
+/**
+ * The sortable form of a score is its IEEE 754 form with the sign bit inverted, or with all bits
+ * inverted if it is negative. A negative zero is stored as zero.
+ */
+function orderKey(score: number, member: Buffer): Buffer {
+  const key = Buffer.allocUnsafe(SCORE_BYTES + member.length);
+  scoreBytes.setFloat64(0, score === 0 ? 0 : score);
+  const mask = score < 0 ? 0xff : 0;
+  for (let at = 0; at < SCORE_BYTES; at++) key[at] = scoreBytes.getUint8(at) ^ mask;
+  if (mask === 0) key[0] = key[0]! | 0x80;
+  storeBytes(key, SCORE_BYTES, member);
+  return key;
+}
+
+function readScore(key: Buffer): number {
+  const mask = key[0]! < 0x80 ? 0xff : 0;
+  for (let at = 0; at < SCORE_BYTES; at++) scoreBytes.setUint8(at, key[at]! ^ mask);
+  if (mask === 0) scoreBytes.setUint8(0, key[0]! & 0x7f);
+  return scoreBytes.getFloat64(0);
+}
+
+function joinKey(score: Buffer, member: Buffer): Buffer {
+  const key = Buffer.allocUnsafe(SCORE_BYTES + member.length);
+  storeBytes(key, storeBytes(key, 0, score), member);
+  return key;
+}
