@@ -1,15 +1,16 @@
 // The serialization format of DUMP and RESTORE:
 //
-//   u8 type: 0 string │ string (rdb-string.ts) │ u16 version, little-endian │ CRC-64 of all before
+//   u8 type │ value (rdb-string.ts, rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
-import { integer64 } from '../base/integer64.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
+import type { CollectionPart, CollectionTypeName } from './collection-part.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
-import { readString } from './rdb-string.ts';
+import { encodeString, readString } from './rdb-string.ts';
+import { encodeCollection, findOtherType, STRING_TYPE } from './rdb-types.ts';
+import { type Obstacle, ValueInput } from './value-input.ts';
 
-const STRING = 0;
 /** The opcode that precedes each function library. */
 const LIBRARY = 245;
 /** The RDB version of Redis 7.0, which every later release can read. */
@@ -22,19 +23,21 @@ const VERSION_MAX = 99;
 /** Maximum number of libraries in a dump; more than fit into a cluster's space for functions. */
 const LIBRARIES_MAX = 10_000;
 const FOOTER_BYTES = 10;
-const INTEGER_FORMS = [
-  { bytes: 1, mark: 0xc0 },
-  { bytes: 2, mark: 0xc1 },
-  { bytes: 4, mark: 0xc2 },
-] as const;
 
 export function dumpOf(value: Buffer): Buffer {
-  return withFooter(Buffer.concat([Buffer.of(STRING), ...stringParts(value)]));
+  return withFooter(Buffer.concat([Buffer.of(STRING_TYPE), ...encodeString(value)]));
+}
+
+export function dumpOfCollection(
+  type: CollectionTypeName,
+  parts: readonly CollectionPart[],
+): Buffer {
+  return withFooter(Buffer.concat([...encodeCollection(type, parts)]));
 }
 
 /** Serializes libraries for FUNCTION DUMP and RESTORE: (u8 245 │ string)*, version and checksum. */
 export function dumpOfLibraries(libraries: readonly Buffer[]): Buffer {
-  const parts = libraries.flatMap((each) => [Buffer.of(LIBRARY), ...stringParts(each)]);
+  const parts = libraries.flatMap((each) => [Buffer.of(LIBRARY), ...encodeString(each)]);
   return withFooter(Buffer.concat(parts));
 }
 
@@ -50,28 +53,6 @@ function checksumOf(bytes: Buffer): Crc64 {
   return checksum;
 }
 
-/** Encodes a string as Redis does, but without compression, which gains nothing for a transfer. */
-function stringParts(value: Buffer): Buffer[] {
-  const integer = value.length <= 11 ? integer64(value) : undefined;
-  const form = INTEGER_FORMS.find(({ bytes }) => {
-    return integer !== undefined && BigInt.asIntN(8 * bytes, integer) === integer;
-  });
-  if (form !== undefined) {
-    const bytes = Buffer.alloc(1 + form.bytes, form.mark);
-    bytes.writeIntLE(Number(integer), 1, form.bytes);
-    return [bytes];
-  }
-  return [encodeLength(value.length), value];
-}
-
-function encodeLength(length: number): Buffer {
-  if (length < 64) return Buffer.of(length);
-  if (length < 16_384) return Buffer.of(64 | (length >> 8), length & 0xff);
-  const bytes = Buffer.alloc(5, 0x80);
-  bytes.writeUInt32BE(length, 1);
-  return bytes;
-}
-
 /**
  * Why a dump cannot be read. `seal`: its version or checksum is wrong. `content`: it holds another
  * type, or malformed bytes. `size`: its decompressed strings exceed the limit.
@@ -83,9 +64,35 @@ export type DumpFault = 'seal' | 'content' | 'size';
  */
 export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpFault {
   return parseDump(dump, function* (input) {
-    if ((yield* readType(input)) !== STRING) return 'content';
+    if ((yield* readType(input)) !== STRING_TYPE) return 'content';
     const value = yield* readString(input, bytesMax);
     return input.left > 0 ? 'content' : (value ?? 'size');
+  });
+}
+
+/** Returns the type of the collection in a dump, or undefined if the dump holds something else. */
+export function collectionTypeOfDump(dump: Buffer): CollectionTypeName | undefined {
+  const header = typeOfDump(dump);
+  const other = header && findOtherType(header.type, header.version);
+  return other !== undefined && 'type' in other ? other.type : undefined;
+}
+
+/**
+ * Passes the parts of the collection in a dump to `onPart`, which may throw BAD_BYTES. Returns
+ * undefined if these were all parts. `bytesMax` limits each element.
+ */
+export function parseDumpedCollection(
+  dump: Buffer,
+  bytesMax: number,
+  onPart: (part: CollectionPart) => void,
+): DumpFault | Obstacle | undefined {
+  return parseDump(dump, function* (input) {
+    const version = dump.readUInt16LE(dump.length - FOOTER_BYTES);
+    const other = findOtherType(yield* readType(input), version);
+    if (other === undefined || !('type' in other)) return 'content';
+    const value = new ValueInput(input, { bytesMax, onPart });
+    yield* other.read(value);
+    return input.left > 0 ? 'content' : value.obstacle;
   });
 }
 

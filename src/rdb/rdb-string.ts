@@ -3,8 +3,15 @@
 // Source: rdb.c of Redis 7.4.
 
 import { badBytes } from '../base/bytes.ts';
+import { integer64 } from '../base/integer64.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import { decompressLzf } from './lzf.ts';
+
+const INTEGER_FORMS = [
+  { bytes: 1, mark: 0xc0 },
+  { bytes: 2, mark: 0xc1 },
+  { bytes: 4, mark: 0xc2 },
+] as const;
 
 /** The encoding of a string in an RDB file. */
 type StringForm =
@@ -58,6 +65,13 @@ export function* readLength(input: ByteInput): Reading<number> {
   return yield* lengthAfter(input, yield* input.u8());
 }
 
+/** Reads a length with all its 64 bits, as streams use it for ids and counters. */
+export function* readLength64(input: ByteInput): Reading<bigint> {
+  const first = yield* input.u8();
+  if (first === 0x81) return (yield* input.take(8)).readBigUInt64BE();
+  return BigInt(yield* lengthAfter(input, first));
+}
+
 /** Reads the rest of a length that begins with the byte `first`. */
 function* lengthAfter(input: ByteInput, first: number): Reading<number> {
   if (first < 64) return first;
@@ -66,4 +80,29 @@ function* lengthAfter(input: ByteInput, first: number): Reading<number> {
   // This form also encodes module ids, which use all 64 bits but are only skipped.
   if (first === 0x81) return Number((yield* input.take(8)).readBigUInt64BE());
   throw badBytes(`${first} is not a valid first byte of a length`);
+}
+
+/** Encodes a string as Redis does, but without compression, which gains nothing for a transfer. */
+export function encodeString(value: Buffer): Buffer[] {
+  const integer = value.length <= 11 ? integer64(value) : undefined;
+  const form = INTEGER_FORMS.find(({ bytes }) => {
+    return integer !== undefined && BigInt.asIntN(8 * bytes, integer) === integer;
+  });
+  if (form !== undefined) {
+    const bytes = Buffer.alloc(1 + form.bytes, form.mark);
+    bytes.writeIntLE(Number(integer), 1, form.bytes);
+    return [bytes];
+  }
+  return [encodeLength(value.length), value];
+}
+
+export function encodeLength(length: number | bigint): Buffer {
+  const short = Number(length);
+  if (short < 64) return Buffer.of(short);
+  if (short < 16_384) return Buffer.of(64 | (short >> 8), short & 0xff);
+  const isLong = short >= 2 ** 32;
+  const bytes = isLong ? Buffer.alloc(9, 0x81) : Buffer.alloc(5, 0x80);
+  if (isLong) bytes.writeBigUInt64BE(BigInt(length), 1);
+  else bytes.writeUInt32BE(short, 1);
+  return bytes;
 }

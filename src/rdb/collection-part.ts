@@ -1,0 +1,98 @@
+// A collection as a sequence of parts, which is how DUMP, RESTORE, import and export move one of
+// any size with little memory. A stream has its entries first, then its state, and then each group
+// followed by its consumers and its pending entries.
+
+/** The names that TYPE returns. */
+export const COLLECTION_TYPES = ['list', 'set', 'hash', 'zset', 'stream'] as const;
+export type CollectionTypeName = (typeof COLLECTION_TYPES)[number];
+
+/** The id of a stream entry: its milliseconds × 2^64, plus its sequence number. */
+export type EntryId = bigint;
+
+export type CollectionPart =
+  /** An element of a list or set. */
+  | { readonly kind: 'element'; readonly value: Buffer }
+  | { readonly kind: 'field'; readonly field: Buffer; readonly value: Buffer }
+  | { readonly kind: 'member'; readonly member: Buffer; readonly score: number }
+  | StreamPart;
+
+export type StreamPart =
+  /** `fields` alternates names and values. */
+  | { readonly kind: 'entry'; readonly id: EntryId; readonly fields: readonly Buffer[] }
+  | {
+      readonly kind: 'state';
+      readonly lastId: EntryId;
+      readonly maxDeletedId: EntryId;
+      readonly entriesAdded: bigint;
+    }
+  | {
+      readonly kind: 'group';
+      readonly group: Buffer;
+      readonly lastId: EntryId;
+      /** -1 if the number is unknown. */
+      readonly entriesRead: bigint;
+    }
+  | {
+      readonly kind: 'consumer';
+      readonly group: Buffer;
+      readonly consumer: Buffer;
+      readonly seenAt: number;
+    }
+  | {
+      readonly kind: 'pending';
+      readonly group: Buffer;
+      readonly consumer: Buffer;
+      readonly id: EntryId;
+      readonly deliveredAt: number;
+      readonly deliveries: number;
+    };
+
+export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
+
+export function entryId(ms: bigint, sequence: bigint): EntryId {
+  return (BigInt.asUintN(64, ms) << 64n) | BigInt.asUintN(64, sequence);
+}
+
+export function splitEntryId(id: EntryId): readonly [ms: bigint, sequence: bigint] {
+  return [id >> 64n, BigInt.asUintN(64, id)];
+}
+
+export function formatEntryId(id: EntryId): string {
+  return splitEntryId(id).join('-');
+}
+
+/** Parses a complete id such as `1700000000000-0`. Returns undefined for any other text. */
+export function parseEntryId(text: string): EntryId | undefined {
+  const [, ms, sequence] = /^(\d{1,20})-(\d{1,20})$/.exec(text) ?? [];
+  if (ms === undefined || sequence === undefined) return undefined;
+  const id = entryId(BigInt(ms), BigInt(sequence));
+  return formatEntryId(id) === text ? id : undefined;
+}
+
+/** The bytes that a part counts beyond its strings, for lengths, ids and scores. */
+const PART_OVERHEAD_BYTES = 8;
+
+/** Returns the approximate size of a part, for limits and batches. */
+export function partBytes(part: CollectionPart): number {
+  return stringsOf(part).reduce((sum, { length }) => sum + length + 1, PART_OVERHEAD_BYTES);
+}
+
+export function stringsOf(part: CollectionPart): readonly Buffer[] {
+  switch (part.kind) {
+    case 'element':
+      return [part.value];
+    case 'field':
+      return [part.field, part.value];
+    case 'member':
+      return [part.member];
+    case 'entry':
+      return part.fields;
+    case 'state':
+      return [];
+    case 'group':
+      return [part.group];
+    case 'consumer':
+    case 'pending':
+      return [part.group, part.consumer];
+  }
+}
