@@ -9,7 +9,7 @@
 import { addFloat, addInteger } from './add.ts';
 import { editBitField } from './bit-field.ts';
 import { appendBytes, setBit, setRange } from './bytes-edits.ts';
-import type { EditReply, EditResult, ValueBefore } from './edited.ts';
+import { type EditReply, type EditResult, NOT_A_STRING, type ValueBefore } from './edited.ts';
 import { changeExpiry } from './expiry-edit.ts';
 
 export interface Edit {
@@ -42,6 +42,7 @@ export type EditName = keyof typeof FUNCTIONS;
 export const EDIT_NAMES = Object.keys(FUNCTIONS) as readonly EditName[];
 
 export function evaluateEdit({ name, words }: Edit, before: ValueBefore | undefined): EditResult {
+  if (before?.isCollection && name !== 'expiry') return NOT_A_STRING;
   return FUNCTIONS[name](words, before);
 }
 

@@ -23,6 +23,9 @@ export function malformedResult(text: string): EditResult {
 }
 
 export const NOT_AN_INTEGER = 'ERR value is not an integer or out of range';
+export const NOT_A_STRING = errorResult(
+  'WRONGTYPE Operation against a key holding the wrong kind of value',
+);
 export const TOO_LONG = errorResult('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
 
 /** Returns a result that writes the short string `text`. */
@@ -36,6 +39,7 @@ export interface ValueBefore {
   readonly value: Buffer;
   /** Expiry time in milliseconds since 1970, or 0 for never. */
   readonly expiresAt: number;
+  readonly isCollection?: true | undefined;
 }
 
 /** The reply to the client, in Redis protocol types. */

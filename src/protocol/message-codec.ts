@@ -565,7 +565,8 @@ export function writeWriteRequest(w: ByteWriter, request: WriteRequest): void {
   w.u8(request.keyspace);
   w.bytes(request.key);
   w.u8(CONDITIONS.indexOf(request.condition));
-  w.u8(request.returnPrevious ? 1 : 0);
+  // Release 967a4e78 reads 2 as 0, which only costs an accurate `new` event.
+  w.u8(request.returnPrevious ? (request.replacesAnyType ? 2 : 1) : 0);
   writeLevel(w, request.w);
   w.text(request.home ?? '');
   w.varint(request.before ?? 0);
@@ -590,7 +591,7 @@ export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
     keyspace: readKeyspace(r),
     key: r.bytes(),
     condition: oneOf(CONDITIONS, r.u8(), 'condition'),
-    returnPrevious: r.u8() === 1,
+    ...readReturnPrevious(r),
     w: readLevel(r),
     home: r.text() || undefined,
     before: r.varint() || undefined,
@@ -598,6 +599,11 @@ export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
   };
   const change = readChange(r);
   return change && { ...options, change };
+}
+
+function readReturnPrevious(r: ByteReader): Pick<WriteRequest, 'returnPrevious' | 'replacesAnyType'> {
+  const mode = r.u8();
+  return mode === 2 ? { returnPrevious: true, replacesAnyType: true } : { returnPrevious: mode === 1 };
 }
 
 function readChange(r: ByteReader): Change | undefined {

@@ -100,8 +100,12 @@ export interface WriteRequest {
    * context, the write replaces every sibling that the coordinator knows.
    */
   readonly context?: VersionVector;
-  /** Whether to return the old value (SET … GET). */
+  /**
+   * Whether to return the old value (SET … GET). The request then fails like an unmet condition if
+   * the key holds a collection, unless `replacesAnyType` is set.
+   */
   readonly returnPrevious?: boolean;
+  readonly replacesAnyType?: true;
   /** Number of acknowledgements to wait for; overrides the keyspace's W. */
   readonly w?: ConsistencyLevel;
   /**

@@ -65,10 +65,11 @@ export function isUnconditionalPut({
 }
 
 function isConditionMet(
-  { before, condition, context = EMPTY_VECTOR }: WriteRequest,
+  { before, condition, context = EMPTY_VECTOR, returnPrevious, replacesAnyType }: WriteRequest,
   known: StoredObject,
   previous: LiveValue | undefined,
 ): boolean {
+  if (previous?.isCollection && returnPrevious && !replacesAnyType) return false;
   if (before !== undefined && known.siblings.some(({ time }) => time > before)) return false;
   switch (condition) {
     case undefined:

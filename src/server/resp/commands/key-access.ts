@@ -24,6 +24,7 @@ import {
   isFailedWrite,
   mergeFailedReply,
   readFailedReply,
+  WRONG_TYPE,
   writeFailedReply,
 } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
@@ -34,6 +35,8 @@ import type { RespCounters } from '../session/counters.ts';
 type HitCounts = Pick<RespCounters, 'keyspaceHits' | 'keyspaceMisses'>;
 type ReadOptions = Omit<GetRequest, 'keyspace' | 'key'>;
 type WriteOptions = Omit<WriteRequest, 'keyspace' | 'key' | 'change'>;
+
+const ANY_PREVIOUS = { returnPrevious: true, replacesAnyType: true } as const;
 
 export class KeyAccess {
   readonly #call: Call;
@@ -142,7 +145,8 @@ export class KeyAccess {
     const request = { keyspace: this.#keyspace, key, change, ...options };
     // Only the previous value shows whether the key is new.
     const needsPrevious = change.kind !== 'delete' && this.#events.wants('new');
-    const fullRequest = needsPrevious ? { ...request, returnPrevious: true } : request;
+    const fullRequest =
+      needsPrevious && !options?.returnPrevious ? { ...request, ...ANY_PREVIOUS } : request;
     return thenOrNow(this.#write(fullRequest, needsPrevious || hasOptions(options)), (outcome) => {
       if (options?.returnPrevious) this.#recordHitOrMiss(key, outcome);
       this.#recordWrite(key, change, outcome);
@@ -237,11 +241,14 @@ export { INT64_MAX, INT64_MIN, integer64 } from '../../../base/integer64.ts';
 export const NOT_AN_INTEGER: Reply = error('ERR value is not an integer or out of range');
 export const SYNTAX_ERROR: Reply = error('ERR syntax error');
 
-/**
- * Returns the error for a read without a usable result; undefined if it found a value or no key.
- */
+export function holdsCollection(outcome: GetOutcome): boolean {
+  return outcome.kind === 'found' && outcome.values[0]?.isCollection === true;
+}
+
+/** Returns the error for a read without a usable result; undefined if it found a string or no key. */
 export function readErrorReply(outcome: GetOutcome): Reply | undefined {
   if (outcome.kind === 'no-answer') return readFailedReply(outcome);
+  if (holdsCollection(outcome)) return WRONG_TYPE;
   if (outcome.kind === 'found' && outcome.merge?.kind === 'unmerged') {
     return mergeFailedReply(outcome.merge.why);
   }

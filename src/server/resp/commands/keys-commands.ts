@@ -2,6 +2,8 @@
 // with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { typeOfValue } from '../../../collections/envelope.ts';
+import type { LiveValue } from '../../../node/store.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, type Reply, simple } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
@@ -74,12 +76,12 @@ export const KEY_COMMANDS = commandGroup('generic', [
     keys: oneKey('RO'),
     categories: '@keyspace @read @fast',
     syntax: 'key',
-    summary: 'Returns "string" if the key exists, and otherwise "none".',
+    summary: 'Returns the type of a key, or "none" if it does not exist.',
     since: '1.0.0',
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
         if (outcome.kind === 'no-answer') return readFailedReply(outcome);
-        return simple(outcome.kind === 'found' ? 'string' : 'none');
+        return simple(outcome.kind === 'found' ? typeOfValue(outcome.values[0] as LiveValue) : 'none');
       });
     },
   },
@@ -97,8 +99,8 @@ export const KEY_COMMANDS = commandGroup('generic', [
 ]);
 
 /**
- * Runs DEL and UNLINK, which are identical: a delete writes a tombstone, and there is no memory to
- * free later.
+ * Runs DEL and UNLINK, which are identical: a delete writes a tombstone, and the pages of a
+ * collection are always freed later.
  */
 export function deleteKeys(call: Call): MaybePromise<Reply> {
   const written = new ManyKeys(call).write(() => ({ kind: 'delete' }), 1);

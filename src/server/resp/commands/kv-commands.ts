@@ -32,10 +32,10 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
-import { isFailedWrite, readFailedReply, writeFailedReply } from '../protocol/error-replies.ts';
+import { isFailedWrite, readFailedReply, WRONG_TYPE, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../session/command.ts';
-import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
+import { integer64, holdsCollection, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');
@@ -139,7 +139,8 @@ async function write(
 /** Builds the reply to KV.GET. */
 export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOutcome): Reply {
   if (outcome.kind === 'no-answer') return readFailedReply(outcome);
-  const values = outcome.kind === 'found' ? outcome.values : [];
+  if (holdsCollection(outcome)) return WRONG_TYPE;
+  const values = outcome.kind === 'found' ? outcome.values.filter((each) => !each.isCollection) : [];
   return map([
     ['values', values.map(({ value }) => value)],
     ['expiries', values.map(({ expiresAt }) => expiresAt)],

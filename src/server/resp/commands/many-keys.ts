@@ -78,14 +78,14 @@ export class ManyKeys {
   }
 
   /** Reads the keys until `onOutcome` returns false. Throws or rejects if a read does. */
-  read(keys: Iterable<Buffer>, onOutcome: (outcome: GetOutcome) => boolean): MaybePromise<void> {
+  read(keys: Iterable<Buffer>, onOutcome: (outcome: GetOutcome, key: Buffer) => boolean): MaybePromise<void> {
     let isWanted = true;
     return this.#forEach(keys, (key) => {
       if (!isWanted) return undefined;
       return thenOrNow(
         this.#retryingOverload(() => this.#keys.read(key)),
         (outcome) => {
-          isWanted = onOutcome(outcome) && isWanted;
+          isWanted = onOutcome(outcome, key) && isWanted;
         },
       );
     });

@@ -2,13 +2,14 @@
 
 import { integer64 } from '../../../base/integer64.ts';
 import type { GetOutcome } from '../../../node/store.ts';
-import type { Reply } from '../protocol/reply.ts';
+import { error, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { declineUnlessMayWait } from '../session/program-context.ts';
-import { KeyAccess, NOT_AN_INTEGER, readErrorReply } from './key-access.ts';
+import { holdsCollection, KeyAccess, NOT_AN_INTEGER, readErrorReply } from './key-access.ts';
 import { longestCommonSubsequence } from './lcs.ts';
 
 const EMPTY = Buffer.alloc(0);
+const NOT_STRINGS = error('ERR The specified keys must contain string values');
 
 function rangeRow(name: string, summary: string, since: string): Row {
   return {
@@ -85,6 +86,7 @@ async function compareValues(call: Call): Promise<Reply> {
   declineUnlessMayWait(call.program);
   const keys = new KeyAccess(call);
   const outcomes = await Promise.all(args.slice(1, 3).map((key) => keys.read(key)));
+  if (outcomes.some(holdsCollection)) return NOT_STRINGS;
   const [a, b] = outcomes.map(stringOf) as [Buffer | Reply, Buffer | Reply];
   if (!Buffer.isBuffer(a)) return a;
   if (!Buffer.isBuffer(b)) return b;

@@ -11,7 +11,9 @@ import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { fanOut } from '../../../base/fan-out.ts';
 import { literalPrefix, parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
-import type { KeyPage, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
+import { typeOfValue } from '../../../collections/envelope.ts';
+import type { KeyPage, LiveValue, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
+import { COLLECTION_TYPES } from '../../../rdb/collection-part.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { FailureCause } from '../../write-failure.ts';
 import {
@@ -20,15 +22,18 @@ import {
   readFailedReply,
   replyOf,
 } from '../protocol/error-replies.ts';
-import { error, OK, type Reply, streamedArray } from '../protocol/reply.ts';
+import { error, isError, OK, type Reply, streamedArray } from '../protocol/reply.ts';
 import { type Call, commandGroup } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
+import { ManyKeys } from './many-keys.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing was swapped)');
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
+
+const TYPES: readonly string[] = ['string', ...COLLECTION_TYPES];
 
 /** Default page size, the same as in Redis. */
 const COUNT_DEFAULT = 10;
@@ -66,15 +71,16 @@ export const SCAN_COMMANDS = [
         const options = parseScanOptions(call.args.slice(2));
         if ('refused' in options) return options.refused;
         const { count, pattern, type } = options;
-        // Every value is a string, so a scan for any other type is empty.
-        if (from === 'end' || (type !== undefined && type !== 'string')) return ['0', []];
+        if (from === 'end' || (type !== undefined && !TYPES.includes(type))) return ['0', []];
         const select = keySelector(call, pattern);
         const only = pattern && onlySlotOf(pattern);
         const start = only !== undefined && from.slot < only ? { slot: only, hash: 0 } : from;
         const page = await pageOf(call, start, count);
         if (page.kind === 'no-answer') return readFailedReply(page);
         const isLastPage = only !== undefined && page.next !== undefined && page.next.slot > only;
-        return [cursorOf(isLastPage ? undefined : page.next), await select(page.keys)];
+        const matching = await select(await withScriptChanges(call, page.keys, from === START));
+        const keys = type === undefined ? matching : await keysOfType(call, matching, type);
+        return isError(keys) ? keys : [cursorOf(isLastPage ? undefined : page.next), keys];
       },
     },
     {
@@ -94,12 +100,13 @@ export const SCAN_COMMANDS = [
         // One buffer for all keys: a million separate objects would take ten times the memory.
         const found = new ByteWriter(1024);
         let count = 0;
-        let from: KeyPosition | undefined = { slot: only ?? (0 as Slot), hash: 0 };
+        const start = { slot: only ?? (0 as Slot), hash: 0 };
+        let from: KeyPosition | undefined = start;
         while (from !== undefined && (only === undefined || from.slot === only)) {
           const page = await pageOf(call, from, PAGE_KEYS);
           if (page.kind === 'no-answer') return readFailedReply(page);
           if (call.session.isClosed) return null;
-          for (const key of await select(page.keys)) {
+          for (const key of await select(await withScriptChanges(call, page.keys, from === start))) {
             found.bytes(key);
             count += 1;
           }
@@ -229,6 +236,37 @@ async function pageOf(
   return { kind: 'page', keys, next: page.next && nextPositionIn(ranges, page.next) };
 }
 
+/** Returns the keys that hold a value of the type, or the error of a failed read. */
+async function keysOfType(call: Call, keys: readonly Buffer[], type: string): Promise<Reply> {
+  const selected = new Set<Buffer>();
+  let failure: Reply | undefined;
+  await new ManyKeys({ ...call, isTracked: false }, 'none').read(keys, (outcome, key) => {
+    if (outcome.kind === 'no-answer') failure ??= readFailedReply(outcome);
+    const live = outcome.kind === 'found' ? (outcome.values[0] as LiveValue) : undefined;
+    if (live !== undefined && typeOfValue(live) === type) selected.add(key);
+    return failure === undefined;
+  });
+  return failure ?? keys.filter((key) => selected.has(key));
+}
+
+/**
+ * Corrects a page for the writes of a running script, which the store does not have yet. The keys
+ * that the script has changed are left out, and those that exist are added to one page instead.
+ */
+async function withScriptChanges(
+  { changedKeys = [], program }: Call,
+  page: readonly Buffer[],
+  addsChanged: boolean,
+): Promise<readonly Buffer[]> {
+  if (changedKeys.length === 0) return page;
+  const changed = new Map(changedKeys.map((key) => [key.toString('latin1'), key]));
+  const keys = page.filter((key) => !changed.has(key.toString('latin1')));
+  for (const key of addsChanged ? changed.values() : []) {
+    if ((await program?.keys.get(key))?.kind === 'found') keys.push(key);
+  }
+  return keys;
+}
+
 async function randomKey(call: Call): Promise<Reply> {
   const start = { slot: randomInt(SLOT_COUNT) as Slot, hash: randomInt(HASHES) };
   for (const begin of [start, START]) {
@@ -236,7 +274,8 @@ async function randomKey(call: Call): Promise<Reply> {
     while (from !== undefined) {
       const page: KeyPage = await pageOf(call, from, 1);
       if (page.kind === 'no-answer') return readFailedReply(page);
-      if (page.keys.length > 0) return page.keys[0] as Buffer;
+      const [key] = await withScriptChanges(call, page.keys, page.next === undefined);
+      if (key !== undefined) return key;
       from = page.next;
     }
   }

@@ -6,7 +6,7 @@
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import type { Change, GetOutcome, PutExpiry, WriteOutcome } from '../../../node/store.ts';
-import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
+import { isFailedWrite, WRONG_TYPE, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { setIfEqual } from './compare-and-set.ts';
@@ -16,7 +16,7 @@ import {
   expiryTime,
   invalidExpireTime,
 } from './expiry-commands.ts';
-import { integer64, KeyAccess, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
+import { holdsCollection, integer64, KeyAccess, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';
@@ -79,7 +79,9 @@ export const STRING_COMMANDS = commandGroup('string', [
      * would say that the key does not exist.
      */
     run(call) {
-      return new ManyKeys(call).streamInOrder(call.args.slice(1), valueReply);
+      return new ManyKeys(call).streamInOrder(call.args.slice(1), (outcome) => {
+        return holdsCollection(outcome) ? null : valueReply(outcome);
+      });
     },
   },
   {
@@ -151,7 +153,8 @@ export function writtenReply(outcome: WriteOutcome): Reply {
 }
 
 export function previousReply(outcome: WriteOutcome): Reply {
-  return isFailedWrite(outcome) ? writeFailedReply(outcome) : (outcome.previous?.value ?? null);
+  if (isFailedWrite(outcome)) return writeFailedReply(outcome);
+  return outcome.previous?.isCollection ? WRONG_TYPE : (outcome.previous?.value ?? null);
 }
 
 function newestValue(values: readonly { readonly value: Buffer }[]): Reply {

@@ -116,7 +116,8 @@ function getAndExpire(call: Call): Reply | Promise<Reply> {
     if (expiry.kind === 'refused') {
       // Redis checks for the key before it validates the expiry.
       return keys.readThen(key, (outcome) => {
-        return outcome.kind === 'found' ? expiry.reply : valueReply(outcome);
+        const value = valueReply(outcome);
+        return Buffer.isBuffer(value) ? expiry.reply : value;
       });
     }
     words[0] = String(expiry.wallMs);

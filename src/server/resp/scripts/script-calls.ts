@@ -24,6 +24,8 @@ import { ScriptAborted } from './script-aborted.ts';
  * INFO, describes the client's node or asks other nodes.
  */
 const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'time', 'cluster|keyslot', 'publish']);
+/** These commands need the whole store. They see the script's writes, but take no snapshot. */
+const LISTINGS = new Set(['keys', 'scan', 'randomkey', 'dbsize']);
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');
 const NOT_ALLOWED = error('ERR This Redis command is not allowed from script');
 const READ_ONLY = error('ERR Write commands are not allowed from read-only scripts.');
@@ -56,6 +58,7 @@ export class ScriptCalls {
    * first write.
    */
   #isOutOfMemory: boolean;
+  readonly #changedKeys: Buffer[] = [];
   #messages = 0;
   #messageBytes = 0;
 
@@ -88,7 +91,7 @@ export class ScriptCalls {
     if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
       declineUnlessMayWait(this.#program);
     }
-    const call = { ...this.#call, args: words, protocol };
+    const call = { ...this.#call, args: words, protocol, changedKeys: this.#changedKeys };
     const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
       const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
@@ -119,7 +122,7 @@ export class ScriptCalls {
     if (flags.includes('noscript')) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
-    if (needsRealStore(command)) {
+    if (needsRealStore(command) && !LISTINGS.has(command.name)) {
       const name = command.name.replace('|', ' ').toUpperCase();
       return error(`ERR ${name} is not supported in a script: send it as a separate command`);
     }
@@ -137,6 +140,7 @@ export class ScriptCalls {
     for (const key of isMessage(command) ? [] : keys) {
       const refusal = this.#program.keys.refusalOf(slotOf(key));
       if (refusal !== undefined) throw new ScriptAborted(replyOfRefusal(refusal));
+      if (mayWrite) this.#changedKeys.push(key);
     }
     return checkKeyAndValueSizes(command, call, keys);
   }

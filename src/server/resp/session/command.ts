@@ -36,6 +36,8 @@ export interface Call {
   readonly program?: ProgramContext | undefined;
   /** The protocol that a script has chosen for the reply; by default that of the session. */
   readonly protocol?: 2 | 3 | undefined;
+  /** For a command that lists keys in a script: the keys that the script may have changed. */
+  readonly changedKeys?: readonly Buffer[];
   /** Set if earlier commands of the connection may still be on their way to the leader. */
   readonly turn?: Turn | undefined;
   /** Whether the client caches what it reads and must be notified of changes (CLIENT TRACKING). */
