@@ -17,6 +17,12 @@ export interface EncodingLimits {
   readonly sortedSetEntries: number;
   /** zset-max-listpack-value */
   readonly sortedSetValueBytes: number;
+  /** list-max-listpack-size: a number of elements, or from -1 to -5 a size of 4 to 64 KiB. */
+  readonly listSize: number;
+  /** stream-node-max-entries */
+  readonly streamNodeEntries: number;
+  /** hll-sparse-max-bytes */
+  readonly sparseHyperLogLogBytes: number;
 }
 
 export const DEFAULT_ENCODING_LIMITS: EncodingLimits = {
@@ -27,4 +33,7 @@ export const DEFAULT_ENCODING_LIMITS: EncodingLimits = {
   setValueBytes: 64,
   sortedSetEntries: 128,
   sortedSetValueBytes: 64,
+  listSize: -2,
+  streamNodeEntries: 100,
+  sparseHyperLogLogBytes: 3_000,
 };

@@ -9,7 +9,7 @@
 
 import type { SizeRange } from './entry.ts';
 import type { Handler, LoggedCommand } from './logged-command.ts';
-import { MODULE_VALUE } from './rdb-types.ts';
+import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import type { Replayed, ReplayedKeys } from './replayed-keys.ts';
 
 const ANY = Number.POSITIVE_INFINITY;

@@ -4,7 +4,7 @@ import { parseDumpedValue, typeOfDump } from '../../rdb/dump.ts';
 import { stringValue } from './aof-string-commands.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
-import { findOtherType, STRING_TYPE } from './rdb-types.ts';
+import { findOtherType, STRING_TYPE } from '../../rdb/rdb-types.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
 
 const deleteAll: Handler = ({ words }, keys) => {
@@ -83,7 +83,8 @@ function restore(command: LoggedCommand, keys: ReplayedKeys): void {
   const header = typeOfDump(dump);
   if (header === undefined) throw command.malformed();
   if (header.type !== STRING_TYPE) {
-    const misfit = findOtherType(header.type, header.version)?.name ?? 'value of another type';
+    const other = findOtherType(header.type, header.version) ?? { unsupported: 'value of another type' };
+    const misfit = 'type' in other ? other.type.replace('zset', 'sorted set') : other.unsupported;
     keys.set(command.key, { misfit, expiresAt });
     return;
   }

@@ -11,15 +11,9 @@ import { KvorumError } from '../../base/errors.ts';
 import type { ByteInput, Reading } from '../../rdb/byte-input.ts';
 import { KEY_METADATA, skipKeyMetadata, skipModuleFields } from '../../rdb/module-data.ts';
 import { readLength, readString, skipString } from '../../rdb/rdb-string.ts';
+import { findOtherType, STRING_TYPE, VALKEY_VERSION_MIN } from '../../rdb/rdb-types.ts';
+import { ValueInput } from '../../rdb/value-input.ts';
 import { clampExpiry, KEY_BYTES_MAX, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
-import {
-  findOtherType,
-  STRING_TYPE,
-  skipItems,
-  skipLengths,
-  skipStrings,
-  VALKEY_VERSION_MIN,
-} from './rdb-types.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 
 /** The RDB versions of Redis 8.10 and Valkey 9.1, up to which all types and opcodes are known. */
@@ -70,7 +64,7 @@ class RdbReader {
   readonly #content: SourceContent;
   readonly #version: number;
   readonly #isValkey: boolean;
-  readonly #templates = new Map<number, number>();
+  readonly #templates = new Map<number, readonly Buffer[]>();
   #keyspace = '0';
   #isAofBase = false;
   /** The expiry and metadata flag for the next key. */
@@ -100,10 +94,14 @@ class RdbReader {
     if (other === undefined && type !== STRING_TYPE) throw this.#unknown(`value type ${type}`);
     const [keyspace, expiresAt] = [this.#keyspace, this.#expiresAt];
     const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
-    if (other !== undefined) yield* other.skip(input, this.#templates);
+    const options = { bytesMax: VALUE_BYTES_MAX, templates: this.#templates, onPart() {} };
+    if (other !== undefined) {
+      yield* 'type' in other ? other.read(new ValueInput(input, options)) : other.skip(input);
+    }
+    const name = other && ('type' in other ? other.type.replace('zset', 'sorted set') : other.unsupported);
     const value = other === undefined ? yield* readString(input, VALUE_BYTES_MAX) : undefined;
     if (value !== undefined) this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
-    else this.#content.add({ keyspace, key, misfit: other?.name ?? LONG_VALUE, expiresAt });
+    else this.#content.add({ keyspace, key, misfit: name ?? LONG_VALUE, expiresAt });
     if (this.#hasMetadata) this.#content.omissions.add("a module's metadata of a key", key);
     this.#expiresAt = 0;
     this.#hasMetadata = false;
@@ -169,15 +167,19 @@ class RdbReader {
     if (this.#isValkey) throw this.#unknown(`opcode ${OPCODE.hashTemplate}`);
     if (this.#templates.size === TEMPLATES_MAX) throw badBytes('it has too many hash templates');
     const id = yield* readLength(this.#input);
-    const fields = yield* readLength(this.#input);
-    yield* skipStrings(this.#input, fields);
+    const fields: Buffer[] = [];
+    for (let left = yield* readLength(this.#input); left > 0; left--) {
+      const field = yield* readString(this.#input, VALUE_BYTES_MAX);
+      if (field === undefined) throw badBytes('a hash template has a field that is too long');
+      fields.push(Buffer.from(field));
+    }
     this.#templates.set(id, fields);
   }
 
   /** Skips a slot import: migration name │ number of ranges │ { first slot │ last slot }* */
   *#skipSlotImport(): Reading<void> {
     yield* skipString(this.#input);
-    yield* skipItems(this.#input, { lengths: 2 });
+    yield* skipLengths(this.#input, 2 * (yield* readLength(this.#input)));
     this.#noteClusterNode();
     this.#content.notes.add(
       'The node was receiving slots when it saved this file. The node that was sending them ' +
@@ -215,6 +217,10 @@ function* readModuleName(input: ByteInput): Reading<string> {
   const first = yield* input.u8();
   if (first === 0x81) return (yield* input.take(8)).toString('base64url').slice(0, 9);
   throw badBytes('a module has an invalid id');
+}
+
+function* skipLengths(input: ByteInput, count: number): Reading<void> {
+  for (let i = 0; i < count; i++) yield* readLength(input);
 }
 
 function* verifyChecksum(input: ByteInput): Reading<void> {

@@ -9,7 +9,7 @@ import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import type { TlsTrust } from '../../client/resp-connection.ts';
 import { badOption } from '../../config/bad-option.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
-import { MODULE_VALUE } from './rdb-types.ts';
+import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { readLayout } from './source-cluster.ts';
 import type { SourceContent } from './source-content.ts';
 import { infoField, refusal, type Shard, SourceServers } from './source-servers.ts';

@@ -17,6 +17,7 @@ import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, Row } from '../session/command.ts';
 import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
+import { TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
 import { INT64_MAX, integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
@@ -86,7 +87,7 @@ function lowerCase(bytes: Buffer): Buffer {
  * maxclients and databases; session stores notify-keyspace-events; BullMQ maxmemory-policy.
  */
 function configParameters({ server, store }: Call): readonly (readonly [string, string])[] {
-  const { limits, diagnostics, events, tracking } = server;
+  const { limits, diagnostics, events, settings, tracking } = server;
   const { slowLog } = diagnostics;
   const [sizeLimit] = store.limits.statuses();
   return [
@@ -112,6 +113,7 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
     ['slowlog-max-len', String(slowLog.lengthMax)],
     ['timeout', '0'],
     ['tracking-table-max-keys', String(tracking.keysMax)],
+    ...[...TUNING_PARAMETERS].map(([name, each]) => [name, settings.tuningValue(each)] as const),
   ];
 }
 
@@ -153,7 +155,12 @@ async function setParameters(call: Call): Promise<Reply> {
     }
     if (seen.has(name)) return failed('duplicate parameter');
     seen.add(name);
-    if (name === NOTIFY) {
+    const tuning = TUNING_PARAMETERS.get(name);
+    if (tuning !== undefined) {
+      const parsed = tuning.parse(value);
+      if (typeof parsed !== 'string') return failed(parsed.fault);
+      changes.set(tuning.name, parsed);
+    } else if (name === NOTIFY) {
       const classes = parseEventClasses(value);
       if (classes === undefined) {
         return failed("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.");

@@ -1,5 +1,7 @@
 // OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
 
+import { decodeEnvelope } from '../../../collections/envelope.ts';
+import { decodeHead, pageBytesOfHead } from '../../../collections/head.ts';
 import {
   type EvictionPolicy,
   type KeyAccesses,
@@ -26,7 +28,7 @@ const IS_LFU = error(
 
 /** A value that was found, with a function that returns the access statistics of its key. */
 interface Found {
-  readonly value: Buffer;
+  readonly live: LiveValue;
   readonly policy: EvictionPolicy;
   accesses(): Promise<KeyAccesses>;
 }
@@ -48,12 +50,13 @@ const objectRow = (
     const read = await new KeyAccess(call).read(key);
     if (read.kind === 'missing') return null;
     if (read.kind !== 'found') return readFailedReply(read);
-    const { value, time } = read.values[0] as LiveValue;
+    const live = read.values[0] as LiveValue;
+    const { time } = live;
     // A value written by the current transaction has no timestamp yet.
     const ageMs = millisOf(time) === 0 ? 0 : Math.max(0, store.wallMs() - millisOf(time));
     const { policy } = store.limits.limitOf(keyspace);
     return toReply({
-      value,
+      live,
       policy,
       accesses() {
         declineUnlessMayWait(call.program);
@@ -62,6 +65,18 @@ const objectRow = (
     });
   },
 });
+
+export function encodingOf({ value, isCollection }: LiveValue): string {
+  if (isCollection) return decodeHead(decodeEnvelope(value).head).encoding;
+  // Redis stores a value as a number if it is a canonical integer.
+  if (integer64(value) !== undefined) return 'int';
+  return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
+}
+
+/** Estimates the size of a value, with the pages of a collection. */
+export function storedBytesOf({ value, isCollection }: LiveValue): number {
+  return value.length + (isCollection ? pageBytesOfHead(decodeEnvelope(value).head) : 0);
+}
 
 export const OBJECT_COMMANDS = commandGroup('generic', [
   {
@@ -76,14 +91,10 @@ export const OBJECT_COMMANDS = commandGroup('generic', [
       objectRow(
         {
           name: 'encoding',
-          summary: 'Returns int, embstr or raw, as Redis would.',
+          summary: 'Returns the encoding that Redis would use for the value.',
           since: '2.2.3',
         },
-        ({ value }) => {
-          // Redis stores a value as a number if it is a canonical integer.
-          if (integer64(value) !== undefined) return 'int';
-          return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
-        },
+        ({ live }) => encodingOf(live),
       ),
       objectRow(
         {

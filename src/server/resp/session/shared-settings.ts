@@ -10,6 +10,10 @@
 //   7 settings  (bytes name │ bytes value │ varint time)*   → the same, after the merge
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import {
+  DEFAULT_ENCODING_LIMITS,
+  type EncodingLimits,
+} from '../../../collections/encoding-limits.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import type { Store } from '../../../node/store.ts';
 import { parseEventClasses } from '../notify/event-classes.ts';
@@ -17,6 +21,7 @@ import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import { encodeServerRequest } from '../notify/server-requests.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { Diagnostics } from './diagnostics.ts';
+import { TUNING_PARAMETERS, type TuningParameter } from './tuning-parameters.ts';
 
 interface Server {
   readonly events: KeyspaceEvents;
@@ -61,6 +66,7 @@ const FIRST_RETRY_MS = 50;
 const FIRST_RETRIES = 200;
 
 export class SharedSettings {
+  encodingLimits: EncodingLimits = DEFAULT_ENCODING_LIMITS;
   readonly #server: Server;
   readonly #store: Pick<Store, 'servers' | 'wallMs'>;
   readonly #clock: Clock;
@@ -92,6 +98,10 @@ export class SharedSettings {
 
   close(): void {
     this.#timer?.cancel();
+  }
+
+  tuningValue({ name, initial }: TuningParameter): string {
+    return this.#registers.get(name)?.value ?? initial;
   }
 
   /**
@@ -156,10 +166,14 @@ export class SharedSettings {
 
   /** Applies a register if it is newer. Parameters that only a later release knows are ignored. */
   #merge(name: string, register: Register): void {
-    if (!Object.hasOwn(SETTERS, name) || !isLater(register, this.#registers.get(name))) return;
+    const tuning = TUNING_PARAMETERS.get(name);
+    const isKnown = tuning !== undefined || Object.hasOwn(SETTERS, name);
+    if (!isKnown || !isLater(register, this.#registers.get(name))) return;
     this.#registers.set(name, register);
     this.#inSync = new Set();
     SETTERS[name]?.(this.#server, register.value);
+    if (tuning?.limit === undefined) return;
+    this.encodingLimits = { ...this.encodingLimits, [tuning.limit]: Number(register.value) };
   }
 }
 
