@@ -11,7 +11,7 @@ import { NodeStore } from '../test-node-store.ts';
 import { startTestServer } from '../test-resp-server.ts';
 import { Choices, flatten, type Phrase } from './test-choices.ts';
 import { isIntendedDifference } from './test-intended-differences.ts';
-import { type Normalizer, unordered, unorderedPairs } from './test-normalizers.ts';
+import { type Normalizer, sortTables, unordered, unorderedPairs } from './test-normalizers.ts';
 import {
   formatWire,
   itemsOf,
@@ -45,15 +45,16 @@ type Mode = (typeof MODES)[number];
 const ROUND_COMMANDS_MAX = 6;
 /** The data is reset this often on average, so that missing keys stay common. */
 const ROUNDS_PER_RESET = 60;
+const ROUNDS_PER_PROTOCOL = 5;
 /** One command in this many loses, gains or repeats a word. */
 const COMMANDS_PER_DAMAGE = 25;
 const REPORTS_MAX = 12;
 const SHOWN_CHARACTERS_MAX = 400;
-const SCRIPTS = [
-  'return redis.pcall(unpack(ARGV))',
-  'return redis.call(unpack(ARGV))',
-  'redis.setresp(3) return redis.pcall(unpack(ARGV))',
-];
+const RESP2_SCRIPTS = ['return redis.pcall(unpack(ARGV))', 'return redis.call(unpack(ARGV))'];
+/** Its maps and sets are in the order of a Lua table, and only RESP3 shows which these are. */
+const RESP3_SCRIPT = 'redis.setresp(3) return redis.pcall(unpack(ARGV))';
+/** These commands write their keys concurrently. */
+const UNORDERED_EVENTS = /^(del|unlink|mset)/i;
 
 const CONTENT_READS: Readonly<Record<string, readonly [Words, Normalizer?]>> = {
   string: [['GET']],
@@ -161,13 +162,16 @@ export class Comparison {
     const choices = new Choices(seed);
     const reports = new Map<string, string>();
     let needsReset = true;
+    let protocol = '2';
     for (let sent = 0; sent < count && reports.size < REPORTS_MAX; ) {
-      const protocol = choices.pick(PROTOCOLS);
-      await this.both((side) => side.client.call('HELLO', protocol));
+      if (needsReset || choices.oneIn(ROUNDS_PER_PROTOCOL)) {
+        protocol = choices.pick(PROTOCOLS);
+        await this.both((side) => side.client.call('HELLO', protocol));
+      }
       if (needsReset) await this.both((side) => side.client.call('FLUSHALL'));
       const mode = needsReset ? 'pipeline' : choices.pick(MODES);
       const commands = needsReset ? (family.setup ?? []) : generateRound(family, choices, mode);
-      const script = choices.pick(SCRIPTS);
+      const script = choices.pick([...RESP2_SCRIPTS, ...(protocol === '3' ? [RESP3_SCRIPT] : [])]);
       const found = await this.#compareRound(family, commands, { mode, script });
       if (typeof found === 'object') {
         const how = `RESP${protocol}, ${mode === 'script' ? script : mode}`;
@@ -201,7 +205,8 @@ export class Comparison {
       const name = (words[0] as string).toUpperCase();
       const normalize = family.normalizers?.[name] ?? ((reply: Wire) => reply);
       const [ours = '', theirs = ''] = replies.map((all) => {
-        return formatWire(normalizeReply(all[at] ?? 'missing', words, normalize));
+        const reply = normalizeReply(all[at] ?? 'missing', words, normalize);
+        return formatWire(mode === 'script' && script === RESP3_SCRIPT ? sortTables(reply) : reply);
       });
       if (ours === theirs) continue;
       if (isIntendedDifference({ words, ours, theirs })) return 'diverged';
@@ -216,13 +221,17 @@ export class Comparison {
         commands,
         states.map((all) => `${all[at]}`),
       );
-    // Pipelined commands on different keys run concurrently, and so do the writes of DEL and MSET.
+    // Pipelined commands on different keys run concurrently.
+    const isConcurrent = mode === 'pipeline' || mode === 'script';
     const isOrdered =
-      mode !== 'pipeline' && !commands.some(([name]) => /^(del|unlink|mset)/i.test(`${name}`));
-    const [ours, theirs] = events.map((all) => (isOrdered ? all : all.toSorted()).join(', '));
-    return ours === theirs
-      ? 'equal'
-      : report(`events of ${names}`, commands, [`${ours}`, `${theirs}`]);
+      (!isConcurrent || commands.length === 1) &&
+      !commands.some(([name = '']) => UNORDERED_EVENTS.test(name));
+    const [ours = '', theirs = ''] = events.map(
+      (all) => `events ${(isOrdered ? all : all.toSorted()).join(', ')}`,
+    );
+    if (ours === theirs || commands.some((words) => isIntendedDifference({ words, ours, theirs })))
+      return 'equal';
+    return report(`events of ${names}`, commands, [ours, theirs]);
   }
 
   async stop(): Promise<void> {

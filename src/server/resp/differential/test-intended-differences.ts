@@ -3,7 +3,7 @@
 
 import type { Words } from './test-wire-client.ts';
 
-/** A command, and both replies as formatWire() prints them. */
+/** A command, and both replies as formatWire() prints them, or `events ` and both lists of events. */
 export interface Observed {
   readonly words: Words;
   readonly ours: string;
@@ -23,6 +23,11 @@ const INTENDED: readonly IntendedDifference[] = [
     why: 'A value has at most 20 MiB, and 512 MiB in Redis.',
     command: /^(setrange|setbit|bitfield) /i,
     ours: /\[VALUE_TOO_LARGE\]/,
+  },
+  {
+    why: 'Setting a bit to the value that it has is a write, and so has an event.',
+    command: /^(setbit|bitfield) /i,
+    ours: /^events .*setbit/,
   },
 ];
 

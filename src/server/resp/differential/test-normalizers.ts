@@ -38,3 +38,11 @@ export function atIndex(index: number, normalize: Normalizer): Normalizer {
     return { type: reply.type, items };
   };
 }
+
+/** Sorts the maps and sets of a RESP3 reply, at all depths. */
+export function sortTables(reply: Wire): Wire {
+  if (typeof reply === 'string') return reply;
+  const sorted = { type: reply.type, items: reply.items.map(sortTables) };
+  if (reply.type === '%') return unorderedPairs(sorted);
+  return reply.type === '~' ? unordered(sorted) : sorted;
+}
