@@ -38,6 +38,8 @@ export const ANY_FILE = '*';
 export const THE_DIRECTORY = '.';
 
 export class SimDirectory {
+  /** See Disk.blocking(). */
+  isBlocking = false;
   readonly #random: SimRandom;
   #durable = new Map<string, SimFile>();
   #live = new Map<string, SimFile>();
@@ -164,7 +166,7 @@ export class SimDirectory {
   }
 
   randomIsInMemory(): boolean {
-    return this.#random.chance(this.#pace.memoryShare);
+    return this.isBlocking || this.#random.chance(this.#pace.memoryShare);
   }
 
   get capacityBytes(): number {

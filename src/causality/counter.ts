@@ -237,6 +237,8 @@ interface Components extends CounterOrder {
   readonly baseTime: HybridTime;
   /** The counter's base value; undefined if the key was deleted. */
   readonly base: bigint | Buffer | undefined;
+  /** Whether the base is the head of a collection, which otherwise behaves like a text. */
+  readonly isCollection: boolean;
   /** Whether the base is a text that accepts only the expiry with which it was written. */
   readonly ownsExpiry: boolean;
   /** Whether the base is a text that expired and was stripped (expired-values.ts). */
@@ -276,6 +278,7 @@ function componentsOf(own: StoredObject, other: StoredObject): Components[] {
       baseOrigin: isErased ? NO_ORIGIN : origin,
       baseTime: isErased ? 0 : baseTime,
       base,
+      isCollection: isText && sibling.isCollection === true,
       ownsExpiry: isText && isOneWrite({ baseTime, expiryTime, ...order }),
       isStripped: !isErased && isStub(sibling),
       deleted: isErased ? undefined : sibling.deleted,
@@ -364,6 +367,7 @@ function mergeComponents(a: Components, b: Components): Components {
     ...{ dot, time, newestOrigin, hasOrigins: a.hasOrigins || b.hasOrigins },
     ...{ base, baseOrigin, baseTime, baseNode, ownsExpiry, isStripped, deleted },
     ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
+    isCollection: (isBase >= 0 ? a : b).isCollection,
     shares: mergeShareLists(a.shares, b.shares),
   };
 }
@@ -414,7 +418,8 @@ function buildSibling(parts: Components): Sibling {
   const number = typeof base === 'bigint' ? base : 0n;
   const sum = number + sumOf(shares, baseOrigin);
   const value = Buffer.isBuffer(base) ? base : Buffer.from(String(sum));
-  return { ...facts, expiresAt: parts.expiresAt, isTombstone: false, value };
+  const kind = Buffer.isBuffer(base) && parts.isCollection && { isCollection: true as const };
+  return { ...facts, ...kind, expiresAt: parts.expiresAt, isTombstone: false, value };
 }
 
 /**

@@ -2,9 +2,11 @@
 // readVersion can read both. The values come last, so that encoding copies each of them only once.
 //
 //   u8      format: 1, or 2 for an object with a counter; 3 and 4 are the same with origins
+//           or a collection
 //   vector  the context (version-vector.ts)
 //   varint  number of siblings; then for each, ascending by dot:
-//     u8      flags: 1 tombstone, 2 expires; in formats 3 and 4 also 4 derived, 8 blind delete
+//     u8      flags: 1 tombstone, 2 expires; in formats 3 and 4 also 4 derived, 8 blind delete,
+//             16 collection
 //     varint  actor, as the index of its entry in the context
 //     varint  the counter of that entry minus the counter of the dot, usually 0
 //     u56     hybrid time
@@ -53,6 +55,7 @@ export const TOMBSTONE = 1;
 export const EXPIRES = 2;
 export const DERIVED = 4;
 export const BLIND_DELETE = 8;
+const COLLECTION = 16;
 export const SIBLING_BYTES_MIN = 10;
 export const TIME_HIGH_MAX = 2 ** 21 - 1;
 
@@ -129,8 +132,17 @@ export function writeVersion(w: ByteWriter, version: ObjectVersion): void {
  * objects as possible.
  */
 function formatOf(version: ObjectVersion): number {
-  if (hasOrigins(version)) return hasCounter(version) ? COUNTED_ORIGIN_FORMAT : ORIGIN_FORMAT;
+  if (needsFlags(version)) return hasCounter(version) ? COUNTED_ORIGIN_FORMAT : ORIGIN_FORMAT;
   return hasCounter(version) ? COUNTED_FORMAT : FORMAT;
+}
+
+function needsFlags(version: ObjectVersion): boolean {
+  return hasOrigins(version) || hasCollection(version);
+}
+
+export function hasCollection({ siblings }: ObjectVersion): boolean {
+  for (const { isCollection } of siblings) if (isCollection) return true;
+  return false;
 }
 
 /** Whether the object needs a format that only nodes with the capability `origins` can read. */
@@ -143,7 +155,7 @@ export function isCountedFormat(format: number): boolean {
   return format === COUNTED_FORMAT || format === COUNTED_ORIGIN_FORMAT;
 }
 
-/** Returns the highest flags value that a sibling may have in this format. */
+/** Returns the highest flags value that a string or tombstone may have in this format. */
 export function flagsMaxOf(format: number): number {
   return TOMBSTONE | EXPIRES | (format < ORIGIN_FORMAT ? 0 : DERIVED | BLIND_DELETE);
 }
@@ -172,7 +184,7 @@ function readAfterFormat(r: ByteReader, format: number): ObjectVersion {
     siblings.push(facts);
   }
   const version = { context, siblings };
-  if (format >= ORIGIN_FORMAT && !hasOrigins(version)) {
+  if (format >= ORIGIN_FORMAT && !needsFlags(version)) {
     throw badBytes(`an object of format ${format} has no origin`);
   }
   return version;
@@ -190,7 +202,8 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
   const { dot, time, origin, deleted, expiresAt, isTombstone } = sibling;
   const index = indexOf(context, dot);
   const originFlags = (origin ? DERIVED : 0) | (deleted ? BLIND_DELETE : 0);
-  w.u8((isTombstone ? TOMBSTONE : 0) | (expiresAt === 0 ? 0 : EXPIRES) | originFlags);
+  const kindFlag = isTombstone ? TOMBSTONE : sibling.isCollection ? COLLECTION : 0;
+  w.u8(kindFlag | (expiresAt === 0 ? 0 : EXPIRES) | originFlags);
   w.varint(index);
   w.varint(context[index]!.counter - dot.counter);
   writeTime(w, time);
@@ -201,7 +214,8 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
 
 function readFacts(r: ByteReader, context: VersionVector, format: number): SiblingFacts {
   const flags = r.u8();
-  if (flags > flagsMaxOf(format)) throw badBytes(`a sibling has unknown flags ${flags}`);
+  const mayBeCollection = format >= ORIGIN_FORMAT && (flags & TOMBSTONE) === 0;
+  if (flags > flagsMaxOf(format) + (mayBeCollection ? COLLECTION : 0)) throw badBytes(`a sibling has unknown flags ${flags}`);
   const dot = readDot(r, context);
   const time = readTime(r);
   const expires = (flags & EXPIRES) !== 0;
@@ -213,6 +227,7 @@ function readFacts(r: ByteReader, context: VersionVector, format: number): Sibli
     ...facts,
     ...((flags & DERIVED) !== 0 && { origin: readOrigin(r, time) }),
     ...((flags & BLIND_DELETE) !== 0 && { deleted: readOrigin(r, time) }),
+    ...((flags & COLLECTION) !== 0 && { isCollection: true as const }),
   };
 }
 

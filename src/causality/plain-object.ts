@@ -117,7 +117,7 @@ export class PlainObject {
   /**
    * Points this view at an encoded object. Returns false if the object needs the general code: it
    * does not have exactly one sibling, its context was cut or has more than 16 entries, or it is
-   * malformed. The fields are then meaningless.
+   * a collection or malformed. The fields are then meaningless.
    */
   read(bytes: Buffer, from: number, length: number): boolean {
     if (this.bytes !== bytes) this.bytes = bytes;

@@ -11,6 +11,8 @@ export interface SiblingFacts extends Ordered {
   readonly isTombstone: boolean;
   /** The origin of the deleted value, if this is a tombstone that is ordered as a blind write. */
   readonly deleted?: Origin | undefined;
+  /** Set if the value is no string, but the head of a collection. */
+  readonly isCollection?: true | undefined;
 }
 
 export interface Sibling extends SiblingFacts {

@@ -5,7 +5,7 @@
 // The first byte is neither a digit nor a sign, so the value is never taken for a counter.
 
 import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
-import { type CollectionType, typeOfHead } from './head.ts';
+import { type CollectionType, pageBytesOfHead, typeOfHead } from './head.ts';
 
 const FORMAT = 1;
 const FRONT_BYTES_MAX = 9;
@@ -38,10 +38,18 @@ export function decodeEnvelope(value: Buffer): Envelope {
   return { id: r.varint(), head: r.rest() };
 }
 
-/** Returns the type of a key's value, as TYPE names it. */
-export function typeOfValue(live: {
+interface Value {
   readonly value: Buffer;
   readonly isCollection?: true | undefined;
-}): ValueType {
+}
+
+/** Returns the size of a value with its pages. An expired value may have lost its bytes. */
+export function sizeOfValue({ value, isCollection }: Value): number {
+  if (!isCollection || value.length === 0) return value.length;
+  return value.length + pageBytesOfHead(decodeEnvelope(value).head);
+}
+
+/** Returns the type of a key's value, as TYPE names it. */
+export function typeOfValue(live: Value): ValueType {
   return live.isCollection ? typeOfHead(decodeEnvelope(live.value).head) : 'string';
 }

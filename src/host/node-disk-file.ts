@@ -251,6 +251,8 @@ const SYNC_READ_BYTES_MAX = 64 * 1024;
  * If the data of a node does not fit into the page cache, nearly all reads use the thread pool.
  */
 export class DirectReads {
+  /** Suspends the policy; see Disk.blocking(). */
+  isBlocking = false;
   readonly #deviceReads: () => number;
   #deviceReadsSeen: number;
   #backoffUntilMs = Number.NEGATIVE_INFINITY;
@@ -265,7 +267,7 @@ export class DirectReads {
   }
 
   allows(nowMs: number, bytes: number): boolean {
-    return nowMs >= this.#backoffUntilMs && bytes <= SYNC_READ_BYTES_MAX;
+    return (this.isBlocking || nowMs >= this.#backoffUntilMs) && bytes <= SYNC_READ_BYTES_MAX;
   }
 
   /** Records the duration of a synchronous read. */

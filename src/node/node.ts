@@ -31,6 +31,7 @@ import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import type { PendingHints } from '../replication/replica/hint-store.ts';
+import { Sweeper } from '../replication/pages/sweeper.ts';
 import { Replica } from '../replication/replica/replica.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { Responder } from '../replication/responder.ts';
@@ -155,6 +156,7 @@ export class Node implements Store {
   readonly #rounds: RoundMember;
   readonly #corruptionRepairer: CorruptionRepairer;
   readonly #tombstoneCollector: TombstoneCollector;
+  readonly #sweeper: Sweeper;
   readonly #sendRequest: SendRequest;
   readonly #gets: RequestMeter<GetOutcome['kind']>;
   readonly #writes: RequestMeter<WriteOutcome['kind']>;
@@ -256,6 +258,7 @@ export class Node implements Store {
       snapshots: comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
+    this.#sweeper = new Sweeper(context, (keyspace, step) => replicatedLog.sweep(keyspace, step));
     startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
     const send = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {
@@ -285,6 +288,7 @@ export class Node implements Store {
       topology: this.#follower,
       foreignClusters: this.foreignClusters,
     };
+    this.#sweeper.start();
     await this.#peers.open(network, handlers, peerBind);
     this.#onUsers?.(this.topology.users);
     log.info('node started', { incarnation: this.#context.engine.identity.incarnation });
@@ -301,6 +305,7 @@ export class Node implements Store {
 
   /** Closes the node. All requests of this node's clients must have finished. */
   async close(): Promise<void> {
+    this.#sweeper.close();
     await this.#coordinator.log.stop();
     this.#gossip.leave();
     const limitsClosed = this.limits.close();

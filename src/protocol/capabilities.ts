@@ -57,6 +57,8 @@ export const CAPABILITIES = {
   'unpartitioned-keyspaces': 24,
   /** The requests of the replicated log (replication/log/). */
   'replicated-log': 25,
+  /** Objects that are heads or pages of collections, and the commands that free pages. */
+  collections: 26,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

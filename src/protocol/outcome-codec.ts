@@ -122,12 +122,17 @@ function readMergeReport(r: ByteReader): MergeReport | undefined {
 export function writeValue(w: ByteWriter, live: LiveValue): void {
   w.varint(live.expiresAt);
   writeDot(w, live.dot);
+  // The time 0 announces a flag and the real time. Earlier releases write no value at time 0.
+  if (live.isCollection || live.time === 0) w.u16(Number(live.isCollection === true));
   w.varint(live.time);
   w.bytes(live.value);
 }
 
 export function readValue(r: ByteReader): LiveValue {
-  return { expiresAt: r.varint(), dot: readDot(r), time: r.varint(), value: r.bytes() };
+  const [expiresAt, dot, time] = [r.varint(), readDot(r), r.varint()];
+  if (time !== 0) return { expiresAt, dot, time, value: r.bytes() };
+  const kind = oneOf([{}, { isCollection: true }] as const, r.u8(), 'kind of value');
+  return { ...kind, expiresAt, dot, time: r.varint(), value: r.bytes() };
 }
 
 export function writeReceipt(w: ByteWriter, receipt: Receipt): void {

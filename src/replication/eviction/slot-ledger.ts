@@ -15,10 +15,12 @@ import { millisOf } from '../../causality/hybrid-clock.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { PlainObject } from '../../causality/plain-object.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { sizeOfValue } from '../../collections/envelope.ts';
 import { sleep } from '../../host/host.ts';
 import { KEY_OVERHEAD_BYTES } from '../../protocol/size-limit.ts';
 import type { ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from '../replica/base-context.ts';
+import { scanClientKeys } from '../replica/client-keys.ts';
 import { hashKey } from './access-table.ts';
 import { KeyLists, KeyMetadata, type ListBudget } from './key-lists.ts';
 
@@ -51,7 +53,7 @@ export function describeObject(facts: KeyMetadata, { siblings }: StoredObject): 
   let [bytes, writtenMs, expiresAt] = [0, 0, 0];
   for (const sibling of siblings) {
     if (sibling.isTombstone) continue;
-    bytes += sibling.value.length + (bytes === 0 ? facts.key.length + KEY_OVERHEAD_BYTES : 0);
+    bytes += sizeOfValue(sibling) + (bytes === 0 ? facts.key.length + KEY_OVERHEAD_BYTES : 0);
     writtenMs = Math.max(writtenMs, millisOf(sibling.time));
     expiresAt = Math.max(expiresAt, sibling.expiresAt || NEVER);
   }
@@ -248,7 +250,7 @@ export class SlotLedger {
     try {
       let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
       while (range !== undefined) {
-        const found = engine.scan(range, SCAN_PAGE_OPTIONS);
+        const found = scanClientKeys(engine, range, SCAN_PAGE_OPTIONS);
         const page = found instanceof Promise ? await found : found;
         for (const { key, value } of page.entries) {
           work += ENTRY_WORK + value.length / BYTES_PER_WORK;

@@ -229,9 +229,10 @@ async function addNewer(
 export function readCopy(
   { engine }: Pick<ReplicationContext, 'engine'>,
   at: KeyAt,
+  isBlocking = false,
 ): MaybePromise<Stored | undefined | 'unreadable'> {
   try {
-    const stored = engine.get(at);
+    const stored = isBlocking ? engine.getBlocking(at) : engine.get(at);
     return stored instanceof Promise ? stored.catch(unreadable) : stored;
   } catch (error) {
     return unreadable(error);

@@ -8,11 +8,14 @@ import type { Dot } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
-import type { StoredObject } from '../../causality/stored-object.ts';
+import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
+import { mergeVectors } from '../../causality/version-vector.ts';
+import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {
   GetOutcome,
   NoResponse,
@@ -21,6 +24,7 @@ import type {
   WriteReceipt,
   WriteRequest,
 } from '../../protocol/request.ts';
+import { bytesOfPage } from '../pages/anchor.ts';
 import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -36,6 +40,7 @@ import { ITEM_HEAD_BYTES, writeItem } from './items.ts';
 import {
   type KeyRead,
   nameOfKey,
+  nameOfPage,
   type TurnReads,
   type Writes,
   type Written,
@@ -47,6 +52,13 @@ export const READ_BYTES_MAX = 256 * 1024 * 1024;
 const KEY_BYTES_MAX = 2 ** 16 - 1;
 /** What further writes of one actor can add to an object: an expiry, origins and a counter share. */
 const METADATA_GROWTH_MAX = 128;
+
+/** The size of a page's object in addition to its bytes and the context that it had. */
+const PAGE_METADATA_BYTES = 40;
+const CONTEXT_ENTRY_BYTES_MAX = 17;
+const NO_BYTES = Buffer.alloc(0);
+/** Ends a command in a draft that will be made again, so no client sees this error. */
+const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retry the request.');
 
 export interface DraftOptions {
   readonly context: ReplicationContext;
@@ -81,6 +93,7 @@ export class Draft implements Author {
   /** The keys that have an undo record since the last checkpoint. One record is enough. */
   readonly #undoable = new Set<string>();
   #bytesBefore = 0;
+  #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
   constructor(options: DraftOptions) {
     this.#options = options;
@@ -179,11 +192,14 @@ export class Draft implements Author {
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
     // The value of a put may be a view of a buffer that its caller reuses.
-    const value = request.change.kind === 'put' ? Buffer.from(decision.value) : decision.value;
-    const isSame = effect === decision.effect && value === decision.value;
+    const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
+    const isReused = request.change.kind === 'put' && !isCollection;
+    const value = isReused ? Buffer.from(decision.value) : decision.value;
+    const isSame = effect === decision.effect && value === decision.value && !isCollection;
+    if (isCollection) this.#checkCollectionsAllowed();
     const { dot, object } = this.#store(
       read,
-      isSame ? decision : { ...decision, effect, value },
+      isSame ? decision : { ...decision, effect, value, isCollection },
       order,
     );
     // A delete that found no value has deleted nothing, even if it has written a tombstone.
@@ -192,6 +208,17 @@ export class Draft implements Author {
       ? { ...writeReceipt, token: dot.counter }
       : writeReceipt;
     return { kind: 'ok', dot, context: object.context, previous, receipt };
+  }
+
+  #checkCollectionsAllowed(): void {
+    const { context, keyspace } = this.#options;
+    if (keyspace.merge !== undefined) {
+      const why = `keyspace "${keyspace.name}" has a merge function, so it holds only strings`;
+      throw (this.failure = new KvorumError('BAD_OPTION', why, 'Use another keyspace.'));
+    }
+    if (context.peers.allSupport('collections') !== false) return;
+    const why = 'collections need a release that some nodes do not run yet';
+    throw (this.failure = new KvorumError('BAD_OPTION', why, 'Upgrade all nodes.'));
   }
 
   /** Replaces the value of a key, or deletes it if `put` is undefined. */
@@ -205,8 +232,50 @@ export class Draft implements Author {
     this.#store(read, replacement(this.#current(read), put), order);
   }
 
-  pagesOf(_slot: Slot, _key: Buffer, _id: number): never {
-    throw new KvorumError('BAD_OPTION', 'the log does not store pages yet', 'Use strings.');
+  /** Returns undefined if the page does not exist. Throws if it must be loaded first. */
+  readPage(at: PageAt): Buffer | undefined {
+    const { position, reads } = this.#options;
+    const name = nameOfPage(at);
+    const object = this.#writes.get(name)?.object ?? this.#readPage(name, at).object;
+    if (object !== undefined && reads.highestPosition <= position) return bytesOfPage(object);
+    this.isIncomplete = true;
+    throw PAGE_NOT_LOADED;
+  }
+
+  /** Starts to read a page, and returns whether it is known already. */
+  prefetchPage(at: PageAt): boolean {
+    const name = nameOfPage(at);
+    return this.#writes.has(name) || this.#readPage(name, at).object !== undefined;
+  }
+
+  /**
+   * Writes or frees a page. Only the log writes pages, so a later position replaces any version,
+   * whether or not it was read. All pages of a draft share one position.
+   */
+  writePage(page: PageAt, bytes: Buffer | undefined): void {
+    const { context, keyspace, reads } = this.#options;
+    const name = nameOfPage(page);
+    const { dot, time } = (this.#pageVersion ??= { dot: this.nextDot(), time: this.nextTime() });
+    const known = this.#writes.get(name) ?? reads.find(name);
+    const at = known?.at ?? { keyspace: keyspace.number, slot: page.slot, key: pageKey(page) };
+    const seen = (known?.object ?? context.replica.objectOf(at, undefined)).context;
+    const [isTombstone, value] = [bytes === undefined, bytes ?? NO_BYTES];
+    const siblings = [{ dot, time, expiresAt: 0, isTombstone, value }];
+    const object = { context: mergeVectors(seen, [dot]), siblings };
+    const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
+    this.#record(name, { at, object, encoded: undefined, bytes: size });
+  }
+
+  newCollectionId(): CollectionId {
+    return this.nextDot().counter;
+  }
+
+  #readPage(name: string, at: PageAt): KeyRead {
+    const { reads } = this.#options;
+    const known = reads.find(name);
+    if (known !== undefined) return known;
+    if (reads.bytes > READ_BYTES_MAX) throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
+    return reads.read(name, at.slot, pageKey(at));
   }
 
   /** Adds a key to the entry as it is, so that a majority gets it. */
@@ -297,7 +366,7 @@ export class Draft implements Author {
   #store(read: KeyRead, decision: DecidedWrite, order: WriteOrder) {
     const { context, diskFull, keyspace } = this.#options;
     const { at, name } = read;
-    if (diskFull !== undefined && !decision.isTombstone) throw (this.failure = diskFull);
+    if (diskFull !== undefined && needsSpace(decision)) throw (this.failure = diskFull);
     const known = this.#current(read);
     const hasOrder = !keyspace.isLinearizable && mayOrder(keyspace, known, true);
     const next = nextObject(keyspace, known, decision, {
@@ -351,6 +420,13 @@ export class Draft implements Author {
     this.failure ??= new KvorumError('VALUE_TOO_LARGE', `a transaction or script ${what}`, fix);
     return this.failure;
   }
+}
+
+/** Whether a full disk rejects the write. A queue can be drained there. */
+function needsSpace(write: DecidedWrite): boolean {
+  const { isCollection, isTombstone, previous } = write;
+  if (!isCollection || previous === undefined) return !isTombstone;
+  return sizeOfValue(write) > sizeOfValue(previous);
 }
 
 function sizeOf(written: Written | undefined): number {

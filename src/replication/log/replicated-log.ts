@@ -19,7 +19,7 @@ import {
   type ProgramRunner,
   type Programs,
 } from '../../protocol/execution.ts';
-import type { Barrier, Command } from '../../protocol/log-commands.ts';
+import { type Barrier, type Command, SWEEP_STATES, type Sweep, type SweepState } from '../../protocol/log-commands.ts';
 import type { LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import {
@@ -185,6 +185,12 @@ export class ReplicatedLog implements Programs {
     const submission = { command, keyspace, stream: request.stream, extraMs: moreMs };
     const result = await this.#run(submission);
     return result.kind === 'executed' ? result : this.#failureOf(submission, result);
+  }
+
+  /** Returns undefined if no leader has executed the step. Never rejects. */
+  async sweep(keyspace: KeyspaceNumber, command: Sweep): Promise<SweepState | undefined> {
+    const result = await this.#run({ command, keyspace });
+    return result.kind === 'executed' ? SWEEP_STATES[result.result[0] as number] : undefined;
   }
 
   /** Reads a key on its leader. Rejects like `routing.direct`. */

@@ -16,6 +16,7 @@ import { writeVector } from '../../causality/version-vector.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import { isPage, type PageAt, pageAt } from '../../protocol/page-keys.ts';
 import type { Stored } from '../../storage/engine-key.ts';
 import type { MergedValues } from '../quorum/merged-values.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -55,7 +56,14 @@ export function nameOfKey(key: Buffer): string {
   return key.toString('latin1');
 }
 
+/** No key has such a name, because its first character is not a byte. */
+export function nameOfPage({ slot, id, page }: PageAt): string {
+  return `\u0100${slot}:${id}:${page}`;
+}
+
 export class TurnReads {
+  /** Whether reads wait for the disk, because repeating the turn for each of them costs more. */
+  isBlocking = false;
   /** The highest position that any object or watermark claims to have seen. */
   highestPosition = 0;
   /** Whether the local copies of all keys count (majority.ts). */
@@ -100,14 +108,19 @@ export class TurnReads {
     const at = { keyspace: this.#keyspace.number, slot, key: Buffer.from(key) };
     const read: KeyRead = { at, name, object: undefined, bytes: 0, merged: undefined };
     this.#keys.set(name, read);
-    if (this.#inProgress.length >= READS_AT_ONCE) {
+    if (this.#inProgress.length >= READS_AT_ONCE && !this.isBlocking) {
       this.#fetches.push(async () => this.#complete(read, await readCopy(this.#context, at)));
       return read;
     }
-    const stored = readCopy(this.#context, at);
+    const stored = readCopy(this.#context, at, this.isBlocking);
     if (stored instanceof Promise) this.waitFor(stored.then((each) => this.#complete(read, each)));
     else this.#complete(read, stored);
     return read;
+  }
+
+  /** Returns the key if the turn has begun to read it. */
+  find(name: string): KeyRead | undefined {
+    return this.#keys.get(name);
   }
 
   /** Makes fetch() wait for the promise, which must not reject. */
@@ -134,7 +147,8 @@ export class TurnReads {
     const { at, name } = read;
     const stored = found === 'unreadable' ? undefined : found;
     let object = found === 'unreadable' ? EMPTY_OBJECT : replica.objectOf(at, stored?.value);
-    this.isTrusted &&= found !== 'unreadable' && !rebuild.isRebuilding(at);
+    const isTrusted = found !== 'unreadable' && !rebuild.isRebuilding(at);
+    this.isTrusted &&= isTrusted;
     const isPlain = object.siblings.some(({ dot }) => dot.actor !== LOG);
     if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
     read.bytes = stored?.value.length ?? 0;
@@ -146,7 +160,7 @@ export class TurnReads {
     this.bytes += at.key.length + read.bytes;
     this.highestPosition = Math.max(this.highestPosition, positionIn(watermarks.watermarkOf(at)));
     this.#set(read, object);
-    if (!this.#isOwnWrite(object)) this.#unchecked.push(read);
+    if (!isTrusted || !this.#isOwnWrite(at, object)) this.#unchecked.push(read);
   }
 
   #set(read: KeyRead, object: StoredObject): void {
@@ -158,8 +172,8 @@ export class TurnReads {
   }
 
   /** Whether this leader wrote the object, and is the only one who can have replaced it. */
-  #isOwnWrite({ siblings: [sibling] }: StoredObject): boolean {
-    if (!this.#keyspace.isLinearizable || sibling?.dot.actor !== LOG) return false;
+  #isOwnWrite(at: KeyAt, { siblings: [sibling] }: StoredObject): boolean {
+    if (sibling?.dot.actor !== LOG || !(this.#keyspace.isLinearizable || isPage(at))) return false;
     return termOf(sibling.dot.counter) === this.#term;
   }
 
@@ -186,7 +200,9 @@ export class TurnReads {
     let hasChanged = false;
     for (const items of newer) {
       for (const reader = new ItemReader(this.#keyspace.number, items); reader.next(); ) {
-        const read = this.#keys.get(nameOfKey(reader.key.view()));
+        const key = reader.key.view();
+        const page = pageAt({ slot: reader.key.slot, key });
+        const read = this.#keys.get(page === undefined ? nameOfKey(key) : nameOfPage(page));
         if (read?.object === undefined) continue;
         const encoded = reader.value.view();
         const theirs = decodeObject(encoded);

@@ -13,7 +13,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
+import { type Barrier, type Command, type Result, SWEEP_STATES, type Sweep } from '../../protocol/log-commands.ts';
 import {
   defaultRequirement,
   fromAny,
@@ -21,6 +21,8 @@ import {
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
 import { slotOf } from '../../ring/slot.ts';
+import { DraftPages } from '../pages/draft-pages.ts';
+import { sweep } from '../pages/sweep.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
@@ -39,6 +41,11 @@ import { TurnReads, type Writes } from './turn-reads.ts';
 /** A turn takes no further job once it has written or read this much. */
 const TURN_BYTES = 1024 * 1024;
 const TURN_READ_BYTES = 16 * 1024 * 1024;
+/**
+ * A run discovers only the next page on each path, so a command that visits many pages would run
+ * once for each of them. After this many runs, the turn waits for the disk instead.
+ */
+const RUNS_BEFORE_BLOCKING = 8;
 
 export interface TurnDependencies {
   readonly context: ReplicationContext;
@@ -118,7 +125,8 @@ export class Turn {
     const { checker, group, term } = this.#setting;
     const { reruns } = this.#dependencies.counters;
     const reads = this.#reads;
-    for (;;) {
+    for (let runs = 1; ; runs++) {
+      reads.isBlocking ||= runs > RUNS_BEFORE_BLOCKING;
       if (group.leadership?.term !== term) return 'unconfirmed';
       const draft = this.#newDraft();
       const running = this.#runJobs(draft, [], new Set());
@@ -287,11 +295,18 @@ export class Turn {
       this.#enter(draft, command.slot);
       if (command.kind === 'get') return draft.get(command.slot, command.key);
       if (command.kind === 'write') return draft.write(command.slot, command.request, false);
+      if (command.kind === 'sweep') return this.#sweep(draft, command);
       const running = this.#runProgram(draft, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
       return fail(error);
     }
+  }
+
+  #sweep(draft: Draft, command: Sweep): Result {
+    const state = sweep(draft, command, this.#dependencies.context.view.erasableMs());
+    const result = Buffer.of(SWEEP_STATES.indexOf(state));
+    return { kind: 'executed', result, receipt: undefined, isDeclined: false };
   }
 
   /** Records that the draft uses a slot. */
@@ -329,7 +344,7 @@ export class Turn {
       },
       get: (key) => draft.get(enter(key), key),
       write: (request) => draft.write(enter(request.key), request, true),
-      pagesOf: (key, id) => draft.pagesOf(enter(key), key, id),
+      pagesOf: (key, id) => new DraftPages(draft, { slot: enter(key), key }, id),
       refusalOf,
       load: (keys) =>
         loadKeys(

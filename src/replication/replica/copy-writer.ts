@@ -5,15 +5,18 @@
 import { printable } from '../../base/byte-text.ts';
 import { compareDots } from '../../causality/dot.ts';
 import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { hasCollection } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { ACTORS_WARNING_THRESHOLD } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import { cutOf } from '../../causality/version-vector.ts';
+import type { CollectionId } from '../../collections/envelope.ts';
 import type { Log } from '../../host/host.ts';
-import type { KeyAt } from '../../protocol/addressing.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { digestChange, digestOf } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { ANCHOR, isPage, type PageAt, pageAt } from '../../protocol/page-keys.ts';
 import type { KeySpan, Written } from '../../storage/engine.ts';
 import type { Change, Growth, Put, Removal, SpaceUse } from '../../storage/engine-key.ts';
 import { type Hint, hintPut, hintRemoval, type NeededHint } from './hint-store.ts';
@@ -36,7 +39,16 @@ export interface SizeListener {
   recordFastPathWrite(at: KeySpan, before: PlainObject | undefined, after: PlainObject): void;
 }
 
+/** Is notified of the changes that may leave pages unused (pages/sweeper.ts). */
+export interface PageListener {
+  /** Reports a change of a key that was or has become a collection. */
+  noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void;
+  /** Reports a written page. `anchorOf` is the id of its collection if the page is an anchor. */
+  notePage(at: SlotAt, anchorOf: CollectionId | undefined): void;
+}
+
 export class CopyWriter {
+  pages: PageListener | undefined;
   /** The listener that enforces size limits. Undefined while no keyspace has a size limit. */
   sizes: SizeListener | undefined;
   readonly #context: ReplicaContext;
@@ -63,7 +75,7 @@ export class CopyWriter {
     ) {
       const removed = this.#write([removalOf(digestSeed, at, before)], time, neededHints);
       expiring.note(at, before, EMPTY_OBJECT);
-      this.sizes?.noteObject(at, before, EMPTY_OBJECT);
+      this.#notify(at, before, EMPTY_OBJECT);
       return removed;
     }
     const use = this.#context.dead.isPast(deadFrom(after)) ? 'upkeep' : spaceUseOf(step);
@@ -84,7 +96,21 @@ export class CopyWriter {
     const deadFromMs = deadFrom(after);
     if (deadFromMs !== Number.POSITIVE_INFINITY) dead.note(at, deadFromMs);
     expiring.note(at, before, after);
+    this.#notify(at, before, after);
+  }
+
+  #notify(at: KeyAt, before: StoredObject, after: StoredObject): void {
+    if (isPage(at)) {
+      if (after.siblings.length > 0) this.notePage(at);
+      return;
+    }
     this.sizes?.noteObject(at, before, after);
+    if (hasCollection(before) || hasCollection(after)) this.pages?.noteHead(at, before, after);
+  }
+
+  notePage(at: KeyAt): void {
+    const { id, page } = pageAt(at) as PageAt;
+    this.pages?.notePage(at, page === ANCHOR ? id : undefined);
   }
 
   /** Writes only hints, for a copy that is already stored. */
@@ -97,7 +123,7 @@ export class CopyWriter {
     const removal = removalOf(this.#context.digestSeed, at, object);
     const written = this.#write([removal], time, NO_HINTS, 'drop');
     this.#context.expiring.note(at, object, EMPTY_OBJECT);
-    this.sizes?.noteObject(at, object, EMPTY_OBJECT);
+    this.#notify(at, object, EMPTY_OBJECT);
     return written;
   }
 
@@ -157,14 +183,14 @@ export function putOf(
   { before, after, encoded }: ObjectChange,
 ): Put {
   const { keyspace, slot, key } = at;
-  const growth = (liveCount(after) - liveCount(before)) as Growth;
+  const growth = isPage(at) ? 0 : ((liveCount(after) - liveCount(before)) as Growth);
   const digest = digestChange(digestSeed, at, before.context, after.context);
   return { kind: 'put', keyspace, slot, key, value: encoded, growth, digest };
 }
 
 export function removalOf(digestSeed: number, at: KeyAt, object: StoredObject): Removal {
   const { keyspace, slot, key } = at;
-  const growth = -liveCount(object) as Growth;
+  const growth = isPage(at) ? 0 : (-liveCount(object) as Growth);
   const digest = digestOf(digestSeed, at, object.context);
   return { kind: 'removal', keyspace, slot, key, growth, digest };
 }

@@ -24,6 +24,7 @@ import type { Timer } from '../../host/host.ts';
 import type { KeyAt, MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import type { KeySpan, ScanRange } from '../../storage/engine.ts';
 import type { BaseContext } from './base-context.ts';
+import { scanClientKeys } from './client-keys.ts';
 import type { DeadSlots } from './dead-slots.ts';
 import { ExpiryNotifier } from './expiry-notifier.ts';
 import { deadFrom } from './purge-watermarks.ts';
@@ -261,7 +262,7 @@ export class ExpiringKeys {
     const moments: number[] = [];
     let range: ScanRange | undefined = { keyspace, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
-      const page = await this.#context.engine.scan(range, SCAN_PAGE_OPTIONS);
+      const page = await scanClientKeys(this.#context.engine, range, SCAN_PAGE_OPTIONS);
       for (const { value } of page.entries) {
         const moment = expiryBucketOf(readVersion(new ByteReader(value)));
         if (moment !== NEVER) moments.push(moment);

@@ -19,6 +19,7 @@ import { EMPTY_VECTOR, writeVector } from '../../causality/version-vector.ts';
 import type { BatchItems } from '../../protocol/batch-items.ts';
 import { DigestSum } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
 import type { Change, FastPathValue, FoundCopy } from '../../protocol/request.ts';
 import { ChangeView, type KeySpan, StoredSpan, VALUE } from '../../storage/engine.ts';
 import type { Growth } from '../../storage/engine-key.ts';
@@ -250,7 +251,7 @@ export class FastPathCopies implements FoundCopy {
     const change = this.#change;
     change.kind = VALUE;
     const wasLive = before !== undefined && !before.isTombstone;
-    change.growth = (Number(!isTombstone) - Number(wasLive)) as Growth;
+    change.growth = isPageSpan(key) ? 0 : ((Number(!isTombstone) - Number(wasLive)) as Growth);
     change.key.keyspace = key.keyspace;
     change.key.slot = key.slot;
     change.key.pointAt(key.bytes, key.from, key.length);

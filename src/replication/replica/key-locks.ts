@@ -5,7 +5,6 @@
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import { slotOf } from '../../ring/slot.ts';
 import type { KeySpan } from '../../storage/engine.ts';
 
 export class KeyLocks {
@@ -32,18 +31,16 @@ export class KeyLocks {
     return result;
   }
 
-  /** Yields the keys of the keyspace that have unfinished operations. */
-  *inFlight(keyspace: KeyspaceNumber): Iterable<Buffer> {
-    const prefix = `${keyspace}:`;
-    for (const name of this.#queueTails.keys()) {
-      if (name.startsWith(prefix)) yield Buffer.from(name.slice(prefix.length), 'latin1');
-    }
+  /** Returns the slots of the keyspace that have unfinished operations. */
+  lockedSlots(keyspace: KeyspaceNumber): Set<Slot> {
+    const names = [...this.#queueTails.keys()].filter((name) => name.startsWith(`${keyspace}:`));
+    return new Set(names.map((name) => Number(name.split(':', 2)[1]) as Slot));
   }
 
   /** Resolves when all operations that have started on keys of the slot have finished. */
   whenFinished({ keyspace, slot }: SlotAt): Promise<unknown> {
-    const keys = [...this.inFlight(keyspace)].filter((key) => slotOf(key) === slot);
-    return Promise.all(keys.map((key) => this.#queueTails.get(nameOf({ keyspace, slot, key }))));
+    const tails = [...this.#queueTails].filter(([name]) => name.startsWith(`${keyspace}:${slot}:`));
+    return Promise.all(tails.map(([, tail]) => tail));
   }
 
   #queue(at: KeyAt, operation: Promise<unknown>): void {
@@ -64,6 +61,6 @@ export class KeyLocks {
   }
 }
 
-function nameOf({ keyspace, key }: KeyAt): string {
-  return `${keyspace}:${key.toString('latin1')}`;
+function nameOf({ keyspace, slot, key }: KeyAt): string {
+  return `${keyspace}:${slot}:${key.toString('latin1')}`;
 }

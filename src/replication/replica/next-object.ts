@@ -15,7 +15,7 @@ import { checkObjectGrowth, type Decision, type ObjectSize } from './change.ts';
 
 const NO_VALUE = Buffer.alloc(0);
 
-export type DecidedWrite = Extract<Decision, { kind: 'write' }>;
+export type DecidedWrite = Extract<Decision, { kind: 'write' }> & Pick<Sibling, 'isCollection'>;
 
 /** The source of dots and timestamps. */
 export interface Author {
@@ -47,11 +47,11 @@ export function mayOrder({ conflictRule }: Keyspace, known: StoredObject, mayDer
 /** Returns the write that replaces all siblings with a value, or deletes them. */
 export function replacement(
   { context: seen }: StoredObject,
-  put: { readonly value: Buffer; readonly expiresAt: number } | undefined,
+  put: Pick<Sibling, 'value' | 'expiresAt' | 'isCollection'> | undefined,
 ): DecidedWrite {
-  const { value = NO_VALUE, expiresAt = 0 } = put ?? {};
+  const { value = NO_VALUE, expiresAt = 0, isCollection } = put ?? {};
   const isTombstone = put === undefined;
-  return { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined };
+  return { kind: 'write', seen, isTombstone, value, expiresAt, previous: undefined, isCollection };
 }
 
 export function nextObject(
@@ -64,7 +64,9 @@ export function nextObject(
   const { effect, expiresAt, isTombstone, value } = decision;
   const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
-  const plain: Sibling = { dot, time: author.nextTime(), expiresAt, isTombstone, value };
+  const string: Sibling = { dot, time: author.nextTime(), expiresAt, isTombstone, value };
+  const isCollection = effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
+  const plain = isCollection ? { ...string, isCollection } : string;
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
   const sibling = successorOf(known, plain, successor);
@@ -103,7 +105,8 @@ function rewriteOlderSiblings(
   return replaced.reduce((object, old) => {
     const [dot, time] = [author.nextDot(), author.nextTime()];
     const sibling = { dot, time, expiresAt, isTombstone: false, value: old.value };
+    const kind = old.isCollection && { isCollection: old.isCollection };
     const origin = order !== undefined && { origin: originOf(old) };
-    return writeSibling(object, EMPTY_VECTOR, { ...sibling, ...origin });
+    return writeSibling(object, EMPTY_VECTOR, { ...sibling, ...origin, ...kind });
   }, known);
 }

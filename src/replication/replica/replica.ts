@@ -20,7 +20,7 @@ import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts'
 import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
 import { closed, trimmed } from '../../causality/pruning.ts';
-import { EMPTY_OBJECT, mergeObjects } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, liveSiblings, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
   descends,
@@ -32,8 +32,8 @@ import type { Clock } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
+import { isPage, isPageSpan } from '../../protocol/page-keys.ts';
 import type { LiveValue, WriteRequest } from '../../protocol/request.ts';
-import { slotOf } from '../../ring/slot.ts';
 import type { Engine, KeySpan, Written } from '../../storage/engine.ts';
 import type { SpaceUse, Stored } from '../../storage/engine-key.ts';
 import { type Decision, decide, decideOnStaleCopy, orderOf, type ReadCoverage } from './change.ts';
@@ -44,6 +44,7 @@ import {
   type ObjectChange,
   type ObjectCounters,
   ObjectSizeMonitor,
+  type PageListener,
   type SizeListener,
 } from './copy-writer.ts';
 import { type SlotRecord, WrittenSlots } from './dead-slots.ts';
@@ -135,6 +136,12 @@ export interface CopyChange {
   readonly counter: number;
 }
 
+const NEEDS_MAJORITY = new KvorumError(
+  'NOT_ENOUGH_REPLICAS',
+  'a collection can be changed only while a majority of its replicas is reachable',
+  'Nothing was written. It is safe to retry.',
+);
+
 const TOO_LATE: TooLate = { kind: 'too-late' };
 
 export class Replica {
@@ -218,12 +225,20 @@ export class Replica {
     this.#writer.sizes = listener;
   }
 
+  reportPagesTo(listener: PageListener): void {
+    this.#writer.pages = listener;
+  }
+
   /** Records a write that did not go through this class. */
   noteWritten(at: KeySpan, before: PlainObject | undefined, written: PlainObject): void {
+    this.#writtenSlots.note(at);
+    if (isPageSpan(at)) {
+      this.#writer.notePage({ keyspace: at.keyspace, slot: at.slot, key: at.view() });
+      return;
+    }
     this.#writer.sizes?.recordFastPathWrite(at, before, written);
     const { dotActor: actor, dotCounter: counter } = written;
     this.hasSeenOrigins ||= written.hasOrigins;
-    this.#writtenSlots.note(at);
     this.onChange?.({ keyspace: at.keyspace, key: at.view(), actor, counter });
   }
 
@@ -449,7 +464,7 @@ export class Replica {
    * Returns the slots with a write in progress. Such a write relies on the state that it has read.
    */
   lockedSlots(keyspace: KeyspaceNumber): ReadonlySet<Slot> {
-    return new Set([...this.#keyLocks.inFlight(keyspace)].map(slotOf));
+    return this.#keyLocks.lockedSlots(keyspace);
   }
 
   /** Resolves when the slot's writes that are now in progress have finished locally. */
@@ -576,6 +591,9 @@ export class Replica {
     if (decision.kind === 'condition-failed') return decision;
 
     const { effect, previous } = decision;
+    // This copy may be stale, and an old head must never be written again.
+    const isHeadUsed = effect === 'expire' ? liveSiblings(known, this.#view.wallMs()).some((each) => each.isCollection) : previous?.isCollection;
+    if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
@@ -633,7 +651,7 @@ export class Replica {
     this.#writtenSlots.note(at);
     this.#watch.note(keyspace, at, before, after);
     this.hasSeenOrigins ||= hasOrigins(after);
-    if (this.onChange === undefined) return;
+    if (this.onChange === undefined || isPage(at)) return;
     const [last, ...others] = after.siblings;
     const { actor = 0, counter = 0 } = others.length > 0 ? {} : (last?.dot ?? {});
     this.onChange({ keyspace: at.keyspace, key: at.key, actor, counter });

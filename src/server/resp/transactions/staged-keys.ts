@@ -178,6 +178,7 @@ export class StagedKeys implements ProgramKeys {
   #write(staged: StagedKey, { condition, context: seen, ...rest }: WriteRequest): WriteOutcome {
     this.#hold(0);
     const { read, state } = staged;
+    if (state.live.some(({ isCollection }) => isCollection)) this.onLeader();
     // Staged writes do not appear in a context, so contexts are compared by identity.
     const isUnchanged = condition === 'unchanged' && seen === state.context;
     if (condition === 'unchanged' && !isUnchanged) {

@@ -1,0 +1,86 @@
+// The keys under which the pages of collections are stored. A page is an ordinary object in the slot
+// of its collection's key, so it is repaired, moved and purged like any other.
+//
+//   00 00 "{" tag "}" │ u16 slot │ u56 collection id │ u40 page number
+//
+// The hash tag belongs to another slot. A client's key with the same bytes is stored in that other
+// slot, so no client can name a page, and no key name is reserved.
+
+import type { ByteSpan } from '../base/bytes.ts';
+import type { Slot } from '../base/ids.ts';
+import type { CollectionId } from '../collections/envelope.ts';
+import type { PageNumber } from '../collections/pages.ts';
+import { slotOf } from '../ring/slot.ts';
+
+/** The number of the page that names the collection's key (replication/pages/anchor.ts). */
+export const ANCHOR: PageNumber = 0;
+
+const USUAL_PREFIX = Buffer.from('\0\0{0}');
+const OTHER_PREFIX = Buffer.from('\0\0{1}');
+const SLOT_OF_USUAL_PREFIX = slotOf(USUAL_PREFIX);
+const SLOT_AT = USUAL_PREFIX.length;
+const ID_AT = SLOT_AT + 2;
+const NUMBER_AT = ID_AT + 7;
+const NUMBER_BYTES = 5;
+const KEY_BYTES = NUMBER_AT + NUMBER_BYTES;
+
+/** Greater than the number of every page. */
+export const END_OF_PAGES: PageNumber = 2 ** (8 * NUMBER_BYTES) - 1;
+
+export interface PageAt {
+  readonly slot: Slot;
+  readonly id: CollectionId;
+  readonly page: PageNumber;
+}
+
+export function pageKey({ slot, id, page }: PageAt): Buffer {
+  const key = Buffer.allocUnsafe(KEY_BYTES);
+  key.set(prefixOf(slot));
+  key.writeUInt16BE(slot, SLOT_AT);
+  key.writeUIntBE(Math.floor(id / 2 ** 32), ID_AT, 3);
+  key.writeUInt32BE(id % 2 ** 32, ID_AT + 3);
+  key.writeUIntBE(page, NUMBER_AT, NUMBER_BYTES);
+  return key;
+}
+
+interface SlotKey {
+  readonly slot: Slot;
+  readonly key: Buffer;
+}
+
+/** Returns the page that a stored key names, or undefined for a client's key. */
+export function pageAt(at: SlotKey): PageAt | undefined {
+  if (!isPage(at)) return undefined;
+  const { key, slot } = at;
+  const id = key.readUIntBE(ID_AT, 3) * 2 ** 32 + key.readUInt32BE(ID_AT + 3);
+  return { slot, id, page: key.readUIntBE(NUMBER_AT, NUMBER_BYTES) };
+}
+
+export function isPage({ slot, key }: SlotKey): boolean {
+  return key.length === KEY_BYTES && hasPrefix(slot, key, 0);
+}
+
+/** Like isPage(), without allocating. */
+export function isPageSpan(key: ByteSpan & { readonly slot: Slot }): boolean {
+  return key.length === KEY_BYTES && hasPrefix(key.slot, key.bytes, key.from);
+}
+
+/** Returns a key that sorts directly before all pages of the slot. */
+export function keyBeforePages(slot: Slot): Buffer {
+  return prefixOf(slot);
+}
+
+/** Returns a key that sorts directly after all pages of the slot. */
+export function keyAfterPages(slot: Slot): Buffer {
+  return Buffer.concat([prefixOf(slot), Buffer.of(0xff)]);
+}
+
+function prefixOf(slot: Slot): Buffer {
+  return slot === SLOT_OF_USUAL_PREFIX ? OTHER_PREFIX : USUAL_PREFIX;
+}
+
+function hasPrefix(slot: Slot, bytes: Buffer, from: number): boolean {
+  const prefix = prefixOf(slot);
+  for (let i = 0; i < SLOT_AT; i++) if (bytes[from + i] !== prefix[i]) return false;
+  return true;
+}

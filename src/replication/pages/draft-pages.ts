@@ -1,0 +1,110 @@
+// The pages of one collection, as a draft of the log sees and changes them.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import { type CollectionId, NO_PAGES } from '../../collections/envelope.ts';
+import { pagesOfPage } from '../../collections/node.ts';
+import type { PageNumber } from '../../collections/pages.ts';
+import type { StoredPages } from '../../protocol/execution.ts';
+import { ANCHOR } from '../../protocol/page-keys.ts';
+import { slotOf } from '../../ring/slot.ts';
+import type { Draft } from '../log/draft.ts';
+import { type Anchor, decodeAnchor, encodeAnchor } from './anchor.ts';
+
+/** A command frees this many detached pages itself, and leaves further pages to the sweeper. */
+const FREED_AT_ONCE_MAX = 64;
+
+/**
+ * The error for a page that the leader does not have. Nearly always the check then finds it on a
+ * follower, or finds a newer head, and the turn runs again. The error is final only after damage.
+ */
+const PAGE_MISSING = new KvorumError(
+  'CORRUPTION',
+  'a majority of the replicas is missing a page of the collection',
+  'Nothing was written. Start all nodes and run "kvorum repair", or restore or delete the key.',
+);
+
+export class DraftPages implements StoredPages {
+  id: CollectionId;
+  readonly #draft: Draft;
+  readonly #slot: Slot;
+  readonly #key: Buffer;
+  #freedCount = 0;
+
+  constructor(draft: Draft, { slot, key }: { slot: Slot; key: Buffer }, id: CollectionId) {
+    this.id = id;
+    this.#draft = draft;
+    this.#slot = slot;
+    this.#key = key;
+  }
+
+  read(page: PageNumber): Buffer {
+    const bytes = this.#draft.readPage({ slot: this.#slot, id: this.id, page });
+    if (bytes === undefined) throw (this.#draft.failure ??= PAGE_MISSING);
+    return bytes;
+  }
+
+  prefetch(page: PageNumber): boolean {
+    return this.#draft.prefetchPage({ slot: this.#slot, id: this.id, page });
+  }
+
+  write(page: PageNumber, bytes: Buffer): void {
+    if (this.id === NO_PAGES) {
+      this.id = this.#draft.newCollectionId();
+      this.#putAnchor({ key: this.#key, keptUntilMs: 0, detached: [] });
+    }
+    this.#draft.writePage({ slot: this.#slot, id: this.id, page }, bytes);
+  }
+
+  free(page: PageNumber): void {
+    this.#draft.writePage({ slot: this.#slot, id: this.id, page }, undefined);
+  }
+
+  detach(page: PageNumber): void {
+    const detached = [page];
+    while (detached.length > 0 && this.#freedCount < FREED_AT_ONCE_MAX) {
+      if (!this.prefetch(detached.at(-1) as PageNumber)) break;
+      this.#freeLast(detached);
+    }
+    if (detached.length === 0) return;
+    const anchor = this.#anchor();
+    this.#putAnchor({ ...anchor, detached: [...anchor.detached, ...detached] });
+  }
+
+  /** Frees up to `count` of the anchor's detached pages. Returns whether any are left. */
+  freeDetached(count: number): boolean {
+    const anchor = this.#anchor();
+    if (anchor.detached.length === 0) return false;
+    const detached = [...anchor.detached];
+    while (detached.length > 0 && this.#freedCount < count) {
+      for (const page of this.#freeLast(detached)) this.prefetch(page);
+    }
+    this.#putAnchor({ ...anchor, detached });
+    return detached.length > 0;
+  }
+
+  moveTo(key: Buffer): boolean {
+    if (this.id === NO_PAGES) return true;
+    if (slotOf(key) !== this.#slot) return false;
+    this.#putAnchor({ ...this.#anchor(), key });
+    return true;
+  }
+
+  /** Frees the last of the pages, and replaces it with the pages below it, which it returns. */
+  #freeLast(detached: PageNumber[]): PageNumber[] {
+    const page = detached.pop() as PageNumber;
+    const children = pagesOfPage(this.read(page));
+    this.free(page);
+    this.#freedCount += 1;
+    detached.push(...children);
+    return children;
+  }
+
+  #anchor(): Anchor {
+    return decodeAnchor(this.read(ANCHOR));
+  }
+
+  #putAnchor(anchor: Anchor): void {
+    this.#draft.writePage({ slot: this.#slot, id: this.id, page: ANCHOR }, encodeAnchor(anchor));
+  }
+}

@@ -1,0 +1,37 @@
+// The leader's part of freeing pages. A sweeper (sweeper.ts) only suggests what to free, from a copy
+// that may be stale. The leader decides, on keys that a majority has checked.
+
+import { isLive } from '../../causality/siblings.ts';
+import type { Sweep, SweepState } from '../../protocol/log-commands.ts';
+import { ANCHOR } from '../../protocol/page-keys.ts';
+import type { Draft } from '../log/draft.ts';
+import { decodeAnchor, headOf } from './anchor.ts';
+import { DraftPages } from './draft-pages.ts';
+
+/** Number of detached pages that one step reads and frees. */
+const DETACHED_PER_STEP = 512;
+
+/** Executes one step. Heads that had expired at `erasableMs` have expired on all good clocks. */
+export function sweep(draft: Draft, { slot, id, pages }: Sweep, erasableMs: number): SweepState {
+  const anchor = draft.readPage({ slot, id, page: ANCHOR });
+  if (anchor !== undefined) {
+    const { key, keptUntilMs } = decodeAnchor(anchor);
+    const object = draft.objectOf(slot, key);
+    if (headOf(object, id, erasableMs) !== undefined) {
+      const hasMore = new DraftPages(draft, { slot, key }, id).freeDetached(DETACHED_PER_STEP);
+      return hasMore ? 'trimming' : 'needed';
+    }
+    if (draft.nowMs < keptUntilMs) return 'needed';
+    // Whatever has replaced the head may be on this node only, and a later leader may have a slower
+    // clock. So the entry that gives up the pages also settles the key.
+    const { siblings } = object;
+    const isExpired =
+      siblings.some(({ isCollection }) => isCollection) &&
+      !siblings.some((sibling) => isLive(sibling, erasableMs));
+    if (isExpired) draft.replace(slot, key, undefined, 'derived');
+    else draft.replicate(slot, key);
+    draft.writePage({ slot, id, page: ANCHOR }, undefined);
+  }
+  for (const page of pages) draft.writePage({ slot, id, page }, undefined);
+  return 'freed';
+}

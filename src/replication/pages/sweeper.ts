@@ -1,0 +1,250 @@
+// Finds pages that nothing refers to, and has the leader free them in small steps (sweep.ts). The
+// first live primary of a slot does this. It learns of such pages in two ways:
+//
+// - A head is replaced in its copy, or an anchor changes. It then examines that collection at once.
+// - It walks over all collections of a slot: after its start, when a head expires, and some time
+//   after pages have changed. That finds what a crash, a failover or a stale copy has left behind.
+
+import { KvorumError } from '../../base/errors.ts';
+import { fanOut } from '../../base/fan-out.ts';
+import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
+import { decodeObject } from '../../causality/object-format.ts';
+import { EMPTY_OBJECT } from '../../causality/siblings.ts';
+import type { StoredObject } from '../../causality/stored-object.ts';
+import { type CollectionId, NO_PAGES } from '../../collections/envelope.ts';
+import type { PageNumber } from '../../collections/pages.ts';
+import { sleep, type Timer } from '../../host/host.ts';
+import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
+import type { Sweep, SweepState } from '../../protocol/log-commands.ts';
+import {
+  ANCHOR,
+  END_OF_PAGES,
+  keyBeforePages,
+  type PageAt,
+  pageAt,
+  pageKey,
+} from '../../protocol/page-keys.ts';
+import type { ScanLimits } from '../../storage/engine.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import type { PageListener } from '../replica/copy-writer.ts';
+import { bytesOfPage, decodeAnchor, headOf, idOf } from './anchor.ts';
+
+const TICK_MS = 1_000;
+/** Time from a change of pages, or from the node's start, to the next walk over a slot. */
+const WALK_AFTER_MS = 30_000;
+const WALKS_MAX = 8;
+/** A walk that frees nothing pauses for this multiple of the time that it has taken. */
+const PAUSE_FACTOR = 200;
+const PAUSE_MS_MAX = 250;
+/** Number of collections that are examined at once, and that may wait for it. */
+const WORKERS_MAX = 32;
+const SUSPECTS_MAX = 65_536;
+const FREEING_STEP: ScanLimits = { entriesMax: 1_024, bytesMax: 1024 * 1024 };
+const WALKING_STEP: ScanLimits = { entriesMax: 32, bytesMax: 64 * 1024 };
+
+interface Suspect extends SlotAt {
+  readonly id: CollectionId;
+}
+
+/** Returns undefined if no leader has executed the step. */
+export type SubmitSweep = (keyspace: KeyspaceNumber, sweep: Sweep) => Promise<SweepState | undefined>;
+
+export class Sweeper implements PageListener {
+  readonly #context: ReplicationContext;
+  readonly #submit: SubmitSweep;
+  /** The time of the next walk in milliseconds since 1970, by numberOf() a slot. */
+  readonly #dueMs = new Map<number, number>();
+  readonly #suspects = new Map<string, Suspect>();
+  #workers = 0;
+  #steps = 0;
+  /** Set from when a tick is scheduled until its walks have ended. */
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(context: ReplicationContext, submit: SubmitSweep) {
+    this.#context = context;
+    this.#submit = submit;
+  }
+
+  start(): void {
+    const { engine, keyspaces, replica } = this.#context;
+    replica.reportPagesTo(this);
+    for (const { number: keyspace } of keyspaces) {
+      const words = engine.digests(keyspace)?.words;
+      for (let slot = 0 as Slot; words !== undefined && slot < SLOT_COUNT; slot++) {
+        if (words[2 * slot] !== 0 || words[2 * slot + 1] !== 0) this.#walkLater({ keyspace, slot });
+      }
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  noteHead(at: KeyAt, before: StoredObject, after: StoredObject): void {
+    const ids = after.siblings.map(idOf);
+    for (const sibling of before.siblings) {
+      const id = idOf(sibling);
+      if (id !== NO_PAGES && !ids.includes(id)) this.#suspect(at, id);
+    }
+    for (const [index, { expiresAt }] of after.siblings.entries()) {
+      if (expiresAt !== 0 && ids[index] !== NO_PAGES) this.#walkAt(at, expiresAt);
+    }
+  }
+
+  notePage(at: SlotAt, anchorOf: CollectionId | undefined): void {
+    if (anchorOf !== undefined) this.#suspect(at, anchorOf);
+    else if (!this.#dueMs.has(numberOf(at))) this.#walkLater(at);
+  }
+
+  #suspect({ keyspace, slot }: SlotAt, id: CollectionId): void {
+    const suspect = { keyspace, slot, id };
+    this.#walkLater(suspect);
+    if (!this.#isResponsible(suspect) || this.#suspects.size >= SUSPECTS_MAX) return;
+    this.#suspects.set(`${numberOf(suspect)}:${id}`, suspect);
+    if (this.#workers < WORKERS_MAX) void this.#work();
+  }
+
+  #isResponsible({ keyspace, slot }: SlotAt): boolean {
+    const { view } = this.#context;
+    return !this.#isClosed && view.leader(view.keyspace(keyspace, slot), slot) === view.self;
+  }
+
+  async #work(): Promise<void> {
+    this.#workers += 1;
+    // The rest of the entry that has caused the suspicion is applied first.
+    await sleep(this.#context.clock, 0);
+    for (const [name, suspect] of this.#suspects) {
+      this.#suspects.delete(name);
+      await this.#retryingLater(suspect, () => this.#examine(suspect));
+    }
+    this.#workers -= 1;
+  }
+
+  /** Leaves the work to the slot's next walk if it fails. */
+  async #retryingLater(at: SlotAt, work: () => Promise<void>): Promise<void> {
+    try {
+      if (this.#isResponsible(at)) await work();
+      else this.#walkLater(at);
+    } catch (error) {
+      if (!(error instanceof KvorumError)) throw error;
+      this.#context.log.debug('pages not freed', { slot: at.slot, why: error.message });
+      this.#walkLater(at);
+    }
+  }
+
+  /** Frees what the collection does not need, as far as the local copy shows that. */
+  async #examine(suspect: Suspect): Promise<void> {
+    const { view } = this.#context;
+    const { id, slot } = suspect;
+    const bytes = bytesOfPage(await this.#copyOf(suspect, pageKey({ slot, id, page: ANCHOR })));
+    if (bytes === undefined) return await this.#freeAll(suspect, false);
+    const { detached, keptUntilMs, key } = decodeAnchor(bytes);
+    const head = headOf(await this.#copyOf(suspect, key), id, view.erasableMs());
+    if (head === undefined) {
+      if (view.wallMs() < keptUntilMs) return this.#walkAt(suspect, keptUntilMs);
+      return await this.#freeAll(suspect, true);
+    }
+    if (head.expiresAt !== 0) this.#walkAt(suspect, head.expiresAt);
+    let isTrimming = detached.length > 0;
+    while (isTrimming) isTrimming = (await this.#step(suspect, [])) === 'trimming';
+  }
+
+  async #freeAll(suspect: Suspect, hasAnchor: boolean): Promise<void> {
+    const { id, slot } = suspect;
+    let mustAsk = hasAnchor;
+    let after: Buffer | undefined = pageKey({ slot, id, page: ANCHOR });
+    while (after !== undefined) {
+      const found = await this.#scan(suspect, after, FREEING_STEP);
+      const own = found.pages.filter((each) => each.id === id);
+      const pages = own.filter(({ isFreed }) => !isFreed).map(({ page }) => page);
+      if ((mustAsk || pages.length > 0) && (await this.#step(suspect, pages)) !== 'freed') return;
+      mustAsk = false;
+      after = own.length < found.pages.length ? undefined : found.next;
+    }
+  }
+
+  async #step(suspect: Suspect, pages: readonly PageNumber[]): Promise<SweepState | undefined> {
+    const { id, keyspace, slot } = suspect;
+    this.#steps += 1;
+    const isWanted = this.#isResponsible(suspect);
+    const step = { kind: 'sweep', slot, id, pages } as const;
+    const state = isWanted ? await this.#submit(keyspace, step) : undefined;
+    if (state !== 'freed') this.#walkLater(suspect);
+    return state;
+  }
+
+  async #copyOf({ keyspace, slot }: SlotAt, key: Buffer): Promise<StoredObject> {
+    const stored = await this.#context.engine.get({ keyspace, slot, key });
+    return stored === undefined ? EMPTY_OBJECT : decodeObject(stored.value);
+  }
+
+  /** Returns the pages that follow the key `after`, and the key after which more may follow. */
+  async #scan({ keyspace, slot }: SlotAt, after: Buffer, limits: ScanLimits) {
+    const pages: (PageAt & { readonly isFreed: boolean })[] = [];
+    if (this.#isClosed) return { pages, next: undefined };
+    const range = { keyspace, fromSlot: slot, toSlot: slot, after };
+    const { entries, next } = await this.#context.engine.scan(range, limits);
+    for (const entry of entries) {
+      const at = pageAt(entry);
+      if (at === undefined) return { pages, next: undefined };
+      pages.push({ ...at, isFreed: bytesOfPage(decodeObject(entry.value)) === undefined });
+    }
+    return { pages, next: next?.after };
+  }
+
+  #walkLater(at: SlotAt): void {
+    this.#walkAt(at, this.#context.view.wallMs() + WALK_AFTER_MS);
+  }
+
+  #walkAt(at: SlotAt, dueMs: number): void {
+    const number = numberOf(at);
+    this.#dueMs.set(number, Math.min(dueMs, this.#dueMs.get(number) ?? dueMs));
+    this.#tickLater();
+  }
+
+  #tickLater(): void {
+    if (this.#isClosed || this.#dueMs.size === 0) return;
+    this.#timer ??= this.#context.clock.after(TICK_MS, () => void this.#tick());
+  }
+
+  /** A slot stays due while another node is responsible, because that node may fail. */
+  async #tick(): Promise<void> {
+    const erasableMs = this.#context.view.erasableMs();
+    const due: SlotAt[] = [];
+    for (const [number, dueMs] of this.#dueMs) {
+      const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
+      const at = { keyspace, slot: (number % SLOT_COUNT) as Slot };
+      if (dueMs <= erasableMs && this.#isResponsible(at)) due.push(at);
+    }
+    await fanOut(due, WALKS_MAX, (at) => {
+      this.#dueMs.delete(numberOf(at));
+      return this.#retryingLater(at, () => this.#walk(at));
+    });
+    this.#timer = undefined;
+    this.#tickLater();
+  }
+
+  /** Examines each collection that has a page in the slot, and skips its other pages. */
+  async #walk(at: SlotAt): Promise<void> {
+    const { clock } = this.#context;
+    const { slot } = at;
+    let after: Buffer | undefined = keyBeforePages(slot);
+    while (after !== undefined) {
+      const [fromMs, steps] = [clock.monotonicMs(), this.#steps];
+      const { next, pages } = await this.#scan(at, after, WALKING_STEP);
+      const ids = new Set(pages.filter(({ isFreed }) => !isFreed).map(({ id }) => id));
+      await Promise.all([...ids].map((id) => this.#examine({ ...at, id })));
+      const id = pages.at(-1)?.id;
+      const isDone = next !== undefined && id !== undefined && ids.has(id);
+      after = isDone ? pageKey({ slot, id, page: END_OF_PAGES }) : next;
+      const pauseMs = steps === this.#steps ? (clock.monotonicMs() - fromMs) * PAUSE_FACTOR : 0;
+      await sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
+    }
+  }
+}
+
+function numberOf({ keyspace, slot }: SlotAt): number {
+  return keyspace * SLOT_COUNT + slot;
+}

@@ -1,0 +1,19 @@
+// Scans the keys of clients, without the pages of collections that share their slots.
+
+import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import { isPage, keyAfterPages } from '../../protocol/page-keys.ts';
+import type { Reader, ScanLimits, ScanPage, ScanRange } from '../../storage/engine.ts';
+
+/** Like Reader.scan(). It reads the pages of a slot only until it reaches one of the limits. */
+export function scanClientKeys(
+  engine: Reader,
+  range: ScanRange,
+  limits: ScanLimits,
+): MaybePromise<ScanPage> {
+  return thenOrNow(engine.scan(range, limits), (found) => {
+    const { next } = found;
+    const entries = found.entries.filter((entry) => !isPage(entry));
+    const isInPages = next?.after !== undefined && isPage({ slot: next.fromSlot, key: next.after });
+    return { entries, next: isInPages ? { ...next, after: keyAfterPages(next.fromSlot) } : next };
+  });
+}
