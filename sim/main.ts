@@ -7,6 +7,7 @@
 //   npm run sim -- --power-cuts         the whole cluster loses power again and again
 //   npm run sim -- --moves              members come and go in every run
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
+//   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
 //   npm run sim -- --serial             strict serializability under all faults; with --moves too
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
@@ -36,6 +37,7 @@ interface Options {
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
+  readonly trees?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
   readonly test?: string;
@@ -57,6 +59,7 @@ const program = new Command('sim')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
   .option('--serial', 'check that transactions, scripts and counters are strictly serializable')
+  .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
   .option('--test <file>', 'with --mutant: look for a failing test in this file first')
@@ -74,6 +77,7 @@ const order: WorkerRequest = {
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
+  isTrees: options.trees,
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.mutants) await runMutants(MUTANTS);
@@ -111,10 +115,11 @@ function print(report: Report): void {
   for (const finding of report.findings) console.log(`  ${finding}`);
   if (report.findings.length === 0) return;
   process.exitCode = 1;
-  const { powerCuts, moves, redis, serial, short } = options;
+  const { powerCuts, moves, redis, serial, short, trees } = options;
   const kinds = [
     redis && '--redis',
     serial && '--serial',
+    trees && '--trees',
     short && '--short',
     moves ? '--moves' : powerCuts && '--power-cuts',
   ];

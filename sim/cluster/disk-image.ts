@@ -12,6 +12,7 @@ import type { Host } from '../../src/host/host.ts';
 import { GOSSIP_PRESETS } from '../../src/membership/gossip-preset.ts';
 import { ClusterMap } from '../../src/node/cluster-map.ts';
 import { baseContext } from '../../src/node/stored-state.ts';
+import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { loadPurgeState } from '../../src/replication/tombstone-gc/tombstone-collector.ts';
 import { slotOf } from '../../src/ring/slot.ts';
@@ -32,6 +33,8 @@ export interface DiskContents {
 }
 
 export interface DiskImage extends DiskContents {
+  /** The pages of collections, by nameOfPage(). They are not among `objects`. */
+  readonly pages: ReadonlyMap<string, StoredObject>;
   /** The topology that the node would use after a start. */
   readonly topology: PlacedTopology;
   /**
@@ -65,9 +68,10 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const view = new ClusterMap({ topology, self, preset: GOSSIP_PRESETS.lan, clock, random });
   const { watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
   const objects = new Map<string, StoredObject>();
+  const pages = new Map<string, StoredObject>();
   const counts = new Map<string, number>();
   for (const { number } of topology.keyspaces) {
-    await readObjects(engine, number, objects);
+    await readObjects(engine, number, { objects, pages });
     for (let slot = 0; slot < SLOT_COUNT; slot++) {
       const count = engine.countOf(number, slot as Slot);
       if (count !== 0) counts.set(`${number}/${slot}`, count);
@@ -87,20 +91,22 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const hasFlushed = (keyspace: KeyspaceNumber, dot: Dot) => {
     return covers(watermarks.keyspaceWatermarkOf(keyspace), dot);
   };
-  return { objects, absent, counts, hinted, topology, birth: vote?.birth, accepted, hasFlushed };
+  return { objects, pages, absent, counts, hinted, topology, birth: vote?.birth, accepted, hasFlushed };
 }
 
 async function readObjects(
   engine: Engine,
   keyspace: KeyspaceNumber,
-  objects: Map<string, StoredObject>,
+  { objects, pages }: Record<'objects' | 'pages', Map<string, StoredObject>>,
 ): Promise<void> {
   const slots = { fromSlot: 0 as Slot, toSlot: (SLOT_COUNT - 1) as Slot };
   let range: ScanRange | undefined = { keyspace, ...slots };
   while (range !== undefined) {
     const page: ScanPage = await engine.scan(range, { entriesMax: 1_000, bytesMax: 1 << 20 });
     for (const entry of page.entries) {
-      objects.set(nameOf(keyspace, entry.key), decodeObject(entry.value));
+      const [at, object] = [pageAt(entry), decodeObject(entry.value)];
+      if (at === undefined) objects.set(nameOf(keyspace, entry.key), object);
+      else pages.set(nameOfPage(keyspace, at), object);
     }
     range = page.next;
   }
@@ -125,6 +131,10 @@ export function knows(image: DiskContents, name: string, dot: Dot): boolean {
  */
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
   return `${keyspace}/${key.toString('latin1')}`;
+}
+
+export function nameOfPage(keyspace: KeyspaceNumber, { slot, id, page }: PageAt): string {
+  return `${keyspace}/${slot}/${id}/${page}`;
 }
 
 export function slotAtOf(name: string) {

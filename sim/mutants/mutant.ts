@@ -32,6 +32,8 @@ export interface Mutant {
   readonly isRedis?: boolean;
   /** Whether the mutant is tested with redis/serial-run.ts, which ignores `load`. */
   readonly isSerial?: boolean;
+  /** Whether the mutant is tested with redis/tree-run.ts, which ignores `load`. */
+  readonly isTrees?: boolean;
   /**
    * Restricts the mutant's runs to these faults, for bugs that runs with all kinds of faults rarely
    * reach.

@@ -32,7 +32,7 @@ const TINY_CHANCE = 0.3;
  * A node cannot know that it has lost acknowledged entries through a restored disk or a damaged end
  * of its commit log. Like Raft, the log does not tolerate that.
  */
-const EXCLUDED: Partial<FaultProfile> = { hasOldDisks: false, hasRot: false };
+export const EXCLUDED: Partial<FaultProfile> = { hasOldDisks: false, hasRot: false };
 
 export type SerialRunOptions = Pick<ScenarioOptions, 'faultProfile' | 'nodes'>;
 
@@ -131,7 +131,7 @@ async function sampleDisks(
   }
 }
 
-async function waitUntilRebuilt(nodes: RecoveredNodes): Promise<void> {
+export async function waitUntilRebuilt(nodes: RecoveredNodes): Promise<void> {
   const { cluster, names, world } = nodes;
   const endMs = world.nowMs + REBUILD_MS_MAX;
   while (!names.every((name) => isHealthy(cluster, world, name))) {

@@ -89,7 +89,7 @@ async function findingsOf(seed: number, order: WorkerRequest): Promise<readonly 
 
 /** Returns the worker options for the kind of run that should detect the mutant. */
 export function workerRequestFor(mutant: Mutant): WorkerRequest {
-  const { faultProfile, isShort, isRedis, isSerial, load, nodes } = mutant;
+  const { faultProfile, isShort, isRedis, isSerial, isTrees, load, nodes } = mutant;
   const scenario = { faultProfile: faultProfile && onlyFaults(...faultProfile), load, nodes };
-  return { scenario, isShort, isRedis, isSerial };
+  return { scenario, isShort, isRedis, isSerial, isTrees };
 }

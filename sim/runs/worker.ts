@@ -16,6 +16,8 @@ export interface WorkerRequest {
   readonly isRedis?: boolean | undefined;
   /** Whether to use the runs of redis/serial-run.ts. */
   readonly isSerial?: boolean | undefined;
+  /** Whether to use the runs of redis/tree-run.ts. */
+  readonly isTrees?: boolean | undefined;
 }
 
 const workerRequest = JSON.parse(process.argv[2] as string) as WorkerRequest;
@@ -27,6 +29,10 @@ async function loadRun(): Promise<(seed: number) => Promise<Report>> {
   if (workerRequest.isSerial) {
     const { runSerial } = await import('../redis/serial-run.ts');
     return (seed) => runSerial(seed, workerRequest.scenario);
+  }
+  if (workerRequest.isTrees) {
+    const { runTrees } = await import('../redis/tree-run.ts');
+    return (seed) => runTrees(seed, workerRequest.scenario);
   }
   if (workerRequest.isShort) {
     const { ShortRun } = await import('./short-run.ts');

@@ -1,0 +1,41 @@
+// The tree oracle. It checks a disk of a cluster at rest:
+//
+//   broken tree     a head refers to a page that the disk does not have, or to wrong counts
+//   leftover page   the disk has a page that no live head refers to
+
+import { messageOf } from '../../src/base/errors.ts';
+import { isLive } from '../../src/causality/siblings.ts';
+import { decodeEnvelope, NO_PAGES } from '../../src/collections/envelope.ts';
+import { checkTrees } from '../../src/collections/test-tree-check.ts';
+import { ANCHOR } from '../../src/protocol/page-keys.ts';
+import { bytesOfPage, decodeAnchor } from '../../src/replication/pages/anchor.ts';
+import { type DiskImage, nameOfPage, slotAtOf } from '../cluster/disk-image.ts';
+
+export function checkPages(node: string, { objects, pages }: DiskImage, nowMs: number): string[] {
+  const findings: string[] = [];
+  const unused = new Set([...pages].flatMap(([name, page]) => (bytesOfPage(page) ? [name] : [])));
+  for (const [name, { siblings }] of objects) {
+    const { keyspace, slot } = slotAtOf(name);
+    for (const { value } of siblings.filter((each) => each.isCollection && isLive(each, nowMs))) {
+      const { id, head } = decodeEnvelope(value);
+      const read = (page: number) => {
+        const pageName = nameOfPage(keyspace, { slot, id, page });
+        const stored = pages.get(pageName);
+        const bytes = stored && bytesOfPage(stored);
+        if (bytes === undefined) throw new Error(`page ${page} is missing`);
+        unused.delete(pageName);
+        return bytes;
+      };
+      try {
+        checkTrees(head, read);
+        const key = id === NO_PAGES ? undefined : decodeAnchor(read(ANCHOR)).key.toString('latin1');
+        if (key !== undefined && name !== `${keyspace}/${key}`) throw new Error(`anchor of ${key}`);
+      } catch (error) {
+        findings.push(`broken tree: ${name} on ${node}: ${messageOf(error)}`);
+      }
+    }
+  }
+  const [example] = unused;
+  if (example !== undefined) findings.push(`leftover page: ${unused.size} on ${node}, as ${example}`);
+  return findings;
+}

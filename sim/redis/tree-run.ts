@@ -1,0 +1,93 @@
+// A simulation run for the storage of collections: the workload of tree-workload.ts in keyspaces of
+// all kinds, under the faults of a random profile, membership changes included. At rest, every disk
+// must have exactly the pages that its heads refer to (oracles/page-oracle.ts).
+
+import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
+import type { EngineOptions } from '../../src/storage/open-engine.ts';
+import { DiskLossGuard } from '../faults/disk-loss-guard.ts';
+import { describeFaults, generateFaultProfile } from '../faults/fault-profile.ts';
+import { Faults } from '../faults/faults.ts';
+import { DiskInspector } from '../oracles/disk-inspector.ts';
+import { History } from '../oracles/history.ts';
+import { checkPages } from '../oracles/page-oracle.ts';
+import { Coverage } from '../runs/coverage.ts';
+import { waitForRecovery } from '../runs/recovery.ts';
+import type { Report } from '../runs/scenario.ts';
+import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
+import { RedisCluster } from './redis-cluster.ts';
+import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
+import { TreeWorkload } from './tree-workload.ts';
+
+const FAULTS_MS = 10_000;
+const REST_STEP_MS = 10_000;
+const REST_MS_MAX = 120_000;
+/** Most pages are then in tables, so that the executor reads them from the disk. */
+const SMALL_STORAGE: EngineOptions = { memtableBytesMax: 128 * 1024, blockCacheBytes: 4_096, sealedMax: 6 };
+
+export async function runTrees(seed: number, options: SerialRunOptions = {}): Promise<Report> {
+  const coverage = new Coverage();
+  const world = new SimWorld(seed, { hear: (line) => coverage.addLogLine(line) });
+  const random = world.random.fork('scenario');
+  const profile = { ...generateFaultProfile(random), ...options.faultProfile, ...EXCLUDED };
+  const conflictRule = random.pick(['latest', 'latest', 'siblings'] as const);
+  const keyspaces: Keyspace[] = [{ ...DEFAULT_KEYSPACE, conflictRule }, LINEAR];
+  const cluster = await RedisCluster.started(world, options.nodes ?? random.pick([3, 3, 4, 5]), {
+    keyspaces,
+    storage: random.chance(0.5) ? SMALL_STORAGE : {},
+    onEnd: (node, name) => {
+      coverage.addMetrics(node.metrics());
+      if (node.metrics().slotsRebuilding > 0) lossGuard.noteRebuilding(name);
+    },
+  });
+  const history = new History();
+  const parts = { world, cluster, history, inspector: new DiskInspector(cluster, history) };
+  const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
+  const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
+  const workload = new TreeWorkload(cluster, random.pick([...keyspaces, DEFAULT_KEYSPACE]).number);
+  const findings: string[] = [];
+  try {
+    faults.start();
+    const endMs = world.nowMs + FAULTS_MS;
+    const stopping = world.sleep(FAULTS_MS).then(() => faults.stop());
+    await world.settle(Promise.all([workload.run(() => world.nowMs >= endMs), stopping]));
+    const nodes = { world, cluster, history, names: cluster.names };
+    await waitForRecovery(nodes);
+    await faults.moves.settle();
+    await waitUntilRebuilt(nodes);
+    await world.settle(workload.check());
+    findings.push(...(await checkPagesAtRest(cluster)));
+    await world.settle(cluster.closeAll());
+  } catch (error) {
+    findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
+  }
+  findings.push(...workload.findings, ...history.violations, ...cluster.topologyHistory.violations);
+  const { operations } = workload;
+  return {
+    ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },
+    nodes: cluster.names.length,
+    acknowledged: operations.filter(({ outcome }) => outcome === 'ok').length,
+    writes: operations.length,
+    reads: operations.filter(({ seen }) => seen !== undefined).length,
+    ...{ readsFailed: 0, sessionReads: 0, inspections: 0 },
+    faults: faults.counts,
+    coverage: coverage.counts,
+    events: world.eventCount(),
+    virtualMs: world.nowMs,
+    tail: findings.length === 0 ? [] : world.traceLines(),
+  };
+}
+
+/** Gives repair and the sweepers time, and returns what the page oracle still finds. */
+export async function checkPagesAtRest(cluster: RedisCluster, stepMs = REST_STEP_MS) {
+  const { world } = cluster;
+  for (let waitedMs = 0; ; waitedMs += stepMs) {
+    const findings: string[] = [];
+    for (const name of cluster.names) {
+      const image = await world.settle(cluster.durableContents(name));
+      findings.push(...checkPages(name, image, cluster.node(name)?.wallMs() ?? 0));
+    }
+    if (findings.length === 0 || waitedMs >= REST_MS_MAX) return findings;
+    await world.runFor(stepMs);
+  }
+}
