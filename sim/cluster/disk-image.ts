@@ -91,7 +91,17 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const hasFlushed = (keyspace: KeyspaceNumber, dot: Dot) => {
     return covers(watermarks.keyspaceWatermarkOf(keyspace), dot);
   };
-  return { objects, pages, absent, counts, hinted, topology, birth: vote?.birth, accepted, hasFlushed };
+  return {
+    objects,
+    pages,
+    absent,
+    counts,
+    hinted,
+    topology,
+    birth: vote?.birth,
+    accepted,
+    hasFlushed,
+  };
 }
 
 async function readObjects(

@@ -36,6 +36,7 @@ export function checkPages(node: string, { objects, pages }: DiskImage, nowMs: n
     }
   }
   const [example] = unused;
-  if (example !== undefined) findings.push(`leftover page: ${unused.size} on ${node}, as ${example}`);
+  if (example !== undefined)
+    findings.push(`leftover page: ${unused.size} on ${node}, as ${example}`);
   return findings;
 }

@@ -23,7 +23,11 @@ const FAULTS_MS = 10_000;
 const REST_STEP_MS = 10_000;
 const REST_MS_MAX = 120_000;
 /** Most pages are then in tables, so that the executor reads them from the disk. */
-const SMALL_STORAGE: EngineOptions = { memtableBytesMax: 128 * 1024, blockCacheBytes: 4_096, sealedMax: 6 };
+const SMALL_STORAGE: EngineOptions = {
+  memtableBytesMax: 128 * 1024,
+  blockCacheBytes: 4_096,
+  sealedMax: 6,
+};
 
 export async function runTrees(seed: number, options: SerialRunOptions = {}): Promise<Report> {
   const coverage = new Coverage();

@@ -215,7 +215,8 @@ function writeFacts(w: ByteWriter, context: VersionVector, sibling: SiblingFacts
 function readFacts(r: ByteReader, context: VersionVector, format: number): SiblingFacts {
   const flags = r.u8();
   const mayBeCollection = format >= ORIGIN_FORMAT && (flags & TOMBSTONE) === 0;
-  if (flags > flagsMaxOf(format) + (mayBeCollection ? COLLECTION : 0)) throw badBytes(`a sibling has unknown flags ${flags}`);
+  if (flags > flagsMaxOf(format) + (mayBeCollection ? COLLECTION : 0))
+    throw badBytes(`a sibling has unknown flags ${flags}`);
   const dot = readDot(r, context);
   const time = readTime(r);
   const expires = (flags & EXPIRES) !== 0;

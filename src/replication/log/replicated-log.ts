@@ -19,7 +19,13 @@ import {
   type ProgramRunner,
   type Programs,
 } from '../../protocol/execution.ts';
-import { type Barrier, type Command, SWEEP_STATES, type Sweep, type SweepState } from '../../protocol/log-commands.ts';
+import {
+  type Barrier,
+  type Command,
+  SWEEP_STATES,
+  type Sweep,
+  type SweepState,
+} from '../../protocol/log-commands.ts';
 import type { LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import {

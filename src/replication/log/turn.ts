@@ -13,7 +13,13 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { type Barrier, type Command, type Result, SWEEP_STATES, type Sweep } from '../../protocol/log-commands.ts';
+import {
+  type Barrier,
+  type Command,
+  type Result,
+  SWEEP_STATES,
+  type Sweep,
+} from '../../protocol/log-commands.ts';
 import {
   defaultRequirement,
   fromAny,

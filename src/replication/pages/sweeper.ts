@@ -47,7 +47,10 @@ interface Suspect extends SlotAt {
 }
 
 /** Returns undefined if no leader has executed the step. */
-export type SubmitSweep = (keyspace: KeyspaceNumber, sweep: Sweep) => Promise<SweepState | undefined>;
+export type SubmitSweep = (
+  keyspace: KeyspaceNumber,
+  sweep: Sweep,
+) => Promise<SweepState | undefined>;
 
 export class Sweeper implements PageListener {
   readonly #context: ReplicationContext;

@@ -200,7 +200,11 @@ export async function readSlotKeys(
 ): Promise<SlotKeys> {
   const from = { slot, hash: fromHash };
   const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
-  const { entries, next } = await listLocalKeys(context, { kind: 'list-slots', ...requested }, 'all');
+  const { entries, next } = await listLocalKeys(
+    context,
+    { kind: 'list-slots', ...requested },
+    'all',
+  );
   const end = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
   const keys: DigestedKey[] = [];
   for (const { hash, key, version } of entries) {

@@ -39,7 +39,8 @@ export async function listLocalKeys(
   extent: 'clients' | 'all' = 'clients',
 ): Promise<Listing> {
   const { clock, engine } = context;
-  const scan: Reader['scan'] = (range, limits) => extent === 'all' ? engine.scan(range, limits) : scanClientKeys(engine, range, limits);
+  const scan: Reader['scan'] = (range, limits) =>
+    extent === 'all' ? engine.scan(range, limits) : scanClientKeys(engine, range, limits);
   const listing = await listEntries(scan, clock, request);
   const toSlot = listing.next?.slot ?? request.toSlot;
   const listed = { fromSlot: request.from.slot, toSlot };

@@ -65,7 +65,8 @@ export function nextObject(
   const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
   const string: Sibling = { dot, time: author.nextTime(), expiresAt, isTombstone, value };
-  const isCollection = effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
+  const isCollection =
+    effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
   const plain = isCollection ? { ...string, isCollection } : string;
   const keepsLatest = keyspace.conflictRule === 'latest';
   const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };

@@ -592,7 +592,10 @@ export class Replica {
 
     const { effect, previous } = decision;
     // This copy may be stale, and an old head must never be written again.
-    const isHeadUsed = effect === 'expire' ? liveSiblings(known, this.#view.wallMs()).some((each) => each.isCollection) : previous?.isCollection;
+    const isHeadUsed =
+      effect === 'expire'
+        ? liveSiblings(known, this.#view.wallMs()).some((each) => each.isCollection)
+        : previous?.isCollection;
     if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.

@@ -239,7 +239,7 @@ export class TestStore implements Store, ClusterInfo {
         assert(page !== undefined, 'a page that is referred to exists');
         return page;
       },
-      prefetch: () => undefined,
+      prefetch: () => true,
       write: (number: number, page: Buffer) => {
         pages.id ||= ++this.#writes;
         set(number, page);
