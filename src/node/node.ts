@@ -251,14 +251,18 @@ export class Node implements Store {
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
     this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * requestMs);
-    this.backup = new Backup(context, this.#sendRequest, (request) => this.write(request));
+    const runOnPages = replicatedLog.runOnPages.bind(replicatedLog);
+    this.backup = new Backup(context, this.#sendRequest, {
+      write: (request) => this.write(request),
+      runOnPages,
+    });
     this.#tombstoneCollector = new TombstoneCollector(context, {
       sendRequest: this.#sendRequest,
       member: this.#rounds,
       snapshots: comparison.snapshots,
       restMs: options.purgePauseMs ?? PURGE_PAUSE_MS,
     });
-    this.#sweeper = new Sweeper(context, (keyspace, step) => replicatedLog.sweep(keyspace, step));
+    this.#sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
     const send = (outgoing: Outgoing) => peers.gossip(outgoing);
     const onTick = (nowMs: number) => {

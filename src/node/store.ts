@@ -102,6 +102,7 @@ export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
 export type { SyncState } from '../replication/repair/anti-entropy.ts';
 export { decide } from '../replication/replica/change.ts';
 export type { CopyChange } from '../replication/replica/replica.ts';
+export { type ChunkPage, withCollections } from '../replication/scan/collection-parts.ts';
 export type { KeyStatistics } from '../replication/scan/key-listing.ts';
 export { countValues, readCopies } from '../replication/scan/part-contents.ts';
 export { RESTORE_EXTENTS, type RestoreExtent } from '../replication/scan/restorer.ts';

@@ -5,8 +5,6 @@ import { ByteReader, ByteWriter, badBytes } from '../base/bytes.ts';
 import { ERROR_CODES, KvorumError } from '../base/errors.ts';
 import type { Slot } from '../base/ids.ts';
 import { readVector, writeVector } from '../causality/version-vector.ts';
-import type { CollectionId } from '../collections/envelope.ts';
-import type { PageNumber } from '../collections/pages.ts';
 import type { ProgramOutcome } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
@@ -18,6 +16,7 @@ import {
   writeReceipt,
   writeValue,
 } from './outcome-codec.ts';
+import { type PageCommand, readTask, writeTask } from './page-commands.ts';
 import type {
   GetOutcome,
   LiveValue,
@@ -31,20 +30,8 @@ export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
   | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
   | { readonly kind: 'program'; readonly slot: Slot; readonly program: Buffer }
-  | Sweep
+  | PageCommand
   | Barrier;
-
-/** Frees the pages of a collection if nothing refers to it, and otherwise its detached pages. */
-export interface Sweep {
-  readonly kind: 'sweep';
-  readonly slot: Slot;
-  readonly id: CollectionId;
-  readonly pages: readonly PageNumber[];
-}
-
-/** `trimming`: the collection is needed, and further steps would free more detached pages. */
-export const SWEEP_STATES = ['needed', 'trimming', 'freed'] as const;
-export type SweepState = (typeof SWEEP_STATES)[number];
 
 /**
  * Waits until the group has settled an entry whose epoch is at least `epoch` and whose position is
@@ -85,7 +72,7 @@ export interface ForwardedCommand {
   readonly home: string;
 }
 
-const COMMANDS = ['get', 'write', 'program', 'barrier', 'sweep'] as const;
+const COMMANDS = ['get', 'write', 'program', 'barrier', 'pages'] as const;
 const RESULTS = [
   ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
   ...(['refused', 'late', 'skipped', 'unknown'] as const),
@@ -134,16 +121,15 @@ function writeCommand(w: ByteWriter, command: Command): void {
   }
   w.u16(command.slot);
   if (command.kind === 'write') writeWriteRequest(w, command.request);
-  else if (command.kind === 'sweep') {
-    for (const number of [command.id, command.pages.length, ...command.pages]) w.varint(number);
-  } else w.bytes(command.kind === 'get' ? command.key : command.program);
+  else if (command.kind === 'pages') writeTask(w, command.task);
+  else w.bytes(command.kind === 'get' ? command.key : command.program);
 }
 
 function readCommand(r: ByteReader): Command {
   const kind = oneOf(COMMANDS, r.u8(), 'command');
   if (kind === 'barrier') return { kind, epoch: r.varint(), above: r.varint() };
   const slot = readSlot(r);
-  if (kind === 'sweep') return { kind, slot, id: r.varint(), pages: readMany(r, () => r.varint()) };
+  if (kind === 'pages') return { kind, slot, task: readTask(r) };
   if (kind === 'write') {
     const request = readWriteRequest(r);
     if (request === undefined) throw badBytes('a command has a retired kind of change');

@@ -4,6 +4,7 @@
 import { hasCode, messageOf } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Disk } from '../../host/host.ts';
+import { withCollections } from '../../node/store.ts';
 import { KVORUM_VERSION } from '../../server/resp/protocol/versions.ts';
 import type { Progress } from '../progress.ts';
 import {
@@ -215,12 +216,15 @@ class SlotFetcher {
     do {
       const page = await cluster.copies(name, formatSlotRanges(slots), from);
       const writer = await this.#nextWriter();
-      for (const { isLast, keys } of await writer.add(number, page.parts)) {
-        fetched.keys += keys;
-        if (isLast) fetched.slots += 1;
+      const fetchChunk = (cursor: Buffer) => cluster.chunk(name, cursor);
+      for await (const parts of withCollections(number, page.parts, fetchChunk)) {
+        for (const { isLast, keys } of await writer.add(number, parts)) {
+          fetched.keys += keys;
+          if (isLast) fetched.slots += 1;
+        }
+        fetched.bytes += parts.length;
+        progress.show({ ...fetched, share: fetched.slots / total });
       }
-      fetched.bytes += page.parts.length;
-      progress.show({ ...fetched, share: fetched.slots / total });
       from = page.next;
     } while (from !== undefined);
   }

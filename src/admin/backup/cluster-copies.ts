@@ -6,7 +6,7 @@ import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
-import type { Keyspace, RestoreExtent } from '../../node/store.ts';
+import type { ChunkPage, Keyspace, RestoreExtent } from '../../node/store.ts';
 import type {
   DefinitionOutcomes,
   Definitions,
@@ -139,6 +139,16 @@ export class ClusterCopies {
     return this.#request('GET', `${pathOf(keyspace)}/copies?${query}`, async (response) => {
       const next = response.headers['x-kvorum-next'];
       return { parts: await buffer(response), next: next === undefined ? undefined : String(next) };
+    });
+  }
+
+  /** Fetches one chunk of a large collection. */
+  chunk(keyspace: string, cursor: Buffer): Promise<ChunkPage> {
+    const path = `${pathOf(keyspace)}/chunks?from=${cursor.toString('base64url')}`;
+    return this.#request('GET', path, async (response) => {
+      const header = response.headers['x-kvorum-next'];
+      const next = header === undefined ? undefined : Buffer.from(String(header), 'base64url');
+      return { parts: await buffer(response), next };
     });
   }
 

@@ -110,9 +110,14 @@ export async function restore(request: RestoreRequest): Promise<RestoredKeyspace
     for (const { plan, pieces: own } of pieces) {
       const sum = { written: 0, deleted: 0, left: 0 };
       let expired = 0;
+      let previous: Promise<unknown> = Promise.resolve();
       const sender = async () => {
         for (let piece = own.shift(); piece !== undefined; piece = own.shift()) {
-          const { keys, ...sent } = await send(request, plan, piece);
+          const next = piece;
+          const turn = mayBeginWithChunk(piece) ? previous : Promise.resolve();
+          const sending = turn.then(() => send(request, plan, next));
+          previous = sending;
+          const { keys, ...sent } = await sending;
           sum.written += keys.written;
           sum.deleted += keys.deleted;
           sum.left += keys.left;
@@ -265,6 +270,11 @@ function* piecesFor(
   }
   if (parts.length > 0) yield parts as [StoredPart, ...StoredPart[]];
   if (emptySlots.length > 0) yield { emptySlots };
+}
+
+/** The chunks of a collection must be restored in order. Their parts have no keys and no digest. */
+function mayBeginWithChunk(piece: Piece): boolean {
+  return !('emptySlots' in piece) && piece[0].keys === 0 && piece[0].digest === 0n;
 }
 
 async function send({ directory, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {

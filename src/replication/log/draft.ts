@@ -6,7 +6,7 @@ import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
-import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
+import { LOG, lastPositionOf, limitPosition, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
@@ -15,7 +15,7 @@ import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import { type PageAt, pageKey } from '../../protocol/page-keys.ts';
+import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
 import type {
   GetOutcome,
   NoResponse,
@@ -25,6 +25,7 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { bytesOfPage } from '../pages/anchor.ts';
+import type { Freeze, Freezes } from '../pages/freezes.ts';
 import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -56,6 +57,9 @@ const METADATA_GROWTH_MAX = 128;
 /** The size of a page's object in addition to its bytes and the context that it had. */
 const PAGE_METADATA_BYTES = 40;
 const CONTEXT_ENTRY_BYTES_MAX = 17;
+/** Maximum size of the collections that one turn creates, and of each entry with their pages. */
+const NEW_PAGE_BYTES_MAX = 256 * 1024 * 1024;
+const AHEAD_ENTRY_BYTES = 4 * 1024 * 1024;
 const NO_BYTES = Buffer.alloc(0);
 /** Ends a command in a draft that will be made again, so no client sees this error. */
 const PAGE_NOT_LOADED = new KvorumError('OVERLOADED', 'a page is on disk', 'Retry the request.');
@@ -65,6 +69,7 @@ export interface DraftOptions {
   readonly merger: Merger;
   readonly keyspace: Keyspace;
   readonly reads: TurnReads;
+  readonly freezes: Freezes;
   /** The last position in the log. */
   readonly position: number;
   /** Which acknowledged writes the check is certain to find. */
@@ -93,16 +98,38 @@ export class Draft implements Author {
   /** The keys that have an undo record since the last checkpoint. One record is enough. */
   readonly #undoable = new Set<string>();
   #bytesBefore = 0;
+  /** The part of `bytes` that belongs to the pages of collections that this draft creates. */
+  #newPageBytes = 0;
+  #hasReserved = false;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
   constructor(options: DraftOptions) {
     this.#options = options;
     this.nowMs = options.context.view.wallMs();
     this.position = options.position;
+    if (options.reads.isOversized) this.#reservePositions();
   }
 
   get writes(): Writes {
     return this.#writes;
+  }
+
+  get keyspace(): Keyspace {
+    return this.#options.keyspace;
+  }
+
+  get freezes(): Freezes {
+    return this.#options.freezes;
+  }
+
+  /** The last position before this draft. */
+  get start(): number {
+    return this.#options.position;
+  }
+
+  /** Whether the pages of new collections must be logged ahead of the entry (takeNewPages). */
+  get isOversized(): boolean {
+    return this.#newPageBytes > AHEAD_ENTRY_BYTES;
   }
 
   get writeReceipt(): WriteReceipt {
@@ -117,7 +144,7 @@ export class Draft implements Author {
   beginCommand(): void {
     this.#undo = [];
     this.#undoable.clear();
-    this.#bytesBefore = this.bytes;
+    this.#bytesBefore = this.bytes - this.#newPageBytes;
     this.failure = undefined;
   }
 
@@ -155,6 +182,11 @@ export class Draft implements Author {
   /** Returns the current object of a key. */
   objectOf(slot: Slot, key: Buffer): StoredObject {
     return this.#current(this.#read(slot, key));
+  }
+
+  /** Returns the object of a key before this draft. */
+  objectBefore(slot: Slot, key: Buffer): StoredObject {
+    return this.#read(slot, key).object ?? EMPTY_OBJECT;
   }
 
   get(slot: Slot, key: Buffer): Exclude<GetOutcome, NoResponse> {
@@ -234,10 +266,15 @@ export class Draft implements Author {
 
   /** Returns undefined if the page does not exist. Throws if it must be loaded first. */
   readPage(at: PageAt): Buffer | undefined {
-    const { position, reads } = this.#options;
     const name = nameOfPage(at);
-    const object = this.#writes.get(name)?.object ?? this.#readPage(name, at).object;
-    if (object !== undefined && reads.highestPosition <= position) return bytesOfPage(object);
+    return bytesOfPage(this.#writes.get(name)?.object ?? this.pageBefore(at, name));
+  }
+
+  /** Returns the object of a page before this draft. Throws if it must be loaded first. */
+  pageBefore(at: PageAt, name = nameOfPage(at)): StoredObject {
+    const { position, reads } = this.#options;
+    const { object } = this.#readPage(name, at);
+    if (object !== undefined && reads.highestPosition <= position) return object;
     this.isIncomplete = true;
     throw PAGE_NOT_LOADED;
   }
@@ -255,6 +292,7 @@ export class Draft implements Author {
   writePage(page: PageAt, bytes: Buffer | undefined): void {
     const { context, keyspace, reads } = this.#options;
     const name = nameOfPage(page);
+    for (const freeze of this.freezes.of(page.slot, page.id)) this.#keepFrozen(page, freeze);
     const { dot, time } = (this.#pageVersion ??= { dot: this.nextDot(), time: this.nextTime() });
     const known = this.#writes.get(name) ?? reads.find(name);
     const at = known?.at ?? { keyspace: keyspace.number, slot: page.slot, key: pageKey(page) };
@@ -263,11 +301,49 @@ export class Draft implements Author {
     const siblings = [{ dot, time, expiresAt: 0, isTombstone, value }];
     const object = { context: mergeVectors(seen, [dot]), siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
-    this.#record(name, { at, object, encoded: undefined, bytes: size });
+    const isNew = page.id > this.start;
+    this.#record(name, { at, object, encoded: undefined, bytes: size, isNew });
+  }
+
+  #keepFrozen(at: PageAt, { position, token }: Freeze): void {
+    const before = this.pageBefore(at);
+    const isFrozen =
+      at.page !== ANCHOR && before.siblings.some(({ dot }) => dot.counter <= position);
+    if (isFrozen) this.writePage({ ...at, id: token }, bytesOfPage(before));
+  }
+
+  /** Throws DISK_FULL if the group has no room for further data. */
+  checkSpace(): void {
+    if (this.#options.diskFull !== undefined) throw (this.failure = this.#options.diskFull);
+  }
+
+  /** Removes the pages of new collections, and yields them as entries at the reserved positions. */
+  *takeNewPages(): Generator<{ readonly position: number; readonly items: Buffer }> {
+    let [position, w] = [this.start + 1, new ByteWriter()];
+    for (const [name, { at, isNew, object }] of this.#writes) {
+      if (!isNew) continue;
+      if (w.length >= AHEAD_ENTRY_BYTES) {
+        yield { position, items: w.view() };
+        [position, w] = [position + 1, new ByteWriter()];
+      }
+      const dot = { actor: LOG, counter: position };
+      const siblings = object.siblings.map((sibling) => ({ ...sibling, dot }));
+      const context = limitPosition(object.context, position);
+      writeItem(w, at.slot, at.key, encodeObject({ context, siblings }));
+      this.#put(name, undefined);
+    }
+    yield { position, items: w.view() };
   }
 
   newCollectionId(): CollectionId {
+    if (this.position === this.start) this.#reservePositions();
     return this.nextDot().counter;
+  }
+
+  /** Skips the positions that takeNewPages() may need. They must precede all dots of the draft. */
+  #reservePositions(): void {
+    this.position += NEW_PAGE_BYTES_MAX / AHEAD_ENTRY_BYTES + 1;
+    this.#hasReserved = true;
   }
 
   #readPage(name: string, at: PageAt): KeyRead {
@@ -401,23 +477,34 @@ export class Draft implements Author {
 
   #record(name: string, written: Written): void {
     const before = this.#writes.get(name);
-    if (this.bytes + sizeOf(written) - sizeOf(before) - this.#bytesBefore > PROGRAM_BYTES_MAX) {
-      throw this.#fail(`writes more than ${PROGRAM_BYTES_MAX} bytes`);
-    }
+    const [used, max] = written.isNew
+      ? [this.#newPageBytes, NEW_PAGE_BYTES_MAX]
+      : [this.bytes - this.#newPageBytes - this.#bytesBefore, PROGRAM_BYTES_MAX];
+    if (used + sizeOf(written) - sizeOf(before) > max)
+      throw this.#fail(`writes more than ${max} bytes`);
     if (!this.#undoable.has(name)) this.#undo.push({ name, before });
     this.#undoable.add(name);
     this.#put(name, written);
+    if (!this.isOversized || this.#hasReserved) return;
+    this.#options.reads.isOversized = true;
+    this.isIncomplete = true;
   }
 
   #put(name: string, written: Written | undefined): void {
-    this.bytes += sizeOf(written) - sizeOf(this.#writes.get(name));
+    const before = this.#writes.get(name);
+    this.bytes += sizeOf(written) - sizeOf(before);
+    if ((written ?? before)?.isNew) this.#newPageBytes += sizeOf(written) - sizeOf(before);
     if (written === undefined) this.#writes.delete(name);
     else this.#writes.set(name, written);
   }
 
   #fail(what: string): KvorumError {
-    const fix = 'Nothing was written. Use fewer keys at a time.';
-    this.failure ??= new KvorumError('VALUE_TOO_LARGE', `a transaction or script ${what}`, fix);
+    const fix = 'Nothing was written. Use fewer keys or elements at a time.';
+    this.failure ??= new KvorumError(
+      'VALUE_TOO_LARGE',
+      `a command, transaction or script ${what}`,
+      fix,
+    );
     return this.failure;
   }
 }

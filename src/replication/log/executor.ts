@@ -21,6 +21,8 @@ import {
   type QuorumRequirement,
   requirementOf,
 } from '../../protocol/quorum-requirement.ts';
+import { Freezes } from '../pages/freezes.ts';
+import { logAhead } from '../pages/log-ahead.ts';
 import { Checker } from './check.ts';
 import type { Draft } from './draft.ts';
 import { type Group, type Leadership, LOG_BYTES_MAX } from './group.ts';
@@ -56,6 +58,7 @@ export class Executor implements Leadership {
   readonly #checker: Checker;
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
+  readonly #freezes: Freezes;
   #queue: Job[] = [];
   /** The writes of the entries that are not applied yet, the newest first. */
   #overlay: { readonly position: number; readonly writes: Writes }[] = [];
@@ -73,6 +76,7 @@ export class Executor implements Leadership {
     this.ended = this.#end.promise;
     this.#dependencies = dependencies;
     this.#group = group;
+    this.#freezes = new Freezes(context.clock);
     this.#checker = new Checker(context, group, term);
     this.#replicator = new Replicator(
       context,
@@ -175,8 +179,9 @@ export class Executor implements Leadership {
     if (diskFull === 'only-here') return void this.retire('its disk is full');
     const overlay = this.#overlay.map(({ writes }) => writes);
     const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
+    const pages = { freezes: this.#freezes, logAhead: this.#logAhead };
     const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
-    const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull }, jobs);
+    const turn = new Turn(this.#dependencies, { ...shared, ...pages, overlay, diskFull }, jobs);
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
@@ -190,6 +195,11 @@ export class Executor implements Leadership {
     if (this.isLeading) this.#onProgress();
     else this.#refuseQueue();
   }
+
+  readonly #logAhead = (draft: Draft): Promise<boolean> => {
+    const leading = { group: this.#group, replicator: this.#replicator, term: this.term };
+    return logAhead(this.#dependencies.context, leading, draft);
+  };
 
   /** Returns the error for writes that need space, or `only-here` if another leader would do. */
   #diskFullError(): KvorumError | 'only-here' | undefined {

@@ -19,15 +19,10 @@ import {
   type ProgramRunner,
   type Programs,
 } from '../../protocol/execution.ts';
-import {
-  type Barrier,
-  type Command,
-  SWEEP_STATES,
-  type Sweep,
-  type SweepState,
-} from '../../protocol/log-commands.ts';
+import type { Barrier, Command } from '../../protocol/log-commands.ts';
 import type { LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
+import { type PageCommand, sizeOfTask } from '../../protocol/page-commands.ts';
 import {
   defaultRequirement,
   type Progress,
@@ -193,10 +188,14 @@ export class ReplicatedLog implements Programs {
     return result.kind === 'executed' ? result : this.#failureOf(submission, result);
   }
 
-  /** Returns undefined if no leader has executed the step. Never rejects. */
-  async sweep(keyspace: KeyspaceNumber, command: Sweep): Promise<SweepState | undefined> {
-    const result = await this.#run({ command, keyspace });
-    return result.kind === 'executed' ? SWEEP_STATES[result.result[0] as number] : undefined;
+  /** Returns the command's result. Rejects with a KvorumError; the command is then safe to repeat. */
+  async runOnPages(keyspace: KeyspaceNumber, command: PageCommand): Promise<Buffer> {
+    const submission = { command, keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
+    const result = await this.#run(submission);
+    if (result.kind === 'executed') return result.result;
+    if (result.kind === 'failed') throw result.error;
+    const fix = 'Try again; "kvorum status" shows which nodes are down or slow.';
+    throw new KvorumError('NO_ANSWER', 'the leader of a collection did not respond in time', fix);
   }
 
   /** Reads a key on its leader. Rejects like `routing.direct`. */

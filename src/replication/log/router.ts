@@ -6,6 +6,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Command, decodeCommands, type Result } from '../../protocol/log-commands.ts';
 import type { ExecuteRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
+import { sizeOfTask } from '../../protocol/page-commands.ts';
 import type { CommandStream } from '../../protocol/request.ts';
 import { carriedBytesOf } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -225,6 +226,7 @@ export class Router {
 /** Returns the approximate size of the encoded command. */
 function sizeOf(command: Command): number {
   if (command.kind === 'program') return 32 + command.program.length;
+  if (command.kind === 'pages') return 32 + sizeOfTask(command.task);
   if (command.kind === 'write') {
     return 32 + command.request.key.length + carriedBytesOf(command.request);
   }

@@ -36,6 +36,8 @@ export interface Written {
   readonly encoded: Buffer | undefined;
   /** At least the size of the encoded object. */
   readonly bytes: number;
+  /** Whether this is a page of a collection that the same turn has created. */
+  readonly isNew?: boolean;
 }
 
 /** The writes of one turn, by nameOfKey(). */
@@ -64,6 +66,8 @@ export function nameOfPage({ slot, id, page }: PageAt): string {
 export class TurnReads {
   /** Whether reads wait for the disk, because repeating the turn for each of them costs more. */
   isBlocking = false;
+  /** Whether a run has created more pages than fit into one entry. */
+  isOversized = false;
   /** The highest position that any object or watermark claims to have seen. */
   highestPosition = 0;
   /** Whether the local copies of all keys count (majority.ts). */

@@ -13,13 +13,7 @@ import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
-import {
-  type Barrier,
-  type Command,
-  type Result,
-  SWEEP_STATES,
-  type Sweep,
-} from '../../protocol/log-commands.ts';
+import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
 import {
   defaultRequirement,
   fromAny,
@@ -28,7 +22,8 @@ import {
 } from '../../protocol/quorum-requirement.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { DraftPages } from '../pages/draft-pages.ts';
-import { sweep } from '../pages/sweep.ts';
+import type { Freezes } from '../pages/freezes.ts';
+import { runPageTask } from '../pages/page-tasks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
@@ -70,6 +65,9 @@ export interface TurnSetting {
   readonly checker: Checker;
   /** The slots that are known to have no unfinished transaction (old-intents.ts). */
   readonly cleanSlots: Set<Slot>;
+  readonly freezes: Freezes;
+  /** See pages/log-ahead.ts. */
+  readonly logAhead: (draft: Draft) => Promise<boolean>;
   readonly overlay: readonly Writes[];
   readonly diskFull: KvorumError | undefined;
 }
@@ -157,9 +155,16 @@ export class Turn {
       if (durable !== undefined && !(await durable)) return 'unconfirmed';
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (!this.#isStillValid(executed)) continue;
+      if (draft.isOversized && !(await this.#logAhead(draft, executed))) return 'unconfirmed';
       log(draft, executed);
       return 'logged';
     }
+  }
+
+  async #logAhead(draft: Draft, executed: readonly ExecutedJob[]): Promise<boolean> {
+    const { group, logAhead, term } = this.#setting;
+    const isLogged = await logAhead(draft);
+    return isLogged && group.leadership?.term === term && this.#isStillValid(executed);
   }
 
   /** Records that the turn's entry is in the log. */
@@ -208,11 +213,11 @@ export class Turn {
 
   #newDraft(): Draft {
     const { context, merger } = this.#dependencies;
-    const { diskFull, group } = this.#setting;
+    const { diskFull, freezes, group } = this.#setting;
     const [keyspace, reads] = [this.#keyspace, this.#reads];
     const receipt = { fallbacks: [], durability: keyspace.durability, epoch: context.view.epoch };
     const draft = new Draft({
-      ...{ context, merger, keyspace, reads, diskFull, position: lastOf(group.log) },
+      ...{ context, merger, keyspace, reads, diskFull, freezes, position: lastOf(group.log) },
       coverage: this.#coverage(),
       readReceipt: { ...receipt, nodes: this.#checkedBy },
       writeReceipt: { ...receipt, nodes: this.appliedBy, settled: this.settled.promise },
@@ -301,18 +306,15 @@ export class Turn {
       this.#enter(draft, command.slot);
       if (command.kind === 'get') return draft.get(command.slot, command.key);
       if (command.kind === 'write') return draft.write(command.slot, command.request, false);
-      if (command.kind === 'sweep') return this.#sweep(draft, command);
+      if (command.kind === 'pages') {
+        const result = runPageTask(this.#dependencies.context, draft, command);
+        return { kind: 'executed', result, receipt: undefined, isDeclined: false };
+      }
       const running = this.#runProgram(draft, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
       return fail(error);
     }
-  }
-
-  #sweep(draft: Draft, command: Sweep): Result {
-    const state = sweep(draft, command, this.#dependencies.context.view.erasableMs());
-    const result = Buffer.of(SWEEP_STATES.indexOf(state));
-    return { kind: 'executed', result, receipt: undefined, isDeclined: false };
   }
 
   /** Records that the draft uses a slot. */

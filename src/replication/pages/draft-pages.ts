@@ -18,7 +18,7 @@ const FREED_AT_ONCE_MAX = 64;
  * The error for a page that the leader does not have. Nearly always the check then finds it on a
  * follower, or finds a newer head, and the turn runs again. The error is final only after damage.
  */
-const PAGE_MISSING = new KvorumError(
+export const PAGE_MISSING = new KvorumError(
   'CORRUPTION',
   'a majority of the replicas is missing a page of the collection',
   'Nothing was written. Start all nodes and run "kvorum repair", or restore or delete the key.',

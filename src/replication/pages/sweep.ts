@@ -1,8 +1,9 @@
 // The leader's part of freeing pages. A sweeper (sweeper.ts) only suggests what to free, from a copy
 // that may be stale. The leader decides, on keys that a majority has checked.
 
+import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';
-import type { Sweep, SweepState } from '../../protocol/log-commands.ts';
+import type { Sweep, SweepState } from '../../protocol/page-commands.ts';
 import { ANCHOR } from '../../protocol/page-keys.ts';
 import type { Draft } from '../log/draft.ts';
 import { decodeAnchor, headOf } from './anchor.ts';
@@ -12,7 +13,14 @@ import { DraftPages } from './draft-pages.ts';
 const DETACHED_PER_STEP = 512;
 
 /** Executes one step. Heads that had expired at `erasableMs` have expired on all good clocks. */
-export function sweep(draft: Draft, { slot, id, pages }: Sweep, erasableMs: number): SweepState {
+export function sweep(
+  draft: Draft,
+  slot: Slot,
+  { id, pages }: Sweep,
+  erasableMs: number,
+): SweepState {
+  const { freezes } = draft;
+  if (freezes.of(slot, id).length > 0 || freezes.withToken(id) !== undefined) return 'needed';
   const anchor = draft.readPage({ slot, id, page: ANCHOR });
   if (anchor !== undefined) {
     const { key, keptUntilMs } = decodeAnchor(anchor);

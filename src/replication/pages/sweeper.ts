@@ -15,7 +15,7 @@ import { type CollectionId, NO_PAGES } from '../../collections/envelope.ts';
 import type { PageNumber } from '../../collections/pages.ts';
 import { sleep, type Timer } from '../../host/host.ts';
 import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
-import type { Sweep, SweepState } from '../../protocol/log-commands.ts';
+import { type RunOnPages, SWEEP_STATES, type SweepState } from '../../protocol/page-commands.ts';
 import {
   ANCHOR,
   END_OF_PAGES,
@@ -46,15 +46,9 @@ interface Suspect extends SlotAt {
   readonly id: CollectionId;
 }
 
-/** Returns undefined if no leader has executed the step. */
-export type SubmitSweep = (
-  keyspace: KeyspaceNumber,
-  sweep: Sweep,
-) => Promise<SweepState | undefined>;
-
 export class Sweeper implements PageListener {
   readonly #context: ReplicationContext;
-  readonly #submit: SubmitSweep;
+  readonly #submit: RunOnPages;
   /** The time of the next walk in milliseconds since 1970, by numberOf() a slot. */
   readonly #dueMs = new Map<number, number>();
   readonly #suspects = new Map<string, Suspect>();
@@ -64,7 +58,7 @@ export class Sweeper implements PageListener {
   #timer: Timer | undefined;
   #isClosed = false;
 
-  constructor(context: ReplicationContext, submit: SubmitSweep) {
+  constructor(context: ReplicationContext, submit: RunOnPages) {
     this.#context = context;
     this.#submit = submit;
   }
@@ -171,9 +165,9 @@ export class Sweeper implements PageListener {
   async #step(suspect: Suspect, pages: readonly PageNumber[]): Promise<SweepState | undefined> {
     const { id, keyspace, slot } = suspect;
     this.#steps += 1;
-    const isWanted = this.#isResponsible(suspect);
-    const step = { kind: 'sweep', slot, id, pages } as const;
-    const state = isWanted ? await this.#submit(keyspace, step) : undefined;
+    const command = { kind: 'pages', slot, task: { kind: 'sweep', id, pages } } as const;
+    const result = this.#isResponsible(suspect) ? await this.#submit(keyspace, command) : undefined;
+    const state = result && SWEEP_STATES[result[0] as number];
     if (state !== 'freed') this.#walkLater(suspect);
     return state;
   }

@@ -5,6 +5,7 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
 import { readPart } from './slot-part.ts';
 
 export interface SavedCopy {
@@ -17,8 +18,11 @@ export interface SavedCopy {
 export function* readCopies(keyspace: KeyspaceNumber, parts: Buffer): Generator<SavedCopy> {
   const reader = new ByteReader(parts);
   while (reader.left > 0) {
-    const items = new ItemReader(keyspace, readPart(reader).items);
-    while (items.next()) yield { key: items.key.view(), object: items.value.view() };
+    const part = readPart(reader);
+    if (part.isChunk) continue;
+    for (const items = new ItemReader(keyspace, part.items); items.next(); ) {
+      if (!isPageSpan(items.key)) yield { key: items.key.view(), object: items.value.view() };
+    }
   }
 }
 

@@ -23,6 +23,7 @@ import { BatchItems, ItemReader } from '../../protocol/batch-items.ts';
 import { DIGEST_BYTES, DigestSum } from '../../protocol/hash-tree.ts';
 import { applyConflictRule } from '../../protocol/keyspace.ts';
 import type { CopiesReply, CopyPosition } from '../../protocol/messages.ts';
+import { isPageSpan } from '../../protocol/page-keys.ts';
 import { KeySpan } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { SendRequest } from '../tombstone-gc/purge-round.ts';
@@ -263,18 +264,32 @@ export class QuorumCopies {
       const from = end;
       let [keys, high, low] = [0, 0, 0];
       let lastKey = after;
+      const kept: Buffer[] = [];
+      let keptFrom = from;
       for (; hasItem && reader.key.slot === slot; hasItem = reader.next()) {
         this.#sum.begin(this.#context.digestSeed, keyspace, reader.key);
         this.#sum.add(items, reader.value.from);
         high ^= this.#sum.high;
         low ^= this.#sum.low;
-        keys += this.#isLive(reader) ? 1 : 0;
+        const [itemFrom, isPage] = [end, isPageSpan(reader.key)];
+        keys += !isPage && this.#isLive(reader) ? 1 : 0;
         end = reader.value.from + reader.value.length;
+        if (isPage && (isLast || end < items.length)) {
+          if (itemFrom > keptFrom) kept.push(items.subarray(keptFrom, itemFrom));
+          keptFrom = end;
+        }
         lastKey = reader.key.view();
       }
       if (isLast || end > from) {
-        const digest = { high, low };
-        writePart(w, { slot, after, isLast, keys, digest, items: items.subarray(from, end) });
+        const [digest, rest] = [{ high, low }, items.subarray(keptFrom, end)];
+        writePart(w, {
+          slot,
+          after,
+          isLast,
+          keys,
+          digest,
+          items: kept.length === 0 ? rest : Buffer.concat([...kept, rest]),
+        });
       }
       if (!isLast) return { slot, after: lastKey };
       after = undefined;

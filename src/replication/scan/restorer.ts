@@ -17,6 +17,7 @@
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
+import { hasExpired } from '../../base/expiry.ts';
 import { fanOut } from '../../base/fan-out.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
@@ -25,11 +26,17 @@ import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling } from '../../causality/stored-object.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';
+import { NO_PAGES } from '../../collections/envelope.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
+import { type Chunk, readChunk } from '../../protocol/collection-chunks.ts';
 import type { CopyPosition } from '../../protocol/messages.ts';
+import type { RunOnPages } from '../../protocol/page-commands.ts';
+import { isPage } from '../../protocol/page-keys.ts';
 import type { WriteOutcome, WriteRequest } from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { idOf } from '../pages/anchor.ts';
 import type { QuorumCopies } from './quorum-copies.ts';
 import { readPart, type SlotPart } from './slot-part.ts';
 
@@ -78,12 +85,19 @@ interface KeyPair {
   readonly present: Buffer | undefined;
 }
 
+export interface Writers {
+  readonly write: Write;
+  readonly runOnPages: RunOnPages;
+}
+
 export class Restorer {
+  readonly #runOnPages: RunOnPages;
   readonly #view: ClusterView;
   readonly #copies: QuorumCopies;
   readonly #write: Write;
 
-  constructor(view: ClusterView, copies: QuorumCopies, write: Write) {
+  constructor(view: ClusterView, copies: QuorumCopies, { write, runOnPages }: Writers) {
+    this.#runOnPages = runOnPages;
     this.#view = view;
     this.#copies = copies;
     this.#write = write;
@@ -96,9 +110,43 @@ export class Restorer {
    */
   async restore(request: RestoreRequest): Promise<RestoreCounts> {
     const restored: RestoreCounts = { written: 0, deleted: 0, left: 0 };
-    for (const parts of groupIntoRanges(request.parts))
+    const all = decodeParts(request.parts);
+    await this.#restoreChunks(
+      request,
+      all.filter(({ isChunk }) => isChunk),
+      restored,
+    );
+    for (const parts of groupIntoRanges(all.filter(({ isChunk }) => !isChunk)))
       await this.#restoreParts(request, parts, restored);
     return restored;
+  }
+
+  /** The chunks of one collection are restored in order. */
+  async #restoreChunks(
+    request: RestoreRequest,
+    parts: readonly SlotPart[],
+    restored: RestoreCounts,
+  ) {
+    const chunks = parts.map(({ items }) => readChunk(new ByteReader(items)));
+    const collections = Map.groupBy(chunks, ({ token }) => token);
+    await fanOut([...collections.values()], WRITE_CONCURRENCY, async (own) => {
+      for (const chunk of own) {
+        const isExpired = hasExpired(chunk.value?.expiresAt ?? 0, this.#view.wallMs());
+        const result = isExpired ? 'left' : await this.#load(request, chunk);
+        if (chunk.isLast) restored[result] += 1;
+        if (isExpired) restored.expired = (restored.expired ?? 0) + 1;
+      }
+    });
+  }
+
+  async #load({ extent, keyspace, time }: RestoreRequest, chunk: Chunk): Promise<Result> {
+    const task = { kind: 'load', chunk, time, keepsValue: extent === 'missing' } as const;
+    const [isWritten] = await this.#runOnPages(keyspace, {
+      kind: 'pages',
+      slot: slotOf(chunk.key),
+      task,
+    });
+    return isWritten ? 'written' : 'left';
   }
 
   /** Iterates over the backup's keys and the cluster's keys in the same key range. */
@@ -131,6 +179,9 @@ export class Restorer {
 
   async #restoreKeys(request: RestoreRequest, pairs: readonly KeyPair[], restored: RestoreCounts) {
     await fanOut(pairs, WRITE_CONCURRENCY, async (pair) => {
+      // A collection with pages is restored from its chunks.
+      const saved = pair.saved === undefined ? [] : decodeObject(pair.saved).siblings;
+      if (isPage(pair.at) || saved.some((sibling) => idOf(sibling) !== NO_PAGES)) return;
       const result = await this.#restoreKey(request, pair);
       restored[result] += 1;
       if (result === 'left' && this.#hasExpired(pair))
@@ -138,13 +189,19 @@ export class Restorer {
     });
   }
 
-  async #restoreKey({ extent, time }: RestoreRequest, pair: KeyPair): Promise<Result> {
+  async #restoreKey(request: RestoreRequest, pair: KeyPair): Promise<Result> {
+    const { extent, time } = request;
     const { at } = pair;
     const present = pair.present === undefined ? EMPTY_OBJECT : decodeObject(pair.present);
     const liveValues = liveSiblings(present, this.#view.wallMs());
     const wanted = this.#valuesIn(pair);
     const missingValues = wanted.filter((value) => !liveValues.some((each) => isSame(each, value)));
     const isIdentical = missingValues.length === 0 && liveValues.length === wanted.length;
+    const [value] = wanted;
+    if (value?.isCollection) {
+      const chunk = { key: at.key, token: 0, isFirst: true, isLast: true, pages: [], value };
+      return isIdentical ? 'left' : await this.#load(request, chunk);
+    }
     const { context } = present;
     const { isLinearizable } = this.#view.keyspace(at.keyspace);
     const unchanged = { context, condition: 'unchanged' } as const;
@@ -187,7 +244,9 @@ export class Restorer {
     if (saved === undefined) return [];
     const newestFirst = liveSiblings(decodeObject(saved), this.#view.wallMs());
     const { conflictRule } = this.#view.keyspace(at.keyspace, at.slot);
-    return conflictRule === 'latest' ? newestFirst.slice(0, 1) : newestFirst.reverse();
+    // A collection has no siblings after its next change, so it is restored alone or not at all.
+    if (conflictRule === 'latest' || newestFirst[0]?.isCollection) return newestFirst.slice(0, 1);
+    return newestFirst.filter(({ isCollection }) => !isCollection).reverse();
   }
 
   /** Returns whether the value was written; a client may have written the key first. */
@@ -226,11 +285,11 @@ function isDone(outcome: WriteOutcome): boolean {
 
 /**
  * Groups the parts into ranges in which only the first part may continue a slot and only the last
- * part may leave a slot incomplete. Throws BAD_BYTES.
+ * part may leave a slot incomplete.
  */
-function groupIntoRanges(bytes: Buffer): SlotPart[][] {
+function groupIntoRanges(parts: readonly SlotPart[]): SlotPart[][] {
   const ranges: SlotPart[][] = [];
-  for (const part of decodeParts(bytes)) {
+  for (const part of parts) {
     const range = ranges.at(-1);
     const before = range?.at(-1);
     const isNext = before?.isLast && part.after === undefined && part.slot > before.slot;
@@ -284,7 +343,9 @@ function isReached(end: KeyAt | undefined, { slot, after }: CopyPosition): boole
 }
 
 function isSame(a: Sibling, b: Sibling): boolean {
-  return a.expiresAt === b.expiresAt && a.value.equals(b.value);
+  return (
+    a.expiresAt === b.expiresAt && a.isCollection === b.isCollection && a.value.equals(b.value)
+  );
 }
 
 function nameOf({ slot, key }: KeyAt): string {

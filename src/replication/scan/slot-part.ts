@@ -1,7 +1,7 @@
 // The format in which backups are transferred and stored: the objects of one slot, or of part of a
 // slot, in their storage encoding.
 //
-//   part    u16 slot │ u8 flags: 1 continues the slot, 2 ends it
+//   part    u16 slot │ u8 flags: 1 continues the slot, 2 ends it, 4 chunk
 //           bytes: the key after which it continues, with flag 1 only
 //           varint keys with a live value when it was read │ u64 digest │ u32 length │ items
 //   item    u16 slot │ u16 length of the key │ u32 length of the object │ key │ object
@@ -9,6 +9,10 @@
 // Items are ordered by their key bytes (batch-items.ts). The parts of a slot are contiguous, so a
 // key that falls between two items did not exist. The XOR of the digests of all parts of a slot is
 // the slot's digest (hash-tree.ts).
+//
+// The digests cover the pages of collections, but the items omit them, except for a last item that
+// marks where its part ends. A part with flag 4 has a chunk of a collection instead of items
+// (protocol/collection-chunks.ts).
 
 import { type ByteReader, type ByteWriter, badBytes } from '../../base/bytes.ts';
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
@@ -24,14 +28,18 @@ export interface SlotPart {
   readonly keys: number;
   readonly digest: Digest;
   readonly items: Buffer;
+  readonly isChunk?: boolean;
 }
 
 const FLAG_CONTINUES_SLOT = 1;
 const FLAG_ENDS_SLOT = 2;
+const FLAG_CHUNK = 4;
 
 export function writePart(w: ByteWriter, part: SlotPart): void {
   w.u16(part.slot);
-  w.u8((part.after === undefined ? 0 : FLAG_CONTINUES_SLOT) | (part.isLast ? FLAG_ENDS_SLOT : 0));
+  const flags =
+    (part.after === undefined ? 0 : FLAG_CONTINUES_SLOT) | (part.isLast ? FLAG_ENDS_SLOT : 0);
+  w.u8(part.isChunk ? FLAG_CHUNK : flags);
   if (part.after !== undefined) w.bytes(part.after);
   w.varint(part.keys);
   w.u32(part.digest.high >>> 0);
@@ -44,7 +52,7 @@ export function writePart(w: ByteWriter, part: SlotPart): void {
 export function readPart(r: ByteReader): SlotPart {
   const slot = r.u16();
   const flags = r.u8();
-  if (slot >= SLOT_COUNT || flags > (FLAG_CONTINUES_SLOT | FLAG_ENDS_SLOT)) {
+  if (slot >= SLOT_COUNT || flags > FLAG_CHUNK) {
     throw badBytes(`invalid backup part: slot ${slot} or flags ${flags} out of range`);
   }
   return {
@@ -54,5 +62,6 @@ export function readPart(r: ByteReader): SlotPart {
     keys: r.varint(),
     digest: { high: r.u32() | 0, low: r.u32() | 0 },
     items: r.raw(r.u32()),
+    ...(flags === FLAG_CHUNK && { isChunk: true }),
   };
 }

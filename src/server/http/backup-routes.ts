@@ -38,6 +38,11 @@ const CopiesQuery = Type.Object(
   { additionalProperties: false },
 );
 
+const ChunkQuery = Type.Object(
+  { from: Type.String({ description: 'A cursor in base64url, such as X-Kvorum-Next.' }) },
+  { additionalProperties: false },
+);
+
 const RestoreQuery = Type.Object(
   {
     extent: Type.Enum([...RESTORE_EXTENTS], {
@@ -65,6 +70,7 @@ interface KeyspaceRoute {
 
 export function addBackupRoutes(app: FastifyInstance, view: NodeView): void {
   addReads(app, view);
+  addChunks(app, view);
   addRestore(app, view);
   addDefinitionRoutes(app, view);
 }
@@ -111,6 +117,32 @@ function addReads(app: FastifyInstance, view: NodeView): void {
       const page = await backup.copies({ keyspace: number, slots: parseSlots(query.slots), from });
       if (page.next !== undefined) reply.header('x-kvorum-next', formatPosition(page.next));
       return reply.type('application/octet-stream').send(page.parts);
+    },
+  );
+}
+
+function addChunks(app: FastifyInstance, view: NodeView): void {
+  const schema = {
+    operationId: 'getChunk',
+    summary: 'Get the pages of a large collection, one chunk at a time',
+    description: 'An empty body means that the collection must be read again from its beginning.',
+    tags: TAGS,
+    params: KeyspaceParams,
+    querystring: ChunkQuery,
+    response: {
+      200: { description: 'A chunk.', headers: NEXT_HEADER, ...ValueBody },
+      ...problems(FAILURES),
+    },
+  };
+  app.get<KeyspaceRoute & { Querystring: Static<typeof ChunkQuery> }>(
+    '/v1/keyspaces/:keyspace/chunks',
+    { schema, config: { isLogged: true } },
+    async ({ params, query }, reply) => {
+      const { backup } = requireRunningNode(view);
+      const { number } = findKeyspace(view.store.keyspaces, params.keyspace);
+      const { next, parts } = await backup.chunk(number, Buffer.from(query.from, 'base64url'));
+      if (next !== undefined) reply.header('x-kvorum-next', next.toString('base64url'));
+      return reply.type('application/octet-stream').send(parts);
     },
   );
 }

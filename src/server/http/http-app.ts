@@ -7,7 +7,7 @@
 //       /v1/keyspaces/…            keys: keys/
 //       /v1/topology, /v1/members, /v1/plan   member-routes.ts
 //       /v1/repairs                repair-routes.ts
-//       /v1/keyspaces/…/copies     backup-routes.ts, with /digests
+//       /v1/keyspaces/…/copies     backup-routes.ts, with /digests and /chunks
 //       /redis/…     Redis commands: redis/
 //   GET /v1/traffic  the last hour: traffic.ts
 //   GET /v1/openapi.json, /v1/docs the API description for programs and for people: api-document.ts

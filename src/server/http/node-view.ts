@@ -67,6 +67,6 @@ export interface RunningNode {
     | 'reserveStop'
     | 'preview'
   >;
-  readonly backup: Pick<Backup, 'survey' | 'copies' | 'restore'>;
+  readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'restore'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

@@ -50,6 +50,8 @@ export interface AtomicWork {
   readonly commands: CommandList;
   readonly isReadOnly: boolean;
   readonly isOutOfMemory: boolean;
+  /** Time that the commands may take in addition to the time for their words. */
+  readonly extraMs?: number;
   /** Whether a script may call PUBLISH, whose reply counts the subscribers of this node. */
   readonly mayPublish?: boolean;
   /** Whether the leader would decline the commands, as far as this node knows. */
@@ -74,6 +76,9 @@ const CONFLICTS_MAX = 2;
 const READ_BATCH_SIZE = 1_000;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
 const MS_PER_WORD = 0.05;
+/** The commands that may read and write whole collections, and the time that they get for it. */
+const WHOLE_COLLECTIONS = /store$|^(copy|dump|move|rename|sort|[sz](diff|inter|union))/;
+const WHOLE_COLLECTION_MS = 60_000;
 /** The reply to EXEC if a watched key has changed. */
 const CHANGED: Reply = { kind: 'null-array' };
 const NO_VERSIONS: readonly KeyVersion[] = [];
@@ -90,7 +95,8 @@ export function runOnLeader(call: Call): Promise<Reply> {
   const command = commandOf(findCommand, call.args);
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
-  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false });
+  const extraMs = WHOLE_COLLECTIONS.test(command.name) ? WHOLE_COLLECTION_MS : 0;
+  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false, extraMs });
 }
 
 /** Returns the list that consists of the command of `call`. */
@@ -220,7 +226,10 @@ class AtomicRun {
     const { store, turn } = this.#call;
     const mayWait = program.kind === 'commands' && program.flags.mayWait;
     // A script may wait for a thread as long as it may then run.
-    const extraMs = Math.floor(program.wordCount * MS_PER_WORD) + (mayWait ? 2 * SCRIPT_MS_MAX : 0);
+    const extraMs =
+      Math.floor(program.wordCount * MS_PER_WORD) +
+      (mayWait ? 2 * SCRIPT_MS_MAX : 0) +
+      (this.#work.extraMs ?? 0);
     const request = {
       keyspace: this.#keyspace.number,
       slot: program.slot,

@@ -1,0 +1,40 @@
+// Logs a result that is too large for one entry, such as that of ZUNIONSTORE or COPY. Nothing refers
+// to the pages of a new collection before its head is written, so they go ahead in entries of their
+// own. If the turn's own entry never follows, the sweeper frees them.
+
+import { hasCode, KvorumError } from '../../base/errors.ts';
+import { sleep } from '../../host/host.ts';
+import type { Draft } from '../log/draft.ts';
+import type { Group } from '../log/group.ts';
+import { epochOf } from '../log/log-state.ts';
+import type { Replicator } from '../log/replicator.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+
+const POLL_MS = 2;
+
+/**
+ * Logs the draft's new pages, each entry when a majority has applied the previous entry. Returns
+ * false if that has failed. The term must then end, because the draft's ids must not be used again.
+ */
+export async function logAhead(
+  { clock, view }: ReplicationContext,
+  { group, replicator, term }: { group: Group; replicator: Replicator; term: number },
+  draft: Draft,
+): Promise<boolean> {
+  for (const { items, position } of draft.takeNewPages()) {
+    let isAppended = false;
+    while (!isAppended || Math.min(replicator.visible, group.applied) < position) {
+      if (group.leadership?.term !== term) return false;
+      try {
+        const epoch = Math.max(view.epoch, epochOf(group.log));
+        if (!isAppended) replicator.append({ position, epoch, items }, 'data');
+        isAppended = true;
+      } catch (error) {
+        if (!(error instanceof KvorumError)) throw error;
+        if (!hasCode(error, 'OVERLOADED')) return false;
+      }
+      await sleep(clock, POLL_MS);
+    }
+  }
+  return true;
+}
