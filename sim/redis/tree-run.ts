@@ -83,15 +83,15 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
 }
 
 /** Gives repair and the sweepers time, and returns what the page oracle still finds. */
-export async function checkPagesAtRest(cluster: RedisCluster, stepMs = REST_STEP_MS) {
+export async function checkPagesAtRest(cluster: RedisCluster, restMsMax = REST_MS_MAX) {
   const { world } = cluster;
-  for (let waitedMs = 0; ; waitedMs += stepMs) {
+  for (let waitedMs = 0; ; waitedMs += REST_STEP_MS) {
     const findings: string[] = [];
     for (const name of cluster.names) {
       const image = await world.settle(cluster.durableContents(name));
       findings.push(...checkPages(name, image, cluster.node(name)?.wallMs() ?? 0));
     }
-    if (findings.length === 0 || waitedMs >= REST_MS_MAX) return findings;
-    await world.runFor(stepMs);
+    if (findings.length === 0 || waitedMs >= restMsMax) return findings;
+    await world.runFor(REST_STEP_MS);
   }
 }

@@ -1,0 +1,120 @@
+// Tests large collections through failures, flushes, moves, backups and very large commands.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ALL_SLOTS, type Slot } from '../../src/base/ids.ts';
+import { seedsFrom } from '../../src/base/test-repeats.ts';
+import type { Node } from '../../src/node/node.ts';
+import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
+import { LATEST } from '../cluster/cluster.ts';
+import { membersFrom, PageScenario } from './test-page-scenario.ts';
+import { runTrees } from './tree-run.ts';
+
+const MEMBERS = membersFrom(0, 300);
+const SLOTS = Array.from({ length: ALL_SLOTS.toSlot + 1 }, (_, slot) => slot as Slot);
+
+for (const seed of seedsFrom(1, 1)) {
+  test(`collections keep their members and leave no pages under faults, seed ${seed}`, async () => {
+    const { findings, acknowledged } = await runTrees(seed);
+    deepEqual(findings, [], `replay: npm run sim -- --trees --seed ${seed}`);
+    ok(acknowledged > 0, 'no transaction was acknowledged');
+  });
+}
+
+test('pages that a power cut has left behind are freed', async () => {
+  const scenario = await PageScenario.begin();
+  await scenario.add('n1', 'z', MEMBERS);
+  equal(await scenario.send('n1', 'PEXPIRE', 'z', 1_000), 1);
+  for (const name of scenario.cluster.names) scenario.cluster.crash(name);
+  await scenario.world.runFor(2_000);
+  for (const name of ['n1', 'n2']) await scenario.world.settle(scenario.cluster.start(name));
+  // While a node is down, nothing is purged, so only the walk can find the pages.
+  await scenario.world.runFor(35_000);
+  const { all, freed } = await scenario.pagesOn('n1');
+  ok(all > 100 && freed === all, `${freed} of ${all} pages are freed`);
+});
+
+test('a flush removes pages, and database 1 has collections too', async () => {
+  const scenario = await PageScenario.begin();
+  await scenario.add('n1', 'z', MEMBERS);
+  const zadd = ['ZADD', 'z', ...MEMBERS.flatMap((member) => [0, member])];
+  equal(await scenario.sendAll('n2', [['FLUSHALL'], ['SELECT', 1], zadd, ['EXPIRE', 'z', 999], zadd]), 0);
+  await scenario.expectNoLeftovers();
+  await scenario.expect('n3', 'z', []);
+  deepEqual(await scenario.sendAll('n3', [['SELECT', 1], ['ZRANGE', 'z', 0, -1]]), MEMBERS);
+});
+
+test('a result that is larger than an entry is written atomically', async () => {
+  const scenario = await PageScenario.begin();
+  const members = membersFrom(0, 120, 100_000);
+  for (const from of [0, 40, 80]) await scenario.add('n1', 'z', members.slice(from, from + 40));
+  const copy = [['MULTI'], ['INCR', 'n'], ['COPY', 'z', 'copy'], ['DEL', 'z'], ['EXEC']];
+  deepEqual(await scenario.sendAll('n2', copy), [1, 1, 1]);
+  await scenario.crash('n1');
+  await scenario.expect('n3', 'copy', members);
+});
+
+test('a backup has a collection as it was at one moment, and restores it anywhere', async () => {
+  const scenario = await PageScenario.begin();
+  const members = membersFrom(0, 1_200, 900);
+  await scenario.add('n1', 'large', members);
+  await scenario.add('n1', 'medium', MEMBERS);
+  await scenario.add('n1', 'small', ['m']);
+  equal(await scenario.send('n1', 'EXPIRE', 'medium', 999), 1);
+  const writer = scenario.cluster.connect('n3');
+  let removed = 0;
+  // Between any two chunks, both ends of the collection change.
+  const parts = await backUp(scenario, async () => {
+    await writer.send('ZREM', 'large', members[removed] as string, members.at(-1 - removed) as string);
+    removed += 1;
+  });
+  ok(removed > 4, 'the collection takes several chunks');
+
+  const other = await PageScenario.begin(1);
+  deepEqual(await restore(other, parts, 'missing'), 3);
+  const count = (1_200 - Number(await other.send('n1', 'ZCARD', 'large'))) / 2;
+  ok(count <= 2, 'the backup shows the moment of the first chunk');
+  await other.expect('n1', 'large', members.slice(count, 1_200 - count));
+  await other.expect('n1', 'small', ['m']);
+  ok(Number(await other.send('n1', 'TTL', 'medium')) > 900);
+  await other.expectNoLeftovers();
+
+  await scenario.add('n1', 'medium', ['later']);
+  await scenario.add('n1', 'extra', MEMBERS);
+  equal(await restore(scenario, parts, 'missing'), 0);
+  equal(await restore(scenario, parts, 'all'), 2);
+  await scenario.expect('n2', 'medium', MEMBERS);
+  await scenario.expect('n2', 'extra', []);
+  await scenario.expectNoLeftovers(60_000);
+});
+
+/** Fetches all slots in the same way as `kvorum backup`. */
+function backUp({ cluster, world }: PageScenario, beforeChunk: () => Promise<void>) {
+  const { backup } = cluster.node('n2') as Node;
+  const fetch = (cursor: Buffer) => beforeChunk().then(() => backup.chunk(LATEST, cursor));
+  const run = async () => {
+    const all: Buffer[] = [];
+    let from: CopyPosition | undefined;
+    do {
+      const page = await backup.copies({ keyspace: LATEST, slots: SLOTS, from });
+      for await (const parts of withCollections(LATEST, page.parts, fetch)) all.push(parts);
+      from = page.next;
+    } while (from !== undefined);
+    return all;
+  };
+  return world.settle(run());
+}
+
+/** Sends each piece twice, as a retry would. Returns the number of written keys. */
+function restore({ cluster, world }: PageScenario, pieces: Buffer[], extent: RestoreExtent) {
+  const { backup } = cluster.node('n1') as Node;
+  const run = async () => {
+    const { time } = await backup.survey(LATEST);
+    let written = 0;
+    for (const parts of pieces.flatMap((piece) => [piece, piece])) {
+      written += (await backup.restore({ keyspace: LATEST, extent, time, parts })).written;
+    }
+    return written;
+  };
+  return world.settle(run());
+}
