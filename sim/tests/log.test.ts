@@ -4,45 +4,9 @@
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../src/base/ids.ts';
-import type { Edit } from '../../src/datatypes/edit.ts';
-import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
-import type { CommandStream } from '../../src/protocol/request.ts';
-import { LATEST, SimCluster } from '../cluster/cluster.ts';
-import { SimWorld } from '../world/sim-host.ts';
-
-const keyspace = LATEST;
-const key = Buffer.from('k');
-
-/** Starts a cluster in which n1 leads the group of `key`, if it is a member. The value is "0". */
-async function started(size = 3, definition = DEFAULT_KEYSPACE) {
-  const world = new SimWorld(1);
-  const options = { storage: {}, keyspaces: [definition], antiEntropyMs: 3_600_000 };
-  const cluster = new SimCluster(world, size, options);
-  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
-  await world.runUntil(() => cluster.isRebuilt());
-  const node = (name: string) => cluster.node(name) as Node;
-  const edit = async (name: string, edit: Edit['name'], word: string, stream?: CommandStream) => {
-    const change = { kind: 'edit', name: edit, words: [Buffer.from(word)] } as const;
-    return (await node(name).write({ keyspace, key, change, stream })).kind;
-  };
-  const append = (name: string, text: string) => world.settle(edit(name, 'append', text));
-  const read = async (name: string) => {
-    const outcome = await world.settle(node(name).get({ keyspace, key }));
-    return outcome.kind === 'found' ? String(outcome.values[0]?.value) : outcome.kind;
-  };
-  const whenDown = (observer: string, name: string) => {
-    return world.runUntil(() => !cluster.wouldSendTo(observer, name));
-  };
-  const restart = async (name: string) => {
-    await world.settle(cluster.start(name));
-    const up = () => cluster.names.filter((each) => cluster.node(each) !== undefined);
-    await world.runUntil(() => up().every((a) => up().every((b) => cluster.wouldSendTo(a, b))));
-  };
-  equal(await append('n1', '0'), 'ok');
-  await world.runFor(200);
-  return { world, cluster, node, edit, append, read, whenDown, restart };
-}
+import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { KEY as key, startLedGroup as started } from '../cluster/led-group.ts';
 
 test('pipelined commands of all nodes run once each, in the order of their streams', async () => {
   const { world, cluster, edit, read } = await started(4);

@@ -3,12 +3,16 @@
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { withChangedMember } from '../../src/topology/steps.ts';
 import type { AgreedTopology } from '../../src/topology/topology.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { findRoles, started } from '../cluster/led-slot.ts';
 import { type Item, transact } from '../cluster/test-programs.ts';
+import { ReplyError, type Word } from '../redis/redis-client.ts';
+import { RedisCluster } from '../redis/redis-cluster.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
+import { SimWorld } from '../world/sim-host.ts';
 
 /** Far below the time that the failure detector takes. */
 const WAIT_MS_MAX = 500;
@@ -34,6 +38,58 @@ test('transactions continue while their leader restarts gracefully', async () =>
   await restarted;
   await world.settle(cluster.closeAll());
 });
+
+/** Requests that run on a leader. Each entry is sent as one pipeline. */
+const LOGGED_REQUESTS: readonly ((key: string) => Word[][])[] = [
+  (key) => [['EVAL', "return redis.call('INCR', KEYS[1])", 1, key]],
+  (key) => [['MULTI'], ['INCR', `{${key}}a`], ['INCR', `{${key}}b`], ['EXEC']],
+  (key) => [
+    ['SET', key, 1, 'NX'],
+    ['INCR', key],
+    ['DEL', key],
+  ],
+];
+
+for (const size of [3, 4]) {
+  test(`no request fails while ${size} nodes restart in turn, and one learns of it late`, async () => {
+    const world = new SimWorld(1);
+    const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
+    const cluster = await RedisCluster.started(world, size, { keyspaces });
+    const { names } = cluster;
+    const random = world.random.fork('clients');
+    const failures: string[] = [];
+    let count = 0;
+    const send = async (name: string) => {
+      const commands = random.pick(LOGGED_REQUESTS)(`key ${count++}`);
+      const [client, beganMs] = [cluster.connect(name), world.nowMs];
+      const select = ['SELECT', random.pick(keyspaces).name];
+      const replies = await Promise.all([select, ...commands].map((words) => client.send(...words)));
+      client.close();
+      const errors = replies.flat().filter((each) => each instanceof ReplyError);
+      failures.push(...errors.map(({ text }) => `${commands[0]?.[0]} on ${name}: ${text}`));
+      if (world.nowMs - beganMs > 900) failures.push(`${commands[0]?.[0]} on ${name} was slow`);
+    };
+    const sendFor = async (ms: number, through: readonly string[]) => {
+      const sent: Promise<void>[] = [];
+      for (const endMs = world.nowMs + ms; world.nowMs < endMs; await world.sleep(8)) {
+        sent.push(send(random.pick(through)));
+      }
+      await Promise.all(sent);
+    };
+    await world.runFor(1_000);
+    for (const name of names.slice(0, 3)) {
+      const others = names.filter((each) => each !== name);
+      await world.settle(sendFor(100, [name]));
+      world.network.setLink(name, others[1] as string, { delayMsMin: 60 });
+      const restarting = world.sleep(100).then(() => cluster.stop(name));
+      await world.settle(Promise.all([restarting.then(() => cluster.start(name)), sendFor(800, others)]));
+      deepEqual(failures, [], `while ${name} restarts`);
+      world.network.healAll();
+      await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === size));
+    }
+    await world.settle(cluster.closeAll());
+  });
+}
 
 test('transactions complete while the cluster shrinks to one node', async () => {
   const { world, cluster } = await started({}, 2);

@@ -352,8 +352,9 @@ export class Node implements Store {
   async #drainForwarded(): Promise<void> {
     const { admission, clock, requestMs } = this.#context;
     const endMs = clock.monotonicMs() + requestMs;
+    const isBusy = () => admission.inFlight > 0 || this.#coordinator.log.isBusy;
     do await sleep(clock, LEAVE_GRACE_MS);
-    while (admission.inFlight > 0 && clock.monotonicMs() < endMs);
+    while (isBusy() && clock.monotonicMs() < endMs);
   }
 
   get keyspaces(): readonly Keyspace[] {

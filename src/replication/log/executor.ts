@@ -50,6 +50,8 @@ export class Executor implements Leadership {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
+  /** Whether the leadership ends because the local disk hangs, so that another member should lead. */
+  isHung = false;
   readonly #dependencies: TurnDependencies;
   readonly #group: Group;
   readonly #replicator: Replicator;
@@ -98,10 +100,24 @@ export class Executor implements Leadership {
   }
 
   enqueue(jobs: readonly Job[]): void {
+    this.#stepDownIfHung();
     if (this.isLeading && this.#retirement === undefined) {
       for (const job of jobs) this.#queue.push(job);
       this.#schedule();
     } else for (const job of jobs) job.refuse();
+  }
+
+  /** Gossip reports a node as alive although its disk hangs, so no other member would take over. */
+  #stepDownIfHung(): void {
+    const { clock, requestMs } = this.#dependencies.context;
+    const group = this.#group;
+    const limitMs = clock.monotonicMs() - requestMs;
+    const isTurnStuck = this.#turn !== undefined && this.#turn.waitingSinceMs < limitMs;
+    if (!isTurnStuck && this.#replicator.syncingSinceMs >= limitMs) return;
+    if (group.liveOthers().length < group.majority) return;
+    this.isHung = true;
+    if (isTurnStuck) this.resign('its disk hangs');
+    else void this.retire('its disk hangs');
   }
 
   /** See Replicator.resync(). */

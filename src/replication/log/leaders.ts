@@ -125,7 +125,10 @@ export class Leaders {
     const { clock } = this.#dependencies.context;
     try {
       const executor = new Executor(this.#dependencies, group, term);
-      void executor.ended.then(() => this.watch(group));
+      void executor.ended.then(() => {
+        if (executor.isHung) this.#failedMs.set(group, clock.monotonicMs());
+        this.watch(group);
+      });
       return executor;
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;

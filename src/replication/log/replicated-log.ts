@@ -151,6 +151,11 @@ export class ReplicatedLog implements Programs {
     return this.#groups.ofSlot(keyspace, slot).applied;
   }
 
+  /** See Router.isBusy. */
+  get isBusy(): boolean {
+    return this.#router.isBusy;
+  }
+
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }

@@ -69,6 +69,8 @@ export interface ReplicatorListener {
 export class Replicator {
   /** The entries up to here are visible. */
   visible: number;
+  /** The monotonic time since which a sync of the local disk has been pending. */
+  syncingSinceMs = Number.POSITIVE_INFINITY;
   readonly #context: ReplicationContext;
   readonly #group: Group;
   readonly #term: number;
@@ -172,9 +174,11 @@ export class Replicator {
   }
 
   #whenDurable(note: () => void): void {
-    const { engine } = this.#context;
+    const { clock, engine } = this.#context;
+    this.syncingSinceMs = Math.min(this.syncingSinceMs, clock.monotonicMs());
     engine.whenDurable(engine.lastSequence()).then(
       () => {
+        this.syncingSinceMs = Number.POSITIVE_INFINITY;
         note();
         this.#own.isTrusted = this.#group.isTrusted;
         this.#advance();

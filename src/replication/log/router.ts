@@ -53,6 +53,11 @@ export class Router {
     this.#dependencies = dependencies;
   }
 
+  /** Whether any command of this node or of another node waits for its result here. */
+  get isBusy(): boolean {
+    return this.#unfinished.size > 0;
+  }
+
   submit(options: JobOptions, stream: CommandStream | undefined): void {
     let lane = stream && this.#lanes.get(stream);
     if (lane === undefined) {

@@ -63,6 +63,8 @@ export class TurnReads {
   /** The local write that must be durable before anybody learns what the turn has read. */
   sequence = 0;
   bytes = 0;
+  /** The monotonic time since which the turn has waited for the disk without progress. */
+  waitingSinceMs = Number.POSITIVE_INFINITY;
   readonly #context: ReplicationContext;
   readonly #keyspace: Keyspace;
   readonly #term: number;
@@ -115,11 +117,18 @@ export class TurnReads {
     this.#inProgress.push(work);
   }
 
+  async waitForDisk<Result>(work: Promise<Result>): Promise<Result> {
+    this.waitingSinceMs = this.#context.clock.monotonicMs();
+    const result = await work;
+    this.waitingSinceMs = Number.POSITIVE_INFINITY;
+    return result;
+  }
+
   /** Resolves when all keys have their objects, or the objects have grown beyond `bytesMax`. */
   async fetch(bytesMax: number): Promise<void> {
     let next = 0;
     while (this.#inProgress.length > 0) {
-      await Promise.all(this.#inProgress);
+      await this.waitForDisk(Promise.all(this.#inProgress));
       const batch = this.bytes > bytesMax ? [] : this.#fetches.slice(next, (next += READS_AT_ONCE));
       this.#inProgress = batch.map((start) => start());
     }

@@ -140,12 +140,17 @@ export class Turn {
         if (hasChanged) continue;
       }
       const durable = this.#whenReadsAreDurable();
-      if (durable !== undefined && !(await durable)) return 'unconfirmed';
+      if (durable !== undefined && !(await reads.waitForDisk(durable))) return 'unconfirmed';
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (!this.#isStillValid(executed)) continue;
       log(draft, executed);
       return 'logged';
     }
+  }
+
+  /** See TurnReads.waitingSinceMs. */
+  get waitingSinceMs(): number {
+    return this.#reads.waitingSinceMs;
   }
 
   /** Records that the turn's entry is in the log. */

@@ -1,0 +1,217 @@
+// Mutants of the replicated log: at least one for each invariant in
+// docs/internals/replicated-log.md.
+
+import type { Mutant } from './mutant.ts';
+
+const CHECK = 'src/replication/log/check.ts';
+const DRAFT = 'src/replication/log/draft.ts';
+const EXECUTOR = 'src/replication/log/executor.ts';
+const FORWARDING = 'src/replication/log/forwarding.ts';
+const GROUP = 'src/replication/log/group.ts';
+const HAND_OVER = 'src/replication/log/hand-over.ts';
+const READS = 'src/replication/log/turn-reads.ts';
+const REPLICATOR = 'src/replication/log/replicator.ts';
+const STORE = 'src/replication/log/log-store.ts';
+const TURN = 'src/replication/log/turn.ts';
+
+const RAFT: readonly Mutant[] = [
+  {
+    name: 'an entry is applied before it is committed',
+    file: GROUP,
+    text: 'if (entry.position > this.committed) break;',
+    becomes: '',
+  },
+  {
+    name: 'a term is promised before that is durable',
+    file: GROUP,
+    text: 'return this.whenSaved().then(() => reply(true, candidate));',
+    becomes: 'return reply(true, candidate);',
+  },
+  {
+    name: 'a restart forgets the terms that were promised',
+    file: STORE,
+    text: 'const header = { term: v.varint(),',
+    becomes: 'const header = { term: 0 * v.varint(),',
+  },
+  {
+    name: 'a member votes twice in a term',
+    file: GROUP,
+    text: 'if (term <= this.promised ||',
+    becomes: 'if (term < this.promised ||',
+  },
+  {
+    name: 'a vote goes to an older log',
+    file: GROUP,
+    text: ' || !isUpToDate(this.log, last)) return reply(false, undefined);',
+    becomes: ') return reply(false, undefined);',
+  },
+  {
+    name: 'a follower accepts entries although it has promised a later term',
+    file: GROUP,
+    text: 'if (term < this.log.term) return false;',
+    becomes: '',
+  },
+  {
+    name: 'a follower confirms an entry before it is durable',
+    file: GROUP,
+    text: 'await engine.whenDurable(engine.lastSequence());',
+    becomes: '',
+  },
+  {
+    name: 'a new leader executes before it has applied an entry of its own term',
+    file: EXECUTOR,
+    text: 'if (termOf(applied) !== this.term) return false;',
+    becomes: '',
+  },
+  {
+    name: 'an entry of an earlier term is committed by counting its copies',
+    file: REPLICATOR,
+    text: 'if (termOf(position) !== this.#term) return false;',
+    becomes: '',
+  },
+  {
+    name: 'an entry is trimmed before a majority has applied it',
+    file: REPLICATOR,
+    text: 'isInOrder &&= entry.position <= this.visible && ',
+    becomes: 'isInOrder &&= ',
+  },
+  {
+    name: 'a member with a lost disk counts towards a majority',
+    file: 'src/replication/log/majority.ts',
+    text: 'if (trusted >= needed) return true;',
+    becomes: 'if (trusted >= 0) return true;',
+  },
+];
+
+const EXECUTION: readonly Mutant[] = [
+  {
+    name: 'a leader ignores the newer values that its followers report',
+    oracle: /^out of real-time order:/,
+    isCostly: true,
+    isSerial: true,
+    file: TURN,
+    text: 'reads.learn(checked.newer);',
+    becomes: 'false;',
+  },
+  {
+    name: 'a leader does not have its reads checked',
+    file: READS,
+    text: 'if (!this.#isOwnWrite(object)) this.#unchecked.push(read);',
+    becomes: '',
+  },
+  {
+    name: 'a read does not ask whether its node still leads',
+    file: TURN,
+    text: 'if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {',
+    becomes: 'if (reads.hasUnchecked) {',
+  },
+  {
+    name: 'a check ignores that a follower has promised a later term',
+    file: CHECK,
+    text: 'if (reply.term > this.#term) {',
+    becomes: 'if (false) {',
+  },
+  {
+    name: 'a turn does not see the entries that are not applied yet',
+    oracle: /^(not exactly once|not strictly serializable|torn)/,
+    isSerial: true,
+    file: READS,
+    text: 'if (logged !== undefined) {',
+    becomes: 'if (false) {',
+  },
+  {
+    name: 'a command is acknowledged when it is committed, before it is applied',
+    file: REPLICATOR,
+    text: 'Math.min(applied[group.majority - 1] as number, group.committed);',
+    becomes: 'group.committed;',
+  },
+  {
+    name: 'a read does not wait for the write that it shows',
+    file: EXECUTOR,
+    text: 'this.#logged.push({ turn, position: lastOf(group.log),',
+    becomes: 'this.#logged.push({ turn, position: entry?.position ?? 0,',
+  },
+  {
+    name: 'a logged write is ordered by the present time',
+    file: DRAFT,
+    text: 'order: hasOrder ? order : undefined,',
+    becomes: 'order: undefined,',
+  },
+  {
+    name: 'a leader writes below the timestamps that it finds in its data',
+    file: READS,
+    text: 'positionIn(object.context), time);',
+    becomes: 'positionIn(object.context));',
+  },
+  {
+    name: 'an expiry that a client has seen is not logged',
+    file: DRAFT,
+    text: 'if (latest.dot.actor === LOG && (isAlive || latest.isTombstone)) return object;',
+    becomes: 'if (latest.dot.actor === LOG) return object;',
+  },
+  {
+    name: 'a command that may have been executed is sent again',
+    file: FORWARDING,
+    text: 'if (wasSent) job.abandon();',
+    becomes: 'if (false) job.abandon();',
+  },
+  {
+    name: 'a command overtakes a refused command of its connection',
+    file: TURN,
+    text: '!lane.isBehindRefusal(job) &&',
+    becomes: '',
+  },
+];
+
+const SURROUNDINGS: readonly Mutant[] = [
+  {
+    name: 'a purge watermark covers positions that are only logged',
+    file: 'src/replication/log/replicated-log.ts',
+    text: 'return this.#groups.ofSlot(keyspace, slot).applied;',
+    becomes: 'const g = this.#groups.ofSlot(keyspace, slot);\nreturn g.log.entries.at(-1)?.position ?? g.applied;',
+  },
+  {
+    name: 'a flush does not cover logged writes',
+    file: 'src/replication/tombstone-gc/flush-round.ts',
+    text: 'if (term === 0) return EMPTY_VECTOR;',
+    becomes: 'if (term !== undefined) return EMPTY_VECTOR;',
+  },
+  {
+    name: 'logged writes do not reach the other side of a migration',
+    file: HAND_OVER,
+    text: 'if (parts.size === 0) return true;',
+    becomes: 'if (parts.size >= 0) return true;',
+  },
+  {
+    name: 'a group executes in a new slot before the former group has stopped',
+    file: HAND_OVER,
+    text: 'if (former === undefined) return 0;',
+    becomes: 'if (former !== null) return 0;',
+  },
+  {
+    name: 'a migration does not wait for unsettled entries',
+    file: HAND_OVER,
+    text: 'return !(await Promise.all(passing)).includes(false);',
+    becomes: 'return true;',
+  },
+  {
+    name: 'a group that has gained slots stays in an earlier term than their former group',
+    file: HAND_OVER,
+    text: 'epoch, above: endOfTerm(above) }',
+    becomes: 'epoch, above: 0 }',
+  },
+  {
+    name: 'an unfinished transaction of the previous release is ignored',
+    file: TURN,
+    text: ' || findIntent(draft, slot) === undefined) return;',
+    becomes: ' || true) return;',
+  },
+  {
+    name: 'the terms of the previous release are forgotten',
+    file: STORE,
+    text: 'if (kind === SLOT_TERM) this.raiseFence(readKeyspace(k), v.varint());',
+    becomes: 'if (kind === SLOT_TERM) return;',
+  },
+];
+
+export const LOG_MUTANTS: readonly Mutant[] = [...RAFT, ...EXECUTION, ...SURROUNDINGS];

@@ -1,0 +1,231 @@
+// Plays the schedules in which a rule of the replicated log matters, and which random seeds reach
+// too rarely. Each test is the killer of a mutant in mutants/log-mutants.ts.
+
+import { deepEqual, equal, notEqual, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { actorOf } from '../../src/causality/dot.ts';
+import { fromMillis } from '../../src/causality/hybrid-clock.ts';
+import { encodeObject } from '../../src/causality/object-format.ts';
+import { firstPositionOf, termAt } from '../../src/causality/position.ts';
+import type { Node } from '../../src/node/node.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import type { Request } from '../../src/protocol/messages.ts';
+import { slotOf } from '../../src/ring/slot.ts';
+import { FILLING } from '../../src/topology/topology.ts';
+import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { FakePeer } from '../cluster/fake-peer.ts';
+import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
+import { type Item, transact } from '../cluster/test-programs.ts';
+
+const LINEARIZABLE = { ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false };
+const GROUP = { keyspace, members: [0, 1, 2] };
+const NO_ITEMS = Buffer.alloc(0);
+
+/** Starts a cluster in which only n1 runs, and the test plays n3. */
+async function startWithFakePeer(definition = DEFAULT_KEYSPACE) {
+  const fixture = await startLedGroup(3, definition);
+  const { cluster, node, world } = fixture;
+  for (const name of ['n2', 'n3']) cluster.crash(name);
+  const peer = new FakePeer(world, cluster, 'n3');
+  let requestId = 0;
+  const send = async (request: Request) => {
+    await world.settle(peer.send('n1', { kind: 'request', requestId: ++requestId, request }));
+    await world.runFor(100);
+    return peer.replies.pop();
+  };
+  const powerCut = async () => {
+    cluster.crash('n1');
+    await world.settle(cluster.start('n1'));
+  };
+  const later = termAt(node('n1').wallMs()) + 100;
+  const isVoted = async (term: number, last = firstPositionOf(term - 1)) => {
+    const reply = await send({ kind: 'log-vote', ...GROUP, term, last });
+    return reply?.kind === 'log-voted' && reply.isGranted;
+  };
+  const isAppended = async (term: number) => {
+    const previous = firstPositionOf(term - 1);
+    const entries = [{ position: firstPositionOf(term), epoch: 1, items: NO_ITEMS }];
+    const positions = { previous, committed: previous, settled: previous, maySkip: true };
+    const reply = await send({ kind: 'log-append', ...GROUP, ...positions, term, epoch: 1, entries });
+    return reply?.kind === 'log-appended' && reply.isMatched;
+  };
+  return { ...fixture, peer, send, powerCut, later, isVoted, isAppended };
+}
+
+test('a vote is durable, is given once, and fences earlier terms', async () => {
+  const { world, powerCut, later, isVoted, isAppended } = await startWithFakePeer();
+  equal(await isVoted(later, 1), false, 'the log of the candidate is older');
+  world.node('n1').directory.failNextSync();
+  equal(await isVoted(later), false, 'the sync has failed');
+  await powerCut();
+  equal(await isVoted(later + 5), true);
+  await powerCut();
+  deepEqual([await isVoted(later + 5), await isAppended(later + 4)], [false, false]);
+  equal(await isAppended(later + 5), true);
+});
+
+test('a follower confirms only durable entries', async () => {
+  const { world, later, isAppended } = await startWithFakePeer();
+  equal(await isAppended(later), true);
+  world.node('n1').directory.failNextSync();
+  equal(await isAppended(later + 2), false);
+});
+
+test('a new leader executes nothing before it has applied the entries of its predecessor', async () => {
+  const { world, cluster, node } = await startLedGroup();
+  const run = (name: string, items: Item[]) => transact(node(name), keyspace, items);
+  const pair: Item[] = [
+    ['{k}a', 'first'],
+    ['{k}b', 'first'],
+  ];
+  // The followers log the entry, but never learn that it is committed.
+  const heal = loseRequests(world, (each) => each.kind === 'log-append' && !each.entries.length);
+  void run('n1', pair);
+  await world.runFor(20);
+  cluster.crash('n1');
+  heal();
+  const { seen } = await world.settle(run('n2', [['{k}a', 'second'], ['{k}b']]));
+  deepEqual(seen, ['first', 'first']);
+});
+
+test('an entry of an earlier term is committed only with an entry of the current term', async () => {
+  const { world, node, edit, read } = await startLedGroup();
+  // The entry is so large that it travels without the first entry of the next term.
+  const large = 'x'.repeat(1024 * 1024);
+  loseRequests(world, ({ kind }) => kind === 'log-append');
+  const appending = edit('n1', 'append', large);
+  await world.runUntil(() => node('n1').metrics().log.electionsWon > 1);
+  const holders = new Set<string>();
+  const heal = loseRequests(world, (request, _, to) => {
+    if (request.kind !== 'log-append') return false;
+    if (request.entries.some(({ items }) => items.length > 0)) holders.add(to);
+    return holders.has(to) && request.entries.every(({ items }) => items.length === 0);
+  });
+  await world.runUntil(() => holders.size === 2, 20_000);
+  await world.runFor(100);
+  deepEqual([await appending, (await read('n1')).length], ['indeterminate', 1]);
+  heal();
+  await world.runFor(3_000);
+  equal((await read('n2')).length, 1 + large.length);
+});
+
+test('an entry that only its leader has applied outlives that leader', async () => {
+  const { world, cluster, append, read, restart } = await startLedGroup();
+  cluster.crash('n3');
+  const heal = loseRequests(world, (each) => each.kind === 'log-append' && !each.entries.length);
+  const appending = append('n1', '1');
+  equal(await appending, 'indeterminate');
+  for (const name of ['n1', 'n2']) cluster.crash(name);
+  heal();
+  for (const name of ['n1', 'n3']) await restart(name);
+  equal(await read('n1', {}), '01');
+  await world.runFor(200);
+  cluster.crash('n1');
+  await restart('n2');
+  equal(await read('n3', {}), '01');
+});
+
+test('a purge watermark does not cover an entry that is only logged', async () => {
+  const { world, cluster, node, read } = await startLedGroup();
+  await world.settle(node('n1').write({ keyspace, key, change: { kind: 'delete' } }));
+  await world.runFor(20);
+  const heal = loseRequests(world, ({ kind }) => kind === 'log-append');
+  const writing = transact(node('n1'), keyspace, [[`${key}`, 'logged']]);
+  const isPurged = (each: Node) => each.metrics().purging.erased === 1;
+  await world.runUntil(() => cluster.running().every(isPurged), 20_000);
+  heal();
+  await world.settle(writing);
+  await world.runFor(3_000);
+  equal(await read('n2'), 'logged');
+});
+
+test('a command whose reply is lost is not sent again', async () => {
+  const { world, edit, append, read } = await startLedGroup();
+  equal(await append('n2', '1'), 'ok');
+  const appending = edit('n2', 'append', '2');
+  world.network.setLink('n1', 'n2', { lossChance: 1 });
+  await world.runFor(100);
+  world.network.healAll();
+  world.network.reset('n2', 'n1');
+  await world.settle(appending);
+  equal(await read('n3'), '012');
+});
+
+test('fencing tokens are greater than the timestamps of values from before the log', async () => {
+  const { world, cluster, node, peer, send, restart } = await startWithFakePeer(LINEARIZABLE);
+  const old = Buffer.from('old');
+  const time = fromMillis(node('n1').wallMs() + 3_600_000);
+  const dot = { actor: actorOf(peer.number, 5), counter: 1 };
+  const siblings = [{ dot, time, expiresAt: 0, isTombstone: false, value: old }];
+  const object = encodeObject({ context: [dot], siblings });
+  const stored = await send({ kind: 'store-copy', keyspace, slot: slotOf(old), key: old, object });
+  equal(stored?.kind, 'stored');
+  cluster.crash('n3');
+  await restart('n2');
+  const change = { kind: 'put', value: Buffer.from('new'), expiresAt: 0 } as const;
+  const outcome = await world.settle(node('n2').write({ keyspace, key: old, change }));
+  ok(outcome.kind === 'ok' && (outcome.receipt.token ?? 0) > time, JSON.stringify(outcome));
+});
+
+test('a migration waits for the unsettled entries of its groups', async () => {
+  const { world, cluster, edit, read } = await startLedGroup();
+  const heal = loseRequests(world, ({ kind }) => kind === 'log-append');
+  void edit('n1', 'append', '1');
+  ok(await world.settle(cluster.join('n4')));
+  await world.runUntil(() => cluster.topology.placement.moving !== undefined, 60_000);
+  await world.runFor(8_000);
+  const stages = cluster.topology.placement.moving?.stages;
+  notEqual(stages, undefined);
+  ok(stages?.every((stage) => stage <= FILLING));
+  heal();
+  await world.runUntil(() => cluster.topology.placement.moving === undefined, 60_000);
+  equal(await read('n4', {}), '01');
+});
+
+test('tombstones of a group with later terms are purged after their slots have moved', async () => {
+  const { world, cluster, node } = await startLedGroup();
+  const keys = Array.from({ length: 20 }, (_, index) => Buffer.from(`key ${index}`));
+  // Each flush begins a new term.
+  for (let flushes = 0; flushes < 10; flushes++) {
+    await world.settle(transact(node('n1'), keyspace, [['k', 'v']]));
+    equal(await world.settle(node('n1').flush(keyspace)), true);
+  }
+  const heal = loseRequests(world, ({ kind }) => kind === 'open-purge');
+  for (const each of keys) {
+    await world.settle(transact(node('n1'), keyspace, [[`${each}`, 'v']]));
+    await world.settle(node('n1').write({ keyspace, key: each, change: { kind: 'delete' } }));
+  }
+  ok(await world.settle(cluster.join('n4')));
+  const isMoved = ({ topology }: Node) => {
+    return topology.placement.moving === undefined && topology.slotCounts.every((n) => n > 0);
+  };
+  await world.runUntil(() => cluster.running().every(isMoved), 120_000);
+  heal();
+  await world.runFor(10_000);
+  const { objects } = await world.settle(cluster.durableContents('n4'));
+  deepEqual([...objects.keys()], []);
+});
+
+test('a leader whose syncs hang makes way for another member', async () => {
+  const { world, node, append, read } = await startLedGroup();
+  world.node('n1').directory.setPace({ syncMs: 1e9 });
+  for (let count = 0; count < 8; count++) {
+    equal(await append('n2', '1'), 'ok');
+    await world.runFor(200);
+  }
+  equal(node('n1').metrics().groupsLed, 0);
+  equal(await read('n3'), '011111111');
+});
+
+test('a leader whose reads hang makes way for another member', async () => {
+  const { world, cluster, node, append, read, restart } = await startLedGroup();
+  // After a restart the key is on disk.
+  await world.settle(cluster.stop('n1'));
+  await restart('n1');
+  await world.settle(transact(node('n1'), keyspace, [['other', 'v']]));
+  world.node('n1').directory.setPace({ readMs: 1e9 });
+  const outcomes = [];
+  for (let count = 0; count < 4; count++) outcomes.push(await append('n2', '1'));
+  deepEqual([outcomes[0], outcomes.at(-1)], ['not-applied', 'ok']);
+  equal(await read('n3'), `0${'1'.repeat(outcomes.filter((each) => each === 'ok').length)}`);
+});
