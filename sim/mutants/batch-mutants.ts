@@ -63,9 +63,9 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a forwarded delete whose leader is lost is repeated over a later write',
-    file: 'src/replication/batch/forwarded-batch.ts',
-    text: '{ ...keyed, change, before: this.#sentTime }',
-    becomes: '{ ...keyed, change }',
+    file: 'src/replication/coordinator/coordinator.ts',
+    text: '{ ...request, before: request.before ?? before }',
+    becomes: '{ ...request }',
     faultProfile: ['hasCrashes'],
     load: MANY_PIPELINES,
   },

@@ -7,9 +7,9 @@ const EVICTION = 'src/replication/eviction';
 export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
-    file: `${EVICTION}/evict-key.ts`,
-    text: 'lock.writeNow(EARLIEST_TIME, DELETE, { mayDerive })',
-    becomes: 'lock.writeNow(replica.nextTime(), DELETE, { mayDerive: false })',
+    file: 'src/replication/replica/replica.ts',
+    text: "nextTime: () => 0 },\n        order: mayOrder(keyspace, before, mayDerive) ? 'derived' :",
+    becomes: 'nextTime: () => this.nextTime() },\n        order:',
   },
   {
     name: 'eviction ignores reads through other nodes',

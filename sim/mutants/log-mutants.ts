@@ -156,6 +156,12 @@ const EXECUTION: readonly Mutant[] = [
     becomes: 'if (false) job.abandon();',
   },
   {
+    name: 'a delete is repeated behind a later command of its connection',
+    file: 'src/replication/coordinator/coordinator.ts',
+    text: 'if (this.log.countOf(request.stream) !== count) return outcome;',
+    becomes: '',
+  },
+  {
     name: 'a command overtakes a refused command of its connection',
     file: TURN,
     text: '!lane.isBehindRefusal(job) &&',
@@ -168,7 +174,8 @@ const SURROUNDINGS: readonly Mutant[] = [
     name: 'a purge watermark covers positions that are only logged',
     file: 'src/replication/log/replicated-log.ts',
     text: 'return this.#groups.ofSlot(keyspace, slot).applied;',
-    becomes: 'const g = this.#groups.ofSlot(keyspace, slot);\nreturn g.log.entries.at(-1)?.position ?? g.applied;',
+    becomes:
+      'const g = this.#groups.ofSlot(keyspace, slot);\nreturn g.log.entries.at(-1)?.position ?? g.applied;',
   },
   {
     name: 'a flush does not cover logged writes',

@@ -15,7 +15,7 @@ import { FILLING } from '../../src/topology/topology.ts';
 import { LATEST as keyspace } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
-import { type Item, transact } from '../cluster/test-programs.ts';
+import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
 
 const LINEARIZABLE = { ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false };
 const GROUP = { keyspace, members: [0, 1, 2] };
@@ -46,7 +46,14 @@ async function startWithFakePeer(definition = DEFAULT_KEYSPACE) {
     const previous = firstPositionOf(term - 1);
     const entries = [{ position: firstPositionOf(term), epoch: 1, items: NO_ITEMS }];
     const positions = { previous, committed: previous, settled: previous, maySkip: true };
-    const reply = await send({ kind: 'log-append', ...GROUP, ...positions, term, epoch: 1, entries });
+    const reply = await send({
+      kind: 'log-append',
+      ...GROUP,
+      ...positions,
+      term,
+      epoch: 1,
+      entries,
+    });
     return reply?.kind === 'log-appended' && reply.isMatched;
   };
   return { ...fixture, peer, send, powerCut, later, isVoted, isAppended };
@@ -228,4 +235,34 @@ test('a leader whose reads hang makes way for another member', async () => {
   for (let count = 0; count < 4; count++) outcomes.push(await append('n2', '1'));
   deepEqual([outcomes[0], outcomes.at(-1)], ['not-applied', 'ok']);
   equal(await read('n3'), `0${'1'.repeat(outcomes.filter((each) => each === 'ok').length)}`);
+});
+
+test('a delete whose leader is lost is not repeated behind a later command', async () => {
+  const { world, cluster, node, append } = await startLedGroup();
+  equal(await append('n2', '1'), 'ok');
+  const stream = {};
+  loseRequests(world, ({ kind }, _, to) => kind === 'log-execute' && to === 'n1');
+  const deleting = node('n2').write({ keyspace, key, change: { kind: 'delete' }, stream });
+  await world.runFor(5);
+  const reading = node('n2').get({ keyspace, key, stream });
+  cluster.crash('n1');
+  const outcomes = await world.settle(Promise.all([deleting, reading]));
+  deepEqual(
+    outcomes.map(({ kind }) => kind),
+    ['indeterminate', 'found'],
+  );
+});
+
+test('the commands behind a refused command are refused too', async () => {
+  const { world, node, edit, read } = await startLedGroup();
+  // A node runs no program until its server has started.
+  node('n1').programs.setRunner(undefined as never);
+  const stream = {};
+  const program = Buffer.from(JSON.stringify([[`${key}`, 'first']]));
+  const running = node('n2').programs.submit({ keyspace, slot: slotOf(key), program, stream });
+  const appending = edit('n2', 'append', ' second', stream);
+  await world.runFor(50);
+  await registerRunner(node('n1'));
+  await world.settle(Promise.all([running, appending]));
+  equal(await read('n3'), 'first second');
 });

@@ -8,11 +8,13 @@ import { describe, it } from 'node:test';
 import { describeKiller, readKillers } from '../mutants/killers.ts';
 import { MUTANTS } from '../mutants/mutants.ts';
 import { REGRESSION_MUTANTS } from '../mutants/regression-mutants.ts';
+import { runSerial } from '../redis/serial-run.ts';
 import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
 import { runScenario } from '../runs/scenario.ts';
 
 const KILLERS = readKillers();
 const FRESH_SEEDS = 6;
+const SERIAL_SEEDS = [1, 2, 3];
 const REFRESH = 'npm run sim -- --mutants --write';
 
 // Mutants run in other processes, so this process can run its own seeds meanwhile.
@@ -46,6 +48,16 @@ describe('the simulator', { concurrency: true }, () => {
         assert.deepEqual(report.findings, [], `replay: npm run sim -- --seed ${seed}`);
       }
       assert.ok(acknowledged > 50 * FRESH_SEEDS, `only ${acknowledged} writes were acknowledged`);
+    });
+
+    it('transactions, scripts and counters are strictly serializable under faults', async () => {
+      let acknowledged = 0;
+      for (const seed of SERIAL_SEEDS) {
+        const report = await runSerial(seed);
+        acknowledged += report.acknowledged;
+        assert.deepEqual(report.findings, [], `replay: npm run sim -- --serial --seed ${seed}`);
+      }
+      assert.ok(acknowledged > 100 * SERIAL_SEEDS.length, `${acknowledged} were acknowledged`);
     });
   });
 });

@@ -63,7 +63,9 @@ for (const size of [3, 4]) {
       const commands = random.pick(LOGGED_REQUESTS)(`key ${count++}`);
       const [client, beganMs] = [cluster.connect(name), world.nowMs];
       const select = ['SELECT', random.pick(keyspaces).name];
-      const replies = await Promise.all([select, ...commands].map((words) => client.send(...words)));
+      const replies = await Promise.all(
+        [select, ...commands].map((words) => client.send(...words)),
+      );
       client.close();
       const errors = replies.flat().filter((each) => each instanceof ReplyError);
       failures.push(...errors.map(({ text }) => `${commands[0]?.[0]} on ${name}: ${text}`));
@@ -82,10 +84,14 @@ for (const size of [3, 4]) {
       await world.settle(sendFor(100, [name]));
       world.network.setLink(name, others[1] as string, { delayMsMin: 60 });
       const restarting = world.sleep(100).then(() => cluster.stop(name));
-      await world.settle(Promise.all([restarting.then(() => cluster.start(name)), sendFor(800, others)]));
+      await world.settle(
+        Promise.all([restarting.then(() => cluster.start(name)), sendFor(800, others)]),
+      );
       deepEqual(failures, [], `while ${name} restarts`);
       world.network.healAll();
-      await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === size));
+      await world.runUntil(() =>
+        cluster.running().every((each) => each.metrics().membersAlive === size),
+      );
     }
     await world.settle(cluster.closeAll());
   });

@@ -18,7 +18,6 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
 import { rejectFutureIncarnations } from '../../causality/context.ts';
-import { tick } from '../../causality/hybrid-clock.ts';
 import { liveSiblings } from '../../causality/siblings.ts';
 import type { Edit } from '../../datatypes/edit.ts';
 import type { Merger } from '../../merge/merger.ts';
@@ -199,12 +198,16 @@ export class Coordinator {
     this.#placement.needOfSide(request, keyspace);
     if (!mayRepeat(keyspace, request))
       return await this.log.write(request, { slot, direct, lateMs });
-    const [startMs, before] = [clock.monotonicMs(), tick(replica.time, clock.wallMs())];
-    const outcome = await this.log.write(request, { slot, direct, lateMs });
+    const [startMs, before] = [clock.monotonicMs(), replica.nextTime()];
+    const writing = this.log.write(request, { slot, direct, lateMs });
+    const count = this.log.countOf(request.stream);
+    const outcome = await writing;
     const spentMs = (lateMs ?? 0) + clock.monotonicMs() - startMs;
     if (outcome.kind !== 'indeterminate' || spentMs >= requestMs) return outcome;
-    // The leader was lost. A second attempt is harmless if nothing has been written since.
-    const again = { ...request, before: request.before ?? before, stream: undefined };
+    // The leader was lost. A second attempt is harmless if nothing has been written since, and if it
+    // does not fall behind a later command of its connection.
+    if (this.log.countOf(request.stream) !== count) return outcome;
+    const again = { ...request, before: request.before ?? before };
     const second = await this.log.write(again, { slot, lateMs: spentMs });
     return second.kind === 'ok' ? second : outcome;
   }

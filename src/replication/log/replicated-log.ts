@@ -156,6 +156,11 @@ export class ReplicatedLog implements Programs {
     return this.#router.isBusy;
   }
 
+  /** See Router.countOf(). */
+  countOf(stream: CommandStream | undefined): number {
+    return this.#router.countOf(stream);
+  }
+
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }
