@@ -70,7 +70,7 @@ test('a leader that has missed pages gets them from a follower', async () => {
   await scenario.crash('n2');
   ok((await scenario.pagesOn('n3')).all < (await scenario.pagesOn('n1')).all);
   await scenario.expect('n3', 'z', MEMBERS.toSpliced(70, 1));
-  equal(scenario.cluster.node('n3')?.metrics().log.groupsLed, 1);
+  equal(scenario.cluster.node('n3')?.metrics().groupsLed, 1);
 });
 
 test('without a majority a collection is refused, and stays as it is', async () => {

@@ -152,6 +152,16 @@ export class ReplicatedLog implements Programs {
     return this.#groups.ofSlot(keyspace, slot).applied;
   }
 
+  /** See Router.isBusy. */
+  get isBusy(): boolean {
+    return this.#router.isBusy;
+  }
+
+  /** See Router.countOf(). */
+  countOf(stream: CommandStream | undefined): number {
+    return this.#router.countOf(stream);
+  }
+
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }

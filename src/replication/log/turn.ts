@@ -152,7 +152,7 @@ export class Turn {
         if (hasChanged) continue;
       }
       const durable = this.#whenReadsAreDurable();
-      if (durable !== undefined && !(await durable)) return 'unconfirmed';
+      if (durable !== undefined && !(await reads.waitForDisk(durable))) return 'unconfirmed';
       if (group.leadership?.term !== term) return 'unconfirmed';
       if (!this.#isStillValid(executed)) continue;
       if (draft.isOversized && !(await this.#logAhead(draft, executed))) return 'unconfirmed';
@@ -165,6 +165,11 @@ export class Turn {
     const { group, logAhead, term } = this.#setting;
     const isLogged = await logAhead(draft);
     return isLogged && group.leadership?.term === term && this.#isStillValid(executed);
+  }
+
+  /** See TurnReads.waitingSinceMs. */
+  get waitingSinceMs(): number {
+    return this.#reads.waitingSinceMs;
   }
 
   /** Records that the turn's entry is in the log. */
