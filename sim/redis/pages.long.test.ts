@@ -38,10 +38,19 @@ test('a flush removes pages, and database 1 has collections too', async () => {
   const scenario = await PageScenario.begin();
   await scenario.add('n1', 'z', MEMBERS);
   const zadd = ['ZADD', 'z', ...MEMBERS.flatMap((member) => [0, member])];
-  equal(await scenario.sendAll('n2', [['FLUSHALL'], ['SELECT', 1], zadd, ['EXPIRE', 'z', 999], zadd]), 0);
+  equal(
+    await scenario.sendAll('n2', [['FLUSHALL'], ['SELECT', 1], zadd, ['EXPIRE', 'z', 999], zadd]),
+    0,
+  );
   await scenario.expectNoLeftovers();
   await scenario.expect('n3', 'z', []);
-  deepEqual(await scenario.sendAll('n3', [['SELECT', 1], ['ZRANGE', 'z', 0, -1]]), MEMBERS);
+  deepEqual(
+    await scenario.sendAll('n3', [
+      ['SELECT', 1],
+      ['ZRANGE', 'z', 0, -1],
+    ]),
+    MEMBERS,
+  );
 });
 
 test('a result that is larger than an entry is written atomically', async () => {
@@ -65,7 +74,12 @@ test('a backup has a collection as it was at one moment, and restores it anywher
   let removed = 0;
   // Between any two chunks, both ends of the collection change.
   const parts = await backUp(scenario, async () => {
-    await writer.send('ZREM', 'large', members[removed] as string, members.at(-1 - removed) as string);
+    await writer.send(
+      'ZREM',
+      'large',
+      members[removed] as string,
+      members.at(-1 - removed) as string,
+    );
     removed += 1;
   });
   ok(removed > 4, 'the collection takes several chunks');

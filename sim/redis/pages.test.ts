@@ -2,8 +2,8 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { pageKey } from '../../src/protocol/page-keys.ts';
 import type { Slot } from '../../src/base/ids.ts';
+import { pageKey } from '../../src/protocol/page-keys.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 
 const MEMBERS = membersFrom(0, 300);
@@ -53,7 +53,10 @@ test('the pages of a replaced, deleted, expired, trimmed or renamed key are free
 });
 
 test('a leader that has missed pages gets them from a follower', async () => {
-  const scenario = await PageScenario.begin(3, { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 });
+  const scenario = await PageScenario.begin(3, {
+    antiEntropyMs: 3_600_000,
+    purgePauseMs: 3_600_000,
+  });
   await scenario.add('n1', 'z', MEMBERS.slice(0, 150));
   await scenario.crash('n3');
   await scenario.add('n1', 'z', MEMBERS.slice(150));
@@ -91,7 +94,8 @@ test('without a majority a collection is refused, and stays as it is', async () 
 test('a command that visits many pages on the disk runs only a few times', async () => {
   const storage = { memtableBytesMax: 64 * 1024, blockCacheBytes: 4_096 };
   const scenario = await PageScenario.begin(1, { storage });
-  for (let from = 0; from < 1_500; from += 100) await scenario.add('n1', 'z', membersFrom(from, 100));
+  for (let from = 0; from < 1_500; from += 100)
+    await scenario.add('n1', 'z', membersFrom(from, 100));
   await scenario.world.runFor(1_000);
   scenario.world.node('n1').directory.setPace({ memoryShare: 0 });
   const reruns = () => scenario.cluster.node('n1')?.metrics().log.reruns.disk as number;
