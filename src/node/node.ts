@@ -201,6 +201,7 @@ export class Node implements Store {
     this.programs = {
       setRunner: (runner) => replicatedLog.setRunner(runner),
       submit: (request) => this.#submit(request),
+      wait: (request) => replicatedLog.wait(request),
     };
     const meters = { gets: this.#gets, puts: this.#writes };
     this.plain = new FastPath(context, this.#coordinator, meters);

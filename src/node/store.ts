@@ -47,7 +47,11 @@ export {
   type ProgramRequest,
   type ProgramRunner,
   type Programs,
+  type RunningWait,
   type StoredPages,
+  type WaitedKey,
+  type WaitOutcome,
+  type WaitRequest,
 } from '../protocol/execution.ts';
 export {
   consistentReadLevel,

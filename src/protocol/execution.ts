@@ -31,6 +31,11 @@ export interface Programs {
    * VALUE_TOO_LARGE, and any KvorumError that the runner throws; nothing was written then.
    */
   submit(request: ProgramRequest): Promise<ProgramOutcome>;
+  /**
+   * Runs a program now and after each write to one of the given keys, until it does not decline.
+   * Programs that wait for the same key run in the order in which they were blocked.
+   */
+  wait(request: WaitRequest): RunningWait;
   /** Registers the function that runs programs when this node is the leader. */
   setRunner(runner: ProgramRunner): void;
 }
@@ -45,6 +50,31 @@ export interface ProgramRequest {
   readonly extraMs?: number | undefined;
   readonly stream?: CommandStream | undefined;
 }
+
+export interface WaitRequest extends Pick<ProgramRequest, 'keyspace' | 'slot' | 'program'> {
+  readonly keys: readonly WaitedKey[];
+  /** The cluster time at which the leader first found nothing for the command. */
+  readonly blockedAtMs: number;
+  /** Infinity for no timeout. */
+  readonly timeoutMs: number;
+  readonly isReadOnly: boolean;
+}
+
+export interface WaitedKey {
+  readonly key: Buffer;
+  /** If a program declines, the key has nothing for the other programs with this need either. */
+  readonly need: string;
+}
+
+export interface RunningWait {
+  /** Rejects like Programs.submit. */
+  readonly outcome: Promise<WaitOutcome>;
+  /** Ends the wait early. The outcome is still `executed` if the leader was faster. */
+  cancel(): void;
+}
+
+/** `waited`: the time is up or the wait was cancelled, and the program has had no effect. */
+export type WaitOutcome = ProgramOutcome | { readonly kind: 'waited' };
 
 export type ProgramOutcome =
   | {

@@ -43,10 +43,16 @@ const COMMANDS = (
     { kind: 'write', slot, request },
     { kind: 'program', slot, program: key },
     { kind: 'barrier', epoch: 4, above: 2 ** 52 },
+    { kind: 'barrier', epoch: 0, above: 0, recall: { sender: 2 ** 48, numbers: [7, 9] } },
+    {
+      ...{ kind: 'program', slot, program: key },
+      wait: { sender: 2 ** 48, ticket: 2 ** 51, isLast: true, keys: [{ key, need: 'list' }] },
+    },
   ] satisfies Command[]
 ).map((command, index) => {
   const termMax = index === 0 ? Number.POSITIVE_INFINITY : index - 1;
-  return { command, stream: index, leftMs: 3_000, termMax, home: index < 2 ? 'east' : '' };
+  const attempt = { sender: 2 ** 48, number: index + 1, ageMs: 3 };
+  return { command, stream: index, leftMs: 3_000, termMax, home: index < 2 ? 'east' : '', attempt };
 });
 
 const written = { ...receipt, settled: Promise.resolve() };
@@ -57,8 +63,9 @@ const RESULTS: Result[] = [
   { kind: 'executed', result: key, receipt: written, isDeclined: false },
   { kind: 'executed', result: key, receipt: undefined, isDeclined: true },
   { kind: 'passed', position: 2 ** 52 },
+  { kind: 'passed', position: 5, recalled: { completeMs: 900, members: [0, 2], results: [key] } },
   { kind: 'failed', error: new KvorumError('CROSS_SLOT', 'why', 'Fix it.') },
-  ...(['refused', 'late', 'skipped', 'unknown'] as const).map((kind) => ({ kind })),
+  ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const).map((kind) => ({ kind })),
 ];
 
 test('commands and results round-trip', () => {

@@ -7,7 +7,8 @@ import type { Slot } from '../base/ids.ts';
 import { readVector, writeVector } from '../causality/version-vector.ts';
 import type { CollectionId } from '../collections/envelope.ts';
 import type { PageNumber } from '../collections/pages.ts';
-import type { ProgramOutcome } from './execution.ts';
+import type { MemberIndex } from './addressing.ts';
+import type { ProgramOutcome, WaitedKey } from './execution.ts';
 import { oneOf, readDot, readMany, readSlot, writeDot } from './field-codec.ts';
 import { readWriteRequest, writeWriteRequest } from './message-codec.ts';
 import {
@@ -30,7 +31,7 @@ import type {
 export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
   | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
-  | { readonly kind: 'program'; readonly slot: Slot; readonly program: Buffer }
+  | { readonly kind: 'program'; readonly slot: Slot; readonly program: Buffer; readonly wait?: Wait }
   | Sweep
   | Barrier;
 
@@ -46,6 +47,32 @@ export interface Sweep {
 export const SWEEP_STATES = ['needed', 'trimming', 'freed'] as const;
 export type SweepState = (typeof SWEEP_STATES)[number];
 
+/** Makes a program wait until its keys are written (replication/log/waiters.ts). */
+export interface Wait {
+  /** Together these identify the waiter. Lower tickets are served first. */
+  readonly sender: number;
+  readonly ticket: number;
+  /** Whether the waiter gives up its place when this command has waited. */
+  readonly isLast: boolean;
+  /** Without keys, the command only cancels the waiter. */
+  readonly keys: readonly WaitedKey[];
+}
+
+/** Asks for the results of attempts, and prevents those that have not been executed yet. */
+export interface Recall {
+  readonly sender: number;
+  readonly numbers: readonly number[];
+}
+
+export interface Recalled {
+  /** For each attempt its encoded results, or no bytes if the leader remembers none. */
+  readonly results: readonly Buffer[];
+  /** An attempt that is younger than this and has no result has had no effect. */
+  readonly completeMs: number;
+  /** The members that have applied the recall, and thereby the attempts. */
+  readonly members: readonly MemberIndex[];
+}
+
 /**
  * Waits until the group has settled an entry whose epoch is at least `epoch` and whose position is
  * greater than `above`. All earlier entries are then settled too, and no later leader acts on an
@@ -55,6 +82,7 @@ export interface Barrier {
   readonly kind: 'barrier';
   readonly epoch: number;
   readonly above: number;
+  readonly recall?: Recall;
 }
 
 export type Result =
@@ -62,16 +90,17 @@ export type Result =
   | Extract<WriteOutcome, { kind: 'ok' | 'condition-failed' }>
   | (Extract<ProgramOutcome, { kind: 'executed' }> & { readonly isDeclined: boolean })
   /** The barrier was passed by an entry with this position. */
-  | { readonly kind: 'passed'; readonly position: number }
+  | { readonly kind: 'passed'; readonly position: number; readonly recalled?: Recalled }
   /** The command was rejected, and nothing was written. */
   | { readonly kind: 'failed'; readonly error: KvorumError }
   | { readonly kind: Unfinished };
 
 /**
  * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
- * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect.
+ * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect. `waited`: it has
+ * waited without effect.
  */
-type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown';
+type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited';
 
 export interface ForwardedCommand {
   readonly command: Command;
@@ -83,12 +112,14 @@ export interface ForwardedCommand {
   readonly termMax: number;
   /** The data center of the node that the client is connected to. */
   readonly home: string;
+  /** Identifies this transmission of the command, which left its first node `ageMs` earlier. */
+  readonly attempt: { readonly sender: number; readonly number: number; readonly ageMs: number };
 }
 
 const COMMANDS = ['get', 'write', 'program', 'barrier', 'sweep'] as const;
 const RESULTS = [
   ...(['found', 'missing', 'ok', 'condition-failed', 'executed', 'passed', 'failed'] as const),
-  ...(['refused', 'late', 'skipped', 'unknown'] as const),
+  ...(['refused', 'late', 'skipped', 'unknown', 'waited'] as const),
 ] as const;
 const HAS_RECEIPT = 1;
 const IS_DECLINED = 2;
@@ -98,7 +129,10 @@ export function encodeCommands(commands: readonly ForwardedCommand[]): Buffer {
   const w = new ByteWriter(128 * commands.length);
   w.varint(commands.length);
   let lastHome = '';
-  for (const { command, stream, leftMs, termMax, home } of commands) {
+  for (const { command, stream, leftMs, termMax, home, attempt } of commands) {
+    w.varint(attempt.sender);
+    w.varint(attempt.number);
+    w.varint(attempt.ageMs);
     w.varint(stream);
     w.varint(leftMs);
     w.varint(termMax === Number.POSITIVE_INFINITY ? 0 : termMax + 1);
@@ -116,10 +150,11 @@ export function decodeCommands(bytes: Buffer): ForwardedCommand[] {
   const r = new ByteReader(bytes);
   let home = '';
   const commands = readMany(r, () => {
+    const attempt = { sender: r.varint(), number: r.varint(), ageMs: r.varint() };
     const [stream, leftMs, term] = [r.varint(), r.varint(), r.varint()];
     if (r.u8() === 1) home = r.text();
     const termMax = term === 0 ? Number.POSITIVE_INFINITY : term - 1;
-    return { stream, leftMs, termMax, home, command: readCommand(r) };
+    return { stream, leftMs, termMax, home, attempt, command: readCommand(r) };
   });
   r.end();
   return commands;
@@ -130,6 +165,10 @@ function writeCommand(w: ByteWriter, command: Command): void {
   if (command.kind === 'barrier') {
     w.varint(command.epoch);
     w.varint(command.above);
+    w.u8(Number(command.recall !== undefined));
+    if (command.recall === undefined) return;
+    w.varint(command.recall.sender);
+    writeNumbers(w, command.recall.numbers);
     return;
   }
   w.u16(command.slot);
@@ -137,11 +176,45 @@ function writeCommand(w: ByteWriter, command: Command): void {
   else if (command.kind === 'sweep') {
     for (const number of [command.id, command.pages.length, ...command.pages]) w.varint(number);
   } else w.bytes(command.kind === 'get' ? command.key : command.program);
+  if (command.kind === 'program') writeWait(w, command.wait);
+}
+
+function writeWait(w: ByteWriter, wait: Wait | undefined): void {
+  w.u8(wait === undefined ? 0 : 1 + Number(wait.isLast));
+  if (wait === undefined) return;
+  w.varint(wait.sender);
+  w.varint(wait.ticket);
+  w.varint(wait.keys.length);
+  for (const { key, need } of wait.keys) {
+    w.bytes(key);
+    w.text(need);
+  }
+}
+
+function readWait(r: ByteReader): Wait | undefined {
+  const flag = r.u8();
+  if (flag === 0) return undefined;
+  const [sender, ticket] = [r.varint(), r.varint()];
+  const keys = readMany(r, () => ({ key: r.bytes(), need: r.text() }));
+  return { sender, ticket, isLast: flag === 2, keys };
+}
+
+function writeNumbers(w: ByteWriter, numbers: readonly number[]): void {
+  w.varint(numbers.length);
+  for (const number of numbers) w.varint(number);
+}
+
+function readNumbers(r: ByteReader): number[] {
+  return readMany(r, () => r.varint());
 }
 
 function readCommand(r: ByteReader): Command {
   const kind = oneOf(COMMANDS, r.u8(), 'command');
-  if (kind === 'barrier') return { kind, epoch: r.varint(), above: r.varint() };
+  if (kind === 'barrier') {
+    const barrier = { kind, epoch: r.varint(), above: r.varint() };
+    if (r.u8() === 0) return barrier;
+    return { ...barrier, recall: { sender: r.varint(), numbers: readNumbers(r) } };
+  }
   const slot = readSlot(r);
   if (kind === 'sweep') return { kind, slot, id: r.varint(), pages: readMany(r, () => r.varint()) };
   if (kind === 'write') {
@@ -149,7 +222,9 @@ function readCommand(r: ByteReader): Command {
     if (request === undefined) throw badBytes('a command has a retired kind of change');
     return { kind, slot, request };
   }
-  return kind === 'get' ? { kind, slot, key: r.bytes() } : { kind, slot, program: r.bytes() };
+  if (kind === 'get') return { kind, slot, key: r.bytes() };
+  const [program, wait] = [r.bytes(), readWait(r)];
+  return wait === undefined ? { kind, slot, program } : { kind, slot, program, wait };
 }
 
 export function encodeResults(results: readonly Result[]): Buffer {
@@ -192,6 +267,7 @@ function writeResult(w: ByteWriter, result: Result, receipts: Receipts): void {
       return;
     case 'passed':
       w.varint(result.position);
+      writeRecalled(w, result.recalled);
       return;
     case 'failed':
       w.u8(ERROR_CODES.indexOf(result.error.code));
@@ -220,8 +296,10 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
       const receipt = flags & HAS_RECEIPT ? receipts.read(r) : undefined;
       return { kind, receipt, isDeclined: (flags & IS_DECLINED) !== 0, result: r.bytes() };
     }
-    case 'passed':
-      return { kind, position: r.varint() };
+    case 'passed': {
+      const [position, recalled] = [r.varint(), readRecalled(r)];
+      return recalled === undefined ? { kind, position } : { kind, position, recalled };
+    }
     case 'failed': {
       const code = oneOf(ERROR_CODES, r.u8(), 'error');
       return { kind, error: new KvorumError(code, r.text(), r.text()) };
@@ -229,6 +307,20 @@ function readResult(r: ByteReader, receipts: Receipts): Result {
     default:
       return { kind };
   }
+}
+
+function writeRecalled(w: ByteWriter, recalled: Recalled | undefined): void {
+  w.u8(Number(recalled !== undefined));
+  if (recalled === undefined) return;
+  w.varint(recalled.completeMs);
+  writeNumbers(w, recalled.members);
+  w.varint(recalled.results.length);
+  for (const results of recalled.results) w.bytes(results);
+}
+
+function readRecalled(r: ByteReader): Recalled | undefined {
+  if (r.u8() === 0) return undefined;
+  return { completeMs: r.varint(), members: readNumbers(r), results: readMany(r, () => r.bytes()) };
 }
 
 function writePrevious(w: ByteWriter, previous: LiveValue | undefined): void {

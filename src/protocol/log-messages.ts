@@ -20,6 +20,8 @@ export interface LogEntry {
   readonly epoch: number;
   /** The written keys with their complete objects, in the format of batch-items.ts. */
   readonly items: Buffer;
+  /** The replies to its commands, in the format of replication/log/remembered-replies.ts. */
+  readonly replies?: Buffer | undefined;
 }
 
 export type LogRequest =
@@ -265,14 +267,24 @@ export function readGroupId(r: ByteReader): GroupId {
   return { keyspace, members };
 }
 
-export function writeEntry(w: ByteWriter, { position, epoch, items }: LogEntry): void {
+/** This is added to the epoch of an entry that ends with replies. No real epoch is as high. */
+const HAS_REPLIES = 2 ** 32;
+
+export function writeEntry(w: ByteWriter, { position, epoch, items, replies }: LogEntry): void {
   w.varint(position);
-  w.varint(epoch);
+  w.varint(epoch + (replies === undefined ? 0 : HAS_REPLIES));
   w.bytes(items);
+  if (replies !== undefined) w.bytes(replies);
 }
 
 export function readEntry(r: ByteReader): LogEntry {
-  return { position: r.varint(), epoch: r.varint(), items: r.bytes() };
+  const [position, epoch, items] = [r.varint(), r.varint(), r.bytes()];
+  if (epoch < HAS_REPLIES) return { position, epoch, items };
+  return { position, epoch: epoch - HAS_REPLIES, items, replies: r.bytes() };
+}
+
+export function bytesOfEntry({ items, replies }: LogEntry): number {
+  return items.length + (replies?.length ?? 0);
 }
 
 function writeMember(w: ByteWriter, member: MemberIndex | undefined): void {

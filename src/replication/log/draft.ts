@@ -114,6 +114,11 @@ export class Draft implements Author {
     return this.#undo.length > 0;
   }
 
+  /** The names of the keys that the current command has written. */
+  get writtenNames(): string[] {
+    return this.#undo.map(({ name }) => name);
+  }
+
   beginCommand(): void {
     this.#undo = [];
     this.#undoable.clear();

@@ -15,20 +15,18 @@ import type { Slot } from '../../base/ids.ts';
 import { firstPositionOf, POSITIONS_PER_TERM, termOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { LogEntry } from '../../protocol/log-messages.ts';
-import {
-  countsTowardShare,
-  defaultRequirement,
-  type QuorumRequirement,
-  requirementOf,
-} from '../../protocol/quorum-requirement.ts';
+import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { Checker } from './check.ts';
 import type { Draft } from './draft.ts';
 import { type Group, type Leadership, LOG_BYTES_MAX } from './group.ts';
-import type { Job } from './job.ts';
+import { type Attempt, Job, Lane, waitOf } from './job.ts';
 import { epochOf, lastOf } from './log-state.ts';
+import { encodeReplies, highestOf, recallOf } from './remembered-replies.ts';
 import { Replicator } from './replicator.ts';
+import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { type ExecutedJob, Turn, type TurnDependencies } from './turn.ts';
 import type { Writes } from './turn-reads.ts';
+import { Waiters } from './waiters.ts';
 
 /** Maximum number of jobs in a turn, which bounds the time for which it blocks the event loop. */
 const TURN_JOBS_MAX = 1_024;
@@ -43,6 +41,8 @@ interface LoggedTurn {
   /** The last position that the turn may have seen. */
   readonly position: number;
   readonly entry: LogEntry | undefined;
+  /** The attempt by which a recall finds out whether the entry was committed. */
+  readonly marker: Attempt | undefined;
   waiting: readonly ExecutedJob[];
 }
 
@@ -54,6 +54,7 @@ export class Executor implements Leadership {
   readonly #group: Group;
   readonly #replicator: Replicator;
   readonly #checker: Checker;
+  readonly #waiters: Waiters;
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
   #queue: Job[] = [];
@@ -74,6 +75,8 @@ export class Executor implements Leadership {
     this.#dependencies = dependencies;
     this.#group = group;
     this.#checker = new Checker(context, group, term);
+    const { clock, requestMs } = context;
+    this.#waiters = new Waiters({ clock, requestMs, wake: (job) => this.#wake(job) });
     this.#replicator = new Replicator(
       context,
       { group, term, handOver },
@@ -99,9 +102,19 @@ export class Executor implements Leadership {
 
   enqueue(jobs: readonly Job[]): void {
     if (this.isLeading && this.#retirement === undefined) {
-      for (const job of jobs) this.#queue.push(job);
+      for (const job of jobs) {
+        const wait = waitOf(job);
+        if (wait === undefined) this.#queue.push(job);
+        else this.#waiters.add(job, wait);
+      }
       this.#schedule();
     } else for (const job of jobs) job.refuse();
+  }
+
+  /** Queues a copy of a waiting job. A turn does not execute the copy, but serves its keys. */
+  #wake({ options }: Job): void {
+    this.#queue.push(new Job({ ...options, onResult: () => undefined }, new Lane()));
+    this.#schedule();
   }
 
   /** See Replicator.resync(). */
@@ -135,13 +148,27 @@ export class Executor implements Leadership {
     if (group.leader === view.self) group.leader = undefined;
     this.#replicator.close();
     log.debug('leadership ended', { keyspace: group.id.keyspace, term: this.term, why });
-    for (const { turn, waiting } of this.#logged.splice(0)) {
-      for (const { job } of waiting) job.abandon();
-      turn.settled.resolve();
-    }
+    this.#waiters.close();
+    this.#giveUp(this.#logged.splice(0));
     // The jobs of a running turn are refused when it returns, and those behind them must wait.
     if (this.#turn === undefined) this.#refuseQueue();
     this.#end.resolve();
+  }
+
+  /** Ends the jobs of unfinished turns. Those of this node's clients ask the next leader first. */
+  #giveUp(turns: readonly LoggedTurn[]): void {
+    const open = turns.flatMap(({ marker, waiting }) => {
+      return waiting.map(({ job, result }) => ({ job, result, attempt: marker }));
+    });
+    const isOwn = (job: Job) => job.options.attempt === undefined && job.command.kind !== 'barrier';
+    const own = open.filter(({ job }) => isOwn(job));
+    const isRecalled = own.some(({ job }) => job.hasWritten);
+    for (const { job } of open) if (!isRecalled || !isOwn(job)) job.abandon();
+    for (const { turn } of turns) turn.settled.resolve();
+    if (!isRecalled) return;
+    void this.#dependencies.recaller.recall(this.#group, own).then((unknown) => {
+      for (const job of unknown) job.abandon();
+    });
   }
 
   #refuseQueue(): void {
@@ -176,12 +203,13 @@ export class Executor implements Leadership {
     const overlay = this.#overlay.map(({ writes }) => writes);
     const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
     const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
-    const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull }, jobs);
+    const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull, waiters: this.#waiters }, jobs);
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
     const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
+    if (end === 'logged') for (const key of turn.unservedKeys) this.#waiters.wakeKey(key);
     if (end === 'unconfirmed') this.resign('no majority confirms its term');
     if (end === 'outranked') {
       group.seenTerm = Math.max(group.seenTerm, termOf(turn.requiredPosition));
@@ -204,13 +232,22 @@ export class Executor implements Leadership {
   }
 
   #log(turn: Turn, draft: Draft, executed: readonly ExecutedJob[]): void {
-    const { context, counters } = this.#dependencies;
+    const { context, counters, replies } = this.#dependencies;
     const { view } = context;
     const group = this.#group;
     let entry: LogEntry | undefined;
+    let marker: Attempt | undefined;
+    for (const { job } of executed) {
+      this.#waiters.remove(job);
+      const recall = recallOf(job);
+      if (recall !== undefined) replies.fence(recall.sender, highestOf(recall.numbers));
+    }
     if (draft.writes.size > 0 || executed.some(({ result }) => result.kind === 'passed')) {
       const position = Math.max(draft.position, lastOf(group.log) + 1);
-      entry = { position, epoch: Math.max(view.epoch, epochOf(group.log)), items: draft.encode() };
+      const [epoch, items] = [Math.max(view.epoch, epochOf(group.log)), draft.encode()];
+      marker = replies.newAttempt();
+      const encoded = encodeReplies(executed, { itemBytes: items.length, marker });
+      entry = { position, epoch, items, replies: encoded };
       try {
         // Whether there is room for the data was decided before the turn.
         this.#replicator.append(entry, 'upkeep');
@@ -235,7 +272,7 @@ export class Executor implements Leadership {
       job.hasWritten = hasWritten;
       if (result.kind === 'executed' && result.isDeclined) job.lane.decline(job);
     }
-    this.#logged.push({ turn, position: lastOf(group.log), entry, waiting: executed });
+    this.#logged.push({ turn, position: lastOf(group.log), entry, marker, waiting: executed });
   }
 
   #onProgress(): void {
@@ -258,21 +295,15 @@ export class Executor implements Leadership {
     if (members.length !== turn.appliedBy.length) {
       turn.appliedBy.splice(0, Infinity, ...members.map((member) => view.nodeId(member)));
     }
-    const isMet = (need: QuorumRequirement) => {
-      return need.every((share) => {
-        const count = members.filter((member) => countsTowardShare(share, view, member)).length;
-        return count >= share.needed;
-      });
-    };
     const isEverywhere = members.length === this.#group.id.members.length;
     let [lastNeed, isLastMet]: [QuorumRequirement | undefined, boolean] = [undefined, false];
     logged.waiting = logged.waiting.filter(({ hasWritten, job, result }) => {
       if (result.kind === 'passed') {
-        if (this.#group.settled >= position) job.finish({ kind: 'passed', position });
+        if (this.#group.settled >= position) this.#pass(job, position, members);
         return !job.isDone;
       }
-      const need = hasWritten && !isEverywhere ? this.#needOf(job) : undefined;
-      if (need !== undefined && need !== lastNeed) [lastNeed, isLastMet] = [need, isMet(need)];
+      const need = hasWritten && !isEverywhere ? requiredCopiesOf(view, this.#group, job) : undefined;
+      if (need !== undefined && need !== lastNeed) [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
       if (need === undefined || isLastMet) job.finish(result);
       return !job.isDone;
     });
@@ -281,23 +312,14 @@ export class Executor implements Leadership {
     return true;
   }
 
-  /** Returns the copies that the job's client wants in addition to a majority. */
-  #needOf({ command, options: { home, keyspace: number } }: Job): QuorumRequirement | undefined {
-    if (command.kind === 'barrier') return undefined;
-    const keyspace = this.#dependencies.context.view.keyspace(number, command.slot);
-    const w = command.kind === 'write' ? command.request.w : undefined;
-    const { length } = this.#group.id.members;
-    try {
-      const need =
-        w === undefined
-          ? defaultRequirement(keyspace, 'W', home)
-          : requirementOf(keyspace, { letter: 'W', level: w, home });
-      // During a migration, N may differ between the two sides.
-      return keyspace.n === length ? need : undefined;
-    } catch (error) {
-      // The level was possible in the topology in which the job began.
-      if (!(error instanceof KvorumError)) throw error;
-      return undefined;
+  /** Ends a barrier whose entry is settled. A recall needs the replies of all entries up to it. */
+  #pass(job: Job, position: number, members: readonly MemberIndex[]): void {
+    const { replies } = this.#dependencies;
+    const recall = recallOf(job);
+    if (recall === undefined) job.finish({ kind: 'passed', position });
+    else if (this.#group.applied >= position) {
+      const recalled = { results: replies.find(recall), completeMs: replies.completeMs, members };
+      job.finish({ kind: 'passed', position, recalled });
     }
   }
 }

@@ -1,5 +1,6 @@
 // Sends jobs to the leader of their group, and returns the results of the jobs that other nodes send.
-// A request that may have arrived is never sent again, so no command is executed twice.
+// A write that may have arrived is sent again only if a recall (recall.ts) shows that it was not
+// executed, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
 import { lastPositionOf } from '../../causality/position.ts';
@@ -19,8 +20,10 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
-import type { Job, Lane } from './job.ts';
+import type { Attempt, Job, Lane } from './job.ts';
 import type { Leaders } from './leaders.ts';
+import type { Recaller } from './recall.ts';
+import { DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;
@@ -32,6 +35,13 @@ interface ForwardingDependencies {
   readonly clocks: LeaderClocks;
   readonly leaders: Leaders;
   readonly pass: PassBarrier;
+  readonly recaller: Recaller;
+  readonly replies: RememberedReplies;
+}
+
+interface SentJob {
+  readonly job: Job;
+  readonly attempt: Attempt;
 }
 
 interface InFlight {
@@ -60,38 +70,49 @@ export class Forwarding {
 
   /** Sends jobs of one group, whose lanes must not interleave. Every job ends or is refused. */
   async send(group: Group, member: MemberIndex, jobs: readonly Job[]): Promise<void> {
-    const { context, leaders } = this.#dependencies;
+    const { context, leaders, recaller, replies } = this.#dependencies;
     const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const termMax = isLinearizable ? Math.max(group.seenTerm, group.log.term) : Infinity;
     for (const job of jobs) job.state = 'sent';
-    const response = await this.#request(group, member, jobs, termMax);
+    const sent = jobs.map((job) => ({ job, attempt: job.options.attempt ?? replies.newAttempt() }));
+    const response = await this.#request(group, member, sent, termMax);
+    // A node that relays leaves the recall to the client's node.
+    const recall = async (lost: readonly SentJob[]) => {
+      const own = lost.filter(({ job }) => job.options.attempt === undefined);
+      const isNeeded = own.length === lost.length && own.some(({ job }) => job.mayHaveWritten);
+      return isNeeded ? await recaller.recall(group, own) : lost.map(({ job }) => job);
+    };
     const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
     if (response.kind === 'log-executed' && results && results.length === jobs.length) {
       this.#learn(group, member, response);
       for (const [index, result] of results.entries()) {
         if (result.kind === 'refused') jobs[index]?.refuse();
-        else jobs[index]?.finish(result);
+        else if (result.kind !== 'unknown') jobs[index]?.finish(result);
       }
+      const unknown = sent.filter((_, index) => results[index]?.kind === 'unknown');
+      if (unknown.length > 0) for (const job of await recall(unknown)) job.finish({ kind: 'unknown' });
       return;
     }
     leaders.forget(group, member);
     const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
-    if (wasSent && isLinearizable && jobs.some((job) => job.mayHaveWritten)) {
-      await this.#outlast(group, termMax, jobs);
+    const open = wasSent ? await recall(sent) : jobs;
+    if (wasSent && isLinearizable && open.some((job) => job.mayHaveWritten)) {
+      await this.#outlast(group, termMax, open);
     }
-    for (const job of jobs) {
+    for (const job of open) {
       if (wasSent) job.abandon();
       else job.refuse();
     }
   }
 
-  #request(group: Group, member: MemberIndex, jobs: readonly Job[], termMax: number) {
+  #request(group: Group, member: MemberIndex, sent: readonly SentJob[], termMax: number) {
     const { clocks, context } = this.#dependencies;
     const sentMs = context.clock.monotonicMs();
     let [stream, longestMs, hops] = [0, 0, 0];
     let lane: Lane | undefined;
     const commands = encodeCommands(
-      jobs.map(({ command, lane: own, options }) => {
+      sent.map(({ job: { command, lane: own, options }, attempt: { sender, number, ...left } }) => {
+        const attempt = { sender, number, ageMs: Math.ceil((sentMs - left.sentMs) * DRIFT_FACTOR) };
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
         if (own !== lane) [stream, lane] = [stream + 1, own];
         longestMs = Math.max(longestMs, leftMs);
@@ -99,7 +120,7 @@ export class Forwarding {
         const ownMax =
           options.termMax ??
           (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
-        return { command, stream, leftMs, termMax: ownMax, home: options.home };
+        return { command, stream, leftMs, termMax: ownMax, home: options.home, attempt };
       }),
     );
     const { keyspace, members } = group.id;

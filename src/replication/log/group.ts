@@ -9,12 +9,14 @@ import { assert } from '../../base/assert.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type {
-  AppendReply,
-  AppendRequest,
-  GroupId,
-  VoteReply,
-  VoteRequest,
+import {
+  type AppendReply,
+  type AppendRequest,
+  bytesOfEntry,
+  type GroupId,
+  type LogEntry,
+  type VoteReply,
+  type VoteRequest,
 } from '../../protocol/log-messages.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -30,6 +32,7 @@ import {
 import type { StoredLog } from './log-store.ts';
 import { isMajority, majorityOf, type Responses } from './majority.ts';
 import type { Recovery } from './recovery.ts';
+import type { RememberedReplies } from './remembered-replies.ts';
 
 /** A member refuses pre-votes for this long after it has heard from a live leader. */
 export const LOYALTY_MS = 250;
@@ -40,6 +43,7 @@ export interface GroupDependencies {
   readonly context: ReplicationContext;
   readonly applier: Applier;
   readonly recovery: Recovery;
+  readonly replies: RememberedReplies;
 }
 
 /** The role of this node while it leads the group. */
@@ -80,6 +84,7 @@ export class Group {
     this.committed = this.log.base;
     this.applied = this.log.base;
     this.settled = this.log.base;
+    if (this.log.base > 0) dependencies.replies.noteMissed('before-start');
   }
 
   get log(): LogState {
@@ -119,7 +124,7 @@ export class Group {
   }
 
   get logBytes(): number {
-    return this.log.entries.reduce((sum, { items }) => sum + items.length, 0);
+    return this.log.entries.reduce((sum, entry) => sum + bytesOfEntry(entry), 0);
   }
 
   /**
@@ -201,6 +206,7 @@ export class Group {
     const matched = entries.at(-1)?.position ?? previous;
     this.settled = Math.max(this.settled, Math.min(request.settled, matched));
     this.save(withTerm(next, term), entries.length > 0 ? 'upkeep' : 'drop');
+    if (next.base > this.applied) this.#dependencies.replies.noteMissed('now');
     this.applied = Math.max(this.applied, next.base);
     this.committed = Math.max(this.committed, next.base, Math.min(request.committed, matched));
     return true;
@@ -219,8 +225,8 @@ export class Group {
         if (entry.position <= this.applied) continue;
         if (entry.position > this.committed) break;
         const applying = applier.apply(this.id.keyspace, entry);
-        if (applying !== undefined) return this.#continueAfter(applying, entry.position);
-        this.#noteApplied(entry.position);
+        if (applying !== undefined) return this.#continueAfter(applying, entry);
+        this.#noteApplied(entry);
       }
     } catch (error) {
       this.#noteFailure(error);
@@ -228,7 +234,7 @@ export class Group {
     return undefined;
   }
 
-  async #continueAfter(applying: Promise<void>, position: number): Promise<void> {
+  async #continueAfter(applying: Promise<void>, entry: LogEntry): Promise<void> {
     const done = Promise.withResolvers<void>();
     this.#applying = done.promise;
     try {
@@ -239,11 +245,12 @@ export class Group {
       this.#applying = undefined;
       done.resolve();
     }
-    this.#noteApplied(position);
+    this.#noteApplied(entry);
     await this.apply();
   }
 
-  #noteApplied(position: number): void {
+  #noteApplied({ position, replies }: LogEntry): void {
+    if (replies !== undefined) this.#dependencies.replies.add(replies);
     this.applied = Math.max(this.applied, position);
     this.leadership?.onApplied();
   }

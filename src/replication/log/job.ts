@@ -6,11 +6,21 @@
 // - Once a job is refused, so are the jobs behind it. They all leave again, in their order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { Command, Result } from '../../protocol/log-commands.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Command, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
 
 /** `direct`: the log is not available, and the caller has run the command without it. */
 export type JobResult = Result | { readonly kind: 'direct' };
+
+/** One transmission of a command to its leader, which is executed at most once. */
+export interface Attempt {
+  /** Identifies the run of the node that the client is connected to. */
+  readonly sender: number;
+  readonly number: number;
+  /** The local monotonic time at which the command left that node, or an earlier time. */
+  readonly sentMs: number;
+}
 
 export interface JobOptions {
   readonly command: Command;
@@ -23,6 +33,9 @@ export interface JobOptions {
   readonly group?: Group | undefined;
   /** For a job from another node: how many nodes it has passed. */
   readonly hops?: number | undefined;
+  /** For a job from another node: that node, and the attempt that it has passed on. */
+  readonly from?: MemberIndex | undefined;
+  readonly attempt?: Attempt | undefined;
   /** The highest term in which the job may be executed. */
   readonly termMax?: number | undefined;
   /** Runs the command without the log. Never rejects. */
@@ -90,6 +103,10 @@ export class Job {
     else if (this.lane.isLastOpen(this)) this.refuse();
     else this.finish({ kind: 'late' });
   }
+}
+
+export function waitOf({ command }: Job): Wait | undefined {
+  return command.kind === 'program' ? command.wait : undefined;
 }
 
 export class Lane {

@@ -18,6 +18,8 @@ import {
   type ProgramRequest,
   type ProgramRunner,
   type Programs,
+  type RunningWait,
+  type WaitRequest,
 } from '../../protocol/execution.ts';
 import {
   type Barrier,
@@ -46,15 +48,18 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { Applier } from './apply.ts';
+import { BlockedPrograms } from './blocked-programs.ts';
 import { respondToCheck } from './check.ts';
 import { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
-import type { JobOptions, JobResult } from './job.ts';
+import type { Job, JobOptions, JobResult } from './job.ts';
 import { Leaders } from './leaders.ts';
 import { createLogCounters } from './log-counters.ts';
+import { Recaller } from './recall.ts';
 import { Recovery } from './recovery.ts';
+import { RememberedReplies } from './remembered-replies.ts';
 import { Router } from './router.ts';
 
 /** Maximum time for which a flush keeps a keyspace without leaders. */
@@ -96,25 +101,32 @@ export class ReplicatedLog implements Programs {
   readonly #leaders: Leaders;
   readonly #forwarding: Forwarding;
   readonly #router: Router;
+  readonly #blocked: BlockedPrograms;
   #runner: ProgramRunner | undefined;
 
   constructor(context: ReplicationContext, { clocks, merger, nameOf }: LogDependencies) {
     const recovery = new Recovery(context);
-    const groups = new Groups({ context, recovery, applier: new Applier(context) });
+    // The origin of this clock is random, and differs after each start.
+    const replies = new RememberedReplies(context.clock, Math.floor(context.peers.clockMs()));
+    const recaller = new Recaller(context, (group, command) => {
+      return this.#run({ command, keyspace: group.id.keyspace, group });
+    });
+    const groups = new Groups({ context, recovery, replies, applier: new Applier(context) });
     const pass = (group: Group, barrier: Barrier) => this.#pass(group, barrier);
     const handOver = new HandOver(context, groups, pass);
     const runner = () => this.#runner;
     const leaders = new Leaders(
-      { context, counters: this.counters, merger, groups, handOver, runner },
+      { context, counters: this.counters, merger, groups, handOver, runner, replies, recaller },
       recovery,
     );
-    const forwarding = new Forwarding({ context, clocks, leaders, pass });
+    const forwarding = new Forwarding({ context, clocks, leaders, pass, replies, recaller });
     this.#router = new Router({
       ...{ context, groups, leaders, forwarding, recovery },
       isAvailable: ({ command, options }, group) => {
         return this.#shortage(group, command, options.home) === undefined;
       },
     });
+    this.#blocked = this.#createBlockedPrograms(context, replies.sender);
     this.#context = context;
     this.#nameOf = nameOf;
     this.#recovery = recovery;
@@ -199,6 +211,25 @@ export class ReplicatedLog implements Programs {
     return result.kind === 'executed' ? SWEEP_STATES[result.result[0] as number] : undefined;
   }
 
+  wait(request: WaitRequest): RunningWait {
+    return this.#blocked.wait(request);
+  }
+
+  #createBlockedPrograms({ clock }: ReplicationContext, sender: number): BlockedPrograms {
+    return new BlockedPrograms({
+      ...{ clock, sender },
+      start: ({ keyspace, program, slot }, { ms, ...wait }) => {
+        const { promise, resolve } = Promise.withResolvers<JobResult>();
+        const command = { kind: 'program', slot, program, wait } as const;
+        return { job: this.#enqueue({ command, keyspace, extraMs: ms }, resolve), result: promise };
+      },
+      outcomeOf: ({ keyspace, program, slot }, result) => {
+        if (result.kind === 'executed') return result;
+        return this.#failureOf({ command: { kind: 'program', slot, program }, keyspace }, result);
+      },
+    });
+  }
+
   /** Reads a key on its leader. Rejects like `routing.direct`. */
   async get(request: GetRequest, routing: Routing<GetOutcome>): Promise<GetOutcome> {
     const { keyspace, key, home, stream } = request;
@@ -246,13 +277,13 @@ export class ReplicatedLog implements Programs {
     return new Promise((resolve) => this.#enqueue(submission, resolve));
   }
 
-  #enqueue(submission: Submission, onResult: JobOptions['onResult']): void {
+  #enqueue(submission: Submission, onResult: JobOptions['onResult']): Job {
     const { clock, requestMs, view } = this.#context;
     const { command, keyspace, group, runDirectly, isDirect, stream } = submission;
     const deadlineMs = clock.monotonicMs() + requestMs + (submission.extraMs ?? 0);
     const home = submission.home ?? view.dataCenterOf(view.self);
     const options = { command, keyspace, home, deadlineMs, group, runDirectly, isDirect, onResult };
-    this.#router.submit(options, stream);
+    return this.#router.submit(options, stream);
   }
 
   async #pass(group: Group, command: Barrier): Promise<number | undefined> {

@@ -15,7 +15,7 @@ import { termOf } from '../../causality/position.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
-import type { AppendRequest, LogEntry } from '../../protocol/log-messages.ts';
+import { type AppendRequest, bytesOfEntry, type LogEntry } from '../../protocol/log-messages.ts';
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
@@ -128,7 +128,7 @@ export class Replicator {
     group.save(withEntry(group.log, entry), use);
     if (wasIdle) this.#progressMs = this.#context.clock.monotonicMs();
     this.#retained.push(entry);
-    this.#retainedBytes += entry.items.length;
+    this.#retainedBytes += bytesOfEntry(entry);
     this.#whenDurable(() => {
       this.#own.matched = Math.max(this.#own.matched, entry.position);
     });
@@ -252,7 +252,7 @@ export class Replicator {
         return;
       retained.shift();
       this.#retainedFrom = position;
-      this.#retainedBytes -= entry.items.length;
+      this.#retainedBytes -= bytesOfEntry(entry);
     }
   }
 
@@ -307,7 +307,7 @@ export class Replicator {
     const retained = this.#retained;
     const from = retained.findLastIndex((entry) => entry.position <= position) + 1;
     let [to, bytes] = [from, 0];
-    while (to < retained.length && bytes < REQUEST_BYTES) bytes += retained[to++]!.items.length;
+    while (to < retained.length && bytes < REQUEST_BYTES) bytes += bytesOfEntry(retained[to++]!);
     return { entries: retained.slice(from, to), bytes };
   }
 

@@ -13,7 +13,7 @@ import { Executor } from './executor.ts';
 import type { Forwarding } from './forwarding.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
-import { Job, type JobOptions, Lane } from './job.ts';
+import { Job, type JobOptions, Lane, waitOf } from './job.ts';
 import type { Destination, Leaders } from './leaders.ts';
 import type { Recovery } from './recovery.ts';
 
@@ -53,14 +53,16 @@ export class Router {
     this.#dependencies = dependencies;
   }
 
-  submit(options: JobOptions, stream: CommandStream | undefined): void {
+  submit(options: JobOptions, stream: CommandStream | undefined): Job {
     let lane = stream && this.#lanes.get(stream);
     if (lane === undefined) {
       lane = new Lane(this.#onReady);
       if (stream !== undefined) this.#lanes.set(stream, lane);
     }
-    this.#track(new Job(options, lane));
+    const job = new Job(options, lane);
+    this.#track(job);
     if (!this.#pausing.has(lane)) this.#schedule(lane);
+    return job;
   }
 
   /** Executes or relays the commands that another node has forwarded. Throws BAD_BYTES. */
@@ -76,7 +78,7 @@ export class Router {
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const results: Result[] = new Array(commands.length);
     let [lane, lastStream, open] = [new Lane(), commands[0]?.stream, commands.length];
-    const jobs = commands.map(({ command, home, leftMs, stream, termMax }, index) => {
+    const jobs = commands.map(({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
       if (stream !== lastStream) [lane, lastStream] = [new Lane(), stream];
       const onResult = (result: Result) => {
         results[index] = result;
@@ -86,7 +88,8 @@ export class Router {
       const deadlineMs = sentMs + leftMs;
       const { keyspace } = request;
       const options = { command, keyspace, home, deadlineMs, hops: request.hops + 1, termMax };
-      const job = new Job({ ...options, onResult } as JobOptions, lane);
+      const attempt = { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs };
+      const job = new Job({ ...options, attempt, from: sender, onResult } as JobOptions, lane);
       lane.open(job);
       this.#track(job);
       return job;
@@ -197,7 +200,11 @@ export class Router {
     const mayRelay = (jobs[0]?.options.hops ?? 0) < HOPS_MAX && destination !== sender;
     if (destination !== undefined && mayRelay) {
       for (const { lane } of jobs) lane.executor = undefined;
-      void this.#dependencies.forwarding.send(group, destination, jobs);
+      // The results of a message return together, so each job that waits has its own.
+      const { forwarding } = this.#dependencies;
+      for (const job of jobs) if (waitOf(job)) void forwarding.send(group, destination, [job]);
+      const others = jobs.filter((job) => !waitOf(job));
+      if (others.length > 0) void forwarding.send(group, destination, others);
     } else for (const job of jobs) job.refuse();
   }
 

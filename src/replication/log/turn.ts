@@ -38,11 +38,14 @@ import { Draft, READ_BYTES_MAX } from './draft.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
-import type { Job, Lane } from './job.ts';
+import { type Job, type Lane, waitOf } from './job.ts';
 import type { LogCounters } from './log-counters.ts';
 import { epochOf, lastOf } from './log-state.ts';
 import { findIntent, finishIntent, intentKeyOf } from './old-intents.ts';
-import { TurnReads, type Writes } from './turn-reads.ts';
+import type { Recaller } from './recall.ts';
+import type { RememberedReplies } from './remembered-replies.ts';
+import { nameOfKey, TurnReads, type Writes } from './turn-reads.ts';
+import { type Waiters, Wakeups } from './waiters.ts';
 
 /** A turn takes no further job once it has written or read this much. */
 const TURN_BYTES = 1024 * 1024;
@@ -52,6 +55,8 @@ const TURN_READ_BYTES = 16 * 1024 * 1024;
  * once for each of them. After this many runs, the turn waits for the disk instead.
  */
 const RUNS_BEFORE_BLOCKING = 8;
+/** Maximum number of waiters that a turn serves. */
+const TURN_WAITERS_MAX = 1_024;
 
 export interface TurnDependencies {
   readonly context: ReplicationContext;
@@ -59,6 +64,8 @@ export interface TurnDependencies {
   readonly merger: Merger;
   readonly groups: Groups;
   readonly handOver: HandOver;
+  readonly replies: RememberedReplies;
+  readonly recaller: Recaller;
   /** Undefined until a server has registered its runner. */
   readonly runner: () => ProgramRunner | undefined;
 }
@@ -72,6 +79,7 @@ export interface TurnSetting {
   readonly cleanSlots: Set<Slot>;
   readonly overlay: readonly Writes[];
   readonly diskFull: KvorumError | undefined;
+  readonly waiters: Waiters;
 }
 
 export interface ExecutedJob {
@@ -93,6 +101,8 @@ export class Turn {
   /** The jobs of the turn, and the jobs that it has left for the next turn. */
   jobs: readonly Job[];
   left: readonly Job[] = [];
+  /** The written keys whose waiters the turn has left for the next turn. */
+  unservedKeys: Iterable<string> = [];
   /** The position that the log must have reached before these jobs can be executed. */
   requiredPosition = 0;
   /** The members that have applied the turn's entry. The executor keeps this up to date. */
@@ -246,37 +256,63 @@ export class Turn {
     declined: Set<Lane>,
   ): MaybePromise<ExecutedJob[]> {
     const { jobs } = this;
-    const end = (next: number) => {
-      this.jobs = executed.map(({ job }) => job);
+    const { waiters } = this.#setting;
+    const wakeups = new Wakeups(waiters);
+    const taken: Job[] = [];
+    let next = 0;
+    const end = () => {
+      this.jobs = taken;
       this.left = [...jobs.slice(next), ...this.left];
+      this.unservedKeys = wakeups.keys;
       return executed;
     };
-    for (const [index, job] of jobs.entries()) {
+    for (;;) {
       const isFull = draft.bytes >= TURN_BYTES || this.#reads.bytes >= TURN_READ_BYTES;
-      if (isFull && executed.length > 0) return end(index);
-      if (!this.#admit(job)) continue;
+      if ((isFull && executed.length > 0) || wakeups.served.size >= TURN_WAITERS_MAX) return end();
+      const waiter = wakeups.next();
+      const job = waiter ?? jobs[next++];
+      if (job === undefined) return end();
+      const wait = waiter === undefined ? waitOf(job) : undefined;
+      if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
+      else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups))) continue;
+      if (waiter === undefined) taken.push(job);
+      if (wait !== undefined) continue;
       draft.beginCommand();
       const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job.command);
       const note = (result: Result) => {
-        if (result.kind === 'executed' && result.isDeclined) declined.add(job.lane);
+        const isDeclined = result.kind === 'executed' && result.isDeclined;
+        if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
+        if (waiter !== undefined) wakeups.served.add(waiter);
+        if (isDeclined) declined.add(job.lane);
         executed.push({ job, result, hasWritten: draft.hasWritten });
+        if (waiters.size > 0) wakeups.signal(draft.writtenNames);
       };
       // The time of a draft stands still, so a long program ends the turn.
-      if (running instanceof Promise) return running.then(note).then(() => end(index + 1));
+      if (running instanceof Promise) return running.then(note).then(end);
       note(running);
     }
-    return end(jobs.length);
+  }
+
+  /** Like #admit(). An element is not popped for a node that is down, where it would be lost. */
+  #admitWaiter(job: Job, wakeups: Wakeups): boolean {
+    const { from } = job.options;
+    if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) job.refuse();
+    if (this.#admit(job)) return true;
+    this.#setting.waiters.remove(job);
+    wakeups.served.add(job);
+    return false;
   }
 
   /** Returns whether the job may be executed now. Otherwise it has been ended or refused. */
   #admit(job: Job): boolean {
-    const { context, runner } = this.#dependencies;
+    const { context, replies, runner } = this.#dependencies;
     const { command, lane, options } = job;
     if (options.deadlineMs <= context.clock.monotonicMs()) job.finish({ kind: 'late' });
     if (lane.isBehindDecline(job)) job.finish(SKIPPED);
     if (job.isDone) return false;
     const isAdmitted =
       !lane.isBehindRefusal(job) &&
+      !(options.attempt !== undefined && job.mayHaveWritten && replies.isFenced(options.attempt)) &&
       this.#setting.term <= (options.termMax ?? Number.POSITIVE_INFINITY) &&
       (command.kind !== 'program' || runner() !== undefined) &&
       (command.kind === 'barrier' ? this.#mayPass(command) : this.#mayExecuteIn(command.slot));

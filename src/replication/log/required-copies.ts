@@ -1,0 +1,47 @@
+// The copies that a logged write needs, in addition to a majority, before it is acknowledged.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { ClusterView } from '../../protocol/cluster-view.ts';
+import {
+  countsTowardShare,
+  defaultRequirement,
+  type QuorumRequirement,
+  requirementOf,
+} from '../../protocol/quorum-requirement.ts';
+import type { Group } from './group.ts';
+import type { Job } from './job.ts';
+
+/** Returns the copies that the job's client wants, or undefined if a majority must do. */
+export function requiredCopiesOf(
+  view: ClusterView,
+  group: Group,
+  { command, options: { home, keyspace: number } }: Job,
+): QuorumRequirement | undefined {
+  if (command.kind === 'barrier') return undefined;
+  const keyspace = view.keyspace(number, command.slot);
+  const w = command.kind === 'write' ? command.request.w : undefined;
+  try {
+    const need =
+      w === undefined
+        ? defaultRequirement(keyspace, 'W', home)
+        : requirementOf(keyspace, { letter: 'W', level: w, home });
+    // During a migration, N may differ between the two sides.
+    return keyspace.n === group.id.members.length ? need : undefined;
+  } catch (error) {
+    // The level was possible in the topology in which the job began.
+    if (!(error instanceof KvorumError)) throw error;
+    return undefined;
+  }
+}
+
+export function hasCopies(
+  view: ClusterView,
+  need: QuorumRequirement,
+  members: readonly MemberIndex[],
+): boolean {
+  return need.every((share) => {
+    const count = members.filter((member) => countsTowardShare(share, view, member)).length;
+    return count >= share.needed;
+  });
+}
