@@ -21,6 +21,8 @@ export interface EncodingLimits {
   readonly listSize: number;
   /** stream-node-max-entries */
   readonly streamNodeEntries: number;
+  /** stream-node-max-bytes */
+  readonly streamNodeBytes: number;
   /** hll-sparse-max-bytes */
   readonly sparseHyperLogLogBytes: number;
 }
@@ -35,5 +37,6 @@ export const DEFAULT_ENCODING_LIMITS: EncodingLimits = {
   sortedSetValueBytes: 64,
   listSize: -2,
   streamNodeEntries: 100,
+  streamNodeBytes: 4_096,
   sparseHyperLogLogBytes: 3_000,
 };

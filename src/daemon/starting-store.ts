@@ -52,6 +52,7 @@ export class StartingStore implements Store {
 
   readonly programs: Store['programs'] = {
     submit: async (request) => await this.#requireNode().programs.submit(request),
+    wait: (request) => this.#requireNode().programs.wait(request),
     setRunner: (runner) => {
       this.#runner = runner;
       this.#node?.programs.setRunner(runner);

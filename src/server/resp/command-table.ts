@@ -17,6 +17,13 @@ import { LISTING_COMMANDS } from './commands/listing-commands.ts';
 import { msetnxCommand } from './commands/msetnx.ts';
 import { OBJECT_COMMANDS } from './commands/object-commands.ts';
 import { PUBSUB_COMMANDS } from './commands/pubsub-commands.ts';
+import { GROUP_COMMANDS } from './commands/queues/group-commands.ts';
+import { LIST_COMMANDS } from './commands/queues/list-commands.ts';
+import { LIST_POPS } from './commands/queues/list-pops.ts';
+import { PENDING_COMMANDS } from './commands/queues/pending-commands.ts';
+import { STREAM_COMMANDS } from './commands/queues/stream-commands.ts';
+import { STREAM_INFO } from './commands/queues/stream-info.ts';
+import { STREAM_READS } from './commands/queues/stream-reads.ts';
 import { RANGE_COMMANDS } from './commands/range-commands.ts';
 import { SCAN_COMMANDS } from './commands/scan-commands.ts';
 import { scriptCommands } from './commands/script-commands.ts';
@@ -36,6 +43,13 @@ const index = new CommandIndex([
   ...COUNTER_COMMANDS,
   ...RANGE_COMMANDS,
   ...BIT_COMMANDS,
+  ...LIST_COMMANDS,
+  ...LIST_POPS,
+  ...STREAM_COMMANDS,
+  ...STREAM_READS,
+  ...GROUP_COMMANDS,
+  ...PENDING_COMMANDS,
+  ...STREAM_INFO,
   ...KEY_COMMANDS,
   ...TRANSFER_COMMANDS,
   ...EXPIRY_COMMANDS,

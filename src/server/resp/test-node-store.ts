@@ -64,6 +64,12 @@ export class NodeStore extends StartingStore {
       const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
       return injected ?? (await this.#run((node) => node.programs.submit(request)));
     };
+    const { wait } = this.programs;
+    // Virtual time runs on, so a wait with a timeout ends at once.
+    this.programs.wait = (request) => {
+      const { outcome, cancel } = wait(request);
+      return { outcome: this.#run(() => outcome), cancel };
+    };
   }
 
   /** The fast path is disabled because nothing would run the simulation for it. sim/ tests it. */

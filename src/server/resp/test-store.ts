@@ -134,6 +134,8 @@ export class TestStore implements Store, ClusterInfo {
     setRunner: (runner) => {
       this.#runner = runner;
     },
+    // Waiters are a part of the log, so sim/redis/ tests them.
+    wait: () => ({ outcome: Promise.resolve({ kind: 'waited' }), cancel: () => undefined }),
     submit: (request) => {
       const outcome = this.#lastProgram.then(() => this.#execute(request));
       this.#lastProgram = Promise.allSettled([outcome]);

@@ -3,7 +3,7 @@
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import type { Call, Row } from '../session/command.ts';
 import type { Session } from '../session/session.ts';
-import { killOnOtherNodes, parseClientFilter } from './client-filter.ts';
+import { killOnOtherNodes, parseClientFilter, unblockClient } from './client-filter.ts';
 import { integer64, NOT_AN_INTEGER } from './key-access.ts';
 
 const control = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
@@ -66,14 +66,16 @@ export const CLIENT_CONTROL: readonly Row[] = [
     name: 'unblock',
     arity: -3,
     syntax: 'client-id [TIMEOUT | ERROR]',
-    summary: 'Always returns 0, because Kvorum has no blocking commands.',
+    summary: 'Ends the wait of a client that is blocked, on any node.',
     since: '5.0.0',
-    run({ args }) {
-      const how = args[3]?.toString('latin1').toLowerCase();
-      if (how !== undefined && how !== 'timeout' && how !== 'error') {
+    run(call) {
+      const { args } = call;
+      const how = args[3]?.toString('latin1').toLowerCase() ?? 'timeout';
+      if (how !== 'timeout' && how !== 'error') {
         return error('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR');
       }
-      return integer64(args[2]) === undefined ? NOT_AN_INTEGER : 0;
+      const id = integer64(args[2]);
+      return id === undefined ? NOT_AN_INTEGER : unblockClient(call, { id: Number(id), how });
     },
   }),
 ];

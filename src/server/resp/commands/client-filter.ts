@@ -3,20 +3,24 @@
 //
 //   8 find-client   varint id      → bytes: the name of the node, if the client is connected to it
 //   9 kill-clients  bytes word*    → varint: the number of connections that were closed
+//  10 unblock       varint id │ u8 1 for an error   → varint: 1 if the client was blocked
 
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Store } from '../../../node/store.ts';
 import { sumOf } from '../notify/server-requests.ts';
 import { error, errorWithBytes, type Reply } from '../protocol/reply.ts';
 import { typeOf } from '../session/client-line.ts';
+import type { Call } from '../session/command.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
-import type { Session } from '../session/session.ts';
+import type { Session, Unblocking } from '../session/session.ts';
 import { integer64, SYNTAX_ERROR } from './key-access.ts';
 
 export const CLIENT_TYPES = ['normal', 'master', 'replica', 'slave', 'pubsub'];
 
 const FIND_CLIENT = 8;
 const KILL_CLIENTS = 9;
+const UNBLOCK_CLIENT = 10;
 
 type Server = Pick<RespServerInfo, 'access' | 'sessions' | 'disconnect'>;
 type SessionPredicate = (session: Session) => boolean;
@@ -102,6 +106,34 @@ export async function nodeOfClient(store: Store, id: number): Promise<string | u
   return found && new ByteReader(found).bytes().toString();
 }
 
+interface UnblockRequest {
+  readonly id: number;
+  readonly how: Unblocking;
+}
+
+/** Returns 1 if the client was blocked, on this node or on another, and otherwise 0. */
+export function unblockClient(
+  { server, store }: Call,
+  request: UnblockRequest,
+): MaybePromise<number> {
+  const count = unblockHere(server, request);
+  if (count !== undefined || !Number.isSafeInteger(request.id) || request.id < 1) return count ?? 0;
+  const w = new ByteWriter();
+  w.u8(UNBLOCK_CLIENT);
+  w.varint(request.id);
+  w.u8(Number(request.how === 'error'));
+  const asking = store.servers.broadcast(w.view(), 'collections');
+  return asking?.then((responses) => sumOf([0], responses)[0] as number) ?? 0;
+}
+
+/** Returns undefined if the client is not connected to this node. */
+function unblockHere(server: Server, { id, how }: UnblockRequest): number | undefined {
+  const session = [...server.sessions()].find((each) => each.id === id);
+  const unblock = session?.unblock;
+  unblock?.(how);
+  return session && Number(unblock !== undefined);
+}
+
 /**
  * Handles a client request from another node; undefined for other request kinds. Throws BAD_BYTES.
  */
@@ -112,8 +144,12 @@ export function handleClientRequest(
 ): Buffer | undefined {
   const r = new ByteReader(request);
   const kind = r.u8();
-  if (kind !== FIND_CLIENT && kind !== KILL_CLIENTS) return undefined;
+  if (kind !== FIND_CLIENT && kind !== KILL_CLIENTS && kind !== UNBLOCK_CLIENT) return undefined;
   const w = new ByteWriter();
+  if (kind === UNBLOCK_CLIENT) {
+    w.varint(unblockHere(server, { id: r.varint(), how: r.u8() === 1 ? 'error' : 'timeout' }) ?? 0);
+    return w.view();
+  }
   const sessions = [...server.sessions()];
   if (kind === FIND_CLIENT) {
     const id = r.varint();

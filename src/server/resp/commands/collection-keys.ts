@@ -22,8 +22,14 @@ import { KeyAccess } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
 
-/** Thrown for a key of another type. The reply of the command is then WRONGTYPE. */
-const IS_WRONG_TYPE = new Error('the key holds another type');
+/** Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make. */
+class Refusal {
+  readonly reply: Reply;
+
+  constructor(reply: Reply) {
+    this.reply = reply;
+  }
+}
 
 /**
  * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
@@ -37,7 +43,7 @@ export function onLeader(handler: CollectionHandler): Handler {
       keys.saveAll();
       return reply;
     } catch (thrown) {
-      if (thrown === IS_WRONG_TYPE) return WRONG_TYPE;
+      if (thrown instanceof Refusal) return thrown.reply;
       throw thrown;
     }
   };
@@ -255,9 +261,13 @@ export class CollectionKeys {
   }
 }
 
-/** Abandons the command with the reply WRONGTYPE. */
+/** Abandons the command with an error reply. Its open collections are not saved. */
+export function throwReply(reply: Reply): never {
+  throw new Refusal(reply);
+}
+
 export function throwWrongType(): never {
-  throw IS_WRONG_TYPE;
+  return throwReply(WRONG_TYPE);
 }
 
 function ofType(found: Collection | Buffer | undefined, type: CollectionType) {

@@ -150,7 +150,7 @@ const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
 function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
   const { name, arity, flags, keys, categories, tips, subcommands } = command;
   // Redis reports no key positions if an argument determines them.
-  const positions = keys.countAt === undefined ? keys : NO_POSITIONS;
+  const positions = (keys.countAt ?? keys.streamsFrom) === undefined ? keys : NO_POSITIONS;
   const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
   return [
     name,
@@ -172,20 +172,24 @@ function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
  * Formats a key specification. Its `lastkey` is relative to the first key; in COMMAND it is
  * absolute.
  */
-function keySpec({ first, last, step, countAt, access, notes }: KeySpec): Reply {
+function keySpec({ first, last, step, countAt, streamsFrom, access, notes }: KeySpec): Reply {
   const range: Reply = map([
     ['lastkey', last < 0 ? last : last - first],
     ['keystep', step],
-    ['limit', 0],
+    ['limit', streamsFrom === undefined ? 0 : 2],
   ]);
   const counted: Reply = map([
     ['keynumidx', 0],
     ['firstkey', 1],
     ['keystep', step],
   ]);
+  const afterKeyword: Reply = map([
+    ['keyword', 'STREAMS'],
+    ['startfrom', streamsFrom ?? 0],
+  ]);
   const begin: Reply = map([
-    ['type', 'index'],
-    ['spec', map([['index', countAt ?? first]])],
+    ['type', streamsFrom === undefined ? 'index' : 'keyword'],
+    ['spec', streamsFrom === undefined ? map([['index', countAt ?? first]]) : afterKeyword],
   ]);
   const find: Reply = map([
     ['type', countAt === undefined ? 'range' : 'keynum'],

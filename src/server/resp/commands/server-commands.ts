@@ -175,7 +175,7 @@ function clientFields({ server }: Call): Fields {
   return [
     ['connected_clients', server.connectionCount()],
     ['maxclients', server.limits.connectionsMax],
-    ['blocked_clients', 0],
+    ['blocked_clients', [...server.sessions()].filter(({ unblock }) => unblock).length],
     ['tracking_clients', server.tracking.clients],
   ];
 }

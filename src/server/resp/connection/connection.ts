@@ -35,7 +35,7 @@ import type { SharedBudget } from '../protocol/limits.ts';
 import type { Reply } from '../protocol/reply.ts';
 import { type CommandNameCache, RespParser } from '../protocol/resp-parser.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
-import { newSession, type Session } from '../session/session.ts';
+import { newSession, type Session, stopBlocking } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import type { AdmissionQueue, Waiter } from './admission-queue.ts';
 import type { ReceiptEncoder } from './kv-replies.ts';
@@ -234,6 +234,7 @@ export class Connection implements Waiter {
   /** Finishes the in-flight commands, then closes. Further input is dropped. */
   end(): void {
     this.#isEnding = true;
+    stopBlocking(this.session, 'disconnect');
     this.#requestFlush();
   }
 
@@ -292,6 +293,8 @@ export class Connection implements Waiter {
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('end', () => {
       this.#hasClientEnded = true;
+      // The client has probably gone, and an element that was popped for it would be lost.
+      stopBlocking(this.session, 'timeout');
       this.#requestFlush();
     });
     socket.on('drain', () => {

@@ -42,7 +42,7 @@ import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
-import type { Session } from '../session/session.ts';
+import { type Session, stopBlocking } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
@@ -342,6 +342,7 @@ export class Pipeline {
     this.#isClosed = true;
     this.#dependencies.session.isClosed = true;
     forgetTransaction(this.#dependencies.session);
+    stopBlocking(this.#dependencies.session, 'disconnect');
     this.#sequence.close();
     for (const { reservedBytes } of this.#pending)
       this.#dependencies.commandMemory.take(-reservedBytes);
@@ -431,6 +432,8 @@ export class Pipeline {
   #takesTurn(command: Command, args: readonly Buffer[]): boolean {
     const { name } = command;
     if (this.#isQueueing && name !== 'multi') return false;
+    // Without a turn it is a barrier, so the commands behind it wait for as long as it blocks.
+    if (command.run?.mayBlock?.(args)) return false;
     const ordering = orderingOf(command, args);
     // A command that waits for the node to be ready would not start in order.
     if (ordering === undefined || !this.#dependencies.isReady()) return false;

@@ -20,6 +20,11 @@ interface IntendedDifference {
 
 const INTENDED: readonly IntendedDifference[] = [
   {
+    why: 'As in Redis 7.2, a script may call a blocking command, which then does not wait.',
+    command: /^(b[lrz]|xread)/i,
+    theirs: /not allowed (from script|with BLOCK option)/,
+  },
+  {
     why: 'A value has at most 20 MiB, and 512 MiB in Redis.',
     command: /^(setrange|setbit|bitfield) /i,
     ours: /\[VALUE_TOO_LARGE\]/,

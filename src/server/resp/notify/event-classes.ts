@@ -8,6 +8,23 @@ const CLASS_OF = {
   setbit: '$',
   incrby: '$',
   incrbyfloat: '$',
+  lpush: 'l',
+  rpush: 'l',
+  lpop: 'l',
+  rpop: 'l',
+  linsert: 'l',
+  lset: 'l',
+  lrem: 'l',
+  ltrim: 'l',
+  xadd: 't',
+  xdel: 't',
+  xtrim: 't',
+  xsetid: 't',
+  'xgroup-create': 't',
+  'xgroup-setid': 't',
+  'xgroup-destroy': 't',
+  'xgroup-createconsumer': 't',
+  'xgroup-delconsumer': 't',
   del: 'g',
   expire: 'g',
   persist: 'g',
@@ -23,7 +40,7 @@ const CLASS_OF = {
 
 export type EventName = keyof typeof CLASS_OF;
 
-/** All class letters in the order in which Redis prints them. Kvorum has no list or set events. */
+/** All class letters in the order in which Redis prints them. */
 const CLASS_LETTERS = 'g$lshzxetdnKEm';
 /** The classes that `A` stands for. */
 const ALL_CLASSES = 'g$lshzxetd';

@@ -2,9 +2,7 @@
 // that their error messages can explain this.
 
 const MISSING: Readonly<Record<string, string>> = {
-  lists:
-    'blmove blmovem blmpop blpop brpop brpoplpush lindex linsert llen lmove lmovem lmpop ' +
-    'lpop lpos lpush lpushx lrange lrem lset ltrim rpop rpoplpush rpush rpushx sort sort_ro',
+  sorting: 'sort sort_ro',
   sets:
     'sadd saddex scard sdiff sdiffcard sdiffstore sexpire sexpireat sexpiretime sinter ' +
     'sintercard sinterstore sismember smembers smismember smove spersist spexpire spexpireat ' +
@@ -19,9 +17,6 @@ const MISSING: Readonly<Record<string, string>> = {
     'zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex ' +
     'zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank ' +
     'zscan zscore zunion zunionstore',
-  streams:
-    'xack xackdel xadd xautoclaim xcfgset xclaim xdel xdelex xgroup xidmprecord xinfo xlen ' +
-    'xnack xpending xrange xread xreadgroup xrevrange xsetid xtrim',
   arrays:
     'arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen ' +
     'armget armset arnext arop arring arscan arseek arset bitrangeintarray',
@@ -51,6 +46,7 @@ const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
   ['role sentinel', 'all nodes are equal: connect to any of them'],
   ['migrate', 'to copy data to another store, see docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
+  ['blmovem lmovem xackdel xcfgset xdelex xidmprecord xnack', 'newer than Redis 7'],
   ['shutdown', 'stop a node with SIGTERM; see docs/operating/install.md'],
   ['waitaof', 'WAIT counts the nodes that have the write on disk'],
 ];

@@ -119,7 +119,8 @@ export class ScriptCalls {
     const { arity, flags, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
-    if (flags.includes('noscript')) return NOT_ALLOWED;
+    // As in Redis 7.2, a blocking command is allowed, and does not wait.
+    if (flags.includes('noscript') && !flags.includes('blocking')) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
     if (needsRealStore(command) && !LISTINGS.has(command.name)) {

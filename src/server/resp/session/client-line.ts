@@ -50,7 +50,7 @@ export function clientLine(session: Session, nowMs: number): string {
 }
 
 /**
- * Returns the Redis client flags: P for a subscriber, t for tracking (R: redirected to a closed
+ * Returns the Redis client flags: P for a subscriber, b for blocked, t for tracking (R: redirected to a closed
  * connection, B: BCAST), e for no-evict, T for no-touch, N for none.
  */
 function flagsOf(session: Session): string {
@@ -60,7 +60,8 @@ function flagsOf(session: Session): string {
   const isBroken = tracking?.isBroken ? 'R' : '';
   const isBroadcast = tracking?.prefixes === undefined ? '' : 'B';
   const others = `${isNoEvict ? 'e' : ''}${isNoTouch ? 'T' : ''}`;
-  return `${listens}${tracks}${isBroken}${isBroadcast}${others}` || 'N';
+  const blocked = session.unblock === undefined ? '' : 'b';
+  return `${listens}${blocked}${tracks}${isBroken}${isBroadcast}${others}` || 'N';
 }
 
 function seconds(ms: number): number {

@@ -4,6 +4,8 @@
 import type { CommandSpec } from './command-spec.ts';
 
 const NONE: readonly Buffer[] = [];
+/** The options of XREAD and XREADGROUP, with the number of their words. */
+const STREAM_OPTION_WORDS = new Map(Object.entries({ noack: 1, block: 2, count: 2, group: 3 }));
 
 /**
  * Commands that must run alone: they access data without naming keys, subscribe, log in, or change
@@ -25,6 +27,7 @@ const BARRIERS = new Set([
 export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly Buffer[] {
   const { first, last, step, countAt } = command.keys;
   if (first === 0) return NONE;
+  if (command.keys.streamsFrom !== undefined) return streamKeys(args);
   if (countAt !== undefined) return countedKeys(args, first, countAt);
   if (last === first) return [args[first] as Buffer];
   const end = last < 0 ? args.length + last : last;
@@ -40,6 +43,16 @@ export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly 
 function countedKeys(args: readonly Buffer[], first: number, countAt: number): readonly Buffer[] {
   const count = Number((args[countAt] as Buffer).toString('latin1'));
   return count > 0 && first + count <= args.length ? args.slice(first, first + count) : NONE;
+}
+
+/** Returns the first half of the arguments after STREAMS; none if the options are invalid. */
+function streamKeys(args: readonly Buffer[]): readonly Buffer[] {
+  for (let at = 1; at < args.length; ) {
+    const option = (args[at] as Buffer).toString('latin1', 0, 8).toLowerCase();
+    if (option === 'streams') return args.slice(at + 1, (at + 1 + args.length) >> 1);
+    at += STREAM_OPTION_WORDS.get(option) ?? args.length;
+  }
+  return NONE;
 }
 
 /** Whether the command must run alone. */

@@ -20,6 +20,8 @@ export interface KeyPositions {
   readonly step: number;
   /** Index of the argument that holds the number of keys, which start at `first`. */
   readonly countAt?: number;
+  /** For XREAD: the keys follow the word STREAMS, which is at this index or later. */
+  readonly streamsFrom?: number;
   /** How the command accesses its keys: the flags of Redis' key specification. */
   readonly access?: readonly string[];
   /**

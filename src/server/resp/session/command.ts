@@ -24,6 +24,8 @@ export interface Handler {
   (call: Call): Reply | Promise<Reply>;
   /** Set if the command always runs on the leader (commands/collection-keys.ts). */
   readonly isOnLeader?: boolean;
+  /** Whether a call may wait for a key (commands/queues/blocking.ts). */
+  readonly mayBlock?: (args: readonly Buffer[]) => boolean;
 }
 
 export interface Call {
@@ -150,6 +152,8 @@ function helpRow(container: string, rows: readonly Row[]): Row {
     function: '@scripting',
     object: '@keyspace',
     script: '@scripting',
+    xgroup: '@stream',
+    xinfo: '@stream',
   };
   const group = groups[container as keyof typeof groups];
   return {

@@ -24,6 +24,8 @@ export interface ProgramContext {
   seed: number;
   /** The subscriptions on the client's node (Channels.summary()); by default those of this node. */
   readonly subscriptions?: Buffer | undefined;
+  /** For a single blocking command: whether it runs for the first time, or as a waiter. */
+  readonly blocking?: 'first' | 'waiting' | undefined;
 }
 
 /** The keys of one keyspace, with the writes that the program has made so far. */

@@ -49,7 +49,8 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
   const fromMs = clock.monotonicMs();
   /** `reply` is undefined if the handler has thrown. */
   const finish = (reply?: Reply) => {
-    const tookMs = clock.monotonicMs() - fromMs;
+    const tookMs = Math.max(0, clock.monotonicMs() - fromMs - session.blockedMs);
+    session.blockedMs = 0;
     const counts = callsOf(counters, command);
     countTime(counts, tookMs);
     if (reply === undefined || isError(reply)) counts.failed += 1;

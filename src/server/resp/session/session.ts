@@ -77,6 +77,21 @@ export interface Session extends Listener, TransactionState {
   isQuitting: boolean;
   /** Whether the connection is closed, in which case long-running commands may stop. */
   isClosed: boolean;
+  /** Set while the connection waits in a blocking command; ends that wait. */
+  unblock: ((how: Unblocking) => void) | undefined;
+  /** Set once the connection is ending, so that its commands do not wait any more. */
+  unblocksAtOnce: Unblocking | undefined;
+  /** The time that the current command has waited, which does not count as its duration. */
+  blockedMs: number;
+}
+
+/** How a wait ends: as if its time were up, with an error, or by closing the connection. */
+export type Unblocking = 'timeout' | 'error' | 'disconnect';
+
+/** Ends the current wait of a connection, and prevents further waits. */
+export function stopBlocking(session: Session, how: Unblocking): void {
+  session.unblocksAtOnce = how;
+  session.unblock?.(how);
 }
 
 /**
@@ -125,6 +140,9 @@ export function newSession(
     bytesOut: 0,
     isQuitting: false,
     isClosed: false,
+    unblock: undefined,
+    unblocksAtOnce: undefined,
+    blockedMs: 0,
     listening: undefined,
     push: () => undefined,
   };

@@ -60,7 +60,7 @@ const PARAMETERS: readonly TuningParameter[] = [
   limit('list-max-listpack-size', 'listSize', integer(-INT32_MAX - 1n, INT32_MAX)),
   limit('stream-node-max-entries', 'streamNodeEntries', integer(0n)),
   limit('hll-sparse-max-bytes', 'sparseHyperLogLogBytes', size),
-  { name: 'stream-node-max-bytes', initial: '4096', parse: size },
+  limit('stream-node-max-bytes', 'streamNodeBytes', size),
   { name: 'list-compress-depth', initial: '0', parse: integer(0n, INT32_MAX) },
   { name: 'hz', initial: '10', parse: integer(0n, INT32_MAX) },
   { name: 'active-expire-effort', initial: '1', parse: integer(1n, 10n) },

@@ -139,10 +139,11 @@ class LeaderRun implements ProgramKeys {
     const { find, server, store } = this.#dependencies;
     const { isHttp, isNoLoop, isNoTouch, isOutOfMemory, isTracked, isTransaction, mayWait } =
       program.flags;
+    const { isWaiting, mayBlock } = program.flags;
+    const blocking = isWaiting ? 'waiting' : mayBlock ? 'first' : undefined;
+    const libraries = server.scripts.libraries.checksumOf(store.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
-    if (!mayWait && program.libraries !== server.scripts.libraries.checksumOf(store.libraries)) {
-      throw DECLINED;
-    }
+    if (!mayWait && !mayBlock && program.libraries !== libraries) throw DECLINED;
     const session = newSession({
       ...{ id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0 },
       account: server.access.importRights(program.rights),
@@ -159,7 +160,7 @@ class LeaderRun implements ProgramKeys {
       server,
       isTracked,
       store: new ProgramStore(store, session.keyspace, this),
-      program: { keys: this, journal, mayWait, isOutOfMemory, seed, subscriptions },
+      program: { keys: this, journal, mayWait, isOutOfMemory, seed, subscriptions, blocking } as const,
     };
     const running = runCommands(call, find, { commands: program.commands, isTransaction });
     return thenOrNow(running, (reply: Reply) => ({ kind: 'done', reply, journal }));

@@ -28,7 +28,7 @@ const PROGRAMS: readonly Program[] = [
     flags: {
       ...{ isTransaction: true, mayWait: false, isOutOfMemory: false, isSingleSlot: true },
       ...{ isSlotGuessed: false, isTracked: false, isNoLoop: true, isNoTouch: false, isHttp: true },
-      isResp3: true,
+      ...{ isResp3: true, mayBlock: true, isWaiting: false },
     },
     rights: 'on ~\xff* +get',
     libraries: 2 ** 32 - 1,

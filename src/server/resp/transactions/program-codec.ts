@@ -76,6 +76,9 @@ const FLAG_NAMES = [
   'isNoTouch',
   'isHttp',
   'isResp3',
+  /** See ProgramContext.blocking. */
+  'mayBlock',
+  'isWaiting',
 ] as const;
 
 export type ProgramFlags = Readonly<Record<(typeof FLAG_NAMES)[number], boolean>>;

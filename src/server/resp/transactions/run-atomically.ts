@@ -15,6 +15,8 @@ import {
   findKeyspaceByNumber,
   type Keyspace,
   PROGRAM_BYTES_MAX,
+  type WaitOutcome,
+  type WaitRequest,
   type WriteReceipt,
 } from '../../../node/store.ts';
 import {
@@ -54,6 +56,8 @@ export interface AtomicWork {
   readonly mayPublish?: boolean;
   /** Whether the leader would decline the commands, as far as this node knows. */
   isSlow?(): boolean;
+  /** For a blocking command: `first`, or the function that submits it as a waiter. */
+  readonly blocking?: 'first' | SubmitWaiter | undefined;
   /** Absent for a single command. */
   readonly transaction?: {
     readonly watched: readonly KeyVersion[];
@@ -61,6 +65,13 @@ export interface AtomicWork {
     runLocal(): MaybePromise<Reply>;
   };
 }
+
+type SubmitWaiter = (
+  request: Pick<WaitRequest, 'keyspace' | 'slot' | 'program' | 'isReadOnly'>,
+) => Promise<WaitOutcome>;
+
+/** The result of a waiter that was not served. */
+export const WAITED: Reply = { kind: 'null-array' };
 
 type Attempt =
   | ProgramResult
@@ -85,12 +96,14 @@ export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): 
 }
 
 /** Runs the single command of `call` on the leader. Rejects like runAtomically(). */
-export function runOnLeader(call: Call): Promise<Reply> {
+export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Promise<Reply> {
   const { findCommand } = call.server;
   const command = commandOf(findCommand, call.args);
-  const commands = listOfCall(call, keysOf(command, call.args));
+  const keys = keysOf(command, call.args);
+  // Without keys the arguments are invalid, which any leader can report.
+  const commands = listOfCall(call, keys.length > 0 ? keys : call.args.slice(0, 1));
   const isReadOnly = !command.flags.includes('write');
-  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false });
+  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false, blocking });
 }
 
 /** Returns the list that consists of the command of `call`. */
@@ -186,6 +199,8 @@ class AtomicRun {
         isNoTouch: session.isNoTouch,
         isHttp: session.isHttp,
         isResp3: session.protocol === 3,
+        mayBlock: this.#work.blocking !== undefined,
+        isWaiting: typeof this.#work.blocking === 'function',
       },
       rights: server.access.exportRights(session.account),
       libraries: server.scripts.libraries.checksumOf(store.libraries),
@@ -227,9 +242,13 @@ class AtomicRun {
       program: bytes,
       extraMs,
     };
-    const outcome = await (turn === undefined
-      ? store.programs.submit(request)
-      : turn.send((stream) => store.programs.submit({ ...request, stream })));
+    const { blocking, isReadOnly } = this.#work;
+    const outcome = await (typeof blocking === 'function'
+      ? blocking({ ...request, isReadOnly })
+      : turn === undefined
+        ? store.programs.submit(request)
+        : turn.send((stream) => store.programs.submit({ ...request, stream })));
+    if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
     if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
     this.#receipt = outcome.receipt;
     const result = decodeResult(outcome.result);
