@@ -31,7 +31,12 @@ import type {
 export type Command =
   | { readonly kind: 'get'; readonly slot: Slot; readonly key: Buffer }
   | { readonly kind: 'write'; readonly slot: Slot; readonly request: WriteRequest }
-  | { readonly kind: 'program'; readonly slot: Slot; readonly program: Buffer; readonly wait?: Wait }
+  | {
+      readonly kind: 'program';
+      readonly slot: Slot;
+      readonly program: Buffer;
+      readonly wait?: Wait;
+    }
   | Sweep
   | Barrier;
 

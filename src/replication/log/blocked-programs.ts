@@ -65,7 +65,13 @@ export class BlockedPrograms {
       if (leftMs <= 0 || state.isCancelled) return { kind: 'waited' };
       const wantedMs = Math.max(PERIOD_MS_MIN, this.#count * PERIOD_MS_PER_WAITER);
       const ms = Math.min(leftMs, wantedMs, PERIOD_MS_MAX);
-      const started = start(request, { sender, ticket, ms, isLast: ms === leftMs, keys: request.keys });
+      const started = start(request, {
+        sender,
+        ticket,
+        ms,
+        isLast: ms === leftMs,
+        keys: request.keys,
+      });
       state.job = started.job;
       const result = await started.result;
       const isLost = result.kind === 'late' || (result.kind === 'unknown' && request.isReadOnly);

@@ -19,9 +19,10 @@ import type { QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import { Checker } from './check.ts';
 import type { Draft } from './draft.ts';
 import { type Group, type Leadership, LOG_BYTES_MAX } from './group.ts';
-import { type Attempt, Job, Lane, waitOf } from './job.ts';
+import { Job, Lane, waitOf } from './job.ts';
 import { epochOf, lastOf } from './log-state.ts';
-import { encodeReplies, highestOf, recallOf } from './remembered-replies.ts';
+import { encodeReplies, highestOf, recallOf } from './entry-replies.ts';
+import type { Attempt } from './remembered-replies.ts';
 import { Replicator } from './replicator.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { type ExecutedJob, Turn, type TurnDependencies } from './turn.ts';
@@ -203,7 +204,11 @@ export class Executor implements Leadership {
     const overlay = this.#overlay.map(({ writes }) => writes);
     const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
     const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
-    const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull, waiters: this.#waiters }, jobs);
+    const turn = new Turn(
+      this.#dependencies,
+      { ...shared, overlay, diskFull, waiters: this.#waiters },
+      jobs,
+    );
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
@@ -302,8 +307,10 @@ export class Executor implements Leadership {
         if (this.#group.settled >= position) this.#pass(job, position, members);
         return !job.isDone;
       }
-      const need = hasWritten && !isEverywhere ? requiredCopiesOf(view, this.#group, job) : undefined;
-      if (need !== undefined && need !== lastNeed) [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
+      const need =
+        hasWritten && !isEverywhere ? requiredCopiesOf(view, this.#group, job) : undefined;
+      if (need !== undefined && need !== lastNeed)
+        [lastNeed, isLastMet] = [need, hasCopies(view, need, members)];
       if (need === undefined || isLastMet) job.finish(result);
       return !job.isDone;
     });

@@ -20,10 +20,10 @@ import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
 import type { PassBarrier } from './hand-over.ts';
-import type { Attempt, Job, Lane } from './job.ts';
+import type { Job, Lane } from './job.ts';
 import type { Leaders } from './leaders.ts';
 import type { Recaller } from './recall.ts';
-import { DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
+import { type Attempt, DRIFT_FACTOR, type RememberedReplies } from './remembered-replies.ts';
 
 /** Results are sent in parts of this size. */
 const PART_BYTES = 8 * 1024 * 1024;
@@ -90,7 +90,8 @@ export class Forwarding {
         else if (result.kind !== 'unknown') jobs[index]?.finish(result);
       }
       const unknown = sent.filter((_, index) => results[index]?.kind === 'unknown');
-      if (unknown.length > 0) for (const job of await recall(unknown)) job.finish({ kind: 'unknown' });
+      if (unknown.length > 0)
+        for (const job of await recall(unknown)) job.finish({ kind: 'unknown' });
       return;
     }
     leaders.forget(group, member);

@@ -9,18 +9,10 @@ import type { KeyspaceNumber } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Command, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
+import type { Attempt } from './remembered-replies.ts';
 
 /** `direct`: the log is not available, and the caller has run the command without it. */
 export type JobResult = Result | { readonly kind: 'direct' };
-
-/** One transmission of a command to its leader, which is executed at most once. */
-export interface Attempt {
-  /** Identifies the run of the node that the client is connected to. */
-  readonly sender: number;
-  readonly number: number;
-  /** The local monotonic time at which the command left that node, or an earlier time. */
-  readonly sentMs: number;
-}
 
 export interface JobOptions {
   readonly command: Command;

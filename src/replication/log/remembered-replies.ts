@@ -8,25 +8,27 @@
 // The replies are kept as they arrive and searched only for a recall, which is rare. They are not
 // stored apart from the log: a node that restarts or skips entries knows since when it is complete.
 
-import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { ByteReader } from '../../base/bytes.ts';
 import type { Clock } from '../../host/host.ts';
-import { encodeResults, type Recall, type Result } from '../../protocol/log-commands.ts';
-import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
-import type { Attempt, Job, Lane } from './job.ts';
+import type { Recall } from '../../protocol/log-commands.ts';
 
 /** A recall comes within the deadline of its commands, which is a few seconds. */
 const REMEMBERED_MS = 30_000;
 const REMEMBERED_BYTES_MAX = 16 * 1024 * 1024;
 /** The memory that the replies of one entry take in addition to their bytes. */
 const OVERHEAD_BYTES = 200;
-/** The replies of one entry may have this size. Further writes are recorded as `unknown`. */
-const ENTRY_REPLY_BYTES_MAX = 8 * 1024 * 1024;
-/** A command that has written nothing is recorded only if its result is this small. */
-const READ_REPLY_BYTES_MAX = 4_096;
 /** Two monotonic clocks agree on a duration to within this factor. */
 export const DRIFT_FACTOR = 1.001;
-const UNKNOWN = encodeResults([{ kind: 'unknown' }]);
 const NO_RESULT = Buffer.alloc(0);
+
+/** One transmission of a command to its leader, which is executed at most once. */
+export interface Attempt {
+  /** Identifies the run of the node that the client is connected to. */
+  readonly sender: number;
+  readonly number: number;
+  /** The local monotonic time at which the command left that node, or an earlier time. */
+  readonly sentMs: number;
+}
 
 interface Remembered {
   readonly replies: Buffer;
@@ -79,7 +81,8 @@ export class RememberedReplies {
     this.#bytes += added.replies.length + OVERHEAD_BYTES;
     let oldest = this.#oldest ?? added;
     while (oldest.next !== undefined) {
-      if (this.#bytes <= REMEMBERED_BYTES_MAX && appliedMs - oldest.appliedMs <= REMEMBERED_MS) break;
+      if (this.#bytes <= REMEMBERED_BYTES_MAX && appliedMs - oldest.appliedMs <= REMEMBERED_MS)
+        break;
       this.#bytes -= oldest.replies.length + OVERHEAD_BYTES;
       this.#forgottenMs = oldest.appliedMs;
       oldest = oldest.next;
@@ -115,54 +118,4 @@ export class RememberedReplies {
     }
     return [...found.values()];
   }
-}
-
-interface Executed {
-  readonly job: Job;
-  readonly result: Result;
-  readonly hasWritten: boolean;
-}
-
-/**
- * Returns the replies of an entry whose items have `itemBytes`. The
- * leader keeps the results of its own clients, so the entry needs only `marker` for all of them.
- */
-export function encodeReplies(
-  executed: readonly Executed[],
-  { itemBytes, marker }: { readonly itemBytes: number; readonly marker: Attempt },
-): Buffer {
-  const w = new ByteWriter(32);
-  const recalls = executed.flatMap(({ job }) => recallOf(job) ?? []);
-  w.varint(recalls.length);
-  for (const { numbers, sender } of recalls) {
-    w.varint(sender);
-    w.varint(highestOf(numbers));
-  }
-  const write = ({ number, sender }: Attempt, results: Buffer) => {
-    w.varint(sender);
-    w.varint(number);
-    w.bytes(results);
-  };
-  write(marker, UNKNOWN);
-  const room = Math.min(ENTRY_REPLY_BYTES_MAX, PROGRAM_BYTES_MAX - itemBytes);
-  // A read could be repeated, but would then see the later writes of its own connection.
-  const writingLanes = new Set<Lane>();
-  for (const { hasWritten, job, result } of executed.toReversed()) {
-    const { attempt } = job.options;
-    if (attempt === undefined || !(hasWritten || writingLanes.has(job.lane))) continue;
-    writingLanes.add(job.lane);
-    const results = encodeResults([result]);
-    const fits = w.length + results.length <= room;
-    if (hasWritten) write(attempt, fits ? results : UNKNOWN);
-    else if (fits && results.length <= READ_REPLY_BYTES_MAX) write(attempt, results);
-  }
-  return w.view();
-}
-
-export function recallOf({ command }: Job): Recall | undefined {
-  return command.kind === 'barrier' ? command.recall : undefined;
-}
-
-export function highestOf(numbers: readonly number[]): number {
-  return numbers.reduce((a, b) => Math.max(a, b), 0);
 }

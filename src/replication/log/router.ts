@@ -78,22 +78,24 @@ export class Router {
     const { promise, resolve } = Promise.withResolvers<Reply>();
     const results: Result[] = new Array(commands.length);
     let [lane, lastStream, open] = [new Lane(), commands[0]?.stream, commands.length];
-    const jobs = commands.map(({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
-      if (stream !== lastStream) [lane, lastStream] = [new Lane(), stream];
-      const onResult = (result: Result) => {
-        results[index] = result;
-        open -= 1;
-        if (open === 0) resolve(forwarding.reply(group, results));
-      };
-      const deadlineMs = sentMs + leftMs;
-      const { keyspace } = request;
-      const options = { command, keyspace, home, deadlineMs, hops: request.hops + 1, termMax };
-      const attempt = { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs };
-      const job = new Job({ ...options, attempt, from: sender, onResult } as JobOptions, lane);
-      lane.open(job);
-      this.#track(job);
-      return job;
-    });
+    const jobs = commands.map(
+      ({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
+        if (stream !== lastStream) [lane, lastStream] = [new Lane(), stream];
+        const onResult = (result: Result) => {
+          results[index] = result;
+          open -= 1;
+          if (open === 0) resolve(forwarding.reply(group, results));
+        };
+        const deadlineMs = sentMs + leftMs;
+        const { keyspace } = request;
+        const options = { command, keyspace, home, deadlineMs, hops: request.hops + 1, termMax };
+        const attempt = { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs };
+        const job = new Job({ ...options, attempt, from: sender, onResult } as JobOptions, lane);
+        lane.open(job);
+        this.#track(job);
+        return job;
+      },
+    );
     if (jobs.length === 0) resolve(forwarding.reply(group, results));
     else this.#send(group, jobs, sender);
     return promise;

@@ -274,7 +274,8 @@ export class Turn {
       if (job === undefined) return end();
       const wait = waiter === undefined ? waitOf(job) : undefined;
       if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
-      else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups))) continue;
+      else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups)))
+        continue;
       if (waiter === undefined) taken.push(job);
       if (wait !== undefined) continue;
       draft.beginCommand();

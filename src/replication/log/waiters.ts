@@ -109,7 +109,8 @@ export class Waiters {
   *jobsOf(key: string, served: ReadonlySet<Job>): Generator<Job, void> {
     const line = this.#lines.get(key);
     if (line === undefined) return;
-    if (!line.isSorted) line.waiters = new Set([...line.waiters].sort((a, b) => a.ticket - b.ticket));
+    if (!line.isSorted)
+      line.waiters = new Set([...line.waiters].sort((a, b) => a.ticket - b.ticket));
     line.isSorted = true;
     const unmet = new Set<string>();
     for (const { job, needs } of line.waiters) {

@@ -62,7 +62,9 @@ function streamWords(c: Choices) {
   const bound = (open: string) => c.pick([open, open, id(), `(${id()}`]);
   const threshold = () => {
     const sign = c.pick([[], '=', '~', '~']);
-    const by = c.oneIn(2) ? ['MAXLEN', sign, c.pick([c.smallInteger(), '17'])] : ['MINID', sign, id()];
+    const by = c.oneIn(2)
+      ? ['MAXLEN', sign, c.pick([c.smallInteger(), '17'])]
+      : ['MINID', sign, id()];
     return [by, c.oneIn(6) ? ['LIMIT', c.smallInteger()] : []];
   };
   return {
@@ -107,7 +109,14 @@ function groupCommand(c: Choices): Phrase {
   ];
   const claimOption = () => {
     const retries = ['RETRYCOUNT', c.smallInteger()];
-    return c.pick(['FORCE', 'JUSTID', ['IDLE', '900000'], ['TIME', '5'], retries, ['LASTID', id()]]);
+    return c.pick([
+      'FORCE',
+      'JUSTID',
+      ['IDLE', '900000'],
+      ['TIME', '5'],
+      retries,
+      ['LASTID', id()],
+    ]);
   };
   const listed = [c.maybe('IDLE', idle()), range(), c.smallInteger(), c.maybe(consumer())];
   const claimer = [key(), group(), consumer(), idle()];
@@ -122,7 +131,10 @@ function groupCommand(c: Choices): Phrase {
     ['XPENDING', key(), group(), listed],
     ['XCLAIM', claimer, c.repeat(1, 4, id), c.repeat(0, 2, claimOption)],
     ['XAUTOCLAIM', claimer, range().slice(0, 1), count(), c.maybe('JUSTID')],
-    c.pick([['XINFO', 'GROUPS', key()], ['XINFO', 'CONSUMERS', key(), group()]]),
+    c.pick([
+      ['XINFO', 'GROUPS', key()],
+      ['XINFO', 'CONSUMERS', key(), group()],
+    ]),
     ['XINFO', 'STREAM', key(), 'FULL'],
     entryCommand(c),
     entryCommand(c),

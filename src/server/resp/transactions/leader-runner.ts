@@ -160,7 +160,15 @@ class LeaderRun implements ProgramKeys {
       server,
       isTracked,
       store: new ProgramStore(store, session.keyspace, this),
-      program: { keys: this, journal, mayWait, isOutOfMemory, seed, subscriptions, blocking } as const,
+      program: {
+        keys: this,
+        journal,
+        mayWait,
+        isOutOfMemory,
+        seed,
+        subscriptions,
+        blocking,
+      } as const,
     };
     const running = runCommands(call, find, { commands: program.commands, isTransaction });
     return thenOrNow(running, (reply: Reply) => ({ kind: 'done', reply, journal }));

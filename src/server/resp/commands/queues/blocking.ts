@@ -89,12 +89,15 @@ async function runBlocking(call: Call): Promise<Reply> {
       wait?.cancel();
     };
     try {
-      const reply = await runOnLeader({ ...call, args: args.length > 0 ? args : call.args }, (request) => {
-        const limitMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
-        wait = store.programs.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
-        if (ending !== undefined) wait.cancel();
-        return wait.outcome;
-      });
+      const reply = await runOnLeader(
+        { ...call, args: args.length > 0 ? args : call.args },
+        (request) => {
+          const limitMs = timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs;
+          wait = store.programs.wait({ ...request, keys, blockedAtMs, timeoutMs: limitMs });
+          if (ending !== undefined) wait.cancel();
+          return wait.outcome;
+        },
+      );
       if (reply !== WAITED) return reply;
     } finally {
       session.unblock = undefined;

@@ -124,7 +124,9 @@ function moveRows(name: string, { hasEnds, since }: { hasEnds: boolean; since: s
     const ends = endsOf(call);
     const timeoutMs = parseTimeoutSeconds(call.args[arity] as Buffer);
     const waited = waitedLists([call.args[1] as Buffer]);
-    return move(call, keys, ends) ?? block(call, keys, { keys: waited, timeoutMs, otherwise: null });
+    return (
+      move(call, keys, ends) ?? block(call, keys, { keys: waited, timeoutMs, otherwise: null })
+    );
   };
   return [
     {

@@ -8,7 +8,13 @@ import {
   type PendingEntry,
 } from '../../../../collections/consumer-groups.ts';
 import type { IdRange } from '../../../../collections/stream.ts';
-import { formatId, MAX_ID, MIN_ID, parseId, type StreamId } from '../../../../collections/stream-id.ts';
+import {
+  formatId,
+  MAX_ID,
+  MIN_ID,
+  parseId,
+  type StreamId,
+} from '../../../../collections/stream-id.ts';
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../collection-keys.ts';
@@ -78,7 +84,8 @@ function listPending(call: Call, keys: CollectionKeys): Reply {
   for (const entry of searchPending(group, range, owner)) {
     const idleMs = idleMsOf(entry, keys);
     if (idleMs < idleMsMin) continue;
-    if (found.push([formatId(entry.id), entry.owner.name, idleMs, entry.deliveries]) >= count) break;
+    if (found.push([formatId(entry.id), entry.owner.name, idleMs, entry.deliveries]) >= count)
+      break;
   }
   return found;
 }

@@ -2,7 +2,13 @@
 // semantics.
 
 import type { Trim } from '../../../../collections/stream.ts';
-import { formatId, MAX_ID, MIN_ID, msOf, type StreamId } from '../../../../collections/stream-id.ts';
+import {
+  formatId,
+  MAX_ID,
+  MIN_ID,
+  msOf,
+  type StreamId,
+} from '../../../../collections/stream-id.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
