@@ -53,11 +53,13 @@ export class Recaller {
   async recall(group: Group, open: readonly OpenJob[]): Promise<Job[]> {
     const nowMs = this.#context.clock.monotonicMs();
     const jobs = open.map(({ job }) => job);
-    if (jobs.every(({ options }) => options.deadlineMs <= nowMs)) return jobs;
-    // In this state, the router ends a job at its deadline.
+    // Clients of programs may wait longer, because the reply can hold a job that was popped.
+    const isPatient = ({ command, state }: Job) => command.kind === 'program' && state === 'sent';
+    if (jobs.every((job) => job.options.deadlineMs <= nowMs && !isPatient(job))) return jobs;
     for (const job of jobs) {
       job.hasWritten = job.mayHaveWritten;
-      job.state = 'logged';
+      // In this state, the router ends a job at its deadline.
+      if (!isPatient(job)) job.state = 'logged';
     }
     const batch = this.#batches.get(group) ?? this.#beginBatch(group);
     for (const { attempt } of open) if (attempt !== undefined) batch.attempts.add(attempt);

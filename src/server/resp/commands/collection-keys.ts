@@ -37,7 +37,7 @@ class Refusal {
  */
 export function onLeader(handler: CollectionHandler): Handler {
   const runInProgram = (call: Call, program: ProgramContext): Reply => {
-    const keys = new CollectionKeys(call, program.keys.onLeader());
+    const keys = new CollectionKeys(call, () => program.keys.onLeader());
     try {
       const reply = handler(call, keys);
       keys.saveAll();
@@ -66,16 +66,21 @@ interface Opened {
 
 export class CollectionKeys {
   readonly #call: Call;
-  readonly #execution: Execution;
+  readonly #onLeader: () => Execution;
   readonly #access: KeyAccess;
   /** By key. Most commands have a single key, for which a map would cost more than it saves. */
   #first: Opened | undefined;
   #others: Map<string, Opened> | undefined;
 
-  constructor(call: Call, execution: Execution) {
+  /** `onLeader` is not called for invalid arguments, which may name no key and so no leader. */
+  constructor(call: Call, onLeader: () => Execution) {
     this.#call = call;
-    this.#execution = execution;
+    this.#onLeader = onLeader;
     this.#access = new KeyAccess(call);
+  }
+
+  get #execution(): Execution {
+    return this.#onLeader();
   }
 
   /** Cluster time in milliseconds since 1970. It does not advance during a program. */

@@ -99,9 +99,7 @@ export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): 
 export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Promise<Reply> {
   const { findCommand } = call.server;
   const command = commandOf(findCommand, call.args);
-  const keys = keysOf(command, call.args);
-  // Without keys the arguments are invalid, which any leader can report.
-  const commands = listOfCall(call, keys.length > 0 ? keys : call.args.slice(0, 1));
+  const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
   return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false, blocking });
 }

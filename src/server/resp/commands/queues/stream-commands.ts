@@ -143,11 +143,11 @@ function setId(call: Call, keys: CollectionKeys): Reply {
   }
   const stream = updateStream(call, keys, key) ?? fail('no such key');
   const before = stream.counters;
-  if (lastId < before.maxDeletedId) failSetId('current max_deleted_entry_id');
   if (lastId < stream.topId) failSetId('the target stream top item');
   if (entriesAdded !== undefined && entriesAdded < stream.length) {
     fail('The entries_added specified in XSETID is smaller than the target stream length');
   }
+  if (lastId < before.maxDeletedId) failSetId('current max_deleted_entry_id');
   stream.setCounters({
     lastId,
     entriesAdded: entriesAdded ?? before.entriesAdded,

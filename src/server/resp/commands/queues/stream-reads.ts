@@ -155,17 +155,19 @@ function deliver(
   { after, group, key }: { key: Buffer; group: ConsumerGroup; after: StreamId | undefined },
   { count, isAcknowledged, member }: ReadOptions,
 ): Reply[] | undefined {
+  const entries = after === undefined ? group.readNew(count) : [];
+  // As in Redis 7.0, a poll in vain does not count as a use of the consumer, so it writes nothing.
+  if (after === undefined && entries.length === 0) return undefined;
   const owner = seeConsumer(keys, { key, group }, member?.consumer as Buffer);
   if (after !== undefined) {
     return group.readHistory(owner, { first: after + 1n, last: MAX_ID, count }).map((entry) => {
       return typeof entry === 'bigint' ? [formatId(entry), NULL_ARRAY] : entryReply(entry);
     });
   }
-  const entries = group.readNew(count);
   for (const { id } of isAcknowledged ? entries : []) {
     group.setPending({ id, owner, deliveredMs: keys.nowMs, deliveries: 1n });
   }
-  return entries.length === 0 ? undefined : entries.map(entryReply);
+  return entries.map(entryReply);
 }
 
 function hasBlockOption(args: readonly Buffer[]): boolean {
