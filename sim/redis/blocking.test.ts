@@ -15,7 +15,10 @@ test('waiters of all nodes are served in their order, also after many renewals',
   await world.runFor(3_500);
   equal(await s.run('n2', 'RPUSH fair 0 1 2 3 4 5 6'), 7);
   deepEqual(await s.run('n2', 'LRANGE fair 0 -1'), ['6']);
-  deepEqual(await s.repliesOf(waiters), [...nodes.keys()].map((at) => ['fair', `${at}`]));
+  deepEqual(
+    await s.repliesOf(waiters),
+    [...nodes.keys()].map((at) => ['fair', `${at}`]),
+  );
 });
 
 test('a waiter keeps its place between two of its jobs', async () => {
@@ -26,7 +29,10 @@ test('a waiter keeps its place between two of its jobs', async () => {
   await world.runFor(500);
   await s.run('n1', 'RPUSH place a b');
   world.network.healAll();
-  deepEqual(await s.repliesOf([first, second]), [['place', 'a'], ['place', 'b']]);
+  deepEqual(await s.repliesOf([first, second]), [
+    ['place', 'a'],
+    ['place', 'b'],
+  ]);
 });
 
 test('moves are served in the entry of the push, along a chain', async () => {
@@ -50,7 +56,13 @@ test('only the end of a transaction wakes, and only with the right type', async 
 test('a timeout gives null, and holds back the commands behind it', async () => {
   for (const node of ['n1', 'n2']) {
     const fromMs = world.nowMs;
-    const replies = await s.pipeline(node, 'BLPOP late 2.5', 'RPUSH late x', 'SET k v', 'RPOP late');
+    const replies = await s.pipeline(
+      node,
+      'BLPOP late 2.5',
+      'RPUSH late x',
+      'SET k v',
+      'RPOP late',
+    );
     deepEqual(replies, [null, 1, 'OK', 'x']);
     ok(Math.abs(world.nowMs - fromMs - 2_550) <= 60, `it took ${world.nowMs - fromMs} ms`);
   }
