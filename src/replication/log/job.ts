@@ -6,8 +6,10 @@
 // - Once a job is refused, so are the jobs behind it. They all leave again, in their order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { Command, Result } from '../../protocol/log-commands.ts';
+import type { MemberIndex } from '../../protocol/addressing.ts';
+import type { Command, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
+import type { Attempt } from './remembered-replies.ts';
 
 /** `direct`: the log is not available, and the caller has run the command without it. */
 export type JobResult = Result | { readonly kind: 'direct' };
@@ -23,6 +25,9 @@ export interface JobOptions {
   readonly group?: Group | undefined;
   /** For a job from another node: how many nodes it has passed. */
   readonly hops?: number | undefined;
+  /** For a job from another node: that node, and the attempt that it has passed on. */
+  readonly from?: MemberIndex | undefined;
+  readonly attempt?: Attempt | undefined;
   /** The highest term in which the job may be executed. */
   readonly termMax?: number | undefined;
   /** Runs the command without the log. Never rejects. */
@@ -90,6 +95,10 @@ export class Job {
     else if (this.lane.isLastOpen(this)) this.refuse();
     else this.finish({ kind: 'late' });
   }
+}
+
+export function waitOf({ command }: Job): Wait | undefined {
+  return command.kind === 'program' ? command.wait : undefined;
 }
 
 export class Lane {

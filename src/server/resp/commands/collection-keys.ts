@@ -22,8 +22,14 @@ import { KeyAccess } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
 
-/** Thrown for a key of another type. The reply of the command is then WRONGTYPE. */
-const IS_WRONG_TYPE = new Error('the key holds another type');
+/** Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make. */
+class Refusal {
+  readonly reply: Reply;
+
+  constructor(reply: Reply) {
+    this.reply = reply;
+  }
+}
 
 /**
  * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
@@ -31,13 +37,13 @@ const IS_WRONG_TYPE = new Error('the key holds another type');
  */
 export function onLeader(handler: CollectionHandler): Handler {
   const runInProgram = (call: Call, program: ProgramContext): Reply => {
-    const keys = new CollectionKeys(call, program.keys.onLeader());
+    const keys = new CollectionKeys(call, () => program.keys.onLeader());
     try {
       const reply = handler(call, keys);
       keys.saveAll();
       return reply;
     } catch (thrown) {
-      if (thrown === IS_WRONG_TYPE) return WRONG_TYPE;
+      if (thrown instanceof Refusal) return thrown.reply;
       throw thrown;
     }
   };
@@ -60,16 +66,21 @@ interface Opened {
 
 export class CollectionKeys {
   readonly #call: Call;
-  readonly #execution: Execution;
+  readonly #onLeader: () => Execution;
   readonly #access: KeyAccess;
   /** By key. Most commands have a single key, for which a map would cost more than it saves. */
   #first: Opened | undefined;
   #others: Map<string, Opened> | undefined;
 
-  constructor(call: Call, execution: Execution) {
+  /** `onLeader` is not called for invalid arguments, which may name no key and so no leader. */
+  constructor(call: Call, onLeader: () => Execution) {
     this.#call = call;
-    this.#execution = execution;
+    this.#onLeader = onLeader;
     this.#access = new KeyAccess(call);
+  }
+
+  get #execution(): Execution {
+    return this.#onLeader();
   }
 
   /** Cluster time in milliseconds since 1970. It does not advance during a program. */
@@ -255,9 +266,13 @@ export class CollectionKeys {
   }
 }
 
-/** Abandons the command with the reply WRONGTYPE. */
+/** Abandons the command with an error reply. Its open collections are not saved. */
+export function throwReply(reply: Reply): never {
+  throw new Refusal(reply);
+}
+
 export function throwWrongType(): never {
-  throw IS_WRONG_TYPE;
+  return throwReply(WRONG_TYPE);
 }
 
 function ofType(found: Collection | Buffer | undefined, type: CollectionType) {
