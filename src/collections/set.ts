@@ -6,6 +6,7 @@ import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import type { ScanStep } from './hashed-tree.ts';
 import { type Entry, NO_BYTES } from './node.ts';
+import type { RandomIndexes } from './random-indexes.ts';
 
 /** An intersection takes this many members at a time, so that it can stop at its limit. */
 const INTERSECTION_STEP_MIN = 256;
@@ -56,6 +57,18 @@ export class MemberSet {
     return members.filter((member) => this.#members.delete(member)).length;
   }
 
+  /** Removes up to `count` random members and returns them. */
+  pop(count: number, random: RandomIndexes): Buffer[] {
+    if (count < this.size) {
+      const members = this.pick(random.distinct(this.size, count));
+      this.deleteAll(members);
+      return members;
+    }
+    const members = this.members();
+    this.#collection.tree(0).clear();
+    return members;
+  }
+
   /** Returns all members. A small set of integers is in ascending order, as in Redis. */
   members(): Buffer[] {
     return this.#inOrder(this.slice());
@@ -95,10 +108,17 @@ export class MemberSet {
 }
 
 /** Returns up to `limit` members that are in all sets. Undefined stands for an empty set. */
-export function intersectSets(sets: readonly (MemberSet | undefined)[], limit = Infinity): Buffer[] {
+export function intersectSets(
+  sets: readonly (MemberSet | undefined)[],
+  limit = Infinity,
+): Buffer[] {
   if (!sets.every((set) => set !== undefined)) return [];
-  const [smallest, ...others] = sets.toSorted((a, b) => a.size - b.size) as [MemberSet, ...MemberSet[]];
-  const inAll = (members: Buffer[]) => others.reduce((kept, set) => filter(kept, set, true), members);
+  const [smallest, ...others] = sets.toSorted((a, b) => a.size - b.size) as [
+    MemberSet,
+    ...MemberSet[],
+  ];
+  const inAll = (members: Buffer[]) =>
+    others.reduce((kept, set) => filter(kept, set, true), members);
   if (limit >= smallest.size) return inAll(smallest.members());
   let found: Buffer[] = [];
   for (let start = 0; start < smallest.size && found.length < limit; ) {
@@ -116,7 +136,8 @@ export function uniteSets(sets: readonly (MemberSet | undefined)[]): Buffer[] {
     for (const member of set?.slice() ?? []) united.set(member.toString('latin1'), member);
   }
   const members = [...united.values()];
-  const isIntset = members.length <= DEFAULT_ENCODING_LIMITS.intsetEntries && members.every(isInteger);
+  const isIntset =
+    members.length <= DEFAULT_ENCODING_LIMITS.intsetEntries && members.every(isInteger);
   return isIntset ? members.sort(compareIntegers) : members;
 }
 

@@ -5,6 +5,9 @@ import { aclCommands } from './commands/acl-commands.ts';
 import { BIT_COMMANDS } from './commands/bit-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
 import { CLUSTER_COMMANDS } from './commands/cluster-commands.ts';
+import { HASH_COMMANDS } from './commands/collections/hash-commands.ts';
+import { SET_COMMANDS } from './commands/collections/set-commands.ts';
+import { SORTED_SET_COMMANDS } from './commands/collections/sorted-set-commands.ts';
 import { CONNECTION_COMMANDS, ROUTING_COMMANDS } from './commands/connection-commands.ts';
 import { COUNTER_COMMANDS } from './commands/counter-commands.ts';
 import { DIAGNOSTIC_COMMANDS } from './commands/diagnostic-commands.ts';
@@ -43,6 +46,9 @@ const index = new CommandIndex([
   ...COUNTER_COMMANDS,
   ...RANGE_COMMANDS,
   ...BIT_COMMANDS,
+  ...HASH_COMMANDS,
+  ...SET_COMMANDS,
+  ...SORTED_SET_COMMANDS,
   ...LIST_COMMANDS,
   ...LIST_POPS,
   ...STREAM_COMMANDS,

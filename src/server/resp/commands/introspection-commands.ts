@@ -150,7 +150,8 @@ const CLUSTER_WIDE = ['scan', 'keys', 'dbsize', 'randomkey'];
 function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
   const { name, arity, flags, keys, categories, tips, subcommands } = command;
   // Redis reports no key positions if an argument determines them.
-  const positions = (keys.countAt ?? keys.streamsFrom) === undefined ? keys : NO_POSITIONS;
+  const isMovable = keys.streamsFrom !== undefined || keys.first > (keys.countAt ?? Infinity);
+  const positions = isMovable ? NO_POSITIONS : keys;
   const isClusterWide = redirect !== 'moved' && CLUSTER_WIDE.includes(name);
   return [
     name,

@@ -3,20 +3,10 @@
 
 const MISSING: Readonly<Record<string, string>> = {
   sorting: 'sort sort_ro',
-  sets:
-    'sadd saddex scard sdiff sdiffcard sdiffstore sexpire sexpireat sexpiretime sinter ' +
-    'sintercard sinterstore sismember smembers smismember smove spersist spexpire spexpireat ' +
-    'spexpiretime spop spttl srandmember srem sscan sttl sunion sunioncard sunionstore',
-  hashes:
-    'hdel hexists hexpire hexpireat hexpiretime hget hgetall hgetdel hgetex himport hincrby ' +
-    'hincrbyfloat hkeys hlen hmget hmset hpersist hpexpire hpexpireat hpexpiretime hpttl ' +
-    'hrandfield hscan hset hsetex hsetnx hstrlen httl hvals',
-  'sorted sets':
-    'bzmove bzmpop bzpopmax bzpopmin zadd zcard zcount zdiff zdiffstore zincrby zinter ' +
-    'zintercard zinterstore zlexcount zmove zmovemember zmpop zmscore zpopmax zpopmin ' +
-    'zrandmember zrange zrangebylex zrangebyscore zrangestore zrank zrem zremrangebylex ' +
-    'zremrangebyrank zremrangebyscore zrevrange zrevrangebylex zrevrangebyscore zrevrank ' +
-    'zscan zscore zunion zunionstore',
+  'blocking pops of sorted sets': 'bzmpop bzpopmax bzpopmin',
+  'expiry of single fields or members':
+    'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex ' +
+    'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl',
   arrays:
     'arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen ' +
     'armget armset arnext arop arring arscan arseek arset bitrangeintarray',
@@ -46,6 +36,7 @@ const ALTERNATIVES: readonly (readonly [names: string, hint: string])[] = [
   ['role sentinel', 'all nodes are equal: connect to any of them'],
   ['migrate', 'to copy data to another store, see docs/guides/migration.md'],
   ['bless delex digest hotkeys increx msetex', 'newer than Redis 7, which Kvorum follows'],
+  ['bzmove hgetdel himport sdiffcard sunioncard zmove zmovemember', 'newer than Redis 7'],
   ['blmovem lmovem xackdel xcfgset xdelex xidmprecord xnack', 'newer than Redis 7'],
   ['shutdown', 'stop a node with SIGTERM; see docs/operating/install.md'],
   ['waitaof', 'WAIT counts the nodes that have the write on disk'],

@@ -9,7 +9,7 @@
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { Call, FindCommand } from '../session/command.ts';
-import { declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
+import { declineUnlessMayWait, type ProgramContext, takeSeed } from '../session/program-context.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './inline-budget.ts';
 import { ScriptAborted } from './script-aborted.ts';
@@ -42,9 +42,6 @@ export interface ScriptJob {
  * Maximum total size of the command replies that are kept while a script runs on the main thread.
  */
 const REPLIES_BYTES_MAX = 16 * 1024 * 1024;
-
-/** The distance between the seeds of the scripts of one transaction: 2^48 / φ, made odd. */
-const SEED_STEP = 0x9e37_79b9_7f4b;
 
 /** A script that always overruns starts on the main thread in one of 2^6 runs. */
 const BACKOFF_EXPONENT_MAX = 6;
@@ -92,8 +89,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#script = job.script;
     const { sha, functionName, text, luaFrom } = job.script;
     const program = call.program as ProgramContext;
-    const randomState = program.seed;
-    program.seed = (randomState + SEED_STEP) % 2 ** 48;
+    const randomState = takeSeed(program);
     const keys = job.keys.map((key) => key.toString('latin1'));
     const args = job.args.map((arg) => arg.toString('latin1'));
     this.#input = { sha, functionName, text, luaFrom, keys, args, randomState };

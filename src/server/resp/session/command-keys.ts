@@ -42,7 +42,9 @@ export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly 
  */
 function countedKeys(args: readonly Buffer[], first: number, countAt: number): readonly Buffer[] {
   const count = Number((args[countAt] as Buffer).toString('latin1'));
-  return count > 0 && first + count <= args.length ? args.slice(first, first + count) : NONE;
+  const end = countAt + 1 + count;
+  const counted = count > 0 && end <= args.length ? args.slice(countAt + 1, end) : NONE;
+  return first < countAt ? [args[first] as Buffer, ...counted] : counted;
 }
 
 /** Returns the first half of the arguments after STREAMS; none if the options are invalid. */

@@ -18,7 +18,7 @@ export interface KeyPositions {
   readonly first: number;
   readonly last: number;
   readonly step: number;
-  /** Index of the argument that holds the number of keys, which start at `first`. */
+  /** Index of the argument that counts the keys after it. A key before it is at `first`. */
   readonly countAt?: number;
   /** For XREAD: the keys follow the word STREAMS, which is at this index or later. */
   readonly streamsFrom?: number;

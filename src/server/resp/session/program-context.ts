@@ -18,7 +18,7 @@ export interface ProgramContext {
   /** Whether `maxmemory` was reached when the client's node received the program. */
   readonly isOutOfMemory: boolean;
   /**
-   * The 48-bit seed of `math.random` for the next script. It is the same in each run of a program,
+   * The 48-bit seed of the next script or random command. It is the same in each run of a program,
    * so that a repeated run uses the keys that were loaded for it.
    */
   seed: number;
@@ -41,6 +41,16 @@ export interface ProgramKeys {
   onLeader(): Execution;
   /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
   prepare(args: readonly Buffer[]): Promise<void> | undefined;
+}
+
+/** The distance between the seeds of one program: 2^48 / φ, made odd. */
+const SEED_STEP = 0x9e37_79b9_7f4b;
+
+/** Returns the program's next seed. */
+export function takeSeed(program: ProgramContext): number {
+  const { seed } = program;
+  program.seed = (seed + SEED_STEP) % 2 ** 48;
+  return seed;
 }
 
 /** Thrown to abandon a run of a program that should run on another node. */

@@ -1,0 +1,75 @@
+// What the commands of sorted sets share: access to their keys, and the replies with scores.
+
+import { formatScore } from '../../../../collections/score-text.ts';
+import { memberOf, type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import type { EventName } from '../../notify/event-classes.ts';
+import type { Reply } from '../../protocol/reply.ts';
+import { type Call, oneKey } from '../../session/command.ts';
+import type { CollectionKeys } from '../collection-keys.ts';
+
+export const PER_MEMBER = 'O(log N) for each member';
+export const PER_RANGE = 'O(log N + M) for M members';
+
+/** The common parts of the rows. */
+export const FAST_READ = {
+  flags: 'readonly fast',
+  keys: oneKey('RO access'),
+  categories: '@read @sortedset @fast',
+  complexity: 'O(log N)',
+};
+export const SLOW_READ = {
+  flags: 'readonly',
+  keys: oneKey('RO access'),
+  categories: '@read @sortedset @slow',
+  complexity: PER_RANGE,
+};
+export const FAST_WRITE = {
+  flags: 'write fast',
+  categories: '@write @sortedset @fast',
+  complexity: PER_MEMBER,
+};
+export const SLOW_WRITE = {
+  flags: 'write',
+  categories: '@write @sortedset @slow',
+  complexity: PER_MEMBER,
+};
+
+export function readSortedSet(keys: CollectionKeys, key: Buffer): SortedSet | undefined {
+  const collection = keys.read(key, 'zset');
+  return collection && new SortedSet(collection);
+}
+
+/** Returns a sorted set from which the command may remove members. */
+export function updateSortedSet(keys: CollectionKeys, key: Buffer): SortedSet | undefined {
+  const collection = keys.update(key, 'zset');
+  return collection && new SortedSet(collection);
+}
+
+/** Replaces a key with elements in ascending order, and returns their number. */
+export function storeScored(
+  { server }: Call,
+  keys: CollectionKeys,
+  { key, elements, event }: { key: Buffer; elements: readonly Scored[]; event: EventName },
+): number {
+  if (elements.length > 0) {
+    new SortedSet(keys.replace(key, 'zset'), server.settings.encodingLimits).fill(elements);
+    keys.publish(event, key);
+  } else if (keys.delete(key)) {
+    keys.publish('del', key);
+  }
+  return elements.length;
+}
+
+export function scoreReply(score: number | undefined): Reply {
+  return score === undefined ? null : { kind: 'double', text: formatScore(score) };
+}
+
+export function pairOf({ member, score }: Scored): Reply[] {
+  return [member, scoreReply(score)];
+}
+
+/** Returns members, or members with scores: as pairs in RESP3, and in one array in RESP2. */
+export function scoredReply(elements: readonly Scored[], withScores: boolean, protocol: 2 | 3) {
+  if (!withScores) return elements.map(memberOf);
+  return protocol === 3 ? elements.map(pairOf) : elements.flatMap(pairOf);
+}

@@ -1,0 +1,161 @@
+// ZUNION, ZINTER and ZDIFF, their forms that store the result, and ZINTERCARD.
+
+import { Collection } from '../../../../collections/collection.ts';
+import { parseScore } from '../../../../collections/score-text.ts';
+import { MemberSet } from '../../../../collections/set.ts';
+import { type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import {
+  type Aggregate,
+  countIntersection,
+  intersectScored,
+  type Operand,
+  subtractScored,
+  uniteScored,
+} from '../../../../collections/sorted-set-algebra.ts';
+import { error } from '../../protocol/reply.ts';
+import type { Row } from '../../session/command.ts';
+import { type CollectionKeys, onLeader, throwWrongType } from '../collection-keys.ts';
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../key-access.ts';
+import {
+  countedKeys,
+  destinationAndCountedKeys,
+  NEGATIVE_LIMIT,
+  optionOf,
+  parseAtLeast,
+  parseInteger,
+  type Refused,
+} from './element-arguments.ts';
+import { PER_MEMBER, SLOW_READ, SLOW_WRITE, scoredReply, storeScored } from './sorted-set-keys.ts';
+
+type Option = 'weights' | 'aggregate' | 'withscores' | 'limit';
+
+interface Form {
+  readonly name: string;
+  /** The index of the argument `numkeys`. */
+  readonly countAt: number;
+  readonly options: readonly Option[];
+}
+
+interface Operation {
+  readonly operands: readonly Operand[];
+  readonly aggregate: Aggregate;
+  readonly withScores: boolean;
+  readonly limit: number;
+}
+
+const READ = {
+  ...SLOW_READ,
+  arity: -3,
+  flags: 'readonly movablekeys',
+  keys: countedKeys(1, 'RO access'),
+  complexity: PER_MEMBER,
+};
+
+function readOperand(keys: CollectionKeys, key: Buffer): Operand['set'] {
+  const found = keys.readAny(key);
+  if (found === undefined) return undefined;
+  if (found instanceof Collection && found.type === 'zset') return new SortedSet(found);
+  if (found instanceof Collection && found.type === 'set') return new MemberSet(found);
+  return throwWrongType();
+}
+
+/** Reads the keys and then parses the options. Redis reports errors in this order. */
+function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Operation | Refused {
+  const { name, countAt, options } = form;
+  const count = parseInteger(args[countAt]);
+  if (count === undefined) return { refused: NOT_AN_INTEGER };
+  if (count < 1)
+    return { refused: error(`ERR at least 1 input key is needed for '${name}' command`) };
+  const optionsAt = countAt + 1 + count;
+  if (optionsAt > args.length) return { refused: SYNTAX_ERROR };
+  const sets = args.slice(countAt + 1, optionsAt).map((key) => readOperand(keys, key));
+  let weights: (number | undefined)[] = [];
+  let aggregate: Aggregate = 'sum';
+  let withScores = false;
+  let limit: number | undefined = 0;
+  for (let at = optionsAt; at < args.length; at++) {
+    const option = options.find((each) => each === optionOf(args[at]));
+    const left = args.length - at - 1;
+    const next = optionOf(args[at + 1]);
+    if (option === 'weights' && left >= count) {
+      weights = args.slice(at + 1, at + 1 + count).map(parseScore);
+      if (weights.includes(undefined)) return { refused: error('ERR weight value is not a float') };
+      at += count;
+    } else if (option === 'aggregate' && (next === 'sum' || next === 'min' || next === 'max')) {
+      aggregate = next;
+      at += 1;
+    } else if (option === 'limit' && left >= 1) {
+      limit = parseAtLeast(0, args[++at]);
+      if (limit === undefined) return { refused: NEGATIVE_LIMIT };
+    } else if (option === 'withscores') {
+      withScores = true;
+    } else {
+      return { refused: SYNTAX_ERROR };
+    }
+  }
+  const operands = sets.map((set, index) => ({ set, weight: weights[index] ?? 1 }));
+  return { operands, aggregate, withScores, limit: limit || Infinity };
+}
+
+/** Returns the rows of an operation, and of its form that stores the result. */
+function operationRows(
+  name: 'zunion' | 'zinter' | 'zdiff',
+  result: string,
+  operate: (operands: readonly Operand[], aggregate: Aggregate) => Scored[],
+): Row[] {
+  const isWeighted = name !== 'zdiff';
+  const options: Option[] = isWeighted ? ['weights', 'aggregate'] : [];
+  const weighting = ' [WEIGHTS weight [weight ...]] [AGGREGATE SUM | MIN | MAX]';
+  const syntax = `numkeys key [key ...]${isWeighted ? weighting : ''}`;
+  const returning: Form = { name, countAt: 1, options: [...options, 'withscores'] };
+  const storing = { name: `${name}store`, countAt: 2, options } as const;
+  return [
+    {
+      ...READ,
+      name,
+      syntax: `${syntax} [WITHSCORES]`,
+      summary: `Returns ${result}.`,
+      since: '6.2.0',
+      run: onLeader(({ args }, keys) => {
+        const operation = prepare(args, keys, returning);
+        if ('refused' in operation) return operation.refused;
+        const elements = operate(operation.operands, operation.aggregate);
+        return scoredReply(elements, operation.withScores, keys.protocol);
+      }),
+    },
+    {
+      ...SLOW_WRITE,
+      name: storing.name,
+      arity: -4,
+      flags: 'write denyoom movablekeys',
+      keys: destinationAndCountedKeys(),
+      syntax: `destination ${syntax}`,
+      summary: `Stores ${result}.`,
+      since: isWeighted ? '2.0.0' : '6.2.0',
+      run: onLeader((call, keys) => {
+        const operation = prepare(call.args, keys, storing);
+        if ('refused' in operation) return operation.refused;
+        const elements = operate(operation.operands, operation.aggregate);
+        return storeScored(call, keys, { key: call.args[1]!, elements, event: storing.name });
+      }),
+    },
+  ];
+}
+
+export const OPERATION_ROWS: readonly Row[] = [
+  ...operationRows('zunion', 'the members that are in at least one sorted set', uniteScored),
+  ...operationRows('zinter', 'the members that are in all sorted sets', intersectScored),
+  ...operationRows('zdiff', 'the members that are only in the first sorted set', subtractScored),
+  {
+    ...READ,
+    name: 'zintercard',
+    syntax: 'numkeys key [key ...] [LIMIT limit]',
+    summary: 'Counts the members that are in all sorted sets.',
+    since: '7.0.0',
+    run: onLeader(({ args }, keys) => {
+      const operation = prepare(args, keys, { name: 'zintercard', countAt: 1, options: ['limit'] });
+      if ('refused' in operation) return operation.refused;
+      return countIntersection(operation.operands, operation.limit);
+    }),
+  },
+];

@@ -1,0 +1,97 @@
+// ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
+
+import type { Scored } from '../../../../collections/sorted-set.ts';
+import { error, type Reply } from '../../protocol/reply.ts';
+import { oneKey, type Row } from '../../session/command.ts';
+import { type CollectionKeys, onLeader } from '../collection-keys.ts';
+import { SYNTAX_ERROR } from '../key-access.ts';
+import {
+  countedKeys,
+  NO_KEY_COUNT,
+  NOT_POSITIVE,
+  optionOf,
+  parseAtLeast,
+  type Refused,
+} from './element-arguments.ts';
+import { FAST_WRITE, pairOf, SLOW_WRITE, scoredReply, updateSortedSet } from './sorted-set-keys.ts';
+
+export type ScoreEnd = 'min' | 'max';
+
+export interface Zmpop {
+  readonly keys: readonly Buffer[];
+  readonly end: ScoreEnd;
+  readonly count: number;
+}
+
+/** Removes up to `count` members and publishes the event. Returns none for a missing key. */
+export function popScored(
+  keys: CollectionKeys,
+  key: Buffer,
+  end: ScoreEnd,
+  count: number,
+): Scored[] {
+  const popped = updateSortedSet(keys, key)?.pop(end, count) ?? [];
+  if (popped.length > 0) keys.publish(`zpop${end}`, key);
+  return popped;
+}
+
+/** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, beginning at the argument `countAt`. */
+export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop | Refused {
+  const keyCount = parseAtLeast(1, args[countAt]);
+  if (keyCount === undefined) return { refused: NO_KEY_COUNT };
+  const endAt = countAt + 1 + keyCount;
+  const end = optionOf(args[endAt]);
+  if (end !== 'min' && end !== 'max') return { refused: SYNTAX_ERROR };
+  const hasCount = optionOf(args[endAt + 1]) === 'count' && endAt + 2 < args.length;
+  const count = hasCount ? parseAtLeast(1, args[endAt + 2]) : 1;
+  if (count === undefined) return { refused: error('ERR count should be greater than 0') };
+  if (args.length > endAt + (hasCount ? 3 : 1)) return { refused: SYNTAX_ERROR };
+  return { keys: args.slice(countAt + 1, endAt), end, count };
+}
+
+/** Pops from the first key that exists. Returns the reply of ZMPOP, or undefined if none exists. */
+export function popFromFirst(keys: CollectionKeys, pop: Zmpop): Reply | undefined {
+  for (const key of pop.keys) {
+    const popped = popScored(keys, key, pop.end, pop.count);
+    if (popped.length > 0) return [key, popped.map(pairOf)];
+  }
+  return undefined;
+}
+
+function popRow(end: ScoreEnd): Row {
+  return {
+    ...FAST_WRITE,
+    name: `zpop${end}`,
+    arity: -2,
+    keys: oneKey('RW access delete'),
+    syntax: 'key [count]',
+    summary: `Removes and returns the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
+    since: '5.0.0',
+    run: onLeader(({ args }, keys) => {
+      if (args.length > 3) return SYNTAX_ERROR;
+      const count = args.length === 2 ? 1 : parseAtLeast(0, args[2]);
+      if (count === undefined) return NOT_POSITIVE;
+      const popped = popScored(keys, args[1] as Buffer, end, count);
+      return args.length === 2 ? popped.flatMap(pairOf) : scoredReply(popped, true, keys.protocol);
+    }),
+  };
+}
+
+export const POP_ROWS: readonly Row[] = [
+  popRow('min'),
+  popRow('max'),
+  {
+    ...SLOW_WRITE,
+    name: 'zmpop',
+    arity: -4,
+    flags: 'write movablekeys',
+    keys: countedKeys(1, 'RW access delete'),
+    syntax: 'numkeys key [key ...] <MIN | MAX> [COUNT count]',
+    summary: 'Removes and returns members at one end of the first sorted set that exists.',
+    since: '7.0.0',
+    run: onLeader(({ args }, keys) => {
+      const pop = parseZmpop(args, 1);
+      return 'refused' in pop ? pop.refused : (popFromFirst(keys, pop) ?? { kind: 'null-array' });
+    }),
+  },
+];
