@@ -3,14 +3,12 @@
 
 import { type Glob, parseClientGlob } from '../../../../base/glob.ts';
 import type { ScanStep } from '../../../../collections/hashed-tree.ts';
-import { error, type Reply } from '../../protocol/reply.ts';
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, parseInteger } from './element-arguments.ts';
+import type { Reply } from '../../protocol/reply.ts';
+import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
 
 const DEFAULT_COUNT = 10;
 /** COUNT is only a hint, and a step of this size already takes tens of milliseconds. */
 const COUNT_MAX = 100_000;
-const INVALID_CURSOR = error('ERR invalid cursor');
 
 export interface Scanned<Element> {
   /** Returns undefined for a missing key. */
@@ -22,23 +20,17 @@ export interface Scanned<Element> {
 
 /** Runs `key cursor [MATCH pattern] [COUNT count]`. */
 export function scanElements<Element>(args: readonly Buffer[], scanned: Scanned<Element>): Reply {
-  const cursor = parseCursor(args[2] as Buffer);
-  if (cursor === undefined) return INVALID_CURSOR;
+  const cursor = parseCursor(args[2] as Buffer) ?? fail('invalid cursor');
   const collection = scanned.open();
   if (collection === undefined) return ['0', []];
   let count = DEFAULT_COUNT;
   let pattern: Glob | undefined;
   for (let at = 3; at < args.length; at += 2) {
     const [option, value] = [optionOf(args[at]), args[at + 1]];
-    if (value === undefined || (option !== 'match' && option !== 'count')) return SYNTAX_ERROR;
-    if (option === 'match') {
-      pattern = parseClientGlob(value);
-      continue;
-    }
-    const given = parseInteger(value);
-    if (given === undefined) return NOT_AN_INTEGER;
-    if (given < 1) return SYNTAX_ERROR;
-    count = Math.min(given, COUNT_MAX);
+    if (value === undefined || (option !== 'match' && option !== 'count')) failSyntax();
+    if (option === 'match') pattern = parseClientGlob(value);
+    else count = Math.min(parseInteger(value), COUNT_MAX);
+    if (count < 1) failSyntax();
   }
   const step = collection.scan(cursor, count);
   const matching = step.elements.filter((each) => pattern?.matches(scanned.nameOf(each)) ?? true);

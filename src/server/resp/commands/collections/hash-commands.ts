@@ -4,10 +4,10 @@ import { integer64, isInteger64 } from '../../../../base/integer64.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import type { Entry } from '../../../../collections/node.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../../../../datatypes/long-double.ts';
-import { error, map, OK, type Reply } from '../../protocol/reply.ts';
+import { map, OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { NOT_AN_INTEGER } from '../key-access.ts';
+import { fail, parseBigInteger } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
 import { sampleElements } from './random-elements.ts';
 
@@ -65,7 +65,7 @@ function openForWriting({ args, server }: Call, keys: CollectionKeys): Hash {
 
 function setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Reply {
   const { args } = call;
-  if (args.length % 2 === 1) return error(`ERR wrong number of arguments for '${name}' command`);
+  if (args.length % 2 === 1) fail(`wrong number of arguments for '${name}' command`);
   const entries: Entry[] = [];
   for (let at = 2; at < args.length; at += 2)
     entries.push({ key: args[at]!, value: args[at + 1]! });
@@ -93,14 +93,13 @@ function deleteFields({ args }: Call, keys: CollectionKeys): Reply {
 
 function addInteger(call: Call, keys: CollectionKeys): Reply {
   const [, key, field, increment] = call.args as Args;
-  const added = integer64(increment);
-  if (added === undefined) return NOT_AN_INTEGER;
+  const added = parseBigInteger(increment);
   const hash = openForWriting(call, keys);
   const value = hash.get(field);
   const old = value === undefined ? 0n : integer64(value);
-  if (old === undefined) return error('ERR hash value is not an integer');
+  if (old === undefined) fail('hash value is not an integer');
   const sum = old + added;
-  if (!isInteger64(sum)) return error('ERR increment or decrement would overflow');
+  if (!isInteger64(sum)) fail('increment or decrement would overflow');
   hash.set(field, Buffer.from(String(sum), 'latin1'));
   keys.publish('hincrby', key);
   return sum;
@@ -109,13 +108,13 @@ function addInteger(call: Call, keys: CollectionKeys): Reply {
 function addFloat(call: Call, keys: CollectionKeys): Reply {
   const [, key, field, increment] = call.args as Args;
   const added = parseLongDouble(increment.toString('latin1'));
-  if (added === undefined) return error('ERR value is not a valid float');
-  if (added === 'infinite') return error('ERR value is NaN or Infinity');
+  if (added === undefined) fail('value is not a valid float');
+  if (added === 'infinite') fail('value is NaN or Infinity');
   const hash = openForWriting(call, keys);
   const old = parseLongDouble(hash.get(field)?.toString('latin1') ?? '0');
-  if (old === undefined) return error('ERR hash value is not a float');
+  if (old === undefined) fail('hash value is not a float');
   const sum = sumOf(old, added);
-  if (sum === 'infinite') return error('ERR increment would produce NaN or Infinity');
+  if (sum === 'infinite') fail('increment would produce NaN or Infinity');
   const value = Buffer.from(formatLongDouble(sum), 'latin1');
   hash.set(field, value);
   keys.publish('hincrbyfloat', key);

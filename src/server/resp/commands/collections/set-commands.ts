@@ -1,7 +1,7 @@
 // The commands of sets. collections/set.ts has the semantics.
 
 import { intersectSets, MemberSet, subtractSets, uniteSets } from '../../../../collections/set.ts';
-import { error, type Reply } from '../../protocol/reply.ts';
+import type { Reply } from '../../protocol/reply.ts';
 import {
   allKeys,
   type Call,
@@ -11,17 +11,9 @@ import {
   twoKeys,
 } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { SYNTAX_ERROR } from '../key-access.ts';
-import {
-  countedKeys,
-  destinationAndKeys,
-  NEGATIVE_LIMIT,
-  NO_KEY_COUNT,
-  NOT_POSITIVE,
-  optionOf,
-  parseAtLeast,
-} from './element-arguments.ts';
+import { fail, failSyntax, optionOf, parseCount, parseKeyCount, parseLimit } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
+import { countedKeys, destinationAndKeys } from './key-positions.ts';
 import { randomIndexesOf, sampleElements } from './random-elements.ts';
 
 const PER_MEMBER = 'O(log N) for each member';
@@ -79,9 +71,8 @@ function moveMember(call: Call, keys: CollectionKeys): Reply {
 function popMembers(call: Call, keys: CollectionKeys): Reply {
   const { args } = call;
   const key = args[1] as Buffer;
-  if (args.length > 3) return SYNTAX_ERROR;
-  const count = args.length === 2 ? 1 : parseAtLeast(0, args[2]);
-  if (count === undefined) return NOT_POSITIVE;
+  if (args.length > 3) failSyntax();
+  const count = args.length === 2 ? 1 : parseCount(args[2]);
   const set = updateSet(keys, key);
   const popped = set?.pop(count, randomIndexesOf(call)) ?? [];
   if (popped.length > 0) keys.publish('spop', key);
@@ -89,18 +80,15 @@ function popMembers(call: Call, keys: CollectionKeys): Reply {
 }
 
 function countIntersection({ args }: Call, keys: CollectionKeys): Reply {
-  const keyCount = parseAtLeast(1, args[1]);
-  if (keyCount === undefined) return NO_KEY_COUNT;
-  const end = 2 + keyCount;
-  if (end > args.length) return error("ERR Number of keys can't be greater than number of args");
-  let limit: number | undefined = 0;
+  const end = 2 + parseKeyCount(args[1]);
+  if (end > args.length) fail("Number of keys can't be greater than number of args");
+  let limit = Infinity;
   for (let at = end; at < args.length; at += 2) {
-    if (optionOf(args[at]) !== 'limit' || at + 1 === args.length) return SYNTAX_ERROR;
-    limit = parseAtLeast(0, args[at + 1]);
-    if (limit === undefined) return NEGATIVE_LIMIT;
+    if (optionOf(args[at]) !== 'limit' || at + 1 === args.length) failSyntax();
+    limit = parseLimit(args[at + 1]);
   }
   const sets = args.slice(2, end).map((key) => readSet(keys, key));
-  return intersectSets(sets, limit || Infinity).length;
+  return intersectSets(sets, limit).length;
 }
 
 /** Returns the rows of an operation on several sets, and of its form that stores the result. */

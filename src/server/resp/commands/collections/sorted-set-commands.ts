@@ -8,11 +8,10 @@ import {
   type Scored,
   SortedSet,
 } from '../../../../collections/sorted-set.ts';
-import { error, type Reply } from '../../protocol/reply.ts';
+import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, type Refused } from './element-arguments.ts';
+import { fail, failSyntax, optionOf } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
 import { sampleElements } from './random-elements.ts';
 import {
@@ -37,24 +36,23 @@ export interface Addition extends AddOptions {
 }
 
 /** Parses ZADD. Redis parses ZINCRBY in the same way, as if it began with the flag INCR. */
-function parseAddition(args: readonly Buffer[], flags: string[]): Addition | Refused {
+function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
   let at = 2;
   for (let flag = optionOf(args[at]); FLAGS.includes(flag); flag = optionOf(args[++at])) {
     flags.push(flag);
   }
   const [nx, xx, gt, lt, ch = false, incr] = FLAGS.map((flag) => flags.includes(flag));
   const left = args.length - at;
-  const refuse = (text: string) => ({ refused: error(`ERR ${text}`) });
-  if (left === 0 || left % 2 === 1) return { refused: SYNTAX_ERROR };
-  if (nx && xx) return refuse('XX and NX options at the same time are not compatible');
+  if (left === 0 || left % 2 === 1) failSyntax();
+  if (nx && xx) fail('XX and NX options at the same time are not compatible');
   if ((gt && lt) || (nx && (gt || lt))) {
-    return refuse('GT, LT, and/or NX options at the same time are not compatible');
+    fail('GT, LT, and/or NX options at the same time are not compatible');
   }
-  if (incr && left > 2) return refuse('INCR option supports a single increment-element pair');
+  if (incr && left > 2) fail('INCR option supports a single increment-element pair');
   const elements: Scored[] = [];
   for (; at < args.length; at += 2) {
     const score = parseScore(args[at] as Buffer);
-    if (score === undefined) return refuse('value is not a valid float');
+    if (score === undefined) fail('value is not a valid float');
     elements.push({ score, member: args[at + 1] as Buffer });
   }
   const only = nx ? 'new' : xx ? 'existing' : undefined;
@@ -73,7 +71,7 @@ export function addScored({ args, server }: Call, keys: CollectionKeys, addition
   let [added, updated] = [0, 0];
   let score: number | undefined;
   for (const outcome of set.addAll(elements, addition)) {
-    if (outcome.kind === 'not-a-number') return error('ERR resulting score is not a number (NaN)');
+    if (outcome.kind === 'not-a-number') fail('resulting score is not a number (NaN)');
     if (outcome.kind === 'added') added += 1;
     if (outcome.kind === 'updated') updated += 1;
     if ('score' in outcome) score = outcome.score;
@@ -81,11 +79,6 @@ export function addScored({ args, server }: Call, keys: CollectionKeys, addition
   if (added + updated > 0) keys.publish(isIncrement ? 'zincr' : 'zadd', key);
   if (isIncrement) return scoreReply(score);
   return countsChanges ? added + updated : added;
-}
-
-function add(call: Call, keys: CollectionKeys, flags: string[]): Reply {
-  const addition = parseAddition(call.args, flags);
-  return 'refused' in addition ? addition.refused : addScored(call, keys, addition);
 }
 
 function removeMembers({ args }: Call, keys: CollectionKeys): Reply {
@@ -122,7 +115,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     syntax: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]',
     summary: 'Adds members to a sorted set, or changes their scores.',
     since: '1.2.0',
-    run: onLeader((call, keys) => add(call, keys, [])),
+    run: onLeader((call, keys) => addScored(call, keys, parseAddition(call.args, []))),
   },
   {
     ...FAST_WRITE,
@@ -133,7 +126,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     syntax: 'key increment member',
     summary: 'Adds to the score of a member, and returns the sum.',
     since: '1.2.0',
-    run: onLeader((call, keys) => add(call, keys, ['incr'])),
+    run: onLeader((call, keys) => addScored(call, keys, parseAddition(call.args, ['incr']))),
   },
   {
     ...FAST_WRITE,

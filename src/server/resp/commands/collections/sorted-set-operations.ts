@@ -12,19 +12,10 @@ import {
   subtractScored,
   uniteScored,
 } from '../../../../collections/sorted-set-algebra.ts';
-import { error } from '../../protocol/reply.ts';
 import type { Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwWrongType } from '../collection-keys.ts';
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../key-access.ts';
-import {
-  countedKeys,
-  destinationAndCountedKeys,
-  NEGATIVE_LIMIT,
-  optionOf,
-  parseAtLeast,
-  parseInteger,
-  type Refused,
-} from './element-arguments.ts';
+import { fail, failSyntax, optionOf, parseInteger, parseLimit } from './arguments.ts';
+import { countedKeys, destinationAndCountedKeys } from './key-positions.ts';
 import { PER_MEMBER, SLOW_READ, SLOW_WRITE, scoredReply, storeScored } from './sorted-set-keys.ts';
 
 type Option = 'weights' | 'aggregate' | 'withscores' | 'limit';
@@ -59,42 +50,42 @@ function readOperand(keys: CollectionKeys, key: Buffer): Operand['set'] {
   return throwWrongType();
 }
 
+function parseWeight(word: Buffer): number {
+  return parseScore(word) ?? fail('weight value is not a float');
+}
+
 /** Reads the keys and then parses the options. Redis reports errors in this order. */
-function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Operation | Refused {
+function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Operation {
   const { name, countAt, options } = form;
   const count = parseInteger(args[countAt]);
-  if (count === undefined) return { refused: NOT_AN_INTEGER };
-  if (count < 1)
-    return { refused: error(`ERR at least 1 input key is needed for '${name}' command`) };
+  if (count < 1) fail(`at least 1 input key is needed for '${name}' command`);
   const optionsAt = countAt + 1 + count;
-  if (optionsAt > args.length) return { refused: SYNTAX_ERROR };
+  if (optionsAt > args.length) failSyntax();
   const sets = args.slice(countAt + 1, optionsAt).map((key) => readOperand(keys, key));
-  let weights: (number | undefined)[] = [];
+  let weights: number[] = [];
   let aggregate: Aggregate = 'sum';
   let withScores = false;
-  let limit: number | undefined = 0;
+  let limit = Infinity;
   for (let at = optionsAt; at < args.length; at++) {
     const option = options.find((each) => each === optionOf(args[at]));
     const left = args.length - at - 1;
     const next = optionOf(args[at + 1]);
     if (option === 'weights' && left >= count) {
-      weights = args.slice(at + 1, at + 1 + count).map(parseScore);
-      if (weights.includes(undefined)) return { refused: error('ERR weight value is not a float') };
+      weights = args.slice(at + 1, at + 1 + count).map(parseWeight);
       at += count;
     } else if (option === 'aggregate' && (next === 'sum' || next === 'min' || next === 'max')) {
       aggregate = next;
       at += 1;
     } else if (option === 'limit' && left >= 1) {
-      limit = parseAtLeast(0, args[++at]);
-      if (limit === undefined) return { refused: NEGATIVE_LIMIT };
+      limit = parseLimit(args[++at]);
     } else if (option === 'withscores') {
       withScores = true;
     } else {
-      return { refused: SYNTAX_ERROR };
+      failSyntax();
     }
   }
   const operands = sets.map((set, index) => ({ set, weight: weights[index] ?? 1 }));
-  return { operands, aggregate, withScores, limit: limit || Infinity };
+  return { operands, aggregate, withScores, limit };
 }
 
 /** Returns the rows of an operation, and of its form that stores the result. */
@@ -118,7 +109,6 @@ function operationRows(
       since: '6.2.0',
       run: onLeader(({ args }, keys) => {
         const operation = prepare(args, keys, returning);
-        if ('refused' in operation) return operation.refused;
         const elements = operate(operation.operands, operation.aggregate);
         return scoredReply(elements, operation.withScores, keys.protocol);
       }),
@@ -134,7 +124,6 @@ function operationRows(
       since: isWeighted ? '2.0.0' : '6.2.0',
       run: onLeader((call, keys) => {
         const operation = prepare(call.args, keys, storing);
-        if ('refused' in operation) return operation.refused;
         const elements = operate(operation.operands, operation.aggregate);
         return storeScored(call, keys, { key: call.args[1]!, elements, event: storing.name });
       }),
@@ -154,7 +143,6 @@ export const OPERATION_ROWS: readonly Row[] = [
     since: '7.0.0',
     run: onLeader(({ args }, keys) => {
       const operation = prepare(args, keys, { name: 'zintercard', countAt: 1, options: ['limit'] });
-      if ('refused' in operation) return operation.refused;
       return countIntersection(operation.operands, operation.limit);
     }),
   },

@@ -1,18 +1,11 @@
 // ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
 
 import type { Scored } from '../../../../collections/sorted-set.ts';
-import { error, type Reply } from '../../protocol/reply.ts';
+import type { Reply } from '../../protocol/reply.ts';
 import { oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { SYNTAX_ERROR } from '../key-access.ts';
-import {
-  countedKeys,
-  NO_KEY_COUNT,
-  NOT_POSITIVE,
-  optionOf,
-  parseAtLeast,
-  type Refused,
-} from './element-arguments.ts';
+import { failSyntax, optionOf, parseAtLeast, parseCount, parseKeyCount } from './arguments.ts';
+import { countedKeys } from './key-positions.ts';
 import { FAST_WRITE, pairOf, SLOW_WRITE, scoredReply, updateSortedSet } from './sorted-set-keys.ts';
 
 export type ScoreEnd = 'min' | 'max';
@@ -36,16 +29,13 @@ export function popScored(
 }
 
 /** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, beginning at the argument `countAt`. */
-export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop | Refused {
-  const keyCount = parseAtLeast(1, args[countAt]);
-  if (keyCount === undefined) return { refused: NO_KEY_COUNT };
-  const endAt = countAt + 1 + keyCount;
+export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop {
+  const endAt = countAt + 1 + parseKeyCount(args[countAt]);
   const end = optionOf(args[endAt]);
-  if (end !== 'min' && end !== 'max') return { refused: SYNTAX_ERROR };
+  if (end !== 'min' && end !== 'max') failSyntax();
   const hasCount = optionOf(args[endAt + 1]) === 'count' && endAt + 2 < args.length;
-  const count = hasCount ? parseAtLeast(1, args[endAt + 2]) : 1;
-  if (count === undefined) return { refused: error('ERR count should be greater than 0') };
-  if (args.length > endAt + (hasCount ? 3 : 1)) return { refused: SYNTAX_ERROR };
+  const count = hasCount ? parseAtLeast(args[endAt + 2], 1, 'count should be greater than 0') : 1;
+  if (args.length > endAt + (hasCount ? 3 : 1)) failSyntax();
   return { keys: args.slice(countAt + 1, endAt), end, count };
 }
 
@@ -68,9 +58,8 @@ function popRow(end: ScoreEnd): Row {
     summary: `Removes and returns the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
     run: onLeader(({ args }, keys) => {
-      if (args.length > 3) return SYNTAX_ERROR;
-      const count = args.length === 2 ? 1 : parseAtLeast(0, args[2]);
-      if (count === undefined) return NOT_POSITIVE;
+      if (args.length > 3) failSyntax();
+      const count = args.length === 2 ? 1 : parseCount(args[2]);
       const popped = popScored(keys, args[1] as Buffer, end, count);
       return args.length === 2 ? popped.flatMap(pairOf) : scoredReply(popped, true, keys.protocol);
     }),
@@ -90,8 +79,7 @@ export const POP_ROWS: readonly Row[] = [
     summary: 'Removes and returns members at one end of the first sorted set that exists.',
     since: '7.0.0',
     run: onLeader(({ args }, keys) => {
-      const pop = parseZmpop(args, 1);
-      return 'refused' in pop ? pop.refused : (popFromFirst(keys, pop) ?? { kind: 'null-array' });
+      return popFromFirst(keys, parseZmpop(args, 1)) ?? { kind: 'null-array' };
     }),
   },
 ];

@@ -9,11 +9,9 @@ import type {
   Scored,
   SortedSet,
 } from '../../../../collections/sorted-set.ts';
-import { error } from '../../protocol/reply.ts';
 import { oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { onLeader } from '../collection-keys.ts';
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, parseInteger, type Refused } from './element-arguments.ts';
+import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
 import {
   FAST_READ,
   PER_RANGE,
@@ -48,50 +46,37 @@ interface Query {
 }
 
 const [OPEN, CLOSED, MINUS, PLUS] = Buffer.from('([-+');
-const NOT_A_SCORE = error('ERR min or max is not a float');
-const NOT_A_MEMBER = error('ERR min or max not valid string range item');
-const LIMIT_ON_RANKS = error(
-  'ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX',
-);
-const SCORES_OF_MEMBERS = error(
-  'ERR syntax error, WITHSCORES not supported in combination with BYLEX',
-);
 const NOUNS = { rank: 'ranks', score: 'scores', lex: 'names' };
 
-function parseScoreBound(word: Buffer): Bound<number> | undefined {
+function parseScoreBound(word: Buffer): Bound<number> {
   const isExclusive = word[0] === OPEN;
   const value = parseScoreLimit(isExclusive ? word.subarray(1) : word);
-  return value === undefined ? undefined : { value, isExclusive };
+  return { value: value ?? fail('min or max is not a float'), isExclusive };
 }
 
-function parseMemberBound(word: Buffer): MemberBound | undefined {
+function parseMemberBound(word: Buffer): MemberBound {
   const [first] = word;
   if (first === OPEN || first === CLOSED) {
     return { value: word.subarray(1), isExclusive: first === OPEN };
   }
-  if (word.length > 1) return undefined;
-  return first === MINUS ? '-' : first === PLUS ? '+' : undefined;
+  if (word.length === 1 && (first === MINUS || first === PLUS)) return first === MINUS ? '-' : '+';
+  return fail('min or max not valid string range item');
 }
 
 /** Parses the two arguments from `at` on. In a reversed range they begin at the highest score. */
-function parseRange(args: readonly Buffer[], at: number, form: Form): Range | Refused {
+function parseRange(args: readonly Buffer[], at: number, form: Form): Range {
   const { kind = 'rank', isReversed } = form;
   const [first, last] = [args[at] as Buffer, args[at + 1] as Buffer];
-  const words = isReversed ? [last, first] : [first, last];
+  const [low, high] = isReversed ? [last, first] : [first, last];
   if (kind === 'score') {
-    const [min, max] = words.map(parseScoreBound);
-    return min && max
-      ? { ranksIn: (set) => set.rangeOfScores(min, max) }
-      : { refused: NOT_A_SCORE };
+    const [min, max] = [parseScoreBound(low), parseScoreBound(high)];
+    return { ranksIn: (set) => set.rangeOfScores(min, max) };
   }
   if (kind === 'lex') {
-    const [min, max] = words.map(parseMemberBound);
-    return min && max
-      ? { ranksIn: (set) => set.rangeOfMembers(min, max) }
-      : { refused: NOT_A_MEMBER };
+    const [min, max] = [parseMemberBound(low), parseMemberBound(high)];
+    return { ranksIn: (set) => set.rangeOfMembers(min, max) };
   }
   const [from, to] = [parseInteger(first), parseInteger(last)];
-  if (from === undefined || to === undefined) return { refused: NOT_AN_INTEGER };
   const ranksIn = ({ size }: SortedSet): RankRange => {
     const start = Math.min(size, from < 0 ? Math.max(0, size + from) : from);
     const end = Math.max(start, Math.min(size, (to < 0 ? size + to : to) + 1));
@@ -101,7 +86,7 @@ function parseRange(args: readonly Buffer[], at: number, form: Form): Range | Re
 }
 
 /** Parses the range that begins at the argument `rangeAt`, and the options after it. */
-function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query | Refused {
+function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query {
   let { kind, isReversed } = form;
   let withScores = false;
   let [offset, limit] = [0, -1];
@@ -110,24 +95,26 @@ function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query
     if (option === 'withscores' && !form.isStored) {
       withScores = true;
     } else if (option === 'limit' && at + 2 < args.length) {
-      const [skipped, taken] = [parseInteger(args[++at]), parseInteger(args[++at])];
-      if (skipped === undefined || taken === undefined) return { refused: NOT_AN_INTEGER };
-      [offset, limit] = [skipped, taken];
+      offset = parseInteger(args[++at]);
+      limit = parseInteger(args[++at]);
     } else if (option === 'rev' && isReversed === undefined) {
       isReversed = true;
     } else if ((option === 'byscore' || option === 'bylex') && kind === undefined) {
       kind = option === 'byscore' ? 'score' : 'lex';
     } else {
-      return { refused: SYNTAX_ERROR };
+      failSyntax();
     }
   }
   if (kind === undefined || kind === 'rank') {
-    if (limit !== -1) return { refused: LIMIT_ON_RANKS };
+    if (limit !== -1) {
+      fail('syntax LIMIT is only supported in combination with either BYSCORE or BYLEX');
+    }
     offset = 0;
   }
-  if (withScores && kind === 'lex') return { refused: SCORES_OF_MEMBERS };
+  if (withScores && kind === 'lex') {
+    fail('syntax error, WITHSCORES not supported in combination with BYLEX');
+  }
   const range = parseRange(args, rangeAt, { kind, isReversed });
-  if ('refused' in range) return range;
   return { range, isReversed: isReversed ?? false, withScores, offset, limit };
 }
 
@@ -151,7 +138,6 @@ function queryRow(name: string, form: Form, docs: Pick<Row, 'syntax' | 'since'>)
     summary: `Returns the members in a range of ${noun}${form.isReversed ? ', descending' : ''}.`,
     run: onLeader(({ args }, keys) => {
       const query = parseQuery(args, 2, form);
-      if ('refused' in query) return query.refused;
       const elements = select(readSortedSet(keys, args[1] as Buffer), query);
       if (query.isReversed) elements.reverse();
       return scoredReply(elements, query.withScores, keys.protocol);
@@ -169,7 +155,6 @@ function countRow(name: string, kind: RangeKind, since: string): Row {
     since,
     run: onLeader(({ args }, keys) => {
       const range = parseRange(args, 2, { kind });
-      if ('refused' in range) return range.refused;
       const set = readSortedSet(keys, args[1] as Buffer);
       const ranks = set && range.ranksIn(set);
       return ranks === undefined ? 0 : ranks.end - ranks.start;
@@ -190,7 +175,6 @@ function removalRow(kind: RangeKind, since: string): Row {
     run: onLeader(({ args }, keys) => {
       const key = args[1] as Buffer;
       const range = parseRange(args, 2, { kind });
-      if ('refused' in range) return range.refused;
       const set = updateSortedSet(keys, key);
       if (set === undefined) return 0;
       const ranks = range.ranksIn(set);
@@ -247,7 +231,6 @@ export const RANGE_ROWS: readonly Row[] = [
     run: onLeader((call, keys) => {
       const [, key, source] = call.args as [Buffer, Buffer, Buffer];
       const query = parseQuery(call.args, 3, { isStored: true });
-      if ('refused' in query) return query.refused;
       const elements = select(readSortedSet(keys, source), query);
       return storeScored(call, keys, { key, elements, event: 'zrangestore' });
     }),

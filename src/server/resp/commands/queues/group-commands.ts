@@ -12,7 +12,7 @@ import { MIN_ID } from '../../../../collections/stream-id.ts';
 import { error, OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionHandler, type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { fail, optionOf, parseBigInteger } from './queue-arguments.ts';
+import { fail, optionOf, parseBigInteger } from '../collections/arguments.ts';
 import {
   failNoGroup,
   failSubcommand,

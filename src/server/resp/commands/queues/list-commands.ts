@@ -14,7 +14,7 @@ import {
   parseAtLeast,
   parseBigInteger,
   parseInteger,
-} from './queue-arguments.ts';
+} from '../collections/arguments.ts';
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 

@@ -5,15 +5,15 @@ import type { ListEnd } from '../../../../collections/list.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { block, blocking, NULL_ARRAY, updateOrWait } from './blocking.ts';
-import { listOf } from './list-commands.ts';
 import {
   fail,
   failSyntax,
   optionOf,
   parseAtLeast,
   parseTimeoutSeconds,
-} from './queue-arguments.ts';
+} from '../collections/arguments.ts';
+import { block, blocking, NULL_ARRAY, updateOrWait } from './blocking.ts';
+import { listOf } from './list-commands.ts';
 
 const POPS = 'RW access delete';
 const PER_ELEMENT = 'O(log N + M) for M returned elements';

@@ -18,9 +18,15 @@ import {
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../collection-keys.ts';
+import {
+  fail,
+  failSyntax,
+  optionOf,
+  parseBigInteger,
+  parseInteger,
+} from '../collections/arguments.ts';
 import { NULL_ARRAY } from './blocking.ts';
 import { seeConsumer } from './group-commands.ts';
-import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from './queue-arguments.ts';
 import {
   echo,
   entryReply,

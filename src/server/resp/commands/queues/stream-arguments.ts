@@ -15,7 +15,7 @@ import {
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';
 import { type CollectionKeys, throwReply } from '../collection-keys.ts';
-import { fail, optionOf } from './queue-arguments.ts';
+import { fail, optionOf } from '../collections/arguments.ts';
 
 const EXCLUSIVE = 0x28;
 /** Errors echo at most this much of an argument. */

@@ -12,8 +12,14 @@ import {
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
+import {
+  fail,
+  failSyntax,
+  optionOf,
+  parseBigInteger,
+  parseInteger,
+} from '../collections/arguments.ts';
 import { NULL_ARRAY } from './blocking.ts';
-import { fail, failSyntax, optionOf, parseBigInteger, parseInteger } from './queue-arguments.ts';
 import {
   entryReply,
   parseRangeEnd,

@@ -12,7 +12,7 @@ import { formatId } from '../../../../collections/stream-id.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
-import { fail, optionOf, parseInteger } from './queue-arguments.ts';
+import { fail, optionOf, parseInteger } from '../collections/arguments.ts';
 import { entryReply, failNoGroup, failSubcommand, readStream } from './stream-arguments.ts';
 
 type Fields = readonly (readonly [name: string, value: Reply])[];

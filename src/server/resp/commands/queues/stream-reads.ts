@@ -6,9 +6,15 @@ import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../../../collections
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec } from '../../session/command.ts';
 import type { CollectionKeys } from '../collection-keys.ts';
+import {
+  fail,
+  failSyntax,
+  optionOf,
+  parseInteger,
+  parseTimeoutMs,
+} from '../collections/arguments.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from './blocking.ts';
 import { seeConsumer } from './group-commands.ts';
-import { fail, failSyntax, optionOf, parseInteger, parseTimeoutMs } from './queue-arguments.ts';
 import {
   entryReply,
   failNoKeyOrGroup,

@@ -1,4 +1,4 @@
-// Parses the arguments of list and stream commands. An invalid argument ends the command with the
+// Parses the arguments of commands on collections. An invalid argument ends the command with the
 // error that Redis gives.
 
 import { INT64_MAX, integer64, parseShortInteger } from '../../../../base/integer64.ts';
@@ -37,6 +37,20 @@ export function parseInteger(word: Buffer | undefined, message = NOT_AN_INTEGER)
 export function parseAtLeast(word: Buffer | undefined, min: number, message: string): number {
   const number = parseInteger(word, message);
   return number >= min ? number : fail(message);
+}
+
+/** Parses the number of elements to pop. */
+export function parseCount(word: Buffer | undefined): number {
+  return parseAtLeast(word, 0, 'value is out of range, must be positive');
+}
+
+export function parseKeyCount(word: Buffer | undefined): number {
+  return parseAtLeast(word, 1, 'numkeys should be greater than 0');
+}
+
+/** Parses the LIMIT of SINTERCARD and ZINTERCARD, where 0 means no limit. */
+export function parseLimit(word: Buffer | undefined): number {
+  return parseAtLeast(word, 0, "LIMIT can't be negative") || Number.POSITIVE_INFINITY;
 }
 
 /** Parses a timeout in seconds, and returns it in milliseconds. 0 means no timeout. */
