@@ -1,4 +1,4 @@
-// Simulated nodes for directed tests of queues. At the start, n1 leads database 0.
+// Simulated nodes for directed tests of queues. Of three nodes, n1 leads at the start.
 
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, Value } from './redis-client.ts';
@@ -15,10 +15,10 @@ export interface Waiter {
 const SERVED_MS_MAX = 10_000;
 
 export class QueueScenario extends RedisScenario {
-  static async start(): Promise<QueueScenario> {
-    const cluster = await RedisCluster.started(new SimWorld(1), 3, { storage: {} });
+  static async start(size = 3): Promise<QueueScenario> {
+    const cluster = await RedisCluster.started(new SimWorld(1), size, { storage: {} });
     const scenario = new QueueScenario(cluster);
-    for (const name of cluster.names) await scenario.run(name, 'LLEN first');
+    if (size === 3) for (const name of cluster.names) await scenario.run(name, 'LLEN first');
     return scenario;
   }
 

@@ -1,0 +1,135 @@
+// Queues while their leader n1 fails: waiters move to the next leader, and a command whose reply was
+// lost is recalled, so that its client gets the reply and the command runs once.
+
+import { deepEqual, equal, match } from 'node:assert/strict';
+import { test } from 'node:test';
+import { slotOf } from '../../src/ring/slot.ts';
+import { LATEST } from '../cluster/cluster.ts';
+import type { ReplyError } from './redis-client.ts';
+import { QueueScenario } from './test-queue-scenario.ts';
+
+/** Calls `act` once, at the end of the tick in which `from` sends a frame that contains `text`. */
+function whenSent(s: QueueScenario, [from, text]: [string, string], act: () => void): void {
+  s.world.network.onFrame = (sender, _, frame) => {
+    if (sender !== from || !frame.includes(text)) return;
+    s.world.network.onFrame = undefined;
+    s.world.after(0, 'a fault', act);
+  };
+}
+
+test('a pipeline runs once and in order, at whatever moment its leader is killed', async () => {
+  const s = await QueueScenario.start();
+  const commands = ['LPOP q', 'RPUSH q a b', 'LLEN q', 'LPOP q', 'INCR n', 'LPOP q'];
+  for (let round = 0; round < 8; round++) {
+    const names = s.cluster.names;
+    const leader = names.find((name) => s.cluster.node(name)?.metrics().groupsLed) as string;
+    const running = s.startPipeline(names.find((name) => name !== leader) as string, ...commands);
+    let frames = 0;
+    s.world.network.onFrame = (from, _, frame) => {
+      if (from === leader && frame.length > 80 && frames++ === round) {
+        s.world.after(0, 'the leader is killed', () => s.cluster.crash(leader));
+      }
+    };
+    deepEqual(await s.world.settle(running), [null, 2, 2, 'a', round + 1, 'b']);
+    s.world.network.onFrame = undefined;
+    s.cluster.crash(leader);
+    await s.world.settle(s.cluster.start(leader));
+    await s.world.runUntil(() => names.every((a) => names.every((b) => s.cluster.wouldSendTo(a, b))));
+    await s.run(leader, 'LLEN q');
+  }
+});
+
+test('a job that was popped for a waiter reaches it although the leader is killed', async () => {
+  const s = await QueueScenario.start();
+  const waiters = [await s.block('n2', 'BLPOP q 0'), await s.block('n3', 'BLPOP q 0')];
+  s.world.network.setLink('n1', 'n2', { delayMsMin: 200 });
+  equal(await s.run('n3', 'RPUSH q first'), 1);
+  s.world.network.setLink('n1', 'n2', { lossChance: 1 });
+  s.world.network.reset('n1', 'n2');
+  s.cluster.crash('n1');
+  await s.world.runFor(5_000);
+  equal(await s.run('n3', 'RPUSH q second'), 1);
+  deepEqual(await s.repliesOf(waiters), [['q', 'first'], ['q', 'second']]);
+});
+
+test('a command that arrives after its recall is not executed', async () => {
+  const s = await QueueScenario.start(4);
+  const { network } = s.world;
+  const isAtN4 = (key: string) => {
+    return s.cluster.node('n4')?.cluster.route(LATEST, slotOf(Buffer.from(key))).isLocal;
+  };
+  const key = [...'abcdefghijklmnopqrstuvwxyz'].find((each) => !isAtN4(each));
+  await s.run('n1', `RPUSH ${key} a b`);
+  // n4 reaches the leader only through n2, whose message is slow, and then through n3.
+  network.partition(['n4'], ['n1']);
+  network.reset('n4', 'n1');
+  network.setLink('n2', 'n1', { delayMsMin: 100 });
+  whenSent(s, ['n2', 'LPOP'], () => network.reset('n4', 'n2'));
+  equal(await s.run('n4', `LPOP ${key}`), 'a');
+  equal(network.onFrame, undefined, 'n2 has relayed the command');
+  await s.world.runFor(500);
+  deepEqual(await s.run('n1', `LRANGE ${key} 0 -1`), ['b']);
+});
+
+test('the clients of a deposed leader learn whether their commands were committed', async () => {
+  for (const isCommitted of [true, false]) {
+    const s = await QueueScenario.start();
+    const { network } = s.world;
+    await s.run('n1', 'RPUSH q a');
+    network.onFrame = (from, to, frame) => {
+      if (from !== 'n1' || !frame.includes('pushed')) return;
+      if (isCommitted) network.setLink(to, from, { delayMsMin: 300 });
+      else network.setLink(from, to, { delayMsMin: 300 });
+    };
+    const running = s.startPipeline('n1', 'RPUSH q pushed', 'LPOP q');
+    await s.world.runFor(50);
+    network.onFrame = undefined;
+    network.reset('n1', 'n2');
+    // The replies that would have completed the entry are overtaken by the next term.
+    equal(await s.run('n2', 'LLEN q'), 1);
+    network.healAll();
+    deepEqual(await s.world.settle(running), [2, 'a']);
+    equal(s.cluster.node('n1')?.metrics().groupsLed, 0);
+    deepEqual(await s.run('n3', 'LRANGE q 0 -1'), ['pushed']);
+  }
+});
+
+test('a leader that has restarted since does not claim that a pop had no effect', async () => {
+  const s = await QueueScenario.start();
+  await s.run('n1', 'RPUSH q a b');
+  const { network } = s.world;
+  // n2 gets neither the entry nor the reply. n3 trims the entry, restarts and becomes the leader.
+  whenSent(s, ['n2', 'LPOP'], () => network.setLink('n1', 'n2', { delayMsMin: 2_000 }));
+  const running = s.startPipeline('n2', 'LPOP q');
+  await s.world.runFor(300);
+  s.cluster.crash('n3');
+  await s.world.settle(s.cluster.start('n3'));
+  await s.world.runUntil(() => s.cluster.wouldSendTo('n2', 'n3'));
+  s.cluster.crash('n1');
+  network.reset('n1', 'n2');
+  const [reply] = await s.world.settle(running);
+  match((reply as ReplyError).text, /INDETERMINATE/);
+  deepEqual(await s.run('n3', 'LRANGE q 0 -1'), ['b']);
+});
+
+test('nothing is popped for the waiters of a node that was killed', async () => {
+  const s = await QueueScenario.start();
+  await s.block('n2', 'BLPOP q 0');
+  s.cluster.crash('n2');
+  await s.world.runUntil(() => !s.cluster.wouldSendTo('n1', 'n2'));
+  deepEqual(await s.pipeline('n1', 'RPUSH q x', 'LLEN q'), [1, 1]);
+});
+
+test('waiters survive a leader that hangs or stops, and are refused without a majority', async () => {
+  const s = await QueueScenario.start();
+  const [moved, stranded] = [await s.block('n2', 'BLPOP q 0'), await s.block('n1', 'BLPOP q 0')];
+  s.world.network.isolate('n1');
+  match(((await s.repliesOf([stranded]))[0] as ReplyError).text, /^NOREPLICAS /);
+  s.world.network.rejoin('n1');
+  await s.world.runFor(3_000);
+  const stopped = await s.block('n3', 'BLPOP q 0');
+  await s.world.settle(s.cluster.stop('n3'));
+  equal(((await s.repliesOf([stopped]))[0] as ReplyError).word, 'LOST');
+  equal(await s.run('n1', 'RPUSH q x'), 1);
+  deepEqual(await s.repliesOf([moved]), [['q', 'x']]);
+});
