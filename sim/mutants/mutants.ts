@@ -8,6 +8,7 @@ import { LOG_MUTANTS } from './log-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
 import { PARTITION_MUTANTS } from './partition-mutants.ts';
+import { QUEUE_MUTANTS } from './queue-mutants.ts';
 import { QUORUM_MUTANTS } from './quorum-mutants.ts';
 import { RACE_MUTANTS } from './race-mutants.ts';
 import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
@@ -24,6 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...LOG_MUTANTS,
   ...MOVE_MUTANTS,
   ...PARTITION_MUTANTS,
+  ...QUEUE_MUTANTS,
   ...QUORUM_MUTANTS,
   ...RACE_MUTANTS,
   ...RECLAIM_MUTANTS,

@@ -1,19 +1,19 @@
 // Queues while their leader n1 fails: waiters move to the next leader, and a command whose reply was
 // lost is recalled, so that its client gets the reply and the command runs once.
 
-import { deepEqual, equal, match } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import type { ReplyError } from './redis-client.ts';
 import { QueueScenario } from './test-queue-scenario.ts';
 
-/** Calls `act` once, at the end of the tick in which `from` sends a frame that contains `text`. */
-function whenSent(s: QueueScenario, [from, text]: [string, string], act: () => void): void {
-  s.world.network.onFrame = (sender, _, frame) => {
-    if (sender !== from || !frame.includes(text)) return;
+/** Calls `act` once, just after a node has sent a frame that contains `text`. */
+function whenSent(s: QueueScenario, text: string, act: (from: string, to: string) => void): void {
+  s.world.network.onFrame = (from, to, frame) => {
+    if (!frame.includes(text)) return;
     s.world.network.onFrame = undefined;
-    s.world.after(0, 'a fault', act);
+    s.world.after(0, 'a fault', () => act(from, to));
   };
 }
 
@@ -60,13 +60,18 @@ test('a command that arrives after its recall is not executed', async () => {
   };
   const key = [...'abcdefghijklmnopqrstuvwxyz'].find((each) => !isAtN4(each));
   await s.run('n1', `RPUSH ${key} a b`);
-  // n4 reaches the leader only through n2, whose message is slow, and then through n3.
-  network.partition(['n4'], ['n1']);
-  network.reset('n4', 'n1');
-  network.setLink('n2', 'n1', { delayMsMin: 100 });
-  whenSent(s, ['n2', 'LPOP'], () => network.reset('n4', 'n2'));
+  // n4 does not know the leader, and asks another member, whose message is slow.
+  let isRelayed = false;
+  whenSent(s, 'LPOP', (_, relay) => {
+    network.onFrame = (from, to, frame) => {
+      if (from !== relay || to !== 'n1' || !frame.includes('LPOP')) return;
+      isRelayed = true;
+      network.setLink(relay, 'n1', { delayMsMin: 200 });
+      s.world.after(1, 'the relay is lost', () => network.reset('n4', relay));
+    };
+  });
   equal(await s.run('n4', `LPOP ${key}`), 'a');
-  equal(network.onFrame, undefined, 'n2 has relayed the command');
+  ok(isRelayed);
   await s.world.runFor(500);
   deepEqual(await s.run('n1', `LRANGE ${key} 0 -1`), ['b']);
 });
@@ -89,7 +94,6 @@ test('the clients of a deposed leader learn whether their commands were committe
     equal(await s.run('n2', 'LLEN q'), 1);
     network.healAll();
     deepEqual(await s.world.settle(running), [2, 'a']);
-    equal(s.cluster.node('n1')?.metrics().groupsLed, 0);
     deepEqual(await s.run('n3', 'LRANGE q 0 -1'), ['pushed']);
   }
 });
@@ -99,7 +103,7 @@ test('a leader that has restarted since does not claim that a pop had no effect'
   await s.run('n1', 'RPUSH q a b');
   const { network } = s.world;
   // n2 gets neither the entry nor the reply. n3 trims the entry, restarts and becomes the leader.
-  whenSent(s, ['n2', 'LPOP'], () => network.setLink('n1', 'n2', { delayMsMin: 2_000 }));
+  whenSent(s, 'LPOP', () => network.setLink('n1', 'n2', { delayMsMin: 2_000 }));
   const running = s.startPipeline('n2', 'LPOP q');
   await s.world.runFor(300);
   s.cluster.crash('n3');

@@ -1,6 +1,6 @@
-// A simulation run for the storage of collections: the workload of tree-workload.ts in keyspaces of
-// all kinds, under the faults of a random profile, membership changes included. At rest, every disk
-// must have exactly the pages that its heads refer to (oracles/page-oracle.ts).
+// A simulation run for the storage of collections: the workloads of tree-workload.ts and
+// queue-workload.ts in keyspaces of all kinds, under random faults and membership changes. At rest,
+// every disk must have exactly the pages that its heads refer to (oracles/page-oracle.ts).
 
 import { DEFAULT_KEYSPACE, type Keyspace } from '../../src/protocol/keyspace.ts';
 import type { EngineOptions } from '../../src/storage/open-engine.ts';
@@ -15,6 +15,7 @@ import { waitForRecovery } from '../runs/recovery.ts';
 import type { Report } from '../runs/scenario.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { SimWorld } from '../world/sim-host.ts';
+import { QueueWorkload } from './queue-workload.ts';
 import { RedisCluster } from './redis-cluster.ts';
 import { EXCLUDED, type SerialRunOptions, waitUntilRebuilt } from './serial-run.ts';
 import { TreeWorkload } from './tree-workload.ts';
@@ -49,23 +50,27 @@ export async function runTrees(seed: number, options: SerialRunOptions = {}): Pr
   const lossGuard: DiskLossGuard = new DiskLossGuard(parts);
   const faults = new Faults({ ...parts, lossGuard, dataCenters: undefined }, profile);
   const workload = new TreeWorkload(cluster, random.pick([...keyspaces, DEFAULT_KEYSPACE]).number);
+  const queues = new QueueWorkload(cluster, random.pick([...keyspaces, DEFAULT_KEYSPACE]).number);
   const findings: string[] = [];
   try {
+    await world.settle(queues.prepare());
     faults.start();
     const endMs = world.nowMs + FAULTS_MS;
     const stopping = world.sleep(FAULTS_MS).then(() => faults.stop());
-    await world.settle(Promise.all([workload.run(() => world.nowMs >= endMs), stopping]));
+    const running = [workload, queues].map((each) => each.run(() => world.nowMs >= endMs));
+    await world.settle(Promise.all([...running, stopping]));
     const nodes = { world, cluster, history, names: cluster.names };
     await waitForRecovery(nodes);
     await faults.moves.settle();
     await waitUntilRebuilt(nodes);
-    await world.settle(workload.check());
+    await world.settle(Promise.all([workload.check(), queues.check()]));
     findings.push(...(await checkPagesAtRest(cluster)));
     await world.settle(cluster.closeAll());
   } catch (error) {
     findings.push(`the run itself failed: ${error instanceof Error ? error.stack : error}`);
   }
   findings.push(...workload.findings, ...history.violations, ...cluster.topologyHistory.violations);
+  findings.push(...queues.findings);
   const { operations } = workload;
   return {
     ...{ seed, hash: world.traceHash(), faultProfile: describeFaults(profile), findings },

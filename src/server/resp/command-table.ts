@@ -24,6 +24,7 @@ import { GROUP_COMMANDS } from './commands/queues/group-commands.ts';
 import { LIST_COMMANDS } from './commands/queues/list-commands.ts';
 import { LIST_POPS } from './commands/queues/list-pops.ts';
 import { PENDING_COMMANDS } from './commands/queues/pending-commands.ts';
+import { SORTED_SET_WAITS } from './commands/queues/sorted-set-waits.ts';
 import { STREAM_COMMANDS } from './commands/queues/stream-commands.ts';
 import { STREAM_INFO } from './commands/queues/stream-info.ts';
 import { STREAM_READS } from './commands/queues/stream-reads.ts';
@@ -51,6 +52,7 @@ const index = new CommandIndex([
   ...SORTED_SET_COMMANDS,
   ...LIST_COMMANDS,
   ...LIST_POPS,
+  ...SORTED_SET_WAITS,
   ...STREAM_COMMANDS,
   ...STREAM_READS,
   ...GROUP_COMMANDS,

@@ -52,6 +52,23 @@ const LISTS: Family = {
   generate: listCommand,
 };
 
+const SORTED_SET_WAITS: Family = {
+  name: 'blocking pops of sorted sets',
+  keys: ['y', 'z', 'text'],
+  setup: [['SET', 'text', 'x']],
+  generate(c) {
+    const keys = c.repeat(1, 3, () => c.mostly(['y', 'z'], ['text']));
+    const timeout = c.mostly(['0.001'], ['-1', 'soon']);
+    const counted = [c.mostly([String(keys.length)], ['0', '9']), keys];
+    const end = c.mostly(['MIN', 'max'], ['up']);
+    return c.pick<Phrase>([
+      ['ZADD', c.pick(['y', 'z']), c.repeat(2, 6, () => [c.pick(['1.5', '-2']), `${c.below(20)}`])],
+      [c.pick(['BZPOPMIN', 'BZPOPMAX']), keys, timeout],
+      ['BZMPOP', timeout, counted, end, c.maybe('COUNT', c.smallInteger())],
+    ]);
+  },
+};
+
 const MAX = '18446744073709551615';
 
 /** The parts from which commands on streams are built. No id depends on the clock. */
@@ -177,4 +194,6 @@ const STREAMS: Family = {
   normalizers: { XINFO: withoutTimes, XPENDING: withRoughIdleTimes },
 };
 
-compareFamilies([LISTS, STREAMS, { ...STREAMS, name: 'groups', generate: groupCommand }], 1_500);
+const GROUPS: Family = { ...STREAMS, name: 'consumer groups', generate: groupCommand };
+
+compareFamilies([LISTS, SORTED_SET_WAITS, STREAMS, GROUPS], 5000);

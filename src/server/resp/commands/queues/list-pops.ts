@@ -87,13 +87,9 @@ function blockingPopRow(name: string, end: ListEnd): Row {
 }
 
 /** Parses `numkeys key [key ...] end [COUNT count]`, which begins at `args[from]`. */
-export function parseMultiPop<End>(
-  args: readonly Buffer[],
-  from: number,
-  parseWhere: (word: Buffer) => End,
-) {
+function parseMultiPop(args: readonly Buffer[], from: number): Pop {
   const endAt = from + 1 + parseAtLeast(args[from], 1, 'numkeys should be greater than 0');
-  const end = parseWhere(args[endAt] ?? failSyntax());
+  const end = parseEnd(args[endAt]);
   const [option, word, ...rest] = args.slice(endAt + 1);
   if (option !== undefined && (optionOf(option) !== 'count' || word === undefined)) failSyntax();
   const count = word === undefined ? 1 : parseAtLeast(word, 1, 'count should be greater than 0');
@@ -166,7 +162,7 @@ export const LIST_POPS = commandGroup('list', [
     since: '7.0.0',
     complexity: PER_ELEMENT,
     run: onLeader((call, keys) => {
-      return popFirst(call, keys, parseMultiPop(call.args, 1, parseEnd)) ?? NULL_ARRAY;
+      return popFirst(call, keys, parseMultiPop(call.args, 1)) ?? NULL_ARRAY;
     }),
   },
   {
@@ -180,7 +176,7 @@ export const LIST_POPS = commandGroup('list', [
     since: '7.0.0',
     complexity: PER_ELEMENT,
     run: blocking((call, keys) => {
-      const pop = parseMultiPop(call.args, 2, parseEnd);
+      const pop = parseMultiPop(call.args, 2);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const popped = popFirst(call, keys, pop);
       return popped ?? block(call, keys, { keys: waitedLists(pop.sources), timeoutMs });

@@ -1,0 +1,68 @@
+// Mutants of waiters and remembered replies. Mutants with an `oracle` are the canaries of
+// redis/queue-workload.ts.
+
+import type { Mutant } from './mutant.ts';
+
+const LOG = 'src/replication/log';
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    name: 'an entry does not carry the replies to forwarded writes',
+    file: `${LOG}/entry-replies.ts`,
+    text: 'if (hasWritten) write(attempt, fits ? results : UNKNOWN);',
+    becomes: 'if (hasWritten) continue;',
+  },
+  {
+    name: 'a recalled command is still executed',
+    file: `${LOG}/remembered-replies.ts`,
+    text: ' || number <= (this.#fences.get(sender) ?? 0);',
+    becomes: ';',
+  },
+  {
+    name: 'a leader that has restarted claims to remember every reply',
+    file: `${LOG}/recall.ts`,
+    text: '!wasExecuted && !(isForgotten && job.hasWritten)',
+    becomes: '!wasExecuted',
+  },
+  {
+    name: 'a deposed leader repeats commands that were committed',
+    file: `${LOG}/entry-replies.ts`,
+    text: 'write(marker, UNKNOWN);',
+    becomes: '',
+  },
+  {
+    name: 'an element is popped for the waiter of a node that is down',
+    file: `${LOG}/turn.ts`,
+    text: 'if (from !== undefined && !this.#dependencies.context.view.isAlive(from)) job.refuse();',
+    becomes: '',
+  },
+  {
+    name: 'a waiter loses its place between two of its jobs',
+    file: `${LOG}/waiters.ts`,
+    text: 'if (!job.isDone) yield job;',
+    becomes: 'if (job.isDone) continue; yield job;',
+  },
+  {
+    name: 'the reply to a waiter that was served is dropped',
+    oracle: /^not exactly once:/,
+    file: `${LOG}/blocked-programs.ts`,
+    text: 'return outcomeOf(request, result);',
+    becomes: "return result.kind === 'executed' ? { kind: 'waited' } : outcomeOf(request, result);",
+  },
+  {
+    name: 'RPUSH adds elements at the wrong end',
+    oracle: /^out of order:/,
+    file: 'src/collections/list.ts',
+    text: "if (end === 'left') this.#tree.insertAt(0, entries.reverse());",
+    becomes: 'if (end) this.#tree.insertAt(0, entries.reverse());',
+  },
+  {
+    name: 'no waiter is ever served',
+    oracle: /^asleep:/,
+    file: `${LOG}/waiters.ts`,
+    text: 'if (this.#waiters.has(key)) this.keys.add(key);',
+    becomes: 'void key;',
+  },
+];
+
+export const QUEUE_MUTANTS: readonly Mutant[] = MUTANTS.map((each) => ({ ...each, isTrees: true }));

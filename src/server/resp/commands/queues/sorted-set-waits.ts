@@ -1,0 +1,63 @@
+// BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of collections/sorted-set-pops.ts.
+
+import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
+import { type CollectionKeys, throwReply } from '../collection-keys.ts';
+import { pairOf } from '../collections/sorted-set-keys.ts';
+import { parseZmpop, popScored, type ScoreEnd } from '../collections/sorted-set-pops.ts';
+import { block, blocking, updateOrWait } from './blocking.ts';
+import { parseTimeoutSeconds } from './queue-arguments.ts';
+
+const POPS = oneKey('RW access delete');
+
+function firstExisting(call: Call, keys: CollectionKeys, sources: readonly Buffer[]) {
+  return sources.find((key) => updateOrWait(call, keys, { key, type: 'zset' }) !== undefined);
+}
+
+function waitedSets(sources: readonly Buffer[]) {
+  return sources.map((key) => ({ key, need: 'zset' }));
+}
+
+function popRow(end: ScoreEnd): Row {
+  return {
+    name: `bzpop${end}`,
+    arity: -3,
+    flags: 'write noscript blocking fast',
+    keys: { ...POPS, last: -2 },
+    categories: '@write @sortedset @fast @blocking',
+    syntax: 'key [key ...] timeout',
+    summary: `Pops the member with the ${end === 'min' ? 'low' : 'high'}est score, or waits for one.`,
+    since: '5.0.0',
+    complexity: 'O(K + log N) for K keys',
+    run: blocking((call, keys) => {
+      const timeoutMs = parseTimeoutSeconds(call.args.at(-1) as Buffer);
+      const sources = call.args.slice(1, -1);
+      const key = firstExisting(call, keys, sources);
+      if (key === undefined) return block(call, keys, { keys: waitedSets(sources), timeoutMs });
+      return [key, ...popScored(keys, key, end, 1).flatMap(pairOf)];
+    }),
+  };
+}
+
+export const SORTED_SET_WAITS = commandGroup('sorted-set', [
+  popRow('min'),
+  popRow('max'),
+  {
+    name: 'bzmpop',
+    arity: -5,
+    flags: 'write blocking movablekeys',
+    keys: { ...POPS, first: 3, last: 3, countAt: 2 },
+    categories: '@write @sortedset @slow @blocking',
+    syntax: 'timeout numkeys key [key ...] <MIN | MAX> [COUNT count]',
+    summary: 'Pops members from the first of several sorted sets that exists, or waits for them.',
+    since: '7.0.0',
+    complexity: 'O(log N) for each returned member',
+    run: blocking((call, keys) => {
+      const pop = parseZmpop(call.args, 2);
+      if ('refused' in pop) return throwReply(pop.refused);
+      const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
+      const key = firstExisting(call, keys, pop.keys);
+      if (key === undefined) return block(call, keys, { keys: waitedSets(pop.keys), timeoutMs });
+      return [key, popScored(keys, key, pop.end, pop.count).map(pairOf)];
+    }),
+  },
+]);
