@@ -1,4 +1,4 @@
-// Blocking commands on three healthy nodes, of which n1 leads. failover.test.ts has the faults.
+// Blocking commands on three healthy nodes, of which n1 leads. failover.long.test.ts has faults.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -91,7 +91,10 @@ test('nothing is popped for a client that has left or was unblocked', async () =
 test('waiters for different types share a key', async () => {
   const waiters = [await s.block('n2', 'BLPOP mixed 0'), await s.block('n3', 'BZPOPMIN mixed 0')];
   deepEqual(await s.pipeline('n1', 'ZADD mixed 1 member', 'RPUSH mixed element'), [1, 1]);
-  deepEqual(await s.repliesOf(waiters), [['mixed', 'element'], ['mixed', 'member', '1']]);
+  deepEqual(await s.repliesOf(waiters), [
+    ['mixed', 'element'],
+    ['mixed', 'member', '1'],
+  ]);
 });
 
 test('every reader of a stream gets an entry, and one consumer of each group', async () => {

@@ -47,7 +47,9 @@ export class QueueWorkload implements Workload {
 
   async run(isFinished: () => boolean): Promise<void> {
     const { world } = this.#cluster;
-    const runClient = async (operate: (client: RedisClient, state: ClientState) => Promise<void>) => {
+    const runClient = async (
+      operate: (client: RedisClient, state: ClientState) => Promise<void>,
+    ) => {
       while (!isFinished()) {
         await world.sleep(this.#random.exponential(100));
         const client = await this.#connect();
@@ -83,14 +85,19 @@ export class QueueWorkload implements Workload {
       else if (pendingIds.has(id)) this.taken.add(value.replace(PADDING, ''));
       isDelivered &&= id !== lastId;
     }
-    const missing = [...this.pushes].filter(([value, how]) => how === 'ok' && !this.taken.has(value));
+    const missing = [...this.pushes].filter(
+      ([value, how]) => how === 'ok' && !this.taken.has(value),
+    );
     const isEntry = missing.some(([value]) => value.startsWith(stream));
     if (isEntry || missing.length > this.lostPops) {
       const values = missing.map(([value]) => value).slice(0, 5);
-      this.#report(`${missing.length} values have vanished in ${this.lostPops} lost pops: ${values}`);
+      this.#report(
+        `${missing.length} values have vanished in ${this.lostPops} lost pops: ${values}`,
+      );
     }
     for (const value of this.taken) {
-      if ((this.pushes.get(value) ?? 'refused') === 'refused') this.#report(`${value} was not pushed`);
+      if ((this.pushes.get(value) ?? 'refused') === 'refused')
+        this.#report(`${value} was not pushed`);
     }
   }
 

@@ -6,6 +6,8 @@ import { compareFamilies, type Family } from './test-comparison.ts';
 import type { Normalizer } from './test-normalizers.ts';
 import { itemsOf, type Wire } from './test-wire-client.ts';
 
+/** By default redis-server looks for timeouts ten times a second. */
+const QUICK_TIMEOUTS = ['CONFIG', 'SET', 'hz', '500'];
 const ELEMENTS = ['a', 'b', 'c', '', '7', 'x'.repeat(700)];
 const numbered = (count: number) => Array.from({ length: count }, (_, at) => `element ${at % 50}`);
 
@@ -44,6 +46,7 @@ const LISTS: Family = {
   name: 'lists',
   keys: ['l', 'm', 'long', 'none', 'text'],
   setup: [
+    QUICK_TIMEOUTS,
     ['SET', 'text', 'x'],
     ['RPUSH', 'l', 'a', 'b', 'a', 'c', 'a'],
     ['RPUSH', 'long', ...numbered(400)],
@@ -55,7 +58,7 @@ const LISTS: Family = {
 const SORTED_SET_WAITS: Family = {
   name: 'blocking pops of sorted sets',
   keys: ['y', 'z', 'text'],
-  setup: [['SET', 'text', 'x']],
+  setup: [QUICK_TIMEOUTS, ['SET', 'text', 'x']],
   generate(c) {
     const keys = c.repeat(1, 3, () => c.mostly(['y', 'z'], ['text']));
     const timeout = c.mostly(['0.001'], ['-1', 'soon']);
@@ -183,6 +186,7 @@ const STREAMS: Family = {
   name: 'streams',
   keys: ['s', 't', 'none', 'text'],
   setup: [
+    QUICK_TIMEOUTS,
     ['CONFIG', 'SET', 'stream-node-max-entries', '5', 'stream-node-max-bytes', '1000'],
     ['SET', 'text', 'x'],
     ...numbered(24).map((value, at) => ['XADD', 's', `${at + 1}`, 'f', value.repeat(at)]),
@@ -196,4 +200,4 @@ const STREAMS: Family = {
 
 const GROUPS: Family = { ...STREAMS, name: 'consumer groups', generate: groupCommand };
 
-compareFamilies([LISTS, SORTED_SET_WAITS, STREAMS, GROUPS], 5000);
+compareFamilies([LISTS, SORTED_SET_WAITS, STREAMS, GROUPS], 500);

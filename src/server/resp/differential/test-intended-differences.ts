@@ -20,6 +20,11 @@ interface IntendedDifference {
 
 const INTENDED: readonly IntendedDifference[] = [
   {
+    why: 'As in Redis 7.2, XSETID does not go below an id that was deleted, which would be reused.',
+    command: /^xsetid /i,
+    ours: /smaller than current max_deleted_entry_id/,
+  },
+  {
     why: 'As in Redis 7.2, a script may call a blocking command, which then does not wait.',
     command: /^(b[lrz]|xread)/i,
     theirs: /not allowed (from script|with BLOCK option)/,

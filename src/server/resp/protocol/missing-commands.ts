@@ -3,7 +3,6 @@
 
 const MISSING: Readonly<Record<string, string>> = {
   sorting: 'sort sort_ro',
-  'blocking pops of sorted sets': 'bzmpop bzpopmax bzpopmin',
   'expiry of single fields or members':
     'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex ' +
     'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl',

@@ -34,7 +34,9 @@ test('a pipeline runs once and in order, at whatever moment its leader is killed
     s.world.network.onFrame = undefined;
     s.cluster.crash(leader);
     await s.world.settle(s.cluster.start(leader));
-    await s.world.runUntil(() => names.every((a) => names.every((b) => s.cluster.wouldSendTo(a, b))));
+    await s.world.runUntil(() =>
+      names.every((a) => names.every((b) => s.cluster.wouldSendTo(a, b))),
+    );
     await s.run(leader, 'LLEN q');
   }
 });
@@ -49,7 +51,10 @@ test('a job that was popped for a waiter reaches it although the leader is kille
   s.cluster.crash('n1');
   await s.world.runFor(5_000);
   equal(await s.run('n3', 'RPUSH q second'), 1);
-  deepEqual(await s.repliesOf(waiters), [['q', 'first'], ['q', 'second']]);
+  deepEqual(await s.repliesOf(waiters), [
+    ['q', 'first'],
+    ['q', 'second'],
+  ]);
 });
 
 test('a command that arrives after its recall is not executed', async () => {
