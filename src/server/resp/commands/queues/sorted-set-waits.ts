@@ -1,11 +1,11 @@
 // BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of collections/sorted-set-pops.ts.
 
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
-import { type CollectionKeys, throwReply } from '../collection-keys.ts';
+import { type CollectionKeys } from '../collection-keys.ts';
 import { pairOf } from '../collections/sorted-set-keys.ts';
 import { parseZmpop, popScored, type ScoreEnd } from '../collections/sorted-set-pops.ts';
 import { block, blocking, updateOrWait } from './blocking.ts';
-import { parseTimeoutSeconds } from './queue-arguments.ts';
+import { parseTimeoutSeconds } from '../collections/arguments.ts';
 
 const POPS = oneKey('RW access delete');
 
@@ -53,7 +53,6 @@ export const SORTED_SET_WAITS = commandGroup('sorted-set', [
     complexity: 'O(log N) for each returned member',
     run: blocking((call, keys) => {
       const pop = parseZmpop(call.args, 2);
-      if ('refused' in pop) return throwReply(pop.refused);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const key = firstExisting(call, keys, pop.keys);
       if (key === undefined) return block(call, keys, { keys: waitedSets(pop.keys), timeoutMs });
