@@ -1,11 +1,11 @@
 // BZPOPMIN, BZPOPMAX and BZMPOP: the blocking forms of collections/sorted-set-pops.ts.
 
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
-import { type CollectionKeys } from '../collection-keys.ts';
+import type { CollectionKeys } from '../collection-keys.ts';
+import { parseTimeoutSeconds } from '../collections/arguments.ts';
 import { pairOf } from '../collections/sorted-set-keys.ts';
 import { parseZmpop, popScored, type ScoreEnd } from '../collections/sorted-set-pops.ts';
 import { block, blocking, updateOrWait } from './blocking.ts';
-import { parseTimeoutSeconds } from '../collections/arguments.ts';
 
 const POPS = oneKey('RW access delete');
 
