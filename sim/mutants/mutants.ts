@@ -7,6 +7,7 @@ import { FORWARD_MUTANTS } from './forward-mutants.ts';
 import { LOG_MUTANTS } from './log-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
+import { PAGE_MUTANTS } from './page-mutants.ts';
 import { PARTITION_MUTANTS } from './partition-mutants.ts';
 import { QUEUE_MUTANTS } from './queue-mutants.ts';
 import { QUORUM_MUTANTS } from './quorum-mutants.ts';
@@ -24,6 +25,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...EVICTION_MUTANTS,
   ...LOG_MUTANTS,
   ...MOVE_MUTANTS,
+  ...PAGE_MUTANTS,
   ...PARTITION_MUTANTS,
   ...QUEUE_MUTANTS,
   ...QUORUM_MUTANTS,

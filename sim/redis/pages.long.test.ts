@@ -34,6 +34,24 @@ test('pages that a power cut has left behind are freed', async () => {
   ok(all > 100 && freed === all, `${freed} of ${all} pages are freed`);
 });
 
+test('a head that a lone plain write has replaced does not return without its pages', async () => {
+  const scenario = await PageScenario.begin(3, { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 });
+  const { cluster, world } = scenario;
+  await scenario.add('n1', 'z', MEMBERS);
+  await world.runFor(200);
+  // Only n1 stores the write, and it keeps no hint, because the others seem alive.
+  world.network.isolate('n1');
+  await scenario.send('n1', 'KV.PUT', 'z', 'plain', 'W', 1);
+  cluster.crash('n1');
+  world.network.rejoin('n1');
+  await scenario.start('n1');
+  equal(await scenario.send('n1', 'INCR', 'n'), 1);
+  await world.runFor(35_000);
+  ok((await scenario.pagesOn('n2')).freed > 100);
+  await scenario.crash('n1');
+  equal(await scenario.send('n2', 'GET', 'z'), 'plain');
+});
+
 test('a flush removes pages, and database 1 has collections too', async () => {
   const scenario = await PageScenario.begin();
   await scenario.add('n1', 'z', MEMBERS);

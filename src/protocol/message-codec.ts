@@ -601,9 +601,13 @@ export function readWriteRequest(r: ByteReader): WriteRequest | undefined {
   return change && { ...options, change };
 }
 
-function readReturnPrevious(r: ByteReader): Pick<WriteRequest, 'returnPrevious' | 'replacesAnyType'> {
+function readReturnPrevious(
+  r: ByteReader,
+): Pick<WriteRequest, 'returnPrevious' | 'replacesAnyType'> {
   const mode = r.u8();
-  return mode === 2 ? { returnPrevious: true, replacesAnyType: true } : { returnPrevious: mode === 1 };
+  return mode === 2
+    ? { returnPrevious: true, replacesAnyType: true }
+    : { returnPrevious: mode === 1 };
 }
 
 function readChange(r: ByteReader): Change | undefined {

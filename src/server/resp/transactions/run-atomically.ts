@@ -107,7 +107,13 @@ export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Prom
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
   const extraMs = WHOLE_COLLECTIONS.test(command.name) ? WHOLE_COLLECTION_MS : 0;
-  return runAtomically(call, findCommand, { commands, isReadOnly, isOutOfMemory: false, extraMs, blocking });
+  return runAtomically(call, findCommand, {
+    commands,
+    isReadOnly,
+    isOutOfMemory: false,
+    extraMs,
+    blocking,
+  });
 }
 
 /** Returns the list that consists of the command of `call`. */

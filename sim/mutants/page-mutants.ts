@@ -1,0 +1,77 @@
+// Mutants of the storage of collections. Mutants with an `oracle` are the canaries of
+// redis/tree-run.ts.
+
+import type { Mutant } from './mutant.ts';
+
+const DRAFT = 'src/replication/log/draft.ts';
+const SWEEP = 'src/replication/pages/sweep.ts';
+const SWEEPER = 'src/replication/pages/sweeper.ts';
+const PAGES = 'src/replication/pages/draft-pages.ts';
+
+export const PAGE_MUTANTS: readonly Mutant[] = [
+  {
+    name: 'a leader does not have the pages of earlier terms checked',
+    file: 'src/replication/log/turn-reads.ts',
+    text: 'if (!isTrusted || !this.#isOwnWrite(at, object))',
+    becomes: 'if (!isPage(at) && (!isTrusted || !this.#isOwnWrite(at, object)))',
+  },
+  {
+    name: 'a page that is written again keeps its bytes',
+    oracle: /^(wrong members|broken tree):/,
+    isTrees: true,
+    file: PAGES,
+    text: '{ slot: this.#slot, id: this.id, page }, bytes);',
+    becomes: `{ slot: this.#slot, id: this.id, page },
+      this.#draft.readPage({ slot: this.#slot, id: this.id, page }) ?? bytes);`,
+  },
+  {
+    name: 'the pages of a deleted collection are never freed',
+    oracle: /^leftover page:/,
+    isTrees: true,
+    file: SWEEP,
+    text: 'for (const page of pages)',
+    becomes: 'for (const page of pages.slice(0, 0))',
+  },
+  {
+    name: 'RENAME leaves the former key in the anchor',
+    file: PAGES,
+    text: 'this.#putAnchor({ ...this.#anchor(), key });',
+    becomes: '',
+  },
+  {
+    name: 'detached pages are never freed',
+    file: SWEEPER,
+    text: 'let isTrimming = detached.length > 0;',
+    becomes: 'let isTrimming = false;',
+  },
+  {
+    name: 'the sweeper does not look for pages after a start',
+    file: SWEEPER,
+    text: 'words !== undefined && slot < SLOT_COUNT',
+    becomes: 'false',
+  },
+  {
+    name: 'pages are freed although only the leader has the write that replaced their head',
+    file: SWEEP,
+    text: 'else draft.replicate(slot, key);',
+    becomes: '',
+  },
+  {
+    name: 'a direct write copies the head of a collection',
+    file: 'src/replication/replica/replica.ts',
+    text: "if (isHeadUsed && request.change.kind !== 'put') throw NEEDS_MAJORITY;",
+    becomes: '',
+  },
+  {
+    name: 'a backup reads pages that were overwritten after it began',
+    file: 'src/replication/pages/chunks.ts',
+    text: 'dot.counter <= position',
+    becomes: 'dot.counter > 0',
+  },
+  {
+    name: 'the last entry with the new pages of a large result is not logged',
+    file: DRAFT,
+    text: '    }\n    yield { position, items: w.view() };\n  }',
+    becomes: '    }\n  }',
+  },
+];
