@@ -37,19 +37,20 @@ test('pages that a power cut has left behind are freed', async () => {
 test('a head that a lone plain write has replaced does not return without its pages', async () => {
   const scenario = await PageScenario.begin(3, { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 });
   const { cluster, world } = scenario;
-  await scenario.add('n1', 'z', MEMBERS);
+  const [first, second] = cluster.holders('0/z') as [string, string];
+  await scenario.add(first, 'z', MEMBERS);
   await world.runFor(200);
-  // Only n1 stores the write, and it keeps no hint, because the others seem alive.
-  world.network.isolate('n1');
-  await scenario.send('n1', 'KV.PUT', 'z', 'plain', 'W', 1);
-  cluster.crash('n1');
-  world.network.rejoin('n1');
-  await scenario.start('n1');
-  equal(await scenario.send('n1', 'INCR', 'n'), 1);
+  // Only one node stores the write, and it keeps no hint, because the others seem alive.
+  world.network.isolate(first);
+  await scenario.send(first, 'KV.PUT', 'z', 'plain', 'W', 1);
+  cluster.crash(first);
+  world.network.rejoin(first);
+  await scenario.start(first);
+  equal(await scenario.send(first, 'INCR', 'n'), 1);
   await world.runFor(35_000);
-  ok((await scenario.pagesOn('n2')).freed > 100);
-  await scenario.crash('n1');
-  equal(await scenario.send('n2', 'GET', 'z'), 'plain');
+  ok((await scenario.pagesOn(second)).freed > 100);
+  await scenario.crash(first);
+  equal(await scenario.send(second, 'GET', 'z'), 'plain');
 });
 
 test('a flush removes pages, and database 1 has collections too', async () => {

@@ -125,7 +125,6 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
   readonly settings: SharedSettings;
-  readonly findCommand = findCommand;
   readonly transactions = new TransactionQueues();
   readonly scripts: Scripts;
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };

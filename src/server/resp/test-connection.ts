@@ -59,7 +59,6 @@ export function testServer(
     transactions: new TransactionQueues(),
     ownSlots: new OwnSlots(store),
     scripts: new Scripts(nodeClock(), silentLog),
-    findCommand,
     isReady: () => true,
     sessions: () => sessions,
     connectionCount: () => sessions.length,

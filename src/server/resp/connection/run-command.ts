@@ -45,9 +45,9 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
   const { limits } = call.store;
   if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
-    return runWithRoom(command, call);
+    return runWithRoom(command, { ...call, command });
   }
-  return runRecorded(command, isTracked ? { ...call, isTracked } : call, 'client');
+  return runRecorded(command, { ...call, command, isTracked }, 'client');
 }
 
 /** Runs a write once eviction has made room for it, or rejects it. */

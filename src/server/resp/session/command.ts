@@ -34,6 +34,8 @@ export interface Call {
   readonly session: Session;
   readonly store: Store;
   readonly server: RespServerInfo;
+  /** The command that a client has sent. Outside of programs, runCommand() sets it. */
+  readonly command?: Command;
   /** Set if the command runs as a part of a transaction or script. */
   readonly program?: ProgramContext | undefined;
   /** The protocol that a script has chosen for the reply; by default that of the session. */

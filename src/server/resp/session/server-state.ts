@@ -10,7 +10,6 @@ import type { RespLimits } from '../protocol/limits.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Scripts } from '../scripts/scripts.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
-import type { FindCommand } from './command.ts';
 import type { RespCounters } from './counters.ts';
 import type { Diagnostics } from './diagnostics.ts';
 import type { Session } from './session.ts';
@@ -42,7 +41,6 @@ export interface RespServerInfo {
   readonly transactions: TransactionQueues;
   readonly scripts: Scripts;
   readonly ownSlots: OwnSlots;
-  readonly findCommand: FindCommand;
   /** Returns false while the node is starting; most commands then get the error LOADING. */
   isReady(): boolean;
   sessions(): Iterable<Session>;

@@ -8,6 +8,7 @@
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
+import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
@@ -45,7 +46,7 @@ import {
 } from './program-codec.ts';
 import { ProgramStore } from './program-store.ts';
 import { replayJournal } from './replay-journal.ts';
-import { commandOf, declaredKeys, runCommands } from './run-commands.ts';
+import { declaredKeys, runCommands } from './run-commands.ts';
 import { StagedKeys } from './staged-keys.ts';
 
 export interface AtomicWork {
@@ -102,8 +103,9 @@ export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): 
 
 /** Runs the single command of `call` on the leader. Rejects like runAtomically(). */
 export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Promise<Reply> {
-  const { findCommand } = call.server;
-  const command = commandOf(findCommand, call.args);
+  const { command } = call;
+  assert(command !== undefined, 'a client has sent the command');
+  const findCommand = () => ({ kind: 'command', command }) as const;
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
   const extraMs = WHOLE_COLLECTIONS.test(command.name) ? WHOLE_COLLECTION_MS : 0;
@@ -132,6 +134,8 @@ class AtomicRun {
   #slot: Slot | undefined;
   readonly #seed: number;
   #conflictCount = 0;
+  /** Whether the commands use a collection, so that this node cannot run them. */
+  #needsLeader = false;
   #receipt: WriteReceipt | undefined;
   /** The keys that tracking knew before the leader read them; undefined if it knew all keys. */
   #trackedKeys: Set<string> | undefined;
@@ -182,7 +186,7 @@ class AtomicRun {
     const program = this.#toProgram();
     const bytes = encodeProgram(program);
     // The writes of a program may be much smaller than its commands.
-    if (bytes.length > PROGRAM_BYTES_MAX) return { kind: 'declined' };
+    if (bytes.length > PROGRAM_BYTES_MAX && !this.#needsLeader) return { kind: 'declined' };
     if (this.#call.isTracked) this.#trackDeclaredKeys();
     return this.#submit(program, bytes);
   }
@@ -322,6 +326,7 @@ class AtomicRun {
     } catch (thrown) {
       if (thrown !== DECLINED) throw thrown;
       // A trial run leaves it to the leader to find out whether it must wait.
+      this.#needsLeader ||= keys.needsLeader;
       if (keys.needsLeader && isFinal) this.#conflictCount = CONFLICTS_MAX;
       return { kind: 'declined' };
     }
