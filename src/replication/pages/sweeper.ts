@@ -18,7 +18,9 @@ import type { KeyAt, SlotAt } from '../../protocol/addressing.ts';
 import { type RunOnPages, SWEEP_STATES, type SweepState } from '../../protocol/page-commands.ts';
 import {
   ANCHOR,
-  END_OF_PAGES,
+  hashesOf,
+  hashOfPage,
+  keyAfterRun,
   keyBeforePages,
   type PageAt,
   pageAt,
@@ -151,14 +153,18 @@ export class Sweeper implements PageListener {
   async #freeAll(suspect: Suspect, hasAnchor: boolean): Promise<void> {
     const { id, slot } = suspect;
     let mustAsk = hasAnchor;
-    let after: Buffer | undefined = pageKey({ slot, id, page: ANCHOR });
+    const [firstHash, lastHash] = hashesOf(slot, id);
+    let after: Buffer | undefined = keyBeforePages(slot, firstHash);
+    // Most collections are small, and the pages of others follow them.
+    let limits = WALKING_STEP;
     while (after !== undefined) {
-      const found = await this.#scan(suspect, after, FREEING_STEP);
-      const own = found.pages.filter((each) => each.id === id);
+      const found = await this.#scan(suspect, after, limits);
+      const own = found.pages.filter((each) => each.id === id && each.page !== ANCHOR);
       const pages = own.filter(({ isFreed }) => !isFreed).map(({ page }) => page);
       if ((mustAsk || pages.length > 0) && (await this.#step(suspect, pages)) !== 'freed') return;
       mustAsk = false;
-      after = own.length < found.pages.length ? undefined : found.next;
+      after = found.pages.some(({ key }) => hashOfPage(key) > lastHash) ? undefined : found.next;
+      limits = FREEING_STEP;
     }
   }
 
@@ -179,14 +185,14 @@ export class Sweeper implements PageListener {
 
   /** Returns the pages that follow the key `after`, and the key after which more may follow. */
   async #scan({ keyspace, slot }: SlotAt, after: Buffer, limits: ScanLimits) {
-    const pages: (PageAt & { readonly isFreed: boolean })[] = [];
+    const pages: (PageAt & { readonly key: Buffer; readonly isFreed: boolean })[] = [];
     if (this.#isClosed) return { pages, next: undefined };
     const range = { keyspace, fromSlot: slot, toSlot: slot, after };
     const { entries, next } = await this.#context.engine.scan(range, limits);
     for (const entry of entries) {
       const at = pageAt(entry);
       if (at === undefined) return { pages, next: undefined };
-      pages.push({ ...at, isFreed: bytesOfPage(decodeObject(entry.value)) === undefined });
+      pages.push({ ...at, key: entry.key, isFreed: bytesOfPage(decodeObject(entry.value)) === undefined });
     }
     return { pages, next: next?.after };
   }
@@ -223,19 +229,20 @@ export class Sweeper implements PageListener {
     this.#tickLater();
   }
 
-  /** Examines each collection that has a page in the slot, and skips its other pages. */
+  /** Examines each collection that has a page in the slot, and skips most of its pages. */
   async #walk(at: SlotAt): Promise<void> {
     const { clock } = this.#context;
     const { slot } = at;
     let after: Buffer | undefined = keyBeforePages(slot);
+    let examined = new Set<CollectionId>();
     while (after !== undefined) {
       const [fromMs, steps] = [clock.monotonicMs(), this.#steps];
       const { next, pages } = await this.#scan(at, after, WALKING_STEP);
       const ids = new Set(pages.filter(({ isFreed }) => !isFreed).map(({ id }) => id));
-      await Promise.all([...ids].map((id) => this.#examine({ ...at, id })));
-      const id = pages.at(-1)?.id;
-      const isDone = next !== undefined && id !== undefined && ids.has(id);
-      after = isDone ? pageKey({ slot, id, page: END_OF_PAGES }) : next;
+      await Promise.all([...ids.difference(examined)].map((id) => this.#examine({ ...at, id })));
+      examined = ids;
+      const last = pages.at(-1);
+      after = next !== undefined && last && ids.has(last.id) ? keyAfterRun(last.key) : next;
       const pauseMs = steps === this.#steps ? (clock.monotonicMs() - fromMs) * PAUSE_FACTOR : 0;
       await sleep(clock, Math.min(pauseMs, PAUSE_MS_MAX));
     }

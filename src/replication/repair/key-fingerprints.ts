@@ -28,10 +28,12 @@ import type {
   KeysRequest,
   KeyVersion,
 } from '../../protocol/messages.ts';
+import { hashOfPage, isPage } from '../../protocol/page-keys.ts';
 import type { Engine, ScanRange } from '../../storage/engine.ts';
 import type { Digest } from '../../storage/engine-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
+import { listLocalPages } from '../replica/local-pages.ts';
 
 /** A key of one node, with its hash and the digest of its version. */
 export interface DigestedKey extends KeyVersion {
@@ -163,7 +165,7 @@ export async function bucketDigests(
     for (const { key, value } of page.entries) {
       const { context } = readVersion(new ByteReader(value));
       const { high, low } = digestOf(seed, { keyspace, slot, key }, context);
-      const at = Math.floor(crc32(key) / BUCKET_HASHES) * 8;
+      const at = Math.floor((isPage({ slot, key }) ? hashOfPage(key) : crc32(key)) / BUCKET_HASHES) * 8;
       bytes.writeInt32BE(bytes.readInt32BE(at) ^ high, at);
       bytes.writeInt32BE(bytes.readInt32BE(at + 4) ^ low, at + 4);
     }
@@ -192,7 +194,11 @@ export const KEYS_MAX = 4_096;
  */
 const KEY_BYTES_MAX = 1024 * 1024;
 
-/** Reads at most KEYS_MAX keys of the range. Rejects if Engine.scan does. */
+function byHash(a: { readonly hash: number }, b: { readonly hash: number }): number {
+  return a.hash - b.hash;
+}
+
+/** Reads at most KEYS_MAX keys of the range, and its pages. Rejects if Engine.scan does. */
 export async function readSlotKeys(
   context: ReplicationContext,
   { keyspace, slot }: SlotAt,
@@ -200,14 +206,13 @@ export async function readSlotKeys(
 ): Promise<SlotKeys> {
   const from = { slot, hash: fromHash };
   const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
-  const { entries, next } = await listLocalKeys(
-    context,
-    { kind: 'list-slots', ...requested },
-    'all',
-  );
-  const end = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
+  const { entries, next } = await listLocalKeys(context, { kind: 'list-slots', ...requested });
+  const listed = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
+  const pages = await listLocalPages(context.engine, { keyspace, slot }, { fromHash, toHash: listed });
+  const end = pages.toHash;
+  const all = pages.entries.length === 0 ? entries : [...entries, ...pages.entries].sort(byHash);
   const keys: DigestedKey[] = [];
-  for (const { hash, key, version } of entries) {
+  for (const { hash, key, version } of all) {
     if (hash > end) break;
     const digest = digestOf(context.digestSeed, { keyspace, slot, key }, version.context);
     keys.push({ hash, key, version, digest });

@@ -18,6 +18,7 @@ import type { ComparedPart, HashRange } from '../../protocol/messages.ts';
 import type { SlotKey } from '../../protocol/purge-messages.ts';
 import { isCorruption } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { mayHavePages } from '../replica/local-pages.ts';
 import {
   bucketDigests,
   type DigestedKey,
@@ -143,7 +144,9 @@ export class SlotRepair {
   async #enqueue({ member, keyspace, queue, incomplete }: Task, slot: Slot): Promise<void> {
     const { engine, peers, requestMs, digestSeed } = this.#context;
     const { number } = keyspace;
-    if (engine.countOf(number, slot) <= KEYS_WITHOUT_BUCKETS_MAX) {
+    const isSmall = engine.countOf(number, slot) <= KEYS_WITHOUT_BUCKETS_MAX;
+    // The buckets of a large collection could not be read within the time of a request.
+    if (isSmall || (await unlessCorrupt(mayHavePages(engine, { keyspace: number, slot })))) {
       queue.push({ slot, ...ALL_HASHES });
       return;
     }

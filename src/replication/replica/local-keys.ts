@@ -13,7 +13,7 @@ import type { ObjectVersion } from '../../causality/siblings.ts';
 import { type Clock, sleep } from '../../host/host.ts';
 import type { ListedKey, Listing, SlotsRequest } from '../../protocol/messages.ts';
 import type { KeyPosition } from '../../protocol/request.ts';
-import type { Entry, Reader, ScanRange } from '../../storage/engine.ts';
+import type { Engine, Entry, ScanRange } from '../../storage/engine.ts';
 import { scanClientKeys } from './client-keys.ts';
 import type { ReplicationContext } from './context.ts';
 
@@ -29,19 +29,12 @@ const KEY_BYTES_MAX = 1024 * 1024;
 /** The scan yields to the event loop after this many milliseconds. */
 const STEP_MS = 4;
 
-/**
- * Lists the keys that this node has. Keys with the same hash are always on the same page. Repair
- * lists `all` keys, which includes the pages of collections.
- */
+/** Lists the keys that this node has. Keys with the same hash are always on the same page. */
 export async function listLocalKeys(
   context: ReplicationContext,
   request: SlotsRequest,
-  extent: 'clients' | 'all' = 'clients',
 ): Promise<Listing> {
-  const { clock, engine } = context;
-  const scan: Reader['scan'] = (range, limits) =>
-    extent === 'all' ? engine.scan(range, limits) : scanClientKeys(engine, range, limits);
-  const listing = await listEntries(scan, clock, request);
+  const listing = await listEntries(context, request);
   const toSlot = listing.next?.slot ?? request.toSlot;
   const listed = { fromSlot: request.from.slot, toSlot };
   const isRebuilding = context.rebuild.slotsIn(request.keyspace).within(listed).size > 0;
@@ -49,14 +42,13 @@ export async function listLocalKeys(
 }
 
 async function listEntries(
-  scan: Reader['scan'],
-  clock: Clock,
+  { engine, clock }: ReplicationContext,
   request: SlotsRequest,
 ): Promise<Listing> {
   const limit = Math.max(1, Math.min(request.count, COUNT_MAX));
   const entries: ListedKey[] = [];
   let bytes = 0;
-  for await (const { found, next } of keysBySlot(scan, clock, request, limit)) {
+  for await (const { found, next } of keysBySlot(engine, clock, request, limit)) {
     for (const candidate of found) {
       const position = { slot: candidate.entry.slot, hash: candidate.hash };
       const isFull = entries.length >= limit || bytes >= KEY_BYTES_MAX;
@@ -87,7 +79,7 @@ interface SlotKeys {
 
 /** Yields the keys slot by slot, without empty slots. */
 async function* keysBySlot(
-  scan: Reader['scan'],
+  engine: Engine,
   clock: Clock,
   request: SlotsRequest,
   limit: number,
@@ -97,7 +89,7 @@ async function* keysBySlot(
   let smallest: SmallestHashes | undefined;
   let steppedMs = clock.monotonicMs();
   while (range !== undefined) {
-    const page = await scan(range, SCAN_PAGE_OPTIONS);
+    const page = await scanClientKeys(engine, range, SCAN_PAGE_OPTIONS);
     for (const entry of page.entries) {
       if (smallest?.slot !== entry.slot) {
         if (smallest !== undefined) yield smallest.keys();
