@@ -3,6 +3,7 @@
 import { deepEqual, equal, match } from 'node:assert/strict';
 import { test } from 'node:test';
 import { DEFAULT_KEYSPACE, PRESETS, SIBLINGS_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { ReplyError } from './redis-client.ts';
 import { PartitionScenario } from './test-partition-scenario.ts';
 
 const [EAST, WEST] = [
@@ -28,7 +29,8 @@ test('transactions go on in the data center that has the majority of their keysp
   const { network } = scenario.world;
   const runScript = async (node: string, database: number) => {
     const client = await scenario.connect(node, `SELECT ${database}`);
-    return String(await scenario.send(client, 'EVAL', SCRIPT, 1, 'runs'));
+    const reply = await scenario.send(client, 'EVAL', SCRIPT, 1, 'runs');
+    return reply instanceof ReplyError ? reply.text : String(reply);
   };
   deepEqual([await runScript('n4', 0), await runScript('n1', 1)], ['1', '1']);
   equal(await scenario.send('n4', 'INCR', 'visits'), 1);

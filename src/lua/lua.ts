@@ -6,13 +6,13 @@
 //   library/    base, string, table, math, coroutine, cjson, cmsgpack, struct and bit
 //   sandbox.ts  read-only globals, and the boundary of a run
 //
-// The engine has no clock, no I/O and no source of randomness: a run is a synchronous function of
-// its inputs. The host adds its own functions as globals, and stops a script by throwing.
+// The engine has no clock, no I/O and no source of randomness: a run is a function of its inputs.
+// The host adds its own functions as globals, which may suspend a run, or stop it by throwing.
 
 export { toDisplayText, withStatus } from './library/base-library.ts';
 export { type Members, readOnlyLibrary } from './library/library-table.ts';
 export { checkPresent } from './runtime/arguments.ts';
-export { protectedCall } from './runtime/calls.ts';
+export { maySuspend, protectedCall, suspend } from './runtime/calls.ts';
 export { Closure, isFunction, type Prototype } from './runtime/functions.ts';
 export { LuaError } from './runtime/lua-error.ts';
 export { allocateString, type Limits, spend } from './runtime/meter.ts';
@@ -30,12 +30,14 @@ export {
   type Values,
 } from './runtime/values.ts';
 export {
+  type ContinueRun,
   callFunction,
   compile,
   newGlobals,
   runSandboxed,
   STRICT_METATABLE,
   setGlobal,
+  suspendedRun,
   switchGlobals,
   UncaughtError,
 } from './sandbox.ts';

@@ -22,7 +22,7 @@ import { toText } from './runtime/operations.ts';
 import { RunState, setState, state } from './runtime/run-state.ts';
 import { truncateAtNul } from './runtime/strings.ts';
 import type { LuaTable } from './runtime/table.ts';
-import type { LuaValue, Results, Values } from './runtime/values.ts';
+import { type LuaValue, NO_VALUES, type Results, type Values } from './runtime/values.ts';
 
 const STRING_LIBRARY = readOnlyLibrary(STRING_FUNCTIONS);
 const STRING_METATABLE = readOnlyLibrary({ __index: STRING_LIBRARY });
@@ -88,10 +88,27 @@ export interface RunOptions {
  * again.
  */
 export function runSandboxed<Result>(options: RunOptions, body: () => Result): Result | LuaError {
+  const own = new RunState(options.globals, STRING_METATABLE, options.randomState);
+  return runWith(own, new Meter(options.limits, measureHeap), body);
+}
+
+/** Continues a suspended run. Within `body`, `continueCall` works like callFunction(). */
+export type ContinueRun = <Result>(
+  body: (continueCall: () => Results | UncaughtError) => Result,
+) => Result | LuaError;
+
+/** Returns undefined unless a native function has suspended the last call of the current run. */
+export function suspendedRun(): ContinueRun | undefined {
+  const [own, ownMeter, { continuation }] = [state, meter, state];
+  if (continuation === undefined) return undefined;
+  return (body) => runWith(own, ownMeter, () => body(() => callFunction(continuation, NO_VALUES)));
+}
+
+function runWith<Result>(own: RunState, ownMeter: Meter, body: () => Result): Result | LuaError {
   const outerState = state;
   const outerMeter = meter;
-  setMeter(new Meter(options.limits, measureHeap));
-  setState(new RunState(options.globals, STRING_METATABLE, options.randomState));
+  setMeter(ownMeter);
+  setState(own);
   try {
     return body();
   } catch (thrown) {

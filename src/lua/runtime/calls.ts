@@ -11,6 +11,7 @@ import {
   type FunctionCode,
   isFunction,
   type LuaFunction,
+  type NativeBody,
   NativeFunction,
   type Origin,
   RETURNED,
@@ -30,8 +31,8 @@ const HANDLER_DEPTH = 200;
 const NATIVE_CALL_COST = 30;
 
 /**
- * The sentinel that `coroutine.yield` returns to stop the interpreter loop. It is compared by
- * identity.
+ * The sentinel that `coroutine.yield` and suspend() return to stop the interpreter loop. It is
+ * compared by identity.
  */
 const YIELD: Values = [];
 
@@ -243,6 +244,30 @@ function restoreStack(coroutine: Coroutine, args: Values): number {
   state.frame = yieldFrame.caller as Frame;
   storeResults(state.frame, site, args);
   return site.nextStep;
+}
+
+/** Whether only Lua functions lie between the running native function and the host. */
+export function maySuspend(): boolean {
+  return state.nativeDepth === 1 && state.frame.site !== undefined;
+}
+
+/**
+ * Returns the results with which a native function suspends the whole run, if maySuspend(). When
+ * the run continues, `body` is called in its place with the same arguments.
+ */
+export function suspend(body: NativeBody): Results {
+  const { frame } = state;
+  const site = frame.site as CallSite;
+  state.continuation = new NativeFunction(() => {
+    state.continuation = undefined;
+    state.frame = frame;
+    const results = body(frame.slots as Values);
+    if (results === YIELD) return YIELD;
+    state.frame = frame.caller as Frame;
+    storeResults(state.frame, site, results);
+    return runFrames(site.nextStep);
+  });
+  return YIELD;
 }
 
 /** The body of `coroutine.yield`. The resumer finds the arguments in the frame of this call. */

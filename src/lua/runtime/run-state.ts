@@ -1,10 +1,10 @@
 // All mutable state of one run of a script. Each run gets a new RunState, and everything that runs
 // share is read-only, so no run can leave anything behind for the next.
 //
-// A run is synchronous, so the current state is a module variable and not an argument of every
-// step.
+// Only one run executes at a time, so the current state is a module variable and not an argument of
+// every step.
 
-import type { Coroutine } from './functions.ts';
+import type { Coroutine, NativeFunction } from './functions.ts';
 import { Frame } from './functions.ts';
 import { allocate } from './meter.ts';
 import type { LuaObject, LuaValue } from './values.ts';
@@ -27,6 +27,8 @@ export class RunState {
   /** Maximum stack depth: one more than CALL_DEPTH_MAX, to allow for the frame of the host. */
   depthMax = CALL_DEPTH_MAX + 1;
   locals: Map<object, unknown> | undefined = undefined;
+  /** While the run is suspended: the function that continues it. */
+  continuation: NativeFunction | undefined = undefined;
 
   constructor(globals: LuaObject, stringMetatable: LuaObject, randomState: number) {
     this.globals = globals;

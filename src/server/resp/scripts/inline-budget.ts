@@ -3,6 +3,7 @@
 
 import type { Clock } from '../../../host/host.ts';
 import type { Limits } from '../../../lua/lua.ts';
+import { SLICE_MS } from '../session/time-slices.ts';
 
 /**
  * This time limit leaves room within 50 ms for the last operation and for moving the script to a
@@ -66,6 +67,18 @@ export class InlineBudget implements Limits {
     this.#renewalCount++;
     this.#msLeft = INLINE_MS_MAX;
     return true;
+  }
+
+  /** Whether the script has had its share of this tick, and should be suspended if it can be. */
+  get isSliceOver(): boolean {
+    const usedMs = INLINE_MS_MAX - (this.#deadlineMs - this.#nowMs());
+    return usedMs >= SLICE_MS || this.#work >= SLICE_MS * UNITS_PER_MS;
+  }
+
+  /** Grants the whole budget again, because the script continues in a later tick. */
+  reset(): void {
+    this.#work = 0;
+    this.#msLeft = INLINE_MS_MAX;
   }
 
   checkTime(upcomingMs = 0): void {

@@ -12,12 +12,14 @@ import {
   LuaTable,
   type LuaValue,
   type Members,
+  maySuspend,
   NO_VALUES,
   protectedCall,
   type Results,
   RunLocal,
   readOnlyLibrary,
   spend,
+  suspend,
   toInt64,
   toNumber,
   toText,
@@ -76,15 +78,10 @@ export const BASIC_API: Members = {
 
 export const FULL_API: Members = {
   ...BASIC_API,
-  call(args) {
-    const reply = callCommand(args);
-    if (reply instanceof LuaError) throw reply;
-    return reply;
-  },
-  pcall(args) {
-    const reply = callCommand(args);
-    return reply instanceof LuaError ? reply.value : reply;
-  },
+  call: commandCaller((error) => {
+    throw error;
+  }),
+  pcall: commandCaller((error) => error.value),
   acl_check_cmd(args) {
     const words = toWords(args);
     if (words instanceof LuaError) throw words;
@@ -168,13 +165,17 @@ function toWords(args: Values): string[] | LuaError {
   return words;
 }
 
-function callCommand(args: Values): LuaValue | LuaError {
-  const words = toWords(args);
-  if (words instanceof LuaError) return words;
-  const { host, protocol } = session.get();
-  const reply = (host as ScriptHost).call(words, protocol);
-  const isError = typeof reply === 'object' && reply !== null && 'kind' in reply;
-  return isError && reply.kind === 'error' ? new LuaError(toLua(reply)) : toLua(reply);
+/** Returns `redis.call` or `redis.pcall`, which differ in what they do with an error. */
+function commandCaller(onError: (error: LuaError) => LuaValue): (args: Values) => Results {
+  return function callCommand(args) {
+    const words = toWords(args);
+    if (words instanceof LuaError) return onError(words);
+    const { host, protocol } = session.get();
+    const reply = (host as ScriptHost).call(words, protocol, maySuspend());
+    if (reply === undefined) return suspend(callCommand);
+    const hasKind = typeof reply === 'object' && reply !== null && 'kind' in reply;
+    return hasKind && reply.kind === 'error' ? onError(new LuaError(toLua(reply))) : toLua(reply);
+  };
 }
 
 function replyTable(args: Values, field: string, normalize: (text: string) => string): LuaValue {

@@ -135,6 +135,39 @@ it('many keys that a script has not declared do not block other clients', async 
   assert.equal(await yieldsToOthers(script, '0'), true);
 });
 
+it('a script with many commands runs in time slices, and needs no thread', async (t) => {
+  const { server } = client;
+  // No time passes, so only the counted work ends a slice.
+  server.clock = { ...server.clock, monotonicMs: () => 0 };
+  const threadRuns = t.mock.method(server.scripts.slow, 'run');
+  const script = `
+    local function add(i) return redis.call('INCRBY', KEYS[1] .. i % ARGV[1], 1) end
+    for i = 1, 45000 do add(i) end
+    assert(redis.pcall('INCRBY', KEYS[1], 'x').err)
+    redis.call('SET', KEYS[1], ARGV[1])
+    redis.call('INCRBY', KEYS[1], 'x')`;
+  // With many undeclared keys the script moves to the leader. Each run keeps its own arguments.
+  const runs = [
+    sendRequest('EVAL', script, '1', '{a}', '3'),
+    sendRequest('EVAL', script, '1', '{b}', '500'),
+  ];
+  for (const reply of await Promise.all(runs)) {
+    assert.match(String(reply), /^-ERR value is not an integer.* on @user_script:6\.$/);
+  }
+  const values = await Promise.all(
+    ['{a}', '{a}2', '{b}', '{b}499'].map((key) => sendRequest('GET', key)),
+  );
+  assert.deepEqual(values, ['3', '15000', '500', '90']);
+  assert.deepEqual([threadRuns.mock.callCount(), server.scripts.slow.busy], [0, 0]);
+});
+
+it('SCRIPT KILL stops an endless loop of commands, and discards its writes', async () => {
+  const running = sendRequest('EVAL', "while true do redis.call('INCR', KEYS[1]) end", '1', 'a');
+  while ((await sendRequest('SCRIPT', 'KILL')) !== '+OK') await new Promise(setImmediate);
+  assert.match(String(await running), /^-ERR Script killed/);
+  assert.equal(await sendRequest('GET', 'a'), null);
+});
+
 it('a long script does not block other clients, and reports its syntax error', async () => {
   const long = '-- '.padEnd(600_000, 'x');
   assert.equal(await yieldsToOthers(`${long}\nreturn 'done'`, '0'), true);

@@ -1,12 +1,13 @@
 // Runs a script as a part of a program. A short script runs synchronously on the server's thread.
 //
-// A command may have to wait, for example for a key from another node or from disk. The run is
-// then abandoned, and the script restarts when the reply has arrived. It gets the same replies,
-// random numbers and clock readings as before, so no command runs twice. A script that exceeds its
-// budget on this thread restarts in the same way on a worker thread (slow-scripts.ts), unless the
-// program may not wait.
+// If its program may wait, a script is suspended at a command that needs another node or the disk,
+// or that ends a time slice. Inside `pcall` or a coroutine it cannot be suspended. The run is then
+// abandoned, and the script restarts when the reply has arrived. It gets the same replies, random
+// numbers and clock readings as before, so no command runs twice. A script that exceeds its budget
+// between two suspensions restarts in the same way on a worker thread (slow-scripts.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { sleep } from '../../../host/host.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { Call, FindCommand } from '../session/command.ts';
 import { declineUnlessMayWait, type ProgramContext } from '../session/program-context.ts';
@@ -15,7 +16,12 @@ import { BudgetExceeded, INLINE_MS_MAX, INLINE_WORK_MAX, InlineBudget } from './
 import { ScriptAborted } from './script-aborted.ts';
 import { isLongText, type Script, syntaxErrorReply } from './script-cache.ts';
 import { ScriptCalls } from './script-calls.ts';
-import { runProgram, type ScriptInput, type ScriptSource } from './script-engine.ts';
+import {
+  runProgram,
+  type ScriptInput,
+  type ScriptOutcome,
+  type ScriptSource,
+} from './script-engine.ts';
 import type { LogLevel, ScriptHost } from './script-host.ts';
 import {
   type Protocol,
@@ -26,7 +32,7 @@ import {
   toScriptValue,
   ValueLimitError,
 } from './script-values.ts';
-import type { ThreadHost } from './slow-scripts.ts';
+import type { SlicedScript, ThreadHost } from './slow-scripts.ts';
 
 export interface ScriptJob {
   readonly script: Script;
@@ -66,7 +72,9 @@ class PendingReply {
  * errors of Store.get.
  */
 export function runScript(call: Call, find: FindCommand, job: ScriptJob): MaybePromise<Reply> {
-  return new ScriptRun(call, find, job).attempt();
+  const run = new ScriptRun(call, find, job);
+  const reply = run.attempt();
+  return reply instanceof Promise ? reply.finally(() => run.endSlices()) : reply;
 }
 
 class ScriptRun extends InlineBudget implements ScriptHost {
@@ -84,6 +92,12 @@ class ScriptRun extends InlineBudget implements ScriptHost {
   #commandCount = 0;
   #clockReadingCount = 0;
   #logLineCount = 0;
+  /** The reply for which the script is suspended; undefined if it only waits for the next tick. */
+  #awaited: Promise<ScriptValue> | undefined;
+  /** Whether the script repeats the command at which it was suspended. */
+  #isContinuing = false;
+  /** Set when the script has used up its first time slice. */
+  #sliced: SlicedScript | undefined;
 
   constructor(call: Call, find: FindCommand, job: ScriptJob) {
     super(call.server.clock);
@@ -107,12 +121,25 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#commandCount = 0;
     this.#clockReadingCount = 0;
     this.#logLineCount = 0;
-    try {
+    this.#isContinuing = false;
+    return this.#execute(() => {
       const program = this.#call.server.scripts.compiled.compile(this.#input, this);
-      if (typeof program === 'string') return syntaxErrorReply(program);
-      const value = runProgram(program, this.#input, this);
+      if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
+      return runProgram(program, this.#input, this);
+    });
+  }
+
+  endSlices(): void {
+    this.#sliced?.end();
+  }
+
+  /** Runs the script from its start, or from the command at which it was suspended. */
+  #execute(run: () => ScriptOutcome): MaybePromise<Reply> {
+    try {
+      const outcome = run();
+      if (typeof outcome === 'function') return this.#continueLater(outcome);
       this.#script.overrunCount = 0;
-      return toReply(value);
+      return toReply(outcome);
     } catch (thrown) {
       if (thrown instanceof PendingReply) return this.#restartAfter(thrown);
       if (thrown instanceof ValueLimitError) throw new ScriptAborted(error(thrown.message));
@@ -121,10 +148,30 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     if (this.renew()) {
       return new TimeSlices(this.#call.server.clock).nextTick().then(() => this.#restart());
     }
-    declineUnlessMayWait(context);
+    declineUnlessMayWait(this.#call.program);
     this.#script.isSlow = true;
     this.#script.overrunCount++;
     return this.#runOnThread();
+  }
+
+  async #continueLater(run: () => ScriptOutcome): Promise<Reply> {
+    const { clock, scripts, transactions } = this.#call.server;
+    const awaited = this.#awaited;
+    this.#awaited = undefined;
+    const isSliceOver = awaited === undefined || this.isSliceOver;
+    this.pause();
+    if (awaited !== undefined) this.#record(await awaited);
+    if (isSliceOver) {
+      this.#sliced ??= scripts.slow.addSliced(this.#input);
+      await sleep(clock, 0);
+      this.reset();
+    }
+    this.#sliced?.check();
+    this.#isContinuing = true;
+    return transactions.quota.run(clock, () => {
+      this.resume();
+      return this.#execute(run);
+    });
   }
 
   async #restartAfter({ value }: PendingReply): Promise<Reply> {
@@ -148,6 +195,8 @@ class ScriptRun extends InlineBudget implements ScriptHost {
 
   async #runOnThread(): Promise<Reply> {
     declineUnlessMayWait(this.#call.program);
+    this.#sliced?.check();
+    this.endSlices();
     const { clock, random, scripts } = this.#call.server;
     const job = {
       ...this.#input,
@@ -182,16 +231,23 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     return reply;
   }
 
-  call(words: readonly string[], protocol: Protocol): ScriptValue {
-    const index = this.#commandCount++;
-    if (index < this.#replies.length) return this.#replies[index] as ScriptValue;
-    // A command on a large value takes more time than its cost in the work budget suggests.
-    this.checkTime();
-    if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
-    const value = this.#runCommand(words, protocol);
-    if (value instanceof Promise) throw new PendingReply(value);
-    this.#record(value);
-    return value;
+  call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined {
+    const suspends = maySuspend && this.#call.program?.mayWait === true;
+    if (this.#commandCount === this.#replies.length) {
+      // A command on a large value takes more time than its cost in the work budget suggests.
+      if (!suspends) this.checkTime();
+      if (this.#replyBytes > REPLIES_BYTES_MAX) throw new BudgetExceeded();
+      const value = this.#runCommand(words, protocol);
+      if (value instanceof Promise) {
+        if (!suspends) throw new PendingReply(value);
+        this.#awaited = value;
+        return undefined;
+      }
+      this.#record(value);
+    }
+    if (suspends && !this.#isContinuing && this.isSliceOver) return undefined;
+    this.#isContinuing = false;
+    return this.#replies[this.#commandCount++] as ScriptValue;
   }
 
   #runCommand(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue> {

@@ -1,14 +1,15 @@
 // Compiles and runs scripts and library functions on the Lua engine (src/lua/).
 //
-// A run is synchronous and leaves nothing behind: all its effects go through its ScriptHost. The
-// host may throw at any point to abandon the run, and the same input with the same replies runs
-// the same way again.
+// A run leaves nothing behind: all its effects go through its ScriptHost. The host may suspend the
+// run at most commands. It may also throw at any point to abandon the run, and the same input with
+// the same replies runs the same way again.
 
 import { isUtf8 } from 'node:buffer';
 import { printable } from '../../../base/byte-text.ts';
 import {
   allocateString,
   Closure,
+  type ContinueRun,
   callFunction,
   compile,
   firstResult,
@@ -24,6 +25,7 @@ import {
   runSandboxed,
   STRICT_METATABLE,
   setGlobal,
+  suspendedRun,
   switchGlobals,
   toDisplayText,
   toText,
@@ -113,29 +115,50 @@ export class CompiledScripts {
   }
 }
 
+/** The reply of a script, which may be an error, or the function that continues the script. */
+export type ScriptOutcome = ScriptValue | (() => ScriptOutcome);
+
+type RunInput = ScriptInput & Pick<ScriptSource, 'sha' | 'functionName'>;
+
 /**
- * Returns the reply of a script, which may be an error. Throws ValueLimitError, and propagates
+ * Runs a script until it ends or `host` suspends it. Throws ValueLimitError, and propagates
  * exceptions from `host`.
  */
-export function runProgram(
-  program: Prototype,
-  input: ScriptInput & Pick<ScriptSource, 'sha' | 'functionName'>,
-  host: ScriptHost,
-): ScriptValue {
-  const { sha, functionName, randomState } = input;
+export function runProgram(program: Prototype, input: RunInput, host: ScriptHost): ScriptOutcome {
+  const { functionName, randomState } = input;
   const globals = functionName === undefined ? GLOBALS.script : GLOBALS.libraryLoad;
   const reply = runSandboxed({ globals, limits: host, randomState }, () => {
-    const current = session.get();
-    current.host = host;
-    const outcome =
-      functionName === undefined
-        ? callScript(program, input)
-        : callLibraryFunction(program, functionName, input);
-    if (!(outcome instanceof UncaughtError)) return fromLua(firstResult(outcome), current.protocol);
-    const position = `on ${outcome.source}:${outcome.line}.`;
-    const text = `${errorText(outcome)} script: ${functionName ?? sha}, ${position}`;
-    return errorValue(text, outcome.value);
+    session.get().host = host;
+    if (functionName !== undefined) {
+      return outcomeOf(callLibraryFunction(program, functionName, input), input, undefined);
+    }
+    const tables = [toTable(input.keys), toTable(input.args)] as const;
+    const results = withArguments(tables, () => callFunction(new Closure(program, []), NO_VALUES));
+    return outcomeOf(results, input, tables);
   });
+  return reply instanceof LuaError ? engineFailure(reply) : reply;
+}
+
+/** KEYS and ARGV; undefined for a library function, which gets them as arguments. */
+type ArgumentTables = readonly [LuaTable, LuaTable] | undefined;
+
+function outcomeOf(
+  results: Results | UncaughtError,
+  input: RunInput,
+  tables: ArgumentTables,
+): ScriptOutcome {
+  const run = suspendedRun();
+  if (run !== undefined) return () => continueProgram(run, input, tables);
+  if (!(results instanceof UncaughtError)) {
+    return fromLua(firstResult(results), session.get().protocol);
+  }
+  const position = `on ${results.source}:${results.line}.`;
+  const text = `${errorText(results)} script: ${input.functionName ?? input.sha}, ${position}`;
+  return errorValue(text, results.value);
+}
+
+function continueProgram(run: ContinueRun, input: RunInput, tables: ArgumentTables): ScriptOutcome {
+  const reply = run((call) => outcomeOf(withArguments(tables, call), input, tables));
   return reply instanceof LuaError ? engineFailure(reply) : reply;
 }
 
@@ -194,11 +217,13 @@ function listFunctions(
   }
 }
 
-function callScript(program: Prototype, { keys, args }: ScriptInput): Results | UncaughtError {
+/** All scripts share their globals, so KEYS and ARGV are set only while a script executes. */
+function withArguments<Result>(tables: ArgumentTables, call: () => Result): Result {
+  if (tables === undefined) return call();
   try {
-    setGlobal(GLOBALS.script, 'KEYS', toTable(keys));
-    setGlobal(GLOBALS.script, 'ARGV', toTable(args));
-    return callFunction(new Closure(program, []), NO_VALUES);
+    setGlobal(GLOBALS.script, 'KEYS', tables[0]);
+    setGlobal(GLOBALS.script, 'ARGV', tables[1]);
+    return call();
   } finally {
     setGlobal(GLOBALS.script, 'KEYS', false);
     setGlobal(GLOBALS.script, 'ARGV', false);

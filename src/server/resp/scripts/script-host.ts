@@ -13,7 +13,11 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
  * per character. An exception thrown by the host stops the script, which cannot catch it.
  */
 export interface ScriptHost extends Limits {
-  call(words: readonly string[], protocol: Protocol): ScriptValue;
+  /**
+   * Runs a command. If `maySuspend`, the host may return undefined instead of a reply. That suspends
+   * the script, which makes the same call again when it continues.
+   */
+  call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined;
   /** Whether the user may run the command; undefined if there is no such command. */
   isAllowed(words: readonly string[]): boolean | undefined;
   log(level: LogLevel, text: string): void;

@@ -58,7 +58,7 @@ port.on('message', ({ job, sinceMs }: ThreadJob) => {
     const value =
       typeof program === 'string'
         ? toScriptValue(syntaxErrorReply(program), 2)
-        : runProgram(program, job, host);
+        : (runProgram(program, job, host) as ScriptValue);
     const isLarge = job.mayEncode && sizeOf(value) > UNENCODED_BYTES_MAX;
     if (!isLarge || !sendEncoded(value, work)) send({ kind: 'done', value, work });
   } catch (thrown) {

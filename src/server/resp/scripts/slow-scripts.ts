@@ -32,7 +32,7 @@ export interface ThreadJob {
 }
 
 export interface RunningJob {
-  readonly job: RunJob;
+  readonly job: ScriptSource & ScriptInput;
   readonly forMs: number;
 }
 
@@ -97,6 +97,7 @@ export class SlowScripts {
   readonly #running = new Set<ScriptThread>();
   #idle: ScriptThread[] = [];
   #waiting: WaitingScript[] = [];
+  readonly #sliced = new Set<SlicedScript>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -133,14 +134,21 @@ export class SlowScripts {
     }
   }
 
-  /** The number of scripts that run on a thread or wait for a thread. */
-  get busy(): number {
-    return this.#running.size + this.#waiting.length;
+  /** Registers a script that goes on in time slices on the server's thread, until its end(). */
+  addSliced(job: RunningJob['job']): SlicedScript {
+    const script = new SlicedScript(this.#clock, job, () => this.#sliced.delete(script));
+    this.#sliced.add(script);
+    return script;
   }
 
-  /** The library function that has been running on a thread for the longest time. */
+  /** The number of scripts that run in time slices, run on a thread or wait for a thread. */
+  get busy(): number {
+    return this.#sliced.size + this.#running.size + this.#waiting.length;
+  }
+
+  /** The library function that has been running for the longest time. */
   get runningFunction(): RunningJob | undefined {
-    const all = [...this.#running].flatMap(({ running }) => running ?? []);
+    const all = [...this.#sliced, ...this.#running].flatMap(({ running }) => running ?? []);
     const functions = all.filter(({ job }) => job.functionName !== undefined);
     return functions.sort((a, b) => b.forMs - a.forMs)[0];
   }
@@ -150,6 +158,7 @@ export class SlowScripts {
     const isBusy = this.busy > 0;
     for (const waiting of this.#waiting.splice(0)) waiting.abort(KILLED);
     for (const thread of this.#running) thread.terminate(KILLED);
+    for (const script of this.#sliced) script.isKilled = true;
     return isBusy;
   }
 
@@ -182,6 +191,32 @@ export class SlowScripts {
       };
       this.#waiting.push(waiting);
     });
+  }
+}
+
+/** A long script on the server's thread. It has the same time limit as a script on a worker. */
+export class SlicedScript {
+  isKilled = false;
+  readonly end: () => void;
+  readonly #clock: Clock;
+  readonly #job: RunningJob['job'];
+  readonly #sinceMs: number;
+
+  constructor(clock: Clock, job: RunningJob['job'], end: () => void) {
+    this.end = end;
+    this.#clock = clock;
+    this.#job = job;
+    this.#sinceMs = clock.monotonicMs();
+  }
+
+  get running(): RunningJob {
+    return { job: this.#job, forMs: this.#clock.monotonicMs() - this.#sinceMs };
+  }
+
+  /** Throws ScriptAborted if the script must not continue. */
+  check(): void {
+    if (this.isKilled) throw new ScriptAborted(KILLED);
+    if (this.running.forMs > SCRIPT_MS_MAX) throw new ScriptAborted(TOO_LONG);
   }
 }
 

@@ -33,7 +33,7 @@ export function evaluate(script: TestScript, host = PLAIN_HOST): ScriptValue {
   const sha = sha1Of(text);
   const program = compiled.compile({ sha, text, luaFrom: 0 }, host);
   if (typeof program !== 'string')
-    return runProgram(program, { sha, keys, args, randomState }, host);
+    return runProgram(program, { sha, keys, args, randomState }, host) as ScriptValue;
   return { kind: 'error', text: (syntaxErrorReply(program) as { text: string }).text };
 }
 

@@ -4,7 +4,8 @@
 // The leader executes nothing else while it runs a program, so it declines a program that would have
 // to wait, such as a slow script. This node then runs the commands itself, on private copies of the
 // keys, and the leader commits the writes if those keys are unchanged. After repeated conflicts the
-// leader is told to wait after all, so that a slow script on a busy key cannot starve.
+// leader is told to wait after all, so that a slow script on a busy key cannot starve. So it is for a
+// script with many undeclared keys, each of which would cost this node a round trip.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
@@ -69,6 +70,8 @@ type Attempt =
 
 /** Number of conflicts after which the leader runs a slow program itself. */
 const CONFLICTS_MAX = 2;
+/** Number of undeclared keys beyond which a slow script runs on the leader. */
+const UNDECLARED_KEYS_MAX = 256;
 /** Number of keys that are read concurrently before the commands run on this node. */
 const READ_BATCH_SIZE = 1_000;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
@@ -126,6 +129,7 @@ class AtomicRun {
       if (attempt.kind === 'done') return await this.#finish(attempt);
       if (attempt.kind === 'changed') return CHANGED;
       if (attempt.kind === 'failed') return attempt.reply;
+      if (attempt.kind === 'declined') this.#conflictCount = CONFLICTS_MAX - 1;
       // The attempt in which the leader may wait is always made.
       const isOverdue =
         ++this.#conflictCount > CONFLICTS_MAX && server.clock.monotonicMs() >= endMs;
@@ -263,6 +267,7 @@ class AtomicRun {
     if (this.#call.isTracked) this.#trackDeclaredKeys();
     const early = await this.#readDeclaredKeys(keys);
     if (early !== undefined) return early;
+    if (this.#conflictCount < CONFLICTS_MAX) keys.limitNewKeys(UNDECLARED_KEYS_MAX);
     const journal = new Journal(this.#journalOptions());
     const call = {
       ...this.#call,

@@ -20,7 +20,7 @@ import {
   type WriteRequest,
 } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
-import type { ProgramKeys } from '../session/program-context.ts';
+import { DECLINED, type ProgramKeys } from '../session/program-context.ts';
 import { type KnownOutcome, versionOf } from './key-version.ts';
 import type { CommitProgram, CommittedChange } from './program-codec.ts';
 
@@ -76,6 +76,7 @@ export class StagedKeys implements ProgramKeys {
   #writeCount = 0;
   /** Size of the values in `#keys`. Once it exceeds its limit, the program is rejected. */
   #heldBytes = 0;
+  #keyCountMax = Number.POSITIVE_INFINITY;
 
   constructor(options: StagedKeysOptions) {
     this.#options = options;
@@ -95,6 +96,11 @@ export class StagedKeys implements ProgramKeys {
     const refusal = this.#options.crossSlotRefusal();
     if (refusal === undefined) this.#otherSlot = slot;
     return refusal;
+  }
+
+  /** Makes the use of more than `count` further keys throw DECLINED. */
+  limitNewKeys(count: number): void {
+    this.#keyCountMax = this.#keys.size + count;
   }
 
   /** Scripts do not nest, so only the latest checkpoint can be restored. */
@@ -130,8 +136,8 @@ export class StagedKeys implements ProgramKeys {
     this.#hold(0);
     const all = [...this.#keys.values()];
     const changes = all.map(({ state }) => changeOf(state));
-    // A single read is atomic by itself.
-    if (all.length <= 1 && changes[0] === undefined) return undefined;
+    // Even a single read is checked, because a quorum may show an entry that is still being applied.
+    if (all.length === 0) return undefined;
     const versions = all.map(({ key, read }) => {
       return { key, version: versionOf(read), context: read.context };
     });
@@ -146,6 +152,7 @@ export class StagedKeys implements ProgramKeys {
     if (known !== undefined) return known;
     const refusal = this.refusalOf(slotOf(key));
     if (refusal !== undefined) throw refusal;
+    if (this.#keys.size >= this.#keyCountMax) throw DECLINED;
     const { store, keyspace } = this.#options;
     const request = { keyspace: keyspace.number, key, r: consistentReadLevel(keyspace) };
     const reading = thenOrNow(this.#ready, () => store.get(request));
