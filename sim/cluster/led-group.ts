@@ -9,6 +9,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Request } from '../../src/protocol/messages.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
 import { readHeader, readMessage } from '../../src/protocol/wire.ts';
+import type { EngineOptions } from '../../src/storage/open-engine.ts';
 import { SimWorld } from '../world/sim-host.ts';
 import { LATEST as keyspace, SimCluster } from './cluster.ts';
 import { registerRunner } from './test-programs.ts';
@@ -16,10 +17,10 @@ import { registerRunner } from './test-programs.ts';
 export const KEY = Buffer.from('k');
 
 /** Starts a cluster in which n1 leads the group of `KEY`, if it is a member. The value is "0". */
-export async function startLedGroup(size = 3, definition = DEFAULT_KEYSPACE) {
+export async function startLedGroup(size = 3, definition = DEFAULT_KEYSPACE, storage: EngineOptions = {}) {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, size, {
-    ...{ storage: {}, keyspaces: [definition], antiEntropyMs: 3_600_000 },
+    ...{ storage, keyspaces: [definition], antiEntropyMs: 3_600_000 },
     onStart: registerRunner,
   });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));

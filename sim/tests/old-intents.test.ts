@@ -66,6 +66,8 @@ test('an unfinished transaction of the previous release is applied whole or not 
     const reads = new Map<string, VersionVector>();
     for (const key of keys) reads.set(key, await put(key, 'old'));
     const intentKey = intentKeyOf(slotOf(Buffer.from(keys[0])));
+    // No earlier write has the time of the transaction.
+    await world.runFor(2);
     const time = fromMillis(node('n1').wallMs());
     await put(intentKey, encodeIntent(time, reads, isMarked ? intentKey : undefined), 1);
     if (hasWritten) await put(keys[0], 'new');

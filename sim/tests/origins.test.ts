@@ -51,25 +51,21 @@ test('terms order the writes of a keyspace that has been made linearizable', asy
     node('n1').write({ ...AT, change: put('first'), condition: 'absent' }),
   );
   ok(first.kind === 'ok');
-  // The fast path does not accept a key that an earlier incarnation of the leader has written.
-  const author = cluster.writerOf(first.dot);
-  const others = cluster.names.filter((name) => name !== author);
+  const [absent, leader, next] = ['n1', 'n2', 'n3'];
   await world.runFor(1_000);
   await world.settle(Promise.all(cluster.names.map((name) => cluster.stop(name))));
   for (const name of cluster.names) {
     strayKeyspaces[name] = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
   }
-  await world.settle(Promise.all(others.map((name) => cluster.start(name))));
+  await world.settle(Promise.all([leader, next].map((name) => cluster.start(name))));
   await world.runFor(6_000);
   const other = { ...AT, key: Buffer.from(`${KEY}other`), change: put('') };
-  const probe = await world.settle(node(others[0] as string).write(other));
-  ok(probe.kind === 'ok');
-  const leader = cluster.writerOf(probe.dot);
-  const next = others.find((name) => name !== leader) as string;
+  equal((await world.settle(node(leader).write(other))).kind, 'ok');
+  equal(node(leader).metrics().groupsLed, 1);
 
   world.network.isolate(leader);
   ok(new PlainPipeline(node(leader)).put(AT.keyspace, String(KEY), 'lost'));
-  await world.settle(cluster.start(author));
+  await world.settle(cluster.start(absent));
   await world.runFor(4_000);
   const write = { ...AT, change: put('second'), condition: 'present' } as const;
   equal((await world.settle(node(next).write(write))).kind, 'ok');

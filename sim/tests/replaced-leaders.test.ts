@@ -84,14 +84,14 @@ test('a resumed leader confirms its leadership before it serves a read', async (
   const change = { kind: 'delete' } as const;
   equal((await world.settle(node(next).write({ ...put(KEY, ''), change }))).kind, 'ok');
   world.node(leader).resume();
-  const writing = node(leader).write({ ...put(KEY, 'second'), condition: 'absent' });
   ok(plain.get(LINEAR.number, `${KEY}`));
   await world.settle(plain.done());
-  equal((await world.settle(writing)).kind, 'ok');
   deepEqual(
-    plain.replies.map(({ kind }) => kind),
-    ['value', 'corrected'],
+    plain.replies.map((each) => each.kind === 'corrected' && each.outcome.kind),
+    ['found', 'missing'],
   );
+  const writing = node(leader).write({ ...put(KEY, 'second'), condition: 'absent' });
+  equal((await world.settle(writing)).kind, 'ok');
   await world.settle(cluster.closeAll());
 });
 
