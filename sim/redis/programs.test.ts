@@ -94,7 +94,8 @@ test("rights, statistics and subscribers are those of the client's node", async 
   await send(first, 'ACL', 'SETUSER', 'ann', 'on', 'nopass', '~mine*', '&*', '+@all');
   await world.runFor(1_000);
   const script =
-    "redis.call('INCR', 'mine') return {redis.call('PUBLISH', 'news', 1), redis.pcall('GET', 'yours')}";
+    "redis.call('INCR', 'mine') " +
+    "return {redis.call('PUBLISH', 'news', 1), redis.pcall('GET', 'yours')}";
   for (const [index, name] of cluster.names.entries()) {
     const [ann, admin, subscriber] = [1, 2, 3].map(() => cluster.connect(name)) as [
       RedisClient,

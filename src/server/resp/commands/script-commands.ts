@@ -342,7 +342,9 @@ function runInProgram(
   }
 }
 
-/** Returns the error for an unsupported command in the script, with which other keys cannot help. */
+/**
+ * Returns the error for an unsupported command in the script, with which other keys cannot help.
+ */
 function unsupportedCommandOf({ functionName, text }: Script): Reply | undefined {
   if (functionName !== undefined) return undefined;
   const missing = findUnsupportedCommand(text.toString('latin1'));

@@ -6,16 +6,16 @@
 //   key b:  [GET]                             groups of other keys run at the same time
 //
 // - keyed: starts when its group is the first on each of its keys. Consecutive reads share a group;
-//   each write has its own. Two in-flight writes to a key could be reordered, because the first
-//   may be retried or written by another node.
-// - ordered (INCR): keyed, but consecutive commands share a group, because they go to the leader one
-//   behind the other (session/command-sequence.ts).
+//   each write has its own. Two in-flight writes to a key could be reordered, because the first may
+//   be retried or written by another node.
+// - ordered (INCR): keyed, but consecutive commands share a group, because they go to the leader
+//   one behind the other (session/command-sequence.ts).
 // - program (MULTI, EXEC, EVAL): may use any key, and goes to the leader in the same way. It waits
 //   for all earlier commands that do not, and all later commands that do not wait for it.
 // - barrier (SCAN, SELECT, AUTH): waits until all earlier commands have finished; all later
 //   commands wait until it has finished.
-// - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any
-//   later command starts. Only a queued command (after MULTI, or rejected) may overtake a program.
+// - free (PING, CLIENT REPLY): starts after all earlier commands have started, and before any later
+//   command starts. Only a queued command (after MULTI, or rejected) may overtake a program.
 //
 // A command can also be blocked by something outside this order, namely earlier requests on the
 // fast path. It keeps its position, and does not start before unblock() is called.

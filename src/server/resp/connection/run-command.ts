@@ -99,7 +99,8 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
 }
 
 /**
- * Whether a command cannot run in a transaction or script, because it needs all keys or the dots of writes.
+ * Whether a command cannot run in a transaction or script, because it needs all keys or the dots of
+ * writes.
  */
 export function needsRealStore(command: Command): boolean {
   const { name } = command;

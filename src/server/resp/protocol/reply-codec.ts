@@ -1,5 +1,5 @@
-// Encodes replies for the way from a leader to the client's node. RESP would not do, because a reply
-// must arrive as the value that it was: HTTP turns it into JSON, and INFO counts its errors.
+// Encodes replies for the way from a leader to the client's node. RESP would not do, because a
+// reply must arrive as the value that it was: HTTP turns it into JSON, and INFO counts its errors.
 //
 //   u8 type │ content
 //

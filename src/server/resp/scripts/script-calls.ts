@@ -1,5 +1,5 @@
-// Runs the commands that a script calls. They use the same handlers as client commands, as a
-// part of the script's program. Commands that Redis forbids in scripts are rejected with the same errors
+// Runs the commands that a script calls. They use the same handlers as client commands, as a part
+// of the script's program. Commands that Redis forbids in scripts are rejected with the same errors
 // as in Redis.
 
 import { formatErrorWithFix } from '../../../base/errors.ts';

@@ -14,8 +14,8 @@ export type LogLevel = (typeof LOG_LEVELS)[number];
  */
 export interface ScriptHost extends Limits {
   /**
-   * Runs a command. If `maySuspend`, the host may return undefined instead of a reply. That suspends
-   * the script, which makes the same call again when it continues.
+   * Runs a command. If `maySuspend`, the host may return undefined instead of a reply. That
+   * suspends the script, which makes the same call again when it continues.
    */
   call(words: readonly string[], protocol: Protocol, maySuspend: boolean): ScriptValue | undefined;
   /** Whether the user may run the command; undefined if there is no such command. */

@@ -1,6 +1,6 @@
 // Runs scripts that would block other clients on worker threads. A thread can be terminated at any
-// point. A terminated script has no effect, because its commands run in the main thread, which undoes
-// their writes.
+// point. A terminated script has no effect, because its commands run in the main thread, which
+// undoes their writes.
 
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';

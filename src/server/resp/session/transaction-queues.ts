@@ -1,5 +1,5 @@
-// What the transactions and scripts of all connections share: memory, processor time, and queues for
-// work that must not run concurrently.
+// What the transactions and scripts of all connections share: memory, processor time, and queues
+// for work that must not run concurrently.
 
 import { fitToHeap, SharedBudget } from '../protocol/limits.ts';
 import { TickWorkQuota } from './time-slices.ts';

@@ -1,14 +1,14 @@
-// The programs that a Redis server submits to the log, and their results. Neither is stored: the log
-// holds only the objects that a program writes.
+// The programs that a Redis server submits to the log, and their results. Neither is stored: the
+// log holds only the objects that a program writes.
 //
 //   program    u8 kind │ varint slot │ varint other slot + 1, or 0 │ varint words │ versions │ body
 //   versions   varint count │ (bytes key │ text version │ context)*
 //
-//   kind 0, commands    u16 flags │ text rights │ u32 libraries │ text event classes
-//                       │ text monitored address │ varint slow log threshold + 1, or 0
-//                       │ varint seed │ u8 0, or u8 1 and bytes subscriptions
-//                       │ commands (session/command-list.ts)
-//   kind 1, commit      for each version: u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
+//   kind 0, commands  u16 flags │ text rights │ u32 libraries │ text event classes
+//                     │ text monitored address │ varint slow log threshold + 1, or 0
+//                     │ varint seed │ u8 0, or u8 1 and bytes subscriptions
+//                     │ commands (session/command-list.ts)
+//   kind 1, commit    for each version: u8 0 read │ u8 1 deleted │ u8 2, bytes value, varint expiry
 //
 //   result     u8 0 done │ varint hits │ varint misses │ reply │ journal entries as one reply
 //              u8 1 changed

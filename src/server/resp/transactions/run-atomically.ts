@@ -1,11 +1,12 @@
 // Runs a transaction, a script or MSETNX for a client of this node. Nearly always that takes one
 // request: the leader runs the commands (leader-runner.ts) and returns their reply and journal.
 //
-// The leader executes nothing else while it runs a program, so it declines a program that would have
-// to wait, such as a slow script. This node then runs the commands itself, on private copies of the
-// keys, and the leader commits the writes if those keys are unchanged. After repeated conflicts the
-// leader is told to wait after all, so that a slow script on a busy key cannot starve. So it is for a
-// script with many undeclared keys, each of which would cost this node a round trip.
+// The leader executes nothing else while it runs a program, so it declines a program that would
+// have to wait, such as a slow script. This node then runs the commands itself, on private copies
+// of the keys, and the leader commits the writes if those keys are unchanged. After repeated
+// conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
+// starve. So it is for a script with many undeclared keys, each of which would cost this node a
+// round trip.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
@@ -75,7 +76,7 @@ const UNDECLARED_KEYS_MAX = 256;
 /** Number of keys that are read concurrently before the commands run on this node. */
 const READ_BATCH_SIZE = 1_000;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
-const MS_PER_WORD = 0.05;
+const MS_PER_WORD = 0.2;
 /** The reply to EXEC if a watched key has changed. */
 const CHANGED: Reply = { kind: 'null-array' };
 const NO_VERSIONS: readonly KeyVersion[] = [];
@@ -237,7 +238,9 @@ class AtomicRun {
     return replyOf('NO_ANSWER', `(${describeFailedWrite(outcome).message}; safe to retry)`);
   }
 
-  /** The programs of one slot run one after the other here, so they conflict only with other nodes. */
+  /**
+   * The programs of one slot run one after the other here, so they conflict only with other nodes.
+   */
   async #runHereAlone(): Promise<Attempt> {
     const { server, turn } = this.#call;
     await turn?.runAlone();

@@ -136,7 +136,8 @@ export class StagedKeys implements ProgramKeys {
     this.#hold(0);
     const all = [...this.#keys.values()];
     const changes = all.map(({ state }) => changeOf(state));
-    // Even a single read is checked, because a quorum may show an entry that is still being applied.
+    // Even a single read is checked, because a quorum may show an entry that is still being
+    // applied.
     if (all.length === 0) return undefined;
     const versions = all.map(({ key, read }) => {
       return { key, version: versionOf(read), context: read.context };
