@@ -71,6 +71,7 @@ async function measure(run: BenchmarkRun): Promise<string[]> {
           : ycsbWorkload(name, records, random);
       return { system, workload };
     });
+    for (const trial of trials) await run.warmUp(label, trial, pipeline);
     results.set(label, await run.compare(label, trials, pipeline));
   }
   const disks = await Promise.all(loaded.map(({ system }) => system.diskUsage()));

@@ -52,7 +52,9 @@ async function measure(run: BenchmarkRun): Promise<string[]> {
   const system = await run.startKvorum();
   const sessions = new SessionWorkload({ ttlMs, valueBytes, random: seededRandom('sessions') });
   if (perSecond === undefined) {
-    const { rate } = await run.measure('peak rate', { system, workload: sessions.next }, pipeline);
+    const trial = { system, workload: sessions.next };
+    await run.warmUp('peak rate', trial, pipeline);
+    const { rate } = await run.measure('peak rate', trial, pipeline);
     perSecond = Math.ceil(rate / 2);
     origin = `, half the closed-loop rate of ${fixed(rate)} at pipeline depth ${pipeline}`;
   }
