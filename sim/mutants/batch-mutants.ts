@@ -63,9 +63,9 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a forwarded delete whose leader is lost is repeated over a later write',
-    file: 'src/replication/coordinator/coordinator.ts',
-    text: '{ ...request, before: request.before ?? before }',
-    becomes: '{ ...request }',
+    file: 'src/replication/log/forwarding.ts',
+    text: 'if (position <= committed) job.refuse();',
+    becomes: 'if (isKnown) job.refuse();',
     faultProfile: ['hasCrashes'],
     load: MANY_PIPELINES,
   },

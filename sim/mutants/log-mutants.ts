@@ -42,7 +42,7 @@ const RAFT: readonly Mutant[] = [
   {
     name: 'a vote goes to an older log',
     file: GROUP,
-    text: ' || !isUpToDate(this.log, last)) return reply(false, undefined);',
+    text: ' || !this.isElectable(last)) return reply(false, undefined);',
     becomes: ') return reply(false, undefined);',
   },
   {
@@ -152,14 +152,32 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a command that may have been executed is sent again',
     file: FORWARDING,
-    text: 'if (wasSent) job.abandon();',
-    becomes: 'if (false) job.abandon();',
+    text: 'if (wasSent) await this.#endLost(',
+    becomes: 'if (false) await this.#endLost(',
   },
   {
     name: 'a delete is repeated behind a later command of its connection',
-    file: 'src/replication/coordinator/coordinator.ts',
-    text: 'if (this.log.countOf(request.stream) !== count) return outcome;',
+    file: FORWARDING,
+    text: ' && job.lane.isLastOpen(job);',
+    becomes: ';',
+  },
+  {
+    name: 'a lost log prevents elections although no other member remains',
+    file: GROUP,
+    text: 'needsAll ? { ...this.log, lost: 0 } : this.log',
+    becomes: 'this.log',
+  },
+  {
+    name: 'a node with an outdated topology gets votes',
+    file: 'src/node/transport/remote-peers.ts',
+    text: "if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;",
     becomes: '',
+  },
+  {
+    name: 'a primary writes directly without asking its fallback for a majority',
+    file: 'src/replication/coordinator/coordinator.ts',
+    text: 'if (fallback === undefined || !mayOffer) return',
+    becomes: 'if (true) return',
   },
   {
     name: 'a command overtakes a refused command of its connection',

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 import { SimWorld } from '../world/sim-host.ts';
@@ -22,10 +21,11 @@ class Deletes {
     await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
     await world.runUntil(() => cluster.names.every((name) => !cluster.slotsRebuilding(name)));
     await world.runFor(1_000);
-    // Warm-up: a node's first delete makes it read the leaders' clocks.
+    // Warm-up: a node's first delete makes it read the leaders' clocks. n1 becomes a leader.
     for (const name of cluster.names) {
       const pipeline = new PlainPipeline(cluster.node(name)!);
       for (const key of KEYS) pipeline.delete(LATEST, `other-${key}`);
+      await world.settle(pipeline.done());
     }
     await world.runFor(100);
     return this;
@@ -50,18 +50,6 @@ class Deletes {
     const reads = keys.map((key) => node.get({ keyspace: LATEST, key: Buffer.from(key) }));
     const outcomes = await this.world.settle(Promise.all(reads));
     return keys.filter((_, i) => outcomes[i]?.kind !== 'missing');
-  }
-
-  /**
-   * Returns the keys whose slots the node leads. Only these keys are deleted without forwarding.
-   */
-  ledBy(name: string): string[] {
-    const { topology } = this.cluster.node(name)!;
-    const keyspace = topology.keyspaces[LATEST]!;
-    return KEYS.filter((key) => {
-      const [first] = topology.primaries(keyspace, slotOf(Buffer.from(key)));
-      return topology.members[first as number]?.name === name;
-    });
   }
 
   get unbatched(): number {
@@ -97,7 +85,7 @@ for (const size of [1, 3, 5]) {
 test('a delete finds an acknowledged value that is missing on its leader', async () => {
   const deletes = await new Deletes(3).start();
   const { cluster, world } = deletes;
-  const keys = deletes.ledBy('n1');
+  const keys = KEYS;
   world.network.setLink('n2', 'n1', { delayMsMin: 200 });
   await deletes.put('n2', keys);
   assert.deepEqual(new Set(await world.settle(deletes.send('n1', keys))), new Set(['ok']));
@@ -109,12 +97,15 @@ test('a delete finds an acknowledged value that is missing on its leader', async
 test('deletes are retried after a leader crash but keep newer writes', async () => {
   const deletes = await new Deletes(3).start();
   const { cluster, world } = deletes;
-  const [rewritten, ...others] = deletes.ledBy('n1') as [string, ...string[]];
+  const [rewritten, ...others] = KEYS as [string, ...string[]];
   await deletes.put('n2', [rewritten, ...others]);
   world.network.setLink('n2', 'n1', { delayMsMin: 200 });
   const sending = deletes.send('n2', [rewritten, ...others]);
   await world.runFor(20);
-  await deletes.put('n3', [rewritten], 'later');
+  const change = { kind: 'edit', name: 'append', words: [Buffer.from('later')] } as const;
+  await world.settle(
+    cluster.node('n3')!.write({ keyspace: LATEST, key: Buffer.from(rewritten), change }),
+  );
   cluster.crash('n1');
   assert.deepEqual(await world.settle(sending), ['indeterminate', ...others.map(() => 'ok')]);
   assert.deepEqual(await deletes.liveKeys('n3', [rewritten, ...others]), [rewritten]);

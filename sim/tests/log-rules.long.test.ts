@@ -238,19 +238,16 @@ test('a leader whose reads hang makes way for another member', async () => {
 });
 
 test('a delete whose leader is lost is not repeated behind a later command', async () => {
-  const { world, cluster, node, append } = await startLedGroup();
+  const { world, cluster, node, append, edit } = await startLedGroup();
   equal(await append('n2', '1'), 'ok');
   const stream = {};
   loseRequests(world, ({ kind }, _, to) => kind === 'log-execute' && to === 'n1');
   const deleting = node('n2').write({ keyspace, key, change: { kind: 'delete' }, stream });
+  const appending = edit('n2', 'append', '2', stream);
   await world.runFor(5);
-  const reading = node('n2').get({ keyspace, key, stream });
   cluster.crash('n1');
-  const outcomes = await world.settle(Promise.all([deleting, reading]));
-  deepEqual(
-    outcomes.map(({ kind }) => kind),
-    ['indeterminate', 'found'],
-  );
+  const [deleted, appended] = await world.settle(Promise.all([deleting, appending]));
+  deepEqual([deleted.kind, appended], ['indeterminate', 'indeterminate']);
 });
 
 test('the commands behind a refused command are refused too', async () => {

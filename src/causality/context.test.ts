@@ -104,3 +104,12 @@ test('a far-future incarnation is rejected, but one from a fast clock is accepte
     );
   }
 });
+
+test('a context that would cover all future logged writes is rejected', () => {
+  rejectFutureIncarnations([{ actor: actorOf(0, 1), counter: 5 }], Date.UTC(2027, 0, 1));
+  const forged: VersionVector = [{ actor: actorOf(0, 2), counter: 0, isClosed: true }];
+  assert.throws(
+    () => rejectFutureIncarnations(forged, Date.UTC(2027, 0, 1)),
+    (error) => hasCode(error, 'BAD_CONTEXT'),
+  );
+});

@@ -11,7 +11,9 @@ import { ByteReader, ByteSpan, ByteWriter } from '../base/bytes.ts';
 import { crc32 } from '../base/checksum.ts';
 import { hasCode, KvorumError } from '../base/errors.ts';
 import { INCARNATION_EPOCH_MS, type KeyspaceNumber } from '../base/ids.ts';
-import { incarnationOf } from './dot.ts';
+import { incarnationOf, nodeNumberOf } from './dot.ts';
+import { NO_NODE } from './origin.ts';
+import { LOG } from './position.ts';
 import { CUT_ACTOR, readVector, type VersionVector, writeVector } from './version-vector.ts';
 
 const FORMAT = 1;
@@ -69,6 +71,10 @@ export function decodeContext(text: string, keyspace: KeyspaceNumber): VersionVe
 export function rejectFutureIncarnations(vector: VersionVector, wallMs: number): void {
   const latest = Math.floor((wallMs + AHEAD_MS_MAX - INCARNATION_EPOCH_MS) / 1000);
   for (const entry of vector) {
+    // The log has a single incarnation. A later one would cover all its future writes.
+    if (nodeNumberOf(entry.actor) === NO_NODE && (entry.actor > LOG || entry.isClosed)) {
+      throw badContext('refers to a node that cannot exist');
+    }
     const incarnation = entry.actor === CUT_ACTOR ? entry.counter : incarnationOf(entry.actor);
     if (incarnation > latest)
       throw badContext(

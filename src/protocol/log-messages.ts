@@ -124,6 +124,8 @@ export interface ExecuteReply {
   /** The leader and its term, as far as the node knows. */
   readonly leader: MemberIndex | undefined;
   readonly term: number;
+  /** A position that is committed. */
+  readonly committed: number;
   /** The results (log-commands.ts), or a part of them. */
   readonly results: Buffer;
   /** The token with which `log-results` fetches the next part; 0 after the last part. */
@@ -210,6 +212,7 @@ export function writeLogReply(w: ByteWriter, reply: LogReply): void {
   if (reply.kind === 'log-fenced') return;
   if (reply.kind === 'log-executed') {
     writeMember(w, reply.leader);
+    w.varint(reply.committed);
     w.u32(reply.token);
     w.bytes(reply.results);
     return;
@@ -237,7 +240,8 @@ export function readLogReply(r: ByteReader, kind: LogReply['kind']): LogReply {
   const term = r.varint();
   if (kind === 'log-fenced') return { kind, term };
   if (kind === 'log-executed') {
-    return { kind, term, leader: readMember(r), token: r.u32(), results: r.bytes() };
+    const [leader, committed] = [readMember(r), r.varint()];
+    return { kind, term, leader, committed, token: r.u32(), results: r.bytes() };
   }
   const isTrusted = r.u8() === 1;
   if (kind === 'log-voted') {

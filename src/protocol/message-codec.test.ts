@@ -158,7 +158,14 @@ const REPLIES: Reply[] = [
   { kind: 'log-voted', term: 7, isTrusted: true, isGranted: false, leader: 0 },
   { kind: 'log-appended', term: 7, isTrusted: false, isMatched: true, applied: 2 ** 52 },
   { kind: 'log-checked', term: 7, isTrusted: true, count: 300, newer: key },
-  { kind: 'log-executed', term: 7, leader: undefined, token: 2 ** 32 - 1, results: key },
+  {
+    kind: 'log-executed',
+    term: 7,
+    leader: undefined,
+    committed: 9,
+    token: 2 ** 32 - 1,
+    results: key,
+  },
   { kind: 'log-states', groups: [{ ...group, term: 7, last: 2 ** 52 }] },
   { kind: 'log-fenced', term: 7 },
   {

@@ -506,7 +506,7 @@ export class RemotePeers implements Peers, Receiver {
    * serve reads of a slot that it has given up to a member that is more than one epoch behind. A
    * node with an empty disk may look for slots where they were long ago, and would find no keys in
    * them. A batch of reads is then rejected as a whole, and its keys are read one by one. Key
-   * listings and counts are rejected too.
+   * listings and counts are rejected too, and so are votes for such a member.
    *
    * A digest comparison with a member that has another topology is rejected, because each side
    * would omit slots that only the other considers shared, and a node rebuilding them would
@@ -523,6 +523,7 @@ export class RemotePeers implements Peers, Receiver {
     if (COORDINATED_REQUESTS.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
     const isFarBehind = epoch < map.epoch - 1;
     if (isFarBehind && MULTI_KEY_READS.has(request.kind)) return OTHER_TOPOLOGY;
+    if (isFarBehind && request.kind === 'log-vote') return OTHER_TOPOLOGY;
     const isRead = request.kind === 'read-version' || request.kind === 'read-object';
     const isCopy = request.kind === 'store-copy';
     if ((isCopy && epoch <= map.epoch) || (isRead && isFarBehind)) {

@@ -22,7 +22,7 @@ import { liveSiblings } from '../../causality/siblings.ts';
 import type { Edit } from '../../datatypes/edit.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import { localFirst } from '../../protocol/cluster-view.ts';
+import { availableFallbacks, localFirst } from '../../protocol/cluster-view.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { noProgress, type QuorumRequirement } from '../../protocol/quorum-requirement.ts';
 import type {
@@ -34,10 +34,10 @@ import type {
 } from '../../protocol/request.ts';
 import { extraMs } from '../load/admission.ts';
 import { type LogDependencies, ReplicatedLog, type Routing } from '../log/replicated-log.ts';
-import { Forwarder, isRequestError, mayRepeat } from '../quorum/forwarder.ts';
+import { Forwarder, isRequestError } from '../quorum/forwarder.ts';
 import { type Hedger, noHedges } from '../quorum/hedger.ts';
 import { LeaderClocks } from '../quorum/leader-clocks.ts';
-import type { LocatedKey } from '../quorum/located-key.ts';
+import { countAlive, type LocatedKey } from '../quorum/located-key.ts';
 import { mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { QuorumReader, type ReadResult } from '../quorum/quorum-reader.ts';
 import { DeadlineSweep } from '../quorum/replicated-write.ts';
@@ -180,7 +180,7 @@ export class Coordinator {
     const { clock } = this.#context;
     if (request.context !== undefined) rejectFutureIncarnations(request.context, clock.wallMs());
     if (!isLogged(request, located.keyspace)) return this.#writeDirectly(request, located, endMs);
-    const direct = () => this.#writeDirectly(request, this.#placement.locate(request, true));
+    const direct = () => this.#writeWithoutMajority(request);
     return this.#writeLogged(request, located, { direct });
   }
 
@@ -189,27 +189,34 @@ export class Coordinator {
     { keyspace, at: { slot } }: LocatedKey,
     { direct, lateMs }: Pick<Routing<WriteOutcome>, 'direct' | 'lateMs'>,
   ): Promise<WriteOutcome> {
-    const { clock, replica, requestMs } = this.#context;
     if (keyspace.isLinearizable) {
       rejectConsistencyLevel(keyspace, 'W', request.w);
       return await this.log.write(request, { slot, lateMs });
     }
     // This throws if the consistency level is impossible.
     this.#placement.needOfSide(request, keyspace);
-    if (!mayRepeat(keyspace, request))
-      return await this.log.write(request, { slot, direct, lateMs });
-    const [startMs, before] = [clock.monotonicMs(), replica.nextTime()];
-    const writing = this.log.write(request, { slot, direct, lateMs });
-    const count = this.log.countOf(request.stream);
-    const outcome = await writing;
-    const spentMs = (lateMs ?? 0) + clock.monotonicMs() - startMs;
-    if (outcome.kind !== 'indeterminate' || spentMs >= requestMs) return outcome;
-    // The leader was lost. A second attempt is harmless if nothing has been written since, and if it
-    // does not fall behind a later command of its connection.
-    if (this.log.countOf(request.stream) !== count) return outcome;
-    const again = { ...request, before: request.before ?? before };
-    const second = await this.log.write(again, { slot, lateMs: spentMs });
-    return second.kind === 'ok' ? second : outcome;
+    return await this.log.write(request, { slot, direct, lateMs });
+  }
+
+  /**
+   * Runs a write for which too few primaries seem alive. A primary that needs a fallback for W first
+   * offers the write to that fallback, which logs it if it sees a majority. Otherwise a node that is
+   * just losing or regaining its links could overwrite what the majority has acknowledged.
+   */
+  async #writeWithoutMajority(request: WriteRequest): Promise<WriteOutcome> {
+    const { view } = this.#context;
+    const located = this.#placement.locate(request, true);
+    const { at, keyspace, primaries } = located;
+    const need = this.#placement.needOfSide(request, keyspace);
+    const short = need.find((share) => countAlive(view, primaries, share) < share.needed);
+    const [fallback] = short ? availableFallbacks(view, keyspace, at.slot, short.dataCenter) : [];
+    const mayOffer = this.log.isEnabled && needsRead(request) && this.#placement.isPrimary(located);
+    if (fallback === undefined || !mayOffer) return await this.#writeDirectly(request, located);
+    const offer = this.#placement.withHome(request);
+    const outcome = await this.#forwarder.write({ keyspace, need }, offer, [fallback]);
+    const isDeclined = outcome.kind === 'not-applied' && outcome.why === undefined;
+    if (!isDeclined || !view.isAlive(fallback)) return outcome;
+    return await this.#writeDirectly(request, this.#placement.locate(request, true));
   }
 
   /**

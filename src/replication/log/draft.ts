@@ -228,8 +228,12 @@ export class Draft implements Author {
     if (key.length > KEY_BYTES_MAX) {
       throw new KvorumError('KEY_TOO_LONG', `a key has ${key.length} bytes`, 'Use a shorter key.');
     }
-    if (reads.bytes > READ_BYTES_MAX) throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
-    const read = reads.read(nameOfKey(key), slot, key);
+    const name = nameOfKey(key);
+    // The turn may have loaded those bytes for later commands, so a known key is never refused.
+    if (reads.bytes > READ_BYTES_MAX && !reads.has(name)) {
+      throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
+    }
+    const read = reads.read(name, slot, key);
     if (read.object === undefined || reads.highestPosition > position) this.isIncomplete = true;
     return read;
   }

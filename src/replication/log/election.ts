@@ -14,7 +14,7 @@ import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { VoteReply } from '../../protocol/log-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
-import { isUpToDate, lastOf, withTerm } from './log-state.ts';
+import { lastOf, withTerm } from './log-state.ts';
 
 export type ElectionResult =
   | { readonly kind: 'won'; readonly term: number }
@@ -88,7 +88,7 @@ class Ballot {
       });
     }
     const own = () => {
-      if (isUpToDate(group.log, last)) this.#granted.set(view.self, group.isTrusted);
+      if (group.isElectable(last)) this.#granted.set(view.self, group.isTrusted);
       this.#count(view.self);
     };
     if (term === 0) own();

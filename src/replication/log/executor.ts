@@ -63,6 +63,8 @@ export class Executor implements Leadership {
   #overlay: { readonly position: number; readonly writes: Writes }[] = [];
   #logged: LoggedTurn[] = [];
   #turn: Turn | undefined;
+  /** Maximum number of jobs in the next turn. It is low after a turn has loaded keys in vain. */
+  #turnJobs = TURN_JOBS_MAX;
   #isScheduled = false;
   /** Why the leadership ends as soon as its entries are settled. */
   #retirement: string | undefined;
@@ -102,6 +104,8 @@ export class Executor implements Leadership {
   enqueue(jobs: readonly Job[]): void {
     this.#stepDownIfHung();
     if (this.isLeading && this.#retirement === undefined) {
+      // While no turn can begin, the jobs whose time is up must not pile up.
+      if (this.#queue[0]?.isDone) this.#queue = this.#queue.filter(({ isDone }) => !isDone);
       for (const job of jobs) this.#queue.push(job);
       this.#schedule();
     } else for (const job of jobs) job.refuse();
@@ -191,11 +195,16 @@ export class Executor implements Leadership {
     if (diskFull === 'only-here') return void this.retire('its disk is full');
     const overlay = this.#overlay.map(({ writes }) => writes);
     const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
-    const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
+    const jobs = this.#queue.splice(0, this.#turnJobs);
     const turn = new Turn(this.#dependencies, { ...shared, overlay, diskFull }, jobs);
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
+    const isWasteful = turn.hasLoaded && turn.left.length > 0;
+    this.#turnJobs = Math.min(
+      TURN_JOBS_MAX,
+      2 * (isWasteful ? turn.jobs.length || 1 : this.#turnJobs),
+    );
     const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
     if (end === 'unconfirmed') this.resign('no majority confirms its term');

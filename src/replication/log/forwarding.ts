@@ -1,11 +1,14 @@
 // Sends jobs to the leader of their group, and returns the results of the jobs that other nodes send.
-// A request that may have arrived is never sent again, so no command is executed twice.
+// A command that may have arrived is sent again only if the log proves that it has had no effect, so
+// no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
+import type { KeyspaceNumber } from '../../base/ids.ts';
 import { lastPositionOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
 import {
+  type Command,
   decodeResults,
   encodeCommands,
   encodeResults,
@@ -14,7 +17,7 @@ import {
 import type { ExecuteReply } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
 import { transferMs } from '../load/admission.ts';
-import { GRACE_MS } from '../quorum/forwarder.ts';
+import { GRACE_MS, mayRepeat } from '../quorum/forwarder.ts';
 import type { LeaderClocks } from '../quorum/leader-clocks.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Group } from './group.ts';
@@ -32,6 +35,17 @@ interface ForwardingDependencies {
   readonly clocks: LeaderClocks;
   readonly leaders: Leaders;
   readonly pass: PassBarrier;
+  /** Reads the key of a write on its leader. Resolves with its last position, or Infinity. */
+  readonly readPosition: (keyspace: KeyspaceNumber, write: LoggedWrite) => Promise<number>;
+}
+
+export type LoggedWrite = Extract<Command, { kind: 'write' }>;
+
+/** What this node knew of a group before it sent commands. */
+interface KnownAtSending {
+  /** The last term in which the writes that #endLost() waits for may be executed. */
+  readonly termMax: number;
+  readonly committed: number;
 }
 
 interface InFlight {
@@ -60,9 +74,8 @@ export class Forwarding {
 
   /** Sends jobs of one group, whose lanes must not interleave. Every job ends or is refused. */
   async send(group: Group, member: MemberIndex, jobs: readonly Job[]): Promise<void> {
-    const { context, leaders } = this.#dependencies;
-    const { isLinearizable } = context.view.keyspace(group.id.keyspace);
-    const termMax = isLinearizable ? Math.max(group.seenTerm, group.log.term) : Infinity;
+    const termMax = Math.max(group.seenTerm, group.log.term);
+    const committed = Math.max(group.seenCommitted, group.committed);
     for (const job of jobs) job.state = 'sent';
     const response = await this.#request(group, member, jobs, termMax);
     const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
@@ -74,31 +87,54 @@ export class Forwarding {
       }
       return;
     }
-    leaders.forget(group, member);
+    this.#dependencies.leaders.forget(group, member);
     const wasSent = response.kind === 'lost' ? response.wasSent : response.kind !== 'refused';
-    if (wasSent && isLinearizable && jobs.some((job) => job.mayHaveWritten)) {
-      await this.#outlast(group, termMax, jobs);
-    }
-    for (const job of jobs) {
-      if (wasSent) job.abandon();
-      else job.refuse();
-    }
+    if (wasSent) await this.#endLost(group, jobs, { termMax, committed });
+    else for (const job of jobs) job.refuse();
+  }
+
+  /**
+   * Ends jobs whose results are lost. A delete or expiry change returns to its lane instead if a later
+   * term has begun, and its key has no logged write after the position that preceded the request.
+   */
+  async #endLost(group: Group, jobs: readonly Job[], { termMax, committed }: KnownAtSending) {
+    const { context, readPosition } = this.#dependencies;
+    const { isLinearizable, number } = context.view.keyspace(group.id.keyspace);
+    const isRetried = (job: Job) => this.#isRepeatable(job) && job.lane.isLastOpen(job);
+    const held = new Set(isLinearizable ? jobs : jobs.filter(isRetried));
+    for (const job of jobs) if (!held.has(job)) job.abandon();
+    const mayHaveWritten = [...held].some((job) => job.mayHaveWritten);
+    const isFenced = mayHaveWritten && (await this.#outlast(group, termMax, [...held]));
+    const ending = [...held].map(async (job) => {
+      const isKnown = isFenced && isRetried(job);
+      const position = isKnown ? await readPosition(number, job.command as LoggedWrite) : Infinity;
+      if (position <= committed) job.refuse();
+      else job.abandon();
+    });
+    await Promise.all(ending);
+  }
+
+  /** A node that only relays a job leaves that decision to the job's first node. */
+  #isRepeatable({ command, options }: Job): boolean {
+    if (command.kind !== 'write' || options.hops !== undefined) return false;
+    return mayRepeat(this.#dependencies.context.view.keyspace(options.keyspace), command.request);
   }
 
   #request(group: Group, member: MemberIndex, jobs: readonly Job[], termMax: number) {
     const { clocks, context } = this.#dependencies;
+    const { isLinearizable } = context.view.keyspace(group.id.keyspace);
     const sentMs = context.clock.monotonicMs();
     let [stream, longestMs, hops] = [0, 0, 0];
     let lane: Lane | undefined;
     const commands = encodeCommands(
-      jobs.map(({ command, lane: own, options }) => {
+      jobs.map((job) => {
+        const { command, lane: own, options } = job;
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
         if (own !== lane) [stream, lane] = [stream + 1, own];
         longestMs = Math.max(longestMs, leftMs);
         hops = Math.max(hops, options.hops ?? 0);
-        const ownMax =
-          options.termMax ??
-          (command.kind === 'get' || command.kind === 'barrier' ? Infinity : termMax);
+        const isFenced = isLinearizable ? job.mayHaveWritten : this.#isRepeatable(job);
+        const ownMax = options.termMax ?? (isFenced ? termMax : Infinity);
         return { command, stream, leftMs, termMax: ownMax, home: options.home };
       }),
     );
@@ -132,10 +168,11 @@ export class Forwarding {
     }
   }
 
-  #learn(group: Group, member: MemberIndex, { leader, term }: ExecuteReply): void {
+  #learn(group: Group, member: MemberIndex, { committed, leader, term }: ExecuteReply): void {
     const { context, leaders } = this.#dependencies;
     const { view } = context;
     group.seenTerm = Math.max(group.seenTerm, term);
+    group.seenCommitted = Math.max(group.seenCommitted, committed);
     if (group.leadership !== undefined) return;
     if (leader === undefined || leader === view.self) leaders.forget(group, member);
     // If the leader cannot be reached from here, the member goes on relaying.
@@ -145,21 +182,21 @@ export class Forwarding {
   /**
    * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term has
    * begun. In a linearizable keyspace, the next read must settle a write whose outcome is unknown.
+   * Resolves with whether a later term has begun.
    */
-  async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<void> {
+  async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<boolean> {
     const { context, pass } = this.#dependencies;
     const { clock } = context;
     const term = Math.max(termMax, ...jobs.map(({ options }) => options.termMax ?? 0));
     const endMs = Math.max(...jobs.map(({ options }) => options.deadlineMs));
-    if (clock.monotonicMs() >= endMs) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = clock.after(endMs - clock.monotonicMs(), resolve);
+    if (clock.monotonicMs() >= endMs) return false;
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const timer = clock.after(endMs - clock.monotonicMs(), () => resolve(false));
     if (Number.isFinite(term)) {
       const passing = pass(group, { kind: 'barrier', epoch: 0, above: lastPositionOf(term) });
-      void passing.then((position) => position !== undefined && resolve());
+      void passing.then((position) => position !== undefined && resolve(true));
     }
-    await promise;
-    timer.cancel();
+    return await promise.finally(() => timer.cancel());
   }
 
   /** Returns the reply to `log-execute`. */
@@ -167,7 +204,8 @@ export class Forwarding {
     const { view } = this.#dependencies.context;
     const leader = group.leadership === undefined ? group.liveLeader() : view.self;
     const term = group.leadership?.term ?? Math.max(group.seenTerm, group.log.term);
-    return { kind: 'log-executed', leader, term, ...this.#firstPartOf(encodeResults(results)) };
+    const part = this.#firstPartOf(encodeResults(results));
+    return { kind: 'log-executed', leader, term, committed: group.committed, ...part };
   }
 
   /** Returns the reply to `log-results`. */
@@ -183,7 +221,13 @@ export class Forwarding {
       };
     }
     this.#unfetched.delete(token);
-    return { kind: 'log-executed', leader: undefined, term: 0, ...this.#firstPartOf(rest) };
+    return {
+      kind: 'log-executed',
+      leader: undefined,
+      term: 0,
+      committed: 0,
+      ...this.#firstPartOf(rest),
+    };
   }
 
   #firstPartOf(results: Buffer): Pick<ExecuteReply, 'results' | 'token'> {

@@ -63,6 +63,8 @@ export class Group {
   leader: MemberIndex | undefined;
   /** The highest term that another member has reported. */
   seenTerm = 0;
+  /** The highest committed position that a reply to forwarded commands has reported. */
+  seenCommitted = 0;
   /** When this node last heard from `leader`, on the monotonic clock. */
   heardMs = Number.NEGATIVE_INFINITY;
   leadership: Leadership | undefined;
@@ -101,6 +103,16 @@ export class Group {
 
   isMajority(responses: Responses): boolean {
     return isMajority(this.id.members, responses, this.#dependencies.context.view);
+  }
+
+  /**
+   * Whether this member may vote for a log that ends at `last`. If an election needs all remaining
+   * members, a log that this member has lost does not matter, because nobody else may have it either.
+   */
+  isElectable(last: number): boolean {
+    const { view } = this.#dependencies.context;
+    const needsAll = this.id.members.filter((each) => view.isPresent(each)).length <= this.majority;
+    return isUpToDate(needsAll ? { ...this.log, lost: 0 } : this.log, last);
   }
 
   /** Returns the other members that seem alive. */
@@ -152,9 +164,9 @@ export class Group {
       const isLoyal = leader !== undefined && clock.monotonicMs() - this.heardMs < LOYALTY_MS;
       // Of two simultaneous candidates with equal logs, the one with the lower index goes on.
       const isRival = this.isCandidate && view.self < candidate && last <= lastOf(this.log);
-      return reply(!isLoyal && !isRival && isUpToDate(this.log, last), leader);
+      return reply(!isLoyal && !isRival && this.isElectable(last), leader);
     }
-    if (term <= this.promised || !isUpToDate(this.log, last)) return reply(false, undefined);
+    if (term <= this.promised || !this.isElectable(last)) return reply(false, undefined);
     this.save(withTerm(this.log, term), 'drop');
     this.#follow(candidate);
     return this.whenSaved().then(() => reply(true, candidate));

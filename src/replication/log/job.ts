@@ -114,11 +114,6 @@ export class Lane {
     return this.#open === 0;
   }
 
-  /** The number of jobs that the lane has had. */
-  get count(): number {
-    return this.#count;
-  }
-
   get hasRefusal(): boolean {
     return this.#refusedFrom !== Number.POSITIVE_INFINITY;
   }

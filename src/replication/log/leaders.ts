@@ -8,7 +8,7 @@ import { localFirst } from '../../protocol/cluster-view.ts';
 import { campaign } from './election.ts';
 import { Executor } from './executor.ts';
 import { type Group, LOYALTY_MS } from './group.ts';
-import { isUpToDate, lastOf } from './log-state.ts';
+import { lastOf } from './log-state.ts';
 import type { Recovery } from './recovery.ts';
 import type { TurnDependencies } from './turn.ts';
 
@@ -88,7 +88,7 @@ export class Leaders {
       group.isMember &&
       !this.isStopping &&
       !hasFailed &&
-      isUpToDate(group.log, lastOf(group.log)) &&
+      group.isElectable(lastOf(group.log)) &&
       (engine.condition().state === 'open' || roomy.length < group.majority);
     if (isFit) return isCentral(view.self) ? [] : central;
     const candidates = central.length > 0 ? central : others;

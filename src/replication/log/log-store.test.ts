@@ -17,6 +17,13 @@ async function load(engine: Engine): Promise<LogStore> {
   return store;
 }
 
+test('a new directory stays untrusted if its first run has stored nothing', async () => {
+  const server = new TestServer();
+  await server.restart();
+  const store = await server.settle(load(await server.restart()));
+  equal(store.isRecovering, true);
+});
+
 test('a log survives a power cut, and its entries reuse a few keys', async () => {
   const server = new TestServer();
   let engine = await server.restart();

@@ -57,7 +57,8 @@ export class LogStore {
 
   constructor(engine: Engine) {
     this.#engine = engine;
-    this.isRecovering = engine.identity.incarnationBefore === 0;
+    // The first run of a new directory may have crashed before it stored this flag, or anything else.
+    this.isRecovering = engine.identity.incarnationBefore === 0 || engine.newestTime() === 0;
   }
 
   get logs(): Iterable<StoredLog> {

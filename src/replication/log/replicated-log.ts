@@ -10,6 +10,7 @@
 import { formatErrorWithFix, KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { positionIn } from '../../causality/position.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { MemberIndex, SlotAt } from '../../protocol/addressing.ts';
 import {
@@ -41,7 +42,7 @@ import { countAlive } from '../quorum/located-key.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { Applier } from './apply.ts';
 import { respondToCheck } from './check.ts';
-import { Forwarding } from './forwarding.ts';
+import { Forwarding, type LoggedWrite } from './forwarding.ts';
 import type { Group } from './group.ts';
 import { Groups } from './groups.ts';
 import { HandOver } from './hand-over.ts';
@@ -102,7 +103,8 @@ export class ReplicatedLog implements Programs {
       { context, counters: this.counters, merger, groups, handOver, runner },
       recovery,
     );
-    const forwarding = new Forwarding({ context, clocks, leaders, pass });
+    const readPosition = this.#readPosition.bind(this);
+    const forwarding = new Forwarding({ context, clocks, leaders, pass, readPosition });
     this.#router = new Router({
       ...{ context, groups, leaders, forwarding, recovery },
       isAvailable: ({ command, options }, group) => {
@@ -154,11 +156,6 @@ export class ReplicatedLog implements Programs {
   /** See Router.isBusy. */
   get isBusy(): boolean {
     return this.#router.isBusy;
-  }
-
-  /** See Router.countOf(). */
-  countOf(stream: CommandStream | undefined): number {
-    return this.#router.countOf(stream);
   }
 
   get groupsLed(): number {
@@ -256,6 +253,11 @@ export class ReplicatedLog implements Programs {
   async #pass(group: Group, command: Barrier): Promise<number | undefined> {
     const result = await this.#run({ command, keyspace: group.id.keyspace, group });
     return result.kind === 'passed' ? result.position : undefined;
+  }
+
+  async #readPosition(keyspace: KeyspaceNumber, { slot, request }: LoggedWrite): Promise<number> {
+    const read = await this.#run({ command: { kind: 'get', slot, key: request.key }, keyspace });
+    return read.kind === 'found' || read.kind === 'missing' ? positionIn(read.context) : Infinity;
   }
 
   /** Returns the outcome of a command that did not succeed. Throws errors in the request. */

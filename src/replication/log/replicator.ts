@@ -153,10 +153,10 @@ export class Replicator {
 
   /** Whether no further member is going to apply the entry at `position` soon. */
   isEverywhere(position: number): boolean {
-    const { view } = this.#context;
     if (this.#own.applied < position) return false;
-    return this.#followers.every(({ applied, member, retryMs }) => {
-      return applied >= position || retryMs > 0 || !view.isAlive(member);
+    return this.#followers.every((follower) => {
+      const { applied, retryMs } = follower;
+      return applied >= position || retryMs > 0 || !this.#isWorthSending(follower);
     });
   }
 

@@ -58,11 +58,6 @@ export class Router {
     return this.#unfinished.size > 0;
   }
 
-  /** Returns the number of commands that the stream has submitted. */
-  countOf(stream: CommandStream | undefined): number {
-    return (stream && this.#lanes.get(stream)?.count) ?? 0;
-  }
-
   submit(options: JobOptions, stream: CommandStream | undefined): void {
     let lane = stream && this.#lanes.get(stream);
     if (lane === undefined) {

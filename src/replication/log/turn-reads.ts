@@ -95,6 +95,10 @@ export class TurnReads {
     return this.#inProgress.length > 0;
   }
 
+  has(name: string): boolean {
+    return this.#keys.has(name);
+  }
+
   /** Returns the key. If it has no object yet, fetch() completes it. */
   read(name: string, slot: Slot, key: Buffer): KeyRead {
     const known = this.#keys.get(name);
@@ -226,5 +230,9 @@ export class TurnReads {
 function haveSameValues(before: StoredObject, after: StoredObject): boolean {
   if (before === after) return true;
   if (hasCounter(after) || before.siblings.length !== after.siblings.length) return false;
+  // A logged write that has lost to these values must still show in the context (forwarding.ts).
+  if (after.siblings.length > 0 && positionIn(after.context) > positionIn(before.context)) {
+    return false;
+  }
   return before.siblings.every(({ dot }, index) => isSameDot(dot, after.siblings[index]!.dot));
 }

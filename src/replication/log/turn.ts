@@ -80,6 +80,8 @@ export class Turn {
   /** The jobs of the turn, and the jobs that it has left for the next turn. */
   jobs: readonly Job[];
   left: readonly Job[] = [];
+  /** Whether the turn has waited for keys on disk. */
+  hasLoaded = false;
   /** The position that the log must have reached before these jobs can be executed. */
   requiredPosition = 0;
   /** The members that have applied the turn's entry. The executor keeps this up to date. */
@@ -124,7 +126,9 @@ export class Turn {
       const running = this.#runJobs(draft, [], new Set());
       const executed = running instanceof Promise ? await running : running;
       if (this.#isOutranked()) return 'outranked';
-      if (reads.isFetching) await reads.fetch(READ_BYTES_MAX);
+      this.hasLoaded ||= reads.isFetching;
+      if (reads.isFetching)
+        await reads.fetch(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
       reruns.disk += Number(draft.isIncomplete);
       if (draft.isIncomplete) continue;
       // The commit of an entry confirms the term, too.

@@ -1,0 +1,165 @@
+// Tests the replicated log where it meets other mechanisms: retries, direct writes, lost members,
+// full disks, cold keys and outdated topologies.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Change, WriteRequest } from '../../src/node/store.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { type ClusterOptions, LATEST } from '../cluster/cluster.ts';
+import { loseRequests } from '../cluster/led-group.ts';
+import { started } from '../cluster/led-slot.ts';
+
+const keyspace = LATEST;
+const DELETE: Change = { kind: 'delete' };
+
+const putOf = (text: string): Change => ({ kind: 'put', value: Buffer.from(text), expiresAt: 0 });
+const appendOf = (text: string): Change => {
+  return { kind: 'edit', name: 'append', words: [Buffer.from(text)] };
+};
+
+async function start(size: number, options: ClusterOptions = {}) {
+  const fixture = await started({ keyspaces: [DEFAULT_KEYSPACE], ...options }, size);
+  const { cluster, node, world } = fixture;
+  const send = async (name: string, change: Change, key = 'k') => {
+    const request: WriteRequest = { keyspace, key: Buffer.from(key), change };
+    return await node(name).write(request);
+  };
+  const write = async (...args: Parameters<typeof send>) => {
+    return (await world.settle(send(...args))).kind;
+  };
+  const read = async (name: string, key = 'k') => {
+    const outcome = await world.settle(node(name).get({ keyspace, key: Buffer.from(key) }));
+    return outcome.kind === 'found' ? String(outcome.values[0]?.value) : outcome.kind;
+  };
+  const whenDown = (observer: string, ...names: string[]) => {
+    return world.runUntil(() => names.every((name) => !cluster.wouldSendTo(observer, name)));
+  };
+  const primaries = cluster.holders(`${keyspace}/k`) as [string, string, string];
+  const outsider = cluster.names.find((name) => !primaries.includes(name)) as string;
+  return { ...fixture, send, write, read, whenDown, primaries, outsider };
+}
+
+test('a delete whose reply is lost is not applied twice, whatever the clocks say', async () => {
+  const { world, cluster, send, write, read } = await start(3);
+  equal(await write('n1', appendOf('old')), 'ok');
+  equal(await write('n2', appendOf('er')), 'ok');
+  world.node('n2').quartz.jump(3_600_000);
+  world.network.setLink('n1', 'n2', { delayMsMin: 300 });
+  const deleting = send('n2', DELETE);
+  await world.runFor(30);
+  equal(await read('n3'), 'missing');
+  equal(await write('n3', appendOf('new')), 'ok');
+  world.network.reset('n1', 'n2');
+  world.network.healAll();
+  cluster.crash('n1');
+  equal((await world.settle(deleting)).kind, 'indeterminate');
+  equal(await read('n3'), 'new');
+});
+
+test('a delete is repeated through a node without the key if its leader never got it', async () => {
+  const { world, cluster, send, write, read, primaries, outsider } = await start(4);
+  const [leader, follower] = primaries;
+  equal(await write(leader, appendOf('0')), 'ok');
+  equal(await write(outsider, appendOf('1')), 'ok');
+  world.network.cut(outsider, leader);
+  const deleting = send(outsider, DELETE);
+  await world.runFor(20);
+  cluster.crash(leader);
+  world.network.reset(outsider, leader);
+  equal((await world.settle(deleting)).kind, 'ok');
+  equal(await read(follower), 'missing');
+});
+
+test('a primary that reaches the majority through a fallback makes no direct write', async () => {
+  const { world, write, read, whenDown, primaries, outsider } = await start(4);
+  const [alone, ...others] = primaries;
+  equal(await write(others[0], appendOf('0')), 'ok');
+  world.network.partition([alone], others);
+  await whenDown(alone, ...others);
+  deepEqual(
+    [await write(others[0], appendOf('1')), await write(alone, appendOf('2'))],
+    ['ok', 'ok'],
+  );
+  // The primary is now isolated, but takes the fallback for alive.
+  world.network.partition([alone], [outsider]);
+  equal(await write(others[0], appendOf('3')), 'ok');
+  ok((await write(alone, appendOf('x'))) !== 'ok');
+  world.network.healAll();
+  await world.runFor(3_000);
+  equal(await read(alone), '0123');
+});
+
+test('a member with a new disk leads after the other members are declared lost', async () => {
+  const { world, cluster, node, write, read } = await start(3);
+  equal(await write('n1', appendOf('0')), 'ok');
+  await world.runFor(200);
+  // After the restart of its leader, the group is idle and has no leader.
+  await world.settle(cluster.stop('n1'));
+  cluster.crash('n3');
+  world.node('n3').wipeDisk();
+  await world.settle(Promise.all([cluster.start('n1'), cluster.start('n3')]));
+  await world.runFor(200);
+  await world.runUntil(() => cluster.isRebuilt());
+  for (const name of ['n1', 'n2']) cluster.crash(name);
+  await world.runFor(3_000);
+  await world.settle(node('n3').members.recover(['n1', 'n2'], { isConfirmed: true }));
+  // The slots move only after the former group has passed a barrier.
+  await world.runUntil(() => node('n3').topology.keyspace(keyspace).n === 1, 20_000);
+  equal(await write('n3', appendOf('1')), 'ok');
+  equal(await read('n3'), '01');
+});
+
+test('the leader keeps nothing for a follower whose disk is full', async () => {
+  const storage = { reserve: { kind: 'bytes', bytes: 100_000 } } as const;
+  const { world, node, send, write } = await start(3, { storage });
+  equal(await write('n1', appendOf('0')), 'ok');
+  const { directory } = world.node('n3');
+  directory.setCapacity(directory.usedBytes() + 50_000);
+  await world.runUntil(() => node('n3').metrics().engine.state === 'disk-full');
+  await world.runFor(1_000);
+  const outcome = await world.settle(send('n1', appendOf('1')));
+  ok(outcome.kind === 'ok');
+  await world.settle(outcome.receipt.settled, 2_000);
+});
+
+test('commands on many large keys do not load them again for each turn', async () => {
+  const storage = { memtableBytesMax: 4_000_000, blockCacheBytes: 4_096 };
+  const { world, cluster, node, send, write } = await start(1, { storage });
+  const keys = Array.from({ length: 40 }, (_, index) => `k${index}`);
+  for (const key of keys) equal(await write('n1', putOf('v'.repeat(700_000)), key), 'ok');
+  await world.settle(cluster.stop('n1'));
+  await world.settle(cluster.start('n1'));
+  world.node('n1').directory.setPace({ memoryShare: 0 });
+  const outcomes = await world.settle(Promise.all(keys.map((key) => send('n1', DELETE, key))));
+  deepEqual(new Set(outcomes.map(({ kind }) => kind)), new Set(['ok']));
+  const { turns } = node('n1').metrics().log;
+  ok(turns < 10, `${turns} turns`);
+});
+
+test('a node with a new disk does not lead the group that its slots have left', async () => {
+  const { world, cluster, node, send, write, read } = await start(3);
+  for (const name of ['n4', 'n5']) await world.settle(cluster.join(name));
+  const isAtRest = () => {
+    return cluster.running().every(({ topology: { placement } }) => {
+      return placement.moving === undefined && placement.owners.includes(4);
+    });
+  };
+  await world.runUntil(isAtRest, 60_000);
+  await world.runFor(2_000);
+  const keys = Array.from({ length: 100 }, (_, index) => `k${index}`);
+  const holdersOf = (key: string) => String(cluster.holders(`${keyspace}/${key}`).sort());
+  const key = keys.find((each) => holdersOf(each) === 'n1,n4,n5') as string;
+  equal(await write('n4', putOf('0'), key), 'ok');
+  cluster.crash('n1');
+  world.node('n1').wipeDisk();
+  // The node starts with the first topology, and does not get the current one yet.
+  const stopLosing = loseRequests(world, ({ kind }) => kind === 'exchange-topology');
+  for (const name of ['n4', 'n5']) world.network.partition(['n1'], [name]);
+  await world.settle(cluster.start('n1'));
+  await world.runFor(300);
+  equal(node('n1').topology.epoch, 1);
+  const outcome = await world.settle(send('n1', appendOf('1'), key));
+  stopLosing();
+  world.network.healAll();
+  equal(await read('n4', key), outcome.kind === 'ok' ? '01' : '0');
+});
