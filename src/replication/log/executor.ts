@@ -68,6 +68,8 @@ export class Executor implements Leadership {
   #overlay: { readonly position: number; readonly writes: Writes }[] = [];
   #logged: LoggedTurn[] = [];
   #turn: Turn | undefined;
+  /** Maximum number of jobs in the next turn. It is low after a turn has loaded keys in vain. */
+  #turnJobs = TURN_JOBS_MAX;
   #isScheduled = false;
   /** Why the leadership ends as soon as its entries are settled. */
   #retirement: string | undefined;
@@ -110,6 +112,8 @@ export class Executor implements Leadership {
   enqueue(jobs: readonly Job[]): void {
     this.#stepDownIfHung();
     if (this.isLeading && this.#retirement === undefined) {
+      // While no turn can begin, the jobs whose time is up must not pile up.
+      if (this.#queue[0]?.isDone) this.#queue = this.#queue.filter(({ isDone }) => !isDone);
       for (const job of jobs) {
         const wait = waitOf(job);
         if (wait === undefined) this.#queue.push(job);
@@ -224,7 +228,7 @@ export class Executor implements Leadership {
     const overlay = this.#overlay.map(({ writes }) => writes);
     const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
     const pages = { freezes: this.#freezes, logAhead: this.#logAhead };
-    const jobs = this.#queue.splice(0, TURN_JOBS_MAX);
+    const jobs = this.#queue.splice(0, this.#turnJobs);
     const turn = new Turn(
       this.#dependencies,
       { ...shared, ...pages, overlay, diskFull, waiters: this.#waiters },
@@ -233,6 +237,11 @@ export class Executor implements Leadership {
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
+    const isWasteful = turn.hasLoaded && turn.left.length > 0;
+    this.#turnJobs = Math.min(
+      TURN_JOBS_MAX,
+      2 * (isWasteful ? turn.jobs.length || 1 : this.#turnJobs),
+    );
     const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
     if (end === 'logged') for (const key of turn.unservedKeys) this.#waiters.wakeKey(key);

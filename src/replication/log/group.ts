@@ -108,6 +108,16 @@ export class Group {
     return isMajority(this.id.members, responses, this.#dependencies.context.view);
   }
 
+  /**
+   * Whether this member may vote for a log that ends at `last`. If an election needs all remaining
+   * members, a log that this member has lost does not matter, because nobody else may have it either.
+   */
+  isElectable(last: number): boolean {
+    const { view } = this.#dependencies.context;
+    const needsAll = this.id.members.filter((each) => view.isPresent(each)).length <= this.majority;
+    return isUpToDate(needsAll ? { ...this.log, lost: 0 } : this.log, last);
+  }
+
   /** Returns the other members that seem alive. */
   liveOthers(): MemberIndex[] {
     const { view } = this.#dependencies.context;
@@ -157,9 +167,9 @@ export class Group {
       const isLoyal = leader !== undefined && clock.monotonicMs() - this.heardMs < LOYALTY_MS;
       // Of two simultaneous candidates with equal logs, the one with the lower index goes on.
       const isRival = this.isCandidate && view.self < candidate && last <= lastOf(this.log);
-      return reply(!isLoyal && !isRival && isUpToDate(this.log, last), leader);
+      return reply(!isLoyal && !isRival && this.isElectable(last), leader);
     }
-    if (term <= this.promised || !isUpToDate(this.log, last)) return reply(false, undefined);
+    if (term <= this.promised || !this.isElectable(last)) return reply(false, undefined);
     this.save(withTerm(this.log, term), 'drop');
     this.#follow(candidate);
     return this.whenSaved().then(() => reply(true, candidate));

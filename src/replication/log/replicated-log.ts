@@ -169,11 +169,6 @@ export class ReplicatedLog implements Programs {
     return this.#router.isBusy;
   }
 
-  /** See Router.countOf(). */
-  countOf(stream: CommandStream | undefined): number {
-    return this.#router.countOf(stream);
-  }
-
   get groupsLed(): number {
     return [...this.#groups.all].filter(({ leadership }) => leadership !== undefined).length;
   }

@@ -1,10 +1,12 @@
 // Runs a transaction, a script or MSETNX for a client of this node. Nearly always that takes one
 // request: the leader runs the commands (leader-runner.ts) and returns their reply and journal.
 //
-// The leader executes nothing else while it runs a program, so it declines a program that would have
-// to wait, such as a slow script. This node then runs the commands itself, on private copies of the
-// keys, and the leader commits the writes if those keys are unchanged. After repeated conflicts the
-// leader is told to wait after all, so that a slow script on a busy key cannot starve.
+// The leader executes nothing else while it runs a program, so it declines a program that would
+// have to wait, such as a slow script. This node then runs the commands itself, on private copies
+// of the keys, and the leader commits the writes if those keys are unchanged. After repeated
+// conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
+// starve. So it is for a script with many undeclared keys, each of which would cost this node a
+// round trip.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
@@ -84,10 +86,12 @@ type Attempt =
 
 /** Number of conflicts after which the leader runs a slow program itself. */
 const CONFLICTS_MAX = 2;
+/** Number of undeclared keys beyond which a slow script runs on the leader. */
+const UNDECLARED_KEYS_MAX = 256;
 /** Number of keys that are read concurrently before the commands run on this node. */
 const READ_BATCH_SIZE = 1_000;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
-const MS_PER_WORD = 0.05;
+const MS_PER_WORD = 0.2;
 /** The commands that may read and write whole collections, and the time that they get for it. */
 const WHOLE_COLLECTIONS = /store$|^(copy|dump|move|rename|sort|[sz](diff|inter|union))/;
 const WHOLE_COLLECTION_MS = 60_000;
@@ -163,6 +167,7 @@ class AtomicRun {
       if (attempt.kind === 'done') return await this.#finish(attempt);
       if (attempt.kind === 'changed') return CHANGED;
       if (attempt.kind === 'failed') return attempt.reply;
+      if (attempt.kind === 'declined') this.#conflictCount = CONFLICTS_MAX - 1;
       // The attempt in which the leader may wait is always made.
       const isOverdue =
         ++this.#conflictCount > CONFLICTS_MAX && server.clock.monotonicMs() >= endMs;
@@ -280,7 +285,9 @@ class AtomicRun {
     return replyOf('NO_ANSWER', `(${describeFailedWrite(outcome).message}; safe to retry)`);
   }
 
-  /** The programs of one slot run one after the other here, so they conflict only with other nodes. */
+  /**
+   * The programs of one slot run one after the other here, so they conflict only with other nodes.
+   */
   async #runHereAlone(): Promise<Attempt> {
     const { server, turn } = this.#call;
     await turn?.runAlone();
@@ -310,6 +317,7 @@ class AtomicRun {
     if (this.#call.isTracked) this.#trackDeclaredKeys();
     const early = await this.#readDeclaredKeys(keys);
     if (early !== undefined) return early;
+    if (this.#conflictCount < CONFLICTS_MAX) keys.limitNewKeys(UNDECLARED_KEYS_MAX);
     const journal = new Journal(this.#journalOptions());
     const call = {
       ...this.#call,
@@ -325,9 +333,7 @@ class AtomicRun {
       });
     } catch (thrown) {
       if (thrown !== DECLINED) throw thrown;
-      // A trial run leaves it to the leader to find out whether it must wait.
       this.#needsLeader ||= keys.needsLeader;
-      if (keys.needsLeader && isFinal) this.#conflictCount = CONFLICTS_MAX;
       return { kind: 'declined' };
     }
     // On this node, the commands register each key with client tracking before they read it.
