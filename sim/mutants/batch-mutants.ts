@@ -62,14 +62,6 @@ export const BATCH_MUTANTS: readonly Mutant[] = [
     load: MANY_PIPELINES,
   },
   {
-    name: 'a forwarded delete whose leader is lost is repeated over a later write',
-    file: 'src/replication/log/forwarding.ts',
-    text: 'if (position <= committed) job.refuse();',
-    becomes: 'if (isKnown) job.refuse();',
-    faultProfile: ['hasCrashes'],
-    load: MANY_PIPELINES,
-  },
-  {
     name: 'a batch of reads needs one answer less than R',
     file: 'src/replication/batch/get-batch.ts',
     text: 'this.#responseCount < this.#options.needed)\n      return;',

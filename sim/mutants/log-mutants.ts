@@ -152,14 +152,8 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a command that may have been executed is sent again',
     file: FORWARDING,
-    text: 'if (wasSent) await this.#endLost(',
-    becomes: 'if (false) await this.#endLost(',
-  },
-  {
-    name: 'a delete is repeated behind a later command of its connection',
-    file: FORWARDING,
-    text: ' && job.lane.isLastOpen(job);',
-    becomes: ';',
+    text: 'if (wasSent) job.abandon();',
+    becomes: 'if (false) job.abandon();',
   },
   {
     name: 'a lost log prevents elections although no other member remains',

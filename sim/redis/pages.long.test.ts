@@ -35,7 +35,10 @@ test('pages that a power cut has left behind are freed', async () => {
 });
 
 test('a head that a lone plain write has replaced does not return without its pages', async () => {
-  const scenario = await PageScenario.begin(3, { antiEntropyMs: 3_600_000, purgePauseMs: 3_600_000 });
+  const scenario = await PageScenario.begin(3, {
+    antiEntropyMs: 3_600_000,
+    purgePauseMs: 3_600_000,
+  });
   const { cluster, world } = scenario;
   const [first, second] = cluster.holders('0/z') as [string, string];
   await scenario.add(first, 'z', MEMBERS);

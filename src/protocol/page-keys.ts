@@ -43,7 +43,10 @@ export interface PageAt {
 export function pageKey({ slot, id, page }: PageAt): Buffer {
   const key = Buffer.allocUnsafe(KEY_BYTES);
   key.set(prefixOf(slot));
-  key.writeUInt32BE(firstHashOf(slot, id) + (Math.floor(page / PAGES_PER_HASH) % HASHES_PER_ID), HASH_AT);
+  key.writeUInt32BE(
+    firstHashOf(slot, id) + (Math.floor(page / PAGES_PER_HASH) % HASHES_PER_ID),
+    HASH_AT,
+  );
   key.writeUIntBE(Math.floor(id / 2 ** 32), ID_AT, 3);
   key.writeUInt32BE(id % 2 ** 32, ID_AT + 3);
   key.writeUIntBE(page, NUMBER_AT, NUMBER_BYTES);

@@ -192,7 +192,11 @@ export class Sweeper implements PageListener {
     for (const entry of entries) {
       const at = pageAt(entry);
       if (at === undefined) return { pages, next: undefined };
-      pages.push({ ...at, key: entry.key, isFreed: bytesOfPage(decodeObject(entry.value)) === undefined });
+      pages.push({
+        ...at,
+        key: entry.key,
+        isFreed: bytesOfPage(decodeObject(entry.value)) === undefined,
+      });
     }
     return { pages, next: next?.after };
   }

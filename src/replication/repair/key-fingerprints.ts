@@ -165,7 +165,8 @@ export async function bucketDigests(
     for (const { key, value } of page.entries) {
       const { context } = readVersion(new ByteReader(value));
       const { high, low } = digestOf(seed, { keyspace, slot, key }, context);
-      const at = Math.floor((isPage({ slot, key }) ? hashOfPage(key) : crc32(key)) / BUCKET_HASHES) * 8;
+      const at =
+        Math.floor((isPage({ slot, key }) ? hashOfPage(key) : crc32(key)) / BUCKET_HASHES) * 8;
       bytes.writeInt32BE(bytes.readInt32BE(at) ^ high, at);
       bytes.writeInt32BE(bytes.readInt32BE(at + 4) ^ low, at + 4);
     }
@@ -208,7 +209,11 @@ export async function readSlotKeys(
   const requested = { keyspace, from, toSlot: slot, count: KEYS_MAX };
   const { entries, next } = await listLocalKeys(context, { kind: 'list-slots', ...requested });
   const listed = next === undefined ? toHash : Math.min(toHash, next.hash - 1);
-  const pages = await listLocalPages(context.engine, { keyspace, slot }, { fromHash, toHash: listed });
+  const pages = await listLocalPages(
+    context.engine,
+    { keyspace, slot },
+    { fromHash, toHash: listed },
+  );
   const end = pages.toHash;
   const all = pages.entries.length === 0 ? entries : [...entries, ...pages.entries].sort(byHash);
   const keys: DigestedKey[] = [];

@@ -48,7 +48,10 @@ export async function listLocalPages(
 /** Whether the slot has pages, or so many erased pages that this is not known at once. */
 export async function mayHavePages(engine: Engine, at: SlotAt): Promise<boolean> {
   const limits = { ...SCAN_PAGE_OPTIONS, entriesMax: 1 };
-  const { entries: [first], next } = await engine.scan(pagesFrom(at, 0), limits);
+  const {
+    entries: [first],
+    next,
+  } = await engine.scan(pagesFrom(at, 0), limits);
   const key = first?.key ?? next?.after;
   return key !== undefined && isPage({ slot: at.slot, key });
 }
