@@ -18,7 +18,7 @@ Examples:
   $ kvorum export keys.jsonl.gz                  compressed
   $ kvorum export --keyspace siblings | jq .key
 
-Each line is a key with its siblings and when it expires: docs/guides/migration.md describes it.
+Each line is a key, or a piece of a large collection: docs/guides/migration.md describes it.
 Without --keyspace all keyspaces are written. Next: kvorum import keys.jsonl
 An export has keys only. kvorum backup also keeps users, functions and keyspace definitions.
 KVORUM_URL is the default for --url.`;
@@ -72,7 +72,7 @@ async function exportTo(
   try {
     for (const keyspace of chosen) {
       await readKeyspace(keyspace, options, async (entries) => {
-        keys += entries.length;
+        keys += entries.filter((entry) => 'values' in entry || !entry.hasMore).length;
         await output.write(entries.map(formatEntryLine).join(''));
         progress.show({ keys, share: Math.min(1, keys / total) });
       });

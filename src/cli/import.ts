@@ -6,6 +6,7 @@
 import { createSecureContext } from 'node:tls';
 import type { Command } from 'commander';
 import { formatInteger, Progress } from '../admin/progress.ts';
+import { prepareCollection } from '../admin/transfer/collection-writer.ts';
 import type { Entry } from '../admin/transfer/entry.ts';
 import { EntryWriter, type Outcome } from '../admin/transfer/entry-writer.ts';
 import { readFileSource } from '../admin/transfer/file-source.ts';
@@ -67,7 +68,7 @@ export function defineImport(command: Command): void {
     .argument('[source]', source, '-')
     .option('--overwrite', 'replace the values of existing keys')
     .option('--mirror', 'overwrite, and delete the other keys of the keyspaces written to')
-    .option('--skip-unsupported', 'skip lists, hashes and other data that Kvorum cannot store')
+    .option('--skip-unsupported', 'skip values of modules and other data that Kvorum cannot store')
     .option('--dry-run', 'read everything and write nothing')
     .option('--report <file>', 'write the outcome for each key to a file, as JSON lines')
     .option('--source-ca <file>', 'PEM file with the authority of a rediss:// source (--ca)')
@@ -204,8 +205,11 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
         progress.show({ keys: report.done, share: Math.min(1, report.done / total) });
       };
       const leftOut = plan.reasonToSkip(found);
-      if (leftOut === undefined) await writer.write({ ...(found as Entry), keyspace }, onDone);
-      else onDone(isExpiredKey(found, Date.now()) ? 'expired' : { leftOut });
+      if (leftOut !== undefined) onDone(isExpiredKey(found, Date.now()) ? 'expired' : { leftOut });
+      else {
+        const ready = 'envelope' in found ? prepareCollection(content.keys, found) : (found as Entry);
+        await writer.write({ ...ready, keyspace }, onDone);
+      }
     }
     await writer.settled();
   } catch (error) {

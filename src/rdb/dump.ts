@@ -4,7 +4,8 @@
 
 import { hasCode } from '../base/errors.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
-import type { CollectionPart, CollectionTypeName } from './collection-part.ts';
+import type { CollectionPart } from '../collections/collection-part.ts';
+import type { CollectionType } from '../collections/head.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
@@ -29,7 +30,7 @@ export function dumpOf(value: Buffer): Buffer {
 }
 
 export function dumpOfCollection(
-  type: CollectionTypeName,
+  type: CollectionType,
   parts: readonly CollectionPart[],
 ): Buffer {
   return withFooter(Buffer.concat([...encodeCollection(type, parts)]));
@@ -71,7 +72,7 @@ export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpF
 }
 
 /** Returns the type of the collection in a dump, or undefined if the dump holds something else. */
-export function collectionTypeOfDump(dump: Buffer): CollectionTypeName | undefined {
+export function collectionTypeOfDump(dump: Buffer): CollectionType | undefined {
   const header = typeOfDump(dump);
   const other = header && findOtherType(header.type, header.version);
   return other !== undefined && 'type' in other ? other.type : undefined;

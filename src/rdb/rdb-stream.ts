@@ -17,7 +17,7 @@ import {
   type PartOf,
   partBytes,
   splitEntryId,
-} from './collection-part.ts';
+} from '../collections/collection-part.ts';
 import { decodeListpack, encodeListpack, itemBytes, type PackedItem } from './packed-lists.ts';
 import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';

@@ -4,7 +4,8 @@
 
 import { badBytes } from '../base/bytes.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
-import type { CollectionPart, CollectionTypeName } from './collection-part.ts';
+import type { CollectionPart } from '../collections/collection-part.ts';
+import type { CollectionType } from '../collections/head.ts';
 import { skipModuleFields } from './module-data.ts';
 import {
   decodeIntset,
@@ -31,7 +32,7 @@ const NODE = { plain: 1, packed: 2 } as const;
 type Reader = (input: ValueInput) => Reading<void>;
 
 export type OtherType =
-  | { readonly type: CollectionTypeName; readonly read: Reader }
+  | { readonly type: CollectionType; readonly read: Reader }
   | { readonly unsupported: string; readonly skip: (input: ByteInput) => Reading<void> };
 
 type TypeTable = Readonly<Record<number, OtherType>>;
@@ -220,7 +221,7 @@ const WRITTEN_TYPES = { list: 1, set: 2, hash: 4, zset: 5, stream: 19 } as const
 
 /** Encodes a collection with its type byte. */
 export function* encodeCollection(
-  type: CollectionTypeName,
+  type: CollectionType,
   parts: readonly CollectionPart[],
 ): Generator<Buffer, void> {
   yield Buffer.of(WRITTEN_TYPES[type]);

@@ -2,7 +2,7 @@
 // cannot store is read to its end all the same, because the next key of the file follows it.
 
 import type { ByteInput, Reading } from './byte-input.ts';
-import type { CollectionPart } from './collection-part.ts';
+import type { CollectionPart } from '../collections/collection-part.ts';
 import { readString } from './rdb-string.ts';
 
 /** Why a collection cannot be stored. */

@@ -2,6 +2,7 @@
 
 import { parseDumpedValue, typeOfDump } from '../../rdb/dump.ts';
 import { stringValue } from './aof-string-commands.ts';
+import { stageDump } from './staged-collections.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
 import { findOtherType, STRING_TYPE } from '../../rdb/rdb-types.ts';
@@ -34,7 +35,9 @@ export const KEY_COMMANDS: Readonly<Record<string, Handler>> = {
     const option = command.keywords(3).indexOf('db');
     const database = option < 0 ? keys.database : command.database(3 + option + 1);
     const value = keys.get(command.key);
-    if (value !== undefined) keys.set(command.bytes(2), value, database);
+    if (value === undefined) return;
+    const pages = 'envelope' in value && { envelope: keys.staging.copyCollection(value.envelope) };
+    keys.set(command.bytes(2), { ...value, ...pages }, database);
   },
   restore,
   'restore-asking': restore,
@@ -84,8 +87,9 @@ function restore(command: LoggedCommand, keys: ReplayedKeys): void {
   if (header === undefined) throw command.malformed();
   if (header.type !== STRING_TYPE) {
     const other = findOtherType(header.type, header.version) ?? { unsupported: 'value of another type' };
-    const misfit = 'type' in other ? other.type.replace('zset', 'sorted set') : other.unsupported;
-    keys.set(command.key, { misfit, expiresAt });
+    const value = 'type' in other ? stageDump(keys.staging, dump) : { misfit: other.unsupported };
+    if (value === undefined) throw command.malformed();
+    keys.set(command.key, { ...value, expiresAt });
     return;
   }
   const value = parseDumpedValue(dump, VALUE_BYTES_MAX);

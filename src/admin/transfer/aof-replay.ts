@@ -3,11 +3,7 @@
 
 import { badOption } from '../../config/bad-option.ts';
 import { parseDumpedLibraries } from '../../rdb/dump.ts';
-import {
-  COLLECTION_COMMANDS,
-  MODULE_COMMAND,
-  writeModuleValue,
-} from './aof-collection-commands.ts';
+import { findCollectionHandler } from './aof-collection-commands.ts';
 import { KEY_COMMANDS } from './aof-key-commands.ts';
 import { STRING_COMMANDS } from './aof-string-commands.ts';
 import { type Handler, LoggedCommand } from './logged-command.ts';
@@ -16,7 +12,7 @@ import { ReplayedKeys } from './replayed-keys.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 
 const HANDLERS: ReadonlyMap<string, Handler> = new Map(
-  Object.entries({ ...STRING_COMMANDS, ...KEY_COMMANDS, ...COLLECTION_COMMANDS }),
+  Object.entries({ ...STRING_COMMANDS, ...KEY_COMMANDS }),
 );
 const WITHOUT_EFFECT = new Set(['ping', 'publish', 'spublish', 'script', 'replconf']);
 
@@ -82,7 +78,7 @@ export class AofReplay {
 
   #apply(command: LoggedCommand): void {
     const { name } = command;
-    const handler = HANDLERS.get(name) ?? (MODULE_COMMAND.test(name) && writeModuleValue);
+    const handler = HANDLERS.get(name) ?? findCollectionHandler(command);
     if (handler) handler(command, this.#keys);
     else if (name === 'function') this.#changeLibraries(command);
     else if (name.startsWith('ft.'))

@@ -2,16 +2,10 @@
 // it changed something, and logs the deletion of each expired key, so no key expires in a replay.
 
 import { evaluateEdit } from '../../node/store.ts';
-import { currentValue } from './aof-collection-commands.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
-import { GrowingBytes, type Replayed, type ReplayedKeys } from './replayed-keys.ts';
+import { GrowingBytes, type Replayed, type ReplayedCollection, type ReplayedKeys } from './replayed-keys.ts';
 
-/**
- * A HyperLogLog is a string, but its bytes depend on the encoding decisions of the server. Kvorum
- * has no command that could use them, so they are not computed.
- */
-const CHANGED_HYPERLOGLOG = 'HyperLogLog modified by the append-only file';
 const EMPTY = Buffer.alloc(0);
 const TIME_UNITS: readonly string[] = ['ex', 'px', 'exat', 'pxat'];
 const COMPARISONS: readonly string[] = ['ifeq', 'ifne', 'ifdeq', 'ifdne'];
@@ -59,30 +53,29 @@ export const STRING_COMMANDS: Readonly<Record<string, Handler>> = {
   },
   bitfield,
   bitop,
-  pfadd: changeHyperLogLog,
-  pfmerge: changeHyperLogLog,
-  // These commands change only the cached cardinality or the encoding of a HyperLogLog.
-  pfcount: () => undefined,
-  pfdebug: () => undefined,
 };
 
-export function stringValue(value: Buffer, expiresAt: number): Replayed {
+type StringValue = Exclude<Replayed, ReplayedCollection>;
+
+export function stringValue(value: Buffer, expiresAt: number): StringValue {
   if (value.length > VALUE_BYTES_MAX) return { misfit: LONG_VALUE, expiresAt };
   return { bytes: new GrowingBytes(value), expiresAt };
 }
 
-/** Whether a command for strings could have succeeded on this value. */
-function isString(value: Replayed): boolean {
-  return 'bytes' in value || value.misfit === LONG_VALUE || value.misfit === CHANGED_HYPERLOGLOG;
+/**
+ * Returns the string under a key. An unsupported collection counts as absent: the logged command
+ * did not fail with WRONGTYPE, so the collection must have become empty.
+ */
+function getString(keys: ReplayedKeys, key: Buffer): StringValue | undefined {
+  const value = keys.get(key);
+  if (value === undefined || 'envelope' in value) return undefined;
+  return 'bytes' in value || value.misfit === LONG_VALUE ? value : undefined;
 }
 
-/**
- * Returns the string under a key. A collection counts as absent: the logged command did not fail
- * with WRONGTYPE, so the collection must have become empty.
- */
-function getString(keys: ReplayedKeys, key: Buffer): Replayed | undefined {
+/** Returns the value of a key, unless it is a collection that may have become empty. */
+function currentValue(keys: ReplayedKeys, key: Buffer): Replayed | undefined {
   const value = keys.get(key);
-  return value !== undefined && isString(value) ? value : undefined;
+  return value !== undefined && 'misfit' in value && value.mayBeEmpty ? undefined : value;
 }
 
 interface SetOptions {
@@ -250,7 +243,3 @@ function bitop(command: LoggedCommand, keys: ReplayedKeys): void {
 }
 
 type Four = [Buffer, Buffer, Buffer, Buffer];
-
-function changeHyperLogLog({ key }: LoggedCommand, keys: ReplayedKeys): void {
-  keys.set(key, { misfit: CHANGED_HYPERLOGLOG, expiresAt: getString(keys, key)?.expiresAt ?? 0 });
-}

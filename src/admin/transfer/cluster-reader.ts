@@ -4,7 +4,9 @@
 import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import type { Entry } from './entry.ts';
+import { COLLECTION_TYPES } from '../../collections/head.ts';
+import { CollectionReader, DumpBudget, isWrongType, KVORUM_DUMP_BYTES_MAX } from './collection-reader.ts';
+import type { CollectionPiece, Entry } from './entry.ts';
 
 const WORKERS_MAX = 4;
 /** Number of keys that justifies an additional worker. */
@@ -44,7 +46,7 @@ export async function listKeyspaces(options: ClusterOptions): Promise<ListedKeys
 export async function readKeyspace(
   { name, keys }: ListedKeyspace,
   clusterOptions: Omit<ClusterOptions, 'keyspace'>,
-  onEntries: (entries: readonly Entry[]) => Promise<void>,
+  onEntries: (entries: readonly (Entry | CollectionPiece)[]) => Promise<void>,
 ): Promise<void> {
   const options = { ...clusterOptions, keyspace: name };
   const count = Math.min(WORKERS_MAX, 1 + Math.floor(keys / KEYS_PER_WORKER));
@@ -65,12 +67,14 @@ export async function readKeyspace(
 }
 
 type Values = Omit<Entry, 'keyspace'>;
+type OnEntries = (entries: readonly (Values | Omit<CollectionPiece, 'keyspace'>)[]) => Promise<void>;
 
 async function readSlots(
   cluster: Cluster,
   slots: readonly [number, number],
-  onEntries: (entries: readonly Values[]) => Promise<void>,
+  onEntries: OnEntries,
 ): Promise<void> {
+  const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
   let concurrency = CONCURRENCY_MIN;
   let cursor = '0';
   do {
@@ -81,13 +85,54 @@ async function readSlots(
     for (let at = 0; at < keys.length; ) {
       const batch = keys.slice(at, at + concurrency);
       at += batch.length;
-      const entries = await Promise.all(batch.map((key) => readEntry(cluster, key)));
-      // A key that was deleted after it was listed has no values.
+      const entries = await Promise.all(batch.map((key) => readKey({ cluster, budget, onEntries }, key)));
+      // A collection, or a key that was deleted after it was listed, has no values.
       await onEntries(entries.filter(({ values }) => values.length > 0));
       const fitting = Math.floor(CONCURRENT_BYTES / (1 + bytesOf(entries) / batch.length));
       concurrency = Math.max(1, Math.min(fitting, 2 * concurrency, CONCURRENCY_MAX));
     }
   } while (cursor !== '0');
+}
+
+interface KeyReading {
+  readonly cluster: Cluster;
+  readonly budget: DumpBudget;
+  readonly onEntries: OnEntries;
+}
+
+/** Returns the values of a string. A collection is passed to `onEntries` instead. */
+async function readKey(reading: KeyReading, key: Buffer): Promise<Values> {
+  try {
+    return await readEntry(reading.cluster, key);
+  } catch (error) {
+    if (!isWrongType(error)) throw error;
+  }
+  return (await readCollection(reading, key)) ? { key, values: [] } : readKey(reading, key);
+}
+
+/** Returns false if the key is no collection any more. */
+async function readCollection({ cluster, budget, onEntries }: KeyReading, key: Buffer) {
+  const send = (...words: (string | number | Buffer)[]) => {
+    return cluster.send({ key, words, isRead: true, signal: undefined });
+  };
+  const [name, time] = await Promise.all([send('TYPE', key), send('PEXPIRETIME', key)]);
+  const type = COLLECTION_TYPES.find((each) => each === name);
+  if (type === undefined) return false;
+  const about = { key, type, expiresAt: Math.max(0, Number(time)) };
+  // Each piece waits for the next one, which shows that it is not the last.
+  let held: Omit<CollectionPiece, 'keyspace'> | undefined;
+  const onParts = async (parts: CollectionPiece['parts']) => {
+    if (held !== undefined) await onEntries([{ ...held, hasMore: true }]);
+    held = { ...about, parts, number: (held?.number ?? 0) + 1, hasMore: false };
+  };
+  try {
+    await new CollectionReader({ send, key, type, budget }).read(onParts);
+  } catch (error) {
+    if (!isWrongType(error)) throw error;
+    if (held === undefined) return false;
+  }
+  if (held !== undefined) await onEntries([held]);
+  return true;
 }
 
 async function readEntry(cluster: Cluster, key: Buffer): Promise<Values> {

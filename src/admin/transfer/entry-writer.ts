@@ -8,6 +8,8 @@ import { hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
+import { type ReadyCollection, writeCollection } from './collection-writer.ts';
+import { isWrongType } from './collection-reader.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
 import { type ImportTarget, isUnknownCommand, type TargetRequest } from './import-target.ts';
 
@@ -47,6 +49,8 @@ const SET_IN_TWO_PARTS = `
 if not redis.call('SET', KEYS[1], ARGV[1], unpack(ARGV, 3)) then return 0 end
 return redis.call('APPEND', KEYS[1], ARGV[2])`;
 
+type KeyName = Pick<Entry, 'keyspace' | 'key'>;
+
 export class EntryWriter {
   readonly #target: ImportTarget;
   readonly #overwrites: boolean;
@@ -64,12 +68,13 @@ export class EntryWriter {
    * Starts writing an entry as soon as the in-flight limits allow it. `onDone` is called once the
    * write is acknowledged. Rejects if this or an earlier write has failed.
    */
-  async write(entry: Entry, onDone: (outcome: Outcome) => void): Promise<void> {
+  async write(entry: Entry | ReadyCollection, onDone: (outcome: Outcome) => void): Promise<void> {
     while (this.#inFlight >= IN_FLIGHT_MAX || this.#bytes >= IN_FLIGHT_BYTES_MAX) {
       await this.#waitForCapacity();
     }
     this.#throwFailure();
-    const bytes = entry.values.reduce((sum, { value }) => sum + value.length, 0);
+    const bytes =
+ 'values' in entry ? entry.values.reduce((sum, { value }) => sum + value.length, 0) : entry.bytes;
     this.#inFlight += 1;
     this.#bytes += bytes;
     this.#store(entry)
@@ -100,35 +105,47 @@ export class EntryWriter {
     });
   }
 
-  async #store(entry: Entry): Promise<Outcome> {
-    const nowMs = Date.now();
-    const values = entry.values.filter((value) => !hasExpired(value.expiresAt, nowMs));
-    const [newest] = values;
-    if (newest === undefined) return 'expired';
+  async #store(entry: Entry | ReadyCollection): Promise<Outcome> {
     try {
       return await retryIfIndeterminate(async (isRetry) => {
-        const outcome = await (values.length === 1
-          ? this.#storeOne(entry, newest)
-          : this.#storeSiblings(entry, values));
+        const outcome = await ('values' in entry ? this.#storeValues(entry) : this.#storeCollection(entry));
         // A retry finds the value that the earlier attempt has written.
         return isRetry && outcome === 'same' ? 'written' : outcome;
       });
     } catch (error) {
       const leftOut = error instanceof KvorumError ? REFUSALS.get(error.code) : undefined;
       if (leftOut !== undefined) return { leftOut };
-      // The target is a Redis server, and has a collection under this key.
-      if (hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE')) return 'kept';
+      // The target has a collection under the key of a string.
+      if (isWrongType(error)) return 'kept';
       throw error;
     }
+  }
+
+  async #storeValues(entry: Entry): Promise<Outcome> {
+    const nowMs = Date.now();
+    const values = entry.values.filter((value) => !hasExpired(value.expiresAt, nowMs));
+    const [newest] = values;
+    if (newest === undefined) return 'expired';
+    return values.length === 1 ? this.#storeOne(entry, newest) : this.#storeSiblings(entry, values);
+  }
+
+  async #storeCollection(collection: ReadyCollection): Promise<Outcome> {
+    if (hasExpired(collection.expiresAt, Date.now())) return 'expired';
+    const outcome = await writeCollection(this.#target, collection, { overwrites: this.#overwrites });
+    if (outcome !== 'same') return outcome;
+    return (await this.#hasExpiry(collection, collection.expiresAt)) ? 'same' : 'kept';
+  }
+
+  async #hasExpiry(entry: KeyName, wanted: number): Promise<boolean> {
+    const expiresAt = Number(await this.#send(entry, ['PEXPIRETIME', entry.key], { isRead: true }));
+    return Math.abs(Math.max(0, expiresAt) - wanted) <= EXPIRY_TOLERANCE_MS;
   }
 
   async #storeOne(entry: Entry, moved: MovedValue): Promise<Outcome> {
     const existing = await this.#set(entry, moved);
     if (!Buffer.isBuffer(existing)) return 'written';
     if (!existing.equals(moved.value)) return 'kept';
-    const expiresAt = Number(await this.#send(entry, ['PEXPIRETIME', entry.key], { isRead: true }));
-    const differenceMs = Math.abs(Math.max(0, expiresAt) - moved.expiresAt);
-    return differenceMs <= EXPIRY_TOLERANCE_MS ? 'same' : 'kept';
+    return (await this.#hasExpiry(entry, moved.expiresAt)) ? 'same' : 'kept';
   }
 
   /** Returns the existing value if that prevented the write. */
@@ -200,12 +217,15 @@ export class EntryWriter {
       return parseRead(await this.#send(entry, ['KV.GET', entry.key], { isRead: true }));
     } catch (error) {
       if (isUnknownCommand(error)) return undefined;
-      throw error;
+      // A collection is no sibling of the new values, so it must be deleted to be overwritten.
+      if (!isWrongType(error) || !this.#overwrites) throw error;
+      await this.#send(entry, ['DEL', entry.key]);
+      return await this.#readSiblings(entry);
     }
   }
 
   #send(
-    { keyspace, key }: Entry,
+    { keyspace, key }: KeyName,
     words: TargetRequest['words'],
     { isRead = false, isPlain = false } = {},
   ): Promise<RespValue> {

@@ -1,5 +1,9 @@
 // The unit that `kvorum export` and `kvorum import` transfer: one key with its values. A source
-// yields entries and unsupported keys, which Kvorum cannot store.
+// yields entries, collections, and unsupported keys, which Kvorum cannot store.
+
+import type { CollectionPart } from '../../collections/collection-part.ts';
+import type { CollectionType } from '../../collections/head.ts';
+import type { Obstacle } from '../../rdb/value-input.ts';
 
 /** A value and its expiry time in Unix milliseconds; 0 means no expiry. */
 export interface MovedValue {
@@ -15,23 +19,42 @@ export interface Entry {
   readonly values: readonly MovedValue[];
 }
 
-/** The minimum and maximum number of elements that a collection may have. */
-export type SizeRange = readonly [min: number, max: number];
+/** A collection in an export, or one of the pieces into which a large collection is split. */
+export interface CollectionPiece {
+  readonly keyspace: string;
+  readonly key: Buffer;
+  readonly type: CollectionType;
+  readonly expiresAt: number;
+  readonly parts: readonly CollectionPart[];
+  /** The pieces of a key are numbered from 1. */
+  readonly number: number;
+  readonly hasMore: boolean;
+}
+
+/** A collection whose elements are in the staging area. */
+export interface StagedCollection {
+  readonly keyspace: string;
+  readonly key: Buffer;
+  readonly type: CollectionType;
+  readonly envelope: Buffer;
+  readonly expiresAt: number;
+}
 
 export interface UnsupportedKey {
   readonly keyspace: string;
   readonly key: Buffer;
-  /** Why Kvorum cannot hold the key: `list`, `hash`, or a string that is too long. */
+  /** Why Kvorum cannot hold the key, such as `array` or LONG_VALUE. */
   readonly misfit: string;
   readonly expiresAt: number;
-  /**
-   * Bounds on the number of elements. Known only for a collection that an append-only file has
-   * changed.
-   */
-  readonly size?: SizeRange | undefined;
+  /** Set if an append-only file may have removed the last element, and with it the key. */
+  readonly mayBeEmpty?: boolean | undefined;
 }
 
-export type SourceItem = Entry | UnsupportedKey;
+export type SourceItem = Entry | StagedCollection | UnsupportedKey;
+
+export function isEntry(found: SourceItem): found is Entry {
+  return 'values' in found;
+}
 
 export function isUnsupportedKey(found: SourceItem): found is UnsupportedKey {
   return 'misfit' in found;
@@ -52,3 +75,7 @@ export const ARGUMENT_BYTES_MAX = 16 * 1024 * 1024;
 export const VALUE_BYTES_MAX = 20 * 1024 * 1024;
 export const LONG_KEY = 'key of more than 16 KiB';
 export const LONG_VALUE = 'value of more than 20 MiB';
+export const OBSTACLES: Readonly<Record<Obstacle, string>> = {
+  'long element': 'collection with an element of more than 16 MiB',
+  'field expiry': 'hash with expiring fields',
+};

@@ -5,7 +5,7 @@ import { hasExpired } from '../../base/expiry.ts';
 import { badOption } from '../../config/bad-option.ts';
 import { formatInteger } from '../progress.ts';
 import type { ListedKeyspace } from './cluster-reader.ts';
-import { isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
+import { isEntry, isUnsupportedKey, KEY_BYTES_MAX, LONG_KEY, type SourceItem } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { excerpt, Omissions } from './omissions.ts';
 import type { SourceContent } from './source-content.ts';
@@ -63,7 +63,7 @@ export class ImportPlan {
   /** Returns why a key cannot be imported, or undefined if it can. */
   reasonToSkip(found: SourceItem): string | undefined {
     if (isUnsupportedKey(found))
-      return `${found.misfit}${found.size?.[0] === 0 ? ', possibly empty' : ''}`;
+      return `${found.misfit}${found.mayBeEmpty ? ', possibly empty' : ''}`;
     if (found.key.length > KEY_BYTES_MAX) return LONG_KEY;
     if (this.#destinations.has(found.keyspace)) return undefined;
     return `key for keyspace ${found.keyspace}, which does not exist`;
@@ -129,7 +129,7 @@ export class ImportPlan {
 
 /** Returns whether all values of the key have expired. */
 export function isExpiredKey(found: SourceItem, nowMs: number): boolean {
-  return (isUnsupportedKey(found) ? [found] : found.values).every((each) =>
+  return (isEntry(found) ? found.values : [found]).every((each) =>
     hasExpired(each.expiresAt, nowMs),
   );
 }

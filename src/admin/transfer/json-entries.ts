@@ -2,6 +2,7 @@
 //
 //   {"keyspace":"default","key":"greeting","value":"hello","expiresAt":1798041622117}
 //   {"keyspace":"siblings","key":{"base64":"/wA="},"value":"new","siblings":[{"value":"old"}]}
+//   {"keyspace":"default","key":"user:1","type":"hash","items":[["name","Ada"]]}
 //
 // Parsing is strict. Unknown fields are rejected, because such a field could be an expiry under
 // another name.
@@ -9,14 +10,17 @@
 import { isUtf8 } from 'node:buffer';
 import { escapeControls } from '../../base/byte-text.ts';
 import { messageOf } from '../../base/errors.ts';
+import { COLLECTION_TYPES } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
 import {
   type Entry,
   LONG_VALUE,
   type MovedValue,
-  type SourceItem,
+  type UnsupportedKey,
+  type CollectionPiece,
   VALUE_BYTES_MAX,
 } from './entry.ts';
+import { formatItem, ITEM_FORMS, parseItem } from './json-items.ts';
 import type { RawJsonObject } from './json-splitter.ts';
 import { formatExpiry, parseExpiry } from './json-times.ts';
 import { excerpt } from './omissions.ts';
@@ -30,7 +34,9 @@ export const INCOMPLETE_LINE = '{"error":"this export is incomplete"}\n';
 type Text = string | { readonly base64: string };
 
 /** Formats an entry as a JSON line, including the newline. */
-export function formatEntryLine({ keyspace, key, values }: Entry): string {
+export function formatEntryLine(entry: Entry | CollectionPiece): string {
+  if (!('values' in entry)) return formatPieceLine(entry);
+  const { keyspace, key, values } = entry;
   const [newest, ...siblings] = values.map(({ value, expiresAt }) => {
     return {
       value: toJsonBytes(value),
@@ -41,21 +47,35 @@ export function formatEntryLine({ keyspace, key, values }: Entry): string {
   return `${JSON.stringify({ keyspace, key: toJsonBytes(key), ...newest, ...others })}\n`;
 }
 
+function formatPieceLine(piece: CollectionPiece): string {
+  const { keyspace, key, type, expiresAt, parts, number, hasMore } = piece;
+  const line = {
+    ...{ keyspace, key: toJsonBytes(key), type },
+    ...(expiresAt !== 0 && { expiresAt: formatExpiry(expiresAt) }),
+    ...((number > 1 || hasMore) && { piece: number, more: hasMore }),
+    items: parts.map((part) => formatItem(part, toJsonBytes)),
+  };
+  return `${JSON.stringify(line)}\n`;
+}
+
 /** Encodes bytes for JSON: as a string if they are valid UTF-8, otherwise as base64. */
 export function toJsonBytes(bytes: Buffer): Text {
   return isUtf8(bytes) ? bytes.toString('utf8') : { base64: bytes.toString('base64') };
 }
 
 const FIELDS = ['keyspace', 'key', 'value', 'expiresAt', 'siblings'];
+const PIECE_FIELDS = ['keyspace', 'key', 'type', 'items', 'expiresAt', 'piece', 'more'];
 const SIBLING_FIELDS = ['value', 'expiresAt'];
 const KEYSPACE_NAME = /^[^\p{Cc}]{1,255}$/u;
 
 /** Parses an entry. `where` is `file:line`, for error messages. Throws BAD_OPTION. */
-export function parseEntry({ json, fields: written }: RawJsonObject, where: string): SourceItem {
+export function parseEntry({ json, fields: written }: RawJsonObject, where: string): Entry | UnsupportedKey | CollectionPiece {
   if (json.equals(INCOMPLETE)) {
     throw entryError(where, 'the export that wrote this file failed', 'Repeat the export.');
   }
-  const fields = parseFields(parseJson(json, where), FIELDS, where);
+  const parsed = parseJson(json, where);
+  const isPiece = typeof parsed === 'object' && parsed !== null && 'items' in parsed;
+  const fields = parseFields(parsed, isPiece ? PIECE_FIELDS : FIELDS, where);
   if (countFields(fields) !== written)
     throw entryError(where, 'the entry has the same field twice');
   const { keyspace: rawKeyspace = '0', siblings = [] } = fields;
@@ -65,6 +85,7 @@ export function parseEntry({ json, fields: written }: RawJsonObject, where: stri
   }
   if (fields.key === undefined) throw entryError(where, 'the entry has no "key"');
   const key = parseBytes(fields.key, `${where}: "key"`);
+  if (isPiece) return { keyspace, key, ...parsePiece(fields, where) };
   if (!Array.isArray(siblings)) throw entryError(where, '"siblings" is not a list');
   const others = siblings.map((each) =>
     parseValue(parseFields(each, SIBLING_FIELDS, where), where),
@@ -75,6 +96,24 @@ export function parseEntry({ json, fields: written }: RawJsonObject, where: stri
     return { keyspace, key, misfit: LONG_VALUE, expiresAt: newest.expiresAt };
   }
   return { keyspace, key, values };
+}
+
+function parsePiece(fields: Fields, where: string): Omit<CollectionPiece, 'keyspace' | 'key'> {
+  const { items, expiresAt, piece: number = 1, more: hasMore = false } = fields;
+  const type = COLLECTION_TYPES.find((each) => each === fields.type);
+  if (type === undefined) {
+    throw entryError(where, '"items" need a "type"', `Valid types: ${COLLECTION_TYPES.join(', ')}.`);
+  }
+  if (!Array.isArray(items)) throw entryError(where, '"items" is not a list', ITEM_FORMS[type]);
+  if (typeof number !== 'number' || typeof hasMore !== 'boolean') {
+    throw entryError(where, '"piece" or "more" is invalid', 'Use a number, and true or false.');
+  }
+  const parts = items.map((item: unknown) => {
+    const part = parseItem(type, item, (text) => parseBytes(text, `${where}: an item`));
+    if (part !== undefined) return part;
+    throw entryError(where, `${show(item)} is no item of a ${type}`, ITEM_FORMS[type]);
+  });
+  return { type, parts, expiresAt: parseTime(expiresAt, where), number, hasMore };
 }
 
 const INCOMPLETE = Buffer.from(INCOMPLETE_LINE.trimEnd());

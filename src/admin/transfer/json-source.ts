@@ -1,12 +1,16 @@
 // Reads a JSON file of entries, in UTF-8 or UTF-16.
 
 import { badOption } from '../../config/bad-option.ts';
-import { isUnsupportedKey, type SourceItem } from './entry.ts';
+import { ContentDigest } from '../../server/resp/commands/collections/content-digest.ts';
+import { isEntry, isUnsupportedKey, type SourceItem } from './entry.ts';
 import { formatEntryLine, parseEntry } from './json-entries.ts';
 import { JsonSplitter } from './json-splitter.ts';
 import { excerpt } from './omissions.ts';
 import type { OpenInput } from './open-input.ts';
+import { PieceJoiner } from './piece-joiner.ts';
 import type { SourceContent } from './source-content.ts';
+import { stagedParts } from './staged-collections.ts';
+import type { StagingArea } from './staging-area.ts';
 
 /**
  * Adds the file's entries to `content`. Rejects with BAD_OPTION, which names the line, or with
@@ -15,13 +19,16 @@ import type { SourceContent } from './source-content.ts';
 export async function readJson(input: OpenInput, content: SourceContent): Promise<void> {
   const { name } = input;
   const splitter = new JsonSplitter(name);
+  const collections = new PieceJoiner(content.keys);
   for await (const piece of toUtf8(input)) {
     for (const object of splitter.split(piece)) {
       const { line } = object;
-      const found = parseEntry(object, `${name}:${line}`);
+      const parsed = parseEntry(object, `${name}:${line}`);
+      const found = 'parts' in parsed ? collections.add(parsed, `${name}:${line}`) : parsed;
+      if (found === undefined) continue;
       const earlier = content.keys.peek(found.keyspace, found.key);
       if (earlier === undefined) content.add(found, line);
-      else if (isSame(found, content.keys.get(found.keyspace, found.key) as SourceItem)) {
+      else if (isSame(content.keys, found, content.keys.get(found.keyspace, found.key) as SourceItem)) {
         content.notes.add(`${name} repeats some entries exactly. Each is imported once.`);
       } else {
         const what = `the key ${excerpt(found.key)} is also in line ${earlier.line}`;
@@ -31,12 +38,16 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
     }
   }
   splitter.end();
+  collections.end(name);
 }
 
-function isSame(a: SourceItem, b: SourceItem): boolean {
-  return isUnsupportedKey(a) || isUnsupportedKey(b)
-    ? isUnsupportedKey(a) && isUnsupportedKey(b)
-    : formatEntryLine(a) === formatEntryLine(b);
+function isSame(staging: StagingArea, a: SourceItem, b: SourceItem): boolean {
+  const describe = (found: SourceItem) => {
+    if (isUnsupportedKey(found)) return 'unsupported';
+    if (isEntry(found)) return formatEntryLine(found);
+    return `${found.expiresAt} ${new ContentDigest(found.type).addAll(stagedParts(staging, found))}`;
+  };
+  return describe(a) === describe(b);
 }
 
 /** Yields UTF-8 without a byte-order mark. */

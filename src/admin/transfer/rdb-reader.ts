@@ -1,5 +1,5 @@
-// Reads an RDB file, the snapshot format of Redis and Valkey. Strings become entries; of a key of
-// any other type only the name and the expiry are read.
+// Reads an RDB file, the snapshot format of Redis and Valkey. Of a key whose type Kvorum does not
+// have, only the name and the expiry are read.
 //
 //   "REDIS" and 4 digits, or "VALKEY" and 3 │ { opcode or type │ fields }* │ 255 │ CRC-64
 //
@@ -11,10 +11,11 @@ import { KvorumError } from '../../base/errors.ts';
 import type { ByteInput, Reading } from '../../rdb/byte-input.ts';
 import { KEY_METADATA, skipKeyMetadata, skipModuleFields } from '../../rdb/module-data.ts';
 import { readLength, readString, skipString } from '../../rdb/rdb-string.ts';
-import { findOtherType, STRING_TYPE, VALKEY_VERSION_MIN } from '../../rdb/rdb-types.ts';
+import { findOtherType, type OtherType, STRING_TYPE, VALKEY_VERSION_MIN } from '../../rdb/rdb-types.ts';
 import { ValueInput } from '../../rdb/value-input.ts';
-import { clampExpiry, KEY_BYTES_MAX, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
+import { ARGUMENT_BYTES_MAX, clampExpiry, KEY_BYTES_MAX, LONG_VALUE, OBSTACLES, VALUE_BYTES_MAX } from './entry.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
+import { type Misfit, type StagedValue, StagingBuilder } from './staged-collections.ts';
 
 /** The RDB versions of Redis 8.10 and Valkey 9.1, up to which all types and opcodes are known. */
 const KNOWN_VERSION_MAX = { redis: 15, valkey: 80 };
@@ -94,17 +95,32 @@ class RdbReader {
     if (other === undefined && type !== STRING_TYPE) throw this.#unknown(`value type ${type}`);
     const [keyspace, expiresAt] = [this.#keyspace, this.#expiresAt];
     const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
-    const options = { bytesMax: VALUE_BYTES_MAX, templates: this.#templates, onPart() {} };
-    if (other !== undefined) {
-      yield* 'type' in other ? other.read(new ValueInput(input, options)) : other.skip(input);
-    }
-    const name = other && ('type' in other ? other.type.replace('zset', 'sorted set') : other.unsupported);
-    const value = other === undefined ? yield* readString(input, VALUE_BYTES_MAX) : undefined;
-    if (value !== undefined) this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
-    else this.#content.add({ keyspace, key, misfit: name ?? LONG_VALUE, expiresAt });
+    const value = yield* other === undefined ? this.#readString() : this.#readOther(other);
+    if (Buffer.isBuffer(value)) this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
+    else if (value !== undefined) this.#content.add({ keyspace, key, expiresAt, ...value });
     if (this.#hasMetadata) this.#content.omissions.add("a module's metadata of a key", key);
     this.#expiresAt = 0;
     this.#hasMetadata = false;
+  }
+
+  *#readString(): Reading<Buffer | Misfit> {
+    return (yield* readString(this.#input, VALUE_BYTES_MAX)) ?? { misfit: LONG_VALUE };
+  }
+
+  /** Returns undefined for an empty collection, which old servers could save. */
+  *#readOther(other: OtherType): Reading<StagedValue | Misfit | undefined> {
+    if ('unsupported' in other) {
+      yield* other.skip(this.#input);
+      return { misfit: other.unsupported };
+    }
+    const builder = new StagingBuilder(this.#content.keys, other.type);
+    const input = new ValueInput(this.#input, {
+      bytesMax: ARGUMENT_BYTES_MAX,
+      templates: this.#templates,
+      onPart: (part) => builder.add(part),
+    });
+    yield* other.read(input);
+    return input.obstacle === undefined ? builder.finish() : { misfit: OBSTACLES[input.obstacle] };
   }
 
   *#readOpcode(opcode: number): Reading<void> {

@@ -7,21 +7,28 @@
 import type { Address } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import type { TlsTrust } from '../../client/resp-connection.ts';
+import { COLLECTION_TYPES, type CollectionType } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
+import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { readLayout } from './source-cluster.ts';
 import type { SourceContent } from './source-content.ts';
-import { infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
+import { type Command, infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
+import { StagingBuilder } from './staged-collections.ts';
 import type { SourceUrl } from './source-url.ts';
 
 const SCAN_COUNT = 1_000;
 /** Maximum total size of the values requested together, unless a single value is larger. */
 const BATCH_BYTES = 16 * 1024 * 1024;
-const TYPE_NAMES = new Map([
-  ...['list', 'set', 'hash', 'stream', 'array'].map((type) => [type, type] as const),
-  ['zset', 'sorted set'],
-]);
+/** Larger collections are read in pages, because DUMP would block the source for too long. */
+const DUMPED_BYTES_MAX = 64 * 1024 * 1024;
+
+/** The reply to PTTL and PEXPIRETIME for a key that does not exist. */
+const MISSING_KEY = -2;
+const PAGED_NOTE =
+  'Some collections were read in several steps. Their copies are exact only if no client changed ' +
+  'them meanwhile.';
 
 interface LiveOptions {
   readonly tls: TlsTrust | undefined;
@@ -52,6 +59,7 @@ class LiveReader {
    * has PEXPIRETIME.
    */
   #hasAbsoluteExpiry = false;
+  readonly #dumpBudget = new DumpBudget(DUMPED_BYTES_MAX);
 
   constructor(servers: SourceServers, content: SourceContent) {
     this.#servers = servers;
@@ -163,10 +171,10 @@ class LiveReader {
     const lengths = await Promise.all(keys.map((key) => this.#send(shard, 'STRLEN', key)));
     let batch: (() => Promise<void>)[] = [];
     let bytes = 0;
+    const others: [Buffer, ReplyError][] = [];
     for (const [index, key] of keys.entries()) {
       const length = lengths[index];
-      if (length instanceof ReplyError)
-        batch.push(() => this.#diagnoseReadError(shard, key, length));
+      if (length instanceof ReplyError) others.push([key, length]);
       else if (Number(length) > VALUE_BYTES_MAX) this.#addUnsupportedKey(shard, key, LONG_VALUE);
       else {
         batch.push(() => this.#readString(shard, key));
@@ -176,6 +184,7 @@ class LiveReader {
       await Promise.all(batch.map((read) => read()));
       [batch, bytes] = [[], 0];
     }
+    await Promise.all(others.map(([key, error]) => this.#readOtherType(shard, key, error)));
   }
 
   /** Reads a key's expiry and value in one transaction, so that no write can come between them. */
@@ -194,17 +203,16 @@ class LiveReader {
     }
     if (reply instanceof ReplyError) throw refusal(shard.address, reply);
     const [time, value] = reply as readonly RespValue[];
-    if (value instanceof ReplyError) return this.#diagnoseReadError(shard, key, value);
+    if (value instanceof ReplyError) return this.#readOtherType(shard, key, value);
     // The key was deleted, or has expired, since it was listed.
     if (!Buffer.isBuffer(value)) return;
     if (value.length > VALUE_BYTES_MAX) return this.#addUnsupportedKey(shard, key, LONG_VALUE);
-    const ms = Number(time);
-    const expiresAt = ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
+    const expiresAt = toExpiry(Number(time), isAbsolute);
     this.#content.add({ keyspace: shard.database, key, values: [{ value, expiresAt }] });
   }
 
-  /** Finds out why a key cannot be read as a string. */
-  async #diagnoseReadError(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
+  /** Reads a key for which a command on strings has failed. */
+  async #readOtherType(shard: Shard, key: Buffer, error: ReplyError): Promise<void> {
     // This NOPERM is about the key. A NOPERM about the command would fail for every key.
     if (error.word === 'NOPERM' && /access/.test(error.text)) {
       this.#content.gap ??= 'its user may not read all keys';
@@ -213,8 +221,32 @@ class LiveReader {
     const type = error.word === 'WRONGTYPE' ? await this.#send(shard, 'TYPE', key) : error;
     if (type instanceof ReplyError) throw refusal(shard.address, type);
     if (type === 'string') return this.#readString(shard, key);
-    if (type !== 'none')
-      this.#addUnsupportedKey(shard, key, TYPE_NAMES.get(String(type)) ?? MODULE_VALUE);
+    const collectionType = COLLECTION_TYPES.find((each) => each === type);
+    if (collectionType !== undefined) return this.#readCollection(shard, key, collectionType);
+    if (type !== 'none') this.#addUnsupportedKey(shard, key, type === 'array' ? type : MODULE_VALUE);
+  }
+
+  async #readCollection(shard: Shard, key: Buffer, type: CollectionType): Promise<void> {
+    const send = async (...words: Command) => {
+      const reply = await this.#servers.sendForKey(shard, [words]);
+      if (!(reply instanceof ReplyError)) return reply;
+      throw reply.word === 'WRONGTYPE' ? badOption(reply.text, '') : refusal(shard.address, reply);
+    };
+    const builder = new StagingBuilder(this.#content.keys, type);
+    const reader = new CollectionReader({ send, key, type, budget: this.#dumpBudget });
+    const misfit = await reader.read((parts) => builder.addAll(parts)).catch((error: unknown) => {
+      if (isWrongType(error)) return error;
+      throw error;
+    });
+    // Another client has replaced the collection with a value of another type.
+    if (misfit instanceof Error) return this.#readString(shard, key);
+    if (typeof misfit === 'string') return this.#addUnsupportedKey(shard, key, misfit);
+    if (reader.isPaged) this.#content.notes.add(PAGED_NOTE);
+    const isAbsolute = this.#hasAbsoluteExpiry;
+    const ms = Number(await send(isAbsolute ? 'PEXPIRETIME' : 'PTTL', key));
+    const value = ms === MISSING_KEY ? undefined : builder.finish();
+    const expiresAt = toExpiry(ms, isAbsolute);
+    if (value !== undefined) this.#content.add({ keyspace: shard.database, key, expiresAt, ...value });
   }
 
   #send(shard: Shard, name: string, key: Buffer): Promise<RespValue> {
@@ -224,6 +256,11 @@ class LiveReader {
   #addUnsupportedKey({ database }: Shard, key: Buffer, misfit: string): void {
     this.#content.add({ keyspace: database, key, misfit, expiresAt: 0 });
   }
+}
+
+/** Converts the reply to PEXPIRETIME or PTTL. */
+function toExpiry(ms: number, isAbsolute: boolean): number {
+  return ms < 0 ? 0 : clampExpiry(isAbsolute ? ms : Date.now() + ms);
 }
 
 function refuseOtherServers(address: Address, info: string): void {

@@ -3,7 +3,7 @@
 // for one value, and rewriting the value each time would take quadratic time.
 
 import { SLOT_COUNT } from '../../base/ids.ts';
-import { isUnsupportedKey, type MovedValue, type SizeRange } from './entry.ts';
+import { isEntry, type MovedValue, type StagedCollection, type UnsupportedKey } from './entry.ts';
 import type { StagingArea } from './staging-area.ts';
 
 /**
@@ -48,14 +48,10 @@ export interface ReplayedString {
   readonly expiresAt: number;
 }
 
-/** A value whose content is not tracked: a collection, or a string that cannot be imported. */
-export interface UnsupportedValue {
-  readonly misfit: string;
-  readonly expiresAt: number;
-  readonly size?: SizeRange | undefined;
-}
-
-export type Replayed = ReplayedString | UnsupportedValue;
+/** A value that cannot be imported, and whose content is not tracked. */
+export type UnsupportedValue = Omit<UnsupportedKey, 'keyspace' | 'key'>;
+export type ReplayedCollection = Omit<StagedCollection, 'keyspace' | 'key'>;
+export type Replayed = ReplayedString | ReplayedCollection | UnsupportedValue;
 
 interface Cached {
   readonly database: string;
@@ -67,13 +63,13 @@ interface Cached {
 export class ReplayedKeys {
   /** The database that commands apply to. */
   database = '0';
-  readonly #staging: StagingArea;
+  readonly staging: StagingArea;
   /** Strings that are newer than their rows, in the order of their last change. */
   readonly #cache = new Map<string, Cached>();
   #cacheBytes = 0;
 
   constructor(staging: StagingArea) {
-    this.#staging = staging;
+    this.staging = staging;
   }
 
   /**
@@ -82,8 +78,8 @@ export class ReplayedKeys {
   get(key: Buffer, database = this.database): Replayed | undefined {
     const cached = this.#cache.get(cacheKey(database, key));
     if (cached !== undefined) return cached.value;
-    const found = this.#staging.get(database, key);
-    if (found === undefined || isUnsupportedKey(found)) return found;
+    const found = this.staging.get(database, key);
+    if (found === undefined || !isEntry(found)) return found;
     const { value, expiresAt } = found.values[0] as MovedValue;
     return { bytes: new GrowingBytes(value), expiresAt };
   }
@@ -95,7 +91,7 @@ export class ReplayedKeys {
 
   /** Like set(), for a value that was edited in place and is likely to change again. */
   putEdited(key: Buffer, value: Replayed): void {
-    if ('misfit' in value || value.bytes.capacity < CACHED_BYTES_MIN) {
+    if (!('bytes' in value) || value.bytes.capacity < CACHED_BYTES_MIN) {
       this.set(key, value);
       return;
     }
@@ -110,7 +106,7 @@ export class ReplayedKeys {
 
   delete(key: Buffer): void {
     this.#uncache(cacheKey(this.database, key));
-    this.#staging.delete(this.database, key);
+    this.staging.delete(this.database, key);
   }
 
   /** Deletes the keys of one database, or of all. */
@@ -120,12 +116,12 @@ export class ReplayedKeys {
 
   deleteSlots(slots: readonly [number, number], database?: string): void {
     this.writeBack();
-    this.#staging.deleteSlots(slots, database);
+    this.staging.deleteSlots(slots, database);
   }
 
   swap(a: string, b: string): void {
     this.writeBack();
-    this.#staging.swap(a, b);
+    this.staging.swap(a, b);
   }
 
   /** Moves cached strings to the staging area, oldest first, until `keptBytes` are left. */
@@ -144,8 +140,8 @@ export class ReplayedKeys {
 
   #store(keyspace: string, key: Buffer, value: Replayed): void {
     const { expiresAt } = value;
-    if ('misfit' in value) this.#staging.put({ ...value, keyspace, key });
-    else this.#staging.put({ keyspace, key, values: [{ value: value.bytes.view, expiresAt }] });
+    if (!('bytes' in value)) this.staging.put({ ...value, keyspace, key });
+    else this.staging.put({ keyspace, key, values: [{ value: value.bytes.view, expiresAt }] });
   }
 }
 

@@ -1,7 +1,7 @@
 // Holds the keys of a source in a temporary SQLite database until they are written. An import needs
 // look-ups by key: to replay an append-only file, to detect duplicate keys, to read a live server
 // only once, and to find the keys that only the target has. Keeping them on disk takes constant
-// memory, however large the source is.
+// memory, however large the source is. Collections have the same trees and pages as in a node.
 //
 // SQLite creates the file when its cache is full, readable by the owner alone, and unlinks it at
 // once. So nothing is left behind, even if the process is killed.
@@ -10,13 +10,16 @@ import { createHash } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { deserialize, serialize } from 'node:v8';
 import { KvorumError } from '../../base/errors.ts';
+import { type CollectionId, decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../collections/envelope.ts';
+import type { CollectionType } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
+import type { StoredPages } from '../../node/store.ts';
 import { slotOf } from '../../ring/slot.ts';
 import {
+  isEntry,
   isUnsupportedKey,
   KEY_BYTES_MAX,
   type MovedValue,
-  type SizeRange,
   type SourceItem,
 } from './entry.ts';
 
@@ -33,8 +36,13 @@ const SCHEMA = `
   PRAGMA cache_size = -${CACHE_KIB};
   CREATE TABLE keys (
     space INTEGER NOT NULL, slot INTEGER NOT NULL, key BLOB NOT NULL,
-    misfit TEXT, expiresAt INTEGER NOT NULL, line INTEGER NOT NULL, extra BLOB, value BLOB,
+    misfit TEXT, type TEXT, expiresAt INTEGER NOT NULL, line INTEGER NOT NULL,
+    extra BLOB, value BLOB,
     UNIQUE (space, slot, key)
+  );
+  CREATE TABLE pages (
+    collection INTEGER NOT NULL, number INTEGER NOT NULL, value BLOB NOT NULL,
+    UNIQUE (collection, number)
   );
   BEGIN;`;
 
@@ -46,9 +54,10 @@ interface Row {
   readonly space: number;
   readonly key: Uint8Array;
   readonly misfit: string | null;
+  readonly type: CollectionType | null;
   readonly expiresAt: number;
   readonly line: number;
-  /** The serialized siblings of an entry, or the size range of an unsupported key. */
+  /** The serialized siblings of an entry, or whether an unsupported key may be empty. */
   readonly extra: Uint8Array | null;
   readonly value?: Uint8Array | null;
 }
@@ -58,6 +67,7 @@ export class StagingArea {
   readonly #statements = new Map<string, StatementSync>();
   /** Maps each keyspace to the id that its rows use, so that SWAPDB changes no row. */
   readonly #spaces = new Map<string, number>();
+  #lastCollectionId: CollectionId = NO_PAGES;
 
   constructor() {
     this.#database.exec(SCHEMA);
@@ -65,16 +75,20 @@ export class StagingArea {
 
   /** Adds or replaces a key. `line` is its line in a text file. */
   put(found: SourceItem, line = 0): void {
-    const sql = `REPLACE INTO keys VALUES (?, ?, ${KEY}, ?, ?, ?, ?, ?)`;
+    const sql = `REPLACE INTO keys VALUES (?, ?, ${KEY}, ?, ?, ?, ?, ?, ?)`;
     const name = this.#nameOf(found.keyspace, found.key);
     if (isUnsupportedKey(found)) {
-      const size = found.size === undefined ? null : serialize(found.size);
-      this.#query(sql, ...name, found.misfit, found.expiresAt, line, size, null);
+      const mayBeEmpty = found.mayBeEmpty ? serialize(true) : null;
+      this.#query(sql, ...name, found.misfit, null, found.expiresAt, line, mayBeEmpty, null);
+      return;
+    }
+    if (!isEntry(found)) {
+      this.#query(sql, ...name, null, found.type, found.expiresAt, line, null, found.envelope);
       return;
     }
     const [{ value, expiresAt }, ...siblings] = found.values as [MovedValue, ...MovedValue[]];
     const extra = siblings.length === 0 ? null : serialize(siblings);
-    this.#query(sql, ...name, null, expiresAt, line, extra, value);
+    this.#query(sql, ...name, null, null, expiresAt, line, extra, value);
   }
 
   get(keyspace: string, key: Buffer): SourceItem | undefined {
@@ -82,9 +96,9 @@ export class StagingArea {
     return row && toSourceItem(row, keyspace);
   }
 
-  /** Like get(), but the newest value of an entry is left empty. */
+  /** Like get(), but the newest value or the envelope is left empty. */
   peek(keyspace: string, key: Buffer): (SourceItem & { readonly line: number }) | undefined {
-    const sql = `SELECT key, misfit, expiresAt, line, extra FROM keys WHERE ${BY_NAME}`;
+    const sql = `SELECT key, misfit, type, expiresAt, line, extra FROM keys WHERE ${BY_NAME}`;
     const row = this.#query(sql, ...this.#nameOf(keyspace, key));
     return row && { ...toSourceItem(row, keyspace), line: row.line };
   }
@@ -114,7 +128,7 @@ export class StagingArea {
   /** Yields all keys. Without `hasValues` the newest value of each entry is left empty. */
   *all({ hasValues }: { readonly hasValues: boolean }): Generator<SourceItem, void> {
     const names = new Map([...this.#spaces].map(([keyspace, space]) => [space, keyspace]));
-    const columns = hasValues ? '*' : 'space, key, misfit, expiresAt, extra';
+    const columns = hasValues ? '*' : 'space, key, misfit, type, expiresAt, extra';
     for (const each of this.#prepare(`SELECT ${columns} FROM keys`).iterate()) {
       const row = each as unknown as Row;
       yield toSourceItem(row, names.get(row.space) as string);
@@ -128,6 +142,33 @@ export class StagingArea {
     const sql = `SELECT key FROM keys WHERE ${live} GROUP BY key HAVING count(*) > 1 LIMIT 1`;
     const row = this.#query(sql, nowMs);
     return row && toBuffer(row.key);
+  }
+
+  /**
+   * Returns the pages of a collection, or with NO_PAGES those of a new collection. The pages of a
+   * deleted key stay until the import ends.
+   */
+  pagesOf(known: CollectionId): StoredPages {
+    const id = known === NO_PAGES ? ++this.#lastCollectionId : known;
+    const byNumber = 'FROM pages WHERE collection = ? AND number = ?';
+    const free = (number: number) => void this.#query(`DELETE ${byNumber}`, id, number);
+    return {
+      id,
+      read: (number) => toBuffer(this.#query(`SELECT value ${byNumber}`, id, number)?.value),
+      prefetch: () => true,
+      write: (number, page) => void this.#query(`REPLACE INTO pages VALUES (?, ?, ${KEY})`, id, number, page),
+      free,
+      detach: free,
+      moveTo: () => true,
+    };
+  }
+
+  /** Copies the pages of a collection, and returns the envelope of the copy. */
+  copyCollection(envelope: Buffer): Buffer {
+    const { id, head } = decodeEnvelope(envelope);
+    const sql = 'INSERT INTO pages SELECT ?, number, value FROM pages WHERE collection = ?';
+    this.#query(sql, ++this.#lastCollectionId, id);
+    return encodeEnvelope({ id: this.#lastCollectionId, head });
   }
 
   close(): void {
@@ -162,7 +203,7 @@ export class StagingArea {
       return statement.get(...parameters) as Row | undefined;
     } catch (error) {
       const message = 'cannot write the temporary copy of the source';
-      const fix = 'Nothing was imported. Set TMPDIR to a directory with room for all its strings.';
+      const fix = 'Nothing was imported. Set TMPDIR to a directory with room for all its data.';
       throw new KvorumError('IO_ERROR', message, fix, error);
     }
   }
@@ -181,10 +222,11 @@ function shortenKey(key: Buffer): Buffer {
 }
 
 function toSourceItem(row: Row, keyspace: string): SourceItem {
-  const { misfit, expiresAt } = row;
+  const { misfit, type, expiresAt } = row;
   const key = toBuffer(row.key);
   const extra: unknown = row.extra === null ? undefined : deserialize(row.extra);
-  if (misfit !== null) return { keyspace, key, misfit, expiresAt, size: extra as SizeRange };
+  if (misfit !== null) return { keyspace, key, misfit, expiresAt, mayBeEmpty: extra === true };
+  if (type !== null) return { keyspace, key, type, envelope: toBuffer(row.value), expiresAt };
   const newest = { value: toBuffer(row.value), expiresAt };
   return { keyspace, key, values: [newest, ...((extra ?? []) as MovedValue[])] };
 }

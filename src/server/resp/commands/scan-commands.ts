@@ -13,7 +13,7 @@ import { literalPrefix, parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { typeOfValue } from '../../../collections/envelope.ts';
 import type { KeyPage, LiveValue, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
-import { COLLECTION_TYPES } from '../../../rdb/collection-part.ts';
+import { COLLECTION_TYPES } from '../../../collections/head.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { FailureCause } from '../../write-failure.ts';
 import {

@@ -2,10 +2,6 @@
 // any size with little memory. A stream has its entries first, then its state, and then each group
 // followed by its consumers and its pending entries.
 
-/** The names that TYPE returns. */
-export const COLLECTION_TYPES = ['list', 'set', 'hash', 'zset', 'stream'] as const;
-export type CollectionTypeName = (typeof COLLECTION_TYPES)[number];
-
 /** The id of a stream entry: its milliseconds × 2^64, plus its sequence number. */
 export type EntryId = bigint;
 
@@ -95,4 +91,20 @@ export function stringsOf(part: CollectionPart): readonly Buffer[] {
     case 'pending':
       return [part.group, part.consumer];
   }
+}
+
+/** Splits parts into batches. A batch ends with the part that reaches one of the limits. */
+export function* batchesOf(
+  parts: Iterable<CollectionPart>,
+  limits: { readonly count: number; readonly bytes: number },
+): Generator<CollectionPart[], void> {
+  let batch: CollectionPart[] = [];
+  let bytes = 0;
+  for (const part of parts) {
+    bytes += partBytes(part);
+    if (batch.push(part) < limits.count && bytes < limits.bytes) continue;
+    yield batch;
+    [batch, bytes] = [[], 0];
+  }
+  if (batch.length > 0) yield batch;
 }

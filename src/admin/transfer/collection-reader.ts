@@ -1,0 +1,223 @@
+// Reads a collection from a Redis server or a Kvorum cluster. DUMP gives an exact snapshot, so it
+// is used whenever the collection is small enough and the server allows it. Otherwise the collection
+// is read in pages, and changes that other clients make meanwhile may be seen in part.
+
+import { hasCode, KvorumError } from '../../base/errors.ts';
+import type { RespValue } from '../../client/reply-parser.ts';
+import {
+  batchesOf,
+  type CollectionPart,
+  type EntryId,
+  formatEntryId,
+  parseEntryId,
+  partBytes,
+  stringsOf,
+} from '../../collections/collection-part.ts';
+import type { CollectionType } from '../../collections/head.ts';
+import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
+import { parseScore } from '../../rdb/rdb-types.ts';
+import { ARGUMENT_BYTES_MAX, OBSTACLES } from './entry.ts';
+
+/** Sends a command for the key. Rejects with a KvorumError if the reply is an error. */
+export type Send = (...words: (string | number | Buffer)[]) => Promise<RespValue>;
+
+/** Half of what a node's DUMP returns at most, because the size of a collection is an estimate. */
+export const KVORUM_DUMP_BYTES_MAX = 8 * 1024 * 1024;
+export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
+/** The size of the elements is unknown until the first page has arrived. */
+const FIRST_PAGE_COUNT = 4;
+const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
+const LAST_ID: EntryId = 2n ** 128n - 1n;
+
+export function isWrongType(error: unknown): error is KvorumError {
+  return hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE');
+}
+
+/** Limits the total size of the collections that are being read. */
+export class DumpBudget {
+  readonly bytesMax: number;
+  #usedBytes = 0;
+  #released = Promise.withResolvers<void>();
+
+  constructor(bytesMax: number) {
+    this.bytesMax = bytesMax;
+  }
+
+  async during<Result>(bytes: number, read: () => Promise<Result>): Promise<Result> {
+    while (this.#usedBytes + bytes > this.bytesMax) await this.#released.promise;
+    this.#usedBytes += bytes;
+    try {
+      return await read();
+    } finally {
+      this.#usedBytes -= bytes;
+      this.#released.resolve();
+      this.#released = Promise.withResolvers();
+    }
+  }
+}
+
+interface ReaderOptions {
+  readonly send: Send;
+  readonly key: Buffer;
+  readonly type: CollectionType;
+  readonly budget: DumpBudget;
+}
+
+type OnParts = (parts: readonly CollectionPart[]) => void | Promise<void>;
+type Pages = AsyncGenerator<CollectionPart[], void>;
+
+export class CollectionReader {
+  /** Whether the collection was read in several steps. */
+  isPaged = false;
+  readonly #send: Send;
+  readonly #key: Buffer;
+  readonly #type: CollectionType;
+  readonly #budget: DumpBudget;
+  #pageCount = FIRST_PAGE_COUNT;
+  #mayHaveFieldExpiry = true;
+
+  constructor({ send, key, type, budget }: ReaderOptions) {
+    this.#send = send;
+    this.#key = key;
+    this.#type = type;
+    this.#budget = budget;
+  }
+
+  /**
+   * Passes the parts to `onParts` in batches; none if the key does not exist. Returns why Kvorum
+   * cannot store the collection, if that is so.
+   */
+  async read(onParts: OnParts): Promise<string | undefined> {
+    const size = await this.#sendIfAllowed('MEMORY', 'USAGE', this.#key);
+    if (typeof size === 'number' && size <= this.#budget.bytesMax) {
+      const result = await this.#budget.during(size, () => this.#readDump(onParts));
+      if (result !== 'unreadable') return result?.misfit;
+    }
+    this.isPaged = true;
+    return await this.#budget.during(BATCH_LIMITS.bytes, () => this.#readPages(onParts));
+  }
+
+  async #readDump(onParts: OnParts): Promise<{ misfit: string } | 'unreadable' | undefined> {
+    const dump = await this.#sendIfAllowed('DUMP', this.#key);
+    if (!Buffer.isBuffer(dump) || collectionTypeOfDump(dump) !== this.#type) return 'unreadable';
+    const parts: CollectionPart[] = [];
+    const fault = parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => parts.push(part));
+    if (fault === 'long element' || fault === 'field expiry') return { misfit: OBSTACLES[fault] };
+    if (fault !== undefined) return 'unreadable';
+    for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);
+    return undefined;
+  }
+
+  async #readPages(onParts: OnParts): Promise<string | undefined> {
+    const type = this.#type;
+    const pages = type === 'list' ? this.#listPages() : type === 'stream' ? this.#streamPages() : this.#scanPages();
+    for await (const parts of pages) {
+      if (parts.length === 0) continue;
+      if (parts.some((part) => stringsOf(part).some(({ length }) => length > ARGUMENT_BYTES_MAX))) {
+        return OBSTACLES['long element'];
+      }
+      if (await this.#hasExpiringField(parts)) return OBSTACLES['field expiry'];
+      const averageBytes = parts.reduce((sum, part) => sum + partBytes(part), 0) / parts.length;
+      const fitting = Math.ceil(BATCH_LIMITS.bytes / averageBytes);
+      this.#pageCount = Math.min(fitting, 4 * this.#pageCount, BATCH_LIMITS.count);
+      for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);
+    }
+    return undefined;
+  }
+
+  async *#listPages(): Pages {
+    for (let start = 0; ; ) {
+      const end = start + this.#pageCount - 1;
+      const values = (await this.#send('LRANGE', this.#key, start, end)) as Buffer[];
+      if (values.length === 0) return;
+      start += values.length;
+      yield values.map((value) => ({ kind: 'element', value }));
+    }
+  }
+
+  async *#scanPages(): Pages {
+    const name = `${this.#type[0]}SCAN`.toUpperCase();
+    let cursor = '0';
+    do {
+      const reply = await this.#send(name, this.#key, cursor, 'COUNT', this.#pageCount);
+      const [next, items] = reply as [Buffer, Buffer[]];
+      cursor = String(next);
+      if (this.#type === 'set') yield items.map((value) => ({ kind: 'element', value }));
+      else if (this.#type === 'hash') yield pairsOf(items).map(([field, value]) => ({ kind: 'field', field, value }));
+      else yield pairsOf(items).map(([member, score]) => ({ kind: 'member', member, score: parseScore(score) }));
+    } while (cursor !== '0');
+  }
+
+  async *#streamPages(): Pages {
+    if ((await this.#send('EXISTS', this.#key)) === 0) return;
+    // The state comes first, so that it covers all entries that are then read.
+    const state = fieldsOf(await this.#send('XINFO', 'STREAM', this.#key));
+    const lastId = idOf(state.get('last-generated-id'));
+    for (let from = 0n; from <= lastId; ) {
+      const range = [formatEntryId(from), formatEntryId(lastId), 'COUNT', this.#pageCount];
+      const rows = (await this.#send('XRANGE', this.#key, ...range)) as [Buffer, Buffer[]][];
+      from = (rows.length === 0 ? LAST_ID : idOf(rows.at(-1)?.[0])) + 1n;
+      yield rows.map(([id, fields]) => ({ kind: 'entry', id: idOf(id), fields }));
+    }
+    const maxDeletedId = idOf(state.get('max-deleted-entry-id'));
+    const entriesAdded = BigInt(String(state.get('entries-added') ?? state.get('length')));
+    yield [{ kind: 'state', lastId, maxDeletedId, entriesAdded }];
+    const groups = (await this.#send('XINFO', 'GROUPS', this.#key)) as RespValue[];
+    for (const group of groups) yield* this.#groupPages(fieldsOf(group));
+  }
+
+  async *#groupPages(info: ReadonlyMap<RespValue, RespValue>): Pages {
+    const group = info.get('name') as Buffer;
+    const entriesRead = BigInt(String(info.get('entries-read') ?? -1));
+    yield [{ kind: 'group', group, lastId: idOf(info.get('last-delivered-id')), entriesRead }];
+    const consumers = (await this.#send('XINFO', 'CONSUMERS', this.#key, group)) as RespValue[];
+    const timeOf = (idleMs: unknown) => Math.max(0, Date.now() - Number(idleMs));
+    yield consumers.map(fieldsOf).map((each) => {
+      return { kind: 'consumer', group, consumer: each.get('name') as Buffer, seenAt: timeOf(each.get('idle')) };
+    });
+    for (let from = 0n; from <= LAST_ID; ) {
+      const range = [formatEntryId(from), '+', BATCH_LIMITS.count];
+      const reply = await this.#send('XPENDING', this.#key, group, ...range);
+      const rows = reply as [id: Buffer, consumer: Buffer, idleMs: number, deliveries: number][];
+      from = (rows.length === 0 ? LAST_ID : idOf(rows.at(-1)?.[0])) + 1n;
+      yield rows.map(([id, consumer, idleMs, deliveries]) => {
+        const delivery = { deliveredAt: timeOf(idleMs), deliveries: Number(deliveries) };
+        return { kind: 'pending', group, consumer, id: idOf(id), ...delivery };
+      });
+    }
+  }
+
+  async #hasExpiringField(parts: readonly CollectionPart[]): Promise<boolean> {
+    const fields = parts.flatMap((part) => (part.kind === 'field' ? [part.field] : []));
+    if (fields.length === 0 || !this.#mayHaveFieldExpiry) return false;
+    const times = await this.#sendIfAllowed('HPTTL', this.#key, 'FIELDS', fields.length, ...fields);
+    this.#mayHaveFieldExpiry = times !== undefined;
+    return Array.isArray(times) && times.some((ms) => Number(ms) >= 0);
+  }
+
+  /** Returns undefined if the server does not have the command, or refuses it. */
+  async #sendIfAllowed(...words: Parameters<Send>): Promise<RespValue | undefined> {
+    try {
+      return await this.#send(...words);
+    } catch (error) {
+      const isRefusal = error instanceof KvorumError && REFUSALS.includes(error.code);
+      if (isRefusal && !isWrongType(error)) return undefined;
+      throw error;
+    }
+  }
+}
+
+function pairsOf<Item>(items: readonly Item[]): [Item, Item][] {
+  return items.flatMap((item, at) => (at % 2 === 0 ? [[item, items[at + 1]] as [Item, Item]] : []));
+}
+
+/** Converts a map, which RESP2 sends as an array of names and values. */
+function fieldsOf(reply: RespValue): ReadonlyMap<RespValue, RespValue> {
+  if (reply instanceof Map) return reply;
+  return new Map(pairsOf(reply as RespValue[]).map(([name, value]) => [String(name), value]));
+}
+
+/** Servers before Redis 7 do not report all ids. */
+function idOf(reply: RespValue | undefined): EntryId {
+  return parseEntryId(String(reply)) ?? 0n;
+}

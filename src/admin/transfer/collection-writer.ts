@@ -1,0 +1,173 @@
+// Writes a collection of an import, so that it appears whole or not at all. A small collection takes
+// one RESTORE. A large one is built under a temporary key of the same slot, and then renamed. That
+// key expires by itself if the import is killed.
+
+import { randomBytes } from 'node:crypto';
+import { hasCode } from '../../base/errors.ts';
+import {
+  batchesOf,
+  type CollectionPart,
+  formatEntryId,
+  partBytes,
+  stringsOf,
+} from '../../collections/collection-part.ts';
+import { dumpOfCollection } from '../../rdb/dump.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { ContentDigest } from '../../server/resp/commands/collections/content-digest.ts';
+import {
+  BATCH_LIMITS,
+  CollectionReader,
+  DumpBudget,
+  KVORUM_DUMP_BYTES_MAX,
+  type Send,
+} from './collection-reader.ts';
+import type { StagedCollection } from './entry.ts';
+import type { ImportTarget } from './import-target.ts';
+import { scoreWord } from './json-items.ts';
+import { stagedParts } from './staged-collections.ts';
+import type { StagingArea } from './staging-area.ts';
+
+export interface ReadyCollection extends Omit<StagedCollection, 'envelope'> {
+  /** The payload for RESTORE; undefined if the collection is too large for it. */
+  readonly dump: Buffer | undefined;
+  /** The memory that the write takes. */
+  readonly bytes: number;
+  parts(): Iterable<CollectionPart>;
+}
+
+type Words = Parameters<Send>;
+
+/** The leader executes nothing else during a RESTORE, and needs about 50 ms for one of this size. */
+const RESTORED_MAX = { count: 5_000, bytes: 1024 * 1024 } as const;
+/** A large collection counts as this size, which limits how many are built at once. */
+const LARGE_BYTES = 4 * 1024 * 1024;
+const TEMPORARY_TTL_MS = 3_600_000;
+const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
+
+/** ARGV holds commands, each after the number of its words. Most commands of streams take one id. */
+const RUN_ALL = `
+local at = 1
+while at <= #ARGV do
+  local last = at + ARGV[at]
+  redis.call(unpack(ARGV, at + 1, last))
+  at = last + 1
+end`;
+
+/** Renames KEYS[1] to KEYS[2] with the command in ARGV[1], and sets the expiry in ARGV[2]. */
+const PUBLISH = `
+if redis.call(ARGV[1], KEYS[1], KEYS[2]) == 0 then return 0 end
+if ARGV[2] == '0' then redis.call('PERSIST', KEYS[2])
+else redis.call('PEXPIREAT', KEYS[2], ARGV[2]) end
+return 1`;
+
+export function prepareCollection(staging: StagingArea, staged: StagedCollection): ReadyCollection {
+  const { keyspace, key, type, expiresAt } = staged;
+  const parts = () => stagedParts(staging, staged);
+  const [first = []] = batchesOf(parts(), RESTORED_MAX);
+  const bytes = first.reduce((sum, part) => sum + partBytes(part), 0);
+  const isSmall = first.length < RESTORED_MAX.count && bytes < RESTORED_MAX.bytes;
+  const dump = isSmall ? dumpOfCollection(type, first) : undefined;
+  return { keyspace, key, type, expiresAt, dump, bytes: dump?.length ?? LARGE_BYTES, parts };
+}
+
+/** Returns `same` if the key has the same content already, whatever its expiry. */
+export async function writeCollection(
+  target: ImportTarget,
+  collection: ReadyCollection,
+  { overwrites }: { readonly overwrites: boolean },
+): Promise<'written' | 'same' | 'kept'> {
+  const { keyspace, key, dump, expiresAt } = collection;
+  const read: Send = (...words) => target.send(keyspace, { key, words, isRead: true });
+  const write: Send = (...words) => target.send(keyspace, { key, words, isRead: false });
+  let isWritten: boolean;
+  if (dump !== undefined) {
+    const restoring = write('RESTORE', key, expiresAt, dump, 'ABSTTL', ...(overwrites ? ['REPLACE'] : []));
+    isWritten = await restoring.then(Boolean, (error: unknown) => {
+      if (hasCode(error, 'BAD_OPTION') && error.message.startsWith('BUSYKEY')) return false;
+      throw error;
+    });
+  } else {
+    const isFree = overwrites || (await read('EXISTS', key)) === 0;
+    isWritten = isFree && (await buildAndRename(write, collection, overwrites ? 'RENAME' : 'RENAMENX'));
+  }
+  if (isWritten) return 'written';
+  return (await hasSameContent(read, collection)) ? 'same' : 'kept';
+}
+
+async function buildAndRename(write: Send, collection: ReadyCollection, rename: string): Promise<boolean> {
+  const { key, type, expiresAt } = collection;
+  const temporary = temporaryKeyFor(key);
+  let isRenamed = false;
+  try {
+    for (const batch of batchesOf(collection.parts(), BATCH_LIMITS)) {
+      if (type === 'stream') await writeStreamParts(write, temporary, batch);
+      else await write(ADDING[type], temporary, ...batch.flatMap(elementWords));
+      await write('PEXPIRE', temporary, TEMPORARY_TTL_MS);
+    }
+    isRenamed = (await write('EVAL', PUBLISH, 2, temporary, key, rename, expiresAt)) === 1;
+    return isRenamed;
+  } finally {
+    // If this fails too, the key expires, and the first error is the one to report.
+    if (!isRenamed) await Promise.allSettled([write('UNLINK', temporary)]);
+  }
+}
+
+function temporaryKeyFor(key: Buffer): string {
+  const slot = slotOf(key);
+  let tag = 0;
+  while (slotOf(Buffer.from(String(tag))) !== slot) tag++;
+  return `kvorum-import:{${tag}}:${randomBytes(8).toString('hex')}`;
+}
+
+function elementWords(part: CollectionPart): Words {
+  return part.kind === 'member' ? [String(scoreWord(part.score)), part.member] : [...stringsOf(part)];
+}
+
+/** Lua can unpack this many words. A longer command is sent by itself. */
+const SCRIPT_COMMAND_WORDS_MAX = 4_000;
+
+async function writeStreamParts(write: Send, key: string, parts: readonly CollectionPart[]) {
+  const commands = parts.flatMap((part) => streamCommands(key, part));
+  if (commands.every(({ length }) => length <= SCRIPT_COMMAND_WORDS_MAX)) {
+    await write('EVAL', RUN_ALL, 1, key, ...commands.flatMap((words) => [words.length, ...words]));
+  } else for (const words of commands) await write(...words);
+}
+
+/**
+ * Returns the commands that add a part to a stream. No command sets the time at which a consumer
+ * was seen, or makes an entry pending that has been deleted.
+ */
+function streamCommands(key: string, part: CollectionPart): Words[] {
+  switch (part.kind) {
+    case 'entry':
+      return [['XADD', key, formatEntryId(part.id), ...part.fields]];
+    case 'state': {
+      const [lastId, maxDeletedId] = [formatEntryId(part.lastId), formatEntryId(part.maxDeletedId)];
+      // Only a group can create a stream without entries.
+      return [
+        ['XGROUP', 'CREATE', key, key, '0', 'MKSTREAM'],
+        ['XGROUP', 'DESTROY', key, key],
+        ['XSETID', key, lastId, 'ENTRIESADDED', String(part.entriesAdded), 'MAXDELETEDID', maxDeletedId],
+      ];
+    }
+    case 'group':
+      return [['XGROUP', 'CREATE', key, part.group, formatEntryId(part.lastId), 'ENTRIESREAD', String(part.entriesRead)]];
+    case 'consumer':
+      return [['XGROUP', 'CREATECONSUMER', key, part.group, part.consumer]];
+    case 'pending': {
+      const delivery = ['TIME', part.deliveredAt, 'RETRYCOUNT', part.deliveries, 'FORCE', 'JUSTID'];
+      return [['XCLAIM', key, part.group, part.consumer, 0, formatEntryId(part.id), ...delivery]];
+    }
+    default:
+      return [];
+  }
+}
+
+async function hasSameContent(send: Send, collection: ReadyCollection): Promise<boolean> {
+  const { key, type } = collection;
+  if ((await send('TYPE', key)) !== type) return false;
+  const existing = new ContentDigest(type);
+  const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
+  await new CollectionReader({ send, key, type, budget }).read((parts) => void existing.addAll(parts));
+  return String(existing) === String(new ContentDigest(type).addAll(collection.parts()));
+}
