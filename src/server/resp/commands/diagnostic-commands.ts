@@ -1,7 +1,6 @@
-// Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE, MONITOR and
-// DEBUG. The replies have the same shape as in Redis, because exporters and consoles parse them.
+// Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE and MONITOR.
+// The replies have the same shape as in Redis, because exporters and consoles parse them.
 
-import { sleep } from '../../../host/host.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
@@ -233,8 +232,6 @@ function memoryStats({ server, store }: Call): Reply {
   ]);
 }
 
-const SLEEP_SECONDS_MAX = 60;
-
 export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
   {
     name: 'slowlog',
@@ -299,26 +296,6 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
       session.afterReplies(() => {
         server.diagnostics.watch(session, (line) => server.sendPush(session, simple(line)));
       });
-      return OK;
-    },
-  },
-  {
-    name: 'debug',
-    arity: -2,
-    flags: 'admin noscript loading stale',
-    ...ADMIN,
-    syntax: 'SLEEP seconds | JMAP',
-    summary: 'SLEEP blocks this connection; JMAP is accepted and ignored.',
-    since: '1.0.0',
-    async run({ args, server }) {
-      const [name = '', seconds] = args.slice(1).map((word) => word.toString('latin1'));
-      if (/^jmap$/i.test(name)) return OK;
-      if (!/^sleep$/i.test(name) || seconds === undefined || args.length > 3) {
-        const what = `unknown subcommand or wrong number of arguments for '${name}'`;
-        return errorWithBytes(`ERR ${what}. Try DEBUG HELP.`);
-      }
-      const ms = 1_000 * Math.min(Number.parseFloat(seconds) || 0, SLEEP_SECONDS_MAX);
-      await sleep(server.clock, Math.max(0, ms));
       return OK;
     },
   },

@@ -1,19 +1,16 @@
-// DEL, UNLINK, EXISTS, TOUCH, TYPE and MOVE: commands on keys, regardless of their value. A command
+// DEL, UNLINK, EXISTS, TOUCH and TYPE: commands on keys, regardless of their value. A command
 // with several keys processes them in parallel (many-keys.ts).
 
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { typeOfValue } from '../../../collections/envelope.ts';
 import type { LiveValue } from '../../../node/store.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, type Reply, simple } from '../protocol/reply.ts';
+import { type Reply, simple } from '../protocol/reply.ts';
 import { allKeys, type Call, commandGroup, oneKey } from '../session/command.ts';
 import { KeyAccess } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 
 const PER_KEY = 'O(N) for N keys';
-const MOVE_REFUSED = error(
-  'ERR MOVE is not allowed in cluster mode (SELECT the other database and write the key there)',
-);
 const SUM_ACROSS_SHARDS_TIPS = 'request_policy:multi_shard response_policy:agg_sum';
 
 export const KEY_COMMANDS = commandGroup('generic', [
@@ -84,17 +81,6 @@ export const KEY_COMMANDS = commandGroup('generic', [
         return simple(outcome.kind === 'found' ? typeOfValue(outcome.values[0] as LiveValue) : 'none');
       });
     },
-  },
-  {
-    name: 'move',
-    arity: 3,
-    flags: 'write fast',
-    keys: oneKey('RW access update'),
-    categories: '@keyspace @write @fast',
-    syntax: 'key db',
-    summary: 'Always fails, because a key cannot change its keyspace.',
-    since: '1.0.0',
-    run: () => MOVE_REFUSED,
   },
 ]);
 

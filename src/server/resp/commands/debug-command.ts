@@ -1,0 +1,163 @@
+// DEBUG, with the subcommands that the test suites of clients and servers use.
+
+import { ContentDigest } from './collections/content-digest.ts';
+import { sleep } from '../../../host/host.ts';
+import type { KeyPosition, LiveValue } from '../../../node/store.ts';
+import type { Slot } from '../../../base/ids.ts';
+import { collectionTypeOfDump, parseDumpedCollection, parseDumpedValue } from '../../../rdb/dump.ts';
+import { readFailedReply } from '../protocol/error-replies.ts';
+import { error, errorWithBytes, isError, map, OK, type Reply, simple } from '../protocol/reply.ts';
+import { type Call, commandGroup } from '../session/command.ts';
+import { KeyAccess } from './key-access.ts';
+import { encodingOf, storedBytesOf } from './object-commands.ts';
+import { dump } from './transfer-commands.ts';
+
+interface Subcommand {
+  readonly syntax: string;
+  readonly summary: string;
+  /** The number of arguments after the subcommand; undefined if it is open. */
+  readonly count?: number;
+  run(call: Call, words: readonly Buffer[]): Reply | Promise<Reply>;
+}
+
+const SLEEP_SECONDS_MAX = 60;
+const PAGE_KEYS = 1_000;
+const NO_DIGEST = String(new ContentDigest('string'));
+
+const SAMPLE_REPLIES = new Map<string, Reply>([
+  ['string', 'Hello World'],
+  ['integer', 12345],
+  ['double', { kind: 'double', text: '3.141' }],
+  ['bignum', { kind: 'big-number', text: '1234567999999999999999999999999999999' }],
+  ['null', null],
+  ['array', [0, 1, 2]],
+  ['set', { kind: 'set', items: [0, 1, 2] }],
+  ['map', map([0, 1, 2].map((key) => [key, { kind: 'boolean', value: key === 1 }]))],
+  ['verbatim', { kind: 'verbatim', text: 'This is a verbatim\nstring' }],
+  ['true', { kind: 'boolean', value: true }],
+  ['false', { kind: 'boolean', value: false }],
+]);
+const NO_SUCH_SAMPLE = error(
+  `ERR Wrong protocol type name. Please use one of the following: ${[...SAMPLE_REPLIES.keys()].join('|')}`,
+);
+
+/**
+ * These subcommands save and load the data, which is always on disk here, or control internals of
+ * Redis that Kvorum does not have.
+ */
+const WITHOUT_EFFECT = [
+  ...['reload', 'loadaof', 'jmap', 'change-repl-id', 'dict-resizing', 'pause-cron'],
+  ...['quicklist-packed-threshold', 'set-active-expire'],
+];
+
+const SUBCOMMANDS = new Map<string, Subcommand>([
+  ['digest', { syntax: '', summary: 'Returns a digest of all keys and values.', count: 0, run: digestOfAll }],
+  ['digest-value', { syntax: 'key [key ...]', summary: 'Returns a digest of each value.', run: digestsOfValues }],
+  ['object', { syntax: 'key', summary: 'Shows the encoding and size of a value.', count: 1, run: describeObject }],
+  [
+    'protocol',
+    {
+      syntax: 'type',
+      summary: 'Returns a sample of a RESP3 type.',
+      count: 1,
+      run(_, [type]) {
+        const name = String(type).toLowerCase();
+        return SAMPLE_REPLIES.has(name) ? (SAMPLE_REPLIES.get(name) as Reply) : NO_SUCH_SAMPLE;
+      },
+    },
+  ],
+  [
+    'sleep',
+    {
+      syntax: 'seconds',
+      summary: 'Blocks this connection.',
+      count: 1,
+      async run({ server }, [seconds]) {
+        const ms = 1_000 * Math.min(Number.parseFloat(String(seconds)) || 0, SLEEP_SECONDS_MAX);
+        await sleep(server.clock, Math.max(0, ms));
+        return OK;
+      },
+    },
+  ],
+  ...WITHOUT_EFFECT.map((name): [string, Subcommand] => {
+    return [name, { syntax: '', summary: 'Accepted, and has no effect.', run: () => OK }];
+  }),
+  ['help', { syntax: '', summary: 'Prints this help.', count: 0, run: help }],
+]);
+
+export const DEBUG_COMMANDS = commandGroup('server', [
+  {
+    name: 'debug',
+    arity: -2,
+    flags: 'admin noscript loading stale',
+    categories: '@admin @slow @dangerous',
+    syntax: 'subcommand [argument ...]',
+    summary: 'Supports tests; DEBUG HELP lists the subcommands.',
+    since: '1.0.0',
+    run(call) {
+      const [, word, ...words] = call.args as readonly [Buffer, Buffer, ...Buffer[]];
+      const name = word.toString('latin1');
+      const found = SUBCOMMANDS.get(name.toLowerCase());
+      if (found !== undefined && (found.count ?? words.length) === words.length) {
+        return found.run(call, words);
+      }
+      const what = `unknown subcommand or wrong number of arguments for '${name}'`;
+      return errorWithBytes(`ERR ${what}. Try DEBUG HELP.`);
+    },
+  },
+]);
+
+function help(): Reply {
+  const lines = [...SUBCOMMANDS].flatMap(([name, { syntax, summary }]) => {
+    return [`${name.toUpperCase()} ${syntax}`.trimEnd(), `    ${summary}`];
+  });
+  return ['DEBUG <subcommand> [<arg> ...]. Subcommands are:', ...lines].map(simple);
+}
+
+async function describeObject(call: Call, [key]: readonly Buffer[]): Promise<Reply> {
+  const read = await new KeyAccess(call, call.session.keyspace, 'none').read(key as Buffer);
+  if (read.kind === 'no-answer') return readFailedReply(read);
+  if (read.kind === 'missing') return error('ERR no such key');
+  const live = read.values[0] as LiveValue;
+  const facts = `encoding:${encodingOf(live)} serializedlength:${storedBytesOf(live)}`;
+  return simple(`Value at:0x0 refcount:1 ${facts} lru:0 lru_seconds_idle:0`);
+}
+
+/** Returns the digest of a value as text, or the error of DUMP. */
+async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
+  const payload = await dump({ ...call, args: [Buffer.from('DUMP'), key] });
+  if (!Buffer.isBuffer(payload)) return payload ?? NO_DIGEST;
+  const type = collectionTypeOfDump(payload);
+  const digest = new ContentDigest(type ?? 'string');
+  if (type !== undefined) parseDumpedCollection(payload, payload.length, (part) => digest.addAll([part]));
+  else digest.addAll([{ kind: 'element', value: parseDumpedValue(payload, payload.length + 16) as Buffer }]);
+  return String(digest);
+}
+
+async function digestsOfValues(call: Call, keys: readonly Buffer[]): Promise<Reply> {
+  const digests: Reply[] = [];
+  for (const key of keys) {
+    const digest = await digestOfValue(call, key);
+    if (typeof digest !== 'string') return digest;
+    digests.push(simple(digest));
+  }
+  return digests;
+}
+
+async function digestOfAll(call: Call): Promise<Reply> {
+  const all = new ContentDigest('hash');
+  for (const { number: keyspace } of call.store.keyspaces) {
+    const inKeyspace = { ...call, session: { ...call.session, keyspace } };
+    for (let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 }; from !== undefined; ) {
+      const page = await call.store.listKeys({ keyspace, from, count: PAGE_KEYS });
+      if (page.kind === 'no-answer') return readFailedReply(page);
+      for (const field of page.keys) {
+        const digest = await digestOfValue(inKeyspace, field);
+        if (isError(digest) || call.session.isClosed) return digest;
+        all.addAll([{ kind: 'field', field, value: Buffer.from(`${keyspace} ${digest}`) }]);
+      }
+      from = page.next;
+    }
+  }
+  return simple(String(all));
+}
