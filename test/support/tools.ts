@@ -29,6 +29,12 @@ interface Program {
 
 const version = (output: RegExp) => ({ args: ['--version'], output });
 
+/** Returns the system's Python, because only that interpreter finds the system's packages. */
+function pythonWith(module: string): Program {
+  const probe = { args: ['-c', `import ${module}; print("found")`], output: /found/ };
+  return { file: 'python3', directory: '/usr/bin', probe };
+}
+
 const PROGRAMS = {
   redis7: { file: 'redis-server', probe: version(/^Redis server v=7\./) },
   redis8: {
@@ -43,12 +49,11 @@ const PROGRAMS = {
   },
   'redis-cli': {},
   'redis-benchmark': {},
-  // Use the system's Python, because only that interpreter finds the system's packages.
-  'redis-py': {
-    file: 'python3',
-    directory: '/usr/bin',
-    probe: { args: ['-c', 'import redis; print("found")'], output: /found/ },
-  },
+  'redis-py': pythonWith('redis'),
+  celery: pythonWith('celery'),
+  rq: pythonWith('rq'),
+  ruby: { directory: '/usr/bin' },
+  sidekiq: { directory: '/usr/bin' },
   bash: {},
   chromium: {},
   curl: {},

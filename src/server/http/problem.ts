@@ -230,6 +230,11 @@ export function noSuchKey(): Problem {
   return { status: 404, code: 'NO_SUCH_KEY', message: 'there is no such key', fix };
 }
 
+export function wrongType(type: string): Problem {
+  const fix = 'Read it with Redis commands, which /redis accepts too.';
+  return { status: 409, code: 'WRONG_TYPE', message: `the key holds a ${type}, not a string`, fix };
+}
+
 export function rangeNotSatisfiable(size: number): Problem {
   const message = `the range starts beyond the end of the value, which has ${size} bytes`;
   return { status: 416, code: 'NO_SUCH_PART', message, fix: 'Request a range within the value.' };

@@ -1,6 +1,6 @@
 // Routes that read, write and delete keys. The body is the value, byte for byte.
 //
-//   GET     200 the value · 206 a part of it · 300 all siblings · 304 · 404 · 412 · 416
+//   GET     200 the value · 206 a part of it · 300 all siblings · 304 · 404 · 409 · 412 · 416
 //   PUT     204, whether the key existed or not · 412
 //   DELETE  204 · 404 no such key · 412
 //
@@ -11,6 +11,7 @@
 
 import type { OutgoingHttpHeaders } from 'node:http';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { typeOfValue } from '../../../collections/envelope.ts';
 import {
   BatchedRequests,
   type Change,
@@ -36,6 +37,7 @@ import {
   rangeNotSatisfiable,
   readFailed,
   writeFailed,
+  wrongType,
 } from '../problem.ts';
 import {
   JSON_TYPE,
@@ -178,6 +180,7 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
           description: 'There is no such key, or no such keyspace.',
           headers: KEY_HEADERS,
         },
+        409: { description: 'The key holds a collection.', headers: KEY_HEADERS },
         412: { description: 'The ETag of the key does not match.', headers: KEY_HEADERS },
         416: {
           description: 'The range starts beyond the end of the value.',
@@ -203,15 +206,18 @@ function addRead(app: FastifyInstance, store: Store, shared: SharedResources): v
     const merge = outcome.kind === 'found' ? mergeFields(outcome.merge) : {};
     reply.header('x-kvorum-receipt', formatReceipt(store, outcome.receipt, merge));
     if (outcome.kind === 'missing') return sendProblem(reply, noSuchKey());
+    const newest = outcome.values[0] as LiveValue;
+    if (newest.isCollection) return sendProblem(reply, wrongType(typeOfValue(newest)));
+    const values = outcome.values.filter(({ isCollection }) => !isCollection);
     const condition = readCondition(request.headers, tag);
     if (condition === 'failed') return sendProblem(reply, conditionFailed());
     if (condition === 'known') return sendNotModified(reply);
-    const [only, ...others] = outcome.values as [LiveValue, ...LiveValue[]];
-    const bytes = outcome.values.reduce((sum, { value }) => sum + value.length, 0);
+    const [only, ...others] = values as [LiveValue, ...LiveValue[]];
+    const bytes = values.reduce((sum, { value }) => sum + value.length, 0);
     shared.memory.reserve(reply, bytes);
     if (others.length > 0) {
       const context = encodeContext(outcome.context, at.keyspace.number);
-      return sendPieces(reply.code(300), siblings(request, outcome.values, context), shared);
+      return sendPieces(reply.code(300), siblings(request, values, context), shared);
     }
     if (only.expiresAt !== 0) reply.header('x-kvorum-expires', String(only.expiresAt));
     return sendValue(request, reply, only.value, tag);

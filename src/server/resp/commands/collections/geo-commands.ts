@@ -1,0 +1,229 @@
+// The geo commands. A geographic index is a sorted set whose scores are positions
+// (collections/geohash.ts).
+
+import {
+  distanceBetween,
+  distanceWithin,
+  geohashOf,
+  type Position,
+  positionOf,
+  scoreOf,
+  scoreRangesOf,
+  type Shape,
+} from '../../../../collections/geohash.ts';
+import { compareScored, type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import type { Reply } from '../../protocol/reply.ts';
+import { type Call, commandGroup, type KeySpec, oneKey, type Row, twoKeys } from '../../session/command.ts';
+import { type CollectionKeys, onLeader } from '../collection-keys.ts';
+import { SYNTAX_ERROR } from '../key-access.ts';
+import { keyword } from './arguments.ts';
+import {
+  FIRST_OPTION,
+  parsePosition,
+  parseSearch,
+  parseUnit,
+  type Search,
+  type SearchForm,
+} from './geo-arguments.ts';
+
+const UNIT = '<M | KM | FT | MI>';
+const EXTRAS = '[WITHCOORD] [WITHDIST] [WITHHASH]';
+const ORDER = '[COUNT count [ANY]] [ASC | DESC]';
+const AREA =
+  '<FROMMEMBER member | FROMLONLAT longitude latitude> ' +
+  '<BYRADIUS radius unit | BYBOX width height unit>';
+const SEARCH_COMPLEXITY = 'O(log(N) + M) for M members in and near the area';
+const READING = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @geo @slow' };
+const WRITING = { flags: 'write denyoom', categories: '@write @geo @slow' };
+/** A search with ANY reads this many members first, and then twice as many each time. */
+const FIRST_STEP = 256;
+
+function radiusRows(name: string, form: 'position' | 'member'): Row[] {
+  const firstOption = FIRST_OPTION[form];
+  const center = form === 'member' ? 'member' : 'longitude latitude';
+  const syntax = `key ${center} radius ${UNIT} ${EXTRAS} ${ORDER}`;
+  const shared = { arity: -firstOption, complexity: SEARCH_COMPLEXITY };
+  const targets = ['STORE', 'STOREDIST'].map((word): KeySpec => {
+    return { ...oneKey('OW update'), first: firstOption, last: firstOption, afterKeyword: word };
+  });
+  return [
+    {
+      ...{ ...shared, ...WRITING, name, flags: 'write denyoom movablekeys', since: '3.2.0' },
+      keys: { ...oneKey(''), parts: [oneKey('RO access'), ...targets] },
+      syntax: `${syntax} [STORE key] [STOREDIST key]`,
+      summary: `Returns or stores the members within a distance of a ${form}.`,
+      run: searchHandler(form, true),
+    },
+    {
+      ...{ ...shared, ...READING, name: `${name}_ro`, syntax, since: '3.2.10' },
+      summary: `Returns the members within a distance of a ${form}.`,
+      run: searchHandler(form, false),
+    },
+  ];
+}
+
+export const GEO_COMMANDS = commandGroup('geo', [
+  {
+    ...WRITING,
+    name: 'geoadd',
+    arity: -5,
+    keys: oneKey('RW update'),
+    syntax: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]',
+    summary: 'Adds members with their positions to a sorted set.',
+    since: '3.2.0',
+    complexity: 'O(log(N)) for each member',
+    run: onLeader(add),
+  },
+  {
+    ...READING,
+    name: 'geodist',
+    arity: -4,
+    syntax: 'key member1 member2 [M | KM | FT | MI]',
+    summary: 'Returns the distance between two members.',
+    since: '3.2.0',
+    complexity: 'O(log(N))',
+    run: onLeader(({ args }, keys) => {
+      if (args.length > 5) return SYNTAX_ERROR;
+      const metersPerUnit = args.length === 5 ? parseUnit(args[4]) : 1;
+      const [from, to] = positionsOf(args.slice(0, 4), keys);
+      return from && to ? formatDistance(distanceBetween(from, to) / metersPerUnit) : null;
+    }),
+  },
+  {
+    ...READING,
+    name: 'geohash',
+    arity: -2,
+    syntax: 'key [member [member ...]]',
+    summary: 'Returns the positions of members as geohash strings.',
+    since: '3.2.0',
+    complexity: 'O(log(N)) for each member',
+    run: onLeader(({ args }, keys) => positionsOf(args, keys).map((each) => (each ? geohashOf(each) : null))),
+  },
+  {
+    ...READING,
+    name: 'geopos',
+    arity: -2,
+    syntax: 'key [member [member ...]]',
+    summary: 'Returns the longitudes and latitudes of members.',
+    since: '3.2.0',
+    complexity: 'O(log(N)) for each member',
+    run: onLeader(({ args }, keys) => {
+      return positionsOf(args, keys).map((each): Reply => (each ? positionReply(each) : { kind: 'null-array' }));
+    }),
+  },
+  ...radiusRows('georadius', 'position'),
+  ...radiusRows('georadiusbymember', 'member'),
+  {
+    ...READING,
+    name: 'geosearch',
+    arity: -7,
+    syntax: `key ${AREA} ${ORDER} ${EXTRAS}`,
+    summary: 'Returns the members within a circle or a box.',
+    since: '6.2.0',
+    complexity: SEARCH_COMPLEXITY,
+    run: searchHandler('options', false),
+  },
+  {
+    ...WRITING,
+    name: 'geosearchstore',
+    arity: -8,
+    keys: twoKeys('OW update', 'RO access'),
+    syntax: `destination source ${AREA} ${ORDER} [STOREDIST]`,
+    summary: 'Stores the members within a circle or a box in a sorted set.',
+    since: '6.2.0',
+    complexity: SEARCH_COMPLEXITY,
+    run: searchHandler('options-with-target', false),
+  },
+]);
+
+function add({ args, server }: Call, keys: CollectionKeys): Reply {
+  const key = args[1] as Buffer;
+  const options = new Set<string>();
+  let at = 2;
+  while (['nx', 'xx', 'ch'].includes(keyword(args[at]))) options.add(keyword(args[at++]));
+  const isIncomplete = at === args.length || (args.length - at) % 3 !== 0;
+  if (isIncomplete || (options.has('nx') && options.has('xx'))) return SYNTAX_ERROR;
+  const elements: Scored[] = [];
+  for (; at < args.length; at += 3) {
+    elements.push({ member: args[at + 2] as Buffer, score: scoreOf(parsePosition(args, at)) });
+  }
+  const collection = options.has('xx') ? keys.update(key, 'zset') : keys.updateOrCreate(key, 'zset');
+  if (collection === undefined) return 0;
+  const only = options.has('nx') ? 'new' : options.has('xx') ? 'existing' : undefined;
+  const outcomes = new SortedSet(collection, server.settings.encodingLimits).addAll(elements, { only });
+  const changes = outcomes.filter(({ kind }) => kind === 'added' || kind === 'updated');
+  if (changes.length > 0) keys.publish('zadd', key);
+  return changes.filter(({ kind }) => kind === 'added' || options.has('ch')).length;
+}
+
+function positionsOf([, key, ...members]: readonly Buffer[], keys: CollectionKeys) {
+  const collection = keys.read(key as Buffer, 'zset');
+  const scores = collection ? new SortedSet(collection).scoresOf(members) : members.map(() => undefined);
+  return scores.map((score) => (score === undefined ? undefined : positionOf(score)));
+}
+
+function positionReply({ longitude, latitude }: Position): Reply {
+  return [longitude, latitude].map((degrees) => {
+    return { kind: 'double', text: degrees.toFixed(17).replace(/\.?0+$/, '') };
+  });
+}
+
+function formatDistance(distance: number): string {
+  return distance.toFixed(4);
+}
+
+interface Match extends Scored {
+  readonly meters: number;
+}
+
+function searchHandler(form: SearchForm, mayStore: boolean) {
+  return onLeader(({ args, server }, keys) => {
+    const collection = keys.read(args[form === 'options-with-target' ? 2 : 1] as Buffer, 'zset');
+    const source = collection && new SortedSet(collection);
+    const search = parseSearch(args, { form, mayStore, source });
+    const { area, center, extras, target, storesDistances } = search;
+    const found = source && area && center ? findMatches(source, { ...search, center, ...area }) : [];
+    const distanceOf = ({ meters }: Match) => meters / (area?.metersPerUnit ?? 1);
+    if (target === undefined) {
+      return found.map((match): Reply => {
+        if (extras.size === 0) return match.member;
+        return [
+          match.member,
+          ...(extras.has('withdist') ? [formatDistance(distanceOf(match))] : []),
+          ...(extras.has('withhash') ? [Math.trunc(match.score)] : []),
+          ...(extras.has('withcoord') ? [positionReply(positionOf(match.score))] : []),
+        ];
+      });
+    }
+    if (found.length === 0) {
+      if (keys.delete(target)) keys.publish('del', target);
+      return 0;
+    }
+    const stored = found.map((match) => (storesDistances ? { ...match, score: distanceOf(match) } : match));
+    const { encodingLimits } = server.settings;
+    new SortedSet(keys.replace(target, 'zset'), encodingLimits).fill(stored.sort(compareScored));
+    keys.publish(mayStore ? 'georadiusstore' : 'geosearchstore', target);
+    return found.length;
+  });
+}
+
+function findMatches(
+  source: SortedSet,
+  search: Search & { readonly center: Position; readonly shape: Shape },
+): Match[] {
+  const { center, shape, count, isAny, order = count && !isAny ? 'asc' : undefined } = search;
+  const enough = (isAny && count) || Number.POSITIVE_INFINITY;
+  const found: Match[] = [];
+  for (const [min, max] of scoreRangesOf(center, shape)) {
+    const range = source.rangeOfScores({ value: min, isExclusive: false }, { value: max, isExclusive: true });
+    let step = isAny ? FIRST_STEP : range.end - range.start;
+    for (let start = range.start; start < range.end && found.length < enough; start += step, step *= 2) {
+      for (const { member, score } of source.slice(start, Math.min(start + step, range.end))) {
+        const meters = distanceWithin(center, shape, positionOf(score));
+        if (meters !== undefined && found.length < enough) found.push({ member, score, meters });
+      }
+    }
+  }
+  if (order !== undefined) found.sort((a, b) => (order === 'asc' ? 1 : -1) * (a.meters - b.meters));
+  return found.slice(0, count);
+}
