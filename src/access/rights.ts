@@ -65,6 +65,8 @@ interface ChannelTest {
 
 interface KeyTest {
   readonly glob: Glob;
+  /** Whether the pattern is `*`. */
+  readonly isAll: boolean;
   readonly mayRead: boolean;
   readonly mayWrite: boolean;
 }
@@ -104,6 +106,16 @@ export class Rights {
   /** Whether the user may run the command, at least on some keys. */
   allows(command: string): boolean {
     return this.mayAll || this.#selectors.some(({ commands }) => commands.has(command));
+  }
+
+  /** Whether the command may read keys that it computes, whichever these are. */
+  mayReadAllKeys(use: CommandUse): boolean {
+    const isAllowed = (compiled: CompiledSelector) => {
+      const { keys } = compiled;
+      const readsAll = keys === 'all' || keys.some(({ isAll, mayRead }) => isAll && mayRead);
+      return readsAll && allowsCommand(compiled, use) && !firstDeniedKeyspace(compiled, use);
+    };
+    return this.mayAll || this.#selectors.some(isAllowed);
   }
 
   /**

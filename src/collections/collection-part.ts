@@ -2,8 +2,7 @@
 // any size with little memory. A stream has its entries first, then its state, and then each group
 // followed by its consumers and its pending entries.
 
-/** The id of a stream entry: its milliseconds × 2^64, plus its sequence number. */
-export type EntryId = bigint;
+import type { StreamId } from './stream-id.ts';
 
 export type CollectionPart =
   /** An element of a list or set. */
@@ -14,17 +13,17 @@ export type CollectionPart =
 
 export type StreamPart =
   /** `fields` alternates names and values. */
-  | { readonly kind: 'entry'; readonly id: EntryId; readonly fields: readonly Buffer[] }
+  | { readonly kind: 'entry'; readonly id: StreamId; readonly fields: readonly Buffer[] }
   | {
       readonly kind: 'state';
-      readonly lastId: EntryId;
-      readonly maxDeletedId: EntryId;
+      readonly lastId: StreamId;
+      readonly maxDeletedId: StreamId;
       readonly entriesAdded: bigint;
     }
   | {
       readonly kind: 'group';
       readonly group: Buffer;
-      readonly lastId: EntryId;
+      readonly lastId: StreamId;
       /** -1 if the number is unknown. */
       readonly entriesRead: bigint;
     }
@@ -38,32 +37,12 @@ export type StreamPart =
       readonly kind: 'pending';
       readonly group: Buffer;
       readonly consumer: Buffer;
-      readonly id: EntryId;
+      readonly id: StreamId;
       readonly deliveredAt: number;
       readonly deliveries: number;
     };
 
 export type PartOf<Kind extends CollectionPart['kind']> = Extract<CollectionPart, { kind: Kind }>;
-
-export function entryId(ms: bigint, sequence: bigint): EntryId {
-  return (BigInt.asUintN(64, ms) << 64n) | BigInt.asUintN(64, sequence);
-}
-
-export function splitEntryId(id: EntryId): readonly [ms: bigint, sequence: bigint] {
-  return [id >> 64n, BigInt.asUintN(64, id)];
-}
-
-export function formatEntryId(id: EntryId): string {
-  return splitEntryId(id).join('-');
-}
-
-/** Parses a complete id such as `1700000000000-0`. Returns undefined for any other text. */
-export function parseEntryId(text: string): EntryId | undefined {
-  const [, ms, sequence] = /^(\d{1,20})-(\d{1,20})$/.exec(text) ?? [];
-  if (ms === undefined || sequence === undefined) return undefined;
-  const id = entryId(BigInt(ms), BigInt(sequence));
-  return formatEntryId(id) === text ? id : undefined;
-}
 
 /** The bytes that a part counts beyond its strings, for lengths, ids and scores. */
 const PART_OVERHEAD_BYTES = 8;

@@ -25,6 +25,8 @@ export interface LoadedKey {
   readonly values: readonly LoadedValue[];
   /** The context with which a write replaces exactly what was read. */
   readonly context: string | undefined;
+  /** Set if the key holds a collection instead of values. */
+  readonly collectionType?: string;
 }
 
 export interface Explanation {
@@ -86,11 +88,13 @@ export async function loadKey(keyspace: string, code: string): Promise<LoadedKey
   const response = await requestCluster(path, { headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
     if (error.code === 'NO_SUCH_KEY') return undefined;
+    if (error.code === 'WRONG_TYPE') return /holds a (\w+)/.exec(error.message)?.[1] ?? 'collection';
     // A range request fails for an empty value, because it has no first byte.
     if (error.status === 416) return requestCluster(path);
     throw error;
   });
   if (response === undefined) return { context: undefined, values: [] };
+  if (typeof response === 'string') return { context: undefined, values: [], collectionType: response };
   const context = response.headers.get('x-kvorum-context') ?? undefined;
   if (response.status === 300) return { context, values: parseSiblings(await response.json()) };
   const bytes = new Uint8Array(await response.arrayBuffer());
@@ -162,10 +166,12 @@ export async function saveKey(
 export async function deleteKey(
   keyspace: string,
   code: string,
-  before: Pick<LoadedKey, 'context'>,
+  before: Pick<LoadedKey, 'context' | 'collectionType'>,
 ): Promise<void> {
   const path = pathOf(keyspace, code, '?encoding=base64url');
-  await sendConditionalWrite(path, { method: 'DELETE', headers: preconditionHeaders(before) });
+  // A queue changes all the time, so it is deleted whatever it holds by then.
+  const headers = before.collectionType === undefined ? preconditionHeaders(before) : {};
+  await sendConditionalWrite(path, { method: 'DELETE', headers });
 }
 
 export function explainKey(keyspace: string, code: string): Promise<Explanation> {

@@ -3,6 +3,7 @@
 
 import { type ComponentChild, h } from 'preact';
 import { useEffect, useMemo, useState } from 'preact/hooks';
+import { type LoadedCollection, loadCollection, renderCollection } from './collection-view.ts';
 import {
   ConfirmButton,
   ConfirmDialog,
@@ -49,11 +50,17 @@ export function KeyPage({
   onListChange,
 }: KeyPageProps): ComponentChild {
   const [loaded, setLoaded] = useState<LoadedKey>();
+  const [collection, setCollection] = useState<LoadedCollection>();
   const [explanation, setExplanation] = useState<Explanation | Error>();
   const [round, setRound] = useState(0);
   const loading = useTask();
   useEffect(() => {
-    loading.run(async () => setLoaded(await loadKey(keyspace, code)));
+    loading.run(async () => {
+      const key = await loadKey(keyspace, code);
+      const type = key.collectionType;
+      setCollection(type === undefined ? undefined : await loadCollection(keyspace, code, type));
+      setLoaded(key);
+    });
     // The explanation loads separately, because it waits for unresponsive nodes and must not delay
     // the value.
     let isLatest = true;
@@ -73,10 +80,16 @@ export function KeyPage({
     h('a', { class: 'back', href: dataAddress(keyspace) }, 'All keys'),
     h('h2', null, renderKeyName(name)),
     renderError(loading.error),
+    collection !== undefined && renderCollection(collection),
+    collection !== undefined &&
+      loaded !== undefined &&
+      h('p', { class: 'actions' }, h(DeleteButton, { keyspace, code, loaded, onListChange })),
     loaded !== undefined &&
+      collection === undefined &&
       first === undefined &&
       h('p', null, 'This key does not exist. Save a value to create it.'),
     loaded !== undefined &&
+      collection === undefined &&
       h(
         'fieldset',
         { disabled: loading.isRunning },

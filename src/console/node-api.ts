@@ -181,7 +181,10 @@ export async function requestNode(
 ): Promise<Response> {
   const { method = 'GET', body, timeoutMs = TIMEOUT_MS } = options;
   const headers = new Headers(options.headers);
-  if (login !== null) headers.set('authorization', login);
+  // The route for Redis commands takes the same credentials, but only as a bearer token.
+  const bearer = (login ?? 'Basic none').replace('Basic', 'Bearer');
+  const authorization = path.startsWith('/redis/') ? bearer : login;
+  if (authorization !== null) headers.set('authorization', authorization);
   // Over plain HTTP a browser does not tell the node that a request is same-origin.
   if (node === location.origin) headers.set('x-requested-with', 'kvorum-console');
   const signal = AbortSignal.timeout(timeoutMs);

@@ -12,19 +12,16 @@ import { badBytes } from '../base/bytes.ts';
 import type { ByteInput, Reading } from './byte-input.ts';
 import {
   type CollectionPart,
-  type EntryId,
-  entryId,
   type PartOf,
   partBytes,
-  splitEntryId,
 } from '../collections/collection-part.ts';
+import { ID_BYTES, idOfKey, keyOfId, msOf, PART_MAX, type StreamId, streamId } from '../collections/stream-id.ts';
 import { decodeListpack, encodeListpack, itemBytes, type PackedItem } from './packed-lists.ts';
 import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';
 
 export type StreamGeneration = 1 | 2 | 3 | 4 | 5;
 
-const ID_BYTES = 16;
 const FLAG = { deleted: 1n, sameFields: 2n } as const;
 /** Redis' defaults for stream-node-max-entries and stream-node-max-bytes. */
 const NODE_ENTRIES_MAX = 100;
@@ -57,7 +54,7 @@ export function* readStream(input: ValueInput, generation: StreamGeneration): Re
   if (generation >= 4) yield* skipIdempotentProducers(bytes);
 }
 
-function* decodeNode(nodeId: EntryId, node: Buffer): Generator<PartOf<'entry'>, void> {
+function* decodeNode(nodeId: StreamId, node: Buffer): Generator<PartOf<'entry'>, void> {
   const items = decodeListpack(node);
   const item = (): PackedItem => {
     const { value } = items.next();
@@ -74,13 +71,13 @@ function* decodeNode(nodeId: EntryId, node: Buffer): Generator<PartOf<'entry'>, 
     while (all.length < count) all.push(itemBytes(item()));
     return all;
   };
-  const [nodeMs, nodeSequence] = splitEntryId(nodeId);
+  const [nodeMs, nodeSequence] = splitId(nodeId);
   const count = integer() + integer();
   const names = strings(integer());
   integer();
   for (let left = count; left > 0n; left--) {
     const flags = integer();
-    const id = entryId(nodeMs + integer(), nodeSequence + integer());
+    const id = streamId((nodeMs + integer()) & PART_MAX, (nodeSequence + integer()) & PART_MAX);
     const fields =
       flags & FLAG.sameFields
         ? names.flatMap((name) => [name, itemBytes(item())])
@@ -97,7 +94,7 @@ function* readGroup(input: ValueInput, generation: StreamGeneration): Reading<vo
   const lastId = yield* readId(bytes);
   const entriesRead = generation >= 2 ? BigInt.asIntN(64, yield* readLength64(bytes)) : -1n;
   input.emit({ kind: 'group', group, lastId, entriesRead });
-  const unowned = new Map<EntryId, { deliveredAt: number; deliveries: number }>();
+  const unowned = new Map<StreamId, { deliveredAt: number; deliveries: number }>();
   for (let left = yield* readLength(bytes); left > 0; left--) {
     const id = decodeId(yield* bytes.take(ID_BYTES));
     unowned.set(id, { deliveredAt: yield* input.time(), deliveries: yield* readLength(bytes) });
@@ -137,21 +134,21 @@ function* skipIdempotentProducers(bytes: ByteInput): Reading<void> {
 }
 
 /** Reads an id that is stored as two lengths. */
-function* readId(bytes: ByteInput): Reading<EntryId> {
-  return entryId(yield* readLength64(bytes), yield* readLength64(bytes));
+function* readId(bytes: ByteInput): Reading<StreamId> {
+  return streamId(yield* readLength64(bytes), yield* readLength64(bytes));
 }
 
-function decodeId(bytes: Buffer): EntryId {
+function decodeId(bytes: Buffer): StreamId {
   if (bytes.length !== ID_BYTES) throw badBytes('a stream has a malformed id');
-  return entryId(bytes.readBigUInt64BE(), bytes.readBigUInt64BE(8));
+  return idOfKey(bytes);
 }
 
-function encodeId(id: EntryId): Buffer {
-  return Buffer.from(id.toString(16).padStart(2 * ID_BYTES, '0'), 'hex');
+function splitId(id: StreamId): readonly [ms: bigint, sequence: bigint] {
+  return [msOf(id), id & PART_MAX];
 }
 
-function encodeIdAsLengths(id: EntryId): Buffer[] {
-  return splitEntryId(id).map(encodeLength);
+function encodeIdAsLengths(id: StreamId): Buffer[] {
+  return splitId(id).map(encodeLength);
 }
 
 function encodeTime(ms: number): Buffer {
@@ -167,7 +164,7 @@ export function* encodeStream(parts: readonly CollectionPart[]): Generator<Buffe
   yield encodeLength(nodes.length);
   for (const node of nodes) {
     const nodeId = (node[0] as PartOf<'entry'>).id;
-    yield* [...encodeString(encodeId(nodeId)), ...encodeString(encodeNode(node))];
+    yield* [...encodeString(keyOfId(nodeId)), ...encodeString(encodeNode(node))];
   }
   const state = parts.find((part) => part.kind === 'state') as PartOf<'state'>;
   yield encodeLength(entries.length);
@@ -200,9 +197,9 @@ function splitIntoNodes(entries: readonly PartOf<'entry'>[]): PartOf<'entry'>[][
 function encodeNode(entries: readonly PartOf<'entry'>[]): Buffer {
   const first = entries[0] as PartOf<'entry'>;
   const names = first.fields.filter((_, at) => at % 2 === 0);
-  const [nodeMs, nodeSequence] = splitEntryId(first.id);
+  const [nodeMs, nodeSequence] = splitId(first.id);
   const items = entries.flatMap(({ id, fields }): PackedItem[] => {
-    const [ms, sequence] = splitEntryId(id);
+    const [ms, sequence] = splitId(id);
     const offsets = [ms - nodeMs, sequence - nodeSequence].map((each) => BigInt.asIntN(64, each));
     const hasSameFields =
       fields.length === 2 * names.length &&
@@ -222,7 +219,7 @@ function* encodeGroup(parts: readonly CollectionPart[]): Generator<Buffer, void>
   const pending = parts.filter((part) => part.kind === 'pending');
   yield encodeLength(pending.length);
   for (const { id, deliveredAt, deliveries } of pending) {
-    yield* [encodeId(id), encodeTime(deliveredAt), encodeLength(deliveries)];
+    yield* [keyOfId(id), encodeTime(deliveredAt), encodeLength(deliveries)];
   }
   const owned = Map.groupBy(pending, ({ consumer }) => consumer.toString('latin1'));
   const consumers = parts.filter((part) => part.kind === 'consumer');
@@ -230,6 +227,6 @@ function* encodeGroup(parts: readonly CollectionPart[]): Generator<Buffer, void>
   for (const { consumer, seenAt } of consumers) {
     const own = owned.get(consumer.toString('latin1')) ?? [];
     yield* [...encodeString(consumer), encodeTime(seenAt), encodeLength(own.length)];
-    for (const { id } of own) yield encodeId(id);
+    for (const { id } of own) yield keyOfId(id);
   }
 }

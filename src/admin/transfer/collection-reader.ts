@@ -7,13 +7,11 @@ import type { RespValue } from '../../client/reply-parser.ts';
 import {
   batchesOf,
   type CollectionPart,
-  type EntryId,
-  formatEntryId,
-  parseEntryId,
   partBytes,
   stringsOf,
 } from '../../collections/collection-part.ts';
 import type { CollectionType } from '../../collections/head.ts';
+import { formatId, MAX_ID, parseId, type StreamId } from '../../collections/stream-id.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 import { ARGUMENT_BYTES_MAX, OBSTACLES } from './entry.ts';
@@ -27,7 +25,6 @@ export const BATCH_LIMITS = { count: 1_000, bytes: 1024 * 1024 } as const;
 /** The size of the elements is unknown until the first page has arrived. */
 const FIRST_PAGE_COUNT = 4;
 const REFUSALS: readonly string[] = ['BAD_OPTION', 'NOT_PERMITTED', 'VALUE_TOO_LARGE'];
-const LAST_ID: EntryId = 2n ** 128n - 1n;
 
 export function isWrongType(error: unknown): error is KvorumError {
   return hasCode(error, 'BAD_OPTION') && error.message.startsWith('WRONGTYPE');
@@ -154,9 +151,9 @@ export class CollectionReader {
     const state = fieldsOf(await this.#send('XINFO', 'STREAM', this.#key));
     const lastId = idOf(state.get('last-generated-id'));
     for (let from = 0n; from <= lastId; ) {
-      const range = [formatEntryId(from), formatEntryId(lastId), 'COUNT', this.#pageCount];
+      const range = [formatId(from), formatId(lastId), 'COUNT', this.#pageCount];
       const rows = (await this.#send('XRANGE', this.#key, ...range)) as [Buffer, Buffer[]][];
-      from = (rows.length === 0 ? LAST_ID : idOf(rows.at(-1)?.[0])) + 1n;
+      from = (rows.length === 0 ? MAX_ID : idOf(rows.at(-1)?.[0])) + 1n;
       yield rows.map(([id, fields]) => ({ kind: 'entry', id: idOf(id), fields }));
     }
     const maxDeletedId = idOf(state.get('max-deleted-entry-id'));
@@ -175,11 +172,11 @@ export class CollectionReader {
     yield consumers.map(fieldsOf).map((each) => {
       return { kind: 'consumer', group, consumer: each.get('name') as Buffer, seenAt: timeOf(each.get('idle')) };
     });
-    for (let from = 0n; from <= LAST_ID; ) {
-      const range = [formatEntryId(from), '+', BATCH_LIMITS.count];
+    for (let from = 0n; from <= MAX_ID; ) {
+      const range = [formatId(from), '+', BATCH_LIMITS.count];
       const reply = await this.#send('XPENDING', this.#key, group, ...range);
       const rows = reply as [id: Buffer, consumer: Buffer, idleMs: number, deliveries: number][];
-      from = (rows.length === 0 ? LAST_ID : idOf(rows.at(-1)?.[0])) + 1n;
+      from = (rows.length === 0 ? MAX_ID : idOf(rows.at(-1)?.[0])) + 1n;
       yield rows.map(([id, consumer, idleMs, deliveries]) => {
         const delivery = { deliveredAt: timeOf(idleMs), deliveries: Number(deliveries) };
         return { kind: 'pending', group, consumer, id: idOf(id), ...delivery };
@@ -218,6 +215,6 @@ function fieldsOf(reply: RespValue): ReadonlyMap<RespValue, RespValue> {
 }
 
 /** Servers before Redis 7 do not report all ids. */
-function idOf(reply: RespValue | undefined): EntryId {
-  return parseEntryId(String(reply)) ?? 0n;
+function idOf(reply: RespValue | undefined): StreamId {
+  return (Buffer.isBuffer(reply) ? parseId(reply) : undefined) ?? 0n;
 }

@@ -7,10 +7,10 @@ import { hasCode } from '../../base/errors.ts';
 import {
   batchesOf,
   type CollectionPart,
-  formatEntryId,
   partBytes,
   stringsOf,
 } from '../../collections/collection-part.ts';
+import { formatId } from '../../collections/stream-id.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { ContentDigest } from '../../server/resp/commands/collections/content-digest.ts';
@@ -140,9 +140,9 @@ async function writeStreamParts(write: Send, key: string, parts: readonly Collec
 function streamCommands(key: string, part: CollectionPart): Words[] {
   switch (part.kind) {
     case 'entry':
-      return [['XADD', key, formatEntryId(part.id), ...part.fields]];
+      return [['XADD', key, formatId(part.id), ...part.fields]];
     case 'state': {
-      const [lastId, maxDeletedId] = [formatEntryId(part.lastId), formatEntryId(part.maxDeletedId)];
+      const [lastId, maxDeletedId] = [formatId(part.lastId), formatId(part.maxDeletedId)];
       // Only a group can create a stream without entries.
       return [
         ['XGROUP', 'CREATE', key, key, '0', 'MKSTREAM'],
@@ -151,12 +151,12 @@ function streamCommands(key: string, part: CollectionPart): Words[] {
       ];
     }
     case 'group':
-      return [['XGROUP', 'CREATE', key, part.group, formatEntryId(part.lastId), 'ENTRIESREAD', String(part.entriesRead)]];
+      return [['XGROUP', 'CREATE', key, part.group, formatId(part.lastId), 'ENTRIESREAD', String(part.entriesRead)]];
     case 'consumer':
       return [['XGROUP', 'CREATECONSUMER', key, part.group, part.consumer]];
     case 'pending': {
       const delivery = ['TIME', part.deliveredAt, 'RETRYCOUNT', part.deliveries, 'FORCE', 'JUSTID'];
-      return [['XCLAIM', key, part.group, part.consumer, 0, formatEntryId(part.id), ...delivery]];
+      return [['XCLAIM', key, part.group, part.consumer, 0, formatId(part.id), ...delivery]];
     }
     default:
       return [];

@@ -3,11 +3,10 @@
 import { integer64 } from '../../base/integer64.ts';
 import {
   type CollectionPart,
-  formatEntryId,
-  parseEntryId,
   type StreamPart,
 } from '../../collections/collection-part.ts';
 import type { CollectionType } from '../../collections/head.ts';
+import { formatId, parseId } from '../../collections/stream-id.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
 
 export const ITEM_FORMS: Readonly<Record<CollectionType, string>> = {
@@ -35,7 +34,7 @@ export function formatItem(part: CollectionPart, formatBytes: (bytes: Buffer) =>
   const format = (value: unknown, type: FieldType | undefined): unknown => {
     if (type === 'bytes') return formatBytes(value as Buffer);
     if (type === 'list') return (value as Buffer[]).map(formatBytes);
-    if (type === 'id') return formatEntryId(value as bigint);
+    if (type === 'id') return formatId(value as bigint);
     return type === 'integer' ? String(value) : value;
   };
   const types = STREAM_FIELDS[part.kind];
@@ -73,7 +72,7 @@ function parseStreamItem(item: unknown, parseBytes: (text: unknown) => Buffer): 
     if (type === 'list') return Array.isArray(value) ? value.map(parseBytes) : undefined;
     if (type === 'number') return Number.isSafeInteger(value) ? value : undefined;
     if (typeof value !== 'string') return undefined;
-    return type === 'id' ? parseEntryId(value) : integer64(Buffer.from(value));
+    return type === 'id' ? parseId(Buffer.from(value)) : integer64(Buffer.from(value));
   };
   const fields = Object.entries(types).map(([name, type]) => [name, parse(given[name], type)]);
   if (fields.some(([, value]) => value === undefined)) return undefined;

@@ -28,7 +28,7 @@ export const dumpOnLeader = onLeader(({ args, server }, keys) => {
   if (value.tree(0).root.bytes > 2 * valueBytesMax) return tooLarge(valueBytesMax);
   const parts: CollectionPart[] = [];
   let bytes = 0;
-  for (const part of partsOf(value)) {
+  for (const part of partsOf(value, value.count + 1)) {
     bytes += partBytes(part);
     if (bytes > valueBytesMax) return tooLarge(valueBytesMax);
     parts.push(part);
