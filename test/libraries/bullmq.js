@@ -5,14 +5,12 @@ import { Queue, QueueEvents, Worker } from 'bullmq';
 import { ports } from './cluster.js';
 
 const [adding, working] = ports.slice(0, 2).map((port) => ({ host: '127.0.0.1', port }));
-const prefix = '{bull}'; // so that the keys of a queue share a slot
-const queue = new Queue('mail', { connection: adding, prefix });
+const queue = new Queue('mail', { connection: adding });
 queue.on('error', () => undefined);
 const job = await queue.add('welcome', { to: 'ann' });
-const events = new QueueEvents('mail', { connection: adding, prefix });
+const events = new QueueEvents('mail', { connection: adding });
 const worker = new Worker('mail', async ({ data }) => `sent to ${data.to}`, {
   connection: working,
-  prefix,
 });
 equal(await job.waitUntilFinished(events), 'sent to ann');
 await Promise.all([worker, events, queue].map((each) => each.close()));

@@ -4,7 +4,7 @@
 import { equal } from 'node:assert/strict';
 import { Redis } from 'ioredis';
 import { Mutex, Semaphore } from 'redis-semaphore';
-import { ports, unsupported } from './cluster.js';
+import { ports } from './cluster.js';
 
 const clients = ports.slice(0, 2).map((port) => new Redis(port));
 await clients[0].set('stock', 0);
@@ -24,7 +24,8 @@ holder.stopRefresh();
 const successor = new Mutex(clients[1], 'report', { identifier, acquiredExternally: true });
 await successor.acquire();
 await successor.release();
-await unsupported('`Semaphore`', /no sorted sets/, () =>
-  new Semaphore(clients[0], 's', 2).acquire(),
-);
+const seats = [0, 1, 0].map((at) => new Semaphore(clients[at], 'seats', 2, { acquireTimeout: 500 }));
+const taken = await Promise.all(seats.map((seat) => seat.tryAcquire()));
+equal(taken.filter(Boolean).length, 2);
+await Promise.all(seats.map((seat) => seat.release()));
 for (const client of clients) client.disconnect();

@@ -3,7 +3,7 @@
 import { equal } from 'node:assert/strict';
 import { Ratelimit } from '@upstash/ratelimit';
 import { Redis } from '@upstash/redis';
-import { httpUrls, unsupported } from './cluster.js';
+import { httpUrls } from './cluster.js';
 
 /** Long enough that no window ends during the test. */
 const WINDOW = '10000 d';
@@ -37,17 +37,14 @@ const [dynamic] = limitersOf({ ...sliding, prefix: '{dynamic}', dynamicLimits: t
 await dynamic.setDynamicLimit({ limit: 3 });
 equal((await dynamic.limit('eve')).limit, 3);
 
-// Analytics need sorted sets. The library logs that failure, and still enforces the limit.
 const [analysed] = limitersOf({ ...sliding, analytics: true });
 const { success, pending } = await analysed.limit('{fay}');
 await pending;
 equal(success, true);
+equal((await clients[1].keys('*:events:*')).length, 1);
 
 equal(await admitted(sliding, 'api'), 10);
 
-await unsupported('`tokenBucket`', /no hashes/, () => {
-  return admitted({ limiter: Ratelimit.tokenBucket(5, WINDOW, 10) }, 'gus');
-});
-await unsupported('`resetUsedTokens`', /SCAN|not allowed/i, () => {
-  return limitersOf(fixed)[0].resetUsedTokens('ann');
-});
+equal(await admitted({ limiter: Ratelimit.tokenBucket(5, WINDOW, 10) }, 'gus'), 10);
+await limitersOf(fixed)[0].resetUsedTokens('ann');
+equal(await admitted(fixed, 'ann'), 10);

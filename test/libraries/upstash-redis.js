@@ -3,7 +3,7 @@
 import { deepEqual, equal } from 'node:assert/strict';
 import { once } from 'node:events';
 import { Redis } from '@upstash/redis';
-import { httpUrls, unsupported } from './cluster.js';
+import { httpUrls } from './cluster.js';
 
 const [one, two] = httpUrls.map((url) => new Redis({ url: `${url}/redis`, token: 'any' }));
 await one.set('user:1', { name: 'Ann' }, { ex: 60 });
@@ -11,10 +11,10 @@ deepEqual(await two.get('user:1'), { name: 'Ann' });
 deepEqual(await two.pipeline().set('count', 1).incr('count').get('none').exec(), ['OK', 2, null]);
 deepEqual(await one.multi().set('{cart}1', 'milk').get('{cart}1').exec(), ['OK', 'milk']);
 deepEqual(await one.eval("return {redis.call('SET', KEYS[1], 1), 2}", ['script'], []), ['OK', 2]);
-await unsupported('sorted sets', /no sorted sets/, () => one.zadd('z', { score: 1, member: 'a' }));
-await unsupported('lists', /no lists/, () => one.lpush('l', 'a'));
-await unsupported('hashes', /no hashes/, () => one.hset('h', { a: 1 }));
-await unsupported('sets', /no sets/, () => one.sadd('s', 'a'));
+await one.pipeline().zadd('z', { score: 1, member: 'a' }).lpush('l', 'a', 'b').exec();
+await one.multi().hset('h', { a: 1 }).sadd('s', 'a').exec();
+const reads = two.pipeline().zrange('z', 0, -1, { withScores: true }).lrange('l', 0, -1);
+deepEqual(await reads.hgetall('h').smembers('s').exec(), [['a', 1], ['b', 'a'], { a: 1 }, ['a']]);
 const news = one.subscribe('news');
 const events = new EventTarget();
 for (const type of ['subscribe', 'message', 'error']) {
