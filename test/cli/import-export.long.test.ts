@@ -8,7 +8,7 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { promisify } from 'node:util';
+import { isDeepStrictEqual, promisify } from 'node:util';
 import { gunzipSync } from 'node:zlib';
 import {
   fillWithEveryType,
@@ -75,15 +75,15 @@ async function clearTarget(): Promise<void> {
   equal(await connection.send('FUNCTION', 'FLUSH'), 'OK');
 }
 
-/** Splits a listing into its strings and the number of keys of each other type. */
+/** Splits a listing into the keys that Kvorum can store, and the number of others by reason. */
 function split(listing: Listing) {
-  const strings: Listing = {};
+  const stored: Listing = {};
   const others: Record<string, number> = {};
   for (const [name, content] of Object.entries(listing)) {
-    if (/@\d+$/.test(content)) strings[name] = content;
+    if (/@\d+$/.test(content)) stored[name] = content;
     else others[content] = (others[content] ?? 0) + 1;
   }
-  return { strings, others };
+  return { stored, others };
 }
 
 async function readSortedLines(file: string): Promise<string[]> {
@@ -116,15 +116,14 @@ for (const tool of SOURCE_TOOLS) {
 
     async function expectEverything(from: string, stdin?: Buffer): Promise<void> {
       await clearTarget();
-      const { strings, others } = split(await source.list());
+      const { stored, others } = split(await source.list());
+      const skipped = Object.values(others).reduce((sum, count) => sum + count, 0);
       deepEqual(await runImport([from, '--skip-unsupported'], stdin), {
-        code: PARTIAL,
-        written: Object.keys(strings).length,
-        skipped: Object.values(others).reduce((sum, count) => sum + count),
+        written: Object.keys(stored).length,
         functions: 1,
-        leftOut: others,
+        ...(skipped === 0 ? { code: 0 } : { code: PARTIAL, skipped, leftOut: others }),
       });
-      deepEqual(await listTarget(), strings);
+      deepEqual(await listTarget(), stored);
       equal(await connection.send('FCALL', 'hi', 0), 7);
     }
 
@@ -185,19 +184,18 @@ describe('an import with unsupported or incomplete data', requires('redis7'), ()
   after(() => source.stop());
 
   it('lists unsupported keys, and writes nothing without --skip-unsupported', async () => {
-    await source.runAll(['MSET a 1 b 2 c 3', 'RPUSH queue a', `SET ${'k'.repeat(17_000)} v`]);
+    await source.runAll(['MSET a 1 b 2 c 3', `SET ${'k'.repeat(17_000)} v`]);
     // Keyspace 1 keeps siblings, and accepts values of up to 7 MiB.
     await source.runAll(['SELECT 20', 'SET far v', 'SELECT 1', `SETRANGE large ${8 * MIB} x`]);
     const { code, stderr } = await kvorum('import', source.url);
     equal(code, 2);
-    match(stderr, /list: 1 \(queue\)/);
+    match(stderr, /key of more than 16 KiB: 1 \(k+…\)/);
     equal(await connection.send('DBSIZE'), 0);
     deepEqual(await runImport([source.url, '--skip-unsupported']), {
       code: PARTIAL,
       written: 3,
-      skipped: 4,
+      skipped: 3,
       leftOut: {
-        list: 1,
         'key of more than 16 KiB': 1,
         'key for keyspace 20, which does not exist': 1,
         'value over the object-max of its keyspace': 1,
@@ -257,6 +255,34 @@ describe('an import with unsupported or incomplete data', requires('redis7'), ()
     equal((await runKvorum(['import', '--url', `${source.url}/0`], { stdin })).code, 0);
     deepEqual(await source.list(), await listServer(connection, ['0']));
   });
+});
+
+it('large collections go from Redis through an export back to Redis', requires('redis7'), async (t) => {
+  const source = await TestSource.start('redis7');
+  t.after(() => source.stop());
+  await clearTarget();
+  const fill = `for n = 1, 5100 do
+    redis.call('SADD', 'set', n) redis.call('HSET', 'a}b', n, -n) redis.call('ZADD', 'zset', n / 7, n)
+    redis.call('XADD', 'stream', n .. '-1', 'n', n)
+  end
+  for n = 1, 90 do redis.call('RPUSH', 'list', n .. string.rep('x', 100000)) end`;
+  await source.run('EVAL', fill, 0);
+  await source.runAll([
+    ...[`PEXPIREAT zset ${EXPIRES_AT}`, 'XGROUP CREATE stream g 0', 'XDEL stream 5100-1'],
+    'XREADGROUP GROUP g ann COUNT 20 STREAMS stream >',
+  ]);
+  const expected = await source.list();
+  deepEqual(await runImport([source.url]), { code: 0, written: 5 });
+  ok(isDeepStrictEqual(await listTarget(), expected));
+  equal((await kvorum('export', path('collections.jsonl'))).code, 0);
+  await connection.send('HSET', 'a}b', 1, 'changed');
+  deepEqual(await runImport([path('collections.jsonl')]), { code: PARTIAL, same: 4, kept: 1 });
+  await source.runAll(['FLUSHALL', 'SET list other']);
+  equal((await runKvorum(['import', path('collections.jsonl'), '--overwrite', '--url', source.url])).code, 0);
+  ok(isDeepStrictEqual(await source.list(), expected));
+  const [firstLine] = (await readSortedLines(path('collections.jsonl'))).filter((line) => line.includes('"piece":1,'));
+  const { stderr } = await runKvorum(['import', ...urlFlags()], { stdin: firstLine });
+  match(stderr, /ends before the last piece of/);
 });
 
 describe('an export', () => {

@@ -12,21 +12,20 @@ import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { casesOf, longTest, seedsFrom } from '../../base/test-repeats.ts';
 import { encodeCommand } from '../../client/resp-connection.ts';
 import { parseManifest } from './aof-manifest.ts';
-import { isUnsupportedKey } from './entry.ts';
 import { readFileSource } from './file-source.ts';
 import { SourceContent } from './source-content.ts';
 import { piecesOf, readRedisPieces } from './test-found.ts';
 import {
   fillWithEveryType,
   type Listing,
-  listFound,
+  listStaged,
   SOURCE_TOOLS,
   TestSource,
 } from './test-source-server.ts';
 
 /**
- * Command templates. K is a key, V a value, N a number, D a database, T a time to live, and DUMP
- * the most recent dump. Commands that a server does not support have no effect.
+ * Command templates. K is a key, V a value, N a number, D a database, T a time to live, U a key for
+ * what Kvorum does not support, and DUMP the most recent dump. Commands that a server does not support have no effect.
  */
 const TEMPLATES = `
   SET K V|SET K V NX|SET K V XX GET|SET K V KEEPTTL|SET K V EX T|SET K V PX T NX|SET K V PXAT 1
@@ -45,11 +44,13 @@ const TEMPLATES = `
   RPUSH K V|LPUSH K V V|RPUSHX K V|LPOP K|RPOP K 2|LREM K 0 V|LTRIM K 1 -1|LMOVE K K LEFT RIGHT
   RPOPLPUSH K K|LMPOP 2 K K LEFT COUNT 2|LINSERT K BEFORE V V|SORT K BY store ALPHA STORE K
   SADD K V|SADD K V V|SREM K V V|SPOP K|SPOP K 2|SMOVE K K V|SINTERSTORE K K K|SUNIONSTORE K K K
-  HSET K V V|HDEL K V|HINCRBY K V N|HSETEX K EX T FIELDS 1 V V|HGETDEL K FIELDS 1 V
-  HEXPIRE K 0 FIELDS 1 V|HGETEX K EX T FIELDS 1 V|ZADD K N V|ZREM K V|ZPOPMIN K|ZMPOP 1 K MAX
+  HSET K V V|HDEL K V|HINCRBY K V N|HSETEX U EX T FIELDS 1 V V|HSETEX K FIELDS 1 V V|HGETDEL K FIELDS 1 V
+  HEXPIRE K 0 FIELDS 1 V|HGETEX U EX T FIELDS 1 V|ZADD K N V|ZREM K V|ZPOPMIN K|ZMPOP 1 K MAX
   ZREMRANGEBYRANK K 0 0|ZUNIONSTORE K 2 K K|ZRANGESTORE K K 0 -1|GEOADD K 1 2 V
   GEORADIUS K 1 2 9 km COUNT 1 STORE K|XADD K * V V|XTRIM K MAXLEN 0|XGROUP CREATE K V $ MKSTREAM
-  ARSET K N V|ARDEL K N|VADD K VALUES 1 1 V|VREM K V|PUBLISH V V
+  XREADGROUP GROUP 1 V COUNT 1 STREAMS K >|XADD K MAXLEN ~ 1 * V V|XGROUP CREATE K 1 0 MKSTREAM
+  XAUTOCLAIM K 1 V 0 0|HINCRBYFLOAT K V 0.1|ZINCRBY K 0.1 V|LSET K 0 V|PFADD K V V|PFMERGE K K|PFCOUNT K
+  ARSET U N V|ARDEL U N|VADD U VALUES 1 1 V|VREM U V|PUBLISH V V
 `
   .split(/[|\n]/)
   .map((template) => template.trim().split(' '))
@@ -57,6 +58,7 @@ const TEMPLATES = `
 
 const CHOICES: Readonly<Record<string, readonly string[]>> = {
   K: ['a', 'b', 'c', 'd', 'e', 'f'],
+  U: ['u', 'v'],
   V: ['1', '42', 'x', '\r\n'],
   N: ['0', '1', '3', '13', '200'],
   D: ['0', '0', '1', '15'],
@@ -85,18 +87,21 @@ async function sendRandomCommands(source: TestSource, seed: number): Promise<voi
 }
 
 /**
- * Replays the files and lists their keys. A collection that may have been emptied is listed only if
- * the server has its key.
+ * Replays the files and lists their keys. The content of an unsupported key is unknown, so one that
+ * commands of Redis 8 have written is listed as the server has it.
  */
 async function replay(path: string, actual: Listing) {
   const content = new SourceContent();
   try {
     await readFileSource(path, content);
-    const found = [...content.keys.all({ hasValues: true })].filter((each) => {
-      if (!isUnsupportedKey(each)) return each.values[0]?.expiresAt !== 1;
-      return each.size?.[0] !== 0 || `${each.keyspace}:${each.key}` in actual;
-    });
-    return { content, listing: listFound(found) };
+    const listing = listStaged(content.keys);
+    for (const [name, found] of Object.entries(listing)) {
+      if (found.endsWith('@1')) delete listing[name];
+      if (/@\d+$/.test(found) || !/:(u|v|stream)$/.test(name)) continue;
+      delete listing[name];
+      if (name in actual) listing[name] = actual[name] as string;
+    }
+    return { content, listing };
   } finally {
     content.keys.close();
   }
@@ -156,7 +161,7 @@ function logOf(...lines: readonly string[]): Buffer {
 }
 
 const listLog = (...lines: readonly string[]) =>
-  listFound(readRedisPieces([logOf(...lines)]).found);
+  readRedisPieces([logOf(...lines)]).listing;
 
 describe('a log', () => {
   it('that is truncated anywhere yields its complete commands and transactions', () => {
@@ -166,25 +171,26 @@ describe('a log', () => {
     const ends = states.map((_, count) => Buffer.concat(parts.slice(0, count)).length);
     for (let length = 0; length <= log.length; length++) {
       const count = ends.findLastIndex((end) => end <= length);
-      const { found, truncatedBytes } = readRedisPieces(piecesOf(log.subarray(0, length), 3));
-      assert.deepEqual(listFound(found), states[count]);
+      const { listing, truncatedBytes } = readRedisPieces(piecesOf(log.subarray(0, length), 3));
+      assert.deepEqual(listing, states[count]);
       assert.equal(truncatedBytes, length - (ends[count] as number));
     }
   });
 
   it('may follow an RDB preamble in the same file', () => {
     const preamble = Buffer.from(`REDIS0009\x00\x01a\x01x\xff${'\0'.repeat(8)}`, 'latin1');
-    const { found } = readRedisPieces([preamble, logOf('APPEND a y')]);
-    assert.deepEqual(listFound(found), { '0:a': 'xy@0' });
+    const { listing } = readRedisPieces([preamble, logOf('APPEND a y')]);
+    assert.deepEqual(listing, { '0:a': 'xy@0' });
   });
 
-  it('has no collection that it has certainly emptied', () => {
+  it('has no collection that it has emptied', () => {
     assert.deepEqual(listLog('RPUSH q a b', 'LPOP q', 'RPOP q', 'SADD s a', 'SREM s a'), {});
   });
 
-  it('names the strings that it cannot compute, and what is derived from them', () => {
-    assert.deepEqual(listLog('PFADD h a', 'SETRANGE big 400000000 x', 'BITOP NOT not big'), {
-      '0:h': 'HyperLogLog modified by the append-only file',
+  it('names the keys that it cannot compute, and what is derived from them', () => {
+    assert.deepEqual(listLog(...['HSET h a 1', 'HPEXPIREAT h 9 FIELDS 1 a', 'RPUSH l h', 'SORT l BY *->a STORE sorted'], ...['DEL l', 'SETRANGE big 400000000 x', 'BITOP NOT not big']), {
+      '0:h': 'hash with expiring fields',
+      '0:sorted': 'hash with expiring fields',
       '0:big': 'value of more than 20 MiB',
       '0:not': 'value of more than 20 MiB',
     });
@@ -199,11 +205,11 @@ describe('a log', () => {
   longTest('keeps large strings right when they do not all fit into the cache', async () => {
     const keys = Array.from({ length: 15 }, (_, n) => `k${n}`);
     const grow = keys.map((key) => `SETRANGE ${key} 19999999 x`);
-    const { found } = readRedisPieces([
+    const { listing } = readRedisPieces([
       logOf(...grow, 'SETBIT k0 1 1', `DEL ${keys.slice(1).join(' ')}`),
     ]);
     const expected = Buffer.concat([Buffer.of(0x40), Buffer.alloc(19_999_998), Buffer.from('x')]);
-    assert.ok(listFound(found)['0:k0'] === `${expected.toString('latin1')}@0`);
+    assert.ok(listing['0:k0'] === `${expected.toString('latin1')}@0`);
   });
 
   it('is refused for a command whose effect is unknown', () => {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { mutants, readOrExpectedError } from '../../base/test-fuzz.ts';
 import { casesOf } from '../../base/test-repeats.ts';
-import type { Entry } from './entry.ts';
+import type { CollectionPiece, Entry } from './entry.ts';
 import { formatEntryLine } from './json-entries.ts';
 import { foundInJson, piecesOf } from './test-found.ts';
 
@@ -30,6 +30,28 @@ it('an export reads back unchanged, in chunks of any length', () => {
     assert.deepEqual(foundInJson(piecesOf(lines, length)), written);
   });
   fc.assert(property, casesOf(300));
+});
+
+const [A, BINARY] = [Buffer.from('a'), Buffer.of(0xff)];
+const PARTS: readonly (readonly [CollectionPiece['type'], ...CollectionPiece['parts']])[] = [
+  ['list', { kind: 'element', value: BINARY }],
+  ['hash', { kind: 'field', field: A, value: BINARY }],
+  ['zset', { kind: 'member', member: A, score: -Infinity }, { kind: 'member', member: BINARY, score: 5e-324 }],
+  [
+    'stream',
+    { kind: 'entry', id: 2n ** 128n - 1n, fields: [A, BINARY] },
+    { kind: 'state', lastId: 2n ** 128n - 1n, maxDeletedId: 1n, entriesAdded: 2n ** 63n - 1n },
+    { kind: 'group', group: A, lastId: 0n, entriesRead: -1n },
+    { kind: 'consumer', group: A, consumer: BINARY, seenAt: 2e12 },
+    { kind: 'pending', group: A, consumer: BINARY, id: 1n, deliveredAt: 2e12, deliveries: 3 },
+  ],
+];
+const PIECES = PARTS.map(([type, ...parts], at): CollectionPiece => {
+  return { keyspace: '0', key: A, type, parts, expiresAt: at * 1e12, number: 1 + at, hasMore: at === 1 };
+});
+
+it('the items of collections read back unchanged', () => {
+  assert.deepEqual(foundInJson([Buffer.from(PIECES.map(formatEntryLine).join(''))]), PIECES);
 });
 
 describe('common JSON layouts', () => {
@@ -68,6 +90,9 @@ describe('an error names its line', () => {
     ['{"key":"a","value":{"base64":"","hex":"00"}}', /jsonl:2: "value" is .*, not text/],
     [`{"key":"a","value":${'['.repeat(40)}`, /jsonl:2: .* more than 32 levels deep/],
     ['{"error":"this export is incomplete"}', /jsonl:2: the export that wrote this file failed/],
+    ['{"key":"a","items":[]}', /jsonl:2: "items" need a "type"/],
+    ['{"key":"a","type":"zset","items":[["b","nan"]]}', /jsonl:2: .* is no item of a zset/],
+    ['{"key":"a","type":"stream","items":[{"kind":"entry","id":"1-0"}]}', /no item of a stream/],
     ['\x1b[2J', /jsonl:2: an entry must begin with \{, not with \\x1b/],
     ['key;value', /jsonl:2: an entry must begin with \{, not with key/],
   ];
@@ -113,7 +138,8 @@ describe('a time', () => {
 });
 
 it('a corrupt export is either read or rejected', () => {
-  const samples = fc.sample(entry, 20).map((each) => Buffer.from(formatEntryLine(each).repeat(2)));
+  const written = [...fc.sample(entry, 20), ...PIECES];
+  const samples = written.map((each) => Buffer.from(formatEntryLine(each).repeat(2)));
   const property = fc.property(mutants(samples), (file) => {
     readOrExpectedError(() => foundInJson(piecesOf(file, 7)), ['BAD_OPTION']);
   });

@@ -13,7 +13,6 @@ import {
   fillWithEveryType,
   LIBRARY,
   type Listing,
-  listFound,
   SOURCE_TOOLS,
   TestSource,
 } from './test-source-server.ts';
@@ -40,8 +39,8 @@ for (const tool of SOURCE_TOOLS) {
 
     it('has every key and function of the server, in pieces of any length', () => {
       for (const length of [saved.length, 1, 1_000]) {
-        const { found, content } = readRedisPieces(piecesOf(saved, length));
-        assert.deepEqual(listFound(found), expected);
+        const { listing, content } = readRedisPieces(piecesOf(saved, length));
+        assert.deepEqual(listing, expected);
         assert.deepEqual([...content.libraries], [['greetings', Buffer.from(LIBRARY)]]);
         assert.deepEqual(content.omissions.counts(), {});
       }
@@ -81,8 +80,8 @@ describe('records that the installed servers cannot be made to write', () => {
     const moduleAux = (fields: string) => `\xf7\x81${id}\x02\x02${fields}\x00`;
     const metadata = '\xf3\x01meta\x02\x05\x00';
     const body = `${moduleAux('\x02\x00')}${moduleAux('\x05\x01x')}${metadata}${STRING}`;
-    const { found, content } = read('REDIS0013', body);
-    assert.deepEqual(listFound(found), { '0:k': 'v@0' });
+    const { listing, content } = read('REDIS0013', body);
+    assert.deepEqual(listing, { '0:k': 'v@0' });
     assert.deepEqual(content.omissions.lines(), [
       'data of a module: 1 (ft_index0)',
       "a module's metadata of a key: 1 (k)",
@@ -90,25 +89,25 @@ describe('records that the installed servers cannot be made to write', () => {
   });
 
   it('the same opcode is a slot import in a file of Valkey', () => {
-    const { found, content } = read('VALKEY080', `\xf3\x03job\x02\x00\x05\x09\x09${STRING}`);
-    assert.deepEqual(listFound(found), { '0:k': 'v@0' });
+    const { listing, content } = read('VALKEY080', `\xf3\x03job\x02\x00\x05\x09\x09${STRING}`);
+    assert.deepEqual(listing, { '0:k': 'v@0' });
     assert.match(content.gap ?? '', /one node of a cluster/);
   });
 
-  it('hashes with a template are skipped', () => {
+  it('a hash with a template is read unless it is packed', () => {
     const body = `\xf2\x07\x02\x01a\x01b\x20\x01h\x07\x01x\x01y\x1e\x01i\x02lp${STRING}`;
-    const expected = { '0:h': 'hash', '0:i': 'hash', '0:k': 'v@0' };
-    assert.deepEqual(listFound(read('REDIS0015', body).found), expected);
+    const expected = { '0:h': 'hash ["a x","b y"]@0', '0:i': 'packed hash with a template', '0:k': 'v@0' };
+    assert.deepEqual(read('REDIS0015', body).listing, expected);
   });
 
   it('an expiry of 0 is in the past, and one beyond 53 bits is far away', () => {
-    const expiry = (bytes: string) => listFound(read('REDIS0010', `\xfc${bytes}${STRING}`).found);
+    const expiry = (bytes: string) => read('REDIS0010', `\xfc${bytes}${STRING}`).listing;
     assert.deepEqual(expiry('\0'.repeat(8)), { '0:k': 'v@1' });
     assert.deepEqual(expiry(`${'\0'.repeat(7)}\x7f`), { '0:k': `v@${Number.MAX_SAFE_INTEGER}` });
   });
 
   it('a newer version is read up to an unknown type, and is not called corrupt', () => {
-    assert.deepEqual(listFound(read('VALKEY099', STRING).found), { '0:k': 'v@0' });
+    assert.deepEqual(read('VALKEY099', STRING).listing, { '0:k': 'v@0' });
     assert.throws(() => read('REDIS0042', '\x63\x01k'), { code: 'NEWER_FORMAT' });
     assert.throws(() => read('REDIS0010', '\x63\x01k'), /corrupt/);
   });

@@ -12,14 +12,14 @@ import { TestAuthority } from '../../host/test-certificates.ts';
 import { readLiveSource } from './redis-source.ts';
 import { SourceContent } from './source-content.ts';
 import { parseSourceUrl } from './source-url.ts';
-import { LIBRARY, listFound, startSourceCluster, TestSource } from './test-source-server.ts';
+import { fillWithEveryType, LIBRARY, listStaged, startSourceCluster, TestSource } from './test-source-server.ts';
 
 /** Reads a live source. `afterFirstKey` runs while the import is paused. */
 async function read(url: string, options: { afterFirstKey?: () => void; tls?: TlsTrust } = {}) {
   const content = new SourceContent((keys) => keys === 1 && options.afterFirstKey?.());
   try {
     await readLiveSource(parseSourceUrl(url), content, { tls: options.tls, timeoutMs: 60_000 });
-    return { content, listing: listFound(content.keys.all({ hasValues: true })) };
+    return { content, listing: listStaged(content.keys) };
   } finally {
     content.keys.close();
   }
@@ -72,6 +72,18 @@ it(
     assert.match(content.omissions.lines().join(), /may have functions: 1/);
   },
 );
+
+for (const tool of ['redis7', 'redis8'] as const) {
+  it(`collections of ${tool} are read in pages if DUMP is denied`, requires(tool), async (t) => {
+    const source = await TestSource.start(tool);
+    t.after(() => source.stop());
+    await fillWithEveryType(source, tool);
+    await source.runAll(['ACL SETUSER u on >p ~* +@all -dump']);
+    const { listing, content } = await read(source.url.replace('//', '//u:p@'));
+    assert.deepEqual(listing, await source.list());
+    assert.match([...content.notes].join(), /read in several steps/);
+  });
+}
 
 it('a replica is read only while it is synchronized', requires('redis7'), async (t) => {
   const primary = await TestSource.start('redis7', '--repl-diskless-sync-delay', '0');

@@ -2,11 +2,11 @@
 // network would deliver them.
 
 import { AofReplay } from './aof-replay.ts';
-import type { SourceItem } from './entry.ts';
 import { parseEntry } from './json-entries.ts';
 import { JsonSplitter } from './json-splitter.ts';
 import { RedisFileReader } from './redis-file.ts';
 import { SourceContent } from './source-content.ts';
+import { listStaged } from './test-source-server.ts';
 
 export function piecesOf(bytes: Buffer, length: number): Buffer[] {
   const pieces: Buffer[] = [];
@@ -21,13 +21,13 @@ export function readRedisPieces(pieces: readonly Buffer[]) {
     const reader = new RedisFileReader('file', content, new AofReplay(content));
     for (const piece of pieces) reader.push(piece);
     const end = reader.end();
-    return { ...end, content, found: [...content.keys.all({ hasValues: true })] };
+    return { ...end, content, listing: listStaged(content.keys) };
   } finally {
     content.keys.close();
   }
 }
 
-export function foundInJson(pieces: readonly Buffer[]): SourceItem[] {
+export function foundInJson(pieces: readonly Buffer[]) {
   const splitter = new JsonSplitter('keys.jsonl');
   const objects = pieces.flatMap((piece) => splitter.split(piece));
   splitter.end();

@@ -9,18 +9,23 @@ import { until } from '../../../test/support/until.ts';
 import { joinAddress } from '../../base/ids.ts';
 import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import { RespConnection } from '../../client/resp-connection.ts';
+import { COLLECTION_TYPES } from '../../collections/head.ts';
 import { TestRedisServer } from '../../server/resp/commands/test-redis-server.ts';
-import { isUnsupportedKey, type SourceItem } from './entry.ts';
+import { isEntry, isUnsupportedKey, OBSTACLES } from './entry.ts';
+import { stagedParts } from './staged-collections.ts';
+import type { StagingArea } from './staging-area.ts';
+import { describeOnServer, describeParts } from './test-collection-lines.ts';
 
 export const SOURCE_TOOLS = ['redis7', 'redis8', 'valkey9'] as const;
 export type SourceTool = (typeof SOURCE_TOOLS)[number];
 
 type Word = string | Buffer | number;
-/** Maps `database:key` to `value@expiry` for a string, and to the name of any other type. */
+/** Maps `database:key` to `content@expiry`, or to the reason why Kvorum cannot store the key. */
 export type Listing = Record<string, string>;
 
 const TYPE_NAMES: Readonly<Record<string, string>> = {
-  zset: 'sorted set',
+  array: 'array',
+  hash: OBSTACLES['field expiry'],
   vectorset: 'value of a module',
 };
 
@@ -95,8 +100,10 @@ export async function listServer(
     const describe = async (key: Buffer) => {
       const replies = ['TYPE', 'GET', 'PEXPIRETIME'].map((name) => connection.send(name, key));
       const [type, value, expiresAt] = await Promise.all(replies);
-      listing[`${database}:${key.toString('latin1')}`] = Buffer.isBuffer(value)
-        ? `${value.toString('latin1')}@${Math.max(0, Number(expiresAt))}`
+      const isCollection = (COLLECTION_TYPES as readonly unknown[]).includes(type);
+      const content = isCollection ? await describeOnServer(connection, key, String(type)) : Buffer.isBuffer(value) && value.toString('latin1');
+      listing[`${database}:${key.toString('latin1')}`] = typeof content === 'string'
+        ? `${content}@${Math.max(0, Number(expiresAt))}`
         : (TYPE_NAMES[String(type)] ?? String(type));
     };
     await Promise.all(((await connection.send('KEYS', '*')) as Buffer[]).map(describe));
@@ -105,14 +112,14 @@ export async function listServer(
   return listing;
 }
 
-export function listFound(all: Iterable<SourceItem>): Listing {
+export function listStaged(staging: StagingArea): Listing {
   const listing: Listing = {};
-  for (const found of all) {
-    listing[`${found.keyspace}:${found.key.toString('latin1')}`] = isUnsupportedKey(found)
-      ? found.misfit
-      : found.values
-          .map(({ value, expiresAt }) => `${value.toString('latin1')}@${expiresAt}`)
-          .join();
+  for (const found of staging.all({ hasValues: true })) {
+    const name = `${found.keyspace}:${found.key.toString('latin1')}`;
+    if (isUnsupportedKey(found)) listing[name] = found.misfit;
+    else if (isEntry(found)) {
+      listing[name] = found.values.map(({ value, expiresAt }) => `${value.toString('latin1')}@${expiresAt}`).join();
+    } else listing[name] = `${describeParts(found.type, stagedParts(staging, found))}@${found.expiresAt}`;
   }
   return listing;
 }
@@ -157,7 +164,7 @@ const EVERYWHERE = [
   `SET ${'long'.repeat(300)} ${MANY.join()}`,
   `SET expiring Grüße PXAT ${EXPIRES_AT}`,
   'PFADD estimate a b c',
-  'RPUSH list a 1',
+  'RPUSH list a 1 -4000 30000 -8000000 2000000000 9223372036854775807',
   `RPUSH large-list ${MANY.join(' ')} ${'x'.repeat(20_000)}`,
   'SADD numbers 1 70000 -5000000000',
   'SADD set a b',
@@ -171,6 +178,11 @@ const EVERYWHERE = [
   'XADD stream 2-1 field value',
   'XGROUP CREATE stream group 0',
   'XREADGROUP GROUP group consumer STREAMS stream >',
+  'XGROUP CREATECONSUMER stream group idle',
+  'XGROUP CREATE empty-stream group $ MKSTREAM',
+  ...MANY.slice(0, 150).map((member, n) => `XADD large-stream ${n + 1}-${n} f${n % 2} ${member} n -${n}`),
+  'XADD large-stream 18446744073709551615-7 last one',
+  'XDEL large-stream 3-2',
   'SELECT 9',
   `SET expiring ninth PXAT ${EXPIRES_AT + 1}`,
   'SET lasting value',
