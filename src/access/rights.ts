@@ -254,7 +254,11 @@ function compileSelector(selector: Selector, catalog: CommandCatalog): CompiledS
   const keys =
     selector.keys === 'all'
       ? 'all'
-      : selector.keys.map(({ pattern, ...may }) => ({ ...may, isAll: pattern === '*', glob: globOf(pattern) }));
+      : selector.keys.map(({ pattern, ...may }) => ({
+          ...may,
+          isAll: pattern === '*',
+          glob: globOf(pattern),
+        }));
   const channels =
     selector.channels === 'all'
       ? 'all'

@@ -207,7 +207,8 @@ async function writeKeys(job: Job, report: ImportReport, progress: Progress): Pr
       const leftOut = plan.reasonToSkip(found);
       if (leftOut !== undefined) onDone(isExpiredKey(found, Date.now()) ? 'expired' : { leftOut });
       else {
-        const ready = 'envelope' in found ? prepareCollection(content.keys, found) : (found as Entry);
+        const ready =
+          'envelope' in found ? prepareCollection(content.keys, found) : (found as Entry);
         await writer.write({ ...ready, keyspace }, onDone);
       }
     }

@@ -2,7 +2,13 @@
 
 import { badBytes } from '../base/bytes.ts';
 import type { Collection } from './collection.ts';
-import { type CollectionPart, type PartOf, partBytes, type StreamPart, stringsOf } from './collection-part.ts';
+import {
+  type CollectionPart,
+  type PartOf,
+  partBytes,
+  type StreamPart,
+  stringsOf,
+} from './collection-part.ts';
 import { type ConsumerGroup, createGroup, findGroup, groupsOf } from './consumer-groups.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import { Hash } from './hash.ts';
@@ -34,9 +40,13 @@ function sliceOf(collection: Collection, start: number, end: number): Collection
     case 'set':
       return new MemberSet(collection).slice(start, end).map(element);
     case 'hash':
-      return new Hash(collection).slice(start, end).map(({ key, value }) => ({ kind: 'field', field: key, value }));
+      return new Hash(collection)
+        .slice(start, end)
+        .map(({ key, value }) => ({ kind: 'field', field: key, value }));
     default:
-      return new SortedSet(collection).slice(start, end).map((each) => ({ kind: 'member', ...each }));
+      return new SortedSet(collection)
+        .slice(start, end)
+        .map((each) => ({ kind: 'member', ...each }));
   }
 }
 
@@ -49,7 +59,12 @@ function* partsOfStream(collection: Collection, count: number): Generator<Stream
   yield { kind: 'state', lastId, maxDeletedId, entriesAdded };
   for (const each of groupsOf(stream)) {
     const { name: group, position } = each;
-    yield { kind: 'group', group, lastId: position.lastId, entriesRead: position.entriesRead ?? -1n };
+    yield {
+      kind: 'group',
+      group,
+      lastId: position.lastId,
+      entriesRead: position.entriesRead ?? -1n,
+    };
     for (const { name, seenMs } of each.consumers()) {
       yield { kind: 'consumer', group, consumer: name, seenAt: seenMs };
     }
@@ -78,7 +93,8 @@ class StreamOrder {
   /** Returns what is wrong with the next part, if anything. */
   check(part: StreamPart): string | undefined {
     if (part.kind === 'entry') {
-      if (this.#hasState || part.id <= this.#topId) return 'the entries of a stream are out of order';
+      if (this.#hasState || part.id <= this.#topId)
+        return 'the entries of a stream are out of order';
       this.#topId = part.id;
       const isPaired = part.fields.length > 0 && part.fields.length % 2 === 0;
       return isPaired ? undefined : 'an entry of a stream does not consist of fields and values';
@@ -88,7 +104,8 @@ class StreamOrder {
       return part.lastId < this.#topId ? 'the last id of a stream is below its entries' : undefined;
     }
     const name = part.group.toString('latin1');
-    if (part.kind !== 'group') return this.#groups.has(name) ? undefined : 'a consumer has no group';
+    if (part.kind !== 'group')
+      return this.#groups.has(name) ? undefined : 'a consumer has no group';
     if (this.#groups.has(name)) return 'a stream has the same group twice';
     this.#groups.add(name);
     return undefined;
@@ -120,7 +137,10 @@ export class CollectionBuilder {
   #batch: CollectionPart[] = [];
   #batchBytes = 0;
 
-  constructor(collection: Collection, { limits = DEFAULT_ENCODING_LIMITS, onBatch }: BuilderOptions) {
+  constructor(
+    collection: Collection,
+    { limits = DEFAULT_ENCODING_LIMITS, onBatch }: BuilderOptions,
+  ) {
     this.#collection = collection;
     this.#limits = limits;
     this.#onBatch = onBatch;
@@ -143,10 +163,13 @@ export class CollectionBuilder {
     const values = () => (parts as PartOf<'element'>[]).map(({ value }) => value);
     if (collection.type === 'list') new List(collection, limits).push('right', values());
     else if (collection.type === 'set') new MemberSet(collection, limits).addAll(values());
-    else if (collection.type === 'zset') new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
+    else if (collection.type === 'zset')
+      new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
     else if (collection.type === 'hash') {
       const fields = parts as PartOf<'field'>[];
-      new Hash(collection, limits).setAll(fields.map(({ field, value }) => ({ key: field, value })));
+      new Hash(collection, limits).setAll(
+        fields.map(({ field, value }) => ({ key: field, value })),
+      );
     } else {
       const stream = new Stream(collection, limits);
       for (const part of parts) addToStream(stream, part as StreamPart);
@@ -168,7 +191,12 @@ function addToStream(stream: Stream, part: StreamPart): void {
     const known = part.kind === 'pending' ? group.findConsumer(part.consumer) : undefined;
     const owner = known ?? group.seeConsumer(part.consumer, time);
     if (part.kind === 'consumer') return;
-    group.setPending({ id: part.id, owner, deliveredMs: time, deliveries: BigInt(clamp(part.deliveries)) });
+    group.setPending({
+      id: part.id,
+      owner,
+      deliveredMs: time,
+      deliveries: BigInt(clamp(part.deliveries)),
+    });
   }
 }
 

@@ -88,13 +88,15 @@ export async function loadKey(keyspace: string, code: string): Promise<LoadedKey
   const response = await requestCluster(path, { headers }).catch((error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
     if (error.code === 'NO_SUCH_KEY') return undefined;
-    if (error.code === 'WRONG_TYPE') return /holds a (\w+)/.exec(error.message)?.[1] ?? 'collection';
+    if (error.code === 'WRONG_TYPE')
+      return /holds a (\w+)/.exec(error.message)?.[1] ?? 'collection';
     // A range request fails for an empty value, because it has no first byte.
     if (error.status === 416) return requestCluster(path);
     throw error;
   });
   if (response === undefined) return { context: undefined, values: [] };
-  if (typeof response === 'string') return { context: undefined, values: [], collectionType: response };
+  if (typeof response === 'string')
+    return { context: undefined, values: [], collectionType: response };
   const context = response.headers.get('x-kvorum-context') ?? undefined;
   if (response.status === 300) return { context, values: parseSiblings(await response.json()) };
   const bytes = new Uint8Array(await response.arrayBuffer());

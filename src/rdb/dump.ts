@@ -3,9 +3,9 @@
 //   u8 type │ value (rdb-string.ts, rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
-import { ByteInput, type Reading } from './byte-input.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';
 import type { CollectionType } from '../collections/head.ts';
+import { ByteInput, type Reading } from './byte-input.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
@@ -29,10 +29,7 @@ export function dumpOf(value: Buffer): Buffer {
   return withFooter(Buffer.concat([Buffer.of(STRING_TYPE), ...encodeString(value)]));
 }
 
-export function dumpOfCollection(
-  type: CollectionType,
-  parts: readonly CollectionPart[],
-): Buffer {
+export function dumpOfCollection(type: CollectionType, parts: readonly CollectionPart[]): Buffer {
   return withFooter(Buffer.concat([...encodeCollection(type, parts)]));
 }
 

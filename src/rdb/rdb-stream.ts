@@ -9,13 +9,17 @@
 //             count │ { consumer │ seen │ [3] active │ count │ id* }* │ [5] count │ released id*
 
 import { badBytes } from '../base/bytes.ts';
-import type { ByteInput, Reading } from './byte-input.ts';
+import { type CollectionPart, type PartOf, partBytes } from '../collections/collection-part.ts';
 import {
-  type CollectionPart,
-  type PartOf,
-  partBytes,
-} from '../collections/collection-part.ts';
-import { ID_BYTES, idOfKey, keyOfId, msOf, PART_MAX, type StreamId, streamId } from '../collections/stream-id.ts';
+  ID_BYTES,
+  idOfKey,
+  keyOfId,
+  msOf,
+  PART_MAX,
+  type StreamId,
+  streamId,
+} from '../collections/stream-id.ts';
+import type { ByteInput, Reading } from './byte-input.ts';
 import { decodeListpack, encodeListpack, itemBytes, type PackedItem } from './packed-lists.ts';
 import { encodeLength, encodeString, readLength, readLength64, skipString } from './rdb-string.ts';
 import type { ValueInput } from './value-input.ts';

@@ -1,8 +1,8 @@
 // The input while one collection of an RDB file or DUMP payload is read. A collection that Kvorum
 // cannot store is read to its end all the same, because the next key of the file follows it.
 
-import type { ByteInput, Reading } from './byte-input.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';
+import type { ByteInput, Reading } from './byte-input.ts';
 import { readString } from './rdb-string.ts';
 
 /** Why a collection cannot be stored. */

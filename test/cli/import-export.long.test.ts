@@ -257,33 +257,43 @@ describe('an import with unsupported or incomplete data', requires('redis7'), ()
   });
 });
 
-it('large collections go from Redis through an export back to Redis', requires('redis7'), async (t) => {
-  const source = await TestSource.start('redis7');
-  t.after(() => source.stop());
-  await clearTarget();
-  const fill = `for n = 1, 5100 do
+it(
+  'large collections go from Redis through an export back to Redis',
+  requires('redis7'),
+  async (t) => {
+    const source = await TestSource.start('redis7');
+    t.after(() => source.stop());
+    await clearTarget();
+    const fill = `for n = 1, 5100 do
     redis.call('SADD', 'set', n) redis.call('HSET', 'a}b', n, -n) redis.call('ZADD', 'zset', n / 7, n)
     redis.call('XADD', 'stream', n .. '-1', 'n', n)
   end
   for n = 1, 90 do redis.call('RPUSH', 'list', n .. string.rep('x', 100000)) end`;
-  await source.run('EVAL', fill, 0);
-  await source.runAll([
-    ...[`PEXPIREAT zset ${EXPIRES_AT}`, 'XGROUP CREATE stream g 0', 'XDEL stream 5100-1'],
-    'XREADGROUP GROUP g ann COUNT 20 STREAMS stream >',
-  ]);
-  const expected = await source.list();
-  deepEqual(await runImport([source.url]), { code: 0, written: 5 });
-  ok(isDeepStrictEqual(await listTarget(), expected));
-  equal((await kvorum('export', path('collections.jsonl'))).code, 0);
-  await connection.send('HSET', 'a}b', 1, 'changed');
-  deepEqual(await runImport([path('collections.jsonl')]), { code: PARTIAL, same: 4, kept: 1 });
-  await source.runAll(['FLUSHALL', 'SET list other']);
-  equal((await runKvorum(['import', path('collections.jsonl'), '--overwrite', '--url', source.url])).code, 0);
-  ok(isDeepStrictEqual(await source.list(), expected));
-  const [firstLine] = (await readSortedLines(path('collections.jsonl'))).filter((line) => line.includes('"piece":1,'));
-  const { stderr } = await runKvorum(['import', ...urlFlags()], { stdin: firstLine });
-  match(stderr, /ends before the last piece of/);
-});
+    await source.run('EVAL', fill, 0);
+    await source.runAll([
+      ...[`PEXPIREAT zset ${EXPIRES_AT}`, 'XGROUP CREATE stream g 0', 'XDEL stream 5100-1'],
+      'XREADGROUP GROUP g ann COUNT 20 STREAMS stream >',
+    ]);
+    const expected = await source.list();
+    deepEqual(await runImport([source.url]), { code: 0, written: 5 });
+    ok(isDeepStrictEqual(await listTarget(), expected));
+    equal((await kvorum('export', path('collections.jsonl'))).code, 0);
+    await connection.send('HSET', 'a}b', 1, 'changed');
+    deepEqual(await runImport([path('collections.jsonl')]), { code: PARTIAL, same: 4, kept: 1 });
+    await source.runAll(['FLUSHALL', 'SET list other']);
+    equal(
+      (await runKvorum(['import', path('collections.jsonl'), '--overwrite', '--url', source.url]))
+        .code,
+      0,
+    );
+    ok(isDeepStrictEqual(await source.list(), expected));
+    const [firstLine] = (await readSortedLines(path('collections.jsonl'))).filter((line) =>
+      line.includes('"piece":1,'),
+    );
+    const { stderr } = await runKvorum(['import', ...urlFlags()], { stdin: firstLine });
+    match(stderr, /ends before the last piece of/);
+  },
+);
 
 describe('an export', () => {
   before(async () => {

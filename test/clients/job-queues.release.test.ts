@@ -56,7 +56,14 @@ const LIBRARIES: readonly Library[] = [
     name: 'RQ',
     tools: ['rq'],
     client: () => [toolPath('rq'), 'rq_jobs.py'],
-    worker: (url) => [toolPath('rq'), '-c', 'from rq.cli import main; main()', 'worker', '--url', url],
+    worker: (url) => [
+      toolPath('rq'),
+      '-c',
+      'from rq.cli import main; main()',
+      'worker',
+      '--url',
+      url,
+    ],
   },
 ];
 
@@ -78,11 +85,17 @@ test('job queues work on their defaults, and lose no job when the leader dies', 
 
 /** Runs a share of the jobs, and kills the leader when a third of that share is done. */
 async function runRound(cluster: RunningCluster, run: LibraryRun, round: number): Promise<void> {
-  const [first, end] = [round, round + 1].map((each) => Math.round((each * JOBS) / KILLS)) as [number, number];
+  const [first, end] = [round, round + 1].map((each) => Math.round((each * JOBS) / KILLS)) as [
+    number,
+    number,
+  ];
   const leader = await findLeader(cluster);
   const follower = cluster.nodes[(leader + 1) % cluster.nodes.length] as RunningNode;
   const untilDone = (count: number) => {
-    return until(`${count} jobs are done`, () => run.hasFinished(count), { msMax: ROUND_MS_MAX, everyMs: 100 });
+    return until(`${count} jobs are done`, () => run.hasFinished(count), {
+      msMax: ROUND_MS_MAX,
+      everyMs: 100,
+    });
   };
   await run.withWorker(follower, ['add', String(first), String(end)], async () => {
     await untilDone(first + Math.ceil((end - first) / 3));
@@ -95,7 +108,9 @@ async function runRound(cluster: RunningCluster, run: LibraryRun, round: number)
 
 async function findLeader(cluster: RunningCluster): Promise<number> {
   const executed = () =>
-    Promise.all(cluster.nodes.map(async (node) => (await metricsOf(node))('kvorum_leader_commands_total')));
+    Promise.all(
+      cluster.nodes.map(async (node) => (await metricsOf(node))('kvorum_leader_commands_total')),
+    );
   const before = await executed();
   const connection = await cluster.connect(0);
   await connection.send('LLEN', 'probe');

@@ -24,7 +24,9 @@ holder.stopRefresh();
 const successor = new Mutex(clients[1], 'report', { identifier, acquiredExternally: true });
 await successor.acquire();
 await successor.release();
-const seats = [0, 1, 0].map((at) => new Semaphore(clients[at], 'seats', 2, { acquireTimeout: 500 }));
+const seats = [0, 1, 0].map(
+  (at) => new Semaphore(clients[at], 'seats', 2, { acquireTimeout: 500 }),
+);
 const taken = await Promise.all(seats.map((seat) => seat.tryAcquire()));
 equal(taken.filter(Boolean).length, 2);
 await Promise.all(seats.map((seat) => seat.release()));

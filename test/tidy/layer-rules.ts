@@ -58,6 +58,7 @@ const BELOW_PROCESS = [
   'src/server/',
   'src/client/',
   'src/rdb/',
+  'src/collections/', // Allowed because an import stages collections.
   'src/merge/', // Allowed because a configuration may name merge functions.
   'src/protocol/keyspace.ts', // Allowed because a configuration may name keyspace presets.
   'src/protocol/size-limit.ts', // Allowed because a configuration may name eviction policies.
@@ -111,7 +112,11 @@ export const LAYERS: readonly Layer[] = [
     why: 'pure operations on values',
   },
   { folder: 'src/collections/', may: ['src/base/'], why: 'pure data structures on pages' },
-  { folder: 'src/rdb/', may: ['src/base/'], why: 'a file format of Redis, without I/O' },
+  {
+    folder: 'src/rdb/',
+    may: ['src/base/', 'src/collections/'],
+    why: 'a file format of Redis, without I/O',
+  },
   { folder: 'src/protocol/', may: BELOW_PROTOCOL, why: 'it defines messages, not their senders' },
   {
     folder: 'src/replication/',

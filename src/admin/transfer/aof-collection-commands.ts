@@ -11,7 +11,10 @@ import type { CollectionType } from '../../collections/head.ts';
 import type { Change } from '../../node/store.ts';
 import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { findCommand } from '../../server/resp/command-table.ts';
-import { type DetachedKeys, runDetached } from '../../server/resp/commands/collections/run-detached.ts';
+import {
+  type DetachedKeys,
+  runDetached,
+} from '../../server/resp/commands/collections/run-detached.ts';
 import { isError } from '../../server/resp/protocol/reply.ts';
 import type { Command } from '../../server/resp/session/command.ts';
 import { keyUses } from '../../server/resp/session/denials.ts';
@@ -67,7 +70,10 @@ export function findCollectionHandler({ name, words }: LoggedCommand): Handler |
 function setFields(command: LoggedCommand, keys: ReplayedKeys): void {
   const fieldsAt = command.keywords(0).indexOf('fields', 2);
   if (fieldsAt < 0 || command.words.length < fieldsAt + 4) throw command.malformed();
-  const hasExpiry = command.keywords(0).slice(2, fieldsAt).some((word) => /^[ep]x(at)?$/.test(word));
+  const hasExpiry = command
+    .keywords(0)
+    .slice(2, fieldsAt)
+    .some((word) => /^[ep]x(at)?$/.test(word));
   if (hasExpiry) markUnsupported(keys, command.key, { misfit: OBSTACLES['field expiry'] });
   else replayAs(['HSET', command.key, ...command.words.slice(fieldsAt + 2)], keys);
 }
@@ -102,7 +108,8 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
     if (!isError(runDetached(command, words, detachedKeys(keys)))) return;
   } catch (error) {
     if (error instanceof UnknownContent) misfit = error.message;
-    else if (error instanceof KvorumError && error.code === 'VALUE_TOO_LARGE') misfit = OBSTACLES['long element'];
+    else if (error instanceof KvorumError && error.code === 'VALUE_TOO_LARGE')
+      misfit = OBSTACLES['long element'];
     else throw error;
   }
   const mayBeEmpty = !command.flags.includes('denyoom') || command.keys.parts !== undefined;
@@ -111,7 +118,11 @@ function replay(command: Command, words: readonly Buffer[], keys: ReplayedKeys):
   }
 }
 
-function markUnsupported(keys: ReplayedKeys, key: Buffer, value: { misfit: string; mayBeEmpty?: boolean }) {
+function markUnsupported(
+  keys: ReplayedKeys,
+  key: Buffer,
+  value: { misfit: string; mayBeEmpty?: boolean },
+) {
   const old = keys.get(key);
   // A collection that became empty in the meantime has lost its expiry.
   const hasExpiry = old !== undefined && !('misfit' in old && old.mayBeEmpty);
@@ -127,13 +138,19 @@ function detachedKeys(keys: ReplayedKeys): DetachedKeys {
       if (found === undefined) return undefined;
       if ('misfit' in found) throw new UnknownContent(found.misfit);
       const { expiresAt } = found;
-      return 'bytes' in found ? { value: found.bytes.view, expiresAt } : { value: found.envelope, expiresAt, isCollection: true };
+      return 'bytes' in found
+        ? { value: found.bytes.view, expiresAt }
+        : { value: found.envelope, expiresAt, isCollection: true };
     },
     write: (key, change) => write(keys, key, change),
   };
 }
 
-function write(keys: ReplayedKeys, key: Buffer, change: Extract<Change, { kind: 'put' | 'delete' }>): boolean {
+function write(
+  keys: ReplayedKeys,
+  key: Buffer,
+  change: Extract<Change, { kind: 'put' | 'delete' }>,
+): boolean {
   if (change.kind === 'delete') {
     const existed = keys.get(key) !== undefined;
     keys.delete(key);
@@ -141,7 +158,8 @@ function write(keys: ReplayedKeys, key: Buffer, change: Extract<Change, { kind: 
   }
   const { value, isCollection } = change;
   const expiresAt = change.expiresAt === 'keep' ? (keys.get(key)?.expiresAt ?? 0) : 0;
-  if (isCollection) keys.set(key, { type: typeOfValue(change) as CollectionType, envelope: value, expiresAt });
+  if (isCollection)
+    keys.set(key, { type: typeOfValue(change) as CollectionType, envelope: value, expiresAt });
   else keys.putEdited(key, stringValue(value, expiresAt));
   return true;
 }

@@ -1,12 +1,12 @@
 // Replays the commands of an append-only file that work on keys of any type, or on whole databases.
 
 import { parseDumpedValue, typeOfDump } from '../../rdb/dump.ts';
+import { findOtherType, STRING_TYPE } from '../../rdb/rdb-types.ts';
 import { stringValue } from './aof-string-commands.ts';
-import { stageDump } from './staged-collections.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
-import { findOtherType, STRING_TYPE } from '../../rdb/rdb-types.ts';
 import type { ReplayedKeys } from './replayed-keys.ts';
+import { stageDump } from './staged-collections.ts';
 
 const deleteAll: Handler = ({ words }, keys) => {
   for (const key of words.slice(1)) keys.delete(key);
@@ -86,7 +86,9 @@ function restore(command: LoggedCommand, keys: ReplayedKeys): void {
   const header = typeOfDump(dump);
   if (header === undefined) throw command.malformed();
   if (header.type !== STRING_TYPE) {
-    const other = findOtherType(header.type, header.version) ?? { unsupported: 'value of another type' };
+    const other = findOtherType(header.type, header.version) ?? {
+      unsupported: 'value of another type',
+    };
     const value = 'type' in other ? stageDump(keys.staging, dump) : { misfit: other.unsupported };
     if (value === undefined) throw command.malformed();
     keys.set(command.key, { ...value, expiresAt });

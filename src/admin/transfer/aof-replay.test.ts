@@ -160,8 +160,7 @@ function logOf(...lines: readonly string[]): Buffer {
   return Buffer.concat(lines.map((line) => encodeCommand(line.split(' '))));
 }
 
-const listLog = (...lines: readonly string[]) =>
-  readRedisPieces([logOf(...lines)]).listing;
+const listLog = (...lines: readonly string[]) => readRedisPieces([logOf(...lines)]).listing;
 
 describe('a log', () => {
   it('that is truncated anywhere yields its complete commands and transactions', () => {
@@ -188,12 +187,18 @@ describe('a log', () => {
   });
 
   it('names the keys that it cannot compute, and what is derived from them', () => {
-    assert.deepEqual(listLog(...['HSET h a 1', 'HPEXPIREAT h 9 FIELDS 1 a', 'RPUSH l h', 'SORT l BY *->a STORE sorted'], ...['DEL l', 'SETRANGE big 400000000 x', 'BITOP NOT not big']), {
-      '0:h': 'hash with expiring fields',
-      '0:sorted': 'hash with expiring fields',
-      '0:big': 'value of more than 20 MiB',
-      '0:not': 'value of more than 20 MiB',
-    });
+    assert.deepEqual(
+      listLog(
+        ...['HSET h a 1', 'HPEXPIREAT h 9 FIELDS 1 a', 'RPUSH l h', 'SORT l BY *->a STORE sorted'],
+        ...['DEL l', 'SETRANGE big 400000000 x', 'BITOP NOT not big'],
+      ),
+      {
+        '0:h': 'hash with expiring fields',
+        '0:sorted': 'hash with expiring fields',
+        '0:big': 'value of more than 20 MiB',
+        '0:not': 'value of more than 20 MiB',
+      },
+    );
   });
 
   it('drops the slots that a cluster node has migrated away', () => {

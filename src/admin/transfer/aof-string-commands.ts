@@ -4,7 +4,12 @@
 import { evaluateEdit } from '../../node/store.ts';
 import { LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
 import type { Handler, LoggedCommand, TimeUnit } from './logged-command.ts';
-import { GrowingBytes, type Replayed, type ReplayedCollection, type ReplayedKeys } from './replayed-keys.ts';
+import {
+  GrowingBytes,
+  type Replayed,
+  type ReplayedCollection,
+  type ReplayedKeys,
+} from './replayed-keys.ts';
 
 const EMPTY = Buffer.alloc(0);
 const TIME_UNITS: readonly string[] = ['ex', 'px', 'exat', 'pxat'];

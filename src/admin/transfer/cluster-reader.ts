@@ -5,7 +5,12 @@ import { SLOT_COUNT } from '../../base/ids.ts';
 import { Cluster, type ClusterOptions } from '../../client/cluster.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import { COLLECTION_TYPES } from '../../collections/head.ts';
-import { CollectionReader, DumpBudget, isWrongType, KVORUM_DUMP_BYTES_MAX } from './collection-reader.ts';
+import {
+  CollectionReader,
+  DumpBudget,
+  isWrongType,
+  KVORUM_DUMP_BYTES_MAX,
+} from './collection-reader.ts';
 import type { CollectionPiece, Entry } from './entry.ts';
 
 const WORKERS_MAX = 4;
@@ -67,7 +72,9 @@ export async function readKeyspace(
 }
 
 type Values = Omit<Entry, 'keyspace'>;
-type OnEntries = (entries: readonly (Values | Omit<CollectionPiece, 'keyspace'>)[]) => Promise<void>;
+type OnEntries = (
+  entries: readonly (Values | Omit<CollectionPiece, 'keyspace'>)[],
+) => Promise<void>;
 
 async function readSlots(
   cluster: Cluster,
@@ -85,7 +92,9 @@ async function readSlots(
     for (let at = 0; at < keys.length; ) {
       const batch = keys.slice(at, at + concurrency);
       at += batch.length;
-      const entries = await Promise.all(batch.map((key) => readKey({ cluster, budget, onEntries }, key)));
+      const entries = await Promise.all(
+        batch.map((key) => readKey({ cluster, budget, onEntries }, key)),
+      );
       // A collection, or a key that was deleted after it was listed, has no values.
       await onEntries(entries.filter(({ values }) => values.length > 0));
       const fitting = Math.floor(CONCURRENT_BYTES / (1 + bytesOf(entries) / batch.length));

@@ -107,7 +107,12 @@ export class CollectionReader {
 
   async #readPages(onParts: OnParts): Promise<string | undefined> {
     const type = this.#type;
-    const pages = type === 'list' ? this.#listPages() : type === 'stream' ? this.#streamPages() : this.#scanPages();
+    const pages =
+      type === 'list'
+        ? this.#listPages()
+        : type === 'stream'
+          ? this.#streamPages()
+          : this.#scanPages();
     for await (const parts of pages) {
       if (parts.length === 0) continue;
       if (parts.some((part) => stringsOf(part).some(({ length }) => length > ARGUMENT_BYTES_MAX))) {
@@ -140,8 +145,14 @@ export class CollectionReader {
       const [next, items] = reply as [Buffer, Buffer[]];
       cursor = String(next);
       if (this.#type === 'set') yield items.map((value) => ({ kind: 'element', value }));
-      else if (this.#type === 'hash') yield pairsOf(items).map(([field, value]) => ({ kind: 'field', field, value }));
-      else yield pairsOf(items).map(([member, score]) => ({ kind: 'member', member, score: parseScore(score) }));
+      else if (this.#type === 'hash')
+        yield pairsOf(items).map(([field, value]) => ({ kind: 'field', field, value }));
+      else
+        yield pairsOf(items).map(([member, score]) => ({
+          kind: 'member',
+          member,
+          score: parseScore(score),
+        }));
     } while (cursor !== '0');
   }
 
@@ -170,7 +181,12 @@ export class CollectionReader {
     const consumers = (await this.#send('XINFO', 'CONSUMERS', this.#key, group)) as RespValue[];
     const timeOf = (idleMs: unknown) => Math.max(0, Date.now() - Number(idleMs));
     yield consumers.map(fieldsOf).map((each) => {
-      return { kind: 'consumer', group, consumer: each.get('name') as Buffer, seenAt: timeOf(each.get('idle')) };
+      return {
+        kind: 'consumer',
+        group,
+        consumer: each.get('name') as Buffer,
+        seenAt: timeOf(each.get('idle')),
+      };
     });
     for (let from = 0n; from <= MAX_ID; ) {
       const range = [formatId(from), '+', BATCH_LIMITS.count];

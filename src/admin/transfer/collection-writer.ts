@@ -81,20 +81,32 @@ export async function writeCollection(
   const write: Send = (...words) => target.send(keyspace, { key, words, isRead: false });
   let isWritten: boolean;
   if (dump !== undefined) {
-    const restoring = write('RESTORE', key, expiresAt, dump, 'ABSTTL', ...(overwrites ? ['REPLACE'] : []));
+    const restoring = write(
+      'RESTORE',
+      key,
+      expiresAt,
+      dump,
+      'ABSTTL',
+      ...(overwrites ? ['REPLACE'] : []),
+    );
     isWritten = await restoring.then(Boolean, (error: unknown) => {
       if (hasCode(error, 'BAD_OPTION') && error.message.startsWith('BUSYKEY')) return false;
       throw error;
     });
   } else {
     const isFree = overwrites || (await read('EXISTS', key)) === 0;
-    isWritten = isFree && (await buildAndRename(write, collection, overwrites ? 'RENAME' : 'RENAMENX'));
+    isWritten =
+      isFree && (await buildAndRename(write, collection, overwrites ? 'RENAME' : 'RENAMENX'));
   }
   if (isWritten) return 'written';
   return (await hasSameContent(read, collection)) ? 'same' : 'kept';
 }
 
-async function buildAndRename(write: Send, collection: ReadyCollection, rename: string): Promise<boolean> {
+async function buildAndRename(
+  write: Send,
+  collection: ReadyCollection,
+  rename: string,
+): Promise<boolean> {
   const { key, type, expiresAt } = collection;
   const temporary = temporaryKeyFor(key);
   let isRenamed = false;
@@ -120,7 +132,9 @@ function temporaryKeyFor(key: Buffer): string {
 }
 
 function elementWords(part: CollectionPart): Words {
-  return part.kind === 'member' ? [String(scoreWord(part.score)), part.member] : [...stringsOf(part)];
+  return part.kind === 'member'
+    ? [String(scoreWord(part.score)), part.member]
+    : [...stringsOf(part)];
 }
 
 /** Lua can unpack this many words. A longer command is sent by itself. */
@@ -147,11 +161,29 @@ function streamCommands(key: string, part: CollectionPart): Words[] {
       return [
         ['XGROUP', 'CREATE', key, key, '0', 'MKSTREAM'],
         ['XGROUP', 'DESTROY', key, key],
-        ['XSETID', key, lastId, 'ENTRIESADDED', String(part.entriesAdded), 'MAXDELETEDID', maxDeletedId],
+        [
+          'XSETID',
+          key,
+          lastId,
+          'ENTRIESADDED',
+          String(part.entriesAdded),
+          'MAXDELETEDID',
+          maxDeletedId,
+        ],
       ];
     }
     case 'group':
-      return [['XGROUP', 'CREATE', key, part.group, formatId(part.lastId), 'ENTRIESREAD', String(part.entriesRead)]];
+      return [
+        [
+          'XGROUP',
+          'CREATE',
+          key,
+          part.group,
+          formatId(part.lastId),
+          'ENTRIESREAD',
+          String(part.entriesRead),
+        ],
+      ];
     case 'consumer':
       return [['XGROUP', 'CREATECONSUMER', key, part.group, part.consumer]];
     case 'pending': {
@@ -168,6 +200,8 @@ async function hasSameContent(send: Send, collection: ReadyCollection): Promise<
   if ((await send('TYPE', key)) !== type) return false;
   const existing = new ContentDigest(type);
   const budget = new DumpBudget(KVORUM_DUMP_BYTES_MAX);
-  await new CollectionReader({ send, key, type, budget }).read((parts) => void existing.addAll(parts));
+  await new CollectionReader({ send, key, type, budget }).read(
+    (parts) => void existing.addAll(parts),
+  );
   return String(existing) === String(new ContentDigest(type).addAll(collection.parts()));
 }

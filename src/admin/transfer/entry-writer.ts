@@ -8,8 +8,8 @@ import { hasCode, KvorumError } from '../../base/errors.ts';
 import { hasExpired } from '../../base/expiry.ts';
 import { parseRead, parseWritten, type Read } from '../../client/kv-reply.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
-import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { isWrongType } from './collection-reader.ts';
+import { type ReadyCollection, writeCollection } from './collection-writer.ts';
 import { ARGUMENT_BYTES_MAX, type Entry, type MovedValue } from './entry.ts';
 import { type ImportTarget, isUnknownCommand, type TargetRequest } from './import-target.ts';
 
@@ -74,7 +74,9 @@ export class EntryWriter {
     }
     this.#throwFailure();
     const bytes =
- 'values' in entry ? entry.values.reduce((sum, { value }) => sum + value.length, 0) : entry.bytes;
+      'values' in entry
+        ? entry.values.reduce((sum, { value }) => sum + value.length, 0)
+        : entry.bytes;
     this.#inFlight += 1;
     this.#bytes += bytes;
     this.#store(entry)
@@ -108,7 +110,9 @@ export class EntryWriter {
   async #store(entry: Entry | ReadyCollection): Promise<Outcome> {
     try {
       return await retryIfIndeterminate(async (isRetry) => {
-        const outcome = await ('values' in entry ? this.#storeValues(entry) : this.#storeCollection(entry));
+        const outcome = await ('values' in entry
+          ? this.#storeValues(entry)
+          : this.#storeCollection(entry));
         // A retry finds the value that the earlier attempt has written.
         return isRetry && outcome === 'same' ? 'written' : outcome;
       });
@@ -131,7 +135,9 @@ export class EntryWriter {
 
   async #storeCollection(collection: ReadyCollection): Promise<Outcome> {
     if (hasExpired(collection.expiresAt, Date.now())) return 'expired';
-    const outcome = await writeCollection(this.#target, collection, { overwrites: this.#overwrites });
+    const outcome = await writeCollection(this.#target, collection, {
+      overwrites: this.#overwrites,
+    });
     if (outcome !== 'same') return outcome;
     return (await this.#hasExpiry(collection, collection.expiresAt)) ? 'same' : 'kept';
   }

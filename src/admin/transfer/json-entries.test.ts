@@ -36,7 +36,11 @@ const [A, BINARY] = [Buffer.from('a'), Buffer.of(0xff)];
 const PARTS: readonly (readonly [CollectionPiece['type'], ...CollectionPiece['parts']])[] = [
   ['list', { kind: 'element', value: BINARY }],
   ['hash', { kind: 'field', field: A, value: BINARY }],
-  ['zset', { kind: 'member', member: A, score: -Infinity }, { kind: 'member', member: BINARY, score: 5e-324 }],
+  [
+    'zset',
+    { kind: 'member', member: A, score: -Infinity },
+    { kind: 'member', member: BINARY, score: 5e-324 },
+  ],
   [
     'stream',
     { kind: 'entry', id: 2n ** 128n - 1n, fields: [A, BINARY] },
@@ -47,7 +51,15 @@ const PARTS: readonly (readonly [CollectionPiece['type'], ...CollectionPiece['pa
   ],
 ];
 const PIECES = PARTS.map(([type, ...parts], at): CollectionPiece => {
-  return { keyspace: '0', key: A, type, parts, expiresAt: at * 1e12, number: 1 + at, hasMore: at === 1 };
+  return {
+    keyspace: '0',
+    key: A,
+    type,
+    parts,
+    expiresAt: at * 1e12,
+    number: 1 + at,
+    hasMore: at === 1,
+  };
 });
 
 it('the items of collections read back unchanged', () => {

@@ -13,11 +13,11 @@ import { messageOf } from '../../base/errors.ts';
 import { COLLECTION_TYPES } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
 import {
+  type CollectionPiece,
   type Entry,
   LONG_VALUE,
   type MovedValue,
   type UnsupportedKey,
-  type CollectionPiece,
   VALUE_BYTES_MAX,
 } from './entry.ts';
 import { formatItem, ITEM_FORMS, parseItem } from './json-items.ts';
@@ -69,7 +69,10 @@ const SIBLING_FIELDS = ['value', 'expiresAt'];
 const KEYSPACE_NAME = /^[^\p{Cc}]{1,255}$/u;
 
 /** Parses an entry. `where` is `file:line`, for error messages. Throws BAD_OPTION. */
-export function parseEntry({ json, fields: written }: RawJsonObject, where: string): Entry | UnsupportedKey | CollectionPiece {
+export function parseEntry(
+  { json, fields: written }: RawJsonObject,
+  where: string,
+): Entry | UnsupportedKey | CollectionPiece {
   if (json.equals(INCOMPLETE)) {
     throw entryError(where, 'the export that wrote this file failed', 'Repeat the export.');
   }
@@ -102,7 +105,11 @@ function parsePiece(fields: Fields, where: string): Omit<CollectionPiece, 'keysp
   const { items, expiresAt, piece: number = 1, more: hasMore = false } = fields;
   const type = COLLECTION_TYPES.find((each) => each === fields.type);
   if (type === undefined) {
-    throw entryError(where, '"items" need a "type"', `Valid types: ${COLLECTION_TYPES.join(', ')}.`);
+    throw entryError(
+      where,
+      '"items" need a "type"',
+      `Valid types: ${COLLECTION_TYPES.join(', ')}.`,
+    );
   }
   if (!Array.isArray(items)) throw entryError(where, '"items" is not a list', ITEM_FORMS[type]);
   if (typeof number !== 'number' || typeof hasMore !== 'boolean') {

@@ -1,10 +1,7 @@
 // The items of a collection in a JSON file. Numbers that may need 64 bits are written as text.
 
 import { integer64 } from '../../base/integer64.ts';
-import {
-  type CollectionPart,
-  type StreamPart,
-} from '../../collections/collection-part.ts';
+import type { CollectionPart, StreamPart } from '../../collections/collection-part.ts';
 import type { CollectionType } from '../../collections/head.ts';
 import { formatId, parseId } from '../../collections/stream-id.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';
@@ -24,7 +21,13 @@ const STREAM_FIELDS: Readonly<Record<StreamPart['kind'], Readonly<Record<string,
   state: { lastId: 'id', maxDeletedId: 'id', entriesAdded: 'integer' },
   group: { group: 'bytes', lastId: 'id', entriesRead: 'integer' },
   consumer: { group: 'bytes', consumer: 'bytes', seenAt: 'number' },
-  pending: { group: 'bytes', consumer: 'bytes', id: 'id', deliveredAt: 'number', deliveries: 'number' },
+  pending: {
+    group: 'bytes',
+    consumer: 'bytes',
+    id: 'id',
+    deliveredAt: 'number',
+    deliveries: 'number',
+  },
 };
 
 export function formatItem(part: CollectionPart, formatBytes: (bytes: Buffer) => unknown): unknown {
@@ -38,7 +41,9 @@ export function formatItem(part: CollectionPart, formatBytes: (bytes: Buffer) =>
     return type === 'integer' ? String(value) : value;
   };
   const types = STREAM_FIELDS[part.kind];
-  return Object.fromEntries(Object.entries(part).map(([name, value]) => [name, format(value, types[name])]));
+  return Object.fromEntries(
+    Object.entries(part).map(([name, value]) => [name, format(value, types[name])]),
+  );
 }
 
 /** Returns a score in a form that both JSON and ZADD accept. */
@@ -62,10 +67,14 @@ export function parseItem(
   return { kind: 'member', member: parseBytes(name), score };
 }
 
-function parseStreamItem(item: unknown, parseBytes: (text: unknown) => Buffer): StreamPart | undefined {
+function parseStreamItem(
+  item: unknown,
+  parseBytes: (text: unknown) => Buffer,
+): StreamPart | undefined {
   const { kind, ...given } = Object(item) as Record<string, unknown>;
   const types = Object.entries(STREAM_FIELDS).find(([name]) => name === kind)?.[1];
-  if (types === undefined || Object.keys(given).length !== Object.keys(types).length) return undefined;
+  if (types === undefined || Object.keys(given).length !== Object.keys(types).length)
+    return undefined;
   const parse = (value: unknown, type: FieldType): unknown => {
     if (value === undefined) return undefined;
     if (type === 'bytes') return parseBytes(value);

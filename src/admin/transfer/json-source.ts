@@ -28,7 +28,9 @@ export async function readJson(input: OpenInput, content: SourceContent): Promis
       if (found === undefined) continue;
       const earlier = content.keys.peek(found.keyspace, found.key);
       if (earlier === undefined) content.add(found, line);
-      else if (isSame(content.keys, found, content.keys.get(found.keyspace, found.key) as SourceItem)) {
+      else if (
+        isSame(content.keys, found, content.keys.get(found.keyspace, found.key) as SourceItem)
+      ) {
         content.notes.add(`${name} repeats some entries exactly. Each is imported once.`);
       } else {
         const what = `the key ${excerpt(found.key)} is also in line ${earlier.line}`;

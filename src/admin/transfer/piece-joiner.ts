@@ -15,7 +15,8 @@ interface Unfinished {
   readonly hasLongElement: boolean;
 }
 
-const FIX = 'Nothing was written. Keep all lines of an export in their order, or repeat the export.';
+const FIX =
+  'Nothing was written. Keep all lines of an export in their order, or repeat the export.';
 
 export class PieceJoiner {
   readonly #staging: StagingArea;

@@ -96,7 +96,11 @@ describe('records that the installed servers cannot be made to write', () => {
 
   it('a hash with a template is read unless it is packed', () => {
     const body = `\xf2\x07\x02\x01a\x01b\x20\x01h\x07\x01x\x01y\x1e\x01i\x02lp${STRING}`;
-    const expected = { '0:h': 'hash ["a x","b y"]@0', '0:i': 'packed hash with a template', '0:k': 'v@0' };
+    const expected = {
+      '0:h': 'hash ["a x","b y"]@0',
+      '0:i': 'packed hash with a template',
+      '0:k': 'v@0',
+    };
     assert.deepEqual(read('REDIS0015', body).listing, expected);
   });
 

@@ -11,9 +11,21 @@ import { KvorumError } from '../../base/errors.ts';
 import type { ByteInput, Reading } from '../../rdb/byte-input.ts';
 import { KEY_METADATA, skipKeyMetadata, skipModuleFields } from '../../rdb/module-data.ts';
 import { readLength, readString, skipString } from '../../rdb/rdb-string.ts';
-import { findOtherType, type OtherType, STRING_TYPE, VALKEY_VERSION_MIN } from '../../rdb/rdb-types.ts';
+import {
+  findOtherType,
+  type OtherType,
+  STRING_TYPE,
+  VALKEY_VERSION_MIN,
+} from '../../rdb/rdb-types.ts';
 import { ValueInput } from '../../rdb/value-input.ts';
-import { ARGUMENT_BYTES_MAX, clampExpiry, KEY_BYTES_MAX, LONG_VALUE, OBSTACLES, VALUE_BYTES_MAX } from './entry.ts';
+import {
+  ARGUMENT_BYTES_MAX,
+  clampExpiry,
+  KEY_BYTES_MAX,
+  LONG_VALUE,
+  OBSTACLES,
+  VALUE_BYTES_MAX,
+} from './entry.ts';
 import { LIBRARY_BYTES_MAX, type SourceContent } from './source-content.ts';
 import { type Misfit, type StagedValue, StagingBuilder } from './staged-collections.ts';
 
@@ -96,7 +108,8 @@ class RdbReader {
     const [keyspace, expiresAt] = [this.#keyspace, this.#expiresAt];
     const key = (yield* readString(input, VALUE_BYTES_MAX)) ?? placeholderKey(input.position);
     const value = yield* other === undefined ? this.#readString() : this.#readOther(other);
-    if (Buffer.isBuffer(value)) this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
+    if (Buffer.isBuffer(value))
+      this.#content.add({ keyspace, key, values: [{ value, expiresAt }] });
     else if (value !== undefined) this.#content.add({ keyspace, key, expiresAt, ...value });
     if (this.#hasMetadata) this.#content.omissions.add("a module's metadata of a key", key);
     this.#expiresAt = 0;

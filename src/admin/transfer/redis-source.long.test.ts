@@ -12,7 +12,13 @@ import { TestAuthority } from '../../host/test-certificates.ts';
 import { readLiveSource } from './redis-source.ts';
 import { SourceContent } from './source-content.ts';
 import { parseSourceUrl } from './source-url.ts';
-import { fillWithEveryType, LIBRARY, listStaged, startSourceCluster, TestSource } from './test-source-server.ts';
+import {
+  fillWithEveryType,
+  LIBRARY,
+  listStaged,
+  startSourceCluster,
+  TestSource,
+} from './test-source-server.ts';
 
 /** Reads a live source. `afterFirstKey` runs while the import is paused. */
 async function read(url: string, options: { afterFirstKey?: () => void; tls?: TlsTrust } = {}) {

@@ -9,14 +9,14 @@ import { ReplyError, type RespValue } from '../../client/reply-parser.ts';
 import type { TlsTrust } from '../../client/resp-connection.ts';
 import { COLLECTION_TYPES, type CollectionType } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
+import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { CollectionReader, DumpBudget, isWrongType } from './collection-reader.ts';
 import { clampExpiry, LONG_VALUE, VALUE_BYTES_MAX } from './entry.ts';
-import { MODULE_VALUE } from '../../rdb/rdb-types.ts';
 import { readLayout } from './source-cluster.ts';
 import type { SourceContent } from './source-content.ts';
 import { type Command, infoField, refusal, type Shard, SourceServers } from './source-servers.ts';
-import { StagingBuilder } from './staged-collections.ts';
 import type { SourceUrl } from './source-url.ts';
+import { StagingBuilder } from './staged-collections.ts';
 
 const SCAN_COUNT = 1_000;
 /** Maximum total size of the values requested together, unless a single value is larger. */
@@ -223,7 +223,8 @@ class LiveReader {
     if (type === 'string') return this.#readString(shard, key);
     const collectionType = COLLECTION_TYPES.find((each) => each === type);
     if (collectionType !== undefined) return this.#readCollection(shard, key, collectionType);
-    if (type !== 'none') this.#addUnsupportedKey(shard, key, type === 'array' ? type : MODULE_VALUE);
+    if (type !== 'none')
+      this.#addUnsupportedKey(shard, key, type === 'array' ? type : MODULE_VALUE);
   }
 
   async #readCollection(shard: Shard, key: Buffer, type: CollectionType): Promise<void> {
@@ -234,10 +235,12 @@ class LiveReader {
     };
     const builder = new StagingBuilder(this.#content.keys, type);
     const reader = new CollectionReader({ send, key, type, budget: this.#dumpBudget });
-    const misfit = await reader.read((parts) => builder.addAll(parts)).catch((error: unknown) => {
-      if (isWrongType(error)) return error;
-      throw error;
-    });
+    const misfit = await reader
+      .read((parts) => builder.addAll(parts))
+      .catch((error: unknown) => {
+        if (isWrongType(error)) return error;
+        throw error;
+      });
     // Another client has replaced the collection with a value of another type.
     if (misfit instanceof Error) return this.#readString(shard, key);
     if (typeof misfit === 'string') return this.#addUnsupportedKey(shard, key, misfit);
@@ -246,7 +249,8 @@ class LiveReader {
     const ms = Number(await send(isAbsolute ? 'PEXPIRETIME' : 'PTTL', key));
     const value = ms === MISSING_KEY ? undefined : builder.finish();
     const expiresAt = toExpiry(ms, isAbsolute);
-    if (value !== undefined) this.#content.add({ keyspace: shard.database, key, expiresAt, ...value });
+    if (value !== undefined)
+      this.#content.add({ keyspace: shard.database, key, expiresAt, ...value });
   }
 
   #send(shard: Shard, name: string, key: Buffer): Promise<RespValue> {

@@ -24,7 +24,9 @@ export class StagingBuilder {
   constructor(staging: StagingArea, type: CollectionType) {
     this.#pages = staging.pagesOf(NO_PAGES);
     this.#collection = Collection.create(type, this.#pages);
-    this.#builder = new CollectionBuilder(this.#collection, { onBatch: () => this.#collection.save() });
+    this.#builder = new CollectionBuilder(this.#collection, {
+      onBatch: () => this.#collection.save(),
+    });
   }
 
   /** A repeated field or member replaces the earlier one. Throws BAD_BYTES. */
@@ -53,7 +55,9 @@ export function stageDump(staging: StagingArea, dump: Buffer): StagedValue | Mis
   const builder = new StagingBuilder(staging, type);
   const fault = parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => builder.add(part));
   if (fault === undefined) return builder.finish();
-  return fault === 'long element' || fault === 'field expiry' ? { misfit: OBSTACLES[fault] } : undefined;
+  return fault === 'long element' || fault === 'field expiry'
+    ? { misfit: OBSTACLES[fault] }
+    : undefined;
 }
 
 export function stagedParts(staging: StagingArea, value: StagedValue): Iterable<CollectionPart> {

@@ -10,7 +10,12 @@ import { createHash } from 'node:crypto';
 import { DatabaseSync, type SQLInputValue, type StatementSync } from 'node:sqlite';
 import { deserialize, serialize } from 'node:v8';
 import { KvorumError } from '../../base/errors.ts';
-import { type CollectionId, decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../collections/envelope.ts';
+import {
+  type CollectionId,
+  decodeEnvelope,
+  encodeEnvelope,
+  NO_PAGES,
+} from '../../collections/envelope.ts';
 import type { CollectionType } from '../../collections/head.ts';
 import { badOption } from '../../config/bad-option.ts';
 import type { StoredPages } from '../../node/store.ts';
@@ -156,7 +161,8 @@ export class StagingArea {
       id,
       read: (number) => toBuffer(this.#query(`SELECT value ${byNumber}`, id, number)?.value),
       prefetch: () => true,
-      write: (number, page) => void this.#query(`REPLACE INTO pages VALUES (?, ?, ${KEY})`, id, number, page),
+      write: (number, page) =>
+        void this.#query(`REPLACE INTO pages VALUES (?, ?, ${KEY})`, id, number, page),
       free,
       detach: free,
       moveTo: () => true,

@@ -31,13 +31,17 @@ export function describeParts(type: string, parts: Iterable<CollectionPart>): st
 
 /** Returns undefined for a hash with expiring fields. The connection must use RESP2. */
 export async function describeOnServer(connection: Connection, key: Buffer, type: string) {
-  const send = async (...words: (string | number | Buffer)[]) => (await connection.send(...words)) as Buffer[];
+  const send = async (...words: (string | number | Buffer)[]) =>
+    (await connection.send(...words)) as Buffer[];
   if (type === 'list') return describe(type, inGroups(await send('LRANGE', key, 0, -1), 1));
   if (type === 'set') return describe(type, inGroups(await send('SMEMBERS', key), 1));
   if (type === 'stream') return describe(type, await streamLines(connection, key));
   if (type === 'zset') {
     const pairs = inGroups(await send('ZRANGE', key, 0, -1, 'WITHSCORES'), 2);
-    return describe(type, pairs.map(([member, score]) => [member, Number(String(score).replace('inf', 'Infinity'))]));
+    return describe(
+      type,
+      pairs.map(([member, score]) => [member, Number(String(score).replace('inf', 'Infinity'))]),
+    );
   }
   const pairs = inGroups(await send('HGETALL', key), 2);
   const fields = pairs.map(([field]) => field as Buffer);
@@ -46,8 +50,10 @@ export async function describeOnServer(connection: Connection, key: Buffer, type
 }
 
 async function streamLines(connection: Connection, key: Buffer): Promise<unknown[][]> {
-  const rows = async (...words: (string | number | Buffer)[]) => (await connection.send(...words)) as Buffer[][];
-  const field = (items: readonly unknown[], name: string) => items[items.map(String).indexOf(name) + 1] as Buffer;
+  const rows = async (...words: (string | number | Buffer)[]) =>
+    (await connection.send(...words)) as Buffer[][];
+  const field = (items: readonly unknown[], name: string) =>
+    items[items.map(String).indexOf(name) + 1] as Buffer;
   const info = await rows('XINFO', 'STREAM', key);
   const lines: unknown[][] = (await rows('XRANGE', key, '-', '+')).map((entry) => entry.flat());
   lines.push(['state', field(info, 'last-generated-id'), field(info, 'entries-added')]);
@@ -55,8 +61,16 @@ async function streamLines(connection: Connection, key: Buffer): Promise<unknown
     const group = field(each, 'name');
     lines.push(['group', group, field(each, 'last-delivered-id')]);
     const consumers = new Set<string>();
-    for (const consumer of await rows('XINFO', 'CONSUMERS', key, group)) consumers.add(String(field(consumer, 'name')));
-    for (const [id, consumer, , deliveries] of await rows('XPENDING', key, group, '-', '+', 100_000)) {
+    for (const consumer of await rows('XINFO', 'CONSUMERS', key, group))
+      consumers.add(String(field(consumer, 'name')));
+    for (const [id, consumer, , deliveries] of await rows(
+      'XPENDING',
+      key,
+      group,
+      '-',
+      '+',
+      100_000,
+    )) {
       lines.push(['pending', group, id, consumer, deliveries]);
       // An entry that XNACK has released gets the consumer with the empty name.
       consumers.add(String(consumer));
@@ -67,5 +81,7 @@ async function streamLines(connection: Connection, key: Buffer): Promise<unknown
 }
 
 function inGroups<Item>(items: readonly Item[], size: number): Item[][] {
-  return Array.from({ length: items.length / size }, (_, at) => items.slice(at * size, (at + 1) * size));
+  return Array.from({ length: items.length / size }, (_, at) =>
+    items.slice(at * size, (at + 1) * size),
+  );
 }

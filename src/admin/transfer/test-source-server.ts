@@ -101,10 +101,13 @@ export async function listServer(
       const replies = ['TYPE', 'GET', 'PEXPIRETIME'].map((name) => connection.send(name, key));
       const [type, value, expiresAt] = await Promise.all(replies);
       const isCollection = (COLLECTION_TYPES as readonly unknown[]).includes(type);
-      const content = isCollection ? await describeOnServer(connection, key, String(type)) : Buffer.isBuffer(value) && value.toString('latin1');
-      listing[`${database}:${key.toString('latin1')}`] = typeof content === 'string'
-        ? `${content}@${Math.max(0, Number(expiresAt))}`
-        : (TYPE_NAMES[String(type)] ?? String(type));
+      const content = isCollection
+        ? await describeOnServer(connection, key, String(type))
+        : Buffer.isBuffer(value) && value.toString('latin1');
+      listing[`${database}:${key.toString('latin1')}`] =
+        typeof content === 'string'
+          ? `${content}@${Math.max(0, Number(expiresAt))}`
+          : (TYPE_NAMES[String(type)] ?? String(type));
     };
     await Promise.all(((await connection.send('KEYS', '*')) as Buffer[]).map(describe));
   }
@@ -118,8 +121,12 @@ export function listStaged(staging: StagingArea): Listing {
     const name = `${found.keyspace}:${found.key.toString('latin1')}`;
     if (isUnsupportedKey(found)) listing[name] = found.misfit;
     else if (isEntry(found)) {
-      listing[name] = found.values.map(({ value, expiresAt }) => `${value.toString('latin1')}@${expiresAt}`).join();
-    } else listing[name] = `${describeParts(found.type, stagedParts(staging, found))}@${found.expiresAt}`;
+      listing[name] = found.values
+        .map(({ value, expiresAt }) => `${value.toString('latin1')}@${expiresAt}`)
+        .join();
+    } else
+      listing[name] =
+        `${describeParts(found.type, stagedParts(staging, found))}@${found.expiresAt}`;
   }
   return listing;
 }
@@ -180,7 +187,9 @@ const EVERYWHERE = [
   'XREADGROUP GROUP group consumer STREAMS stream >',
   'XGROUP CREATECONSUMER stream group idle',
   'XGROUP CREATE empty-stream group $ MKSTREAM',
-  ...MANY.slice(0, 150).map((member, n) => `XADD large-stream ${n + 1}-${n} f${n % 2} ${member} n -${n}`),
+  ...MANY.slice(0, 150).map(
+    (member, n) => `XADD large-stream ${n + 1}-${n} f${n % 2} ${member} n -${n}`,
+  ),
   'XADD large-stream 18446744073709551615-7 last one',
   'XDEL large-stream 3-2',
   'SELECT 9',

@@ -5,11 +5,15 @@ import { aclCommands } from './commands/acl-commands.ts';
 import { BIT_COMMANDS } from './commands/bit-commands.ts';
 import { CLIENT_COMMANDS } from './commands/client-commands.ts';
 import { CLUSTER_COMMANDS } from './commands/cluster-commands.ts';
+import { GEO_COMMANDS } from './commands/collections/geo-commands.ts';
 import { HASH_COMMANDS } from './commands/collections/hash-commands.ts';
+import { HYPERLOGLOG_COMMANDS } from './commands/collections/hyperloglog-commands.ts';
 import { SET_COMMANDS } from './commands/collections/set-commands.ts';
+import { SORT_COMMANDS } from './commands/collections/sort-commands.ts';
 import { SORTED_SET_COMMANDS } from './commands/collections/sorted-set-commands.ts';
 import { CONNECTION_COMMANDS, ROUTING_COMMANDS } from './commands/connection-commands.ts';
 import { COUNTER_COMMANDS } from './commands/counter-commands.ts';
+import { DEBUG_COMMANDS } from './commands/debug-command.ts';
 import { DIAGNOSTIC_COMMANDS } from './commands/diagnostic-commands.ts';
 import { EXPIRY_COMMANDS } from './commands/expiry-commands.ts';
 import { functionCommands } from './commands/function-commands.ts';
@@ -58,6 +62,9 @@ const index = new CommandIndex([
   ...GROUP_COMMANDS,
   ...PENDING_COMMANDS,
   ...STREAM_INFO,
+  ...HYPERLOGLOG_COMMANDS,
+  ...GEO_COMMANDS,
+  ...SORT_COMMANDS,
   ...KEY_COMMANDS,
   ...TRANSFER_COMMANDS,
   ...EXPIRY_COMMANDS,
@@ -73,6 +80,7 @@ const index = new CommandIndex([
   ...LISTING_COMMANDS,
   ...OBJECT_COMMANDS,
   ...DIAGNOSTIC_COMMANDS,
+  ...DEBUG_COMMANDS,
 ]);
 index.add(introspectionCommands(index));
 index.add(aclCommands(index));

@@ -13,7 +13,8 @@ if (role === 'work') {
   process.on('SIGTERM', () => worker.close());
 } else if (role === 'add') {
   const queue = new Queue('numbers', { connection });
-  for (let number = Number(first); number < Number(end); number++) await queue.add('note', { number });
+  for (let number = Number(first); number < Number(end); number++)
+    await queue.add('note', { number });
   await queue.close();
 } else await runExample();
 
@@ -30,14 +31,20 @@ async function runExample() {
     if (job.data.color === 'gold' && job.attemptsMade === 0) throw new Error('out of paint');
     await job.updateProgress(50);
     painted.push(job.data.color);
-    return job.name === 'car' ? job.data.color : Object.values(await job.getChildrenValues()).sort();
+    return job.name === 'car'
+      ? job.data.color
+      : Object.values(await job.getChildrenValues()).sort();
   };
   const worker = new Worker('paint', paint, { connection });
   jobs.push(await add('blue', { delay: 200 }), await add('gold', { attempts: 2, backoff: 50 }));
   const results = await Promise.all(jobs.map((job) => job.waitUntilFinished(events)));
   deepEqual(results, ['gray', 'red', 'blue', 'gold']);
   equal(painted.indexOf('red') < painted.indexOf('gray'), true);
-  const children = ['black', 'white'].map((color) => ({ name: 'car', queueName: 'paint', data: { color } }));
+  const children = ['black', 'white'].map((color) => ({
+    name: 'car',
+    queueName: 'paint',
+    data: { color },
+  }));
   const { job: fleet } = await flows.add({ name: 'fleet', queueName: 'paint', data: {}, children });
   deepEqual(await fleet.waitUntilFinished(events), ['black', 'white']);
   deepEqual(await queue.getJobCounts('completed', 'failed'), { completed: 7, failed: 0 });

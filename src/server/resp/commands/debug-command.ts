@@ -1,13 +1,17 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
-import { ContentDigest } from './collections/content-digest.ts';
+import type { Slot } from '../../../base/ids.ts';
 import { sleep } from '../../../host/host.ts';
 import type { KeyPosition, LiveValue } from '../../../node/store.ts';
-import type { Slot } from '../../../base/ids.ts';
-import { collectionTypeOfDump, parseDumpedCollection, parseDumpedValue } from '../../../rdb/dump.ts';
+import {
+  collectionTypeOfDump,
+  parseDumpedCollection,
+  parseDumpedValue,
+} from '../../../rdb/dump.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, isError, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup } from '../session/command.ts';
+import { ContentDigest } from './collections/content-digest.ts';
 import { KeyAccess } from './key-access.ts';
 import { encodingOf, storedBytesOf } from './object-commands.ts';
 import { dump } from './transfer-commands.ts';
@@ -51,9 +55,23 @@ const WITHOUT_EFFECT = [
 ];
 
 const SUBCOMMANDS = new Map<string, Subcommand>([
-  ['digest', { syntax: '', summary: 'Returns a digest of all keys and values.', count: 0, run: digestOfAll }],
-  ['digest-value', { syntax: 'key [key ...]', summary: 'Returns a digest of each value.', run: digestsOfValues }],
-  ['object', { syntax: 'key', summary: 'Shows the encoding and size of a value.', count: 1, run: describeObject }],
+  [
+    'digest',
+    { syntax: '', summary: 'Returns a digest of all keys and values.', count: 0, run: digestOfAll },
+  ],
+  [
+    'digest-value',
+    { syntax: 'key [key ...]', summary: 'Returns a digest of each value.', run: digestsOfValues },
+  ],
+  [
+    'object',
+    {
+      syntax: 'key',
+      summary: 'Shows the encoding and size of a value.',
+      count: 1,
+      run: describeObject,
+    },
+  ],
   [
     'protocol',
     {
@@ -129,8 +147,12 @@ async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
   if (!Buffer.isBuffer(payload)) return payload ?? NO_DIGEST;
   const type = collectionTypeOfDump(payload);
   const digest = new ContentDigest(type ?? 'string');
-  if (type !== undefined) parseDumpedCollection(payload, payload.length, (part) => digest.addAll([part]));
-  else digest.addAll([{ kind: 'element', value: parseDumpedValue(payload, payload.length + 16) as Buffer }]);
+  if (type !== undefined)
+    parseDumpedCollection(payload, payload.length, (part) => digest.addAll([part]));
+  else
+    digest.addAll([
+      { kind: 'element', value: parseDumpedValue(payload, payload.length + 16) as Buffer },
+    ]);
   return String(digest);
 }
 

@@ -173,7 +173,9 @@ function commandInfo(command: CommandEntry, redirect: Redirect): Reply {
  * Formats a key specification. Its `lastkey` is relative to the first key; in COMMAND it is
  * absolute.
  */
-function keySpec({ first, last, step, countAt, streamsFrom, access, notes }: KeySpec): Reply {
+function keySpec(spec: KeySpec): Reply {
+  const { first, last, step, countAt, streamsFrom, access, notes } = spec;
+  const keyword = streamsFrom === undefined ? spec.keyword : 'STREAMS';
   const range: Reply = map([
     ['lastkey', last < 0 ? last : last - first],
     ['keystep', step],
@@ -185,23 +187,28 @@ function keySpec({ first, last, step, countAt, streamsFrom, access, notes }: Key
     ['keystep', step],
   ]);
   const afterKeyword: Reply = map([
-    ['keyword', 'STREAMS'],
-    ['startfrom', streamsFrom ?? 0],
+    ['keyword', keyword ?? ''],
+    ['startfrom', streamsFrom ?? first],
   ]);
   const begin: Reply = map([
-    ['type', streamsFrom === undefined ? 'index' : 'keyword'],
-    ['spec', streamsFrom === undefined ? map([['index', countAt ?? first]]) : afterKeyword],
+    ['type', keyword === undefined ? 'index' : 'keyword'],
+    ['spec', keyword === undefined ? map([['index', countAt ?? first]]) : afterKeyword],
   ]);
   const find: Reply = map([
     ['type', countAt === undefined ? 'range' : 'keynum'],
     ['spec', countAt === undefined ? range : counted],
   ]);
+  const isUnknown = spec.find !== undefined && keyword === undefined;
+  const unknown = map([
+    ['type', 'unknown'],
+    ['spec', map([])],
+  ]);
   const notesFirst: readonly (readonly [Reply, Reply])[] = notes ? [['notes', notes]] : [];
   return map([
     ...notesFirst,
     ['flags', statuses(access)],
-    ['begin_search', begin],
-    ['find_keys', find],
+    ['begin_search', isUnknown ? unknown : begin],
+    ['find_keys', isUnknown ? unknown : find],
   ]);
 }
 

@@ -78,7 +78,9 @@ export const KEY_COMMANDS = commandGroup('generic', [
     run(call) {
       return new KeyAccess(call).readThen(call.args[1] as Buffer, (outcome) => {
         if (outcome.kind === 'no-answer') return readFailedReply(outcome);
-        return simple(outcome.kind === 'found' ? typeOfValue(outcome.values[0] as LiveValue) : 'none');
+        return simple(
+          outcome.kind === 'found' ? typeOfValue(outcome.values[0] as LiveValue) : 'none',
+        );
       });
     },
   },

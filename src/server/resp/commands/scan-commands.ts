@@ -12,8 +12,8 @@ import { fanOut } from '../../../base/fan-out.ts';
 import { literalPrefix, parseClientGlob } from '../../../base/glob.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../../base/ids.ts';
 import { typeOfValue } from '../../../collections/envelope.ts';
-import type { KeyPage, LiveValue, KeyPosition, OwnedRange, Store } from '../../../node/store.ts';
 import { COLLECTION_TYPES } from '../../../collections/head.ts';
+import type { KeyPage, KeyPosition, LiveValue, OwnedRange, Store } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import type { FailureCause } from '../../write-failure.ts';
 import {
@@ -106,7 +106,9 @@ export const SCAN_COMMANDS = [
           const page = await pageOf(call, from, PAGE_KEYS);
           if (page.kind === 'no-answer') return readFailedReply(page);
           if (call.session.isClosed) return null;
-          for (const key of await select(await withScriptChanges(call, page.keys, from === start))) {
+          for (const key of await select(
+            await withScriptChanges(call, page.keys, from === start),
+          )) {
             found.bytes(key);
             count += 1;
           }

@@ -8,16 +8,28 @@
 // A command that meets a collection runs on the leader instead, and is atomic. Two keyspaces have
 // different leaders, so a collection travels between them as the payload of DUMP.
 
-import { integer64 } from '../../../base/integer64.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { integer64 } from '../../../base/integer64.ts';
 import type { LiveValue, VersionVector } from '../../../node/store.ts';
 import { collectionTypeOfDump, dumpOf, parseDumpedValue } from '../../../rdb/dump.ts';
 import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, isError, OK, type Reply } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, twoKeys } from '../session/command.ts';
 import { type CollectionKeys, onLeader } from './collection-keys.ts';
-import { BAD_CHECKSUM, BAD_FORMAT, BUSY_KEY, dumpOnLeader, restoreCollection } from './collections/dump-commands.ts';
-import { holdsCollection, KeyAccess, NOT_AN_INTEGER, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
+import {
+  BAD_CHECKSUM,
+  BAD_FORMAT,
+  BUSY_KEY,
+  dumpOnLeader,
+  restoreCollection,
+} from './collections/dump-commands.ts';
+import {
+  holdsCollection,
+  KeyAccess,
+  NOT_AN_INTEGER,
+  readErrorReply,
+  SYNTAX_ERROR,
+} from './key-access.ts';
 import { writtenCount } from './string-commands.ts';
 
 const NOT_UNDONE = error(
@@ -155,7 +167,9 @@ async function rename(call: Call, mode: 'replace' | 'if-absent'): Promise<Reply>
   const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];
   const onlyIfAbsent = mode === 'if-absent';
   const keys = new KeyAccess(call, call.session.keyspace, 'none');
-  const withCollection = onLeader((_, leaderKeys) => renameOnLeader(call, leaderKeys, onlyIfAbsent));
+  const withCollection = onLeader((_, leaderKeys) =>
+    renameOnLeader(call, leaderKeys, onlyIfAbsent),
+  );
   let written: TargetWrite | undefined;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await read(keys, from);
@@ -246,7 +260,10 @@ async function copy(call: Call): Promise<Reply> {
   return copied;
 }
 
-function parseKeyspace({ store }: Call, word: Buffer | undefined): KeyspaceNumber | { refused: Reply } {
+function parseKeyspace(
+  { store }: Call,
+  word: Buffer | undefined,
+): KeyspaceNumber | { refused: Reply } {
   const number = integer64(word);
   if (number === undefined) return { refused: NOT_AN_INTEGER };
   const found = store.keyspaces.find((each) => BigInt(each.number) === number);
@@ -271,9 +288,19 @@ async function writeCopy(call: Call, live: LiveValue, target: Target): Promise<R
     return writtenCount(put);
   }
   if (call.program !== undefined) return IN_PROGRAM;
-  const payload = await dumpOnLeader({ ...call, args: [Buffer.from('DUMP'), call.args[1] as Buffer] });
+  const payload = await dumpOnLeader({
+    ...call,
+    args: [Buffer.from('DUMP'), call.args[1] as Buffer],
+  });
   if (!Buffer.isBuffer(payload)) return payload ?? 0;
-  const words = ['RESTORE', key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
+  const words = [
+    'RESTORE',
+    key,
+    String(expiresAt),
+    payload,
+    'ABSTTL',
+    ...(replaces ? ['REPLACE'] : []),
+  ];
   const args = words.map((word) => (typeof word === 'string' ? Buffer.from(word) : word));
   const session = { ...call.session, keyspace };
   const reply = await restore({ ...call, session, args });
@@ -294,7 +321,9 @@ async function moveToKeyspace(call: Call): Promise<Reply> {
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const live = await read(source, key);
     if (live === undefined) {
-      return isCopied && isFailedWrite(await target.write(key, { kind: 'delete' })) ? NOT_UNDONE : 0;
+      return isCopied && isFailedWrite(await target.write(key, { kind: 'delete' }))
+        ? NOT_UNDONE
+        : 0;
     }
     if ('reply' in live) return live.reply;
     const copied = await writeCopy(call, live, { keyspace, key, replaces: isCopied });
@@ -337,13 +366,17 @@ async function restore(call: Call): Promise<Reply> {
   const expiresAt = Math.min(at, Number.MAX_SAFE_INTEGER);
   const type = collectionTypeOfDump(payload);
   if (type !== undefined) {
-    return onLeader((_, leaderKeys) => restoreCollection(call, leaderKeys, { type, replaces, expiresAt }))(call);
+    return onLeader((_, leaderKeys) =>
+      restoreCollection(call, leaderKeys, { type, replaces, expiresAt }),
+    )(call);
   }
   const { valueBytesMax } = server.limits;
   const value = parseDumpedValue(payload, valueBytesMax);
   if (value === 'size') {
     const hint = 'split it over several keys';
-    return refuse(error(`ERR value is larger than ${valueBytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`));
+    return refuse(
+      error(`ERR value is larger than ${valueBytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`),
+    );
   }
   if (typeof value === 'string') return refuse(value === 'seal' ? BAD_CHECKSUM : BAD_FORMAT);
   const writeOptions = replaces ? {} : ({ condition: 'absent' } as const);

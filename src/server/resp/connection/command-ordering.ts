@@ -30,7 +30,9 @@ function each(ordering: Ordering, names: string): (readonly [string, Ordering])[
 export function orderingOf(command: Command, args: readonly Buffer[]): Ordering | undefined {
   const { keys, name, run } = command;
   if (run?.isOnLeader)
-    return keys.first > 0 && keys.last === keys.first && !keys.countAt ? 'leader' : 'program';
+    return keys.first > 0 && keys.last === keys.first && !keys.countAt && !keys.find
+      ? 'leader'
+      : 'program';
   const ordering = ORDERINGS.get(name);
   if (ordering === undefined || ordering === 'program') return ordering;
   if (keys.last === -1 && args.length > 2) return undefined;

@@ -3,7 +3,8 @@
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';
 
-const numbered = (count: number, make: (n: number) => Phrase) => Array.from({ length: count }, (_, n) => make(n)).flat() as string[];
+const numbered = (count: number, make: (n: number) => Phrase) =>
+  Array.from({ length: count }, (_, n) => make(n)).flat() as string[];
 
 const HYPERLOGLOGS: Family = {
   name: 'HyperLogLogs',
@@ -33,7 +34,11 @@ const UNITS = ['m', 'km', 'km', 'KM', 'mi', 'ft'];
 
 /** Returns a position anywhere, or near one of a few centers so that small searches find it. */
 function position(choices: Choices): string[] {
-  if (choices.oneIn(25)) return [choices.pick(['180', '-180', '181', 'abc', '0']), choices.pick(['85.05112878', '86', '-inf', '0'])];
+  if (choices.oneIn(25))
+    return [
+      choices.pick(['180', '-180', '181', 'abc', '0']),
+      choices.pick(['85.05112878', '86', '-inf', '0']),
+    ];
   const [longitude, latitude, spread] = choices.pick([
     [0, 0, 80],
     [10.75, 59.9, 0.01],
@@ -53,7 +58,8 @@ const GEO: Family = {
     const key = () => choices.mostly(['g'], ['h', 'text']);
     const member = () => choices.pick(PLACES);
     const unit = () => choices.mostly(UNITS, ['yd']);
-    const length = () => choices.mostly(['1', '150', '300', '900', '4000', '25000'], ['0', '-1', 'abc']);
+    const length = () =>
+      choices.mostly(['1', '150', '300', '900', '4000', '25000'], ['0', '-1', 'abc']);
     const order = () => [
       choices.maybe(choices.pick(['ASC', 'DESC'])),
       choices.maybe('COUNT', choices.mostly(['1', '2', '5'], ['0', 'abc']), choices.maybe('ANY')),
@@ -62,10 +68,23 @@ const GEO: Family = {
     // Distances are not stored, because their last bit depends on the math library.
     const store = () => (choices.oneIn(5) ? ['STORE', 'h'] : extras());
     const area = () => [
-      choices.mostly<Phrase>([['FROMMEMBER', member()], ['FROMLONLAT', position(choices)]], [[]]),
-      choices.mostly<Phrase>([['BYRADIUS', length(), unit()], ['BYBOX', length(), length(), unit()]], [[]]),
+      choices.mostly<Phrase>(
+        [
+          ['FROMMEMBER', member()],
+          ['FROMLONLAT', position(choices)],
+        ],
+        [[]],
+      ),
+      choices.mostly<Phrase>(
+        [
+          ['BYRADIUS', length(), unit()],
+          ['BYBOX', length(), length(), unit()],
+        ],
+        [[]],
+      ),
     ];
-    const options = () => choices.repeat(0, 1, () => choices.pick(['NX', 'XX', 'CH', ['NX', 'XX']]));
+    const options = () =>
+      choices.repeat(0, 1, () => choices.pick(['NX', 'XX', 'CH', ['NX', 'XX']]));
     const suffix = () => choices.mostly([''], ['_RO']);
     return choices.pick<() => Phrase>([
       () => ['GEOADD', key(), options(), choices.repeat(1, 6, () => [position(choices), member()])],
@@ -87,7 +106,23 @@ const SORTING: Family = {
     ['RPUSH', 'words', 'pear', '', ' 7', 'Fig', '2'],
     ['SADD', 'set', '3', '1', '10', '2'],
     ['ZADD', 'zset', '1', '10', '2', '3', '3', '1', '4', '2'],
-    ['MSET', 'w1', '30', 'w2', '4', 'w3', '-1', 'w10', '200', 'n1', 'one', 'n2', 'two', 'n3', 'three'],
+    [
+      'MSET',
+      'w1',
+      '30',
+      'w2',
+      '4',
+      'w3',
+      '-1',
+      'w10',
+      '200',
+      'n1',
+      'one',
+      'n2',
+      'two',
+      'n3',
+      'three',
+    ],
     ['HSET', 'h1', 'f', '9', 'g', 'x'],
     ['HSET', 'h2', 'f', '8'],
     ['HSET', 'h10', 'f', '7'],
@@ -129,18 +164,47 @@ const ANY_TYPE: Family = {
     const stringCommand = () =>
       choices.pick([
         ...['GET K', 'STRLEN K', 'GETRANGE K 0 -1', 'INCR K', 'INCRBYFLOAT K 0.5', 'APPEND K 1'],
-        ...['GETSET K 1', 'GETDEL K', 'GETEX K', 'GETEX K PERSIST', 'GETEX K EX 100000', 'GETEX K EX 0'],
-        ...['SET K 1 GET', 'SET K 1 NX GET', 'SET K 1 XX GET', 'SETNX K 1', 'MSETNX K 1', 'MGET K K'],
-        ...['SETRANGE K 1 2', 'SETBIT K 90 1', 'GETBIT K 1', 'BITCOUNT K', 'BITPOS K 1', 'LCS K K LEN'],
+        ...[
+          'GETSET K 1',
+          'GETDEL K',
+          'GETEX K',
+          'GETEX K PERSIST',
+          'GETEX K EX 100000',
+          'GETEX K EX 0',
+        ],
+        ...[
+          'SET K 1 GET',
+          'SET K 1 NX GET',
+          'SET K 1 XX GET',
+          'SETNX K 1',
+          'MSETNX K 1',
+          'MGET K K',
+        ],
+        ...[
+          'SETRANGE K 1 2',
+          'SETBIT K 90 1',
+          'GETBIT K 1',
+          'BITCOUNT K',
+          'BITPOS K 1',
+          'LCS K K LEN',
+        ],
         ...['BITFIELD K GET u8 0', 'BITFIELD K INCRBY u8 0 1', 'BITOP OR far K K', 'PFCOUNT K'],
       ]);
     const keyCommand = () =>
       choices.pick([
-        ...['TYPE K', 'EXISTS K K', 'TOUCH K', 'PERSIST K', 'EXPIRE K 100000', 'EXPIRE K 100000 NX'],
+        ...[
+          'TYPE K',
+          'EXISTS K K',
+          'TOUCH K',
+          'PERSIST K',
+          'EXPIRE K 100000',
+          'EXPIRE K 100000 NX',
+        ],
         ...['RENAME K K', 'RENAMENX K K', 'COPY K K', 'COPY K K REPLACE', 'COPY K K REPLACE'],
         ...['RPUSH K a', 'ZADD K 1 a', 'HSET K a b'],
       ]);
-    const replacing = () => choices.pick(['SET K 1', 'SET K 1 KEEPTTL', 'SET K 1 XX', 'DEL K', 'EXPIRE K -1']);
+    const replacing = () =>
+      choices.pick(['SET K 1', 'SET K 1 KEEPTTL', 'SET K 1 XX', 'DEL K', 'EXPIRE K -1']);
     const line = choices.mostly([stringCommand, keyCommand], [replacing])();
     return line.split(' ').map((word) => (word === 'K' ? key() : word));
   },

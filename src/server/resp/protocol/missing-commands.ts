@@ -2,7 +2,6 @@
 // that their error messages can explain this.
 
 const MISSING: Readonly<Record<string, string>> = {
-  sorting: 'sort sort_ro',
   'expiry of single fields or members':
     'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex ' +
     'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl',
@@ -12,10 +11,6 @@ const MISSING: Readonly<Record<string, string>> = {
   'vector sets':
     'vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr ' +
     'vsim',
-  'geographic indexes':
-    'geoadd geodist geohash geopos georadius georadius_ro georadiusbymember ' +
-    'georadiusbymember_ro geosearch geosearchstore',
-  HyperLogLogs: 'pfadd pfcount pfdebug pfmerge pfselftest',
 };
 
 const KINDS: ReadonlyMap<string, string> = new Map(

@@ -27,6 +27,7 @@ const BARRIERS = new Set([
 export function keysOf(command: CommandSpec, args: readonly Buffer[]): readonly Buffer[] {
   const { first, last, step, countAt } = command.keys;
   if (first === 0) return NONE;
+  if (command.keys.find !== undefined) return command.keys.find(args);
   if (command.keys.streamsFrom !== undefined) return streamKeys(args);
   if (countAt !== undefined) return countedKeys(args, first, countAt);
   if (last === first) return [args[first] as Buffer];

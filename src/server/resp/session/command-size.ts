@@ -8,6 +8,7 @@
 import { replyOf } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Command } from './command.ts';
+import { QUEUED_WORDS_MAX } from './open-transaction.ts';
 
 const TIME_SLICED_COMMANDS = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'];
 const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'];
@@ -17,6 +18,8 @@ const COUNTS = ['pubsub|numsub', 'pubsub|shardnumsub', 'command|getkeys'];
 
 /** Default maximum number of arguments, not counting the command name. */
 const DEFAULT_ARGUMENTS_MAX = 10_000;
+/** Commands on collections may take as long as a transaction, because bulk loads use them. */
+const ELEMENTS_MAX = QUEUED_WORDS_MAX;
 /** The lowest argument limit of any command. */
 const LOWEST_ARGUMENTS_MAX = 1_000;
 const ARGUMENTS_MAX = new Map([
@@ -46,10 +49,11 @@ function each(names: readonly string[], maximum: number): (readonly [string, num
 
 /** Returns the error for a command that is too large, and undefined for any other. */
 export function checkCommandSize(command: Command, args: readonly Buffer[]): Reply | undefined {
-  const { name, keys } = command;
+  const { name, keys, run } = command;
   const count = args.length - 1;
   if (count > LOWEST_ARGUMENTS_MAX) {
-    const maximum = ARGUMENTS_MAX.get(name) ?? DEFAULT_ARGUMENTS_MAX;
+    const maximum =
+      ARGUMENTS_MAX.get(name) ?? (run?.isOnLeader ? ELEMENTS_MAX : DEFAULT_ARGUMENTS_MAX);
     if (count > maximum) return tooLarge(name, `${count} arguments; the maximum is ${maximum}`);
   }
   if (keys.first !== 0 || KEYLESS_DATA_COMMANDS.has(name)) return undefined;

@@ -22,6 +22,10 @@ export interface KeyPositions {
   readonly countAt?: number;
   /** For XREAD: the keys follow the word STREAMS, which is at this index or later. */
   readonly streamsFrom?: number;
+  /** Finds keys that options name. `first` and `last` then describe the keys at fixed positions. */
+  readonly find?: (args: readonly Buffer[]) => readonly Buffer[];
+  /** The option that precedes what `find` returns, if there is one. It is at `first` or later. */
+  readonly keyword?: string;
   /** How the command accesses its keys: the flags of Redis' key specification. */
   readonly access?: readonly string[];
   /**

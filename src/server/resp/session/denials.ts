@@ -139,7 +139,7 @@ function channelUses(name: string, args: readonly Buffer[]): ChannelUse[] {
 }
 
 /** Returns the keys of a command and how it uses each key. The arity must have been checked. */
-function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
+export function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
   const { parts = [command.keys] } = command.keys;
   return parts.flatMap((keys) => {
     // Shard channels are assigned to slots like keys, but are not keys.

@@ -21,7 +21,13 @@ export class ContentDigest {
     for (const part of parts) {
       const strings = stringsOf(part);
       const index = this.#type === 'list' ? this.#count++ : 0;
-      const facts = [this.#type, part.kind, index, numbersOf(part), strings.map(({ length }) => length)];
+      const facts = [
+        this.#type,
+        part.kind,
+        index,
+        numbersOf(part),
+        strings.map(({ length }) => length),
+      ];
       const bytes = Buffer.concat([Buffer.from(`${facts.join(' ')}\n`), ...strings]);
       this.#sum = BigInt.asUintN(DIGEST_BITS, this.#sum + BigInt(`0x${hash('sha1', bytes)}`));
     }

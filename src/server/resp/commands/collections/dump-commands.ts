@@ -67,7 +67,9 @@ export function restoreCollection(
     return OK;
   }
   keys.delete(key);
-  const builder = new CollectionBuilder(keys.replace(key, type), { limits: server.settings.encodingLimits });
+  const builder = new CollectionBuilder(keys.replace(key, type), {
+    limits: server.settings.encodingLimits,
+  });
   for (const part of parts) builder.add(part);
   builder.finish();
   keys.save(key);

@@ -1,10 +1,12 @@
 // Parses the arguments of the geo commands. A search has five commands, which share most options.
 
 import { isOnMap, type Position, positionOf, type Shape } from '../../../../collections/geohash.ts';
+import { parseScore } from '../../../../collections/score-text.ts';
 import type { SortedSet } from '../../../../collections/sorted-set.ts';
 import { error, errorWithBytes } from '../../protocol/reply.ts';
+import { throwReply } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { keyword, parseDouble, parseInteger, refuse } from './arguments.ts';
+import { optionOf, parseInteger } from '../queues/queue-arguments.ts';
 
 /** Where a search command has its center and its area. */
 export type SearchForm = 'position' | 'member' | 'options' | 'options-with-target';
@@ -34,12 +36,17 @@ const UNITS = new Map([
   ['ft', 0.3048],
   ['mi', 1609.34],
 ]);
+const NOT_A_FLOAT = error('ERR value is not a valid float');
 const BAD_UNIT = error('ERR unsupported unit provided. please use M, KM, FT, MI');
 const NO_MEMBER = error('ERR could not decode requested zset member');
 export const FIRST_OPTION = { position: 6, member: 5, options: 2, 'options-with-target': 3 };
 
+function parseDouble(word: Buffer | undefined, refusal = NOT_A_FLOAT): number {
+  return parseScore(word as Buffer) ?? throwReply(refusal);
+}
+
 export function parseUnit(word: Buffer | undefined): number {
-  return UNITS.get(keyword(word)) ?? refuse(BAD_UNIT);
+  return UNITS.get(optionOf(word)) ?? throwReply(BAD_UNIT);
 }
 
 export function parsePosition(args: readonly Buffer[], at: number): Position {
@@ -49,12 +56,12 @@ export function parsePosition(args: readonly Buffer[], at: number): Position {
     if (!Number.isFinite(degrees)) return degrees < 0 ? '-inf' : 'inf';
     return Math.abs(degrees) < 1e21 ? degrees.toFixed(6) : `${BigInt(degrees)}.000000`;
   });
-  return refuse(error(`ERR invalid longitude,latitude pair ${pair.join()}`));
+  return throwReply(error(`ERR invalid longitude,latitude pair ${pair.join()}`));
 }
 
 function parseCircle(args: readonly Buffer[], at: number): Area {
   const radius = parseDouble(args[at], error('ERR need numeric radius'));
-  if (radius < 0) refuse(error('ERR radius cannot be negative'));
+  if (radius < 0) throwReply(error('ERR radius cannot be negative'));
   const metersPerUnit = parseUnit(args[at + 1]);
   return { shape: { radius: radius * metersPerUnit }, metersPerUnit };
 }
@@ -62,7 +69,7 @@ function parseCircle(args: readonly Buffer[], at: number): Area {
 function parseBox(args: readonly Buffer[], at: number): Area {
   const width = parseDouble(args[at], error('ERR need numeric width'));
   const height = parseDouble(args[at + 1], error('ERR need numeric height'));
-  if (width < 0 || height < 0) refuse(error('ERR height or width cannot be negative'));
+  if (width < 0 || height < 0) throwReply(error('ERR height or width cannot be negative'));
   const metersPerUnit = parseUnit(args[at + 2]);
   return { shape: { width: width * metersPerUnit, height: height * metersPerUnit }, metersPerUnit };
 }
@@ -79,7 +86,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
   const hasAreaOptions = form.startsWith('options');
   const search: Search = { extras: new Set() };
   const positionAt = (at: number) => {
-    return source && positionOf(source.scoreOf(args[at] as Buffer) ?? refuse(NO_MEMBER));
+    return source && positionOf(source.scoreOf(args[at] as Buffer) ?? throwReply(NO_MEMBER));
   };
   if (form === 'options-with-target') search.target = args[1] as Buffer;
   if (form === 'position' || (form === 'member' && source !== undefined)) {
@@ -88,7 +95,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
   }
   const seen = new Set<string>();
   for (let at = FIRST_OPTION[form]; at < args.length; at++) {
-    const option = keyword(args[at]);
+    const option = optionOf(args[at]);
     /** Skips the operands of the option `name` if it is here, and not after its rival. */
     const takes = (name: string, operands: number, rival = '') => {
       if (option !== name || at + operands >= args.length || seen.has(rival)) return false;
@@ -102,13 +109,13 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
     else if (mayStore && (takes('store', 1) || takes('storedist', 1))) {
       search.target = args[at] as Buffer;
       search.storesDistances = option === 'storedist';
-    } else if (!hasAreaOptions) refuse(SYNTAX_ERROR);
+    } else if (!hasAreaOptions) throwReply(SYNTAX_ERROR);
     else if (search.target !== undefined && option === 'storedist') search.storesDistances = true;
     else if (takes('frommember', 1, 'fromlonlat')) search.center = positionAt(at);
     else if (takes('fromlonlat', 2, 'frommember')) search.center = parsePosition(args, at - 1);
     else if (takes('byradius', 2, 'bybox')) search.area = parseCircle(args, at - 1);
     else if (takes('bybox', 3, 'byradius')) search.area = parseBox(args, at - 2);
-    else refuse(SYNTAX_ERROR);
+    else throwReply(SYNTAX_ERROR);
     seen.add(option);
   }
   checkCombination(search, hasAreaOptions ? { seen, name: args[0] as Buffer } : undefined);
@@ -117,7 +124,7 @@ export function parseSearch(args: readonly Buffer[], context: SearchContext): Se
 
 function parseCount(word: Buffer | undefined): number {
   const count = parseInteger(word);
-  return count > 0 ? count : refuse(error('ERR COUNT must be > 0'));
+  return count > 0 ? count : throwReply(error('ERR COUNT must be > 0'));
 }
 
 function checkCombination(
@@ -126,18 +133,21 @@ function checkCombination(
 ): void {
   if (search.target !== undefined && search.extras.size > 0) {
     const what = geosearch ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS';
-    refuse(error(`ERR ${what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`));
+    throwReply(
+      error(`ERR ${what} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`),
+    );
   }
   if (geosearch !== undefined) {
     const { seen, name } = geosearch;
     const refuseWithout = (options: string) => {
       const command = name.toString('latin1');
-      refuse(errorWithBytes(`ERR exactly one of ${options} can be specified for ${command}`));
+      throwReply(errorWithBytes(`ERR exactly one of ${options} can be specified for ${command}`));
     };
-    if (!seen.has('frommember') && !seen.has('fromlonlat')) refuseWithout('FROMMEMBER or FROMLONLAT');
+    if (!seen.has('frommember') && !seen.has('fromlonlat'))
+      refuseWithout('FROMMEMBER or FROMLONLAT');
     if (search.area === undefined) refuseWithout('BYRADIUS and BYBOX');
   }
   if (search.isAny && search.count === undefined) {
-    refuse(error('ERR the ANY argument requires COUNT argument'));
+    throwReply(error('ERR the ANY argument requires COUNT argument'));
   }
 }

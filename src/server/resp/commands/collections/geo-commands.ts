@@ -7,16 +7,24 @@ import {
   geohashOf,
   type Position,
   positionOf,
+  type Shape,
   scoreOf,
   scoreRangesOf,
-  type Shape,
 } from '../../../../collections/geohash.ts';
-import { compareScored, type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import { compareScored, type Scored, type SortedSet } from '../../../../collections/sorted-set.ts';
 import type { Reply } from '../../protocol/reply.ts';
-import { type Call, commandGroup, type KeySpec, oneKey, type Row, twoKeys } from '../../session/command.ts';
+import {
+  type Call,
+  commandGroup,
+  type KeySpec,
+  oneKey,
+  type Row,
+  twoKeys,
+} from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { keyword } from './arguments.ts';
+import { optionOf } from '../queues/queue-arguments.ts';
+import { firstKeyAnd } from './element-arguments.ts';
 import {
   FIRST_OPTION,
   parsePosition,
@@ -25,7 +33,10 @@ import {
   type Search,
   type SearchForm,
 } from './geo-arguments.ts';
+import { addScored } from './sorted-set-commands.ts';
+import { readSortedSet, storeScored } from './sorted-set-keys.ts';
 
+const TARGET_OPTIONS = ['STORE', 'STOREDIST'];
 const UNIT = '<M | KM | FT | MI>';
 const EXTRAS = '[WITHCOORD] [WITHDIST] [WITHHASH]';
 const ORDER = '[COUNT count [ANY]] [ASC | DESC]';
@@ -43,13 +54,22 @@ function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   const center = form === 'member' ? 'member' : 'longitude latitude';
   const syntax = `key ${center} radius ${UNIT} ${EXTRAS} ${ORDER}`;
   const shared = { arity: -firstOption, complexity: SEARCH_COMPLEXITY };
-  const targets = ['STORE', 'STOREDIST'].map((word): KeySpec => {
-    return { ...oneKey('OW update'), first: firstOption, last: firstOption, afterKeyword: word };
+  const targets = TARGET_OPTIONS.map((word): KeySpec => {
+    const find = (args: readonly Buffer[]) => {
+      const found: Buffer[] = [];
+      for (let at = firstOption; at + 1 < args.length; at++) {
+        const option = optionOf(args[at]).toUpperCase();
+        if (option === word) found.push(args[at + 1] as Buffer);
+        if (TARGET_OPTIONS.includes(option)) at++;
+      }
+      return found;
+    };
+    return { ...oneKey('OW update'), first: firstOption, last: firstOption, keyword: word, find };
   });
   return [
     {
       ...{ ...shared, ...WRITING, name, flags: 'write denyoom movablekeys', since: '3.2.0' },
-      keys: { ...oneKey(''), parts: [oneKey('RO access'), ...targets] },
+      keys: firstKeyAnd(targets),
       syntax: `${syntax} [STORE key] [STOREDIST key]`,
       summary: `Returns or stores the members within a distance of a ${form}.`,
       run: searchHandler(form, true),
@@ -97,7 +117,9 @@ export const GEO_COMMANDS = commandGroup('geo', [
     summary: 'Returns the positions of members as geohash strings.',
     since: '3.2.0',
     complexity: 'O(log(N)) for each member',
-    run: onLeader(({ args }, keys) => positionsOf(args, keys).map((each) => (each ? geohashOf(each) : null))),
+    run: onLeader(({ args }, keys) =>
+      positionsOf(args, keys).map((each) => (each ? geohashOf(each) : null)),
+    ),
   },
   {
     ...READING,
@@ -108,7 +130,9 @@ export const GEO_COMMANDS = commandGroup('geo', [
     since: '3.2.0',
     complexity: 'O(log(N)) for each member',
     run: onLeader(({ args }, keys) => {
-      return positionsOf(args, keys).map((each): Reply => (each ? positionReply(each) : { kind: 'null-array' }));
+      return positionsOf(args, keys).map(
+        (each): Reply => (each ? positionReply(each) : { kind: 'null-array' }),
+      );
     }),
   },
   ...radiusRows('georadius', 'position'),
@@ -136,29 +160,24 @@ export const GEO_COMMANDS = commandGroup('geo', [
   },
 ]);
 
-function add({ args, server }: Call, keys: CollectionKeys): Reply {
-  const key = args[1] as Buffer;
+function add(call: Call, keys: CollectionKeys): Reply {
+  const { args } = call;
   const options = new Set<string>();
   let at = 2;
-  while (['nx', 'xx', 'ch'].includes(keyword(args[at]))) options.add(keyword(args[at++]));
+  while (['nx', 'xx', 'ch'].includes(optionOf(args[at]))) options.add(optionOf(args[at++]));
   const isIncomplete = at === args.length || (args.length - at) % 3 !== 0;
   if (isIncomplete || (options.has('nx') && options.has('xx'))) return SYNTAX_ERROR;
   const elements: Scored[] = [];
   for (; at < args.length; at += 3) {
     elements.push({ member: args[at + 2] as Buffer, score: scoreOf(parsePosition(args, at)) });
   }
-  const collection = options.has('xx') ? keys.update(key, 'zset') : keys.updateOrCreate(key, 'zset');
-  if (collection === undefined) return 0;
   const only = options.has('nx') ? 'new' : options.has('xx') ? 'existing' : undefined;
-  const outcomes = new SortedSet(collection, server.settings.encodingLimits).addAll(elements, { only });
-  const changes = outcomes.filter(({ kind }) => kind === 'added' || kind === 'updated');
-  if (changes.length > 0) keys.publish('zadd', key);
-  return changes.filter(({ kind }) => kind === 'added' || options.has('ch')).length;
+  return addScored(call, keys, { elements, only, countsChanges: options.has('ch') });
 }
 
 function positionsOf([, key, ...members]: readonly Buffer[], keys: CollectionKeys) {
-  const collection = keys.read(key as Buffer, 'zset');
-  const scores = collection ? new SortedSet(collection).scoresOf(members) : members.map(() => undefined);
+  const scores =
+    readSortedSet(keys, key as Buffer)?.scoresOf(members) ?? members.map(() => undefined);
   return scores.map((score) => (score === undefined ? undefined : positionOf(score)));
 }
 
@@ -177,12 +196,13 @@ interface Match extends Scored {
 }
 
 function searchHandler(form: SearchForm, mayStore: boolean) {
-  return onLeader(({ args, server }, keys) => {
-    const collection = keys.read(args[form === 'options-with-target' ? 2 : 1] as Buffer, 'zset');
-    const source = collection && new SortedSet(collection);
+  return onLeader((call, keys) => {
+    const { args } = call;
+    const source = readSortedSet(keys, args[form === 'options-with-target' ? 2 : 1] as Buffer);
     const search = parseSearch(args, { form, mayStore, source });
     const { area, center, extras, target, storesDistances } = search;
-    const found = source && area && center ? findMatches(source, { ...search, center, ...area }) : [];
+    const found =
+      source && area && center ? findMatches(source, { ...search, center, ...area }) : [];
     const distanceOf = ({ meters }: Match) => meters / (area?.metersPerUnit ?? 1);
     if (target === undefined) {
       return found.map((match): Reply => {
@@ -195,15 +215,11 @@ function searchHandler(form: SearchForm, mayStore: boolean) {
         ];
       });
     }
-    if (found.length === 0) {
-      if (keys.delete(target)) keys.publish('del', target);
-      return 0;
-    }
-    const stored = found.map((match) => (storesDistances ? { ...match, score: distanceOf(match) } : match));
-    const { encodingLimits } = server.settings;
-    new SortedSet(keys.replace(target, 'zset'), encodingLimits).fill(stored.sort(compareScored));
-    keys.publish(mayStore ? 'georadiusstore' : 'geosearchstore', target);
-    return found.length;
+    const stored = found.map((match) =>
+      storesDistances ? { ...match, score: distanceOf(match) } : match,
+    );
+    const event = mayStore ? 'georadiusstore' : 'geosearchstore';
+    return storeScored(call, keys, { key: target, elements: stored.sort(compareScored), event });
   });
 }
 
@@ -215,9 +231,16 @@ function findMatches(
   const enough = (isAny && count) || Number.POSITIVE_INFINITY;
   const found: Match[] = [];
   for (const [min, max] of scoreRangesOf(center, shape)) {
-    const range = source.rangeOfScores({ value: min, isExclusive: false }, { value: max, isExclusive: true });
+    const range = source.rangeOfScores(
+      { value: min, isExclusive: false },
+      { value: max, isExclusive: true },
+    );
     let step = isAny ? FIRST_STEP : range.end - range.start;
-    for (let start = range.start; start < range.end && found.length < enough; start += step, step *= 2) {
+    for (
+      let start = range.start;
+      start < range.end && found.length < enough;
+      start += step, step *= 2
+    ) {
       for (const { member, score } of source.slice(start, Math.min(start + step, range.end))) {
         const meters = distanceWithin(center, shape, positionOf(score));
         if (meters !== undefined && found.length < enough) found.push({ member, score, meters });

@@ -18,3 +18,11 @@ export function destinationAndKeys(access: string): KeySpec {
   const parts = [oneKey(access), { ...allKeys('RO access'), first: 2 }];
   return { first: 1, last: -1, step: 1, access: [], parts };
 }
+
+/** Describes a command that reads its first key, and may have further keys among its options. */
+export function firstKeyAnd(others: readonly KeySpec[]): KeySpec {
+  const find = (args: readonly Buffer[]) => {
+    return [args[1] as Buffer, ...others.flatMap((each) => each.find?.(args) ?? [])];
+  };
+  return { ...oneKey(''), parts: [oneKey('RO access'), ...others], find };
+}

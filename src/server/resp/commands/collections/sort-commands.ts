@@ -3,15 +3,17 @@
 import { Collection } from '../../../../collections/collection.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import { List } from '../../../../collections/list.ts';
+import { parseScore } from '../../../../collections/score-text.ts';
 import { MemberSet } from '../../../../collections/set.ts';
 import { memberOf, SortedSet } from '../../../../collections/sorted-set.ts';
 import { slotOf } from '../../../../ring/slot.ts';
 import { error, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec, oneKey } from '../../session/command.ts';
-import { type CollectionKeys, onLeader, throwWrongType } from '../collection-keys.ts';
+import { type CollectionKeys, onLeader, throwReply, throwWrongType } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
+import { optionOf, parseInteger } from '../queues/queue-arguments.ts';
 import { onlySlotOf } from '../scan-commands.ts';
-import { keyword, parseDouble, parseInteger, refuse } from './arguments.ts';
+import { firstKeyAnd } from './element-arguments.ts';
 
 interface SortOptions {
   isDescending: boolean;
@@ -49,8 +51,8 @@ const TARGET_KEY: KeySpec = {
   ...oneKey('OW update', 'STORE may be anywhere among the options'),
   find(args) {
     let target: Buffer[] = [];
-    for (let at = 2; at < args.length; at += 1 + (OPERAND_COUNTS.get(keyword(args[at])) ?? 0)) {
-      if (keyword(args[at]) === 'store' && at + 1 < args.length) target = [args[at + 1] as Buffer];
+    for (let at = 2; at < args.length; at += 1 + (OPERAND_COUNTS.get(optionOf(args[at])) ?? 0)) {
+      if (optionOf(args[at]) === 'store' && at + 1 < args.length) target = [args[at + 1] as Buffer];
     }
     return target;
   },
@@ -61,7 +63,7 @@ export const SORT_COMMANDS = commandGroup('generic', [
     ...SHARED,
     name: 'sort',
     flags: 'write denyoom movablekeys',
-    keys: { ...oneKey(''), parts: [oneKey('RO access'), PATTERN_KEYS, TARGET_KEY] },
+    keys: firstKeyAnd([PATTERN_KEYS, TARGET_KEY]),
     categories: `@write ${CATEGORIES}`,
     syntax: `${SYNTAX} [STORE destination]`,
     summary: 'Sorts the elements of a list, set or sorted set, and returns or stores them.',
@@ -72,7 +74,7 @@ export const SORT_COMMANDS = commandGroup('generic', [
     ...SHARED,
     name: 'sort_ro',
     flags: 'readonly movablekeys',
-    keys: { ...oneKey(''), parts: [oneKey('RO access'), PATTERN_KEYS] },
+    keys: firstKeyAnd([PATTERN_KEYS]),
     categories: `@read ${CATEGORIES}`,
     syntax: SYNTAX,
     summary: 'Returns the sorted elements of a list, set or sorted set.',
@@ -88,20 +90,21 @@ function parseOptions(call: Call, command: 'sort' | 'sort_ro'): SortOptions {
     ...{ gets: [], offset: 0, count: -1 },
   };
   for (let at = 2; at < args.length; at++) {
-    const option = keyword(args[at]);
+    const option = optionOf(args[at]);
     const operand = args[at + 1] as Buffer;
     at += OPERAND_COUNTS.get(option) ?? 0;
-    if (at >= args.length) refuse(SYNTAX_ERROR);
+    if (at >= args.length) throwReply(SYNTAX_ERROR);
     if (option === 'asc' || option === 'desc') options.isDescending = option === 'desc';
     else if (option === 'alpha') options.isAlphabetic = true;
-    else if (option === 'limit') [options.offset, options.count] = [parseInteger(operand), parseInteger(args[at])];
+    else if (option === 'limit')
+      [options.offset, options.count] = [parseInteger(operand), parseInteger(args[at])];
     else if (option === 'store' && command === 'sort') options.target = operand;
     else if (option === 'by' || option === 'get') {
       if (option === 'get') options.gets.push(operand);
       else options.by = operand;
       if (option === 'by' && !operand.includes('*')) options.isSorted = false;
       else checkPattern(call, { command, option: option.toUpperCase(), pattern: operand });
-    } else refuse(SYNTAX_ERROR);
+    } else throwReply(SYNTAX_ERROR);
   }
   return options;
 }
@@ -114,17 +117,20 @@ function checkPattern(
   const denied = `ERR ${option} option of SORT denied`;
   const isInSlot = !pattern.includes('*') || onlySlotOf(pattern) === slotOf(args[1] as Buffer);
   if (server.redirect === 'moved' && !isInSlot) {
-    refuse(error(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`));
+    throwReply(
+      error(`${denied} in Cluster mode when keys formed by the pattern may be in different slots.`),
+    );
   }
   if (!session.account.rights.mayReadAllKeys({ command, keyspaces: [session.keyspace] })) {
-    refuse(error(`${denied} due to insufficient ACL permissions.`));
+    throwReply(error(`${denied} due to insufficient ACL permissions.`));
   }
 }
 
 function sort(call: Call, keys: CollectionKeys, options: SortOptions): Reply {
   const { gets, target } = options;
   const source = keys.readAny(call.args[1] as Buffer);
-  const isSortable = source instanceof Collection && source.type !== 'hash' && source.type !== 'stream';
+  const isSortable =
+    source instanceof Collection && source.type !== 'hash' && source.type !== 'stream';
   if (source !== undefined && !isSortable) throwWrongType();
   const elements = isSortable ? select(call, keys, { source, ...options }) : [];
   const results = elements.flatMap((element) => {
@@ -133,14 +139,21 @@ function sort(call: Call, keys: CollectionKeys, options: SortOptions): Reply {
   if (target === undefined) return results.map((result) => result ?? null);
   if (results.length > 0) {
     const list = new List(keys.replace(target, 'list'), call.server.settings.encodingLimits);
-    list.push('right', results.map((result) => result ?? EMPTY));
+    list.push(
+      'right',
+      results.map((result) => result ?? EMPTY),
+    );
     keys.publish('sortstore', target);
   } else if (keys.delete(target)) keys.publish('del', target);
   return results.length;
 }
 
 /** Returns the elements within the limit, in their order. */
-function select(call: Call, keys: CollectionKeys, options: SortOptions & { source: Collection }): Buffer[] {
+function select(
+  call: Call,
+  keys: CollectionKeys,
+  options: SortOptions & { source: Collection },
+): Buffer[] {
   const { source, isDescending, isSorted, offset, count } = options;
   const size = source.count;
   const start = Math.min(Math.max(offset, 0), size);
@@ -152,19 +165,26 @@ function select(call: Call, keys: CollectionKeys, options: SortOptions & { sourc
     return new List(source, call.server.settings.encodingLimits).range(from, to - 1);
   };
   if (isSorted) return order(keys, slice(0, size), options).slice(start, end);
-  if (source.type !== 'set') return isDescending ? slice(size - end, size - start).reverse() : slice(start, end);
+  if (source.type !== 'set')
+    return isDescending ? slice(size - end, size - start).reverse() : slice(start, end);
   // As in Redis, a set has a defined order if it is stored, or if a script reads it.
   if (options.target === undefined && call.changedKeys === undefined) return slice(start, end);
-  return order(keys, slice(0, size), { ...options, isAlphabetic: true, by: undefined }).slice(start, end);
+  return order(keys, slice(0, size), { ...options, isAlphabetic: true, by: undefined }).slice(
+    start,
+    end,
+  );
 }
 
 function order(keys: CollectionKeys, elements: readonly Buffer[], options: SortOptions): Buffer[] {
   const { by, isAlphabetic, isDescending } = options;
-  const weights = by === undefined ? elements : elements.map((element) => lookUp(keys, by, element));
+  const weights =
+    by === undefined ? elements : elements.map((element) => lookUp(keys, by, element));
   const numbers = isAlphabetic ? [] : weights.map(parseWeight);
   const compare = (a: number, b: number): number => {
     if (!isAlphabetic) {
-      return numbers[a] === numbers[b] ? elements[a]!.compare(elements[b]!) : numbers[a]! - numbers[b]!;
+      return numbers[a] === numbers[b]
+        ? elements[a]!.compare(elements[b]!)
+        : numbers[a]! - numbers[b]!;
     }
     const [first, second] = [weights[a], weights[b]];
     return first && second ? first.compare(second) : Number(!second) - Number(!first);
@@ -177,7 +197,7 @@ function order(keys: CollectionKeys, elements: readonly Buffer[], options: SortO
 function parseWeight(weight: Buffer | undefined): number {
   if (weight === undefined || weight.length === 0) return 0;
   const start = weight.findIndex((byte) => byte !== 0x20 && (byte < 0x09 || byte > 0x0d));
-  return parseDouble(weight.subarray(Math.max(start, 0)), NOT_A_NUMBER);
+  return parseScore(weight.subarray(Math.max(start, 0))) ?? throwReply(NOT_A_NUMBER);
 }
 
 /** Resolves `#`, `prefix*suffix` or `prefix*suffix->field` for an element. */
@@ -190,5 +210,7 @@ function lookUp(keys: CollectionKeys, pattern: Buffer, element: Buffer): Buffer 
   const suffix = pattern.subarray(star + 1, hasField ? arrow : undefined);
   const value = keys.readAny(Buffer.concat([pattern.subarray(0, star), element, suffix]));
   if (!(value instanceof Collection)) return hasField ? undefined : value;
-  return hasField && value.type === 'hash' ? new Hash(value).get(pattern.subarray(arrow + 2)) : undefined;
+  return hasField && value.type === 'hash'
+    ? new Hash(value).get(pattern.subarray(arrow + 2))
+    : undefined;
 }
