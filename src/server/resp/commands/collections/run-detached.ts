@@ -23,8 +23,6 @@ const NO_EFFECTS = { eventClasses: '', monitoredAddress: '', slowerThanUs: -1, i
 const SERVER = {
   limits: DEFAULT_RESP_LIMITS,
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
-  // Only a log that no server has written has a random command.
-  random: { u32: () => 0, fraction: () => 0 },
 };
 const SESSION = { keyspace: 0, protocol: 2, account: { rights: { mayReadAllKeys: () => true } } };
 
@@ -44,7 +42,7 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
     },
   };
   const programKeys = { onLeader: () => execution, prepare: () => undefined };
-  const program = { keys: programKeys, journal: new Journal(NO_EFFECTS) };
+  const program = { keys: programKeys, journal: new Journal(NO_EFFECTS), seed: 0 };
   const reply = command.run({ args, server: SERVER, session: SESSION, program } as unknown as Call);
   assert(!(reply instanceof Promise), 'a command on collections is synchronous');
   return reply;
