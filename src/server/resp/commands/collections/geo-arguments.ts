@@ -6,7 +6,7 @@ import type { SortedSet } from '../../../../collections/sorted-set.ts';
 import { error, errorWithBytes } from '../../protocol/reply.ts';
 import { throwReply } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, parseInteger } from '../queues/queue-arguments.ts';
+import { optionOf, parseInteger } from './arguments.ts';
 
 /** Where a search command has its center and its area. */
 export type SearchForm = 'position' | 'member' | 'options' | 'options-with-target';

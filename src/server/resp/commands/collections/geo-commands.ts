@@ -23,8 +23,8 @@ import {
 } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf } from '../queues/queue-arguments.ts';
-import { firstKeyAnd } from './element-arguments.ts';
+import { optionOf } from './arguments.ts';
+import { firstKeyAnd } from './key-positions.ts';
 import {
   FIRST_OPTION,
   parsePosition,
