@@ -3,8 +3,9 @@
 //   u8 type │ value (rdb-string.ts, rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
+import type { CollectionPart } from '../collections/collection-part.ts';
+import type { CollectionType } from '../collections/head.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
-import type { CollectionPart, CollectionTypeName } from './collection-part.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
 import { encodeString, readString } from './rdb-string.ts';
@@ -28,10 +29,7 @@ export function dumpOf(value: Buffer): Buffer {
   return withFooter(Buffer.concat([Buffer.of(STRING_TYPE), ...encodeString(value)]));
 }
 
-export function dumpOfCollection(
-  type: CollectionTypeName,
-  parts: readonly CollectionPart[],
-): Buffer {
+export function dumpOfCollection(type: CollectionType, parts: readonly CollectionPart[]): Buffer {
   return withFooter(Buffer.concat([...encodeCollection(type, parts)]));
 }
 
@@ -71,7 +69,7 @@ export function parseDumpedValue(dump: Buffer, bytesMax: number): Buffer | DumpF
 }
 
 /** Returns the type of the collection in a dump, or undefined if the dump holds something else. */
-export function collectionTypeOfDump(dump: Buffer): CollectionTypeName | undefined {
+export function collectionTypeOfDump(dump: Buffer): CollectionType | undefined {
   const header = typeOfDump(dump);
   const other = header && findOtherType(header.type, header.version);
   return other !== undefined && 'type' in other ? other.type : undefined;
