@@ -40,6 +40,24 @@ async function putSiblings({ httpUrl }: RunningNode, values: readonly string[]):
     equal((await fetch(url, { method: 'PUT', body, headers })).status, 204);
 }
 
+test('collections of all sizes are backed up and restored', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+  t.after(() => rm(directory, { recursive: true }));
+  const cluster = await startCluster({ nodes: 1, owner: t });
+  const [node, redis] = [cluster.nodes[0] as RunningNode, await cluster.connect(0, LONG_TIMEOUT)];
+  t.after(() => redis.close());
+  const jobs = Array.from({ length: 3_000 }, (_, at) => String(at).padEnd(1_000, '.'));
+  await redis.send('RPUSH', 'jobs', ...jobs);
+  await redis.send('HSET', 'user', 'name', 'Ann');
+  equal(JSON.parse((await succeed(node, 'backup', directory, '--json')).stdout).fetched.keys, 2);
+  equal(JSON.parse((await succeed(node, 'backup', directory, '--json')).stdout).fetched.keys, 0);
+  await redis.send('LPOP', 'jobs', '10');
+  await redis.send('DEL', 'user');
+  match((await succeed(node, 'restore', directory, '--replace')).stdout, /2 keys written/);
+  equal(String(await redis.send('LRANGE', 'jobs', '0', '-1')), jobs.join());
+  equal(String(await redis.send('HGETALL', 'user')), 'name,Ann');
+});
+
 test('a backup is restored into another cluster', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
   t.after(() => rm(directory, { recursive: true }));

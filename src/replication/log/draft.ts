@@ -101,6 +101,7 @@ export class Draft implements Author {
   /** The part of `bytes` that belongs to the pages of collections that this draft creates. */
   #newPageBytes = 0;
   #hasReserved = false;
+  #allowsCollections = false;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
   constructor(options: DraftOptions) {
@@ -228,12 +229,12 @@ export class Draft implements Author {
     const order = isInProgram && !isMiss ? 'derived' : orderOf(request, previous, coverage);
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
-    // The value of a put may be a view of a buffer that its caller reuses.
     const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
+    // A string may be a view of a buffer that its caller reuses.
     const isReused = request.change.kind === 'put' && !isCollection;
     const value = isReused ? Buffer.from(decision.value) : decision.value;
     const isSame = effect === decision.effect && value === decision.value && !isCollection;
-    if (isCollection) this.#checkCollectionsAllowed();
+    if (isCollection && !this.#allowsCollections) this.#checkCollectionsAllowed();
     const { dot, object } = this.#store(
       read,
       isSame ? decision : { ...decision, effect, value, isCollection },
@@ -253,7 +254,8 @@ export class Draft implements Author {
       const why = `keyspace "${keyspace.name}" has a merge function, so it holds only strings`;
       throw (this.failure = new KvorumError('BAD_OPTION', why, 'Use another keyspace.'));
     }
-    if (context.peers.allSupport('collections') !== false) return;
+    this.#allowsCollections = context.peers.allSupport('collections') !== false;
+    if (this.#allowsCollections) return;
     const why = 'collections need a release that some nodes do not run yet';
     throw (this.failure = new KvorumError('BAD_OPTION', why, 'Upgrade all nodes.'));
   }
@@ -306,6 +308,7 @@ export class Draft implements Author {
     const siblings = [{ dot, time, expiresAt: 0, isTombstone, value }];
     const object = { context: mergeVectors(seen, [dot]), siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
+    if (size > PROGRAM_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
     const isNew = page.id > this.start;
     this.#record(name, { at, object, encoded: undefined, bytes: size, isNew });
   }
@@ -325,9 +328,9 @@ export class Draft implements Author {
   /** Removes the pages of new collections, and yields them as entries at the reserved positions. */
   *takeNewPages(): Generator<{ readonly position: number; readonly items: Buffer }> {
     let [position, w] = [this.start + 1, new ByteWriter()];
-    for (const [name, { at, isNew, object }] of this.#writes) {
+    for (const [name, { at, bytes, isNew, object }] of this.#writes) {
       if (!isNew) continue;
-      if (w.length >= AHEAD_ENTRY_BYTES) {
+      if (w.length >= AHEAD_ENTRY_BYTES || w.length + bytes > PROGRAM_BYTES_MAX) {
         yield { position, items: w.view() };
         [position, w] = [position + 1, new ByteWriter()];
       }
@@ -384,7 +387,7 @@ export class Draft implements Author {
     }
     const name = nameOfKey(key);
     // The turn may have loaded those bytes for later commands, so a known key is never refused.
-    if (reads.bytes > READ_BYTES_MAX && !reads.has(name)) {
+    if (reads.bytes > READ_BYTES_MAX && reads.find(name) === undefined) {
       throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
     }
     const read = reads.read(name, slot, key);

@@ -329,7 +329,7 @@ export class ReplicatedLog implements Programs {
       return view.isPresent(member) && peers.supports(member, 'replicated-log') !== true;
     });
     const names = old.map(this.#nameOf).join(', ');
-    const what = 'transactions, scripts and linearizable keyspaces';
+    const what = 'collections, transactions, scripts and linearizable keyspaces';
     return { code, message: `${what} wait until all nodes run this release: upgrade ${names}` };
   }
 

@@ -107,10 +107,6 @@ export class TurnReads {
     return this.#inProgress.length > 0;
   }
 
-  has(name: string): boolean {
-    return this.#keys.has(name);
-  }
-
   /** Returns the key. If it has no object yet, fetch() completes it. */
   read(name: string, slot: Slot, key: Buffer): KeyRead {
     const known = this.#keys.get(name);

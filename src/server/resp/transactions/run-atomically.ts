@@ -92,9 +92,8 @@ const UNDECLARED_KEYS_MAX = 256;
 const READ_BATCH_SIZE = 1_000;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
 const MS_PER_WORD = 0.2;
-/** The commands that may read and write whole collections, and the time that they get for it. */
-const WHOLE_COLLECTIONS = /store$|^(copy|dump|move|rename|sort|[sz](diff|inter|union))/;
-const WHOLE_COLLECTION_MS = 60_000;
+/** The additional time for a command of the category @slow, which may use whole collections. */
+const SLOW_COMMAND_MS = 30_000;
 /** The reply to EXEC if a watched key has changed. */
 const CHANGED: Reply = { kind: 'null-array' };
 const NO_VERSIONS: readonly KeyVersion[] = [];
@@ -112,7 +111,8 @@ export function runOnLeader(call: Call, blocking?: AtomicWork['blocking']): Prom
   const findCommand = () => ({ kind: 'command', command }) as const;
   const commands = listOfCall(call, keysOf(command, call.args));
   const isReadOnly = !command.flags.includes('write');
-  const extraMs = WHOLE_COLLECTIONS.test(command.name) ? WHOLE_COLLECTION_MS : 0;
+  const isSlow = command.categories.includes('@slow') && blocking === undefined;
+  const extraMs = isSlow ? SLOW_COMMAND_MS : 0;
   return runAtomically(call, findCommand, {
     commands,
     isReadOnly,
