@@ -6,6 +6,8 @@ import { type Dot, incarnationOf, nodeNumberOf } from '../causality/dot.ts';
 import { millisOf } from '../causality/hybrid-clock.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
+import { decodeEnvelope, sizeOfValue } from '../collections/envelope.ts';
+import { type CollectionType, decodeHead } from '../collections/head.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import type { Fate, KeyExplanation, ReplicaReport } from '../replication/scan/explain.ts';
 import type { ClusterMap } from './cluster-map.ts';
@@ -25,6 +27,15 @@ export interface Explanation {
   readonly writes: readonly ExplainedWrite[];
   /** Whether all replicas responded with the same version. */
   readonly isAgreed: boolean;
+  /** Set if the queried node has a copy of the key, and that is a collection. */
+  readonly collection?: ExplainedCollection;
+}
+
+export interface ExplainedCollection {
+  readonly type: CollectionType;
+  readonly elements: number;
+  /** The estimated size of its head and pages. */
+  readonly bytes: number;
 }
 
 export interface ExplainedReplica {
@@ -67,6 +78,7 @@ export function explanationOf(
   });
   const { name, conflictRule } = keyspace;
   const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
+  const envelope = explanation.reports.find((report) => report.envelope?.length)?.envelope;
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -75,7 +87,13 @@ export function explanationOf(
     hintsFor,
     writes,
     isAgreed: isAgreed(replicas),
+    ...(envelope && { collection: explainCollection(envelope) }),
   };
+}
+
+function explainCollection(value: Buffer): ExplainedCollection {
+  const { type, roots } = decodeHead(decodeEnvelope(value).head);
+  return { type, elements: roots[0]?.count ?? 0, bytes: sizeOfValue({ value, isCollection: true }) };
 }
 
 function explainReplica(map: ClusterMap, report: ReplicaReport): ExplainedReplica {

@@ -18,6 +18,10 @@ const MERGED = 'reads merge it with the other siblings';
 export function formatExplanation(explanation: Explanation): string {
   const { keyspace, conflictRule, slot, replicas, standIns, hintsFor, writes } = explanation;
   const lines = [`slot ${slot}, keyspace ${keyspace} (rule ${conflictRule})`];
+  if (explanation.collection !== undefined) {
+    const { type, elements, bytes } = explanation.collection;
+    lines.push(`type ${type}, length ${elements}, about ${bytes} bytes; the versions are of its head`);
+  }
   const isMultiDataCenter = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
   for (const replica of replicas) {
     const where = isMultiDataCenter ? ` in ${replica.dataCenter}` : '';

@@ -79,6 +79,16 @@ test('the console', requires('chromium'), async (t) => {
     await until('the key is gone', async () => (await redis.send('EXISTS', 'user:1')) === 0);
   });
 
+  await t.test('shows and deletes a collection', async () => {
+    await redis.send('ZADD', 'scores', 7.5, '<b>Ann</b>');
+    await go(`data/default/${Buffer.from('scores').toString('base64url')}`);
+    await browser.waitForText('A sorted set with 1 element');
+    await browser.waitForText('<b>Ann</b>');
+    await browser.click('Delete …');
+    await browser.click('Delete');
+    await until('the key is gone', async () => (await redis.send('EXISTS', 'scores')) === 0);
+  });
+
   await t.test('markup in keys and values is shown as text', async () => {
     await redis.send('SET', MARKUP, MARKUP);
     await browser.type('Part of a key, or a pattern with *', '');

@@ -1,6 +1,7 @@
 // Tests the HTTP API against three real nodes: values, contexts, siblings, conditions, listings,
 // and actionable errors.
 
+import { until } from '../support/until.ts';
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RespValue } from '../../src/client/reply-parser.ts';
@@ -236,9 +237,9 @@ test('the HTTP API', async (t) => {
     deepEqual(await request('/', ['GET', 'up'], {}, 1), [200, { result: 'hällo' }]);
     const encoded = await request('', ['GET', 'up'], { 'upstash-encoding': 'base64' }, 2);
     deepEqual(encoded, [200, { result: 'aMOkbGxv' }]);
-    const [status, failure] = await request('', ['LPUSH', 'up', 'x']);
+    const [status, failure] = await request('', ['ARSET', 'up', 'x']);
     equal(status, 400);
-    match(failure.error ?? '', /^ERR unknown command 'LPUSH'.*Kvorum has no lists/);
+    match(failure.error ?? '', /^ERR unknown command 'ARSET'.*Kvorum has no arrays/);
     const list = [
       ['SET', 'n', 1],
       ['INCR', 'n'],
@@ -313,6 +314,20 @@ test('the HTTP API', async (t) => {
       (await api.request('default/keys/session')).headers.get('x-kvorum-expires'),
     );
     ok(Math.abs(expires - Date.now() - 60_000) < 30_000, String(expires));
+  });
+
+  await t.test('a collection is explained and deleted like a value, but not read', async () => {
+    const redis = await cluster.connect(1);
+    await redis.send('HSET', 'profile', 'name', 'Ann', 'city', 'Oslo');
+    const { status, text } = await api.request('default/keys/profile');
+    deepEqual([status, JSON.parse(text).code], [409, 'WRONG_TYPE']);
+    await until('the queried node has the hash', async () => {
+      const { collection } = JSON.parse((await api.request('default/keys/profile/explanation')).text);
+      return collection?.type === 'hash' && collection.elements === 2;
+    });
+    equal((await api.request('default/keys/profile', { method: 'DELETE' })).status, 204);
+    equal(await redis.send('HLEN', 'profile'), 0);
+    await redis.close();
   });
 
   await t.test('keys can be listed page by page, by slot or by pattern', async () => {

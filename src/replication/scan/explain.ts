@@ -4,7 +4,7 @@
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
-import { isLive, keepLatest, mergeObjects, type ObjectVersion } from '../../causality/siblings.ts';
+import { isLive, keepLatest, liveSiblings, mergeObjects, type ObjectVersion } from '../../causality/siblings.ts';
 import type { SiblingFacts } from '../../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
@@ -21,6 +21,8 @@ export interface ReplicaReport {
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
   readonly version: ObjectVersion | undefined;
   readonly why: string | undefined;
+  /** The newest value of this node's own copy, if that is a collection. */
+  readonly envelope?: Buffer | undefined;
 }
 
 export interface KeyExplanation {
@@ -92,7 +94,9 @@ async function readLocalReport(
   const member = view.self;
   try {
     const bytes = await replica.read(keyspace, at);
-    return report(member, replica.objectOf(at, bytes));
+    const object = replica.objectOf(at, bytes);
+    const [newest] = liveSiblings(object, view.wallMs());
+    return { ...report(member, object), ...(newest?.isCollection && { envelope: newest.value }) };
   } catch (error) {
     return { member, state: 'refuses', version: undefined, why: messageOf(error) };
   }

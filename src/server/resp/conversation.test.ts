@@ -142,9 +142,9 @@ describe('a transaction', () => {
   });
 
   it('names the unsupported command in the reply to EXEC too', async () => {
-    const lines = ['MULTI', 'SELECT 1', 'HSET a b c', 'LPUSH a b', 'EXEC', 'MULTI', 'EXEC'];
+    const lines = ['MULTI', 'SELECT 1', 'VADD a b c', 'ARSET a b', 'EXEC', 'MULTI', 'EXEC'];
     const all = await replies(kvorum.info.port, lines);
-    assert.match(all[4] as string, /^-EXECABORT .* 'HSET', .* \(Kvorum has no hashes: docs/);
+    assert.match(all[4] as string, /^-EXECABORT .* 'VADD', .* \(Kvorum has no vector sets: docs/);
     assert.equal(all[6], '*0');
   });
 

@@ -224,9 +224,9 @@ describe('RespServer replies', () => {
     ],
     [
       'a command of Redis that is missing',
-      'LPUSH a b\r\n',
-      "-ERR unknown command 'LPUSH', with args beginning with: 'a' 'b' " +
-        '(Kvorum has no lists: docs/reference/redis.md)\r\n',
+      'ARSET a b\r\n',
+      "-ERR unknown command 'ARSET', with args beginning with: 'a' 'b' " +
+        '(Kvorum has no arrays: docs/reference/redis.md)\r\n',
     ],
     [
       'a command of a module',

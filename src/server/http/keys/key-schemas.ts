@@ -228,6 +228,12 @@ export const ExplanationResponse = Type.Object({
     } satisfies Described<Explanation['writes'][number]>),
   ),
   isAgreed: Type.Boolean({ description: 'Whether all replicas responded with the same state.' }),
+  collection: Type.Optional(
+    Type.Object(
+      { type: Type.String(), elements: Type.Integer(), bytes: Type.Integer() },
+      { description: 'Set if the queried node has a copy of the key, and that is a collection.' },
+    ),
+  ),
 } satisfies Described<Explanation>);
 
 export type ParsedKeyParams = Static<typeof KeyParams>;

@@ -1,6 +1,7 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
 import type { Slot } from '../../../base/ids.ts';
+import { sizeOfValue } from '../../../collections/envelope.ts';
 import { sleep } from '../../../host/host.ts';
 import type { KeyPosition, LiveValue } from '../../../node/store.ts';
 import {
@@ -13,7 +14,7 @@ import { error, errorWithBytes, isError, map, OK, type Reply, simple } from '../
 import { type Call, commandGroup } from '../session/command.ts';
 import { ContentDigest } from './collections/content-digest.ts';
 import { KeyAccess } from './key-access.ts';
-import { encodingOf, storedBytesOf } from './object-commands.ts';
+import { encodingOf } from './object-commands.ts';
 import { dump } from './transfer-commands.ts';
 
 interface Subcommand {
@@ -37,6 +38,8 @@ const SAMPLE_REPLIES = new Map<string, Reply>([
   ['array', [0, 1, 2]],
   ['set', { kind: 'set', items: [0, 1, 2] }],
   ['map', map([0, 1, 2].map((key) => [key, { kind: 'boolean', value: key === 1 }]))],
+  // The attribute that Redis sends first is not visible to scripts or RESP2 clients.
+  ['attrib', 'Some real reply following the attribute'],
   ['verbatim', { kind: 'verbatim', text: 'This is a verbatim\nstring' }],
   ['true', { kind: 'boolean', value: true }],
   ['false', { kind: 'boolean', value: false }],
@@ -51,7 +54,7 @@ const NO_SUCH_SAMPLE = error(
  */
 const WITHOUT_EFFECT = [
   ...['reload', 'loadaof', 'jmap', 'change-repl-id', 'dict-resizing', 'pause-cron'],
-  ...['quicklist-packed-threshold', 'set-active-expire'],
+  ...['quicklist-packed-threshold', 'set-active-expire', 'set-disable-deny-scripts'],
 ];
 
 const SUBCOMMANDS = new Map<string, Subcommand>([
@@ -76,7 +79,7 @@ const SUBCOMMANDS = new Map<string, Subcommand>([
     'protocol',
     {
       syntax: 'type',
-      summary: 'Returns a sample of a RESP3 type.',
+      summary: 'Returns a sample of a RESP3 type, also in a script.',
       count: 1,
       run(_, [type]) {
         const name = String(type).toLowerCase();
@@ -137,7 +140,7 @@ async function describeObject(call: Call, [key]: readonly Buffer[]): Promise<Rep
   if (read.kind === 'no-answer') return readFailedReply(read);
   if (read.kind === 'missing') return error('ERR no such key');
   const live = read.values[0] as LiveValue;
-  const facts = `encoding:${encodingOf(live)} serializedlength:${storedBytesOf(live)}`;
+  const facts = `encoding:${encodingOf(live)} serializedlength:${sizeOfValue(live)}`;
   return simple(`Value at:0x0 refcount:1 ${facts} lru:0 lru_seconds_idle:0`);
 }
 

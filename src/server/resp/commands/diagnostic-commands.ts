@@ -1,11 +1,11 @@
 // Commands that monitoring tools use besides INFO: SLOWLOG, LATENCY, MEMORY, MODULE and MONITOR.
 // The replies have the same shape as in Redis, because exporters and consoles parse them.
 
+import { sizeOfValue } from '../../../collections/envelope.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
-import { storedBytesOf } from './object-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const ALL_SHARDS = 'request_policy:all_shards';
@@ -165,7 +165,7 @@ const MEMORY: readonly Row[] = [
       const read = await new KeyAccess(call, call.session.keyspace, 'none').read(key);
       if (read.kind === 'missing') return null;
       if (read.kind !== 'found') return readFailedReply(read);
-      const values = read.values.reduce((sum, live) => sum + storedBytesOf(live), 0);
+      const values = read.values.reduce((sum, live) => sum + sizeOfValue(live), 0);
       return key.length + values + OBJECT_OVERHEAD_BYTES;
     },
   }),

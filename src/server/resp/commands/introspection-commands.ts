@@ -8,6 +8,7 @@ import type { CommandIndex } from '../session/command-index.ts';
 import { keysOf } from '../session/command-keys.ts';
 import type { Redirect } from '../session/server-state.ts';
 import { SYNTAX_ERROR } from './key-access.ts';
+import { useOf } from '../session/denials.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';
@@ -75,27 +76,47 @@ function subcommandRows(index: CommandIndex): Row[] {
       },
     }),
     listRow(index),
-    subcommandRow({
-      name: 'getkeys',
-      arity: -4,
-      syntax: 'command [arg [arg ...]]',
-      summary: 'Returns the key arguments of a command.',
-      since: '2.8.13',
-      complexity: 'O(N) for N arguments',
-      run({ args }) {
-        const words = args.slice(2);
-        const found = index.find(words);
-        if (found.kind !== 'command') return error('ERR Invalid command specified');
-        const { command } = found;
-        if (command.keys.first === 0) return error('ERR The command has no key arguments');
-        const { arity } = command;
-        if (arity < 0 ? words.length < -arity : words.length !== arity) {
-          return error('ERR Invalid number of arguments specified for command');
-        }
-        return keysOf(command, words);
-      },
-    }),
+    keysRow(index, { name: 'getkeys', summary: 'Returns the key arguments of a command.', since: '2.8.13' }, keysOf),
+    keysRow(
+      index,
+      { name: 'getkeysandflags', summary: 'Returns the keys of a command, and how it uses them.', since: '7.0.0' },
+      keysWithFlags,
+    ),
   ];
+}
+
+function keysRow(
+  index: CommandIndex,
+  row: Pick<Row, 'name' | 'summary' | 'since'>,
+  toReply: (command: CommandEntry, words: readonly Buffer[]) => Reply,
+): Row {
+  return subcommandRow({
+    ...row,
+    arity: -4,
+    syntax: 'command [arg [arg ...]]',
+    complexity: 'O(N) for N arguments',
+    run({ args }) {
+      const words = args.slice(2);
+      const found = index.find(words);
+      if (found.kind !== 'command') return error('ERR Invalid command specified');
+      const { command } = found;
+      if (command.keys.first === 0) return error('ERR The command has no key arguments');
+      const { arity } = command;
+      if (arity < 0 ? words.length < -arity : words.length !== arity) {
+        return error('ERR Invalid number of arguments specified for command');
+      }
+      return toReply(command, words);
+    },
+  });
+}
+
+function keysWithFlags(command: CommandEntry, words: readonly Buffer[]): Reply {
+  return (command.keys.parts ?? [command.keys]).flatMap((keys) => {
+    const { reads, writes } = useOf(command.name, keys, words);
+    const actual = !writes ? ['RO', 'access'] : reads ? ['RW', 'access', 'update'] : ['OW', 'update'];
+    const flags = statuses(keys.access.includes('variable_flags') ? actual : keys.access);
+    return keysOf({ ...command, keys }, words).map((key) => [key, flags]);
+  });
 }
 
 function listRow(index: CommandIndex): Row {

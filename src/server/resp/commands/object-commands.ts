@@ -1,7 +1,7 @@
 // OBJECT: reports how Redis would store a value. Redis GUIs show this next to each key.
 
 import { decodeEnvelope } from '../../../collections/envelope.ts';
-import { decodeHead, pageBytesOfHead } from '../../../collections/head.ts';
+import { decodeHead } from '../../../collections/head.ts';
 import {
   type EvictionPolicy,
   type KeyAccesses,
@@ -71,11 +71,6 @@ export function encodingOf({ value, isCollection }: LiveValue): string {
   // Redis stores a value as a number if it is a canonical integer.
   if (integer64(value) !== undefined) return 'int';
   return value.length <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw';
-}
-
-/** Estimates the size of a value, with the pages of a collection. */
-export function storedBytesOf({ value, isCollection }: LiveValue): number {
-  return value.length + (isCollection ? pageBytesOfHead(decodeEnvelope(value).head) : 0);
 }
 
 export const OBJECT_COMMANDS = commandGroup('generic', [

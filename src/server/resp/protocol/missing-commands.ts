@@ -44,7 +44,7 @@ const WITHOUT_HINT = [
   'cluster|flushslot cluster|flushslots cluster|forget cluster|getslotmigrations cluster|meet',
   'cluster|migrateslots cluster|migration cluster|myshardid cluster|replicas cluster|replicate',
   'cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slaves',
-  'cluster|slot-stats cluster|syncslots command|getkeysandflags',
+  'cluster|slot-stats cluster|syncslots',
   'module|load module|loadex module|unload script|show',
 ];
 

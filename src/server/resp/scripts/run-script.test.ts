@@ -43,9 +43,9 @@ it('a script for Upstash runs, and the error for a missing command names it', as
   assert.equal(await sendRequest('EVAL', '#!lua flags=allow-key-locking\nreturn 1', '0'), 1);
   const push = `local rcall = redis.call
     rcall("SET", KEYS[1], 1)
-    return rcall("LPUSH", KEYS[1], 1)`;
+    return rcall("ARSET", KEYS[1], 1)`;
   const error =
-    /^-ERR Unknown Redis .* script 'LPUSH' \(Kvorum has no lists: docs\/reference\/redis.md\)/;
+    /^-ERR Unknown Redis .* script 'ARSET' \(Kvorum has no arrays: docs\/reference\/redis.md\)/;
   assert.match(String(await sendRequest('EVAL', push, '1', 'a')), error);
   assert.match(
     String(await sendRequest('EVAL', push, '2', 'a', 'b')),

@@ -173,6 +173,11 @@ export function unknownCommand(name: string): Reply {
   return error(`ERR Unknown Redis command called from script${which}`);
 }
 
+/** DEBUG PROTOCOL returns constants, with which test suites check how scripts convert replies. */
+function isProtocolSample({ name }: Command, words: readonly Buffer[]): boolean {
+  return name === 'debug' && /^protocol$/i.test(String(words[1]));
+}
+
 function isMessage({ name }: Command): boolean {
   return name === 'publish' || name === 'spublish';
 }

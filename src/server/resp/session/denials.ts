@@ -150,7 +150,7 @@ export function keyUses(command: Command, args: readonly Buffer[]): KeyUse[] {
 }
 
 /** Returns whether a command reads and writes its keys. For SET and BITFIELD the options decide. */
-function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
+export function useOf(name: string, { access = [] }: KeyPositions, args: readonly Buffer[]) {
   const reads = access.includes('access');
   const writes = ['update', 'insert', 'delete'].some((use) => access.includes(use));
   const hasOption = (option: RegExp, from: number) => {

@@ -62,6 +62,7 @@ const PARAMETERS: readonly TuningParameter[] = [
   limit('hll-sparse-max-bytes', 'sparseHyperLogLogBytes', size),
   limit('stream-node-max-bytes', 'streamNodeBytes', size),
   { name: 'list-compress-depth', initial: '0', parse: integer(0n, INT32_MAX) },
+  { name: 'auto-aof-rewrite-percentage', initial: '100', parse: integer(0n, INT32_MAX) },
   { name: 'hz', initial: '10', parse: integer(0n, INT32_MAX) },
   { name: 'active-expire-effort', initial: '1', parse: integer(1n, 10n) },
   {
@@ -72,7 +73,7 @@ const PARAMETERS: readonly TuningParameter[] = [
       'argument(s) must be one of the following: no, yes, clients',
     ),
   },
-  ...switches('yes', ['activerehashing', 'dynamic-hz', 'rdbcompression']),
+  ...switches('yes', ['activerehashing', 'aof-use-rdb-preamble', 'dynamic-hz', 'rdbcompression']),
   ...switches('no', ['activedefrag', 'lazyfree-lazy-eviction', 'lazyfree-lazy-expire']),
   ...switches('no', ['lazyfree-lazy-server-del', 'lazyfree-lazy-user-del']),
   ...switches('no', ['lazyfree-lazy-user-flush']),
