@@ -120,7 +120,8 @@ export class ScriptCalls {
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
     // As in Redis 7.2, a blocking command is allowed, and does not wait.
-    if (flags.includes('noscript') && !flags.includes('blocking')) return NOT_ALLOWED;
+    const isExempt = flags.includes('blocking') || isProtocolSample(command, words);
+    if (flags.includes('noscript') && !isExempt) return NOT_ALLOWED;
     const tooLarge = checkCommandSize(command, words);
     if (tooLarge !== undefined) return tooLarge;
     if (needsRealStore(command) && !LISTINGS.has(command.name)) {
