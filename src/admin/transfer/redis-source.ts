@@ -245,8 +245,9 @@ class LiveReader {
     if (misfit instanceof Error) return this.#readString(shard, key);
     if (typeof misfit === 'string') return this.#addUnsupportedKey(shard, key, misfit);
     if (reader.isPaged) this.#content.notes.add(PAGED_NOTE);
-    const isAbsolute = this.#hasAbsoluteExpiry;
-    const ms = Number(await send(isAbsolute ? 'PEXPIRETIME' : 'PTTL', key));
+    const time = this.#hasAbsoluteExpiry && (await this.#send(shard, 'PEXPIRETIME', key));
+    const isAbsolute = typeof time === 'number' || typeof time === 'bigint';
+    const ms = Number(isAbsolute ? time : await send('PTTL', key));
     const value = ms === MISSING_KEY ? undefined : builder.finish();
     const expiresAt = toExpiry(ms, isAbsolute);
     if (value !== undefined)
