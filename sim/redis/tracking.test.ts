@@ -62,6 +62,22 @@ test('a BCAST cache that reads through another node does not keep a replaced val
   equal(client.cache.get('a:1'), 'new');
 });
 
+test('a client that has read a collection hears of its change, and not of its pages', async () => {
+  const scenario = await RedisScenario.begin();
+  const fields = Array.from({ length: 100 }, (_, n) => [`field ${n}`, 'x'.repeat(50)]).flat();
+  await scenario.send('n2', 'HSET', 'a:1', ...fields);
+  await scenario.world.runFor(100);
+  const reader = await scenario.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON', 'HLEN a:1');
+  const listener = await scenario.connect('n3', 'HELLO 3', 'CLIENT TRACKING ON BCAST');
+  await scenario.world.runFor(100);
+  deepEqual(reader.pushes, []);
+  await scenario.send('n2', 'HSET', 'a:1', 'field 7', 'new');
+  await scenario.world.runFor(100);
+  for (const { pushes } of [reader, listener]) {
+    deepEqual(new Set(pushes.map(([, names]) => String(names))), new Set(['a:1']));
+  }
+});
+
 test('a cache is reset when a node fails, and works again while that node is down', async () => {
   const scenario = await RedisScenario.begin();
   const { cluster, world } = scenario;

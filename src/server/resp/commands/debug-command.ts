@@ -15,7 +15,7 @@ import { type Call, commandGroup } from '../session/command.ts';
 import { ContentDigest } from './collections/content-digest.ts';
 import { KeyAccess } from './key-access.ts';
 import { encodingOf } from './object-commands.ts';
-import { dump } from './transfer-commands.ts';
+import { dumpKey } from './transfer-commands.ts';
 
 interface Subcommand {
   readonly syntax: string;
@@ -146,7 +146,7 @@ async function describeObject(call: Call, [key]: readonly Buffer[]): Promise<Rep
 
 /** Returns the digest of a value as text, or the error of DUMP. */
 async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
-  const payload = await dump({ ...call, args: [Buffer.from('DUMP'), key] });
+  const payload = await dumpKey(call, key);
   if (!Buffer.isBuffer(payload)) return payload ?? NO_DIGEST;
   const type = collectionTypeOfDump(payload);
   const digest = new ContentDigest(type ?? 'string');

@@ -14,7 +14,7 @@ import type { LiveValue, VersionVector } from '../../../node/store.ts';
 import { collectionTypeOfDump, dumpOf, parseDumpedValue } from '../../../rdb/dump.ts';
 import { isFailedWrite, writeFailedReply } from '../protocol/error-replies.ts';
 import { error, isError, OK, type Reply } from '../protocol/reply.ts';
-import { type Call, commandGroup, oneKey, twoKeys } from '../session/command.ts';
+import { type Call, type CommandEntry, commandGroup, oneKey, twoKeys } from '../session/command.ts';
 import { type CollectionKeys, onLeader } from './collection-keys.ts';
 import {
   BAD_CHECKSUM,
@@ -49,7 +49,7 @@ const RESTORE_SYNTAX =
 /** Maximum number of attempts to move a source key that keeps changing. */
 const ATTEMPTS_MAX = 100;
 
-export const TRANSFER_COMMANDS = commandGroup('generic', [
+export const TRANSFER_COMMANDS: readonly CommandEntry[] = commandGroup('generic', [
   {
     name: 'rename',
     arity: 3,
@@ -288,22 +288,11 @@ async function writeCopy(call: Call, live: LiveValue, target: Target): Promise<R
     return writtenCount(put);
   }
   if (call.program !== undefined) return IN_PROGRAM;
-  const payload = await dumpOnLeader({
-    ...call,
-    args: [Buffer.from('DUMP'), call.args[1] as Buffer],
-  });
+  const payload = await dumpKey(call, call.args[1] as Buffer);
   if (!Buffer.isBuffer(payload)) return payload ?? 0;
-  const words = [
-    'RESTORE',
-    key,
-    String(expiresAt),
-    payload,
-    'ABSTTL',
-    ...(replaces ? ['REPLACE'] : []),
-  ];
-  const args = words.map((word) => (typeof word === 'string' ? Buffer.from(word) : word));
+  const words = [key, String(expiresAt), payload, 'ABSTTL', ...(replaces ? ['REPLACE'] : [])];
   const session = { ...call.session, keyspace };
-  const reply = await restore({ ...call, session, args });
+  const reply = await restore(callOf({ ...call, session }, 'restore', words));
   call.session.lastReceipt = session.lastReceipt;
   if (!isError(reply)) return 1;
   return reply.text.startsWith('BUSYKEY') ? 0 : reply;
@@ -341,7 +330,18 @@ async function moveToKeyspace(call: Call): Promise<Reply> {
   return TOO_BUSY;
 }
 
-export async function dump(call: Call): Promise<Reply> {
+/** Returns a call of another command of this file, on behalf of the same client. */
+function callOf(call: Call, name: string, words: readonly (string | Buffer)[]): Call {
+  const args = [name, ...words].map((word) => (Buffer.isBuffer(word) ? word : Buffer.from(word)));
+  return { ...call, args, command: TRANSFER_COMMANDS.find((each) => each.name === name) };
+}
+
+/** Returns the reply of DUMP for a key. */
+export function dumpKey(call: Call, key: Buffer): Promise<Reply> {
+  return dump(callOf(call, 'dump', [key]));
+}
+
+async function dump(call: Call): Promise<Reply> {
   const live = await read(new KeyAccess(call), call.args[1] as Buffer);
   if (live === undefined || 'reply' in live) return live?.reply ?? null;
   return live.isCollection ? dumpOnLeader(call) : dumpOf(live.value);

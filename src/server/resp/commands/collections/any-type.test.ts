@@ -3,10 +3,8 @@
 import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { dumpOfCollection } from '../../../../rdb/dump.ts';
-import { WireClient } from '../../differential/test-wire-client.ts';
 import { shown, TestConnection } from '../../test-connection.ts';
 import { NodeStore } from '../../test-node-store.ts';
-import { startTestServer } from '../../test-resp-server.ts';
 
 const client = new TestConnection(new NodeStore());
 const run = async (line: string) => shown(await client.run(line));
@@ -100,18 +98,4 @@ test('a pattern of SORT needs the right to read all keys, and its target the rig
   match(String(await run('SORT list ALPHA STORE out')), /^-NOPERM/);
   match(String(await run('GEORADIUS list 0 0 1 m STOREDIST out')), /^-NOPERM/);
   await run('AUTH default x');
-});
-
-test('a tracking client learns of changes to the collections that it has read', async (t) => {
-  const server = await startTestServer();
-  const [reader, writer] = [0, 1].map(() => new WireClient(server.info.port)) as [WireClient, WireClient];
-  t.after(async () => {
-    for (const each of [reader, writer]) each.close();
-    await server.close();
-  });
-  await writer.call('HSET', 'h', 'a', '1');
-  await reader.send([['HELLO', '3'], ['CLIENT', 'TRACKING', 'ON']]);
-  equal(await reader.call('HGET', 'h', 'a'), '$1');
-  await writer.call('HSET', 'h', 'a', '2');
-  deepEqual(await reader.next(), { type: '>', items: ['$invalidate', { type: '*', items: ['$h'] }] });
 });
