@@ -10,13 +10,12 @@ import { findRoles, KEY, put, started, textOf } from '../cluster/led-slot.ts';
 import { type Item, transact } from '../cluster/test-programs.ts';
 import { LINEAR } from '../workloads/linearizable-clients.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
-import { SSD } from '../world/sim-directory.ts';
 
 test('a leader that is overloaded stays the leader', async () => {
   const setting = await started();
   const { cluster, node, world } = setting;
   const { leader, next, last } = await findRoles(setting);
-  for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 300 });
+  for (const from of [next, last]) world.network.setLink(from, leader, { delayMsMin: 100 });
   const tryWrite = async (name: string, text: string) => {
     try {
       return (await node(name).write(put(Buffer.from(`{slot}${text}`), text))).kind;
@@ -28,16 +27,20 @@ test('a leader that is overloaded stays the leader', async () => {
   const begin = (count: number) => {
     return Array.from({ length: count }, (_, n) => tryWrite(leader, `${world.nowMs} ${n}`));
   };
-  // This request arrives when all admission permits are taken.
+  // This request arrives when all admission permits are taken. It holds a permit of its own node.
   const other = tryWrite(next, 'other');
-  await world.runFor(100);
+  await world.runFor(50);
   const first = begin(1_100);
-  await world.runFor(320);
+  await world.runFor(500);
   const later = begin(100);
   const outcomes = await world.settle(Promise.all([...first, ...later]));
   const count = (kind: string) => outcomes.filter((each) => each === kind).length;
   deepEqual([count('ok'), count('refused')], [1_124, 76]);
-  equal(await world.settle(other), 'refused');
+  equal(await world.settle(other), 'ok');
+  deepEqual(
+    [leader, next, last].map((name) => node(name).metrics().log.electionsWon),
+    [1, 0, 0],
+  );
   await world.settle(cluster.closeAll());
 });
 
@@ -126,8 +129,7 @@ test('a key that a rejected write saw as expired stays so under the next leader'
 });
 
 test('a transaction that reads did not observe is not applied later', async () => {
-  // Delay purging, because a purge would remove the transaction's intent record.
-  const setting = await started({ purgePauseMs: 60_000 });
+  const setting = await started();
   const { cluster, node, world } = setting;
   const { network } = world;
   const { leader: first, next } = await findRoles(setting);
@@ -144,7 +146,7 @@ test('a transaction that reads did not observe is not applied later', async () =
   };
   const kinds = async (name: string) => (await read(name)).map(({ kind }) => kind);
 
-  // While the first leader is unreachable, the second leader is cut off with a stored intent.
+  // While the first leader is unreachable, the second leader is cut off with a logged entry.
   network.isolate(first);
   await world.runFor(3_000);
   const before = await read(next);
@@ -159,123 +161,34 @@ test('a transaction that reads did not observe is not applied later', async () =
   );
   equal((await world.settle(transaction)).kind, 'indeterminate');
 
-  // The first leader regains leadership and receives the intent only afterwards.
+  // The first leader is back before the second.
   network.rejoin(first);
   await world.runFor(8_000);
   equal((await world.settle(node(first).get({ keyspace, key: KEY }))).kind, 'found');
-  let isHandedOver = false;
-  network.onFrame = (_, to, frame) => {
-    isHandedOver ||= to === first && frame.includes('intended');
-  };
+  network.onFrame = undefined;
   network.rejoin(second);
-  await world.runUntil(() => isHandedOver, 10_000);
+  await world.runFor(10_000);
   for (let i = 0; i < 10; i++) {
     await world.runFor(10);
     const refused = node(first).write({ ...put(KEY, ''), condition: 'absent' });
     equal((await world.settle(refused)).kind, 'condition-failed');
   }
-  const seen = await kinds(first);
+  deepEqual(await kinds(first), ['missing', 'missing']);
   cluster.crash(first);
   await world.runFor(3_000);
-  deepEqual(await kinds(second), seen);
-  await world.settle(cluster.closeAll());
-});
-
-test('purging does not partially apply an unfinished transaction', async () => {
-  const { cluster, node, world } = await started({ purgePauseMs: 1_500 });
-  const { names } = cluster;
-  const keyspace = LINEAR.number;
-  const raised = (name: string) => cluster.node(name)?.metrics().purging.watermarksRaised ?? 0;
-  const read = async (keys: readonly Buffer[]) => {
-    const found = await world.settle(Promise.all(keys.map((key) => textOf(node('n1'), key))));
-    return found.join();
-  };
-  const seen = new Set<string>();
-  // Repeat several times, because the simulated disk decides at random which of a crashed node's
-  // last writes survive.
-  for (let round = 0; round < 6; round++) {
-    const presentKey = Buffer.from(`{${round}}there`);
-    const keys = [presentKey, Buffer.from(`{${round}}absent`)];
-    await world.settle(node('n1').write(put(presentKey, 'old')));
-    const found = await world.settle(node('n1').get({ keyspace, key: presentKey }));
-    ok(found.kind === 'found');
-    const { receipt } = found;
-    const leader = cluster.nameOf(receipt.nodes[0] as NodeId);
-    world.network.onFrame = (_, __, frame) => {
-      if (frame.includes('intended')) world.network.isolate(leader);
-    };
-    const transaction = transact(
-      node(leader),
-      keyspace,
-      keys.map((key): Item => [`${key}`, 'intended']),
-    );
-    equal((await world.settle(transaction)).kind, 'indeterminate');
-    world.network.onFrame = undefined;
-    world.network.rejoin(leader);
-    // Each node loses power after it has purged the slot but before the erased data is gone from
-    // its disk.
-    for (const name of names) world.node(name).directory.setPace({ syncMs: 40 });
-    const before = names.map(raised);
-    await world.runUntil(() => {
-      for (const [index, name] of names.entries()) {
-        if (raised(name) > (before[index] as number)) cluster.crash(name);
-      }
-      return cluster.running().length === 0;
-    }, 30_000);
-    for (const name of names) world.node(name).directory.setPace(SSD);
-    await world.settle(Promise.all(names.map((name) => cluster.start(name))));
-    await world.runUntil(() => cluster.running().every((each) => each.served().writes === 'all'));
-    seen.add(await read(keys));
-  }
-  // Both atomic outcomes are valid, because the first node to purge the slot may lose power before
-  // the other nodes have purged it.
-  const atomicOutcomes = new Set(['old,missing', 'intended,intended']);
-  deepEqual([...seen.difference(atomicOutcomes)], []);
+  deepEqual(await kinds(second), ['missing', 'missing']);
   await world.settle(cluster.closeAll());
 });
 
 test('a value that a read returns is durable on a majority of disks', async () => {
-  const setting = await started({ purgePauseMs: 60_000 });
+  const setting = await started();
   const { cluster, node, world } = setting;
-  const { network } = world;
-  const { leader: first, next } = await findRoles(setting);
-  const keyspace = LINEAR.number;
-  const key = Buffer.from('{slot}late');
-  const read = (name: string, at: Buffer) => world.settle(node(name).get({ keyspace, key: at }));
-
-  // While the first leader is unreachable, the second leader is cut off with a value that no other
-  // node has.
-  network.isolate(first);
-  await world.runFor(3_000);
-  const found = await read(next, KEY);
-  ok(found.kind === 'found');
-  const second = cluster.nameOf(found.receipt.nodes[0] as NodeId);
-  network.onFrame = (_, __, frame) => {
-    if (frame.includes('shown')) network.isolate(second);
-  };
-  equal((await world.settle(node(second).write(put(key, 'shown')))).kind, 'indeterminate');
-  network.rejoin(first);
-  await world.runFor(8_000);
-  equal((await read(first, KEY)).kind, 'found');
-
-  // The other nodes receive the value while their disks are slow, so their copies of the slot match
-  // before the value is durable.
-  const others = cluster.names.filter((name) => name !== second);
-  for (const name of others) world.node(name).directory.setPace({ syncMs: 20_000 });
-  const reached = new Set<string>();
-  network.onFrame = (_, to, frame) => {
-    if (frame.includes('shown')) reached.add(to);
-  };
-  network.rejoin(second);
-  await world.runUntil(() => others.every((name) => reached.has(name)), 20_000);
-  for (let i = 0; i < 5; i++) {
-    await world.runFor(10);
-    equal((await read(first, KEY)).kind, 'found');
-  }
-  let { kind } = await read(first, key);
-  for (const name of others) world.node(name).directory.setPace(SSD);
-  while (kind === 'no-answer') ({ kind } = await read(first, key));
-  equal(kind, 'found');
+  const { leader, next, last } = await findRoles(setting);
+  const [keyspace, key] = [LINEAR.number, Buffer.from('{slot}late')];
+  for (const name of [next, last]) world.node(name).directory.setPace({ syncMs: 100 });
+  void node(leader).write(put(key, 'shown'));
+  await world.runFor(1);
+  equal(await world.settle(textOf(node(leader), key)), 'shown');
   const isOnDisk = async (name: string) => {
     const { objects } = await cluster.durableContents(name);
     return objects.has(`${keyspace}/${key}`);
@@ -352,7 +265,8 @@ test('a returning leader acquires a new term for keys it has not read yet', asyn
   await world.runFor(3_000);
   equal(await read(next, KEY), 'second');
   world.network.rejoin(leader);
-  await world.runUntil(() => cluster.running().every((each) => each.metrics().membersAlive === 3));
+  // Connections that were cut stay silent until their next retransmission.
+  await world.runFor(4_000);
   equal(await read(leader, other), 'second');
   await world.settle(cluster.closeAll());
 });

@@ -87,8 +87,9 @@ export class Checker {
     const timer = clock.after(HEDGE_MS, () => ask(unasked));
     const decide = () => {
       const members = isEnough() ? [...responses.keys()] : undefined;
-      if (members === undefined && pending === 0) ask(unasked);
-      if (members === undefined && pending > 0) return;
+      const isOpen = members === undefined && this.#group.seenTerm <= this.#term;
+      if (isOpen && pending === 0) ask(unasked);
+      if (isOpen && pending > 0) return;
       isOver = true;
       timer.cancel();
       this.#preferred = members ?? [];
