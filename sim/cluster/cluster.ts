@@ -71,6 +71,8 @@ export type Saboteur = (host: Host, name: string) => Host;
 export interface ClusterOptions {
   readonly saboteur?: Saboteur;
   readonly storage?: EngineOptions;
+  /** The request timeout in milliseconds; 1,000 by default. */
+  readonly requestMs?: number;
   /** Interval between anti-entropy rounds in milliseconds; 700 by default. */
   readonly antiEntropyMs?: number;
   /** Idle time in milliseconds before a slot is purged; 200 by default. */
@@ -266,7 +268,7 @@ export class SimCluster {
         ? this.#placedWith(keyspaces)
         : (this.#joined.get(name) ?? this.#topology),
       self: nodeId(name),
-      requestMs: REQUEST_MS,
+      requestMs: this.#options.requestMs ?? REQUEST_MS,
       antiEntropyMs: this.#antiEntropyMs,
       storage: this.#storage,
       purgePauseMs: this.#options.purgePauseMs ?? PURGE_PAUSE_MS,

@@ -49,20 +49,25 @@ export async function startLedGroup(size = 3, definition = DEFAULT_KEYSPACE, sto
   return { world, cluster, node, edit, append, read, whenDown, restart };
 }
 
-/** Makes the network lose the frames that carry certain requests. Returns a function to end that. */
+export function requestsIn(frame: Buffer): Request[] {
+  const r = new ByteReader(frame);
+  const requests: Request[] = [];
+  for (readHeader(r); r.left > 0; ) {
+    const message = readMessage(r);
+    if (message.kind === 'request') requests.push(message.request);
+  }
+  return requests;
+}
+
+/** Makes the network lose the frames with certain requests. Returns a function to end that. */
 export function loseRequests(
   { network }: SimWorld,
   isLost: (request: Request, from: string, to: string) => boolean,
 ): () => void {
   let filter = isLost;
   network.onFrame = (from, to, frame) => {
-    const r = new ByteReader(frame);
-    let lossChance = 0;
-    for (readHeader(r); r.left > 0; ) {
-      const message = readMessage(r);
-      if (message.kind === 'request' && filter(message.request, from, to)) lossChance = 1;
-    }
-    network.setLink(from, to, { lossChance });
+    const lost = requestsIn(frame).filter((request) => filter(request, from, to));
+    network.setLink(from, to, { lossChance: lost.length > 0 ? 1 : 0 });
   };
   return () => {
     filter = () => false;

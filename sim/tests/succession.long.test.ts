@@ -11,6 +11,7 @@ import { slotOf } from '../../src/ring/slot.ts';
 import { withCancelledMigration, withChangedMember } from '../../src/topology/steps.ts';
 import { type AgreedTopology, ARRIVED, FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { requestsIn } from '../cluster/led-group.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 400 }, (_, i) => `k${i}`);
@@ -23,6 +24,8 @@ const SINGLE: Keyspace = {
 /** Extra delay with which some nodes receive a new topology. */
 const LATE_MS = 100;
 const SLOW_MS = 20;
+/** The default of the product. The first command after a move may wait for two elections. */
+const REQUEST_MS = 3_000;
 
 test('SET NX succeeds once while two nodes each consider themselves the leader', async () => {
   const { world, cluster, first } = await startGrowingCluster(1);
@@ -136,7 +139,8 @@ test('an increment during a leader change misses no acknowledged write', async (
   await world.runUntil(isAt(controller, SWITCHING), 60_000);
   // The next values reach neither the former leader nor its successor.
   world.network.onFrame = (from, to, frame) => {
-    const isLost = from !== late && [late, 'n4'].includes(to) && frame.includes('key-');
+    const isCopy = requestsIn(frame).some(({ kind }) => kind.startsWith('store-'));
+    const isLost = from === first && [late, 'n4'].includes(to) && isCopy;
     const delayMsMin = [from, to].includes(late) ? SLOW_MS : 0;
     world.network.setLink(from, to, { delayMsMin, lossChance: isLost ? 1 : 0 });
   };
@@ -213,7 +217,7 @@ async function startGrowingCluster(seed: number) {
 async function started(seed: number, size: number) {
   const world = new SimWorld(seed);
   const keyspaces = [DEFAULT_KEYSPACE, SINGLE];
-  const cluster = new SimCluster(world, size, { storage: {}, keyspaces });
+  const cluster = new SimCluster(world, size, { storage: {}, keyspaces, requestMs: REQUEST_MS });
   await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
   await world.runUntil(() => cluster.running().every((node) => node.served().hasQuorum));
   await world.runUntil(() => cluster.isRebuilt());
