@@ -138,6 +138,18 @@ const EXECUTION: readonly Mutant[] = [
     becomes: 'order: undefined,',
   },
   {
+    name: 'a conditional write loses to the version that its client has read',
+    file: DRAFT,
+    text: "isBehind ? 'blind' : ",
+    becomes: '',
+  },
+  {
+    name: 'a leader whose disk hangs goes on leading',
+    file: EXECUTOR,
+    text: 'this.#stepDownIfHung();',
+    becomes: '',
+  },
+  {
     name: 'a leader writes below the timestamps that it finds in its data',
     file: READS,
     text: 'positionIn(object.context), time);',

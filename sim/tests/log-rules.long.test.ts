@@ -12,7 +12,7 @@ import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Request } from '../../src/protocol/messages.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { FILLING } from '../../src/topology/topology.ts';
-import { LATEST as keyspace } from '../cluster/cluster.ts';
+import { LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
 import { type Item, registerRunner, transact } from '../cluster/test-programs.ts';
@@ -225,13 +225,14 @@ test('a leader whose syncs hang makes way for another member', async () => {
 });
 
 test('a leader whose reads hang makes way for another member', async () => {
-  const { world, cluster, node, append, read, restart } = await startLedGroup();
-  // After a restart the key is on disk.
-  await world.settle(cluster.stop('n1'));
-  await restart('n1');
-  await world.settle(transact(node('n1'), keyspace, [['other', 'v']]));
+  const { world, node, append, read } = await startLedGroup(3, DEFAULT_KEYSPACE, TINY_STORAGE);
+  // These writes push the key out of the memtables and the cache.
+  for (let count = 0; count < 100; count++) {
+    await world.settle(transact(node('n1'), keyspace, [[`other ${count}`, 'some value']]));
+  }
+  await world.runFor(200);
   world.node('n1').directory.setPace({ readMs: 1e9 });
-  const outcomes = [];
+  const outcomes: string[] = [];
   for (let count = 0; count < 4; count++) outcomes.push(await append('n2', '1'));
   deepEqual([outcomes[0], outcomes.at(-1)], ['not-applied', 'ok']);
   equal(await read('n3'), `0${'1'.repeat(outcomes.filter((each) => each === 'ok').length)}`);

@@ -306,16 +306,20 @@ export interface Peers extends RequestSender {
   requestThrough(members: readonly MemberIndex[], call: RelayableCall): void;
 }
 
-/** Sends a request to one member and resolves with its response. Never rejects. */
+/**
+ * Sends a request to one member and resolves with its response. Never rejects. With `onBroken`, it
+ * goes on waiting if the connection breaks; see PeerCall.waitsForDeadline.
+ */
 export function callPeer(
   peers: RequestSender,
   member: MemberIndex,
   request: Request,
   budgetMs: number,
-  waitsForDeadline = false,
+  onBroken?: () => void,
 ): Promise<PeerResponse> {
   return new Promise((resolve) => {
     const onResponse = (_: MemberIndex, response: PeerResponse) => resolve(response);
-    peers.sendRequest([member], { request, budgetMs, waitsForDeadline, onResponse });
+    const waitsForDeadline = onBroken !== undefined;
+    peers.sendRequest([member], { request, budgetMs, waitsForDeadline, onResponse, onSlow: onBroken });
   });
 }

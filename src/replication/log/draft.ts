@@ -10,6 +10,7 @@ import { LOG, lastPositionOf, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
+import { descends } from '../../causality/version-vector.ts';
 import type { Merger } from '../../merge/merger.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -175,7 +176,11 @@ export class Draft implements Author {
     if (decision.kind === 'condition-failed') return decision;
     const { previous } = decision;
     const isMiss = request.change.kind === 'delete' && previous === undefined;
-    const order = isInProgram && !isMiss ? 'derived' : orderOf(request, previous, coverage);
+    // A conditional write must also replace a version that only its client has seen.
+    const { condition, context: seen } = request;
+    const isBehind = condition === 'unchanged' && seen && !descends(known.context, seen);
+    const ownOrder = isBehind ? 'blind' : orderOf(request, previous, coverage);
+    const order = isInProgram && !isMiss ? 'derived' : ownOrder;
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
     // The value of a put may be a view of a buffer that its caller reuses.

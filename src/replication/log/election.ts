@@ -96,7 +96,10 @@ class Ballot {
     // The local disk may hang, and so may a leader that gossip still takes for alive.
     const timer = clock.after(term === 0 ? requestMs * PRE_VOTE_SHARE : requestMs, () => {
       this.#suspected.clear();
-      if (term > 0) this.#pending.clear();
+      // An untrusted candidate needs all responses, but the other members may not.
+      const relay = group.isTrusted ? undefined : [...this.#granted].find(([, is]) => is)?.[0];
+      this.#refuser ??= relay;
+      if (term > 0 || relay !== undefined) this.#pending.clear();
       this.#count(view.self);
     });
     return this.#result.promise.finally(() => timer.cancel());

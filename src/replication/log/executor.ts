@@ -233,7 +233,11 @@ export class Executor implements Leadership {
     const { view } = context;
     const group = this.#group;
     let entry: LogEntry | undefined;
-    if (draft.writes.size > 0 || executed.some(({ result }) => result.kind === 'passed')) {
+    // A barrier needs no entry of its own if an earlier entry has its epoch.
+    const hasBarrier = executed.some(({ job: { command } }) => {
+      return command.kind === 'barrier' && command.epoch > epochOf(group.log);
+    });
+    if (draft.writes.size > 0 || hasBarrier) {
       const position = Math.max(draft.position, lastOf(group.log) + 1);
       entry = { position, epoch: Math.max(view.epoch, epochOf(group.log)), items: draft.encode() };
       try {

@@ -145,7 +145,11 @@ export class Forwarding {
     const { promise, resolve } = Promise.withResolvers<PeerResponse>();
     const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
     this.#inFlight.add(inFlight);
-    void clocks.forward(member, build, longestMs + GRACE_MS).then(resolve);
+    // These writes must wait for a later term anyway, and a live leader replies before that.
+    const mayWait = isLinearizable && jobs.some((job) => job.mayHaveWritten);
+    const onBroken = () => void this.#outlast(group, termMax, jobs).then(inFlight.giveUp);
+    const budgetMs = longestMs + GRACE_MS;
+    void clocks.forward(member, build, budgetMs, mayWait ? onBroken : undefined).then(resolve);
     return promise.finally(() => this.#inFlight.delete(inFlight));
   }
 

@@ -99,7 +99,7 @@ export class TurnReads {
     return this.#keys.has(name);
   }
 
-  /** Returns the key. If it has no object yet, fetch() completes it. */
+  /** Returns the key. If it has no object yet, load() completes it. */
   read(name: string, slot: Slot, key: Buffer): KeyRead {
     const known = this.#keys.get(name);
     if (known !== undefined) return known;
@@ -116,7 +116,7 @@ export class TurnReads {
     return read;
   }
 
-  /** Makes fetch() wait for the promise, which must not reject. */
+  /** Makes load() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
     this.#inProgress.push(work);
   }
@@ -129,7 +129,7 @@ export class TurnReads {
   }
 
   /** Resolves when all keys have their objects, or the objects have grown beyond `bytesMax`. */
-  async fetch(bytesMax: number): Promise<void> {
+  async load(bytesMax: number): Promise<void> {
     let next = 0;
     while (this.#inProgress.length > 0) {
       await this.waitForDisk(Promise.all(this.#inProgress));

@@ -128,7 +128,7 @@ export class Turn {
       if (this.#isOutranked()) return 'outranked';
       this.hasLoaded ||= reads.isFetching;
       if (reads.isFetching)
-        await reads.fetch(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
+        await reads.load(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
       reruns.disk += Number(draft.isIncomplete);
       if (draft.isIncomplete) continue;
       // The commit of an entry confirms the term, too.
@@ -416,7 +416,7 @@ function loadKeys(
     ({ slot, key }) => reads.bytes <= READ_BYTES_MAX && !draft.prefetch(slot, key),
   );
   if (missing.length === 0) return undefined;
-  return reads.fetch(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
+  return reads.load(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
 }
 
 function slotsMoving({ name }: Keyspace): KvorumError {

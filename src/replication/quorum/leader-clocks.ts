@@ -70,13 +70,14 @@ export class LeaderClocks {
   }
 
   /**
-   * Forwards a write in a keyspace that is not linearizable. `build` receives the value for
-   * `sentMs`. A write that arrives too late is rejected with OVERLOADED. The promise never rejects.
+   * Forwards a write. `build` receives the value for `sentMs`, and `onBroken` is as for callPeer().
+   * A write that arrives too late is rejected with OVERLOADED. The promise never rejects.
    */
   async forward(
     member: MemberIndex,
     build: (sentMs: number) => Request,
     budgetMs: number,
+    onBroken?: () => void,
   ): Promise<PeerResponse> {
     const { clock, peers } = this.#context;
     const begunMs = clock.monotonicMs();
@@ -91,7 +92,7 @@ export class LeaderClocks {
       const requestedMs = clock.monotonicMs();
       const leftMs = begunMs + budgetMs - requestedMs;
       if (leftMs <= 0) break;
-      const response = await callPeer(peers, member, build(sentMs), leftMs);
+      const response = await callPeer(peers, member, build(sentMs), leftMs, onBroken);
       if (response.kind === 'refused' && LATE_IN_PREVIOUS_RELEASE.test(response.why)) break;
       if (response.kind !== 'clock') return response;
       const ownMs = clock.monotonicMs();
