@@ -17,7 +17,11 @@ import { registerRunner } from './test-programs.ts';
 export const KEY = Buffer.from('k');
 
 /** Starts a cluster in which n1 leads the group of `KEY`, if it is a member. The value is "0". */
-export async function startLedGroup(size = 3, definition = DEFAULT_KEYSPACE, storage: EngineOptions = {}) {
+export async function startLedGroup(
+  size = 3,
+  definition = DEFAULT_KEYSPACE,
+  storage: EngineOptions = {},
+) {
   const world = new SimWorld(1);
   const cluster = new SimCluster(world, size, {
     ...{ storage, keyspaces: [definition], antiEntropyMs: 3_600_000 },

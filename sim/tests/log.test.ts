@@ -1,5 +1,6 @@
-// Directed tests of the rules of the replicated log (docs/internals/replicated-log.md). Anti-entropy
-// is off after the start, so that only the log can have brought about what they observe.
+// Directed tests of the rules of the replicated log (docs/internals/replicated-log.md).
+// Anti-entropy is off after the start, so that only the log can have brought about what they
+// observe.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,12 +1,12 @@
 // Positions in the replicated log (replication/log/). A position is term × 2^25 + the number of a
-// write in that term. A logged write has the dot (LOG, position), and in a linearizable keyspace its
-// position is also its hybrid time and its fencing token.
+// write in that term. A logged write has the dot (LOG, position), and in a linearizable keyspace
+// its position is also its hybrid time and its fencing token.
 //
 // All leaders write as the one actor LOG, because the committed log is one sequence. If a leader
 // used its own actor, its next plain write would cover a logged write that it has not applied yet.
 //
-// A term starts at the wall clock if that is later than all previous terms. Positions therefore show
-// roughly when something was written, but correctness does not depend on the clock.
+// A term starts at the wall clock if that is later than all previous terms. Positions therefore
+// show roughly when something was written, but correctness does not depend on the clock.
 
 import { actorOf } from './dot.ts';
 import { fromMillis } from './hybrid-clock.ts';

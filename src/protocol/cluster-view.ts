@@ -320,6 +320,12 @@ export function callPeer(
   return new Promise((resolve) => {
     const onResponse = (_: MemberIndex, response: PeerResponse) => resolve(response);
     const waitsForDeadline = onBroken !== undefined;
-    peers.sendRequest([member], { request, budgetMs, waitsForDeadline, onResponse, onSlow: onBroken });
+    peers.sendRequest([member], {
+      request,
+      budgetMs,
+      waitsForDeadline,
+      onResponse,
+      onSlow: onBroken,
+    });
   });
 }

@@ -89,8 +89,8 @@ export interface Execution {
   checkpoint(): () => void;
   /**
    * Undoes the program's writes, and marks it as one that the submitter will send again in another
-   * form. Its result is delivered. The commands of its stream that were submitted before that result
-   * arrived are not executed: their outcome is `not-applied` with `isSkipped`.
+   * form. Its result is delivered. The commands of its stream that were submitted before that
+   * result arrived are not executed: their outcome is `not-applied` with `isSkipped`.
    */
   decline(): void;
 }

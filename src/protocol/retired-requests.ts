@@ -1,5 +1,5 @@
-// The requests with which release 967a4e78 runs transactions and linearizable keyspaces. This release
-// refuses them, but must skip their bytes, because plain requests share their frames.
+// The requests with which release 967a4e78 runs transactions and linearizable keyspaces. This
+// release refuses them, but must skip their bytes, because plain requests share their frames.
 
 import { type ByteReader, badBytes } from '../base/bytes.ts';
 import { SLOT_COUNT } from '../base/ids.ts';

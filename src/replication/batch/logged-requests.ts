@@ -1,5 +1,6 @@
-// Passes the fast-path requests that need a leader to the replicated log: deletes, and everything in
-// linearizable keyspaces. The log batches them itself, so their prepared replies are placeholders.
+// Passes the fast-path requests that need a leader to the replicated log: deletes, and everything
+// in linearizable keyspaces. The log batches them itself, so their prepared replies are
+// placeholders.
 
 import type { MaybePromise } from '../../base/maybe-promise.ts';
 import { EMPTY_VECTOR } from '../../causality/version-vector.ts';

@@ -7,8 +7,9 @@
 //   GET  quorum read → live values
 //   PUT  new dot, write to the local copy → object to all other primaries → W durable copies
 //
-// A write that depends on the old value goes to the replicated log (log/replicated-log.ts). Without a
-// majority it is a direct write: the first live primary reads whom it can, and continues like PUT.
+// A write that depends on the old value goes to the replicated log (log/replicated-log.ts). Without
+// a majority it is a direct write: the first live primary reads whom it can, and continues like
+// PUT.
 //
 // This file routes requests. request-placement.ts finds their replicas and quorums, and
 // coordinated-writes.ts runs a write once it has reached its coordinator.
@@ -199,9 +200,9 @@ export class Coordinator {
   }
 
   /**
-   * Runs a write for which too few primaries seem alive. A primary that needs a fallback for W first
-   * offers the write to that fallback, which logs it if it sees a majority. Otherwise a node that is
-   * just losing or regaining its links could overwrite what the majority has acknowledged.
+   * Runs a write for which too few primaries seem alive. A primary that needs a fallback for W
+   * first offers the write to that fallback, which logs it if it sees a majority. Otherwise a node
+   * that is just losing or regaining its links could overwrite what the majority has acknowledged.
    */
   async #writeWithoutMajority(request: WriteRequest): Promise<WriteOutcome> {
     const { view } = this.#context;

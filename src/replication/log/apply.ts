@@ -37,7 +37,8 @@ export class Applier {
     const keyspace = view.keyspace(key.keyspace);
     let reads: Promise<unknown>[] | undefined;
     for (let count = 0; reader.next(); count++) {
-      // If the slot has moved away since, its new replicas have received the object from the leader.
+      // If the slot has moved away since, its new replicas have received the object from the
+      // leader.
       const isGone = view.epoch > epoch && !view.holders(keyspace, key.slot).includes(view.self);
       if (!isGone && this.#copies.merge(key, value) === 0) {
         const merging = this.#merge(reader);

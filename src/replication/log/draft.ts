@@ -46,7 +46,9 @@ import {
 export const READ_BYTES_MAX = 256 * 1024 * 1024;
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
-/** What further writes of one actor can add to an object: an expiry, origins and a counter share. */
+/**
+ * What further writes of one actor can add to an object: an expiry, origins and a counter share.
+ */
 const METADATA_GROWTH_MAX = 128;
 
 export interface DraftOptions {
@@ -252,8 +254,9 @@ export class Draft implements Author {
 
   /**
    * Returns the current object. In a linearizable keyspace, what a client learns must never be
-   * undone, so two kinds of state are first written to the log: an expiry, because the next leader's
-   * clock may be slower, and a version from before the log, which only a minority may have.
+   * undone, so two kinds of state are first written to the log: an expiry, because the next
+   * leader's clock may be slower, and a version from before the log, which only a minority may
+   * have.
    */
   #settled(read: KeyRead): StoredObject {
     const object = this.#current(read);
@@ -265,7 +268,9 @@ export class Draft implements Author {
     return this.#current(read);
   }
 
-  /** Returns the values that clients see: the live siblings, after the keyspace's merge function. */
+  /**
+   * Returns the values that clients see: the live siblings, after the keyspace's merge function.
+   */
   #shown(read: KeyRead, object: StoredObject): MergedValues {
     if (this.#options.keyspace.merge !== undefined && object === read.object) {
       const merged = this.#mergedOf(read);

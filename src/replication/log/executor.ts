@@ -50,7 +50,9 @@ export class Executor implements Leadership {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
-  /** Whether the leadership ends because the local disk hangs, so that another member should lead. */
+  /**
+   * Whether the leadership ends because the local disk hangs, so that another member should lead.
+   */
   isHung = false;
   readonly #dependencies: TurnDependencies;
   readonly #group: Group;

@@ -1,6 +1,6 @@
-// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes send.
-// A command that may have arrived is sent again only if the log proves that it has had no effect, so
-// no command is executed twice.
+// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes
+// send. A command that may have arrived is sent again only if the log proves that it has had no
+// effect, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -94,8 +94,9 @@ export class Forwarding {
   }
 
   /**
-   * Ends jobs whose results are lost. A delete or expiry change returns to its lane instead if a later
-   * term has begun, and its key has no logged write after the position that preceded the request.
+   * Ends jobs whose results are lost. A delete or expiry change returns to its lane instead if a
+   * later term has begun, and its key has no logged write after the position that preceded the
+   * request.
    */
   async #endLost(group: Group, jobs: readonly Job[], { termMax, committed }: KnownAtSending) {
     const { context, readPosition } = this.#dependencies;
@@ -184,9 +185,9 @@ export class Forwarding {
   }
 
   /**
-   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term has
-   * begun. In a linearizable keyspace, the next read must settle a write whose outcome is unknown.
-   * Resolves with whether a later term has begun.
+   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term
+   * has begun. In a linearizable keyspace, the next read must settle a write whose outcome is
+   * unknown. Resolves with whether a later term has begun.
    */
   async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<boolean> {
     const { context, pass } = this.#dependencies;

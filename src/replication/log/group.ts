@@ -107,7 +107,8 @@ export class Group {
 
   /**
    * Whether this member may vote for a log that ends at `last`. If an election needs all remaining
-   * members, a log that this member has lost does not matter, because nobody else may have it either.
+   * members, a log that this member has lost does not matter, because nobody else may have it
+   * either.
    */
   isElectable(last: number): boolean {
     const { view } = this.#dependencies.context;

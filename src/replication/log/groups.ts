@@ -41,7 +41,9 @@ export class Groups {
     return group;
   }
 
-  /** Returns the group that executes the commands of the slot: the primaries that serve its reads. */
+  /**
+   * Returns the group that executes the commands of the slot: the primaries that serve its reads.
+   */
   ofSlot(keyspace: KeyspaceNumber, slot: Slot): Group {
     return this.#withPrimaries(keyspace, this.#view.primaries(this.#view.keyspace(keyspace), slot));
   }

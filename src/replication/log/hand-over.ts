@@ -87,7 +87,9 @@ export class HandOver {
     return !(await Promise.all(passing)).includes(false);
   }
 
-  /** Maps each used group of this node with migrating slots to the groups that took slots from it. */
+  /**
+   * Maps each used group of this node with migrating slots to the groups that took slots from it.
+   */
   #successors(): Map<Group, Set<Group>> {
     const { logs, view } = this.#context;
     const found = new Map<Group, Set<Group>>();

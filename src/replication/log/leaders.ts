@@ -53,7 +53,9 @@ export class Leaders {
     return this.#mayLead(group) ? this.#elect(group) : undefined;
   }
 
-  /** Records that a member did not get commands executed, so that the next attempt goes elsewhere. */
+  /**
+   * Records that a member did not get commands executed, so that the next attempt goes elsewhere.
+   */
   forget(group: Group, member: MemberIndex): void {
     if (group.leader === member) group.leader = undefined;
     this.#rotation += 1;

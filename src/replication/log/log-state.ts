@@ -4,8 +4,8 @@
 //
 // The log is short, because an entry is trimmed as soon as it is settled (a majority has durably
 // applied it) and this member has applied it. An entry holds complete objects, so a member that has
-// missed trimmed entries can skip them: its copies are then stale like those of any replica that was
-// down, and repair brings them up to date. That takes the place of Raft's snapshots.
+// missed trimmed entries can skip them: its copies are then stale like those of any replica that
+// was down, and repair brings them up to date. That takes the place of Raft's snapshots.
 //
 // Source: Ongaro, Ousterhout: "In Search of an Understandable Consensus Algorithm" (ATC 2014).
 // A position contains its term and is never used twice, so it replaces Raft's pair (term, index).

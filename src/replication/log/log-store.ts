@@ -5,8 +5,8 @@
 //   key: 08 │ group                value: varint term │ base │ base epoch │ lost position
 //   key: 09 │ group │ varint cell  value: varint position │ varint epoch │ bytes items
 //
-// An entry takes the lowest free cell of its group. A few keys are thus overwritten again and again,
-// and trimmed entries leave no trail of removals that a start would have to scan.
+// An entry takes the lowest free cell of its group. A few keys are thus overwritten again and
+// again, and trimmed entries leave no trail of removals that a start would have to scan.
 
 import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
@@ -57,7 +57,8 @@ export class LogStore {
 
   constructor(engine: Engine) {
     this.#engine = engine;
-    // The first run of a new directory may have crashed before it stored this flag, or anything else.
+    // The first run of a new directory may have crashed before it stored this flag, or anything
+    // else.
     this.isRecovering = engine.identity.incarnationBefore === 0 || engine.newestTime() === 0;
   }
 

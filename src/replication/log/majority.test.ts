@@ -2,7 +2,10 @@ import { equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import { isMajority } from './majority.ts';
 
-/** One letter per member: T trusted and U untrusted have responded; a alive, d down, l lost have not. */
+/**
+ * One letter per member: T trusted and U untrusted have responded; a alive, d down, l lost have
+ * not.
+ */
 function decide(states: string): boolean {
   const members = [...states].map((_, member) => member);
   const responded = members.filter((member) => 'TU'.includes(states[member] as string));

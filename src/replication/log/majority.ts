@@ -1,9 +1,9 @@
 // Decides whether the members that have responded speak for their group. Votes, commits and checks
 // all use this one rule. All functions are pure.
 //
-// A member is untrusted if it may have lost promises, entries or objects together with its disk. Its
-// response counts only if nothing more can be learned: all members have responded, or a majority is
-// untrusted, as in a new cluster, and all live members have responded.
+// A member is untrusted if it may have lost promises, entries or objects together with its disk.
+// Its response counts only if nothing more can be learned: all members have responded, or a
+// majority is untrusted, as in a new cluster, and all live members have responded.
 
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { majority } from '../../protocol/consistency-level.ts';

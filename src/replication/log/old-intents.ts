@@ -1,6 +1,6 @@
-// Finishes the transactions that release 967a4e78 left unfinished. That release stored the writes of
-// a transaction as one value, the intent, before it changed any key. Each slot has one reserved key
-// for it, and the value was written as already expired, so that clients never see it.
+// Finishes the transactions that release 967a4e78 left unfinished. That release stored the writes
+// of a transaction as one value, the intent, before it changed any key. Each slot has one reserved
+// key for it, and the value was written as already expired, so that clients never see it.
 //
 //   intent  u8 format, 1 │ varint hybrid time │ items
 //   items   varint count │ (bytes key │ vector context │ change)*
@@ -31,8 +31,8 @@ export function findIntent(draft: Draft, slot: Slot): Sibling | undefined {
 }
 
 /**
- * Writes what the slot's transaction has not written yet, and deletes its intent. A transaction that
- * has not begun is dropped if another write came first. `watermark` is that of the slot.
+ * Writes what the slot's transaction has not written yet, and deletes its intent. A transaction
+ * that has not begun is dropped if another write came first. `watermark` is that of the slot.
  */
 export function finishIntent(draft: Draft, slot: Slot, watermark: VersionVector): void {
   const intent = findIntent(draft, slot);

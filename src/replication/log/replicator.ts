@@ -29,7 +29,9 @@ const REQUESTS_MAX = 4;
 const REQUEST_BYTES = 1024 * 1024;
 /** Maximum number of settled entries that are kept in memory for a follower that is behind. */
 const RETAINED_MAX = 16_384;
-/** Interval between retries, and delay before the followers learn that the last entry is settled. */
+/**
+ * Interval between retries, and delay before the followers learn that the last entry is settled.
+ */
 const TICK_MS = 50;
 /** The interval while only a follower that is down or failing is behind. */
 const SLOW_TICK_MS = 500;
@@ -362,7 +364,9 @@ export class Replicator {
     });
   }
 
-  /** Retries what has failed, and spreads the settled position. Stops when nothing is left to do. */
+  /**
+   * Retries what has failed, and spreads the settled position. Stops when nothing is left to do.
+   */
   #tick(): void {
     const { clock, requestMs, view } = this.#context;
     const group = this.#group;

@@ -1,5 +1,5 @@
-// Takes jobs from their lanes to the leaders of their groups, at the end of each event-loop tick, and
-// ends the jobs whose time is up.
+// Takes jobs from their lanes to the leaders of their groups, at the end of each event-loop tick,
+// and ends the jobs whose time is up.
 
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

@@ -1,7 +1,7 @@
 // The keys that one turn of the executor has read, as they were before the turn. Each key is read
-// once: from the local copy, from the entries that are logged but not applied yet, and from what the
-// check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer ones
-// that a follower has reported, and needs no second check for them.
+// once: from the local copy, from the entries that are logged but not applied yet, and from what
+// the check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer
+// ones that a follower has reported, and needs no second check for them.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';

@@ -4,8 +4,8 @@
 //                           └─► a majority checks the keys ──► a newer value ──► run again
 //                                                          └─► ready to be logged
 //
-// Each repetition knows more keys than the one before, and no key is checked twice, so a key that is
-// written all the time cannot hold up a turn.
+// Each repetition knows more keys than the one before, and no key is checked twice, so a key that
+// is written all the time cannot hold up a turn.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
@@ -71,8 +71,8 @@ export interface ExecutedJob {
 export type LogDraft = (draft: Draft, executed: readonly ExecutedJob[]) => void;
 
 /**
- * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`. `unconfirmed`:
- * too few members have confirmed the term.
+ * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`.
+ * `unconfirmed`: too few members have confirmed the term.
  */
 export type TurnEnd = 'logged' | 'outranked' | 'unconfirmed';
 

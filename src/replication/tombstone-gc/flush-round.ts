@@ -166,8 +166,9 @@ export async function flushKeyspace(
 }
 
 /**
- * Returns a context that covers all logged writes of the keyspace and no future ones, or undefined if
- * a member does not respond. The groups have different positions, so all continue in a later term.
+ * Returns a context that covers all logged writes of the keyspace and no future ones, or undefined
+ * if a member does not respond. The groups have different positions, so all continue in a later
+ * term.
  */
 async function fenceLog(
   sendRequest: SendRequest,
