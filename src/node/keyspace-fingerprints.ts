@@ -39,6 +39,8 @@ export class KeyspaceFingerprints {
   readonly #differing: (readonly number[] | undefined)[] = [];
   /** For each member, the numbers of the keyspaces that are linearizable on it. */
   readonly #linearizable: (ReadonlySet<number> | undefined)[] = [];
+  /** The members that have sent a digest since this node started. */
+  readonly #heard = new Set<MemberIndex>();
 
   constructor(keyspaces: readonly Keyspace[]) {
     this.setKeyspaces(keyspaces);
@@ -60,6 +62,7 @@ export class KeyspaceFingerprints {
 
   /** Compares the stamps of a digest from `member`. Earlier releases send no fingerprints. */
   recordDigest(member: MemberIndex, stamps: readonly Stamp[]): void {
+    this.#heard.add(member);
     const theirs = fingerprintsIn(stamps);
     if (theirs.size === 0) return;
     const numbers = new Set([...this.#own.keys(), ...theirs.keys()]);
@@ -74,6 +77,10 @@ export class KeyspaceFingerprints {
    */
   isWeakerOn(member: MemberIndex, number: number): boolean {
     return this.#ownLinearizable.has(number) && !this.#linearizable[member]?.has(number);
+  }
+
+  hasHeardFrom(member: MemberIndex): boolean {
+    return this.#heard.has(member);
   }
 
   /** Returns the members that report the keyspace as linearizable. */

@@ -543,6 +543,9 @@ export class RemotePeers implements Peers, Receiver {
     if (!EVENTUAL_WRITES.has(request.kind) || !('keyspace' in request)) return undefined;
     if (requester === undefined || !map.fingerprints.isWeakerOn(requester, request.keyspace))
       return undefined;
+    // The log orders the writes of any member, and must not wait for a digest after a start.
+    if (request.kind.startsWith('log-') && !map.fingerprints.hasHeardFrom(requester))
+      return undefined;
     const why = `keyspace ${request.keyspace} is linearizable here, but not on the requesting node`;
     const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
     return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
