@@ -2,7 +2,6 @@
 // other command. The code in transactions/ executes them.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { consistentReadLevel, findKeyspaceByNumber } from '../../../node/store.ts';
 import { readFailedReply, replyOf } from '../protocol/error-replies.ts';
 import { error, OK, type Reply } from '../protocol/reply.ts';
 import {
@@ -117,7 +116,9 @@ const OTHER_ROWS: readonly Row[] = [
 async function watch({ args, server, session, store }: Call): Promise<Reply> {
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');
   const { keyspace } = session;
-  const r = consistentReadLevel(findKeyspaceByNumber(store.keyspaces, keyspace));
+  // A stream sends the reads to the leader, which replies only when every read quorum has the value.
+  // Otherwise a later GET could return an older value than the version that EXEC compares.
+  const stream = {};
   const { memory } = server.transactions;
   const slices = new TimeSlices(server.clock);
   for (const word of args.slice(1)) {
@@ -125,7 +126,7 @@ async function watch({ args, server, session, store }: Call): Promise<Reply> {
     const key = Buffer.from(word);
     const name = nameOf(keyspace, key);
     if (session.watched.has(name)) continue;
-    const read = await store.get({ keyspace, key, r });
+    const read = await store.get({ keyspace, key, stream });
     if (read.kind === 'no-answer') return readFailedReply(read);
     // Check again after the read: the connection may have closed and released its keys, or a
     // concurrent WATCH may have added this key.
