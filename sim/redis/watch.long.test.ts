@@ -1,4 +1,4 @@
-// WATCH, GET and EXEC as a compare-and-set, while a logged write has reached only its leader's copy.
+// WATCH, GET and EXEC as a compare-and-set, while a logged write is only in its leader's copy.
 
 import { equal } from 'node:assert/strict';
 import { test } from 'node:test';

@@ -4,9 +4,10 @@
 // run as direct writes, as they do in release 967a4e78.
 //
 // A node with a new, rolled-back or damaged data directory may have forgotten a promise or an entry
-// that others rely on. It is untrusted in a group (majority.ts) until it has asked every other member
-// of that group for its term and the end of its log. A candidate that obtained a promise from this
-// node has promised that term itself, and a leader that sent it an entry has that entry or a later log.
+// that others rely on. It is untrusted in a group (majority.ts) until it has asked every other
+// member of that group for its term and the end of its log. A candidate that obtained a promise
+// from this node has promised that term itself, and a leader that sent it an entry has that entry
+// or a later log.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { Timer } from '../../host/host.ts';

@@ -116,7 +116,7 @@ const OTHER_ROWS: readonly Row[] = [
 async function watch({ args, server, session, store }: Call): Promise<Reply> {
   if (session.transaction !== undefined) return error('ERR WATCH inside MULTI is not allowed');
   const { keyspace } = session;
-  // A stream sends the reads to the leader, which replies only when every read quorum has the value.
+  // A stream sends the reads to the leader, which replies once every read quorum has the value.
   // Otherwise a later GET could return an older value than the version that EXEC compares.
   const stream = {};
   const { memory } = server.transactions;
