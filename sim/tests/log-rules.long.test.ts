@@ -80,19 +80,28 @@ test('a follower confirms only durable entries', async () => {
 
 test('a new leader executes nothing before it has applied the entries of its predecessor', async () => {
   const { world, cluster, node } = await startLedGroup();
-  const run = (name: string, items: Item[]) => transact(node(name), keyspace, items);
-  const pair: Item[] = [
-    ['{k}a', 'first'],
-    ['{k}b', 'first'],
-  ];
+  const run = (name: string, each: Item[]) => transact(node(name), keyspace, each);
+  // So many keys are applied in two steps.
+  const items = Array.from({ length: 4_200 }, (_, index): Item => [`{k}${index}`, 'first']);
   // The followers log the entry, but never learn that it is committed.
   const heal = loseRequests(world, (each) => each.kind === 'log-append' && !each.entries.length);
-  void run('n1', pair);
+  void run('n1', items);
   await world.runFor(20);
   cluster.crash('n1');
   heal();
-  const { seen } = await world.settle(run('n2', [['{k}a', 'second'], ['{k}b']]));
+  const { seen } = await world.settle(run('n2', [['{k}0', 'second'], ['{k}4199']]));
   deepEqual(seen, ['first', 'first']);
+});
+
+test('a deposed leader learns of the later term from the check of its read', async () => {
+  const { world, append, read, whenDown } = await startLedGroup(3, LINEARIZABLE);
+  world.network.isolate('n1');
+  for (const name of ['n2', 'n3']) await whenDown(name, 'n1');
+  equal(await append('n2', '1'), 'ok');
+  loseRequests(world, ({ kind }, _, to) => kind === 'log-append' && to === 'n1');
+  world.network.rejoin('n1');
+  await world.runFor(6_000);
+  equal(await read('n1'), '01');
 });
 
 test('an entry of an earlier term is committed only with an entry of the current term', async () => {

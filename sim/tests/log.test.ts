@@ -35,7 +35,8 @@ test('a command sees a plain write that was acknowledged without its leader', as
 });
 
 test('plain reads find an acknowledged command without its leader', async () => {
-  const { world, cluster, edit, read } = await started();
+  // With a greater W, the reply would wait for the followers anyway.
+  const { world, cluster, edit, read } = await started(3, { ...DEFAULT_KEYSPACE, w: 1 });
   for (const to of ['n2', 'n3']) world.network.setLink('n1', to, { delayMsMin: 20 });
   equal(await world.settle(edit('n1', 'append', '1')), 'ok');
   world.network.isolate('n1');
@@ -44,13 +45,15 @@ test('plain reads find an acknowledged command without its leader', async () => 
 });
 
 test('an entry that only the leader had is never seen, and is replaced', async () => {
-  const { world, cluster, edit, append, read, restart } = await started();
+  const { world, cluster, node, edit, append, read, restart } = await started();
   const links = ['n2', 'n3'];
   world.network.onFrame = (from, to, frame) => {
     if (from === 'n1' && frame.includes('0lost'))
       world.network.setLink(from, to, { lossChance: 1 });
   };
   equal(await world.settle(edit('n1', 'append', 'lost')), 'indeterminate');
+  const own = await world.settle(node('n1').get({ keyspace, key, r: 1 }));
+  equal(own.kind === 'found' && String(own.values[0]?.value), '0');
   cluster.crash('n1');
   world.network.onFrame = undefined;
   for (const to of links) world.network.setLink('n1', to, { lossChance: 0 });
