@@ -2,10 +2,12 @@
 // release suite, nodes of both releases are also killed and lose their disks during the upgrade, so
 // that hinted handoff and anti-entropy run in both directions between the releases.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { type TestContext, test } from 'node:test';
 import { isThorough } from '../../src/base/test-repeats.ts';
+import { connect } from '../../src/client/kvorum-client.ts';
+import { ReplyError } from '../../src/client/reply-parser.ts';
 import {
   PROGRAM,
   type RunningCluster,
@@ -29,6 +31,8 @@ const WRITES = 500;
 /** Keys in three slots that have three different leaders. */
 const COUNTERS = ['a', 'b', 'c'];
 const INCREMENTS = 10;
+const LOCKS = '[[keyspaces]]\nnumber = 3\nname = "locks"\nconsistency = "linearizable"\n';
+const SCRIPT = ['EVAL', "return redis.call('INCR', KEYS[1])", '1', 'runs'];
 /**
  * Maximum number of commands in flight: six writers with sixteen commands each, plus six
  * mixed-workload clients.
@@ -38,7 +42,7 @@ const IN_FLIGHT_MAX = 102;
 test('a cluster on the previous release is upgraded node by node', PREREQUISITES, async (t) => {
   const program = await installRelease(PREVIOUS_RELEASE, t);
   const flags = ['--anti-entropy', '1s'];
-  const configuration = FEATURE_KEYSPACES;
+  const configuration = FEATURE_KEYSPACES + LOCKS;
   const cluster = await startCluster({ nodes: 3, owner: t, program, flags, configuration });
   const clients = new Clients(t, cluster);
   const upgrade = async (node: number) => {
@@ -46,8 +50,14 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await clients.interruptNode(node, { signal: 'SIGTERM', change: (it) => useNewProgram(it) });
   };
   await clients.checkHealthy();
+  const before = await useLeaders(cluster);
 
-  await t.test('the first node is upgraded', () => upgrade(0));
+  await t.test('the first node is upgraded, and rejects scripts', async () => {
+    await upgrade(0);
+    const connection = await cluster.connect(0);
+    const reply = await connection.send(...SCRIPT).finally(() => connection.close());
+    match((reply as ReplyError).text, /^NOREPLICAS .* upgrade n2, n3/);
+  });
   if (isThorough) {
     await t.test('the upgraded node is killed, and old nodes keep its writes', () => {
       return clients.interruptNode(0, { signal: 'SIGKILL' });
@@ -66,8 +76,31 @@ test('a cluster on the previous release is upgraded node by node', PREREQUISITES
     await upgrade(2);
     for (const node of ALL) ok((await batchesOf(cluster, node)) > 0, `n${node + 1}`);
   });
+  await t.test('scripts continue, and fencing tokens keep growing', async () => {
+    const { runs, token } = await useLeaders(cluster);
+    equal(runs, before.runs + 1);
+    ok(token > before.token, `${token} after ${before.token}`);
+  });
   await clients.stop();
 });
+
+/** Runs a script that counts its runs, and writes to a linearizable keyspace. */
+async function useLeaders(cluster: RunningCluster) {
+  const connection = await cluster.connect(0);
+  const nodes = cluster.nodes.map(({ address }) => address);
+  const client = await connect({ nodes, keyspace: 'locks' });
+  try {
+    // The previous release rejects scripts for some seconds after it has started.
+    const runs = await until('a script runs', async () => {
+      const reply = await connection.send(...SCRIPT);
+      return !(reply instanceof ReplyError) && Number(reply);
+    });
+    const written = await client.put('lock', 'held');
+    return { runs, token: Number(written.isApplied && written.token) };
+  } finally {
+    await Promise.all([connection.close(), client.close()]);
+  }
+}
 
 interface Interruption {
   /** SIGTERM shuts the node down gracefully. */
