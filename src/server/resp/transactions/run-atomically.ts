@@ -73,8 +73,11 @@ type Attempt =
 const CONFLICTS_MAX = 2;
 /** Number of undeclared keys beyond which a slow script runs on the leader. */
 const UNDECLARED_KEYS_MAX = 256;
-/** Number of keys that are read concurrently before the commands run on this node. */
-const READ_BATCH_SIZE = 1_000;
+/**
+ * Number of keys that are read concurrently before the commands run on this node. Admission control
+ * may reject reads when a few hundred are in flight.
+ */
+const READ_BATCH_SIZE = 128;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
 const MS_PER_WORD = 0.2;
 /** The reply to EXEC if a watched key has changed. */
