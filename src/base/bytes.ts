@@ -108,7 +108,23 @@ export class ByteWriter {
 
   /** Writes UTF-8 text as length-prefixed bytes. */
   text(text: string): void {
-    this.bytes(Buffer.from(text, 'utf8'));
+    if (text.length > LOOP_BYTES_MAX || !this.#tryAscii(text))
+      this.bytes(Buffer.from(text, 'utf8'));
+  }
+
+  /** Writes a short text without an intermediate buffer. Returns false if it is not ASCII. */
+  #tryAscii(text: string): boolean {
+    const { length } = text;
+    this.#ensureCapacity(1 + length);
+    const [buffer, start] = [this.#buffer, this.#length];
+    for (let at = 0; at < length; at++) {
+      const code = text.charCodeAt(at);
+      if (code >= 0x80) return false;
+      buffer[start + 1 + at] = code;
+    }
+    buffer[start] = length;
+    this.#length += 1 + length;
+    return true;
   }
 
   /** Overwrites four earlier bytes, for lengths and checksums that are known only at the end. */
@@ -258,7 +274,9 @@ export class ByteReader {
   }
 
   text(): string {
-    return this.bytes().toString('utf8');
+    const length = this.varint();
+    const start = this.#take(length);
+    return length === 0 ? '' : this.#bytes.toString('utf8', start, start + length);
   }
 
   /** Returns a view of all remaining bytes. */

@@ -83,6 +83,8 @@ const LARGE_COMMAND_BYTES = 64 * 1024;
 const SLOWEST_BYTES_PER_MS = 64;
 /** Unsent output smaller than this does not count towards the shared budget. */
 const COUNTED_OUTPUT_BYTES = 64 * 1024;
+/** Up to this size, earlier replies wait for the reply to EXEC. */
+const HELD_FOR_EXEC_BYTES_MAX = 1024;
 /** A pipeline expected to use less memory than this is not counted and never waits for others. */
 const LARGE_PIPELINE_BYTES = 128 * 1024;
 /** Interval at which a waiting connection checks whether other connections have freed memory. */
@@ -341,7 +343,10 @@ export class Connection implements Waiter {
     this.#setReading(!this.#isBacklogged && (!this.#isPaused || !this.#inbox.isFull));
     if (this.#fastPath.count > 0) return;
     if (this.#pipeline.inFlight > 0) {
-      if (this.#writer.length > 0) this.#requestFlush();
+      const { length } = this.#writer;
+      // The replies to MULTI and the queued commands share a write with the reply to EXEC.
+      const isHeld = length <= HELD_FOR_EXEC_BYTES_MAX && this.#pipeline.isAwaitingExec;
+      if (length > 0 && !isHeld) this.#requestFlush();
       return;
     }
     this.#send();

@@ -240,6 +240,11 @@ export class Pipeline {
     return this.#unfinished;
   }
 
+  /** Whether the next reply to be written is that of EXEC. */
+  get isAwaitingExec(): boolean {
+    return this.#pending[this.#first]?.command?.name === 'exec';
+  }
+
   /** Estimated memory of the in-flight commands, if they resemble the latest command and reply. */
   get expectedBytes(): number {
     return this.inFlight * (this.#commandBytes + this.#replyBytes);

@@ -1,7 +1,7 @@
 // The scripts that this node knows by their SHA-1. As in Redis, a node forgets them when it stops,
 // and clients then send them again.
 
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { printable } from '../../../base/byte-text.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import { splitInlineWords } from '../protocol/resp-parser.ts';
@@ -114,7 +114,7 @@ export class ScriptCache {
 
 /** The 40 hexadecimal digits that identify a script. */
 export function sha1Of(text: Buffer): string {
-  return createHash('sha1').update(text).digest('hex');
+  return hash('sha1', text);
 }
 
 /** Whether a script is too long to be compiled on the main thread. */
