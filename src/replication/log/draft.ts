@@ -10,7 +10,7 @@ import { LOG, lastPositionOf, limitPosition, termOf } from '../../causality/posi
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
-import { mergeVectors } from '../../causality/version-vector.ts';
+import { descends, mergeVectors } from '../../causality/version-vector.ts';
 import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
@@ -51,7 +51,9 @@ import {
 export const READ_BYTES_MAX = 256 * 1024 * 1024;
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
-/** What further writes of one actor can add to an object: an expiry, origins and a counter share. */
+/**
+ * What further writes of one actor can add to an object: an expiry, origins and a counter share.
+ */
 const METADATA_GROWTH_MAX = 128;
 
 /** The size of a page's object in addition to its bytes and the context that it had. */
@@ -226,7 +228,11 @@ export class Draft implements Author {
     if (decision.kind === 'condition-failed') return decision;
     const { previous } = decision;
     const isMiss = request.change.kind === 'delete' && previous === undefined;
-    const order = isInProgram && !isMiss ? 'derived' : orderOf(request, previous, coverage);
+    // A conditional write must also replace a version that only its client has seen.
+    const { condition, context: seen } = request;
+    const isBehind = condition === 'unchanged' && seen && !descends(known.context, seen);
+    const ownOrder = isBehind ? 'blind' : orderOf(request, previous, coverage);
+    const order = isInProgram && !isMiss ? 'derived' : ownOrder;
     // The merged value replaces all siblings, so none of them is rewritten with a new expiry.
     const effect = shown === known ? decision.effect : undefined;
     const isCollection = request.change.kind === 'put' ? request.change.isCollection : undefined;
@@ -404,8 +410,9 @@ export class Draft implements Author {
 
   /**
    * Returns the current object. In a linearizable keyspace, what a client learns must never be
-   * undone, so two kinds of state are first written to the log: an expiry, because the next leader's
-   * clock may be slower, and a version from before the log, which only a minority may have.
+   * undone, so two kinds of state are first written to the log: an expiry, because the next
+   * leader's clock may be slower, and a version from before the log, which only a minority may
+   * have.
    */
   #settled(read: KeyRead): StoredObject {
     const object = this.#current(read);
@@ -417,7 +424,9 @@ export class Draft implements Author {
     return this.#current(read);
   }
 
-  /** Returns the values that clients see: the live siblings, after the keyspace's merge function. */
+  /**
+   * Returns the values that clients see: the live siblings, after the keyspace's merge function.
+   */
   #shown(read: KeyRead, object: StoredObject): MergedValues {
     if (this.#options.keyspace.merge !== undefined && object === read.object) {
       const merged = this.#mergedOf(read);

@@ -53,7 +53,9 @@ export class Executor implements Leadership {
   readonly term: number;
   /** Resolves when the leadership has ended. */
   readonly ended: Promise<void>;
-  /** Whether the leadership ends because the local disk hangs, so that another member should lead. */
+  /**
+   * Whether the leadership ends because the local disk hangs, so that another member should lead.
+   */
   isHung = false;
   readonly #dependencies: TurnDependencies;
   readonly #group: Group;
@@ -282,7 +284,12 @@ export class Executor implements Leadership {
       const recall = recallOf(job);
       if (recall !== undefined) replies.fence(recall.sender, highestOf(recall.numbers));
     }
-    if (draft.writes.size > 0 || executed.some(({ result }) => result.kind === 'passed')) {
+    // A barrier needs no entry of its own if an earlier entry has its epoch, unless it is a recall.
+    const hasBarrier = executed.some(({ job: { command } }) => {
+      if (command.kind !== 'barrier') return false;
+      return command.epoch > epochOf(group.log) || command.recall !== undefined;
+    });
+    if (draft.writes.size > 0 || hasBarrier) {
       const position = Math.max(draft.position, lastOf(group.log) + 1);
       const [epoch, items] = [Math.max(view.epoch, epochOf(group.log)), draft.encode()];
       marker = replies.newAttempt();

@@ -1,6 +1,6 @@
-// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes send.
-// A write that may have arrived is sent again only if a recall (recall.ts) shows that it was not
-// executed, so no command is executed twice.
+// Sends jobs to the leader of their group, and returns the results of the jobs that other nodes
+// send. A write that may have arrived is sent again only if a recall (recall.ts) shows that it was
+// not executed, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
 import { lastPositionOf } from '../../causality/position.ts';
@@ -131,7 +131,11 @@ export class Forwarding {
     const { promise, resolve } = Promise.withResolvers<PeerResponse>();
     const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
     this.#inFlight.add(inFlight);
-    void clocks.forward(member, build, longestMs + GRACE_MS).then(resolve);
+    // These writes must wait for a later term anyway, and a live leader replies before that.
+    const mayWait = isLinearizable && jobs.some((job) => job.mayHaveWritten);
+    const onBroken = () => void this.#outlast(group, termMax, jobs).then(inFlight.giveUp);
+    const budgetMs = longestMs + GRACE_MS;
+    void clocks.forward(member, build, budgetMs, mayWait ? onBroken : undefined).then(resolve);
     return promise.finally(() => this.#inFlight.delete(inFlight));
   }
 
@@ -165,8 +169,9 @@ export class Forwarding {
   }
 
   /**
-   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term has
-   * begun. In a linearizable keyspace, the next read must settle a write whose outcome is unknown.
+   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term
+   * has begun. In a linearizable keyspace, the next read must settle a write whose outcome is
+   * unknown.
    */
   async #outlast(group: Group, termMax: number, jobs: readonly Job[]): Promise<void> {
     const { context, pass } = this.#dependencies;

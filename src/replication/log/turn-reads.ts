@@ -1,7 +1,7 @@
 // The keys that one turn of the executor has read, as they were before the turn. Each key is read
-// once: from the local copy, from the entries that are logged but not applied yet, and from what the
-// check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer ones
-// that a follower has reported, and needs no second check for them.
+// once: from the local copy, from the entries that are logged but not applied yet, and from what
+// the check (check.ts) has found. A turn that runs again therefore sees the same objects, or newer
+// ones that a follower has reported, and needs no second check for them.
 
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -107,7 +107,7 @@ export class TurnReads {
     return this.#inProgress.length > 0;
   }
 
-  /** Returns the key. If it has no object yet, fetch() completes it. */
+  /** Returns the key. If it has no object yet, load() completes it. */
   read(name: string, slot: Slot, key: Buffer): KeyRead {
     const known = this.#keys.get(name);
     if (known !== undefined) return known;
@@ -129,7 +129,7 @@ export class TurnReads {
     return this.#keys.get(name);
   }
 
-  /** Makes fetch() wait for the promise, which must not reject. */
+  /** Makes load() wait for the promise, which must not reject. */
   waitFor(work: Promise<unknown>): void {
     this.#inProgress.push(work);
   }
@@ -142,7 +142,7 @@ export class TurnReads {
   }
 
   /** Resolves when all keys have their objects, or the objects have grown beyond `bytesMax`. */
-  async fetch(bytesMax: number): Promise<void> {
+  async load(bytesMax: number): Promise<void> {
     let next = 0;
     while (this.#inProgress.length > 0) {
       await this.waitForDisk(Promise.all(this.#inProgress));

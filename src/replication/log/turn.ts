@@ -4,8 +4,8 @@
 //                           └─► a majority checks the keys ──► a newer value ──► run again
 //                                                          └─► ready to be logged
 //
-// Each repetition knows more keys than the one before, and no key is checked twice, so a key that is
-// written all the time cannot hold up a turn.
+// Each repetition knows more keys than the one before, and no key is checked twice, so a key that
+// is written all the time cannot hold up a turn.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
@@ -90,8 +90,8 @@ export interface ExecutedJob {
 export type LogDraft = (draft: Draft, executed: readonly ExecutedJob[]) => void;
 
 /**
- * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`. `unconfirmed`:
- * too few members have confirmed the term.
+ * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`.
+ * `unconfirmed`: too few members have confirmed the term.
  */
 export type TurnEnd = 'logged' | 'outranked' | 'unconfirmed';
 
@@ -150,7 +150,7 @@ export class Turn {
       if (this.#isOutranked()) return 'outranked';
       this.hasLoaded ||= reads.isFetching;
       if (reads.isFetching)
-        await reads.fetch(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
+        await reads.load(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
       reruns.disk += Number(draft.isIncomplete);
       if (draft.isIncomplete) continue;
       // The commit of an entry confirms the term, too.
@@ -477,7 +477,7 @@ function loadKeys(
     ({ slot, key }) => reads.bytes <= READ_BYTES_MAX && !draft.prefetch(slot, key),
   );
   if (missing.length === 0) return undefined;
-  return reads.fetch(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
+  return reads.load(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
 }
 
 function slotsMoving({ name }: Keyspace): KvorumError {
