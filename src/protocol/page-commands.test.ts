@@ -32,5 +32,5 @@ test('malformed tasks are rejected with BAD_BYTES', () => {
   const property = fc.property(mutants(TASKS.map(encode)), (bytes) => {
     readOrExpectedError(() => readTask(new ByteReader(bytes)), ['BAD_BYTES']);
   });
-  fc.assert(property, { numRuns: casesOf(500) });
+  fc.assert(property, casesOf(500));
 });

@@ -30,7 +30,11 @@ async function dataBytesOf({ directory }: RunningNode): Promise<number> {
 }
 
 test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
-  const cluster = await startCluster({ nodes: 3, flags: ['--memory', `${MEMORY_MIB}mb`], owner: t });
+  const cluster = await startCluster({
+    nodes: 3,
+    flags: ['--memory', `${MEMORY_MIB}mb`],
+    owner: t,
+  });
   const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
   const check = (after: string) => {
     t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, MEMORY_MIB * MIB)}`);

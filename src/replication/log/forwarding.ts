@@ -132,6 +132,8 @@ export class Forwarding {
     const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
     this.#inFlight.add(inFlight);
     // These writes must wait for a later term anyway, and a live leader replies before that.
+    const { isLinearizable } = context.view.keyspace(keyspace);
+    const jobs = sent.map(({ job }) => job);
     const mayWait = isLinearizable && jobs.some((job) => job.mayHaveWritten);
     const onBroken = () => void this.#outlast(group, termMax, jobs).then(inFlight.giveUp);
     const budgetMs = longestMs + GRACE_MS;
