@@ -16,6 +16,7 @@ import { run as antiEntropy } from './anti-entropy.ts';
 import { aging } from './cluster/aging.ts';
 import { applications } from './cluster/applications.ts';
 import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-run.ts';
+import { collections } from './cluster/collections.ts';
 import { commands } from './cluster/commands.ts';
 import { expiry } from './cluster/expiry.ts';
 import { nodeDown } from './cluster/node-down.ts';
@@ -56,6 +57,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
 };
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
+  collections: onCluster(collections, 'lists, hashes and sorted sets, compared with Valkey'),
   soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
   etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },
   failover: { run: failover, summary: 'the stall of INCR when its leader is killed', usage: '' },

@@ -11,6 +11,7 @@ const DESCRIPTIONS = {
   nodes: 'the number of nodes',
   keys: 'the number of keys',
   'more-keys': 'the number of keys that are added before the last measurement',
+  elements: 'the sizes of the collections',
   'value-bytes': 'the size of a value',
   memory: 'the --memory of each node, or "default"',
   maxmemory: 'the size limit of the cache; "half" is half the size of the values',
