@@ -56,7 +56,11 @@ export const collections: ClusterBenchmark = {
       for (const [index, { label: name, type, workload }] of loads.entries()) {
         const label = `${name}, ${fixed(size)}`;
         for (const { system, all } of loads[index - 1]?.type === type ? [] : filled) {
-          await run.prepare(`${label}, filling`, { system, workload: all.fill(type) }, { pipeline: 1 });
+          await run.prepare(
+            `${label}, filling`,
+            { system, workload: all.fill(type) },
+            { pipeline: 1 },
+          );
         }
         const trials = filled.map(({ system, all }) => ({ system, workload: workload(all) }));
         for (const trial of trials) await run.warmUp(label, trial, pipeline);

@@ -7,6 +7,7 @@
 import type { Collection } from './collection.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep, withoutHash } from './hashed-tree.ts';
 import type { Entry } from './node.ts';
+import { finish, type Steps } from './steps.ts';
 import type { Tree } from './tree.ts';
 
 const IS_HASHED = Buffer.from([1]);
@@ -39,7 +40,9 @@ export class Dictionary {
     const found = this.#tree.find(name);
     if (found === undefined) this.#tree.append([{ key: name, value }]);
     else if (!found.entry.value.equals(value)) this.#tree.replaceAt(found.index, value);
-    if (!this.#tree.isInline && !this.#mayBePagedSequence(this.size)) this.#hash(this.slice());
+    if (!this.#tree.isInline && !this.#mayBePagedSequence(this.size)) {
+      finish(this.#hash(this.slice()));
+    }
     return found === undefined;
   }
 
@@ -53,8 +56,8 @@ export class Dictionary {
   }
 
   /** Fills an empty dictionary with entries whose names are distinct. */
-  fill(entries: readonly Entry[]): void {
-    if (this.#asHashed() || !this.#mayBePagedSequence(entries.length)) this.#hash(entries);
+  *fill(entries: readonly Entry[]): Steps<void> {
+    if (this.#asHashed() || !this.#mayBePagedSequence(entries.length)) yield* this.#hash(entries);
     else this.#tree.append(entries);
   }
 
@@ -78,7 +81,8 @@ export class Dictionary {
   /** Starts to load the pages of many names side by side. */
   prefetch(names: readonly Buffer[]): void {
     const hashed = names.length >= PREFETCHED_NAMES_MIN ? this.#asHashed() : undefined;
-    if (hashed !== undefined && !this.#tree.isInline) for (const name of names) hashed.prefetch(name);
+    if (hashed !== undefined && !this.#tree.isInline)
+      for (const name of names) hashed.prefetch(name);
   }
 
   #asHashed(): HashedTree | undefined {
@@ -90,8 +94,8 @@ export class Dictionary {
     return this.#collection.encoding !== 'hashtable' && size <= PAGED_SEQUENCE_MAX;
   }
 
-  #hash(entries: readonly Entry[]): void {
+  #hash(entries: readonly Entry[]): Steps<void> {
     this.#collection.metadata = IS_HASHED;
-    this.#asHashed()?.fill(entries);
+    return new HashedTree(this.#tree).fill(entries);
   }
 }

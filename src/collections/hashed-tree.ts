@@ -5,6 +5,7 @@
 // slow down a look-up, and the hash needs no seed.
 
 import { type Entry, storeBytes } from './node.ts';
+import { collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts';
 import type { Tree } from './tree.ts';
 
 const HASH_BYTES = 4;
@@ -39,14 +40,18 @@ export class HashedTree {
   }
 
   /** Replaces the content with entries whose names are distinct. */
-  fill(entries: readonly Entry[]): void {
-    const hashed = entries.map(({ key, value }) => {
-      const hashedKey = keyOf(key);
-      return { key: hashedKey, value, hash: hashedKey.readUInt32BE(0) };
+  *fill(entries: readonly Entry[]): Steps<void> {
+    const hashed = yield* collectRanges(entries.length, (start, end) => {
+      return entries.slice(start, end).map((entry) => ({ entry, hash: hashOf(entry.key) }));
     });
-    hashed.sort((a, b) => a.hash - b.hash || a.key.compare(b.key));
+    const sorted = yield* sortInSteps(hashed, (a, b) => {
+      return a.hash - b.hash || a.entry.key.compare(b.entry.key);
+    });
     this.tree.clear();
-    this.tree.append(hashed);
+    yield* forEachRange(sorted.length, (start, end) => {
+      const batch = sorted.slice(start, end);
+      this.tree.append(batch.map(({ entry }) => ({ key: keyOf(entry.key), value: entry.value })));
+    });
   }
 
   /** Returns `count` entries from the hash `cursor` on, and further ones with the last one's hash. */
@@ -76,13 +81,16 @@ export function withoutHash({ key, value }: Entry): Entry {
   return { key: key.subarray(HASH_BYTES), value };
 }
 
-/** The hash is FNV-1a, followed by a shift and a multiplication that spread it to the high bits. */
-function keyOf(name: Buffer): Buffer {
+/** Returns FNV-1a, followed by a shift and a multiplication that spread it to the high bits. */
+function hashOf(name: Buffer): number {
   let hash = 0x811c9dc5;
   for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name[at]!, 0x01000193);
-  hash = Math.imul(hash ^ (hash >>> 15), 0x9e3779b1);
+  return Math.imul(hash ^ (hash >>> 15), 0x9e3779b1) >>> 0;
+}
+
+function keyOf(name: Buffer): Buffer {
   const key = Buffer.allocUnsafe(HASH_BYTES + name.length);
-  key.writeInt32BE(hash);
+  key.writeUInt32BE(hashOf(name));
   storeBytes(key, HASH_BYTES, name);
   return key;
 }

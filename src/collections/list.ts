@@ -62,12 +62,19 @@ export class List {
 
   /** Returns the elements from `first` to `last`, both included. */
   range(first: number, last: number): Buffer[] {
-    return this.#tree.slice(...this.#span(first, last)).map(({ value }) => value);
+    return this.#tree.slice(...this.span(first, last)).map(({ value }) => value);
+  }
+
+  /** Returns the indexes of what range() returns: from `start` to before `end`. */
+  span(first: number, last: number): [start: number, end: number] {
+    const start = Math.max(0, this.#resolve(first));
+    const end = Math.min(this.length, this.#resolve(last) + 1);
+    return start < end ? [start, end] : [0, 0];
   }
 
   /** Keeps only what range() returns. */
   trim(first: number, last: number): void {
-    const [start, end] = this.#span(first, last);
+    const [start, end] = this.span(first, last);
     this.#tree.removeRange(end, this.length);
     this.#tree.removeRange(0, start);
     this.#updateEncoding();
@@ -115,12 +122,6 @@ export class List {
 
   #resolve(index: number): number {
     return index < 0 ? this.length + index : index;
-  }
-
-  #span(first: number, last: number): [start: number, end: number] {
-    const start = Math.max(0, this.#resolve(first));
-    const end = Math.min(this.length, this.#resolve(last) + 1);
-    return start < end ? [start, end] : [0, 0];
   }
 
   /** Like Redis 7.2, a list returns to the compact encoding when it has shrunk to half the limit. */

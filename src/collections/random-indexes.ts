@@ -1,6 +1,8 @@
 // Chooses random elements of a collection by their indexes. The choice depends only on the seed, so
 // a run that is repeated after loading pages needs the same pages.
 
+import { checkHeld } from './steps.ts';
+
 export class RandomIndexes {
   #state: number;
   readonly #step: number;
@@ -13,11 +15,13 @@ export class RandomIndexes {
 
   /** Returns `count` indexes below `size`, which may repeat. */
   withRepeats(size: number, count: number): number[] {
+    checkHeld(count);
     return Array.from({ length: count }, () => this.#below(size));
   }
 
   /** Returns up to `count` distinct indexes below `size`, in ascending order. */
   distinct(size: number, count: number): number[] {
+    checkHeld(Math.min(count, size));
     if (count >= size) return Array.from({ length: size }, (_, index) => index);
     // This is Floyd's algorithm, in which all subsets are equally likely.
     const chosen = new Set<number>();
@@ -25,7 +29,7 @@ export class RandomIndexes {
       const index = this.#below(last + 1);
       chosen.add(chosen.has(index) ? last : index);
     }
-    return [...chosen].sort((a, b) => a - b);
+    return [...Float64Array.from(chosen).sort()];
   }
 
   #below(limit: number): number {

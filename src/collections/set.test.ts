@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { Collection } from './collection.ts';
 import { RandomIndexes } from './random-indexes.ts';
 import { MemberSet } from './set.ts';
+import { finish } from './steps.ts';
 import { MemoryPages, TINY_PAGES } from './test-pages.ts';
 
 function setOf(members: readonly string[]) {
@@ -72,13 +73,13 @@ test('all members are equally likely, also with consecutive seeds', () => {
 test('popping returns every member once', () => {
   const { set } = setOf(named('m', 300));
   const popped: string[] = [];
-  while (set.size > 0) popped.push(...set.pop(7, new RandomIndexes(set.size)).map(String));
+  while (set.size > 0) popped.push(...finish(set.pop(7, new RandomIndexes(set.size))).map(String));
   assert.deepEqual(popped.sort(), named('m', 300).sort());
 });
 
 test('integers are returned in ascending order until the set changes its encoding', () => {
   const { set, collection } = setOf(['10', '-2', '9', '-11', '0']);
-  assert.deepEqual(set.members().map(String), ['-11', '-2', '0', '9', '10']);
+  assert.deepEqual(set.slice().map(String), ['-11', '-2', '0', '9', '10']);
   const encodings = ['1', '01', 'x'.repeat(65)].map((member) => {
     set.addAll([Buffer.from(member)]);
     return collection.encoding;

@@ -7,9 +7,7 @@ import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.
 import type { ScanStep } from './hashed-tree.ts';
 import { type Entry, NO_BYTES } from './node.ts';
 import type { RandomIndexes } from './random-indexes.ts';
-
-/** An intersection takes this many members at a time, so that it can stop at its limit. */
-const INTERSECTION_STEP_MIN = 256;
+import { checkHeld, collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 
 export class MemberSet {
   readonly #collection: Collection;
@@ -46,9 +44,9 @@ export class MemberSet {
   }
 
   /** Fills an empty set with distinct members. It is faster than addAll(), and fills its pages. */
-  fill(members: readonly Buffer[]): void {
+  *fill(members: readonly Buffer[]): Steps<void> {
     for (const [index, member] of members.entries()) this.#adaptEncoding(member, index + 1);
-    this.#members.fill(members.map((key) => ({ key, value: NO_BYTES })));
+    yield* this.#members.fill(members.map((key) => ({ key, value: NO_BYTES })));
   }
 
   /** Returns the number of members that existed. */
@@ -58,25 +56,26 @@ export class MemberSet {
   }
 
   /** Removes up to `count` random members and returns them. */
-  pop(count: number, random: RandomIndexes): Buffer[] {
-    if (count < this.size) {
-      const members = this.pick(random.distinct(this.size, count));
-      this.deleteAll(members);
+  *pop(count: number, random: RandomIndexes): Steps<Buffer[]> {
+    if (count >= this.size) {
+      const members = yield* collectRanges(this.size, (start, end) => this.slice(start, end));
+      this.#collection.tree(0).clear();
       return members;
     }
-    const members = this.members();
-    this.#collection.tree(0).clear();
+    const indexes = random.distinct(this.size, count);
+    const members = yield* collectRanges(count, (start, end) =>
+      this.pick(indexes.slice(start, end)),
+    );
+    yield* sumOverBatches(members, (batch) => this.deleteAll(batch));
     return members;
   }
 
-  /** Returns all members. A small set of integers is in ascending order, as in Redis. */
-  members(): Buffer[] {
-    return this.#inOrder(this.slice());
-  }
-
-  /** Returns the members from index `start` to before `end`, in the stored order. */
+  /**
+   * Returns the members from index `start` to before `end`; by default all. Those of a small set of
+   * integers are in ascending order, as in Redis.
+   */
   slice(start?: number, end?: number): Buffer[] {
-    return this.#members.slice(start, end).map(keyOf);
+    return this.#inOrder(this.#members.slice(start, end).map(keyOf));
   }
 
   pick(indexes: readonly number[]): Buffer[] {
@@ -107,33 +106,32 @@ export class MemberSet {
   }
 }
 
-/** Returns up to `limit` members that are in all sets. Undefined stands for an empty set. */
-export function intersectSets(
-  sets: readonly (MemberSet | undefined)[],
-  limit = Infinity,
-): Buffer[] {
-  if (!sets.every((set) => set !== undefined)) return [];
-  const [smallest, ...others] = sets.toSorted((a, b) => a.size - b.size) as [
-    MemberSet,
-    ...MemberSet[],
-  ];
-  const inAll = (members: Buffer[]) =>
-    others.reduce((kept, set) => filter(kept, set, true), members);
-  if (limit >= smallest.size) return inAll(smallest.members());
-  let found: Buffer[] = [];
-  for (let start = 0; start < smallest.size && found.length < limit; ) {
-    const end = start + Math.max(start, INTERSECTION_STEP_MIN);
-    found = found.concat(inAll(smallest.slice(start, end)));
-    start = end;
-  }
-  return found.slice(0, limit);
+/** Undefined stands for an empty set. */
+type Sets = readonly (MemberSet | undefined)[];
+
+export function intersectSets(sets: Sets): Steps<Buffer[]> {
+  const [smallest, ...others] = smallestFirst(sets);
+  return filterMembers(smallest, others, true);
 }
 
-/** Returns the members that are in at least one set. */
-export function uniteSets(sets: readonly (MemberSet | undefined)[]): Buffer[] {
+/** Returns the size of the intersection, but at most `limit`. */
+export function* countCommonMembers(sets: Sets, limit: number): Steps<number> {
+  const [smallest, ...others] = smallestFirst(sets);
+  let count = 0;
+  yield* forEachRange(smallest?.size ?? 0, (start, end) => {
+    count += filter(smallest?.slice(start, end) ?? [], others, true).length;
+    return count >= limit && 'stop';
+  });
+  return Math.min(count, limit);
+}
+
+export function* uniteSets(sets: Sets): Steps<Buffer[]> {
   const united = new Map<string, Buffer>();
-  for (const set of sets) {
-    for (const member of set?.slice() ?? []) united.set(member.toString('latin1'), member);
+  for (const set of sets.filter((each) => each !== undefined)) {
+    yield* forEachRange(set.size, (start, end) => {
+      for (const member of set.slice(start, end)) united.set(member.toString('latin1'), member);
+      checkHeld(united.size);
+    });
   }
   const members = [...united.values()];
   const isIntset =
@@ -142,14 +140,26 @@ export function uniteSets(sets: readonly (MemberSet | undefined)[]): Buffer[] {
 }
 
 /** Returns the members of the first set that are in no other set. */
-export function subtractSets([first, ...others]: readonly (MemberSet | undefined)[]): Buffer[] {
-  const members = first?.members() ?? [];
-  return others.reduce((kept, set) => (set ? filter(kept, set, false) : kept), members);
+export function subtractSets([first, ...others]: Sets): Steps<Buffer[]> {
+  return filterMembers(first, others, false);
 }
 
-function filter(members: Buffer[], set: MemberSet, isMember: boolean): Buffer[] {
-  const found = set.hasEach(members);
-  return members.filter((_, index) => found[index] === isMember);
+function smallestFirst(sets: Sets): Sets {
+  return sets.toSorted((a, b) => (a?.size ?? 0) - (b?.size ?? 0));
+}
+
+function filterMembers(set: MemberSet | undefined, others: Sets, isMember: boolean) {
+  return collectRanges(set?.size ?? 0, (start, end) => {
+    return filter(set?.slice(start, end) ?? [], others, isMember);
+  });
+}
+
+/** Keeps the members that are in all of the sets, or in none of them. */
+function filter(members: Buffer[], sets: Sets, isMember: boolean): Buffer[] {
+  return sets.reduce((kept, set) => {
+    const found = set?.hasEach(kept);
+    return kept.filter((_, index) => (found?.[index] ?? false) === isMember);
+  }, members);
 }
 
 function keyOf({ key }: Entry): Buffer {

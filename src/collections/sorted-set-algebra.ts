@@ -3,6 +3,7 @@
 
 import { MemberSet } from './set.ts';
 import { compareScored, memberOf, type Scored, type SortedSet } from './sorted-set.ts';
+import { checkHeld, collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts';
 
 export interface Operand {
   /** Undefined for a missing key. */
@@ -12,50 +13,60 @@ export interface Operand {
 
 export type Aggregate = 'sum' | 'min' | 'max';
 
-/** An intersection takes this many members at a time, so that it can stop at its limit. */
-const INTERSECTION_STEP_MIN = 256;
+type Operands = readonly Operand[];
 
-export function uniteScored(operands: readonly Operand[], aggregate: Aggregate): Scored[] {
+export function* uniteScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
   const united = new Map<string, { member: Buffer; score: number }>();
-  for (const { set, weight } of smallestFirst(operands)) {
-    for (const { member, score } of sliceOf(set)) {
-      const name = member.toString('latin1');
-      const known = united.get(name);
-      const weighted = orZero(score * weight);
-      if (known === undefined) united.set(name, { member, score: weighted });
-      else known.score = combine(known.score, weighted, aggregate);
-    }
+  for (const operand of smallestFirst(operands)) {
+    yield* forEachRange(sizeOf(operand), (start, end) => {
+      for (const element of weightedSlice(operand, start, end)) {
+        const name = element.member.toString('latin1');
+        const known = united.get(name);
+        if (known === undefined) united.set(name, element);
+        else known.score = combine(known.score, element.score, aggregate);
+      }
+      checkHeld(united.size);
+    });
   }
-  return [...united.values()].sort(compareScored);
+  return yield* sortInSteps([...united.values()], compareScored);
 }
 
-export function intersectScored(operands: readonly Operand[], aggregate: Aggregate): Scored[] {
+export function* intersectScored(operands: Operands, aggregate: Aggregate): Steps<Scored[]> {
   const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
-  const first = sliceOf(smallest.set).map(({ member, score }) => {
-    return { member, score: orZero(score * smallest.weight) };
+  const common = yield* collectRanges(sizeOf(smallest), (start, end) => {
+    return keepCommon(weightedSlice(smallest, start, end), others, aggregate);
   });
-  return keepCommon(first, others, aggregate).sort(compareScored);
+  return yield* sortInSteps(common, compareScored);
 }
 
 /** Returns the size of the intersection, but at most `limit`. */
-export function countIntersection(operands: readonly Operand[], limit: number): number {
+export function* countIntersection(operands: Operands, limit: number): Steps<number> {
   const [smallest, ...others] = smallestFirst(operands) as [Operand, ...Operand[]];
   let count = 0;
-  for (let start = 0; start < sizeOf(smallest) && count < limit; ) {
-    const end = start + Math.max(start, INTERSECTION_STEP_MIN);
+  yield* forEachRange(sizeOf(smallest), (start, end) => {
     count += keepCommon(sliceOf(smallest.set, start, end), others, 'sum').length;
-    start = end;
-  }
+    return count >= limit && 'stop';
+  });
   return Math.min(count, limit);
 }
 
-export function subtractScored([first, ...others]: readonly Operand[]): Scored[] {
-  let kept = sliceOf(first?.set);
-  for (const { set } of others) {
-    const scores = scoresIn(set, kept);
-    kept = kept.filter((_, index) => scores[index] === undefined);
-  }
-  return kept.sort(compareScored);
+export function* subtractScored(operands: Operands): Steps<Scored[]> {
+  const [first, ...others] = operands as [Operand, ...Operand[]];
+  const remaining = yield* collectRanges(sizeOf(first), (start, end) => {
+    let kept = sliceOf(first.set, start, end);
+    for (const { set } of others) {
+      const scores = scoresIn(set, kept);
+      kept = kept.filter((_, index) => scores[index] === undefined);
+    }
+    return kept;
+  });
+  return yield* sortInSteps(remaining, compareScored);
+}
+
+function weightedSlice({ set, weight }: Operand, start: number, end: number) {
+  return sliceOf(set, start, end).map(({ member, score }) => {
+    return { member, score: orZero(score * weight) };
+  });
 }
 
 function keepCommon(elements: Scored[], others: readonly Operand[], aggregate: Aggregate) {
@@ -64,7 +75,9 @@ function keepCommon(elements: Scored[], others: readonly Operand[], aggregate: A
     const scores = scoresIn(set, kept);
     kept = kept.flatMap(({ member, score }, index) => {
       const other = scores[index];
-      return other === undefined ? [] : { member, score: combine(score, other * weight, aggregate) };
+      return other === undefined
+        ? []
+        : { member, score: combine(score, other * weight, aggregate) };
     });
   }
   return kept;
@@ -79,7 +92,7 @@ function sizeOf({ set }: Operand): number {
   return set?.size ?? 0;
 }
 
-function sliceOf(set: Operand['set'], start?: number, end?: number): Scored[] {
+function sliceOf(set: Operand['set'], start: number, end: number): Scored[] {
   if (!(set instanceof MemberSet)) return set?.slice(start, end) ?? [];
   return set.slice(start, end).map((member) => ({ member, score: 1 }));
 }

@@ -7,6 +7,7 @@ import { casesOf } from '../base/test-repeats.ts';
 import { Collection } from './collection.ts';
 import { PAGE_SIZES, type PageSizes } from './pages.ts';
 import { compareScored, type Scored, SortedSet } from './sorted-set.ts';
+import { finish } from './steps.ts';
 import { MemoryPages, TINY_PAGES } from './test-pages.ts';
 import { checkTrees } from './test-tree-check.ts';
 
@@ -87,7 +88,7 @@ test('a sorted set agrees with a map', () => {
 test('a long range is removed in a few writes, and later writes clean the index', () => {
   const { pages, use, check } = storedSet(PAGE_SIZES);
   const elements = ascending(9000);
-  use((set) => set.fill(elements));
+  use((set) => finish(set.fill(elements)));
   pages.writes = 0;
   use((set) => set.removeRange({ start: 100, end: 4600 }));
   assert.ok(pages.writes < 12, `${pages.writes} writes`);
@@ -109,7 +110,7 @@ test('a long range is removed in a few writes, and later writes clean the index'
 
 test('the index shrinks at once if few members remain', () => {
   const { pages, use, check } = storedSet(PAGE_SIZES);
-  use((set) => set.fill(ascending(5000)));
+  use((set) => finish(set.fill(ascending(5000))));
   use((set) => set.removeRange({ start: 0, end: 4990 }));
   assert.equal(
     use((set) => set.rankOf(memberOf(4995))),

@@ -15,6 +15,7 @@ import type { Collection } from './collection.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep } from './hashed-tree.ts';
 import { type Entry, NO_BYTES, storeBytes } from './node.ts';
+import { collectRanges, finish, type Steps } from './steps.ts';
 import type { Tree } from './tree.ts';
 
 export interface Scored {
@@ -101,13 +102,18 @@ export class SortedSet {
   }
 
   /** Fills an empty set with distinct members in ascending order, faster than addAll(). */
-  fill(elements: readonly Scored[]): void {
-    const entries = elements.map(({ member, score }) => {
-      return { key: orderKey(score, member), value: NO_BYTES };
+  *fill(elements: readonly Scored[]): Steps<void> {
+    const indexEntries = yield* collectRanges(elements.length, (start, end) => {
+      const batch = elements.slice(start, end);
+      const keys = batch.map(({ member, score }) => orderKey(score, member));
+      this.#order.append(keys.map((key) => ({ key, value: NO_BYTES })));
+      for (const { member } of batch) this.#adaptEncoding(member);
+      return keys.map((key, at) => ({
+        key: batch[at]!.member,
+        value: key.subarray(0, SCORE_BYTES),
+      }));
     });
-    this.#order.append(entries);
-    for (const { member } of elements) this.#adaptEncoding(member);
-    this.#rebuildIndex(entries);
+    if (!this.#order.isInline) yield* this.#index.fill(indexEntries);
   }
 
   /** Returns the number of members that existed. */
@@ -212,7 +218,7 @@ export class SortedSet {
     const key = orderKey(score, member);
     this.#order.set(key, NO_BYTES);
     if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
-    else if (!this.#order.isInline) this.#rebuildIndex(this.#order.slice());
+    else if (!this.#order.isInline) this.#rebuildIndex();
     if (oldKey === undefined) this.#adaptEncoding(member);
     return { kind: oldKey === undefined ? 'added' : 'updated', score };
   }
@@ -258,21 +264,19 @@ export class SortedSet {
     }
   }
 
-  /** Makes the index from all entries of the order, or removes it if it is not needed. */
-  #rebuildIndex(entries: readonly Entry[]): void {
-    const indexed = this.#order.isInline ? [] : entries;
-    this.#index.fill(
-      indexed.map(({ key }) => {
-        return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
-      }),
-    );
+  /** Makes the index from the order, or removes it if it is not needed. */
+  #rebuildIndex(): void {
+    const entries = (this.#order.isInline ? [] : this.#order.slice()).map(({ key }) => {
+      return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
+    });
+    finish(this.#index.fill(entries));
     this.#collection.metadata = NO_BYTES;
   }
 
   #cleanIndex(): void {
     if (!this.#hasIndex) return;
     if (this.#order.isInline || (this.#hasStaleEntries && this.size <= INDEX_EDITS_MAX)) {
-      this.#rebuildIndex(this.#order.slice());
+      this.#rebuildIndex();
     } else if (this.#hasStaleEntries) {
       const { metadata } = this.#collection;
       const cursor = metadata.length === 0 ? 0 : metadata.readUInt32BE();

@@ -30,6 +30,7 @@ import {
 } from './node.ts';
 import type { PageChanges } from './page-changes.ts';
 import { type Growth, splitNode } from './split.ts';
+import { checkHeld } from './steps.ts';
 
 /** What the head stores about a tree. */
 export interface Root {
@@ -185,6 +186,7 @@ export class Tree {
   slice(start = 0, end = this.count): Entry[] {
     const entries: Entry[] = [];
     const stop = Math.min(end, this.count);
+    checkHeld(stop - Math.max(start, 0));
     for (let index = Math.max(start, 0); index < stop; ) {
       const cell = this.#seekForScan(index, index, stop);
       do entries.push(cell.entry());

@@ -3,6 +3,8 @@
 //
 //   run: onLeader(({ args }, keys) => (keys.read(args[1], 'list') === undefined ? 0 : 1))
 //
+// A handler that may take long returns steps (collections/steps.ts), which run in time slices.
+//
 // Any method, and any use of a collection, may throw to abandon the run, for example because a page
 // is on disk. The log then repeats the run, so a handler catches nothing and changes only keys.
 
@@ -11,12 +13,14 @@ import { Collection } from '../../../collections/collection.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../../collections/envelope.ts';
 import { type CollectionType, pagesOfHead } from '../../../collections/head.ts';
 import { pagesOfPage } from '../../../collections/node.ts';
+import type { Steps } from '../../../collections/steps.ts';
 import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../../../node/store.ts';
 import type { EventName } from '../notify/event-classes.ts';
 import { WRONG_TYPE } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Call, Handler } from '../session/command.ts';
 import type { ProgramContext } from '../session/program-context.ts';
+import { TimeSlices } from '../session/time-slices.ts';
 import { runOnLeader } from '../transactions/run-atomically.ts';
 import { KeyAccess } from './key-access.ts';
 
@@ -35,16 +39,21 @@ class Refusal {
  * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
  * reply, the collections that it has changed are saved.
  */
-export function onLeader(handler: CollectionHandler): Handler {
-  const runInProgram = (call: Call, program: ProgramContext): Reply => {
+export function onLeader(
+  handler: (call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
+): Handler {
+  const runInProgram = (call: Call, program: ProgramContext): MaybePromise<Reply> => {
     const keys = new CollectionKeys(call, () => program.keys.onLeader());
-    try {
-      const reply = handler(call, keys);
+    const save = (reply: Reply) => {
       keys.saveAll();
       return reply;
+    };
+    try {
+      const result = handler(call, keys);
+      const saved = thenOrNow(isSteps(result) ? runSteps(call, result) : result, save);
+      return saved instanceof Promise ? saved.catch(replyOfRefusal) : saved;
     } catch (thrown) {
-      if (thrown instanceof Refusal) return thrown.reply;
-      throw thrown;
+      return replyOfRefusal(thrown);
     }
   };
   const run = (call: Call): MaybePromise<Reply> => {
@@ -53,6 +62,28 @@ export function onLeader(handler: CollectionHandler): Handler {
     return thenOrNow(program.keys.prepare(call.args), () => runInProgram(call, program));
   };
   return Object.assign(run, { isOnLeader: true });
+}
+
+function replyOfRefusal(thrown: unknown): Reply {
+  if (thrown instanceof Refusal) return thrown.reply;
+  throw thrown;
+}
+
+function isSteps(result: Reply | Steps<Reply>): result is Steps<Reply> {
+  return typeof result === 'object' && result !== null && 'throw' in result;
+}
+
+function runSteps({ server }: Call, steps: Steps<Reply>): MaybePromise<Reply> {
+  let slices: TimeSlices | undefined;
+  const advance = (): MaybePromise<Reply> => {
+    for (;;) {
+      const step = steps.next();
+      if (step.done) return step.value;
+      const tick = (slices ??= new TimeSlices(server.clock)).next();
+      if (tick !== undefined) return tick.then(advance);
+    }
+  };
+  return advance();
 }
 
 /** A collection that the command has opened. */

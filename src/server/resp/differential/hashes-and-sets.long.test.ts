@@ -1,6 +1,7 @@
 // Compares the commands of hashes, sets and sorted sets with redis-server, on collections that fit
 // into their heads and on collections with pages.
 
+import { STEP_ELEMENTS } from '../../../collections/steps.ts';
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';
 import { atIndex, shapeOnly, unordered, unorderedPairs } from './test-normalizers.ts';
@@ -209,4 +210,30 @@ const MEMBER_RANGES: Family = {
   }),
 };
 
+const LONG_NAMES = numbers(STEP_ELEMENTS + 50).map((index) => `n${index}`);
+
+/** These commands run in several steps, and their replies are encoded on the leader. */
+const LONG_COMMANDS: Family = {
+  name: 'commands in several steps',
+  keys: ['stored'],
+  setup: [
+    ['HSET', 'h', ...LONG_NAMES.flatMap((field) => [field, 'v'])],
+    ['SADD', 's', ...LONG_NAMES],
+    ['SADD', 'few', 'n7', 'other'],
+    ['RPUSH', 'l', ...LONG_NAMES],
+    ['ZADD', 'z', ...LONG_NAMES.flatMap((member, index) => [`${index % 77}.5`, member])],
+  ],
+  generate: (c) => {
+    const commands = [
+      ...['HGETALL h', 'HKEYS h', 'HRANDFIELD h -1100 WITHVALUES', 'SMEMBERS s', 'LRANGE l 3 -2'],
+      ...['SUNION s few', 'SINTER s s', 'SDIFF s few', 'SINTERCARD 2 s s LIMIT 1030'],
+      ...['ZRANGE z 1 -1 WITHSCORES', 'ZREVRANGE z 2 -3', 'ZUNION 2 z s WITHSCORES'],
+      ...['SUNIONSTORE stored s few', 'ZINTERSTORE stored 2 z s', 'ZRANGESTORE stored z 1 -1 REV'],
+    ];
+    return c.pick(commands).split(' ');
+  },
+  normalizers: { ...HASHES.normalizers, ...SETS.normalizers },
+};
+
 compareFamilies([HASHES, SMALL_HASHES, SETS, SORTED_SETS, MEMBER_RANGES], 400);
+compareFamilies([LONG_COMMANDS], 50);

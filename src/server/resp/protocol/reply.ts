@@ -39,10 +39,11 @@ export type ReplyNode =
   /** No reply is sent (CLIENT REPLY OFF). */
   | { readonly kind: 'silence' };
 
-/** A large reply that a worker thread has encoded in both protocols. It is never an error. */
+/** A large reply that is encoded already. It is never an error. */
 export interface EncodedReply {
   readonly kind: 'encoded';
   readonly resp2: Uint8Array<ArrayBuffer>;
+  /** Empty if the client's protocol was known. `resp2` then has the reply in that protocol. */
   readonly resp3: Uint8Array<ArrayBuffer>;
 }
 

@@ -223,7 +223,7 @@ export class RespWriter {
         this.append(isResp3 ? NULL : NULL_ARRAY);
         break;
       case 'encoded':
-        this.#appendWithoutCopy(isResp3 ? reply.resp3 : reply.resp2);
+        this.#appendWithoutCopy(isResp3 && reply.resp3.length > 0 ? reply.resp3 : reply.resp2);
         break;
       case 'streamed-array':
       case 'silence':

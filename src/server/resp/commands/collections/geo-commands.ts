@@ -160,7 +160,7 @@ export const GEO_COMMANDS = commandGroup('geo', [
   },
 ]);
 
-function add(call: Call, keys: CollectionKeys): Reply {
+function add(call: Call, keys: CollectionKeys) {
   const { args } = call;
   const options = new Set<string>();
   let at = 2;

@@ -3,12 +3,14 @@
 import { integer64, isInteger64 } from '../../../../base/integer64.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import type { Entry } from '../../../../collections/node.ts';
+import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
 import { formatLongDouble, parseLongDouble, sumOf } from '../../../../datatypes/long-double.ts';
-import { map, OK, type Reply } from '../../protocol/reply.ts';
+import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { fail, parseBigInteger } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
+import { elementsReply } from './elements-reply.ts';
 import { sampleElements } from './random-elements.ts';
 
 type Args = readonly [name: Buffer, key: Buffer, field: Buffer, value: Buffer];
@@ -55,21 +57,27 @@ function readField(call: Call, keys: CollectionKeys): Buffer | undefined {
   return readHash(call, keys)?.get(call.args[2] as Buffer);
 }
 
-function readEntries(call: Call, keys: CollectionKeys): Entry[] {
-  return readHash(call, keys)?.slice() ?? [];
+/** Returns the handler of a command that lists all entries. */
+function listing(shape: 'array' | 'map', replyOf: (entry: Entry) => Reply) {
+  return onLeader((call, keys) => {
+    const hash = readHash(call, keys);
+    const slice = (start: number, end: number) => hash?.slice(start, end).map(replyOf) ?? [];
+    return elementsReply(call, { shape, count: hash?.size ?? 0, slice });
+  });
 }
 
 function openForWriting({ args, server }: Call, keys: CollectionKeys): Hash {
   return new Hash(keys.updateOrCreate(args[1] as Buffer, 'hash'), server.settings.encodingLimits);
 }
 
-function setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Reply {
+function* setFields(name: 'hset' | 'hmset', call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   if (args.length % 2 === 1) fail(`wrong number of arguments for '${name}' command`);
   const entries: Entry[] = [];
   for (let at = 2; at < args.length; at += 2)
     entries.push({ key: args[at]!, value: args[at + 1]! });
-  const added = openForWriting(call, keys).setAll(entries);
+  const hash = openForWriting(call, keys);
+  const added = yield* sumOverBatches(entries, (batch) => hash.setAll(batch));
   keys.publish('hset', args[1] as Buffer);
   return name === 'hset' ? added : OK;
 }
@@ -83,10 +91,12 @@ function setIfAbsent(call: Call, keys: CollectionKeys): Reply {
   return 1;
 }
 
-function deleteFields({ args }: Call, keys: CollectionKeys): Reply {
+function* deleteFields({ args }: Call, keys: CollectionKeys): Steps<Reply> {
   const key = args[1] as Buffer;
   const collection = keys.update(key, 'hash');
-  const deleted = collection === undefined ? 0 : new Hash(collection).deleteAll(args.slice(2));
+  if (collection === undefined) return 0;
+  const hash = new Hash(collection);
+  const deleted = yield* sumOverBatches(args.slice(2), (batch) => hash.deleteAll(batch));
   if (deleted > 0) keys.publish('hdel', key);
   return deleted;
 }
@@ -225,21 +235,19 @@ export const HASH_COMMANDS = commandGroup('hash', [
     ...READ_ALL,
     name: 'hgetall',
     summary: 'Returns all fields with their values.',
-    run: onLeader((call, keys) => {
-      return map(readEntries(call, keys).map(({ key, value }) => [key, value]));
-    }),
+    run: listing('map', ({ key, value }) => [key, value]),
   },
   {
     ...READ_ALL,
     name: 'hkeys',
     summary: 'Returns all fields.',
-    run: onLeader((call, keys) => readEntries(call, keys).map(fieldOf)),
+    run: listing('array', fieldOf),
   },
   {
     ...READ_ALL,
     name: 'hvals',
     summary: 'Returns the values of all fields.',
-    run: onLeader((call, keys) => readEntries(call, keys).map(valueIn)),
+    run: listing('array', valueIn),
   },
   {
     ...READ_MANY,
@@ -253,7 +261,7 @@ export const HASH_COMMANDS = commandGroup('hash', [
     run: onLeader((call, keys) => {
       const open = () => readHash(call, keys);
       const values = { option: 'withvalues', of: valueIn };
-      return sampleElements(call, keys.protocol, { open, nameOf: fieldOf, values });
+      return sampleElements(call, { open, nameOf: fieldOf, values });
     }),
   },
   {

@@ -1,6 +1,13 @@
 // The commands of sets. collections/set.ts has the semantics.
 
-import { intersectSets, MemberSet, subtractSets, uniteSets } from '../../../../collections/set.ts';
+import {
+  countCommonMembers,
+  intersectSets,
+  MemberSet,
+  subtractSets,
+  uniteSets,
+} from '../../../../collections/set.ts';
+import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   allKeys,
@@ -13,6 +20,7 @@ import {
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { fail, failSyntax, optionOf, parseCount, parseKeyCount, parseLimit } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
+import { elementsOf, elementsReply } from './elements-reply.ts';
 import { countedKeys, destinationAndKeys } from './key-positions.ts';
 import { randomIndexesOf, sampleElements } from './random-elements.ts';
 
@@ -42,44 +50,47 @@ function updateSet(keys: CollectionKeys, key: Buffer): MemberSet | undefined {
   return collection && new MemberSet(collection);
 }
 
-function addMembers(call: Call, keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
+function* addMembers(call: Call, keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
   const set = new MemberSet(keys.updateOrCreate(key, 'set'), call.server.settings.encodingLimits);
-  const added = set.addAll(members);
+  const added = yield* sumOverBatches(members, (batch) => set.addAll(batch));
   if (added > 0) keys.publish('sadd', key);
   return added;
 }
 
-function removeMembers(keys: CollectionKeys, key: Buffer, members: readonly Buffer[]): number {
-  const removed = updateSet(keys, key)?.deleteAll(members) ?? 0;
+function* removeMembers(keys: CollectionKeys, key: Buffer, members: readonly Buffer[]) {
+  const set = updateSet(keys, key);
+  const removed = set ? yield* sumOverBatches(members, (batch) => set.deleteAll(batch)) : 0;
   if (removed > 0) keys.publish('srem', key);
   return removed;
 }
 
-function moveMember(call: Call, keys: CollectionKeys): Reply {
+function* moveMember(call: Call, keys: CollectionKeys): Steps<Reply> {
   const [, from, to, member] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const source = updateSet(keys, from);
   if (source === undefined) return 0;
   // The destination must have the right type even if nothing moves.
   updateSet(keys, to);
   if (from.equals(to)) return Number(source.has(member));
-  if (removeMembers(keys, from, [member]) === 0) return 0;
+  if ((yield* removeMembers(keys, from, [member])) === 0) return 0;
   keys.save(from);
-  addMembers(call, keys, to, [member]);
+  yield* addMembers(call, keys, to, [member]);
   return 1;
 }
 
-function popMembers(call: Call, keys: CollectionKeys): Reply {
+function* popMembers(call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   const key = args[1] as Buffer;
   if (args.length > 3) failSyntax();
   const count = args.length === 2 ? 1 : parseCount(args[2]);
   const set = updateSet(keys, key);
-  const popped = set?.pop(count, randomIndexesOf(call)) ?? [];
+  const popped = set ? yield* set.pop(count, randomIndexesOf(call)) : [];
   if (popped.length > 0) keys.publish('spop', key);
-  return args.length === 2 ? (popped[0] ?? null) : { kind: 'set', items: popped };
+  return args.length === 2
+    ? (popped[0] ?? null)
+    : yield* elementsReply(call, elementsOf('set', popped));
 }
 
-function countIntersection({ args }: Call, keys: CollectionKeys): Reply {
+function countIntersection({ args }: Call, keys: CollectionKeys): Steps<Reply> {
   const end = 2 + parseKeyCount(args[1]);
   if (end > args.length) fail("Number of keys can't be greater than number of args");
   let limit = Infinity;
@@ -88,29 +99,33 @@ function countIntersection({ args }: Call, keys: CollectionKeys): Reply {
     limit = parseLimit(args[at + 1]);
   }
   const sets = args.slice(2, end).map((key) => readSet(keys, key));
-  return intersectSets(sets, limit).length;
+  return countCommonMembers(sets, limit);
 }
 
 /** Returns the rows of an operation on several sets, and of its form that stores the result. */
 function operationRows(
   name: 'sinter' | 'sunion' | 'sdiff',
   result: string,
-  operate: (sets: readonly (MemberSet | undefined)[]) => Buffer[],
+  operate: (sets: readonly (MemberSet | undefined)[]) => Steps<Buffer[]>,
 ): Row[] {
   const resultOf = (keys: CollectionKeys, sources: readonly Buffer[]) => {
     return operate(sources.map((key) => readSet(keys, key)));
   };
-  const store = ({ args, server }: Call, keys: CollectionKeys): Reply => {
+  function* list(call: Call, keys: CollectionKeys): Steps<Reply> {
+    const members = yield* resultOf(keys, call.args.slice(1));
+    return yield* elementsReply(call, elementsOf('set', members));
+  }
+  function* store({ args, server }: Call, keys: CollectionKeys): Steps<Reply> {
     const key = args[1] as Buffer;
-    const members = resultOf(keys, args.slice(2));
+    const members = yield* resultOf(keys, args.slice(2));
     if (members.length > 0) {
-      new MemberSet(keys.replace(key, 'set'), server.settings.encodingLimits).fill(members);
+      yield* new MemberSet(keys.replace(key, 'set'), server.settings.encodingLimits).fill(members);
       keys.publish(`${name}store`, key);
     } else if (keys.delete(key)) {
       keys.publish('del', key);
     }
     return members.length;
-  };
+  }
   return [
     {
       ...READ_MANY,
@@ -120,7 +135,7 @@ function operationRows(
       tips: 'nondeterministic_output_order',
       syntax: 'key [key ...]',
       summary: `Returns ${result}.`,
-      run: onLeader(({ args }, keys) => ({ kind: 'set', items: resultOf(keys, args.slice(1)) })),
+      run: onLeader(list),
     },
     {
       ...WRITE,
@@ -216,8 +231,10 @@ export const SET_COMMANDS = commandGroup('set', [
     syntax: 'key',
     summary: 'Returns all members.',
     complexity: 'O(N)',
-    run: onLeader(({ args }, keys) => {
-      return { kind: 'set', items: readSet(keys, args[1])?.members() ?? [] };
+    run: onLeader((call, keys) => {
+      const set = readSet(keys, call.args[1]);
+      const slice = (start: number, end: number) => set?.slice(start, end) ?? [];
+      return elementsReply(call, { shape: 'set', count: set?.size ?? 0, slice });
     }),
   },
   {
@@ -229,7 +246,7 @@ export const SET_COMMANDS = commandGroup('set', [
     summary: 'Returns random members, which may repeat if the count is negative.',
     run: onLeader((call, keys) => {
       const open = () => readSet(keys, call.args[1]);
-      return sampleElements(call, keys.protocol, { open, nameOf: itself });
+      return sampleElements(call, { open, nameOf: itself });
     }),
   },
   {
@@ -246,7 +263,7 @@ export const SET_COMMANDS = commandGroup('set', [
       return scanElements(args, { open, nameOf: itself, itemsOf: (member) => [member] });
     }),
   },
-  ...operationRows('sinter', 'the members that are in all sets', (sets) => intersectSets(sets)),
+  ...operationRows('sinter', 'the members that are in all sets', intersectSets),
   ...operationRows('sunion', 'the members that are in at least one set', uniteSets),
   ...operationRows('sdiff', 'the members that are only in the first set', subtractSets),
   {

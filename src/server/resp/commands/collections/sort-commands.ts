@@ -160,7 +160,7 @@ function select(
   const end = count < 0 ? size : Math.min(start + count, size);
   const slice = (from: number, to: number): Buffer[] => {
     if (from === to) return [];
-    if (source.type === 'set') return new MemberSet(source).members().slice(from, to);
+    if (source.type === 'set') return new MemberSet(source).slice().slice(from, to);
     if (source.type === 'zset') return new SortedSet(source).slice(from, to).map(memberOf);
     return new List(source, call.server.settings.encodingLimits).range(from, to - 1);
   };

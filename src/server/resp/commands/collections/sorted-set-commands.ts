@@ -8,6 +8,7 @@ import {
   type Scored,
   SortedSet,
 } from '../../../../collections/sorted-set.ts';
+import { collectRanges, type Steps, sumOverBatches } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
@@ -61,7 +62,11 @@ function parseAddition(args: readonly Buffer[], flags: string[]): Addition {
 }
 
 /** Adds members to the command's first key, and returns the reply of ZADD. */
-export function addScored({ args, server }: Call, keys: CollectionKeys, addition: Addition): Reply {
+export function* addScored(
+  { args, server }: Call,
+  keys: CollectionKeys,
+  addition: Addition,
+): Steps<Reply> {
   const key = args[1] as Buffer;
   const { elements, only, isIncrement, countsChanges } = addition;
   const collection =
@@ -70,7 +75,10 @@ export function addScored({ args, server }: Call, keys: CollectionKeys, addition
   const set = new SortedSet(collection, server.settings.encodingLimits);
   let [added, updated] = [0, 0];
   let score: number | undefined;
-  for (const outcome of set.addAll(elements, addition)) {
+  const outcomes = yield* collectRanges(elements.length, (start, end) => {
+    return set.addAll(elements.slice(start, end), addition);
+  });
+  for (const outcome of outcomes) {
     if (outcome.kind === 'not-a-number') fail('resulting score is not a number (NaN)');
     if (outcome.kind === 'added') added += 1;
     if (outcome.kind === 'updated') updated += 1;
@@ -81,9 +89,10 @@ export function addScored({ args, server }: Call, keys: CollectionKeys, addition
   return countsChanges ? added + updated : added;
 }
 
-function removeMembers({ args }: Call, keys: CollectionKeys): Reply {
+function* removeMembers({ args }: Call, keys: CollectionKeys): Steps<Reply> {
   const key = args[1] as Buffer;
-  const removed = updateSortedSet(keys, key)?.deleteAll(args.slice(2)) ?? 0;
+  const set = updateSortedSet(keys, key);
+  const removed = set ? yield* sumOverBatches(args.slice(2), (batch) => set.deleteAll(batch)) : 0;
   if (removed > 0) keys.publish('zrem', key);
   return removed;
 }
@@ -186,7 +195,7 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     run: onLeader((call, keys) => {
       const open = () => readSortedSet(keys, call.args[1]!);
       const values = { option: 'withscores', of: ({ score }: Scored) => scoreReply(score) };
-      return sampleElements(call, keys.protocol, { open, nameOf: memberOf, values });
+      return sampleElements(call, { open, nameOf: memberOf, values });
     }),
   },
   {

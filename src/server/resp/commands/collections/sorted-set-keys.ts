@@ -2,10 +2,12 @@
 
 import { formatScore } from '../../../../collections/score-text.ts';
 import { memberOf, type Scored, SortedSet } from '../../../../collections/sorted-set.ts';
+import type { Steps } from '../../../../collections/steps.ts';
 import type { EventName } from '../../notify/event-classes.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, oneKey } from '../../session/command.ts';
 import type { CollectionKeys } from '../collection-keys.ts';
+import { elementsReply } from './elements-reply.ts';
 
 export const PER_MEMBER = 'O(log N) for each member';
 export const PER_RANGE = 'O(log N + M) for M members';
@@ -46,13 +48,13 @@ export function updateSortedSet(keys: CollectionKeys, key: Buffer): SortedSet | 
 }
 
 /** Replaces a key with elements in ascending order, and returns their number. */
-export function storeScored(
+export function* storeScored(
   { server }: Call,
   keys: CollectionKeys,
   { key, elements, event }: { key: Buffer; elements: readonly Scored[]; event: EventName },
-): number {
+): Steps<number> {
   if (elements.length > 0) {
-    new SortedSet(keys.replace(key, 'zset'), server.settings.encodingLimits).fill(elements);
+    yield* new SortedSet(keys.replace(key, 'zset'), server.settings.encodingLimits).fill(elements);
     keys.publish(event, key);
   } else if (keys.delete(key)) {
     keys.publish('del', key);
@@ -68,8 +70,17 @@ export function pairOf({ member, score }: Scored): Reply[] {
   return [member, scoreReply(score)];
 }
 
+/** Elements in memory, or a range that is read piece by piece. */
+export interface ScoredList {
+  readonly length: number;
+  slice(start: number, end: number): Scored[];
+}
+
 /** Returns members, or members with scores: as pairs in RESP3, and in one array in RESP2. */
-export function scoredReply(elements: readonly Scored[], withScores: boolean, protocol: 2 | 3) {
-  if (!withScores) return elements.map(memberOf);
-  return protocol === 3 ? elements.map(pairOf) : elements.flatMap(pairOf);
+export function scoredReply(call: Call, list: ScoredList, withScores: boolean): Steps<Reply> {
+  return elementsReply(call, {
+    shape: withScores ? 'pairs' : 'array',
+    count: list.length,
+    slice: (start, end) => list.slice(start, end).map<Reply>(withScores ? pairOf : memberOf),
+  });
 }

@@ -12,6 +12,7 @@ import {
   subtractScored,
   uniteScored,
 } from '../../../../collections/sorted-set-algebra.ts';
+import type { Steps } from '../../../../collections/steps.ts';
 import type { Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwWrongType } from '../collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger, parseLimit } from './arguments.ts';
@@ -92,7 +93,7 @@ function prepare(args: readonly Buffer[], keys: CollectionKeys, form: Form): Ope
 function operationRows(
   name: 'zunion' | 'zinter' | 'zdiff',
   result: string,
-  operate: (operands: readonly Operand[], aggregate: Aggregate) => Scored[],
+  operate: (operands: readonly Operand[], aggregate: Aggregate) => Steps<Scored[]>,
 ): Row[] {
   const isWeighted = name !== 'zdiff';
   const options: Option[] = isWeighted ? ['weights', 'aggregate'] : [];
@@ -107,10 +108,10 @@ function operationRows(
       syntax: `${syntax} [WITHSCORES]`,
       summary: `Returns ${result}.`,
       since: '6.2.0',
-      run: onLeader(({ args }, keys) => {
-        const operation = prepare(args, keys, returning);
-        const elements = operate(operation.operands, operation.aggregate);
-        return scoredReply(elements, operation.withScores, keys.protocol);
+      run: onLeader(function* (call, keys) {
+        const operation = prepare(call.args, keys, returning);
+        const elements = yield* operate(operation.operands, operation.aggregate);
+        return yield* scoredReply(call, elements, operation.withScores);
       }),
     },
     {
@@ -122,10 +123,14 @@ function operationRows(
       syntax: `destination ${syntax}`,
       summary: `Stores ${result}.`,
       since: isWeighted ? '2.0.0' : '6.2.0',
-      run: onLeader((call, keys) => {
+      run: onLeader(function* (call, keys) {
         const operation = prepare(call.args, keys, storing);
-        const elements = operate(operation.operands, operation.aggregate);
-        return storeScored(call, keys, { key: call.args[1]!, elements, event: storing.name });
+        const elements = yield* operate(operation.operands, operation.aggregate);
+        return yield* storeScored(call, keys, {
+          key: call.args[1]!,
+          elements,
+          event: storing.name,
+        });
       }),
     },
   ];

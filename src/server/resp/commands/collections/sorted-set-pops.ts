@@ -57,11 +57,12 @@ function popRow(end: ScoreEnd): Row {
     syntax: 'key [count]',
     summary: `Removes and returns the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
-    run: onLeader(({ args }, keys) => {
+    run: onLeader((call, keys) => {
+      const { args } = call;
       if (args.length > 3) failSyntax();
       const count = args.length === 2 ? 1 : parseCount(args[2]);
       const popped = popScored(keys, args[1] as Buffer, end, count);
-      return args.length === 2 ? popped.flatMap(pairOf) : scoredReply(popped, true, keys.protocol);
+      return args.length === 2 ? popped.flatMap(pairOf) : scoredReply(call, popped, true);
     }),
   };
 }

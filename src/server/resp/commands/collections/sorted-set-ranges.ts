@@ -6,9 +6,9 @@ import type {
   Bound,
   MemberBound,
   RankRange,
-  Scored,
   SortedSet,
 } from '../../../../collections/sorted-set.ts';
+import { collectRanges } from '../../../../collections/steps.ts';
 import { oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { onLeader } from '../collection-keys.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
@@ -16,6 +16,7 @@ import {
   FAST_READ,
   PER_RANGE,
   readSortedSet,
+  type ScoredList,
   SLOW_READ,
   SLOW_WRITE,
   scoredReply,
@@ -118,14 +119,22 @@ function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query
   return { range, isReversed: isReversed ?? false, withScores, offset, limit };
 }
 
-/** Returns the elements of a query in ascending order. */
-function select(set: SortedSet | undefined, { range, isReversed, offset, limit }: Query): Scored[] {
-  if (set === undefined || offset < 0) return [];
+/** Returns the ranks of a query's elements. */
+function select(set: SortedSet, { range, isReversed, offset, limit }: Query): RankRange {
   const { start, end } = range.ranksIn(set);
   const count = Math.min(end - start - offset, limit < 0 ? Infinity : limit);
-  if (count <= 0) return [];
+  if (offset < 0 || count <= 0) return { start: 0, end: 0 };
   const first = isReversed ? end - offset - count : start + offset;
-  return set.slice(first, first + count);
+  return { start: first, end: first + count };
+}
+
+function listOf(set: SortedSet, { start, end }: RankRange, isReversed: boolean): ScoredList {
+  const slice = (from: number, to: number) => {
+    return isReversed
+      ? set.slice(end - to, end - from).reverse()
+      : set.slice(start + from, start + to);
+  };
+  return { length: end - start, slice };
 }
 
 function queryRow(name: string, form: Form, docs: Pick<Row, 'syntax' | 'since'>): Row {
@@ -136,11 +145,11 @@ function queryRow(name: string, form: Form, docs: Pick<Row, 'syntax' | 'since'>)
     name,
     arity: -4,
     summary: `Returns the members in a range of ${noun}${form.isReversed ? ', descending' : ''}.`,
-    run: onLeader(({ args }, keys) => {
-      const query = parseQuery(args, 2, form);
-      const elements = select(readSortedSet(keys, args[1] as Buffer), query);
-      if (query.isReversed) elements.reverse();
-      return scoredReply(elements, query.withScores, keys.protocol);
+    run: onLeader((call, keys) => {
+      const query = parseQuery(call.args, 2, form);
+      const set = readSortedSet(keys, call.args[1] as Buffer);
+      if (set === undefined) return [];
+      return scoredReply(call, listOf(set, select(set, query), query.isReversed), query.withScores);
     }),
   };
 }
@@ -228,11 +237,13 @@ export const RANGE_ROWS: readonly Row[] = [
     summary: 'Stores the members in a range of ranks, scores or names.',
     since: '6.2.0',
     complexity: PER_RANGE,
-    run: onLeader((call, keys) => {
+    run: onLeader(function* (call, keys) {
       const [, key, source] = call.args as [Buffer, Buffer, Buffer];
       const query = parseQuery(call.args, 3, { isStored: true });
-      const elements = select(readSortedSet(keys, source), query);
-      return storeScored(call, keys, { key, elements, event: 'zrangestore' });
+      const set = readSortedSet(keys, source);
+      const list: ScoredList = set === undefined ? [] : listOf(set, select(set, query), false);
+      const elements = yield* collectRanges(list.length, (start, end) => list.slice(start, end));
+      return yield* storeScored(call, keys, { key, elements, event: 'zrangestore' });
     }),
   },
   countRow('zcount', 'score', '2.0.0'),

@@ -15,6 +15,7 @@ import {
   parseBigInteger,
   parseInteger,
 } from '../collections/arguments.ts';
+import { elementsReply } from '../collections/elements-reply.ts';
 
 type Words = readonly [name: Buffer, key: Buffer, Buffer, Buffer, Buffer];
 
@@ -98,9 +99,15 @@ export const LIST_COMMANDS = commandGroup('list', [
     summary: 'Returns a range of the elements of a list.',
     since: '1.0.0',
     complexity: 'O(log N + M) for M returned elements',
-    run: onList('read', (open, [, , start, stop]) => {
-      const [first, last] = [parseInteger(start), parseInteger(stop)];
-      return open()?.range(first, last) ?? [];
+    run: onLeader((call, keys) => {
+      const [, key, first, last] = call.args as Words;
+      const indexes = [parseInteger(first), parseInteger(last)] as const;
+      const collection = keys.read(key, 'list');
+      if (collection === undefined) return [];
+      const list = listOf(call, collection);
+      const [start, end] = list.span(...indexes);
+      const slice = (from: number, to: number) => list.range(start + from, start + to - 1);
+      return elementsReply(call, { shape: 'array', count: end - start, slice });
     }),
   },
   {

@@ -1,0 +1,79 @@
+// Long operations run in steps, between which the caller may let the node do other work. Otherwise
+// a union of large sets would silence the leader for so long that its followers replace it. An
+// operation on few elements is a single step, and never yields.
+
+import { KvorumError } from '../base/errors.ts';
+
+export type Steps<Result> = Generator<void, Result, void>;
+
+/** A step handles this many elements, which takes a few milliseconds. */
+export const STEP_ELEMENTS = 1024;
+/** One command holds at most this many elements as objects, each of about 300 bytes. */
+export const HELD_ELEMENTS_MAX = 2_000_000;
+
+/** Runs all steps at once. */
+export function finish<Result>(steps: Steps<Result>): Result {
+  for (;;) {
+    const step = steps.next();
+    if (step.done) return step.value;
+  }
+}
+
+/** Visits the indexes below `count` in consecutive ranges, until `visit` returns `stop`. */
+export function* forEachRange(
+  count: number,
+  visit: (start: number, end: number) => unknown,
+): Steps<void> {
+  for (let start = 0; start < count; start += STEP_ELEMENTS) {
+    if (start > 0) yield;
+    if (visit(start, Math.min(count, start + STEP_ELEMENTS)) === 'stop') return;
+  }
+}
+
+/** Passes the items to `count` in batches, and returns the sum of its results. */
+export function* sumOverBatches<Item>(
+  items: readonly Item[],
+  count: (batch: readonly Item[]) => number,
+): Steps<number> {
+  if (items.length <= STEP_ELEMENTS) return count(items);
+  let sum = 0;
+  yield* forEachRange(items.length, (start, end) => (sum += count(items.slice(start, end))));
+  return sum;
+}
+
+/** Concatenates what `itemsOf` returns for consecutive ranges of the indexes below `count`. */
+export function* collectRanges<Item>(
+  count: number,
+  itemsOf: (start: number, end: number) => readonly Item[],
+): Steps<Item[]> {
+  const items: Item[] = [];
+  yield* forEachRange(count, (start, end) => checkHeld(items.push(...itemsOf(start, end))));
+  return items;
+}
+
+/** Returns a sorted copy. This is a merge sort, since the built-in sort cannot pause. */
+export function* sortInSteps<Item>(
+  items: readonly Item[],
+  compare: (a: Item, b: Item) => number,
+): Steps<Item[]> {
+  if (items.length <= STEP_ELEMENTS) return items.toSorted(compare);
+  const left = yield* sortInSteps(items.slice(0, items.length >> 1), compare);
+  const right = yield* sortInSteps(items.slice(left.length), compare);
+  const merged: Item[] = [];
+  for (let [l, r] = [0, 0]; merged.length < items.length; ) {
+    if (merged.length % STEP_ELEMENTS === 0) yield;
+    const isLeft = r === right.length || (l < left.length && compare(left[l]!, right[r]!) <= 0);
+    merged.push(isLeft ? left[l++]! : right[r++]!);
+  }
+  return merged;
+}
+
+/** Throws VALUE_TOO_LARGE if a command would hold too many elements in memory. */
+export function checkHeld(count: number): void {
+  if (count <= HELD_ELEMENTS_MAX) return;
+  throw new KvorumError(
+    'VALUE_TOO_LARGE',
+    `the command needs more than ${HELD_ELEMENTS_MAX} elements at once`,
+    'Nothing was written. Use a scan, or smaller ranges.',
+  );
+}
