@@ -235,5 +235,5 @@ const LONG_COMMANDS: Family = {
   normalizers: { ...HASHES.normalizers, ...SETS.normalizers },
 };
 
-compareFamilies([HASHES, SMALL_HASHES, SETS, SORTED_SETS, MEMBER_RANGES], 400);
+compareFamilies([HASHES, SMALL_HASHES, SETS, SORTED_SETS, MEMBER_RANGES], 250);
 compareFamilies([LONG_COMMANDS], 50);

@@ -24,7 +24,6 @@ import {
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
 import { optionOf } from './arguments.ts';
-import { firstKeyAnd } from './key-positions.ts';
 import {
   FIRST_OPTION,
   parsePosition,
@@ -33,6 +32,7 @@ import {
   type Search,
   type SearchForm,
 } from './geo-arguments.ts';
+import { firstKeyAnd } from './key-positions.ts';
 import { addScored } from './sorted-set-commands.ts';
 import { readSortedSet, storeScored } from './sorted-set-keys.ts';
 

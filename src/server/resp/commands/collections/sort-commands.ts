@@ -11,8 +11,8 @@ import { error, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwReply, throwWrongType } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, parseInteger } from './arguments.ts';
 import { onlySlotOf } from '../scan-commands.ts';
+import { optionOf, parseInteger } from './arguments.ts';
 import { firstKeyAnd } from './key-positions.ts';
 
 interface SortOptions {
