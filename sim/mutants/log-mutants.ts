@@ -96,7 +96,7 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader does not have its reads checked',
     file: READS,
-    text: 'if (!this.#isOwnWrite(object)) this.#unchecked.push(read);',
+    text: 'if (!isTrusted || !this.#isOwnWrite(at, object)) this.#unchecked.push(read);',
     becomes: '',
   },
   {

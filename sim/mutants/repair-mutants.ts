@@ -89,8 +89,8 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
   {
     name: 'the count of a slot grows with every write',
     file: 'src/replication/replica/copy-writer.ts',
-    text: 'const growth = (liveCount(after) - liveCount(before)) as Growth;',
-    becomes: 'const growth = liveCount(after) as Growth;',
+    text: '((liveCount(after) - liveCount(before)) as Growth);',
+    becomes: '(liveCount(after) as Growth);',
   },
   {
     name: 'a tombstone is purged although no watermark covers it',

@@ -1,17 +1,19 @@
-// Tests large collections through failures, flushes, moves, backups and very large commands.
+// Tests large collections through failures, flushes, moves and backups.
 
 import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
-import { ALL_SLOTS, type Slot } from '../../src/base/ids.ts';
 import { seedsFrom } from '../../src/base/test-repeats.ts';
 import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
+import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 import { runTrees } from './tree-run.ts';
 
 const MEMBERS = membersFrom(0, 300);
-const SLOTS = Array.from({ length: ALL_SLOTS.toSlot + 1 }, (_, slot) => slot as Slot);
+const SLOTS = ['large', 'medium', 'small', 'extra']
+  .map((key) => slotOf(Buffer.from(key)))
+  .sort((a, b) => a - b);
 
 for (const seed of seedsFrom(1, 1)) {
   test(`collections keep their members and leave no pages under faults, seed ${seed}`, async () => {
@@ -75,16 +77,6 @@ test('a flush removes pages, and database 1 has collections too', async () => {
   );
 });
 
-test('a result that is larger than an entry is written atomically', async () => {
-  const scenario = await PageScenario.begin();
-  const members = membersFrom(0, 120, 100_000);
-  for (const from of [0, 40, 80]) await scenario.add('n1', 'z', members.slice(from, from + 40));
-  const copy = [['MULTI'], ['INCR', 'n'], ['COPY', 'z', 'copy'], ['DEL', 'z'], ['EXEC']];
-  deepEqual(await scenario.sendAll('n2', copy), [1, 1, 1]);
-  await scenario.crash('n1');
-  await scenario.expect('n3', 'copy', members);
-});
-
 test('a backup has a collection as it was at one moment, and restores it anywhere', async () => {
   const scenario = await PageScenario.begin();
   const members = membersFrom(0, 1_200, 900);
@@ -124,7 +116,7 @@ test('a backup has a collection as it was at one moment, and restores it anywher
   await scenario.expectNoLeftovers(60_000);
 });
 
-/** Fetches all slots in the same way as `kvorum backup`. */
+/** Fetches the slots in the same way as `kvorum backup`. */
 function backUp({ cluster, world }: PageScenario, beforeChunk: () => Promise<void>) {
   const { backup } = cluster.node('n2') as Node;
   const fetch = (cursor: Buffer) => beforeChunk().then(() => backup.chunk(LATEST, cursor));

@@ -1,8 +1,10 @@
-// Tests the storage of large collections: what clients see of their pages, and when these are freed.
+// Tests the storage of large collections: what clients see of their pages, and when these are
+// freed.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Slot } from '../../src/base/ids.ts';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { pageKey } from '../../src/protocol/page-keys.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 
@@ -50,6 +52,17 @@ test('the pages of a replaced, deleted, expired, trimmed or renamed key are free
   equal(await scenario.send('n2', 'DEL', 'trim', '{a}to', 'there'), 3);
   await scenario.world.runFor(3_000);
   deepEqual(await scenario.pagesOn('n2'), { all: 0, freed: 0 });
+});
+
+test('a transaction in which a head exceeds the limit of objects changes no page', async () => {
+  const limits = { ...DEFAULT_KEYSPACE.limits, objectBytesMax: 1_000 };
+  const scenario = await PageScenario.begin(1, { keyspaces: [{ ...DEFAULT_KEYSPACE, limits }] });
+  await scenario.add('n1', 'z', membersFrom(0, 20));
+  const zadd = ['ZADD', 'z', ...membersFrom(20, 200).flatMap((member) => [0, member])];
+  const reply = await scenario.sendAll('n1', [['MULTI'], zadd, ['EXEC']]);
+  match(JSON.stringify(reply), /VALUE_TOO_LARGE/);
+  await scenario.expect('n1', 'z', membersFrom(0, 20));
+  await scenario.expectNoLeftovers();
 });
 
 test('a leader that has missed pages gets them from a follower', async () => {

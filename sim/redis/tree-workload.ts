@@ -1,8 +1,9 @@
 // A workload for the storage of collections, on sorted sets whose long members fill many pages.
 //
-// Each transaction on the modelled key appends its id to a string, which shows their order. Replaying
-// that order on a model gives the members that each transaction must have read. The contested keys
-// also get plain writes, deletes and expiries, which compete with their collections as wholes.
+// Each transaction on the modelled key appends its id to a string, which shows their order.
+// Replaying that order on a model gives the members that each transaction must have read. The
+// contested keys also get plain writes, deletes and expiries, which compete with their collections
+// as wholes.
 //
 //   wrong members   a transaction read other members than the model has, or got lost
 //   broken tree     a command met a missing page, or the two trees of a sorted set disagree

@@ -61,7 +61,9 @@ export class Backup {
     return await this.#copies.page(request);
   }
 
-  /** Reads one chunk of a collection; see withCollections(). Rejects with BAD_BYTES or NO_ANSWER. */
+  /**
+   * Reads one chunk of a collection; see withCollections(). Rejects with BAD_BYTES or NO_ANSWER.
+   */
   async chunk(keyspace: KeyspaceNumber, encodedCursor: Buffer): Promise<ChunkPage> {
     const { random } = this.#context;
     const { key, token: known, unread } = decodeCursor(encodedCursor);

@@ -1,5 +1,6 @@
 // A collection that has pages is backed up and restored in chunks. The chunks of one token show the
-// collection at one position of the log. The first chunk begins it, and the last chunk has its head.
+// collection at one position of the log. The first chunk begins it, and the last chunk has its
+// head.
 //
 //   chunk    u8 flags: 1 first, 2 last │ bytes key │ varint token │ varint count
 //            │ (varint page number │ bytes page)* │ in the last chunk: value

@@ -15,7 +15,12 @@ const TASKS: readonly PageCommand['task'][] = [
   { kind: 'sweep', id: 2 ** 52, pages: [1, 70_000] },
   { kind: 'copy', cursor: { key, token: 5, unread: [9, 2] } },
   { kind: 'load', chunk: { ...chunk, isLast: true, value }, time: 1, keepsValue: true },
-  { kind: 'load', chunk: { ...chunk, isLast: false, value: undefined }, time: 9, keepsValue: false },
+  {
+    kind: 'load',
+    chunk: { ...chunk, isLast: false, value: undefined },
+    time: 9,
+    keepsValue: false,
+  },
 ];
 
 function encode(task: PageCommand['task']): Buffer {

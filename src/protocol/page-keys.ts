@@ -1,5 +1,5 @@
-// The keys under which the pages of collections are stored. A page is an ordinary object in the slot
-// of its collection's key, so it is repaired, moved and purged like any other.
+// The keys under which the pages of collections are stored. A page is an ordinary object in the
+// slot of its collection's key, so it is repaired, moved and purged like any other.
 //
 //   00 00 "{" tag "}" │ u32 hash │ u56 collection id │ u40 page number
 //

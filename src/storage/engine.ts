@@ -108,7 +108,9 @@ export interface Engine extends Reader {
    * them.
    */
   peek(key: KeySpan, found: StoredSpan): PeekResult;
-  /** Like get(), but blocks the event loop for reads of up to 64 KiB instead of waiting for them. */
+  /**
+   * Like get(), but blocks the event loop for reads of up to 64 KiB instead of waiting for them.
+   */
   getBlocking(at: EngineKey): Stored | undefined | Promise<Stored | undefined>;
   /**
    * Loads the table blocks that peek() needs for the key into the cache, but not a large value.

@@ -1,5 +1,5 @@
-// Tests a collection that is much larger than `--memory`, and a queue with a long past: memory stays
-// bounded, a node catches up and is rebuilt, and the disk space comes back.
+// Tests a collection that is much larger than `--memory`, and a queue with a long past: memory
+// stays bounded, a node catches up and is rebuilt, and the disk space comes back.
 
 import { equal } from 'node:assert/strict';
 import { readdir, rm, stat } from 'node:fs/promises';

@@ -473,7 +473,13 @@ export class Draft implements Author {
       purgedTime: context.watermarks.coveredTime(at),
       nowMs: this.nowMs,
     });
-    this.#record(name, this.#measure(read, known, next.object));
+    try {
+      this.#record(name, this.#measure(read, known, next.object));
+    } catch (error) {
+      // The pages are written already, and must not be logged without their head.
+      if (decision.isCollection && error instanceof KvorumError) this.failure ??= error;
+      throw error;
+    }
     return next;
   }
 

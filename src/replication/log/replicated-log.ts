@@ -205,7 +205,9 @@ export class ReplicatedLog implements Programs {
     return result.kind === 'executed' ? result : this.#failureOf(submission, result);
   }
 
-  /** Returns the command's result. Rejects with a KvorumError; the command is then safe to repeat. */
+  /**
+   * Returns the command's result. Rejects with a KvorumError; the command is then safe to repeat.
+   */
   async runOnPages(keyspace: KeyspaceNumber, command: PageCommand): Promise<Buffer> {
     const submission = { command, keyspace, extraMs: transferMs(sizeOfTask(command.task)) };
     const result = await this.#run(submission);

@@ -23,7 +23,9 @@ const PATIENCE_MS = 120_000;
 /** A finished freeze lasts this long, because its turn may run again. */
 const LINGER_MS = 3_000;
 
-/** Reads a chunk from the state before the draft. A cursor whose freeze has ended yields nothing. */
+/**
+ * Reads a chunk from the state before the draft. A cursor whose freeze has ended yields nothing.
+ */
 export function copyChunk(draft: Draft, slot: Slot, { cursor }: Copy): Buffer {
   const { key, token } = cursor;
   const isFirst = cursor.unread.length === 0;

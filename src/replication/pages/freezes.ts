@@ -1,6 +1,7 @@
-// The collections that a backup is reading from this leader. A backup takes many turns, and must see
-// a collection as it was at one position. So before a frozen page is first overwritten, it is copied
-// to the same page number under the backup's token. The sweeper frees these copies afterwards.
+// The collections that a backup is reading from this leader. A backup takes many turns, and must
+// see a collection as it was at one position. So before a frozen page is first overwritten, it is
+// copied to the same page number under the backup's token. The sweeper frees these copies
+// afterwards.
 //
 // Freezes end with the term. The backup then begins that collection again.
 

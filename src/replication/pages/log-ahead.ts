@@ -1,6 +1,6 @@
-// Logs a result that is too large for one entry, such as that of ZUNIONSTORE or COPY. Nothing refers
-// to the pages of a new collection before its head is written, so they go ahead in entries of their
-// own. If the turn's own entry never follows, the sweeper frees them.
+// Logs a result that is too large for one entry, such as that of ZUNIONSTORE or COPY. Nothing
+// refers to the pages of a new collection before its head is written, so they go ahead in entries
+// of their own. If the turn's own entry never follows, the sweeper frees them.
 
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import { sleep } from '../../host/host.ts';

@@ -1,5 +1,5 @@
-// The leader's part of freeing pages. A sweeper (sweeper.ts) only suggests what to free, from a copy
-// that may be stale. The leader decides, on keys that a majority has checked.
+// The leader's part of freeing pages. A sweeper (sweeper.ts) only suggests what to free, from a
+// copy that may be stale. The leader decides, on keys that a majority has checked.
 
 import type { Slot } from '../../base/ids.ts';
 import { isLive } from '../../causality/siblings.ts';

@@ -11,6 +11,7 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { decodeObject } from '../../causality/object-format.ts';
 import { EMPTY_OBJECT } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
+import { isStub } from '../../causality/stub.ts';
 import { type CollectionId, NO_PAGES } from '../../collections/envelope.ts';
 import type { PageNumber } from '../../collections/pages.ts';
 import { sleep, type Timer } from '../../host/host.ts';
@@ -86,6 +87,8 @@ export class Sweeper implements PageListener {
     for (const sibling of before.siblings) {
       const id = idOf(sibling);
       if (id !== NO_PAGES && !ids.includes(id)) this.#suspect(at, id);
+      // An expired head may have lost its bytes, and with them its id.
+      else if (sibling.isCollection && isStub(sibling)) this.#walkLater(at);
     }
     for (const [index, { expiresAt }] of after.siblings.entries()) {
       if (expiresAt !== 0 && ids[index] !== NO_PAGES) this.#walkAt(at, expiresAt);

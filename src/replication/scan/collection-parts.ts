@@ -1,5 +1,6 @@
-// Completes the parts of a backup with the pages of their collections. A quorum read would mix pages
-// of different moments, so the leader of each collection supplies them in chunks (pages/chunks.ts).
+// Completes the parts of a backup with the pages of their collections. A quorum read would mix
+// pages of different moments, so the leader of each collection supplies them in chunks
+// (pages/chunks.ts).
 
 import { ByteReader } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
@@ -19,7 +20,7 @@ export interface ChunkPage {
   readonly next: Buffer | undefined;
 }
 
-export type FetchChunk = (cursor: Buffer) => Promise<ChunkPage>;
+export type ReadChunk = (cursor: Buffer) => Promise<ChunkPage>;
 
 /** Number of collections whose first chunks are fetched at once. Most have no further chunk. */
 const FETCHED_AT_ONCE = 32;
@@ -29,25 +30,27 @@ const ATTEMPTS_MAX = 10;
 export async function* withCollections(
   keyspace: KeyspaceNumber,
   parts: Buffer,
-  fetch: FetchChunk,
+  readChunk: ReadChunk,
 ): AsyncGenerator<Buffer> {
   const heads = pagedHeadsIn(keyspace, parts);
   let yielded = 0;
   for (let from = 0; from < heads.length; from += FETCHED_AT_ONCE) {
     const some = heads.slice(from, from + FETCHED_AT_ONCE);
-    const firsts = await fanOut(some, some.length, ({ start }) => fetch(start));
+    const firsts = await fanOut(some, some.length, ({ start }) => readChunk(start));
     for (const [index, { partAt, start }] of some.entries()) {
       if (partAt > yielded) yield parts.subarray(yielded, partAt);
       yielded = partAt;
-      yield* chunksFrom(firsts[index] as ChunkPage, start, fetch);
+      yield* chunksFrom(firsts[index] as ChunkPage, start, readChunk);
     }
   }
   yield parts.subarray(yielded);
 }
 
-/** The chunks of an abandoned attempt stay in the backup. Without a last chunk they restore nothing. */
-async function* chunksFrom(first: ChunkPage, start: Buffer, fetch: FetchChunk) {
-  for (let [page, attempts] = [first, 1]; ; page = await fetch(page.next ?? start)) {
+/**
+ * The chunks of an abandoned attempt stay in the backup. Without a last chunk they restore nothing.
+ */
+async function* chunksFrom(first: ChunkPage, start: Buffer, readChunk: ReadChunk) {
+  for (let [page, attempts] = [first, 1]; ; page = await readChunk(page.next ?? start)) {
     if (page.parts.length > 0) {
       yield page.parts;
       if (page.next === undefined) return;

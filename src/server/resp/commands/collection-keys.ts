@@ -26,7 +26,9 @@ import { KeyAccess } from './key-access.ts';
 
 export type CollectionHandler = (call: Call, keys: CollectionKeys) => Reply;
 
-/** Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make. */
+/**
+ * Thrown to end a command with an error reply. It is no Error, whose stack trace is slow to make.
+ */
 class Refusal {
   readonly reply: Reply;
 

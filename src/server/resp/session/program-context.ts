@@ -37,7 +37,9 @@ export interface ProgramKeys {
   refusalOf(slot: Slot): KvorumError | undefined;
   /** Returns a function that undoes the writes made after this call. */
   checkpoint(): () => void;
-  /** Returns the leader's view of the keys, which collections need. Elsewhere it throws DECLINED. */
+  /**
+   * Returns the leader's view of the keys, which collections need. Elsewhere it throws DECLINED.
+   */
   onLeader(): Execution;
   /** Loads the keys of a command before it uses onLeader(), if a repetition would be slow. */
   prepare(args: readonly Buffer[]): Promise<void> | undefined;
