@@ -14,8 +14,8 @@ import type { RedisCluster } from './redis-cluster.ts';
 import { connectToAny, type Outcome, outcomeOf, type Workload, withinTimeout } from './workload.ts';
 
 const CLIENTS = 3;
-const MEMBERS = 400;
-const PADDING = '.'.repeat(150);
+const MEMBERS = 80;
+const PADDING = '.'.repeat(300);
 const FINAL_ATTEMPTS = 20;
 
 /** The scores by member. */
@@ -121,8 +121,8 @@ export class TreeWorkload implements Workload {
       return { commands: [['DEL', key]], apply: (model) => model.clear() };
     }
     if (kind === 'trim') {
-      const from = random.between(0, 20);
-      const to = from + random.pick([3, 30, 300]);
+      const from = random.between(0, 5);
+      const to = from + random.pick([3, 10, 60]);
       const apply = (model: Model) => {
         for (const member of inOrder(model).slice(from, to + 1)) model.delete(member);
       };
@@ -141,7 +141,7 @@ export class TreeWorkload implements Workload {
 
   #randomMembers(): Model {
     const random = this.#random;
-    const length = random.pick([1, 3, 20, 150]);
+    const length = random.pick([1, 1, 5, 40]);
     const draw = () => [`m${random.between(1, MEMBERS)}`, random.between(0, 999)] as const;
     return new Map(Array.from({ length }, draw));
   }
