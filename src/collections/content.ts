@@ -19,16 +19,15 @@ import { SortedSet } from './sorted-set.ts';
 import { Stream } from './stream.ts';
 import { MAX_ID, MIN_ID, type StreamId } from './stream-id.ts';
 
-/** Number of elements that are read at a time, unless the caller wants all at once. */
+/** Number of elements that are read at a time. */
 const STEP = 256;
 /** A builder adds this many parts at a time, or parts of this size. */
 const BATCH = { count: 10_000, bytes: 4 * 1024 * 1024 } as const;
 
-/** Yields the parts, of which it reads `step` at a time. */
-export function* partsOf(collection: Collection, step = STEP): Generator<CollectionPart, void> {
-  if (collection.type === 'stream') return yield* partsOfStream(collection, step);
-  for (let start = 0; start < collection.count; start += step) {
-    yield* sliceOf(collection, start, start + step);
+export function* partsOf(collection: Collection): Generator<CollectionPart, void> {
+  if (collection.type === 'stream') return yield* partsOfStream(collection, STEP);
+  for (let start = 0; start < collection.count; start += STEP) {
+    yield* sliceOf(collection, start, start + STEP);
   }
 }
 
@@ -112,14 +111,13 @@ class StreamOrder {
   }
 }
 
-/** Whether the parts form a collection that a server can have: not empty, and without repetitions. */
-export function isConsistent(type: CollectionType, parts: readonly CollectionPart[]): boolean {
-  if (type === 'stream') {
-    const order = new StreamOrder();
-    return parts.every((part) => order.check(part as StreamPart) === undefined);
-  }
-  if (type === 'list' || parts.length === 0) return parts.length > 0;
-  return new Set(parts.map((part) => stringsOf(part)[0]?.toString('latin1'))).size === parts.length;
+/** Returns a function that tells whether the next part can belong to a collection of a server. */
+export function consistencyCheck(type: CollectionType): (part: CollectionPart) => boolean {
+  const order = new StreamOrder();
+  const names = new Set<string | undefined>();
+  if (type === 'stream') return (part) => order.check(part as StreamPart) === undefined;
+  if (type === 'list') return () => true;
+  return (part) => names.size < names.add(stringsOf(part)[0]?.toString('latin1')).size;
 }
 
 interface BuilderOptions {

@@ -5,6 +5,7 @@
 import { hasCode } from '../base/errors.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';
 import type { CollectionType } from '../collections/head.ts';
+import { STEP_ELEMENTS, type Steps } from '../collections/steps.ts';
 import { ByteInput, type Reading } from './byte-input.ts';
 import { Crc64 } from './crc64.ts';
 import { KEY_METADATA, skipKeyMetadata } from './module-data.ts';
@@ -24,13 +25,33 @@ const VERSION_MAX = 99;
 /** Maximum number of libraries in a dump; more than fit into a cluster's space for functions. */
 const LIBRARIES_MAX = 10_000;
 const FOOTER_BYTES = 10;
+/** One step parses this much of a collection. */
+const STEP_BYTES = 16 * 1024;
 
 export function dumpOf(value: Buffer): Buffer {
   return withFooter(Buffer.concat([Buffer.of(STRING_TYPE), ...encodeString(value)]));
 }
 
-export function dumpOfCollection(type: CollectionType, parts: readonly CollectionPart[]): Buffer {
-  return withFooter(Buffer.concat([...encodeCollection(type, parts)]));
+export function* dumpOfCollection(
+  type: CollectionType,
+  parts: readonly CollectionPart[],
+): Steps<Buffer> {
+  const checksum = new Crc64();
+  const done: Buffer[] = [];
+  let pieces: Buffer[] = [];
+  const flush = () => {
+    done.push(Buffer.concat(pieces));
+    checksum.add(done.at(-1) as Buffer);
+    pieces = [];
+  };
+  for (const piece of encodeCollection(type, parts)) {
+    if (pieces.push(piece) < STEP_ELEMENTS) continue;
+    flush();
+    yield;
+  }
+  pieces.push(Buffer.of(VERSION, 0));
+  flush();
+  return Buffer.concat([...done, checksum.bytes()]);
 }
 
 /** Serializes libraries for FUNCTION DUMP and RESTORE: (u8 245 │ string)*, version and checksum. */
@@ -79,19 +100,28 @@ export function collectionTypeOfDump(dump: Buffer): CollectionType | undefined {
  * Passes the parts of the collection in a dump to `onPart`, which may throw BAD_BYTES. Returns
  * undefined if these were all parts. `bytesMax` limits each element.
  */
-export function parseDumpedCollection(
+export function* parseDumpedCollection(
   dump: Buffer,
   bytesMax: number,
   onPart: (part: CollectionPart) => void,
-): DumpFault | Obstacle | undefined {
-  return parseDump(dump, function* (input) {
-    const version = dump.readUInt16LE(dump.length - FOOTER_BYTES);
-    const other = findOtherType(yield* readType(input), version);
+): Steps<DumpFault | Obstacle | undefined> {
+  if (!isSealed(dump)) return 'seal';
+  const end = dump.length - FOOTER_BYTES;
+  const input = new ByteInput();
+  const value = new ValueInput(input, { bytesMax, onPart });
+  const reading = (function* (): Reading<DumpFault | Obstacle | undefined> {
+    const other = findOtherType(yield* readType(input), dump.readUInt16LE(end));
     if (other === undefined || !('type' in other)) return 'content';
-    const value = new ValueInput(input, { bytesMax, onPart });
     yield* other.read(value);
-    return input.left > 0 ? 'content' : value.obstacle;
-  });
+    return input.position < end ? 'content' : value.obstacle;
+  })();
+  for (let at = 0; at < end; at += STEP_BYTES) {
+    if (at > 0) yield;
+    input.add(dump.subarray(at, Math.min(end, at + STEP_BYTES)));
+    const step = advance(reading);
+    if (step.done) return step.value;
+  }
+  return 'content';
 }
 
 export function parseDumpedLibraries(
@@ -132,10 +162,13 @@ function parseDump<Content>(
   dump: Buffer,
   parse: (input: ByteInput) => Reading<Content | DumpFault>,
 ): Content | DumpFault {
+  return isSealed(dump) ? parseBytes(dump.subarray(0, -FOOTER_BYTES), parse) : 'seal';
+}
+
+function isSealed(dump: Buffer): boolean {
   const end = dump.length - FOOTER_BYTES;
-  if (end < 0 || dump.readUInt16LE(end) > VERSION_MAX) return 'seal';
-  if (!checksumOf(dump.subarray(0, end + 2)).matches(dump.subarray(end + 2))) return 'seal';
-  return parseBytes(dump.subarray(0, end), parse);
+  if (end < 0 || dump.readUInt16LE(end) > VERSION_MAX) return false;
+  return checksumOf(dump.subarray(0, end + 2)).matches(dump.subarray(end + 2));
 }
 
 /** Runs a parser on complete input. Returns `content` if the bytes are malformed or truncated. */
@@ -145,11 +178,16 @@ function parseBytes<Result>(
 ): Result | 'content' {
   const input = new ByteInput();
   input.add(bytes);
+  const { done, value } = advance(parse(input));
+  return done ? value : 'content';
+}
+
+/** Runs a parser until it needs more bytes. It ends with `content` if the bytes are malformed. */
+function advance<Result>(reading: Reading<Result>): IteratorResult<undefined, Result | 'content'> {
   try {
-    const { done, value } = parse(input).next();
-    return done ? value : 'content';
+    return reading.next();
   } catch (error) {
-    if (hasCode(error, 'BAD_BYTES')) return 'content';
+    if (hasCode(error, 'BAD_BYTES')) return { done: true, value: 'content' };
     throw error;
   }
 }

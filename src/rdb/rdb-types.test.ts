@@ -1,5 +1,6 @@
 // Exchanges collections with real servers through DUMP and RESTORE, in every encoding.
 
+import { finish } from '../collections/steps.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -25,7 +26,7 @@ const BYTES_MAX = 1024 * 1024;
 
 function parse(dump: Buffer) {
   const parts: CollectionPart[] = [];
-  const fault = parseDumpedCollection(dump, BYTES_MAX, (part) => parts.push(part));
+  const fault = finish(parseDumpedCollection(dump, BYTES_MAX, (part) => parts.push(part)));
   return { type: collectionTypeOfDump(dump), parts, fault };
 }
 
@@ -46,7 +47,7 @@ for (const tool of SOURCE_TOOLS) {
         assert.equal(fault, expected === undefined ? 'field expiry' : undefined, String(key));
         if (expected === undefined) continue;
         assert.equal(describeParts(type, parts), expected);
-        await source.run('RESTORE', key, 0, dumpOfCollection(type, parts), 'REPLACE');
+        await source.run('RESTORE', key, 0, finish(dumpOfCollection(type, parts)), 'REPLACE');
         assert.equal(await describeOnServer(source.connection, key, type), expected);
         if (dump.length < 5_000) contents.push(dump.subarray(0, -10));
       }

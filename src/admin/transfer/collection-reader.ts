@@ -2,6 +2,7 @@
 // is used whenever the collection is small enough and the server allows it. Otherwise the collection
 // is read in pages, and changes that other clients make meanwhile may be seen in part.
 
+import { finish } from '../../collections/steps.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import {
@@ -98,7 +99,9 @@ export class CollectionReader {
     const dump = await this.#sendIfAllowed('DUMP', this.#key);
     if (!Buffer.isBuffer(dump) || collectionTypeOfDump(dump) !== this.#type) return 'unreadable';
     const parts: CollectionPart[] = [];
-    const fault = parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => parts.push(part));
+    const fault = finish(
+      parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => parts.push(part)),
+    );
     if (fault === 'long element' || fault === 'field expiry') return { misfit: OBSTACLES[fault] };
     if (fault !== undefined) return 'unreadable';
     for (const batch of batchesOf(parts, BATCH_LIMITS)) await onParts(batch);

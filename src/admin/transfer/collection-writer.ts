@@ -2,6 +2,7 @@
 // one RESTORE. A large one is built under a temporary key of the same slot, and then renamed. That
 // key expires by itself if the import is killed.
 
+import { finish } from '../../collections/steps.ts';
 import { randomBytes } from 'node:crypto';
 import { hasCode } from '../../base/errors.ts';
 import {
@@ -66,7 +67,7 @@ export function prepareCollection(staging: StagingArea, staged: StagedCollection
   const [first = []] = batchesOf(parts(), RESTORED_MAX);
   const bytes = first.reduce((sum, part) => sum + partBytes(part), 0);
   const isSmall = first.length < RESTORED_MAX.count && bytes < RESTORED_MAX.bytes;
-  const dump = isSmall ? dumpOfCollection(type, first) : undefined;
+  const dump = isSmall ? finish(dumpOfCollection(type, first)) : undefined;
   return { keyspace, key, type, expiresAt, dump, bytes: dump?.length ?? LARGE_BYTES, parts };
 }
 

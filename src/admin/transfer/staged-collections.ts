@@ -1,5 +1,6 @@
 // Writes collections into the staging area and reads them back, part by part.
 
+import { finish } from '../../collections/steps.ts';
 import { Collection } from '../../collections/collection.ts';
 import type { CollectionPart } from '../../collections/collection-part.ts';
 import { CollectionBuilder, partsOf } from '../../collections/content.ts';
@@ -53,7 +54,9 @@ export function stageDump(staging: StagingArea, dump: Buffer): StagedValue | Mis
   const type = collectionTypeOfDump(dump);
   if (type === undefined) return undefined;
   const builder = new StagingBuilder(staging, type);
-  const fault = parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => builder.add(part));
+  const fault = finish(
+    parseDumpedCollection(dump, ARGUMENT_BYTES_MAX, (part) => builder.add(part)),
+  );
   if (fault === undefined) return builder.finish();
   return fault === 'long element' || fault === 'field expiry'
     ? { misfit: OBSTACLES[fault] }

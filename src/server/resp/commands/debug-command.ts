@@ -1,5 +1,6 @@
 // DEBUG, with the subcommands that the test suites of clients and servers use.
 
+import { finish } from '../../../collections/steps.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { sizeOfValue } from '../../../collections/envelope.ts';
 import { sleep } from '../../../host/host.ts';
@@ -151,7 +152,7 @@ async function digestOfValue(call: Call, key: Buffer): Promise<Reply> {
   const type = collectionTypeOfDump(payload);
   const digest = new ContentDigest(type ?? 'string');
   if (type !== undefined)
-    parseDumpedCollection(payload, payload.length, (part) => digest.addAll([part]));
+    finish(parseDumpedCollection(payload, payload.length, (part) => digest.addAll([part])));
   else
     digest.addAll([
       { kind: 'element', value: parseDumpedValue(payload, payload.length + 16) as Buffer },

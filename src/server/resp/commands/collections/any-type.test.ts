@@ -1,5 +1,6 @@
 // What commands for keys of any type do with collections, where redis-server cannot be the oracle.
 
+import { finish } from '../../../../collections/steps.ts';
 import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import { dumpOfCollection } from '../../../../rdb/dump.ts';
@@ -8,7 +9,8 @@ import { NodeStore } from '../../test-node-store.ts';
 
 const client = new TestConnection(new NodeStore());
 const run = async (line: string) => shown(await client.run(line));
-const runWords = async (...words: (string | Buffer)[]) => shown(await client.runWords(words.map((word) => Buffer.from(word))));
+const runWords = async (...words: (string | Buffer)[]) =>
+  shown(await client.runWords(words.map((word) => Buffer.from(word))));
 const LONG = Array.from({ length: 60 }, (_, n) => `${n} ${n}${'x'.repeat(70)}`).join(' ');
 const KEYS = ['list', 'set', 'hash', 'zset', 'stream'];
 
@@ -44,15 +46,28 @@ test('RESTORE rejects what no server can have dumped, and leaves the key alone',
   const entry = { kind: 'entry', id: 5n, fields: [element.value, element.value] } as const;
   const state = { kind: 'state', lastId: 5n, maxDeletedId: 0n, entriesAdded: 2n } as const;
   const dumps = [
-    dumpOfCollection('list', []),
-    dumpOfCollection('set', [element, element]),
-    dumpOfCollection('zset', [{ kind: 'member', member: element.value, score: Number.NaN }]),
-    dumpOfCollection('stream', [entry, entry, state]),
-    dumpOfCollection('stream', [entry, { ...state, lastId: 4n }]),
+    finish(dumpOfCollection('list', [])),
+    finish(dumpOfCollection('set', [element, element])),
+    finish(
+      dumpOfCollection('zset', [{ kind: 'member', member: element.value, score: Number.NaN }]),
+    ),
+    finish(dumpOfCollection('stream', [entry, entry, state])),
+    finish(dumpOfCollection('stream', [entry, { ...state, lastId: 4n }])),
   ];
-  for (const dump of dumps) equal(await runWords('RESTORE', 'text', '0', dump, 'REPLACE'), '-ERR Bad data format');
+  for (const dump of dumps)
+    equal(await runWords('RESTORE', 'text', '0', dump, 'REPLACE'), '-ERR Bad data format');
   equal(await run('GET text'), 'v');
-  equal(await runWords('RESTORE', 'text', '1', dumpOfCollection('set', [element]), 'REPLACE', 'ABSTTL'), '+OK');
+  equal(
+    await runWords(
+      'RESTORE',
+      'text',
+      '1',
+      finish(dumpOfCollection('set', [element])),
+      'REPLACE',
+      'ABSTTL',
+    ),
+    '+OK',
+  );
   equal(await run('EXISTS text'), 0);
 });
 
@@ -78,11 +93,17 @@ test('SCAN selects by type, and MEMORY USAGE counts pages', async () => {
 
 test('KEYS and SCAN in a script see the writes of that script', async () => {
   await fill();
-  for (const [n, list] of ["redis.call('KEYS', 's*')", "redis.call('SCAN', 0, 'MATCH', 's*', 'COUNT', 99)[2]"].entries()) {
+  for (const [n, list] of [
+    "redis.call('KEYS', 's*')",
+    "redis.call('SCAN', 0, 'MATCH', 's*', 'COUNT', 99)[2]",
+  ].entries()) {
     const script = `redis.call('DEL', 'set', 's0') redis.call('SADD', 's${n}', 1) return ${list}`;
     deepEqual(((await runWords('EVAL', script, '0')) as string[]).sort(), [`s${n}`, 'stream']);
   }
-  equal(await runWords('EVAL', "return redis.call('DEL', unpack(redis.call('KEYS', '*')))", '0'), 6);
+  equal(
+    await runWords('EVAL', "return redis.call('DEL', unpack(redis.call('KEYS', '*')))", '0'),
+    6,
+  );
   equal(await run('DBSIZE'), 0);
 });
 

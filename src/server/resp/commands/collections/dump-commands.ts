@@ -3,8 +3,9 @@
 import { badBytes } from '../../../../base/bytes.ts';
 import { Collection } from '../../../../collections/collection.ts';
 import { type CollectionPart, partBytes } from '../../../../collections/collection-part.ts';
-import { CollectionBuilder, isConsistent, partsOf } from '../../../../collections/content.ts';
+import { CollectionBuilder, consistencyCheck, partsOf } from '../../../../collections/content.ts';
 import type { CollectionType } from '../../../../collections/head.ts';
+import { forEachRange, STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
 import { dumpOf, dumpOfCollection, parseDumpedCollection } from '../../../../rdb/dump.ts';
 import { error, OK, type Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';
@@ -20,7 +21,7 @@ function tooLarge(bytesMax: number): Reply {
   return error(`ERR the collection is larger than ${bytesMax} bytes (${hint}) [VALUE_TOO_LARGE]`);
 }
 
-export const dumpOnLeader = onLeader(({ args, server }, keys) => {
+export const dumpOnLeader = onLeader(function* ({ args, server }, keys): Steps<Reply> {
   const value = keys.readAny(args[1] as Buffer);
   if (!(value instanceof Collection)) return value === undefined ? null : dumpOf(value);
   const { valueBytesMax } = server.limits;
@@ -28,12 +29,12 @@ export const dumpOnLeader = onLeader(({ args, server }, keys) => {
   if (value.tree(0).root.bytes > 2 * valueBytesMax) return tooLarge(valueBytesMax);
   const parts: CollectionPart[] = [];
   let bytes = 0;
-  for (const part of partsOf(value, value.count + 1)) {
+  for (const part of partsOf(value)) {
     bytes += partBytes(part);
     if (bytes > valueBytesMax) return tooLarge(valueBytesMax);
-    parts.push(part);
+    if (parts.push(part) % STEP_ELEMENTS === 0) yield;
   }
-  return dumpOfCollection(value.type, parts);
+  return yield* dumpOfCollection(value.type, parts);
 });
 
 export interface Restoration {
@@ -42,26 +43,28 @@ export interface Restoration {
   readonly expiresAt: number;
 }
 
-export function restoreCollection(
+export function* restoreCollection(
   { args, server }: Call,
   keys: CollectionKeys,
   { type, replaces, expiresAt }: Restoration,
-): Reply {
+): Steps<Reply> {
   const [, key, , dump] = args as readonly [Buffer, Buffer, Buffer, Buffer];
   if (!replaces && keys.peek(key) !== undefined) return BUSY_KEY;
   const { valueBytesMax } = server.limits;
   const parts: CollectionPart[] = [];
   let bytes = 0;
-  const fault = parseDumpedCollection(dump, valueBytesMax, (part) => {
+  const isConsistent = consistencyCheck(type);
+  const fault = yield* parseDumpedCollection(dump, valueBytesMax, (part) => {
     // A payload may be compressed, and the entries of a stream may share their field names.
     bytes += partBytes(part);
     if (bytes > valueBytesMax) throw badBytes('the collection is too large');
+    if (!isConsistent(part)) throw badBytes('the collection is inconsistent');
     parts.push(part);
   });
   if (bytes > valueBytesMax || fault === 'long element') return tooLarge(valueBytesMax);
   if (fault === 'seal') return BAD_CHECKSUM;
   if (fault === 'field expiry') return FIELD_EXPIRY;
-  if (fault !== undefined || !isConsistent(type, parts)) return BAD_FORMAT;
+  if (fault !== undefined || parts.length === 0) return BAD_FORMAT;
   if (expiresAt !== 0 && expiresAt <= keys.nowMs) {
     if (keys.delete(key)) keys.publish('del', key);
     return OK;
@@ -70,8 +73,10 @@ export function restoreCollection(
   const builder = new CollectionBuilder(keys.replace(key, type), {
     limits: server.settings.encodingLimits,
   });
-  for (const part of parts) builder.add(part);
-  builder.finish();
+  yield* forEachRange(parts.length, (start, end) => {
+    for (const part of parts.slice(start, end)) builder.add(part);
+    builder.finish();
+  });
   keys.save(key);
   if (keys.peek(key)?.expiresAt !== expiresAt) keys.setExpiry(key, expiresAt);
   keys.publish('restore', key);

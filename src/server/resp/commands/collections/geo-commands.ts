@@ -7,11 +7,11 @@ import {
   geohashOf,
   type Position,
   positionOf,
-  type Shape,
   scoreOf,
   scoreRangesOf,
 } from '../../../../collections/geohash.ts';
 import { compareScored, type Scored, type SortedSet } from '../../../../collections/sorted-set.ts';
+import { checkHeld, forEachRange, sortInSteps, type Steps } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   type Call,
@@ -24,7 +24,10 @@ import {
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
 import { optionOf } from './arguments.ts';
+import { firstKeyAnd } from './key-positions.ts';
+import { elementsReply } from './elements-reply.ts';
 import {
+  type Area,
   FIRST_OPTION,
   parsePosition,
   parseSearch,
@@ -32,7 +35,6 @@ import {
   type Search,
   type SearchForm,
 } from './geo-arguments.ts';
-import { firstKeyAnd } from './key-positions.ts';
 import { addScored } from './sorted-set-commands.ts';
 import { readSortedSet, storeScored } from './sorted-set-keys.ts';
 
@@ -46,8 +48,6 @@ const AREA =
 const SEARCH_COMPLEXITY = 'O(log(N) + M) for M members in and near the area';
 const READING = { flags: 'readonly', keys: oneKey('RO access'), categories: '@read @geo @slow' };
 const WRITING = { flags: 'write denyoom', categories: '@write @geo @slow' };
-/** A search with ANY reads this many members first, and then twice as many each time. */
-const FIRST_STEP = 256;
 
 function radiusRows(name: string, form: 'position' | 'member'): Row[] {
   const firstOption = FIRST_OPTION[form];
@@ -192,61 +192,65 @@ function formatDistance(distance: number): string {
 }
 
 interface Match extends Scored {
-  readonly meters: number;
+  /** In the unit of the search. */
+  readonly distance: number;
 }
 
 function searchHandler(form: SearchForm, mayStore: boolean) {
-  return onLeader((call, keys) => {
+  return onLeader(function* (call, keys): Steps<Reply> {
     const { args } = call;
     const source = readSortedSet(keys, args[form === 'options-with-target' ? 2 : 1] as Buffer);
     const search = parseSearch(args, { form, mayStore, source });
-    const { area, center, extras, target, storesDistances } = search;
+    const { area, center, target, storesDistances } = search;
     const found =
-      source && area && center ? findMatches(source, { ...search, center, ...area }) : [];
-    const distanceOf = ({ meters }: Match) => meters / (area?.metersPerUnit ?? 1);
+      source && area && center ? yield* findMatches(source, { ...search, center, ...area }) : [];
     if (target === undefined) {
-      return found.map((match): Reply => {
-        if (extras.size === 0) return match.member;
-        return [
-          match.member,
-          ...(extras.has('withdist') ? [formatDistance(distanceOf(match))] : []),
-          ...(extras.has('withhash') ? [Math.trunc(match.score)] : []),
-          ...(extras.has('withcoord') ? [positionReply(positionOf(match.score))] : []),
-        ];
-      });
+      const slice = (start: number, end: number) =>
+        found.slice(start, end).map((match) => matchReply(match, search));
+      return yield* elementsReply(call, { shape: 'array', count: found.length, slice });
     }
-    const stored = found.map((match) =>
-      storesDistances ? { ...match, score: distanceOf(match) } : match,
-    );
+    const stored = storesDistances
+      ? found.map(({ member, distance }) => ({ member, score: distance }))
+      : found;
+    const elements = yield* sortInSteps<Scored>(stored, compareScored);
     const event = mayStore ? 'georadiusstore' : 'geosearchstore';
-    return storeScored(call, keys, { key: target, elements: stored.sort(compareScored), event });
+    return yield* storeScored(call, keys, { key: target, elements, event });
   });
 }
 
-function findMatches(
+function matchReply({ member, score, distance }: Match, { extras }: Search): Reply {
+  if (extras.size === 0) return member;
+  return [
+    member,
+    ...(extras.has('withdist') ? [formatDistance(distance)] : []),
+    ...(extras.has('withhash') ? [Math.trunc(score)] : []),
+    ...(extras.has('withcoord') ? [positionReply(positionOf(score))] : []),
+  ];
+}
+
+function* findMatches(
   source: SortedSet,
-  search: Search & { readonly center: Position; readonly shape: Shape },
-): Match[] {
+  search: Search & Area & { readonly center: Position },
+): Steps<Match[]> {
   const { center, shape, count, isAny, order = count && !isAny ? 'asc' : undefined } = search;
   const enough = (isAny && count) || Number.POSITIVE_INFINITY;
   const found: Match[] = [];
   for (const [min, max] of scoreRangesOf(center, shape)) {
-    const range = source.rangeOfScores(
+    const { start, end } = source.rangeOfScores(
       { value: min, isExclusive: false },
       { value: max, isExclusive: true },
     );
-    let step = isAny ? FIRST_STEP : range.end - range.start;
-    for (
-      let start = range.start;
-      start < range.end && found.length < enough;
-      start += step, step *= 2
-    ) {
-      for (const { member, score } of source.slice(start, Math.min(start + step, range.end))) {
+    yield* forEachRange(end - start, (from, to) => {
+      if (found.length === enough) return 'stop';
+      for (const { member, score } of source.slice(start + from, start + to)) {
         const meters = distanceWithin(center, shape, positionOf(score));
-        if (meters !== undefined && found.length < enough) found.push({ member, score, meters });
+        if (meters === undefined || found.length === enough) continue;
+        found.push({ member, score, distance: meters / search.metersPerUnit });
       }
-    }
+      return checkHeld(found.length);
+    });
   }
-  if (order !== undefined) found.sort((a, b) => (order === 'asc' ? 1 : -1) * (a.meters - b.meters));
-  return found.slice(0, count);
+  if (order === undefined) return found;
+  const sign = order === 'asc' ? 1 : -1;
+  return (yield* sortInSteps(found, (a, b) => sign * (a.distance - b.distance))).slice(0, count);
 }

@@ -21,6 +21,8 @@ export interface DetachedKeys {
 const NO_EFFECTS = { eventClasses: '', monitoredAddress: '', slowerThanUs: -1, isNoLoop: false };
 /** What the handlers use of a server and a session. */
 const SERVER = {
+  // With this clock no time slice ends, so no handler pauses.
+  clock: { monotonicMs: () => 0 },
   limits: DEFAULT_RESP_LIMITS,
   settings: { encodingLimits: DEFAULT_ENCODING_LIMITS },
 };

@@ -6,13 +6,21 @@ import { List } from '../../../../collections/list.ts';
 import { parseScore } from '../../../../collections/score-text.ts';
 import { MemberSet } from '../../../../collections/set.ts';
 import { memberOf, SortedSet } from '../../../../collections/sorted-set.ts';
+import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
+import {
+  collectRanges,
+  forEachRange,
+  sortInSteps,
+  type Steps,
+} from '../../../../collections/steps.ts';
 import { slotOf } from '../../../../ring/slot.ts';
 import { error, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwReply, throwWrongType } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { onlySlotOf } from '../scan-commands.ts';
 import { optionOf, parseInteger } from './arguments.ts';
+import { onlySlotOf } from '../scan-commands.ts';
+import { elementsReply } from './elements-reply.ts';
 import { firstKeyAnd } from './key-positions.ts';
 
 interface SortOptions {
@@ -126,71 +134,98 @@ function checkPattern(
   }
 }
 
-function sort(call: Call, keys: CollectionKeys, options: SortOptions): Reply {
+function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Reply> {
   const { gets, target } = options;
   const source = keys.readAny(call.args[1] as Buffer);
   const isSortable =
     source instanceof Collection && source.type !== 'hash' && source.type !== 'stream';
   if (source !== undefined && !isSortable) throwWrongType();
-  const elements = isSortable ? select(call, keys, { source, ...options }) : [];
-  const results = elements.flatMap((element) => {
-    return gets.length === 0 ? [element] : gets.map((pattern) => lookUp(keys, pattern, element));
-  });
-  if (target === undefined) return results.map((result) => result ?? null);
-  if (results.length > 0) {
+  const elements = isSortable ? yield* select(call, keys, { source, ...options }) : [];
+  const results =
+    gets.length === 0
+      ? elements
+      : yield* mapInSteps(elements.length * gets.length, (at) => {
+          return lookUp(keys, gets[at % gets.length]!, elements[Math.floor(at / gets.length)]!);
+        });
+  const count = results.length;
+  if (target === undefined) {
+    const slice = (start: number, end: number) =>
+      results.slice(start, end).map((each) => each ?? null);
+    return yield* elementsReply(call, { shape: 'array', count, slice });
+  }
+  if (count > 0) {
     const list = new List(keys.replace(target, 'list'), call.server.settings.encodingLimits);
-    list.push(
-      'right',
-      results.map((result) => result ?? EMPTY),
-    );
+    yield* forEachRange(count, (start, end) => {
+      list.push(
+        'right',
+        results.slice(start, end).map((result) => result ?? EMPTY),
+      );
+    });
     keys.publish('sortstore', target);
   } else if (keys.delete(target)) keys.publish('del', target);
-  return results.length;
+  return count;
 }
 
-/** Returns the elements within the limit, in their order. */
-function select(
-  call: Call,
-  keys: CollectionKeys,
-  options: SortOptions & { source: Collection },
-): Buffer[] {
-  const { source, isDescending, isSorted, offset, count } = options;
-  const size = source.count;
-  const start = Math.min(Math.max(offset, 0), size);
-  const end = count < 0 ? size : Math.min(start + count, size);
-  const slice = (from: number, to: number): Buffer[] => {
-    if (from === to) return [];
-    if (source.type === 'set') return new MemberSet(source).slice().slice(from, to);
-    if (source.type === 'zset') return new SortedSet(source).slice(from, to).map(memberOf);
-    return new List(source, call.server.settings.encodingLimits).range(from, to - 1);
-  };
-  if (isSorted) return order(keys, slice(0, size), options).slice(start, end);
-  if (source.type !== 'set')
-    return isDescending ? slice(size - end, size - start).reverse() : slice(start, end);
-  // As in Redis, a set has a defined order if it is stored, or if a script reads it.
-  if (options.target === undefined && call.changedKeys === undefined) return slice(start, end);
-  return order(keys, slice(0, size), { ...options, isAlphabetic: true, by: undefined }).slice(
-    start,
-    end,
+function mapInSteps<Item>(count: number, itemAt: (index: number) => Item): Steps<Item[]> {
+  return collectRanges(count, (start, end) =>
+    Array.from({ length: end - start }, (_, at) => itemAt(start + at)),
   );
 }
 
-function order(keys: CollectionKeys, elements: readonly Buffer[], options: SortOptions): Buffer[] {
-  const { by, isAlphabetic, isDescending } = options;
-  const weights =
-    by === undefined ? elements : elements.map((element) => lookUp(keys, by, element));
-  const numbers = isAlphabetic ? [] : weights.map(parseWeight);
-  const compare = (a: number, b: number): number => {
-    if (!isAlphabetic) {
-      return numbers[a] === numbers[b]
-        ? elements[a]!.compare(elements[b]!)
-        : numbers[a]! - numbers[b]!;
-    }
-    const [first, second] = [weights[a], weights[b]];
-    return first && second ? first.compare(second) : Number(!second) - Number(!first);
+/** Returns the elements within the limit, in their order. */
+function* select(
+  call: Call,
+  keys: CollectionKeys,
+  options: SortOptions & { source: Collection },
+): Steps<Buffer[]> {
+  const { source, isDescending, isSorted, offset, count, target } = options;
+  const size = source.count;
+  const start = Math.min(Math.max(offset, 0), size);
+  const end = count < 0 ? size : Math.min(start + count, size);
+  const read = (first: number) => {
+    return collectRanges(end - start, (from, to) => sliceOf(source, first + from, first + to));
   };
-  const indexes = [...elements.keys()].sort(isDescending ? (a, b) => compare(b, a) : compare);
-  return indexes.map((index) => elements[index]!);
+  // As in Redis, a set has a defined order if it is stored, or if a script reads it.
+  const isInScript = call.protocol !== undefined;
+  if (!isSorted && source.type !== 'set') {
+    return isDescending ? (yield* read(size - end)).reverse() : yield* read(start);
+  }
+  if (!isSorted && target === undefined && !isInScript) return yield* read(start);
+  const all = yield* collectRanges(size, (from, to) => sliceOf(source, from, to));
+  const ordering = isSorted ? options : { ...options, isAlphabetic: true, by: undefined };
+  return (yield* order(keys, all, ordering)).slice(start, end);
+}
+
+function sliceOf(source: Collection, start: number, end: number): Buffer[] {
+  if (source.type === 'set') return new MemberSet(source).slice(start, end);
+  if (source.type === 'zset') return new SortedSet(source).slice(start, end).map(memberOf);
+  return new List(source, DEFAULT_ENCODING_LIMITS).range(start, end - 1);
+}
+
+interface Weighted {
+  readonly element: Buffer;
+  readonly text: Buffer | undefined;
+  readonly number: number;
+}
+
+function* order(
+  keys: CollectionKeys,
+  elements: readonly Buffer[],
+  options: SortOptions,
+): Steps<Buffer[]> {
+  const { by, isAlphabetic, isDescending } = options;
+  const weighted = yield* mapInSteps(elements.length, (at): Weighted => {
+    const element = elements[at]!;
+    const text = by === undefined ? element : lookUp(keys, by, element);
+    return { element, text, number: isAlphabetic ? 0 : parseWeight(text) };
+  });
+  const compare = (a: Weighted, b: Weighted): number => {
+    if (!isAlphabetic)
+      return a.number === b.number ? a.element.compare(b.element) : a.number - b.number;
+    return a.text && b.text ? a.text.compare(b.text) : Number(!b.text) - Number(!a.text);
+  };
+  const sorted = yield* sortInSteps(weighted, isDescending ? (a, b) => compare(b, a) : compare);
+  return sorted.map(({ element }) => element);
 }
 
 /** Unlike a score, a weight may be missing or empty, and may begin with white space. */
