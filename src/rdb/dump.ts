@@ -1,6 +1,6 @@
 // The serialization format of DUMP and RESTORE:
 //
-//   u8 type │ value (rdb-string.ts, rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
+//   u8 type │ value (rdb-types.ts) │ u16 version, little-endian │ CRC-64 of all before
 
 import { hasCode } from '../base/errors.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';

@@ -1,6 +1,6 @@
 // The value types of RDB files and DUMP payloads other than strings: how to read a collection in
-// each of its encodings, and how to skip what Kvorum does not have. Redis and Valkey share the types
-// up to 21; from 22 on, the same number means different things.
+// each of its encodings, and how to skip what Kvorum does not have. Redis and Valkey share the
+// types up to 21; from 22 on, the same number means different things.
 
 import { badBytes } from '../base/bytes.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';

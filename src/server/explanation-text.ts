@@ -20,7 +20,7 @@ export function formatExplanation(explanation: Explanation): string {
   const lines = [`slot ${slot}, keyspace ${keyspace} (rule ${conflictRule})`];
   if (explanation.collection !== undefined) {
     const { type, elements, bytes } = explanation.collection;
-    lines.push(`type ${type}, length ${elements}, about ${bytes} bytes; the versions are of its head`);
+    lines.push(`type ${type}, length ${elements}, about ${bytes} bytes; versions of its head:`);
   }
   const isMultiDataCenter = new Set(replicas.map(({ dataCenter }) => dataCenter)).size > 1;
   for (const replica of replicas) {

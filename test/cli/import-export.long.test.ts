@@ -265,8 +265,8 @@ it(
     t.after(() => source.stop());
     await clearTarget();
     const fill = `for n = 1, 5100 do
-    redis.call('SADD', 'set', n) redis.call('HSET', 'a}b', n, -n) redis.call('ZADD', 'zset', n / 7, n)
-    redis.call('XADD', 'stream', n .. '-1', 'n', n)
+    redis.call('SADD', 'set', n) redis.call('HSET', 'a}b', n, -n)
+    redis.call('ZADD', 'zset', n / 7, n) redis.call('XADD', 'stream', n .. '-1', 'n', n)
   end
   for n = 1, 90 do redis.call('RPUSH', 'list', n .. string.rep('x', 100000)) end`;
     await source.run('EVAL', fill, 0);

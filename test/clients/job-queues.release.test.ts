@@ -6,8 +6,8 @@
 //   add FIRST END    adds a job for each number of the range, and fails if one is not acknowledged
 //   a worker         appends the number of each job to DONE_FILE
 //
-// The clients use a node that stays up. Sidekiq and RQ remove a job from its queue as they fetch it,
-// so with any server they lose that job if their own connection breaks at that moment.
+// The clients use a node that stays up. Sidekiq and RQ remove a job from its queue as they fetch
+// it, so with any server they lose that job if their own connection breaks at that moment.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { spawn } from 'node:child_process';

@@ -1,6 +1,6 @@
 // Reads a collection from a Redis server or a Kvorum cluster. DUMP gives an exact snapshot, so it
-// is used whenever the collection is small enough and the server allows it. Otherwise the collection
-// is read in pages, and changes that other clients make meanwhile may be seen in part.
+// is used whenever the collection is small enough and the server allows it. Otherwise the
+// collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
 import { finish } from '../../collections/steps.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';

@@ -1,6 +1,6 @@
-// Writes a collection of an import, so that it appears whole or not at all. A small collection takes
-// one RESTORE. A large one is built under a temporary key of the same slot, and then renamed. That
-// key expires by itself if the import is killed.
+// Writes a collection of an import, so that it appears whole or not at all. A small collection
+// takes one RESTORE. A large one is built under a temporary key of the same slot, and then renamed.
+// That key expires by itself if the import is killed.
 
 import { finish } from '../../collections/steps.ts';
 import { randomBytes } from 'node:crypto';
@@ -38,14 +38,16 @@ export interface ReadyCollection extends Omit<StagedCollection, 'envelope'> {
 
 type Words = Parameters<Send>;
 
-/** The leader executes nothing else during a RESTORE, and needs about 50 ms for one of this size. */
+/** The leader executes nothing else during a RESTORE, so a larger collection goes in batches. */
 const RESTORED_MAX = { count: 5_000, bytes: 1024 * 1024 } as const;
 /** A large collection counts as this size, which limits how many are built at once. */
 const LARGE_BYTES = 4 * 1024 * 1024;
 const TEMPORARY_TTL_MS = 3_600_000;
 const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
 
-/** ARGV holds commands, each after the number of its words. Most commands of streams take one id. */
+/**
+ * ARGV holds commands, each after the number of its words. Most commands of streams take one id.
+ */
 const RUN_ALL = `
 local at = 1
 while at <= #ARGV do

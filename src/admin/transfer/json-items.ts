@@ -51,7 +51,9 @@ export function scoreWord(score: number): number | string {
   return Number.isFinite(score) ? score : String(score).replace('Infinity', 'inf');
 }
 
-/** Returns undefined for an item of another form. `parseBytes` throws if its argument is no text. */
+/**
+ * Returns undefined for an item of another form. `parseBytes` throws if its argument is no text.
+ */
 export function parseItem(
   type: CollectionType,
   item: unknown,

@@ -47,7 +47,8 @@ function isSame(staging: StagingArea, a: SourceItem, b: SourceItem): boolean {
   const describe = (found: SourceItem) => {
     if (isUnsupportedKey(found)) return 'unsupported';
     if (isEntry(found)) return formatEntryLine(found);
-    return `${found.expiresAt} ${new ContentDigest(found.type).addAll(stagedParts(staging, found))}`;
+    const digest = new ContentDigest(found.type).addAll(stagedParts(staging, found));
+    return `${found.expiresAt} ${digest}`;
   };
   return describe(a) === describe(b);
 }

@@ -1,5 +1,5 @@
-// Describes a collection as text, from a server's replies to ordinary commands or from its parts, so
-// that a test can compare the two. It shares no code with the readers of the import.
+// Describes a collection as text, from a server's replies to ordinary commands or from its parts,
+// so that a test can compare the two. It shares no code with the readers of the import.
 
 import type { RespConnection } from '../../client/resp-connection.ts';
 import type { CollectionPart } from '../../collections/collection-part.ts';

@@ -27,5 +27,6 @@ when 'example'
   Sidekiq::ScheduledSet.new.first.add_to_queue
   done = -> { File.read(ENV.fetch('DONE_FILE')).split.sort }
   wait_until('the jobs') { done.call == %w[first later now second] }
-  wait_until('the heartbeat') { Sidekiq::ProcessSet.new.size == 1 && Sidekiq::Stats.new.processed == 4 }
+  wait_until('the heartbeat') { Sidekiq::ProcessSet.new.size == 1 }
+  wait_until('the statistics') { Sidekiq::Stats.new.processed == 4 }
 end

@@ -46,7 +46,8 @@ const SAMPLE_REPLIES = new Map<string, Reply>([
   ['false', { kind: 'boolean', value: false }],
 ]);
 const NO_SUCH_SAMPLE = error(
-  `ERR Wrong protocol type name. Please use one of the following: ${[...SAMPLE_REPLIES.keys()].join('|')}`,
+  'ERR Wrong protocol type name. Please use one of the following: ' +
+ [...SAMPLE_REPLIES.keys()].join('|'),
 );
 
 /**

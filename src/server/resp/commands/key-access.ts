@@ -245,7 +245,9 @@ export function holdsCollection(outcome: GetOutcome): boolean {
   return outcome.kind === 'found' && outcome.values[0]?.isCollection === true;
 }
 
-/** Returns the error for a read without a usable result; undefined if it found a string or no key. */
+/**
+ * Returns the error for a read without a usable result; undefined if it found a string or no key.
+ */
 export function readErrorReply(outcome: GetOutcome): Reply | undefined {
   if (outcome.kind === 'no-answer') return readFailedReply(outcome);
   if (holdsCollection(outcome)) return WRONG_TYPE;

@@ -160,8 +160,9 @@ interface TargetWrite {
 }
 
 /**
- * The keys may have different leaders, so the target is written first, and the conditional delete of
- * the source decides: if another client changed the source in between, the target is written again.
+ * The keys may have different leaders, so the target is written first, and the conditional delete
+ * of the source decides: if another client changed the source in between, the target is written
+ * again.
  */
 async function rename(call: Call, mode: 'replace' | 'if-absent'): Promise<Reply> {
   const [, from, to] = call.args as readonly [Buffer, Buffer, Buffer];

@@ -1,4 +1,5 @@
-// Compares with redis-server what is built on the collections, and the commands for keys of any type.
+// Compares with redis-server what is built on the collections, and the commands for keys of any
+// type.
 
 import type { Choices, Phrase } from './test-choices.ts';
 import { compareFamilies, type Family } from './test-comparison.ts';

@@ -3,7 +3,9 @@
 
 import type { Words } from './test-wire-client.ts';
 
-/** A command, and both replies as formatWire() prints them, or `events ` and both lists of events. */
+/**
+ * A command, and both replies as formatWire() prints them, or `events ` and both lists of events.
+ */
 export interface Observed {
   readonly words: Words;
   readonly ours: string;

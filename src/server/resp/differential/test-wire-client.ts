@@ -6,8 +6,9 @@ import { connect, type Socket } from 'node:net';
 export type Words = readonly string[];
 
 /**
- * A reply. A scalar is its type character followed by its text: `:1`, `$abc`, `,1.5`, `-ERR …`, `_`.
- * The nulls of RESP2 are `null` and `null-array`. The items of a map alternate keys and values.
+ * A reply. A scalar is its type character followed by its text: `:1`, `$abc`, `,1.5`, `-ERR …`,
+ * `_`. The nulls of RESP2 are `null` and `null-array`. The items of a map alternate keys and
+ * values.
  */
 export type Wire = string | { readonly type: string; readonly items: readonly Wire[] };
 

@@ -1,7 +1,7 @@
 // The CONFIG parameters with which Redis tunes its data structures. Some have effects that clients
-// can see, such as the reply to OBJECT ENCODING, and have these effects here too. The others concern
-// internals that Kvorum does not have. They are only stored, because deployment scripts and test
-// suites set them.
+// can see, such as the reply to OBJECT ENCODING, and have these effects here too. The others
+// concern internals that Kvorum does not have. They are only stored, because deployment scripts and
+// test suites set them.
 
 import { INT64_MAX, integer64 } from '../../../base/integer64.ts';
 import {

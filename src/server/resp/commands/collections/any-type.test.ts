@@ -107,7 +107,7 @@ test('KEYS and SCAN in a script see the writes of that script', async () => {
   equal(await run('DBSIZE'), 0);
 });
 
-test('a pattern of SORT needs the right to read all keys, and its target the right to write', async () => {
+test('SORT needs the rights to read all keys for a pattern, and to write its target', async () => {
   await fill();
   await run('ACL SETUSER narrow on nopass ~list %R~?* +@all');
   await run('ACL SETUSER wide on nopass ~list %R~* +@all');

@@ -1,5 +1,6 @@
 // PFADD, PFCOUNT and PFMERGE. A HyperLogLog is a string (collections/hyperloglog.ts), but its
-// commands run on the leader like those of collections, so that concurrent additions are never lost.
+// commands run on the leader like those of collections, so that concurrent additions are never
+// lost.
 
 import {
   addToDense,
