@@ -8,7 +8,9 @@ export interface Position {
 }
 
 /** The area of a search, in meters. */
-export type Shape = { readonly radius: number } | { readonly width: number; readonly height: number };
+export type Shape =
+  | { readonly radius: number }
+  | { readonly width: number; readonly height: number };
 
 const LONGITUDE_MAX = 180;
 /** The limit of the Web Mercator projection. */

@@ -56,7 +56,8 @@ export interface Run {
 export function* sparseRuns(value: Buffer): Generator<Run, void> {
   for (let at = HEADER_BYTES; at < value.length; ) {
     const first = value[at++]!;
-    if (first >= 0x80) yield { rank: ((first >> 2) & 31) + 1, length: (first & 3) + 1, isLong: false };
+    if (first >= 0x80)
+      yield { rank: ((first >> 2) & 31) + 1, length: (first & 3) + 1, isLong: false };
     else if (first < 0x40) yield { rank: 0, length: first + 1, isLong: false };
     else yield { rank: 0, length: (((first & 63) << 8) | (value[at++] ?? 0)) + 1, isLong: true };
   }
@@ -192,7 +193,8 @@ function murmurHash64A(bytes: Buffer): bigint {
   }
   if (at < bytes.length) {
     let tail = 0n;
-    for (let last = bytes.length - 1; last >= at; last--) tail = (tail << 8n) | BigInt(bytes[last]!);
+    for (let last = bytes.length - 1; last >= at; last--)
+      tail = (tail << 8n) | BigInt(bytes[last]!);
     hash = scramble(hash ^ tail);
   }
   return fold(scramble(fold(hash)));

@@ -93,7 +93,11 @@ export function explanationOf(
 
 function explainCollection(value: Buffer): ExplainedCollection {
   const { type, roots } = decodeHead(decodeEnvelope(value).head);
-  return { type, elements: roots[0]?.count ?? 0, bytes: sizeOfValue({ value, isCollection: true }) };
+  return {
+    type,
+    elements: roots[0]?.count ?? 0,
+    bytes: sizeOfValue({ value, isCollection: true }),
+  };
 }
 
 function explainReplica(map: ClusterMap, report: ReplicaReport): ExplainedReplica {

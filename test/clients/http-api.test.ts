@@ -322,7 +322,9 @@ test('the HTTP API', async (t) => {
     const { status, text } = await api.request('default/keys/profile');
     deepEqual([status, JSON.parse(text).code], [409, 'WRONG_TYPE']);
     await until('the queried node has the hash', async () => {
-      const { collection } = JSON.parse((await api.request('default/keys/profile/explanation')).text);
+      const { collection } = JSON.parse(
+        (await api.request('default/keys/profile/explanation')).text,
+      );
       return collection?.type === 'hash' && collection.elements === 2;
     });
     equal((await api.request('default/keys/profile', { method: 'DELETE' })).status, 204);

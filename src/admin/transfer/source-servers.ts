@@ -138,8 +138,9 @@ export function announcedAddress(host: string, port: number, queried: Address): 
 }
 
 export function refusal(address: Address, reply: ReplyError): KvorumError {
-  const needs = 'INFO, SELECT, SCAN, TYPE, STRLEN, GET, PTTL, MULTI, EXEC, FUNCTION LIST, ' +
- 'and the commands that read collections';
+  const needs =
+    'INFO, SELECT, SCAN, TYPE, STRLEN, GET, PTTL, MULTI, EXEC, FUNCTION LIST, ' +
+    'and the commands that read collections';
   let fix = 'Nothing was written. Check the URL and the state of that server, and try again.';
   if (isLoginError(reply))
     fix = 'Use redis://user:password@host, and encode % in a password as %25.';

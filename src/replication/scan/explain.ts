@@ -4,7 +4,13 @@
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
-import { isLive, keepLatest, liveSiblings, mergeObjects, type ObjectVersion } from '../../causality/siblings.ts';
+import {
+  isLive,
+  keepLatest,
+  liveSiblings,
+  mergeObjects,
+  type ObjectVersion,
+} from '../../causality/siblings.ts';
 import type { SiblingFacts } from '../../causality/stored-object.ts';
 import { covers, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';

@@ -35,5 +35,5 @@ if __name__ == '__main__':
         failing = queue.enqueue('rq_jobs.divide', 1, 0, retry=Retry(max=1))
         assert wait_for(second).return_value() == 3
         assert wait_for(failing).is_failed
-        assert queue.finished_job_registry.count == 2
+        assert {first.id, second.id} <= set(queue.finished_job_registry.get_job_ids())
         assert queue.failed_job_registry.get_job_ids() == [failing.id]

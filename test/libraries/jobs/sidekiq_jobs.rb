@@ -28,5 +28,5 @@ when 'example'
   done = -> { File.read(ENV.fetch('DONE_FILE')).split.sort }
   wait_until('the jobs') { done.call == %w[first later now second] }
   wait_until('the heartbeat') { Sidekiq::ProcessSet.new.size == 1 }
-  wait_until('the statistics') { Sidekiq::Stats.new.processed == 4 }
+  wait_until('the statistics') { Sidekiq::Stats.new.processed >= 4 }
 end

@@ -47,7 +47,7 @@ const SAMPLE_REPLIES = new Map<string, Reply>([
 ]);
 const NO_SUCH_SAMPLE = error(
   'ERR Wrong protocol type name. Please use one of the following: ' +
- [...SAMPLE_REPLIES.keys()].join('|'),
+    [...SAMPLE_REPLIES.keys()].join('|'),
 );
 
 /**

@@ -76,10 +76,18 @@ function subcommandRows(index: CommandIndex): Row[] {
       },
     }),
     listRow(index),
-    keysRow(index, { name: 'getkeys', summary: 'Returns the key arguments of a command.', since: '2.8.13' }, keysOf),
     keysRow(
       index,
-      { name: 'getkeysandflags', summary: 'Returns the keys of a command, and how it uses them.', since: '7.0.0' },
+      { name: 'getkeys', summary: 'Returns the key arguments of a command.', since: '2.8.13' },
+      keysOf,
+    ),
+    keysRow(
+      index,
+      {
+        name: 'getkeysandflags',
+        summary: 'Returns the keys of a command, and how it uses them.',
+        since: '7.0.0',
+      },
       keysWithFlags,
     ),
   ];
@@ -113,7 +121,11 @@ function keysRow(
 function keysWithFlags(command: CommandEntry, words: readonly Buffer[]): Reply {
   return (command.keys.parts ?? [command.keys]).flatMap((keys) => {
     const { reads, writes } = useOf(command.name, keys, words);
-    const actual = !writes ? ['RO', 'access'] : reads ? ['RW', 'access', 'update'] : ['OW', 'update'];
+    const actual = !writes
+      ? ['RO', 'access']
+      : reads
+        ? ['RW', 'access', 'update']
+        : ['OW', 'update'];
     const flags = statuses(keys.access.includes('variable_flags') ? actual : keys.access);
     return keysOf({ ...command, keys }, words).map((key) => [key, flags]);
   });

@@ -32,7 +32,12 @@ import {
   type WriteOutcome,
 } from '../../../node/store.ts';
 import { dataCenterCounts, formatExplanation } from '../../explanation-text.ts';
-import { isFailedWrite, readFailedReply, WRONG_TYPE, writeFailedReply } from '../protocol/error-replies.ts';
+import {
+  isFailedWrite,
+  readFailedReply,
+  WRONG_TYPE,
+  writeFailedReply,
+} from '../protocol/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../session/command.ts';
 import { integer64, holdsCollection, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
@@ -140,7 +145,8 @@ async function write(
 export function readReply(store: Store, keyspace: KeyspaceNumber, outcome: GetOutcome): Reply {
   if (outcome.kind === 'no-answer') return readFailedReply(outcome);
   if (holdsCollection(outcome)) return WRONG_TYPE;
-  const values = outcome.kind === 'found' ? outcome.values.filter((each) => !each.isCollection) : [];
+  const values =
+    outcome.kind === 'found' ? outcome.values.filter((each) => !each.isCollection) : [];
   return map([
     ['values', values.map(({ value }) => value)],
     ['expiries', values.map(({ expiresAt }) => expiresAt)],

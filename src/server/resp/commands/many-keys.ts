@@ -78,7 +78,10 @@ export class ManyKeys {
   }
 
   /** Reads the keys until `onOutcome` returns false. Throws or rejects if a read does. */
-  read(keys: Iterable<Buffer>, onOutcome: (outcome: GetOutcome, key: Buffer) => boolean): MaybePromise<void> {
+  read(
+    keys: Iterable<Buffer>,
+    onOutcome: (outcome: GetOutcome, key: Buffer) => boolean,
+  ): MaybePromise<void> {
     let isWanted = true;
     return this.#forEach(keys, (key) => {
       if (!isWanted) return undefined;

@@ -16,7 +16,13 @@ import {
   expiryTime,
   invalidExpireTime,
 } from './expiry-commands.ts';
-import { holdsCollection, integer64, KeyAccess, readErrorReply, SYNTAX_ERROR } from './key-access.ts';
+import {
+  holdsCollection,
+  integer64,
+  KeyAccess,
+  readErrorReply,
+  SYNTAX_ERROR,
+} from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
 
 const SET_NOTES = 'With GET, the previous value is returned, so the key is also read';

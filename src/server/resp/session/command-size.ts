@@ -14,7 +14,12 @@ const TIME_SLICED_COMMANDS = ['mget', 'mset', 'del', 'unlink', 'exists', 'touch'
 const SCRIPTS = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'];
 /** After a reconnect, client libraries renew all their subscriptions in one command. */
 const SUBSCRIPTIONS = ['', 'p', 's'].flatMap((kind) => [`${kind}subscribe`, `${kind}unsubscribe`]);
-const COUNTS = ['pubsub|numsub', 'pubsub|shardnumsub', 'command|getkeys', 'command|getkeysandflags'];
+const COUNTS = [
+  'pubsub|numsub',
+  'pubsub|shardnumsub',
+  'command|getkeys',
+  'command|getkeysandflags',
+];
 
 /** Default maximum number of arguments, not counting the command name. */
 const DEFAULT_ARGUMENTS_MAX = 10_000;
