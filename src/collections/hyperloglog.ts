@@ -134,7 +134,7 @@ export class Registers {
 
   #encodeDense(): Buffer {
     const value = Buffer.alloc(DENSE_BYTES);
-    this.ranks.forEach((rank, index) => setDenseRegister(value, index, rank));
+    for (const [index, rank] of this.ranks.entries()) setDenseRegister(value, index, rank);
     return value;
   }
 

@@ -1,6 +1,5 @@
 // Exchanges collections with real servers through DUMP and RESTORE, in every encoding.
 
-import { finish } from '../collections/steps.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -14,6 +13,7 @@ import {
 import { mutants } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
 import type { CollectionPart } from '../collections/collection-part.ts';
+import { finish } from '../collections/steps.ts';
 import {
   collectionTypeOfDump,
   dumpOfCollection,

@@ -1,7 +1,6 @@
 // Tests the HTTP API against three real nodes: values, contexts, siblings, conditions, listings,
 // and actionable errors.
 
-import { until } from '../support/until.ts';
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RespValue } from '../../src/client/reply-parser.ts';
@@ -13,6 +12,7 @@ import {
 } from '../support/cluster-fixture.ts';
 import { type ApiDocument, assertDocumented } from '../support/documented-responses.ts';
 import { RawSocket } from '../support/raw-socket.ts';
+import { until } from '../support/until.ts';
 
 interface RequestOptions {
   readonly node?: number;

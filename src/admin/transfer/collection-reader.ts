@@ -2,7 +2,6 @@
 // is used whenever the collection is small enough and the server allows it. Otherwise the
 // collection is read in pages, and changes that other clients make meanwhile may be seen in part.
 
-import { finish } from '../../collections/steps.ts';
 import { hasCode, KvorumError } from '../../base/errors.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
 import {
@@ -12,6 +11,7 @@ import {
   stringsOf,
 } from '../../collections/collection-part.ts';
 import type { CollectionType } from '../../collections/head.ts';
+import { finish } from '../../collections/steps.ts';
 import { formatId, MAX_ID, parseId, type StreamId } from '../../collections/stream-id.ts';
 import { collectionTypeOfDump, parseDumpedCollection } from '../../rdb/dump.ts';
 import { parseScore } from '../../rdb/rdb-types.ts';

@@ -2,7 +2,6 @@
 // takes one RESTORE. A large one is built under a temporary key of the same slot, and then renamed.
 // That key expires by itself if the import is killed.
 
-import { finish } from '../../collections/steps.ts';
 import { randomBytes } from 'node:crypto';
 import { hasCode } from '../../base/errors.ts';
 import {
@@ -11,6 +10,7 @@ import {
   partBytes,
   stringsOf,
 } from '../../collections/collection-part.ts';
+import { finish } from '../../collections/steps.ts';
 import { formatId } from '../../collections/stream-id.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
 import { slotOf } from '../../ring/slot.ts';

@@ -6,9 +6,9 @@ import { error, map, type Reply, simple } from '../protocol/reply.ts';
 import { type CommandEntry, commandGroup, type KeySpec, type Row } from '../session/command.ts';
 import type { CommandIndex } from '../session/command-index.ts';
 import { keysOf } from '../session/command-keys.ts';
+import { useOf } from '../session/denials.ts';
 import type { Redirect } from '../session/server-state.ts';
 import { SYNTAX_ERROR } from './key-access.ts';
-import { useOf } from '../session/denials.ts';
 
 const NO_POSITIONS = { first: 0, last: 0, step: 0 };
 const UNORDERED = 'nondeterministic_output_order';

@@ -40,7 +40,7 @@ import {
 } from '../protocol/error-replies.ts';
 import { error, map, type Reply, type ReplyNode } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../session/command.ts';
-import { integer64, holdsCollection, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
+import { holdsCollection, integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
 
 const CONDITIONS: readonly Condition[] = ['absent', 'present', 'unchanged'];
 const NO_CONDITION = error('ERR IF must be absent, present or unchanged [BAD_OPTION]');

@@ -1,8 +1,8 @@
 // What commands for keys of any type do with collections, where redis-server cannot be the oracle.
 
-import { finish } from '../../../../collections/steps.ts';
 import { deepEqual, equal, match, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
+import { finish } from '../../../../collections/steps.ts';
 import { dumpOfCollection } from '../../../../rdb/dump.ts';
 import { shown, TestConnection } from '../../test-connection.ts';
 import { NodeStore } from '../../test-node-store.ts';

@@ -11,7 +11,7 @@ import {
   scoreRangesOf,
 } from '../../../../collections/geohash.ts';
 import { compareScored, type Scored, type SortedSet } from '../../../../collections/sorted-set.ts';
-import { checkHeld, forEachRange, sortInSteps, type Steps } from '../../../../collections/steps.ts';
+import { checkHeld, forEachRange, type Steps, sortInSteps } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   type Call,
@@ -24,7 +24,6 @@ import {
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
 import { optionOf } from './arguments.ts';
-import { firstKeyAnd } from './key-positions.ts';
 import { elementsReply } from './elements-reply.ts';
 import {
   type Area,
@@ -35,6 +34,7 @@ import {
   type Search,
   type SearchForm,
 } from './geo-arguments.ts';
+import { firstKeyAnd } from './key-positions.ts';
 import { addScored } from './sorted-set-commands.ts';
 import { readSortedSet, storeScored } from './sorted-set-keys.ts';
 

@@ -1,25 +1,25 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
 import { Collection } from '../../../../collections/collection.ts';
+import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import { List } from '../../../../collections/list.ts';
 import { parseScore } from '../../../../collections/score-text.ts';
 import { MemberSet } from '../../../../collections/set.ts';
 import { memberOf, SortedSet } from '../../../../collections/sorted-set.ts';
-import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
 import {
   collectRanges,
   forEachRange,
-  sortInSteps,
   type Steps,
+  sortInSteps,
 } from '../../../../collections/steps.ts';
 import { slotOf } from '../../../../ring/slot.ts';
 import { error, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader, throwReply, throwWrongType } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';
-import { optionOf, parseInteger } from './arguments.ts';
 import { onlySlotOf } from '../scan-commands.ts';
+import { optionOf, parseInteger } from './arguments.ts';
 import { elementsReply } from './elements-reply.ts';
 import { firstKeyAnd } from './key-positions.ts';
 
