@@ -64,10 +64,11 @@ function asSets(info: unknown): unknown {
   ];
 }
 
+const client = new TestConnection(new NodeStore());
+client.server.redirect = 'moved';
+
 async function runOnKvorum(line: string): Promise<unknown> {
   const writer = new RespWriter();
-  const client = new TestConnection(new NodeStore());
-  client.server.redirect = 'moved';
   writer.write(await client.runWords(wordsOf(line)));
   return parseReply(writer.take());
 }
