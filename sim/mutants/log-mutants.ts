@@ -208,6 +208,12 @@ const SURROUNDINGS: readonly Mutant[] = [
       'const g = this.#groups.ofSlot(keyspace, slot);\nreturn g.log.entries.at(-1)?.position ?? g.applied;',
   },
   {
+    name: 'a keyspace without a log may elect a leader during a flush',
+    file: 'src/replication/log/replicated-log.ts',
+    text: 'this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
+    becomes: 'if (term > 0) this.#leaders.hold(keyspace, FLUSH_HOLD_MS);',
+  },
+  {
     name: 'a flush does not cover logged writes',
     file: 'src/replication/tombstone-gc/flush-round.ts',
     text: 'if (term === 0) return EMPTY_VECTOR;',

@@ -1,7 +1,7 @@
 // Tests the replicated log where it meets other mechanisms: retries, direct writes, lost members,
 // full disks, cold keys and outdated topologies.
 
-import { deepEqual, equal, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Change, WriteRequest } from '../../src/node/store.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
@@ -162,4 +162,40 @@ test('a node with a new disk does not lead the group that its slots have left', 
   stopLosing();
   world.network.healAll();
   equal(await read('n4', key), outcome.kind === 'ok' ? '01' : '0');
+});
+
+test('a leader that is elected during a flush carries no old value over', async () => {
+  const { world, node, send, write, read } = await start(3);
+  equal(await write('n1', putOf('old')), 'ok');
+  // The first command, and with it the first election, comes just before the last step.
+  let appending: Promise<unknown> | undefined;
+  loseRequests(world, ({ kind }) => {
+    if (kind === 'flush') appending ??= world.sleep(0).then(() => send('n2', appendOf('new')));
+    return false;
+  });
+  const observe = world.network.onFrame;
+  world.network.onFrame = (from, to, frame) => {
+    observe?.(from, to, frame);
+    if (from === 'n1' || to === 'n1') world.network.setLink(from, to, { delayMsMin: 30 });
+  };
+  equal(await world.settle(node('n1').flush(keyspace)), true);
+  await world.settle(appending);
+  ok(['missing', 'new'].includes(await read('n3')));
+});
+
+test('commands fail at once while one member is down and another is rebuilding', async () => {
+  const { world, cluster, node, send, write, whenDown } = await start(3);
+  equal(await write('n1', appendOf('0')), 'ok');
+  // In a cluster that has just started, the rebuild would take no time.
+  await world.runFor(3_000);
+  cluster.crash('n2');
+  world.node('n2').wipeDisk();
+  await world.settle(cluster.start('n2'));
+  await world.runFor(600);
+  cluster.crash('n3');
+  await whenDown('n1', 'n3');
+  const outcome = await world.settle(send('n1', appendOf('1')), 100);
+  ok(outcome.kind === 'not-applied');
+  match(String(outcome.why?.message), /being rebuilt/);
+  equal(node('n1').metrics().log.electionsWon, 1);
 });

@@ -32,7 +32,7 @@ export type LogRequest =
   /** Reads the state of the groups that sender and receiver share. Reply: `log-states`. */
   | { readonly kind: 'log-state' }
   /**
-   * Ends all terms of the keyspace up to `term` on the receiver. With 0 it only reads. Reply:
+   * Ends all terms of the keyspace up to `term` on the receiver, and its leaderships. Reply:
    * `log-fenced`, once the receiver durably refuses these terms and leads in none of them.
    */
   | { readonly kind: 'log-fence'; readonly keyspace: KeyspaceNumber; readonly term: number };

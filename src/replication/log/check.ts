@@ -47,6 +47,12 @@ export interface Checked {
   readonly newer: readonly Buffer[];
 }
 
+/**
+ * `unconfirmed`: too few members confirm the term. `untrusted`: the term is confirmed, but too few
+ * live members can vouch for their copies, so another leader would not help.
+ */
+export type CheckFailure = 'unconfirmed' | 'untrusted';
+
 /** The leader's side. */
 export class Checker {
   readonly #context: ReplicationContext;
@@ -61,14 +67,14 @@ export class Checker {
     this.#term = term;
   }
 
-  /** Returns undefined if too few members confirm the term. Never rejects. */
-  run({ parts, isTrusted, need }: Check): MaybePromise<Checked | undefined> {
+  /** Never rejects. */
+  run({ parts, isTrusted, need }: Check): MaybePromise<Checked | CheckFailure> {
     const { clock, view } = this.#context;
     const responses = new Map([[view.self, isTrusted && this.#group.isTrusted]]);
     const isEnough = () => this.#group.isMajority(responses) && this.#meets(need, responses);
     if (isEnough()) return { members: [view.self], newer: [] };
     const unasked = new Set(localFirst(view, this.#group.liveOthers()));
-    const { promise, resolve } = Promise.withResolvers<Checked | undefined>();
+    const { promise, resolve } = Promise.withResolvers<Checked | CheckFailure>();
     const newer: Buffer[] = [];
     let [pending, isOver] = [0, false];
     const ask = (members: Iterable<MemberIndex>) => {
@@ -93,11 +99,22 @@ export class Checker {
       isOver = true;
       timer.cancel();
       this.#preferred = members ?? [];
-      resolve(members && { members, newer });
+      resolve(members === undefined ? this.#failureOf(responses) : { members, newer });
     };
     ask(this.#preferred);
     decide();
     return promise;
+  }
+
+  #failureOf(responses: ReadonlyMap<MemberIndex, boolean>): CheckFailure {
+    const { view } = this.#context;
+    const group = this.#group;
+    const isConfirmed = responses.size >= group.majority && group.seenTerm <= this.#term;
+    const areOthersDown = group.id.members.every((member) => {
+      return responses.has(member) || !(view.isAlive(member) || view.isUnknown(member));
+    });
+    const isFinal = isConfirmed && areOthersDown && !group.isMajority(responses);
+    return isFinal ? 'untrusted' : 'unconfirmed';
   }
 
   #meets(need: QuorumRequirement, responses: ReadonlyMap<MemberIndex, boolean>): boolean {

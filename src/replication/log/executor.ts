@@ -36,6 +36,14 @@ const TURN_JOBS_MAX = 1_024;
 const UNCOMMITTED_MAX = 2;
 const UNSETTLED_MAX = 512;
 const NO_ITEMS = Buffer.alloc(0);
+const UNTRUSTED = {
+  kind: 'failed',
+  error: new KvorumError(
+    'NOT_ENOUGH_REPLICAS',
+    'a replica of the key is down while another is being rebuilt',
+    'Nothing was done. Start the node that is down, or declare it lost.',
+  ),
+} as const;
 
 /** A turn whose results wait for the log. */
 interface LoggedTurn {
@@ -207,6 +215,7 @@ export class Executor implements Leadership {
       TURN_JOBS_MAX,
       2 * (isWasteful ? turn.jobs.length || 1 : this.#turnJobs),
     );
+    if (end === 'untrusted') for (const job of turn.jobs) job.finish(UNTRUSTED);
     const unexecuted = end === 'logged' ? turn.left : [...turn.jobs, ...turn.left];
     if (unexecuted.length > 0) this.#queue = [...unexecuted, ...this.#queue];
     if (end === 'unconfirmed') this.resign('no majority confirms its term');

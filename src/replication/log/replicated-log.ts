@@ -367,13 +367,11 @@ export class ReplicatedLog implements Programs {
   /** Prepares a flush (flush-round.ts). The keyspace then has no leader here until endFlush(). */
   async #fence(keyspace: KeyspaceNumber, term: number): Promise<Reply> {
     const { logs } = this.#context;
-    if (term > 0) {
-      logs.raiseFence(keyspace, term);
-      this.#leaders.hold(keyspace, FLUSH_HOLD_MS);
-      const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
-      const retiring = groups.map((group) => this.#leaders.executorOf(group)?.retire('a flush'));
-      await Promise.all([logs.saveNode(), ...retiring]);
-    }
+    logs.raiseFence(keyspace, term);
+    this.#leaders.hold(keyspace, FLUSH_HOLD_MS);
+    const groups = [...this.#groups.all].filter(({ id }) => id.keyspace === keyspace);
+    const retiring = groups.map((group) => this.#leaders.executorOf(group)?.retire('a flush'));
+    await Promise.all([term > 0 && logs.saveNode(), ...retiring]);
     const terms = [...logs.logs].map(({ id, state }) =>
       id.keyspace === keyspace ? state.term : 0,
     );
@@ -385,7 +383,8 @@ export class ReplicatedLog implements Programs {
   }
 }
 
-/** Errors of the leader's disk. A request that meets them is not wrong, and may be retried. */
+/** Errors of the group's disks. A request that meets them is not wrong, and may be retried. */
 const NODE_FAILURES: readonly KvorumError['code'][] = [
   ...(['CLOSED', 'CORRUPTION', 'DISK_FULL', 'IO_ERROR', 'LOG_POISONED', 'OVERLOADED'] as const),
+  'NOT_ENOUGH_REPLICAS',
 ];

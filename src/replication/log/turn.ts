@@ -25,7 +25,7 @@ import { countAlive } from '../quorum/located-key.ts';
 import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import type { Checker } from './check.ts';
+import type { Checker, CheckFailure } from './check.ts';
 import { Draft, READ_BYTES_MAX } from './draft.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
@@ -72,9 +72,8 @@ export type LogDraft = (draft: Draft, executed: readonly ExecutedJob[]) => void;
 
 /**
  * `outranked`: the data or a barrier requires positions above `Turn.requiredPosition`.
- * `unconfirmed`: too few members have confirmed the term.
  */
-export type TurnEnd = 'logged' | 'outranked' | 'unconfirmed';
+export type TurnEnd = 'logged' | 'outranked' | CheckFailure;
 
 export class Turn {
   /** The jobs of the turn, and the jobs that it has left for the next turn. */
@@ -136,7 +135,7 @@ export class Turn {
       if (reads.hasUnchecked || !(this.#isConfirmed || hasEntry)) {
         const parts = reads.takeUnchecked();
         const checked = await checker.run({ parts, isTrusted: reads.isTrusted, need: this.#need });
-        if (checked === undefined) return 'unconfirmed';
+        if (typeof checked === 'string') return checked;
         this.#noteChecked(checked.members);
         const hasChanged = reads.learn(checked.newer);
         if (this.#isOutranked()) return 'outranked';

@@ -37,6 +37,8 @@ import type { SendRequest } from './purge-round.ts';
 const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 /** Number of possible tokens: 32 bits without 0, which begins a flush. */
 const TOKEN_COUNT = 2 ** 32 - 1;
+/** Two rounds are enough unless an election was in progress. */
+const FENCE_ROUNDS_MAX = 4;
 
 interface StartedFlush {
   readonly token: number;
@@ -181,10 +183,15 @@ async function fenceLog(
     const terms = answers.flatMap((each) => (each.kind === 'log-fenced' ? [each.term] : []));
     return terms.length < answers.length ? undefined : Math.max(...terms);
   };
-  const term = await fence(0);
-  if (term === 0) return EMPTY_VECTOR;
-  if (term === undefined || (await fence(term)) === undefined) return undefined;
-  return contextUpTo(lastPositionOf(term));
+  // A leader of a later term could carry an old value over, so the fence must reach the last term.
+  for (let [round, fenced] = [0, 0]; round < FENCE_ROUNDS_MAX; round++) {
+    const term = await fence(fenced);
+    if (term === undefined) return undefined;
+    if (term === 0) return EMPTY_VECTOR;
+    if (term <= fenced) return contextUpTo(lastPositionOf(fenced));
+    fenced = term;
+  }
+  return undefined;
 }
 
 /** Returns the last dot of each member, or undefined if any member does not respond. */
