@@ -8,8 +8,8 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'an eviction is ordered by the present time',
     file: 'src/replication/replica/replica.ts',
-    text: "nextTime: () => 0 },\n        order: mayOrder(keyspace, before, mayDerive) ? 'derived' :",
-    becomes: 'nextTime: () => this.nextTime() },\n        order:',
+    text: "() => 0 },\n        order: mayOrder(keyspace, before, mayDerive) ? 'derived' :",
+    becomes: '() => this.nextTime() },\n        order:',
   },
   {
     name: 'eviction ignores reads through other nodes',

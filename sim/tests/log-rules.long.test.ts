@@ -11,7 +11,7 @@ import type { Node } from '../../src/node/node.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Request } from '../../src/protocol/messages.ts';
 import { slotOf } from '../../src/ring/slot.ts';
-import { FILLING } from '../../src/topology/topology.ts';
+import { FILLING, SWITCHING } from '../../src/topology/topology.ts';
 import { LATEST as keyspace, TINY_STORAGE } from '../cluster/cluster.ts';
 import { FakePeer } from '../cluster/fake-peer.ts';
 import { KEY as key, loseRequests, startLedGroup } from '../cluster/led-group.ts';
@@ -78,18 +78,16 @@ test('a follower confirms only durable entries', async () => {
   equal(await isAppended(later + 2), false);
 });
 
-test('a new leader executes nothing before it has applied the entries of its predecessor', async () => {
-  const { world, cluster, node } = await startLedGroup();
-  const run = (name: string, each: Item[]) => transact(node(name), keyspace, each);
-  // So many keys are applied in two steps.
-  const items = Array.from({ length: 4_200 }, (_, index): Item => [`{k}${index}`, 'first']);
-  // The followers log the entry, but never learn that it is committed.
-  const heal = loseRequests(world, (each) => each.kind === 'log-append' && !each.entries.length);
-  void run('n1', items);
-  await world.runFor(20);
+test('a new leader executes nothing before it has applied all earlier entries', async () => {
+  // A single node has no follower whose check could make up for that.
+  const { world, cluster, node, restart } = await startLedGroup(1);
+  // So many keys are applied in several steps.
+  const items = Array.from({ length: 9_000 }, (_, index): Item => [`{k}${index}`, 'first']);
+  void transact(node('n1'), keyspace, items);
+  await world.runUntil(() => node('n1').countKeysInSlot(keyspace, slotOf(key)) > 1);
   cluster.crash('n1');
-  heal();
-  const { seen } = await world.settle(run('n2', [['{k}0', 'second'], ['{k}4199']]));
+  await restart('n1');
+  const { seen } = await world.settle(transact(node('n1'), keyspace, [['{k}0'], ['{k}8999']]));
   deepEqual(seen, ['first', 'first']);
 });
 
@@ -104,7 +102,7 @@ test('a deposed leader learns of the later term from the check of its read', asy
   equal(await read('n1'), '01');
 });
 
-test('an entry of an earlier term is committed only with an entry of the current term', async () => {
+test('an entry of an earlier term is committed only with one of the current term', async () => {
   const { world, node, edit, read } = await startLedGroup();
   // The entry is so large that it travels without the first entry of the next term.
   const large = 'x'.repeat(1024 * 1024);
@@ -155,6 +153,16 @@ test('a purge watermark does not cover an entry that is only logged', async () =
   equal(await read('n2'), 'logged');
 });
 
+test('a flush covers an entry that a follower applies later', async () => {
+  const { world, node, append } = await startLedGroup();
+  const heal = loseRequests(world, ({ kind }, _, to) => kind === 'log-append' && to === 'n3');
+  equal(await append('n1', '1'), 'ok');
+  equal(await world.settle(node('n1').flush(keyspace)), true);
+  heal();
+  await world.runFor(3_000);
+  equal((await world.settle(node('n3').get({ keyspace, key, r: 'all' }))).kind, 'missing');
+});
+
 test('a command whose reply is lost is not sent again', async () => {
   const { world, edit, append, read } = await startLedGroup();
   equal(await append('n2', '1'), 'ok');
@@ -196,6 +204,31 @@ test('a migration waits for the unsettled entries of its groups', async () => {
   heal();
   await world.runUntil(() => cluster.topology.placement.moving === undefined, 60_000);
   equal(await read('n4', {}), '01');
+});
+
+test('a group executes nothing in a new slot until the former group has stopped', async () => {
+  const { world, cluster, node } = await startLedGroup();
+  ok(await world.settle(cluster.join('n4')));
+  const isSwitching = () => cluster.topology.placement.moving?.stages.includes(SWITCHING) === true;
+  await world.runUntil(isSwitching, 60_000);
+  const heal = loseRequests(
+    world,
+    (each) => each.kind === 'log-append' && !each.members.includes(3),
+  );
+  const moved = Array.from({ length: 1_000 }, (_, index) => `key ${index}`).find((each) => {
+    const isOnNewcomer = cluster.readers(`${keyspace}/${each}`).flat().includes('n4');
+    return (
+      isOnNewcomer && cluster.topology.stageOf(keyspace, slotOf(Buffer.from(each))) === SWITCHING
+    );
+  });
+  ok(moved !== undefined);
+  await world.runFor(50);
+  const write = async () =>
+    (await world.settle(transact(node('n4'), keyspace, [[moved, 'v']]))).kind;
+  equal(await write(), 'not-applied');
+  heal();
+  await world.runFor(3_000);
+  equal(await write(), 'executed');
 });
 
 test('tombstones of a group with later terms are purged after their slots have moved', async () => {

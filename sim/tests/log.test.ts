@@ -159,7 +159,7 @@ test('flushes and purges remove logged writes, and spare later ones', async () =
   equal(await read('n3'), '2');
 });
 
-test('a result that is longer than a frame reaches the node that forwarded its program', async () => {
+test('a result that is longer than a frame reaches the node of its client', async () => {
   const { world, node } = await started();
   const result = Buffer.alloc(25 * 1024 * 1024, 'result');
   node('n1').programs.setRunner(() => result);

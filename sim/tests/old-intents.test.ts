@@ -50,7 +50,7 @@ function encodeIntent(time: number, reads: ReadonlyMap<string, VersionVector>, m
   return w.copy();
 }
 
-test('an unfinished transaction of the previous release is applied whole or not at all', async () => {
+test('an unfinished transaction of 967a4e78 is applied whole or not at all', async () => {
   // Purging would remove the intents.
   const { cluster, node, world } = await started({ purgePauseMs: 3_600_000 });
   const put = async (key: string | Buffer, value: string | Buffer, expiresAt = 0) => {

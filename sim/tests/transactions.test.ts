@@ -51,7 +51,7 @@ const LOGGED_REQUESTS: readonly ((key: string) => Word[][])[] = [
 ];
 
 for (const size of [3, 4]) {
-  test(`no request fails while ${size} nodes restart in turn, and one learns of it late`, async () => {
+  test(`no request fails while ${size} nodes restart, and one learns of it late`, async () => {
     const world = new SimWorld(1);
     const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
     const cluster = await RedisCluster.started(world, size, { keyspaces });

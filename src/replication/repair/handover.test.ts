@@ -36,7 +36,7 @@ test('handover restarts when a member returns, even if another member is down', 
   equal(handOver.needsMemberIn(KEYSPACE, 1), true);
 });
 
-test('slot 0 of an unpartitioned keyspace is handed over only together with all others', async () => {
+test('slot 0 of an unpartitioned keyspace is handed over only with all others', async () => {
   const world = new SimWorld(1);
   const host = world.node('n1').boot();
   const side = new Side(0, await world.settle(openEngine(host, OWNER)), host.clock);
