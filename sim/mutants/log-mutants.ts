@@ -205,7 +205,8 @@ const SURROUNDINGS: readonly Mutant[] = [
     file: 'src/replication/log/replicated-log.ts',
     text: 'return this.#groups.ofSlot(keyspace, slot).applied;',
     becomes:
-      'const g = this.#groups.ofSlot(keyspace, slot);\nreturn g.log.entries.at(-1)?.position ?? g.applied;',
+      'const g = this.#groups.ofSlot(keyspace, slot);\n' +
+      'return g.log.entries.at(-1)?.position ?? g.applied;',
   },
   {
     name: 'a keyspace without a log may elect a leader during a flush',
