@@ -82,7 +82,7 @@ for (const size of [3, 4]) {
     for (const name of names.slice(0, 3)) {
       const others = names.filter((each) => each !== name);
       await world.settle(sendFor(100, [name]));
-      world.network.setLink(name, others[1] as string, { delayMsMin: 60 });
+      world.network.setLink(name, others[1] as string, { delayMsMin: 130 });
       const restarting = world.sleep(100).then(() => cluster.stop(name));
       await world.settle(
         Promise.all([restarting.then(() => cluster.start(name)), sendFor(800, others)]),

@@ -350,8 +350,12 @@ export class Node implements Store {
    * running.
    */
   async #drainForwarded(): Promise<void> {
-    const { admission, clock, requestMs } = this.#context;
+    const { admission, clock, requestMs, view } = this.#context;
     const endMs = clock.monotonicMs() + requestMs;
+    // A busy node may need longer than the grace period to process the announcement.
+    const others = this.#map.present.filter((each) => each !== view.self && view.isAlive(each));
+    const request = { kind: 'read-clock' } as const;
+    await Promise.all(others.map((member) => callPeer(this.#peers, member, request, requestMs)));
     const isBusy = () => admission.inFlight > 0 || this.#coordinator.log.isBusy;
     do await sleep(clock, LEAVE_GRACE_MS);
     while (isBusy() && clock.monotonicMs() < endMs);
