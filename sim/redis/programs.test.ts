@@ -150,6 +150,28 @@ test('WATCH and MSETNX work across slots', async () => {
   deepEqual((await pipeline(second, transaction)).at(-1), [2, 1]);
 });
 
+test('the events of a pipeline arrive in the order of its commands', async () => {
+  await send(first, 'CONFIG', 'SET', 'notify-keyspace-events', 'KA');
+  await world.runFor(1_000);
+  for (const client of clients) {
+    const key = `events:${client.node}`;
+    const subscriber = cluster.connect(client.node);
+    await send(subscriber, 'SUBSCRIBE', `__keyspace@0__:${key}`);
+    await pipeline(client, [
+      ['INCR', key],
+      ['EVAL', APPEND, 1, key, 1],
+      ['DEL', key],
+      ...[['MULTI'], ['SET', key, 1], ['EXEC']],
+      ['DEL', key],
+    ]);
+    await world.runFor(100);
+    const events = subscriber.pushes.map((push) => push.at(-1));
+    deepEqual(events, ['incrby', 'append', 'del', 'set', 'del']);
+    subscriber.close();
+  }
+  await send(first, 'CONFIG', 'SET', 'notify-keyspace-events', '');
+});
+
 test('without a majority, programs are refused and say that nothing was written', async () => {
   for (const name of ['n2', 'n3']) cluster.crash(name);
   await world.runFor(5_000);

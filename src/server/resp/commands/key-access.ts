@@ -9,6 +9,7 @@ import type { GetOutcome } from '../../../node/store.ts';
 import {
   BatchedRequests,
   type Change,
+  type CommandStream,
   type Edit,
   evaluateEdit,
   type GetRequest,
@@ -28,6 +29,7 @@ import {
 import type { Reply } from '../protocol/reply.ts';
 import { error } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
+import type { Turn } from '../session/command-sequence.ts';
 import type { RespCounters } from '../session/counters.ts';
 
 type HitCounts = Pick<RespCounters, 'keyspaceHits' | 'keyspaceMisses'>;
@@ -81,16 +83,27 @@ export class KeyAccess {
 
   #get(request: GetRequest, isSpecial: boolean): MaybePromise<GetOutcome> {
     const { program, store, turn } = this.#call;
-    if (turn !== undefined) return turn.send((stream) => store.get({ ...request, stream }));
+    if (turn !== undefined) return this.#send(turn, (stream) => store.get({ ...request, stream }));
     if (isSpecial || program !== undefined) return store.get(request);
     return this.#batched.getOr(request.key, () => store.get(request));
   }
 
   #write(request: WriteRequest, isSpecial: boolean): MaybePromise<WriteOutcome> {
     const { program, store, turn } = this.#call;
-    if (turn !== undefined) return turn.send((stream) => store.write({ ...request, stream }));
+    if (turn !== undefined)
+      return this.#send(turn, (stream) => store.write({ ...request, stream }));
     if (isSpecial || program !== undefined) return store.write(request);
     return this.#batched.writeOr(request.key, request.change, () => store.write(request));
+  }
+
+  /** Delays the outcome so that its events follow those of the connection's earlier programs. */
+  #send<Outcome extends GetOutcome | WriteOutcome>(
+    turn: Turn,
+    request: (stream: CommandStream) => MaybePromise<Outcome>,
+  ): MaybePromise<Outcome> {
+    const sending = turn.send(request);
+    if (!this.#events.isOn) return sending;
+    return thenOrNow(sending, (outcome) => thenOrNow(turn.whenFirst(), () => outcome));
   }
 
   write(key: Buffer, change: Change, options?: WriteOptions): MaybePromise<WriteOutcome> {
