@@ -291,6 +291,7 @@ class AtomicRun {
       if (thrown === DECLINED) return { kind: 'declined' };
       throw thrown;
     }
+    if (keys.unread !== undefined) return { kind: 'failed', reply: readFailedReply(keys.unread) };
     // On this node, the commands register each key with client tracking before they read it.
     this.#trackedKeys = undefined;
     const commit = keys.toCommit();

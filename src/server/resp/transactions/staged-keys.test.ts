@@ -1,5 +1,6 @@
 import { equal, match, notEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import type { GetOutcome } from '../../../node/store.ts';
 import { shown, TestConnection } from '../test-connection.ts';
@@ -52,3 +53,27 @@ test('a transaction whose writes are too large fails with an explanation', async
   match(await run('EXEC'), /^-ERR .*Nothing was written.*\[VALUE_TOO_LARGE\]$/);
   equal(await run('EXISTS', '{a}1'), '0');
 });
+
+for (const [how, expected] of [
+  ['has no response', /^-CLUSTERDOWN /],
+  ['is rejected', /\[OVERLOADED\]$/],
+] as const) {
+  test(`a script writes nothing if the read of an undeclared key ${how}`, async () => {
+    const store = new NodeStore();
+    const client = new TestConnection(store);
+    const run = async (line: string) => String(shown(await client.run(line)));
+    await run('SET from 10');
+    const get = store.get.bind(store);
+    store.get = async (request) => {
+      if (String(request.key) !== 'to') return await get(request);
+      if (how === 'is rejected') throw new KvorumError('OVERLOADED', 'too busy', 'Retry.');
+      return { kind: 'no-answer', needed: 2, got: 1 };
+    };
+    // The leader declines LCS, so the script runs on private copies.
+    const calls = ["'LCS', 'from', 'from'", "'DECR', 'from'", "'INCR', 'to'"];
+    const script = calls.map((words) => `redis.call(${words})`).join(' ');
+    const reply = await run(`EVAL "${script}" 1 from`);
+    equal(await run('GET from'), '10');
+    match(reply, expected);
+  });
+}

@@ -10,6 +10,7 @@ import {
   consistentReadLevel,
   decide,
   type GetOutcome,
+  type GetRequest,
   type Keyspace,
   type LiveValue,
   type NoResponse,
@@ -64,6 +65,13 @@ const NO_RECEIPT: WriteReceipt = {
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
 export class StagedKeys implements ProgramKeys {
+  /**
+   * The outcome of a read that had no response. The program must not commit then, because a script
+   * stops at such a read, and would leave half of its writes.
+   */
+  unread: NoResponse | undefined;
+  /** The error of a read that was rejected, which prevents the commit likewise. */
+  #readError: unknown;
   readonly #options: StagedKeysOptions;
   #slot: Slot | undefined;
   #otherSlot: Slot | undefined;
@@ -131,8 +139,12 @@ export class StagedKeys implements ProgramKeys {
     });
   }
 
-  /** Returns the program that commits the writes, or undefined if there is nothing to check. */
+  /**
+   * Returns the program that commits the writes, or undefined if there is nothing to check. Throws
+   * VALUE_TOO_LARGE, or the error of a rejected read.
+   */
   toCommit(): CommitProgram | undefined {
+    if (this.#readError !== undefined) throw this.#readError;
     this.#hold(0);
     const all = [...this.#keys.values()];
     const changes = all.map(({ state }) => changeOf(state));
@@ -154,13 +166,26 @@ export class StagedKeys implements ProgramKeys {
     const refusal = this.refusalOf(slotOf(key));
     if (refusal !== undefined) throw refusal;
     if (this.#keys.size >= this.#keyCountMax) throw DECLINED;
-    const { store, keyspace } = this.#options;
+    const { keyspace } = this.#options;
     const request = { keyspace: keyspace.number, key, r: consistentReadLevel(keyspace) };
-    const reading = thenOrNow(this.#ready, () => store.get(request));
+    const reading = thenOrNow(this.#ready, () => this.#read(request));
     return thenOrNow(reading, (read) => {
-      if (read.kind === 'no-answer') return read;
+      if (read.kind === 'no-answer') return (this.unread = read);
       return this.#keys.get(name) ?? this.#add(name, key, read);
     });
+  }
+
+  #read(request: GetRequest): MaybePromise<GetOutcome> {
+    const fail = (thrown: unknown): never => {
+      this.#readError ??= thrown;
+      throw thrown;
+    };
+    try {
+      const reading = this.#options.store.get(request);
+      return reading instanceof Promise ? reading.catch(fail) : reading;
+    } catch (thrown) {
+      return fail(thrown);
+    }
   }
 
   #add(name: string, key: Buffer, read: KnownOutcome): StagedKey {
