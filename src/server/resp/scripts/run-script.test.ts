@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, it } from 'node:test';
+import { silentLog } from '../../../host/node-log.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 import { shown, TestConnection } from '../test-connection.ts';
 import { NodeStore } from '../test-node-store.ts';
 import { sha1Of } from './script-cache.ts';
+import { Scripts } from './scripts.ts';
 
 let client: TestConnection;
 beforeEach(() => {
@@ -137,8 +139,10 @@ it('many keys that a script has not declared do not block other clients', async 
 
 it('a script with many commands runs in time slices, and needs no thread', async (t) => {
   const { server } = client;
-  // No time passes, so only the counted work ends a slice.
+  // No time passes, so only the counted work ends a slice, and a busy machine hits no time limit.
   server.clock = { ...server.clock, monotonicMs: () => 0 };
+  await server.scripts.close();
+  Object.assign(server, { scripts: new Scripts(server.clock, silentLog) });
   const threadRuns = t.mock.method(server.scripts.slow, 'run');
   const script = `
     local function add(i) return redis.call('INCRBY', KEYS[1] .. i % ARGV[1], 1) end
