@@ -51,7 +51,7 @@ const LOGGED_REQUESTS: readonly ((key: string) => Word[][])[] = [
 ];
 
 for (const size of [3, 4]) {
-  test(`no request fails while ${size} nodes restart in turn, and one learns of it late`, async () => {
+  test(`no request fails while ${size} nodes restart, and one learns of it late`, async () => {
     const world = new SimWorld(1);
     const keyspaces = [DEFAULT_KEYSPACE, LINEAR];
     const cluster = await RedisCluster.started(world, size, { keyspaces });
@@ -82,7 +82,7 @@ for (const size of [3, 4]) {
     for (const name of names.slice(0, 3)) {
       const others = names.filter((each) => each !== name);
       await world.settle(sendFor(100, [name]));
-      world.network.setLink(name, others[1] as string, { delayMsMin: 60 });
+      world.network.setLink(name, others[1] as string, { delayMsMin: 130 });
       const restarting = world.sleep(100).then(() => cluster.stop(name));
       await world.settle(
         Promise.all([restarting.then(() => cluster.start(name)), sendFor(800, others)]),

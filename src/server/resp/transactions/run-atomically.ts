@@ -339,6 +339,7 @@ class AtomicRun {
       this.#needsLeader ||= keys.needsLeader;
       return { kind: 'declined' };
     }
+    if (keys.unread !== undefined) return { kind: 'failed', reply: readFailedReply(keys.unread) };
     // On this node, the commands register each key with client tracking before they read it.
     this.#trackedKeys = undefined;
     const commit = keys.toCommit();
