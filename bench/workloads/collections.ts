@@ -1,4 +1,4 @@
-// Operations on one list, one hash and one sorted set, each of which has a given number of elements.
+// Operations on one list, one hash and one sorted set, each with a given number of elements.
 // All operations keep that number.
 
 import type { RespValue } from '../../src/client/reply-parser.ts';

@@ -9,7 +9,7 @@ import { collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts
 import type { Tree } from './tree.ts';
 
 const HASH_BYTES = 4;
-/** With fewer names, the repeated runs after missed pages cost less than prefetching always does. */
+/** For fewer names, an occasional repeated run costs less than prefetching every time. */
 export const PREFETCHED_NAMES_MIN = 4;
 
 /** One step of a scan. The cursor is 0 after the last step. */
@@ -54,7 +54,7 @@ export class HashedTree {
     });
   }
 
-  /** Returns `count` entries from the hash `cursor` on, and further ones with the last one's hash. */
+  /** Returns `count` entries from the hash `cursor` on, and all others with the last hash. */
   scan(cursor: number, count: number): ScanStep<Entry> {
     const elements: Entry[] = [];
     if (cursor >= 2 ** 32) return { cursor: 0, elements };

@@ -102,7 +102,7 @@ export class Tree {
     return value;
   }
 
-  /** Returns the number of elements with a lower key, which is the index that the key would have. */
+  /** Returns the number of elements with a lower key, which is the key's index if it exists. */
   rank(key: Buffer): number {
     const path: Path = [];
     const found = this.#seekKey(key, path);

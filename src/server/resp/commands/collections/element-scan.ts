@@ -37,7 +37,7 @@ export function scanElements<Element>(args: readonly Buffer[], scanned: Scanned<
   return [String(step.cursor), matching.flatMap(scanned.itemsOf)];
 }
 
-/** Parses an unsigned 64-bit number as `strtoul` of C does, where a negative number wraps around. */
+/** Parses an unsigned 64-bit number as `strtoul` of C does, so a negative number wraps around. */
 function parseCursor(word: Buffer): number | undefined {
   const text = word.toString('latin1');
   if (!/^([+-]?\d{1,40})?$/.test(text)) return undefined;

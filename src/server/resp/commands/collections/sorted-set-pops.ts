@@ -28,7 +28,7 @@ export function popScored(
   return popped;
 }
 
-/** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, beginning at the argument `countAt`. */
+/** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, from the argument `countAt` on. */
 export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop {
   const endAt = countAt + 1 + parseKeyCount(args[countAt]);
   const end = optionOf(args[endAt]);
@@ -55,7 +55,7 @@ function popRow(end: ScoreEnd): Row {
     arity: -2,
     keys: oneKey('RW access delete'),
     syntax: 'key [count]',
-    summary: `Removes and returns the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
+    summary: `Pops the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
     run: onLeader((call, keys) => {
       const { args } = call;
