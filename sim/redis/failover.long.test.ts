@@ -1,5 +1,5 @@
-// Queues while their leader n1 fails: waiters move to the next leader, and a command whose reply was
-// lost is recalled, so that its client gets the reply and the command runs once.
+// Queues while their leader n1 fails: waiters move to the next leader, and a command whose reply
+// was lost is recalled, so that its client gets the reply and the command runs once.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
@@ -129,7 +129,7 @@ test('nothing is popped for the waiters of a node that was killed', async () => 
   deepEqual(await s.pipeline('n1', 'RPUSH q x', 'LLEN q'), [1, 1]);
 });
 
-test('waiters survive a leader that hangs or stops, and are refused without a majority', async () => {
+test('waiters survive a leader that hangs or stops, but not a lost majority', async () => {
   const s = await QueueScenario.start();
   const [moved, stranded] = [await s.block('n2', 'BLPOP q 0'), await s.block('n1', 'BLPOP q 0')];
   s.world.network.isolate('n1');

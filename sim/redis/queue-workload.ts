@@ -1,6 +1,6 @@
-// A workload for queues. Producers pipeline unique values into two lists and a stream. Consumers take
-// them with blocking and plain pops, and as a consumer group. Other clients stay blocked on a third
-// list through all faults, and are served when the cluster has recovered.
+// A workload for queues. Producers pipeline unique values into two lists and a stream. Consumers
+// take them with blocking and plain pops, and as a consumer group. Other clients stay blocked on a
+// third list through all faults, and are served when the cluster has recovered.
 //
 //   not exactly once   a value was taken twice, was never pushed, or has vanished
 //   out of order       a consumer got the values of one connection in another order

@@ -1,9 +1,9 @@
-// The semantics of a stream's consumer groups. Groups and consumers have numbers of 6 bytes, so that
-// the keys of pending entries stay short whatever the names are.
+// The semantics of a stream's consumer groups. Groups and consumers have numbers of 6 bytes, so
+// that the keys of pending entries stay short whatever the names are.
 //
 //   tree 2   group name → number │ id last delivered │ count entries read, or -1
 //   tree 3   group number, consumer name → number │ varint seen time
-//   tree 4   group number, id → varint delivery time │ count deliveries │ consumer number │ its name
+//   tree 4   group number, id → varint delivery time │ count deliveries │ owner number │ its name
 //   tree 5   consumer number, id → nothing
 //
 // The keys of one group or consumer are adjacent, so two ranks count them.

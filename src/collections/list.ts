@@ -1,5 +1,5 @@
-// The semantics of a list. Its elements are the values of one tree, which is ordered by counts alone,
-// so both ends and every index are reached in O(log n).
+// The semantics of a list. Its elements are the values of one tree, which is ordered by counts
+// alone, so both ends and every index are reached in O(log n).
 
 import type { Collection } from './collection.ts';
 import type { EncodingLimits } from './encoding-limits.ts';
@@ -124,7 +124,9 @@ export class List {
     return index < 0 ? this.length + index : index;
   }
 
-  /** Like Redis 7.2, a list returns to the compact encoding when it has shrunk to half the limit. */
+  /**
+   * Like Redis 7.2, a list returns to the compact encoding when it has shrunk to half the limit.
+   */
   #updateEncoding(): void {
     const { listSize } = this.#limits;
     const share = this.#collection.encoding === 'listpack' ? 1 : 1 / 2;

@@ -3,7 +3,7 @@
 //   tree 0     id → (bytes field or value)*
 //   tree 1     id of a block's first entry → id of its last entry, or nothing for the open block
 //   metadata   id last │ id max deleted │ count added │ varint next number │ open block
-//   open block varint entries, or 0 if there is none │ varint bytes │ u32 fields │ id first │ id last
+//   open block varint entries, or 0 for none │ varint bytes │ u32 fields │ id first │ id last
 //
 // Redis stores entries in blocks (its "nodes"), and approximate trimming removes only whole blocks.
 // Clients rely on the resulting lengths, so the same boundaries are recorded here.
@@ -198,7 +198,9 @@ export class Stream {
     return removed;
   }
 
-  /** Whether XDEL may have removed an entry that is not below `id` and not below the first entry. */
+  /**
+   * Whether XDEL may have removed an entry that is not below `id` and not below the first entry.
+   */
   hasGapFrom(id: StreamId): boolean {
     const { maxDeletedId } = this.#state;
     if (this.length === 0 || maxDeletedId === MIN_ID || id > maxDeletedId) return false;

@@ -89,8 +89,8 @@ export type Result =
 
 /**
  * `refused`: the command was not executed, and may be sent again. `late`: it was not executed in
- * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect. `waited`: it has
- * waited without effect.
+ * time. `skipped`: see NotApplied.isSkipped. `unknown`: it may or may not take effect. `waited`: it
+ * has waited without effect.
  */
 type Unfinished = 'refused' | 'late' | 'skipped' | 'unknown' | 'waited';
 

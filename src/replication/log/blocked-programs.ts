@@ -1,5 +1,6 @@
-// Keeps the blocked commands of this node's clients waiting on their leaders (waiters.ts). Each wait
-// is a series of short jobs with one ticket, so a new leader finds the waiters in their old order.
+// Keeps the blocked commands of this node's clients waiting on their leaders (waiters.ts). Each
+// wait is a series of short jobs with one ticket, so a new leader finds the waiters in their old
+// order.
 
 import { type Clock, sleep } from '../../host/host.ts';
 import type { RunningWait, WaitOutcome, WaitRequest } from '../../protocol/execution.ts';

@@ -1,6 +1,7 @@
 // Finds out what became of commands whose leader failed before it replied. A recall is a barrier
-// that names their attempts. Its entry fences these attempts, so each of them is either in an earlier
-// entry, whose replies the leader remembers (remembered-replies.ts), or will never be executed.
+// that names their attempts. Its entry fences these attempts, so each of them is either in an
+// earlier entry, whose replies the leader remembers (remembered-replies.ts), or will never be
+// executed.
 
 import { KvorumError } from '../../base/errors.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';

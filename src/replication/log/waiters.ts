@@ -1,10 +1,11 @@
 // The blocked commands of one leader. A waiter is a job whose program runs after each command that
-// writes one of its keys, in the same turn, until it does not decline. The oldest ticket goes first.
+// writes one of its keys, in the same turn, until it does not decline. The oldest ticket goes
+// first.
 //
-// A job waits for at most a few seconds, and its node then sends it again (blocked-programs.ts). That
-// finds a deposed leader, a moved slot and a key that a plain write has replaced, and it bounds how
-// long the leader keeps a waiter whose node has vanished. Between two jobs a waiter is away: it keeps
-// its place, and the waiters behind it are not served.
+// A job waits for at most a few seconds, and its node then sends it again (blocked-programs.ts).
+// That finds a deposed leader, a moved slot and a key that a plain write has replaced, and it
+// bounds how long the leader keeps a waiter whose node has vanished. Between two jobs a waiter is
+// away: it keeps its place, and the waiters behind it are not served.
 
 import type { Clock, Timer } from '../../host/host.ts';
 import type { Wait } from '../../protocol/log-commands.ts';
@@ -103,8 +104,8 @@ export class Waiters {
   }
 
   /**
-   * Yields the jobs that wait for a key, in order. The caller adds a job to `served` unless it goes on
-   * waiting, in which case the later jobs with the same need are left out.
+   * Yields the jobs that wait for a key, in order. The caller adds a job to `served` unless it goes
+   * on waiting, in which case the later jobs with the same need are left out.
    */
   *jobsOf(key: string, served: ReadonlySet<Job>): Generator<Job, void> {
     const line = this.#lines.get(key);
@@ -160,7 +161,9 @@ export class Waiters {
   }
 }
 
-/** The waiters that one run of a turn serves. It changes nothing, because the run may be repeated. */
+/**
+ * The waiters that one run of a turn serves. It changes nothing, because the run may be repeated.
+ */
 export class Wakeups {
   /** The keys whose waiters may be ready, in the order in which they were written. */
   readonly keys = new Set<string>();

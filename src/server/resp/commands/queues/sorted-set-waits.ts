@@ -25,7 +25,7 @@ function popRow(end: ScoreEnd): Row {
     keys: { ...POPS, last: -2 },
     categories: '@write @sortedset @fast @blocking',
     syntax: 'key [key ...] timeout',
-    summary: `Pops the member with the ${end === 'min' ? 'low' : 'high'}est score, or waits for one.`,
+    summary: `Pops the member with the ${end === 'min' ? 'low' : 'high'}est score, or waits.`,
     since: '5.0.0',
     complexity: 'O(K + log N) for K keys',
     run: blocking((call, keys) => {
