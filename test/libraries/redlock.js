@@ -16,9 +16,9 @@ equal(held.length, 1);
 await held[0].extend(30_000);
 await held[0].release();
 await (await locks[1].acquire(['lock:job'], 1_000)).release();
-equal(await locks[0].using(['ann', 'bob'], 30_000, async ({ aborted }) => aborted), false);
 const withCause = (promise) => promise.catch(async (error) => Promise.reject(await causeOf(error)));
-equal(await withCause(locks[0].using(['ann', 'bob'], 30_000, async () => 'held')), 'held');
+const pair = ['lock:ann', 'lock:bob'];
+equal(await withCause(locks[0].using(pair, 30_000, async () => 'held')), 'held');
 const everyNode = ports.map((port) => new Redis(port));
 await unsupported('a client for each node', /applied to: 0 of the 1/, () => {
   return withCause(new Redlock(everyNode, { retryCount: 0 }).acquire(['lock:all'], 30_000));

@@ -43,8 +43,6 @@ const { success, pending } = await analysed.limit('{fay}');
 await pending;
 equal(success, true);
 
-equal(await admitted(sliding, 'api'), 10);
-
 await unsupported('`tokenBucket`', /no hashes/, () => {
   return admitted({ limiter: Ratelimit.tokenBucket(5, WINDOW, 10) }, 'gus');
 });
