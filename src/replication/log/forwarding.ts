@@ -185,7 +185,7 @@ export class Forwarding {
   }
 
   /**
-   * Waits until lost writes can no longer be logged: their deadlines have passed, or a later term
+   * Waits until no leader can log the lost writes: their deadlines have passed, or a later term
    * has begun. In a linearizable keyspace, the next read must settle a write whose outcome is
    * unknown. Resolves with whether a later term has begun.
    */
