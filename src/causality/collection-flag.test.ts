@@ -26,10 +26,10 @@ test('a head keeps its flag when it is encoded, and the fast path leaves it alon
 
 test('the flag follows the value through a merge with a counter', () => {
   const counted = mergeObjects(write(1, 5, 'head'), write(2, 3, '1', 1n));
-  const valueOf = (object: StoredObject) => {
+  const shownBy = (object: StoredObject) => {
     const [only] = decodeObject(encodeObject(object)).siblings;
     return [String(only?.value), only?.isCollection];
   };
-  assert.deepEqual(valueOf(counted), ['head', true]);
-  assert.deepEqual(valueOf(mergeObjects(counted, write(3, 9, 'text'))), ['text', undefined]);
+  assert.deepEqual(shownBy(counted), ['head', true]);
+  assert.deepEqual(shownBy(mergeObjects(counted, write(3, 9, 'text'))), ['text', undefined]);
 });

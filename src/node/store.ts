@@ -34,6 +34,7 @@ export {
 } from '../causality/version-vector.ts';
 export { type Edit, evaluateEdit, validateEdit } from '../datatypes/edit.ts';
 export type { EditReply } from '../datatypes/edited.ts';
+export { formatLongDouble, parseLongDouble, sumOf } from '../datatypes/long-double.ts';
 export { MEMBER_STATES } from '../membership/failure-detector.ts';
 export {
   type ConsistencyLevel,

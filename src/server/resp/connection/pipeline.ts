@@ -37,7 +37,7 @@ import {
 import type { RespWriter } from '../protocol/resp-writer.ts';
 import type { Call, Command, Found } from '../session/command.ts';
 import { isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
-import { CommandSequence, type Turn } from '../session/command-sequence.ts';
+import { CommandSequence } from '../session/command-sequence.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
 import { countError } from '../session/recorded-call.ts';
@@ -46,6 +46,7 @@ import { type Session, stopBlocking } from '../session/session.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
 import { type Claim, CommandOrder, type Effect, type ScheduledCommand } from './command-order.ts';
 import { orderingOf } from './command-ordering.ts';
+import { canJoin, type Pending, pendingOf } from './pending-command.ts';
 import { findRejection, LOADING } from './refusal.ts';
 
 /** Finds and runs commands: see command-table.ts and run-command.ts. */
@@ -117,32 +118,6 @@ export interface PipelineDependencies {
   roomToWrite(): Promise<void> | undefined;
   /** Closes the connection. */
   abort(): void;
-}
-
-interface Pending {
-  /** The command to run; undefined if it was rejected with `reply`. */
-  readonly command: Command | undefined;
-  args: readonly Buffer[];
-  reply: Reply;
-  /** Set if the command keeps its order by going to the leader behind earlier commands. */
-  turn: Turn | undefined;
-  /** Fast-path replies numbered below this value precede this reply. */
-  fastPathEnd: number;
-  /** Bytes reserved in the shared budget, which are released if the command never starts. */
-  reservedBytes: number;
-  /**
-   * The monotonic time at which the command began waiting to start; 0 if it did not have to wait.
-   */
-  queuedSinceMs: number;
-  /** Writes a streamed reply once all earlier replies are written. */
-  streamReply: (() => Promise<void>) | undefined;
-  /** Number of consecutive commands with this reply; more than 1 only for rejected commands. */
-  count: number;
-  isDone: boolean;
-  isSilent: boolean;
-  protocol: 2 | 3;
-  /** Set if this entry is not a command but a callback that waits for the earlier replies. */
-  run: (() => void) | undefined;
 }
 
 /**
@@ -775,29 +750,4 @@ function mayWait(command: Command | undefined): boolean {
 function admissionClassOf({ keys, flags }: Command): 'read' | 'write' | undefined {
   if (keys.first === 0 || flags.includes('pubsub')) return undefined;
   return flags.includes('readonly') ? 'read' : 'write';
-}
-
-function pendingOf(command: Command | undefined, args: readonly Buffer[], reply: Reply): Pending {
-  return {
-    command,
-    args,
-    reply,
-    turn: undefined,
-    fastPathEnd: 0,
-    reservedBytes: 0,
-    queuedSinceMs: 0,
-    streamReply: undefined,
-    count: 1,
-    isDone: false,
-    isSilent: false,
-    protocol: 2,
-    run: undefined,
-  };
-}
-
-/** Whether `next` can share the previous entry because both are rejected in the same way. */
-function canJoin(previousReply: Pending, next: Pending): boolean {
-  const { reply, isSilent, protocol } = next;
-  if (!previousReply.isDone || previousReply.reply !== reply) return false;
-  return previousReply.isSilent === isSilent && previousReply.protocol === protocol;
 }

@@ -4,7 +4,8 @@
 const MISSING: Readonly<Record<string, string>> = {
   'expiry of single fields or members':
     'hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex ' +
-    'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl sttl',
+    'httl saddex sexpire sexpireat sexpiretime spersist spexpire spexpireat spexpiretime spttl ' +
+    'sttl',
   arrays:
     'arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen ' +
     'armget armset arnext arop arring arscan arseek arset bitrangeintarray',

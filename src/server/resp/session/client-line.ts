@@ -50,8 +50,8 @@ export function clientLine(session: Session, nowMs: number): string {
 }
 
 /**
- * Returns the Redis client flags: P for a subscriber, b for blocked, t for tracking (R: redirected to a closed
- * connection, B: BCAST), e for no-evict, T for no-touch, N for none.
+ * Returns the Redis client flags: P for a subscriber, b for blocked, t for tracking
+ * (R: redirected to a closed connection, B: BCAST), e for no-evict, T for no-touch, N for none.
  */
 function flagsOf(session: Session): string {
   const { isNoEvict, isNoTouch, tracking } = session;

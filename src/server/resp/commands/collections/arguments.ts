@@ -2,7 +2,7 @@
 // error that Redis gives.
 
 import { INT64_MAX, integer64, parseShortInteger } from '../../../../base/integer64.ts';
-import { parseLongDouble } from '../../../../datatypes/long-double.ts';
+import { parseLongDouble } from '../../../../node/store.ts';
 import { error } from '../../protocol/reply.ts';
 import { throwReply } from '../collection-keys.ts';
 import { SYNTAX_ERROR } from '../key-access.ts';

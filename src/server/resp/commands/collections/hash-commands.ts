@@ -4,7 +4,7 @@ import { integer64, isInteger64 } from '../../../../base/integer64.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import type { Entry } from '../../../../collections/node.ts';
 import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
-import { formatLongDouble, parseLongDouble, sumOf } from '../../../../datatypes/long-double.ts';
+import { formatLongDouble, parseLongDouble, sumOf } from '../../../../node/store.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';

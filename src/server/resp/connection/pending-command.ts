@@ -1,0 +1,61 @@
+// A command in the pipeline of a connection (pipeline.ts), from its arrival until its reply is
+// written.
+
+import type { Reply } from '../protocol/reply.ts';
+import type { Command } from '../session/command.ts';
+import type { Turn } from '../session/command-sequence.ts';
+
+export interface Pending {
+  /** The command to run; undefined if it was rejected with `reply`. */
+  readonly command: Command | undefined;
+  args: readonly Buffer[];
+  reply: Reply;
+  /** Set if the command keeps its order by going to the leader behind earlier commands. */
+  turn: Turn | undefined;
+  /** Fast-path replies numbered below this value precede this reply. */
+  fastPathEnd: number;
+  /** Bytes reserved in the shared budget, which are released if the command never starts. */
+  reservedBytes: number;
+  /**
+   * The monotonic time at which the command began waiting to start; 0 if it did not have to wait.
+   */
+  queuedSinceMs: number;
+  /** Writes a streamed reply once all earlier replies are written. */
+  streamReply: (() => Promise<void>) | undefined;
+  /** Number of consecutive commands with this reply; more than 1 only for rejected commands. */
+  count: number;
+  isDone: boolean;
+  isSilent: boolean;
+  protocol: 2 | 3;
+  /** Set if this entry is not a command but a callback that waits for the earlier replies. */
+  run: (() => void) | undefined;
+}
+
+export function pendingOf(
+  command: Command | undefined,
+  args: readonly Buffer[],
+  reply: Reply,
+): Pending {
+  return {
+    command,
+    args,
+    reply,
+    turn: undefined,
+    fastPathEnd: 0,
+    reservedBytes: 0,
+    queuedSinceMs: 0,
+    streamReply: undefined,
+    count: 1,
+    isDone: false,
+    isSilent: false,
+    protocol: 2,
+    run: undefined,
+  };
+}
+
+/** Whether `next` can share the previous entry because both are rejected in the same way. */
+export function canJoin(previousReply: Pending, next: Pending): boolean {
+  const { reply, isSilent, protocol } = next;
+  if (!previousReply.isDone || previousReply.reply !== reply) return false;
+  return previousReply.isSilent === isSilent && previousReply.protocol === protocol;
+}
