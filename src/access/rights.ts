@@ -108,6 +108,14 @@ export class Rights {
     return this.mayAll || this.#selectors.some(({ commands }) => commands.has(command));
   }
 
+  /** Whether a key pattern of the user matches the key, for reading or for writing. */
+  mayAccess(keyspace: number, key: Buffer): boolean {
+    return this.#selectors.some(({ keys, keyspaces }) => {
+      if (keyspaces !== 'all' && !keyspaces.includes(keyspace)) return false;
+      return keys === 'all' || keys.some(({ glob }) => glob.matches(key));
+    });
+  }
+
   /** Whether the command may read keys that it computes, whichever these are. */
   mayReadAllKeys(use: CommandUse): boolean {
     const isAllowed = (compiled: CompiledSelector) => {

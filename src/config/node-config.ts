@@ -65,6 +65,7 @@ import { parseSizeLimit } from './size-limit-config.ts';
 import { type UserSources, userSources } from './user-sources.ts';
 
 export interface NodeConfig {
+  readonly clusterName: string;
   readonly topology: Topology;
   /** The entry of this node in the topology. */
   readonly member: ClusterMember;
@@ -255,7 +256,7 @@ function sharedConfig(configuration: Configuration) {
   const topology = { clusterId, epoch: 1, members, keyspaces };
   const isListed = listedMembers(configuration) !== undefined;
   const advertised = settings.get('advertise');
-  return { ...own, isListed, advertised, dataDirectory, topology };
+  return { ...own, clusterName, isListed, advertised, dataDirectory, topology };
 }
 
 function ownConfig(

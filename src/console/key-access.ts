@@ -85,7 +85,7 @@ function pathOf(keyspace: string, code: string, query = ''): string {
 export async function loadKey(keyspace: string, code: string): Promise<LoadedKey> {
   const path = pathOf(keyspace, code, '?encoding=base64url');
   const headers = { range: `bytes=0-${SHOWN_BYTES_MAX - 1}` };
-  const response = await requestCluster(path, { headers }).catch((error: unknown) => {
+  const response = await requestCluster(path, { headers }).catch(async (error: unknown) => {
     if (!(error instanceof NodeError)) throw error;
     if (error.code === 'NO_SUCH_KEY') return undefined;
     if (error.code === 'WRONG_TYPE')

@@ -24,9 +24,11 @@ import { type Node, startNode } from '../node/node.ts';
 import type { ClusterWarning } from '../node/store.ts';
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
 import type { Stage } from '../server/http/node-view.ts';
+import { EventLog } from '../server/http/reports/events.ts';
 import { type RespServer, startRespServer } from '../server/resp/resp-server.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
+import { BackupHistoryFile } from './backup-history-file.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, type NodeAccess, openAccessControl } from './node-access.ts';
@@ -61,11 +63,16 @@ export class NodeProcess {
   readonly #security: NodeSecurity;
   readonly #host: Omit<Host, 'disk'>;
   readonly #store: StartingStore;
+  readonly #events: EventLog;
+  readonly #backups: BackupHistoryFile;
   #resp: RespServer | undefined;
   #http: HttpServer | undefined;
 
-  constructor(config: NodeConfig, log: NodeLog, security: NodeSecurity) {
+  constructor(config: NodeConfig, output: NodeLog, security: NodeSecurity) {
     const clock = nodeClock();
+    this.#events = new EventLog(config.member.name, () => this.#store.wallMs());
+    const log = this.#events.tap(output);
+    this.#backups = new BackupHistoryFile(log);
     this.#config = config;
     this.#log = log;
     this.#security = security;
@@ -128,6 +135,7 @@ export class NodeProcess {
       const options = { ...parts, clusterUuid, servers, onUsers, onRejoin, ...pace };
       const node = await startNode({ ...this.#host, disk }, options);
       await this.#inspectDirectory();
+      await this.#backups.open(disk);
       this.#warnIfLocationDiffers(node);
       this.#warnIfMemberListDiffers(node);
       this.#store.node = node;
@@ -212,6 +220,7 @@ export class NodeProcess {
       await Promise.allSettled([this.#resp?.close(), this.#http?.close()]);
       const { node } = this.#store;
       if (node?.foreignClusters.isSuspended) this.#hadData = node.foreignClusters.hasData();
+      await this.#backups.saved;
       await node?.close();
       await Promise.all([this.#host.jobs.close(), this.#host.guests.close()]);
     } finally {
@@ -262,7 +271,9 @@ export class NodeProcess {
     const security = this.#security;
     const directoryWarnings = () => this.#directoryWarnings();
     const shown = { running, store, resp, logLines, security, directoryWarnings };
-    const view = { name: member.name, stage: () => this.stage, ...shown };
+    const { clusterName } = this.#config;
+    const reported = { clusterName, events: this.#events, backups: this.#backups };
+    const view = { name: member.name, stage: () => this.stage, ...shown, ...reported };
     const names = hostNames(this.#config);
     this.#http = await startHttpServer({
       address: httpBind,

@@ -27,6 +27,11 @@ interface NodeDependencies {
   readonly replica: Pick<Replica, 'onChange'>;
 }
 
+export interface MemberResponse {
+  readonly name: string;
+  readonly response: Buffer | 'down' | 'no-response' | 'earlier-release';
+}
+
 export class ServerLink {
   /** Called for each key that this node evicts. */
   onEvicted: ExpiryListener | undefined;
@@ -35,6 +40,7 @@ export class ServerLink {
   #onCopyExpired: CopyExpiryListener | undefined;
   #onChange: Replica['onChange'];
   #handler: (call: Buffer) => Buffer = () => NOTHING;
+  readonly #kindHandlers = new Map<number | undefined, (call: Buffer) => Buffer>();
 
   /** Opens the link. The node calls this when it can reach other nodes. */
   open(dependencies: NodeDependencies): void {
@@ -116,8 +122,33 @@ export class ServerLink {
     this.#handler = response;
   }
 
+  /** Sets a separate handler for the requests whose first byte is `kind`. */
+  setKindHandler(kind: number, response: (call: Buffer) => Buffer): void {
+    this.#kindHandlers.set(kind, response);
+  }
+
   respond(call: Buffer): Buffer {
-    return this.#handler(call);
+    return (this.#kindHandlers.get(call[0]) ?? this.#handler)(call);
+  }
+
+  /** Sends a request to the other members. Resolves with each response, or why there is none. */
+  async requestFromMembers(call: Buffer, capability: Capability): Promise<MemberResponse[]> {
+    if (this.#node === undefined) return [];
+    const { map, peers } = this.#node;
+    const others = map.present.filter((member) => member !== map.self);
+    const responses = others.map((member) => {
+      return new Promise<MemberResponse>((resolve) => {
+        const name = map.nameOf(member);
+        const settle = (response: MemberResponse['response']) => resolve({ name, response });
+        if (!map.isAlive(member)) return settle('down');
+        const isSupported = peers.supports(member, capability);
+        if (!isSupported) return settle(isSupported === false ? 'earlier-release' : 'no-response');
+        this.requestFromNode(map.nodeNumber(member), call, (response) => {
+          settle(response === undefined ? 'no-response' : Buffer.from(response));
+        });
+      });
+    });
+    return Promise.all(responses);
   }
 
   /**

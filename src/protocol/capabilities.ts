@@ -59,6 +59,8 @@ export const CAPABILITIES = {
   'replicated-log': 25,
   /** Objects that are heads or pages of collections, and the commands that free pages. */
   collections: 26,
+  /** Request 30 of `ask-server`, for the reports that the console and `kvorum status` show. */
+  'node-reports': 30,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -40,12 +40,13 @@ const ISOLATION_HEADERS = {
 const CORS_EXPOSED_HEADERS =
   'date, etag, x-kvorum-context, x-kvorum-expires, x-kvorum-receipt, content-range, location';
 const CORS_ALLOWED_HEADERS =
-  'authorization, range, if-match, if-none-match, x-kvorum-context, content-type';
+  'authorization, range, if-match, if-none-match, x-kvorum-context, content-type, ' +
+  'x-kvorum-encoding, upstash-response-format';
 
 /** PowerShell and some probes also begin with "Mozilla", but name no rendering engine. */
 const BROWSER = /^Mozilla\/5\.0 .*\b(?:AppleWebKit|Gecko)\//;
 /** The routes whose responses depend on stored keys. */
-const KEY_ROUTE = /^\/(?:redis|v1\/keyspaces\/:keyspace\/|v1\/hot-keys)/;
+const KEY_ROUTE = /^\/(?:redis|v1\/keyspaces\/:keyspace\/|v1\/(?:hot-keys|load|slow-commands))/;
 
 export interface RequestEvidence {
   readonly method: string;

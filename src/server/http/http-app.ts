@@ -9,7 +9,8 @@
 //       /v1/repairs                repair-routes.ts
 //       /v1/keyspaces/…/copies     backup-routes.ts, with /digests and /chunks
 //       /redis/…     Redis commands: redis/
-//   GET /v1/traffic  the last hour: traffic.ts
+//   GET /v1/nodes, /v1/history, /v1/events, …   reports of all nodes: reports/
+//   GET /v1/session  what the user may do: session-routes.ts
 //   GET /v1/openapi.json, /v1/docs the API description for programs and for people: api-document.ts
 //   GET /            the console: console-routes.ts
 //
@@ -51,6 +52,7 @@ import {
 import { REQUEST_KINDS, type RequestKind, readinessOf, statusPage } from './readiness.ts';
 import { addRedisRoutes, isRedisUrl, redisProblemBody, routableUrl } from './redis/redis-routes.ts';
 import { addRepairRoutes } from './repair-routes.ts';
+import { addReportRoutes } from './reports/report-routes.ts';
 import { RequestMemory } from './request-memory.ts';
 import type { SharedResources } from './response-body.ts';
 import {
@@ -61,7 +63,7 @@ import {
   StatusResponse,
 } from './response-schemas.ts';
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
-import { addTraffic } from './traffic.ts';
+import { addSessionRoutes } from './session-routes.ts';
 
 /** Maximum body size for requests that need no body. Writes have their own limit. */
 const BODY_BYTES_MAX = 64 * 1024;
@@ -127,7 +129,8 @@ export async function newHttpApp(options: HttpAppOptions): Promise<FastifyInstan
   addConsole(app, view);
   addHealth(app, view);
   addMetrics(app, metricsPage);
-  addTraffic(app, view);
+  addReportRoutes(app, view, log);
+  addSessionRoutes(app, view, options.access);
   addRedisRoutes(app, { view, access: options.access, shared });
   await app.register(async (api) => addApi(api, view, shared));
   addDocument(app);

@@ -33,6 +33,7 @@ before(async () => {
   const connections = { tls: 0, plain: 0, refused: 0 };
   const view = {
     ...{ name: 'n1', store, resp, stage: () => 'serving' as const, running: () => undefined },
+    ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
     security: { certificateEndsMs: undefined, connections, warnings: () => [] },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };

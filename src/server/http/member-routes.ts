@@ -422,7 +422,7 @@ function changeResponses(description: string) {
 }
 
 /** Parses the bodies of these routes as JSON, regardless of their Content-Type. */
-function acceptJson(app: FastifyInstance): void {
+export function acceptJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', { parseAs: 'string' }, async (_: FastifyRequest, body: string) => {
     try {

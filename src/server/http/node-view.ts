@@ -13,6 +13,8 @@ import type {
   Store,
 } from '../../node/store.ts';
 import type { RespServer } from '../resp/resp-server.ts';
+import type { BackupHistory } from './reports/backup-history.ts';
+import type { EventLog } from './reports/events.ts';
 
 /**
  * `serving`: client requests are served, as far as the live replicas allow. `suspended`: client
@@ -31,6 +33,9 @@ export interface SecurityView {
 
 export interface NodeView {
   readonly name: string;
+  readonly clusterName: string;
+  readonly events: Pick<EventLog, 'list'>;
+  readonly backups: BackupHistory;
   readonly security: SecurityView;
   stage(): Stage;
   /** Warnings about the data directory of this node. */

@@ -2,6 +2,7 @@
 // schema:
 //
 //   { config: { right: 'kv.get' } }    the equivalent command, on the key in the path
+//   { config: { right: 'login' } }     any user
 //   { config: { right: 'open' } }      anyone, without a password
 //
 // A route that names no permission requires all commands of the category @admin.
@@ -9,6 +10,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import { DEFAULT_USER } from '../../access/user.ts';
+import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
 import { findKeyspace, type Store } from '../../node/store.ts';
 import type { AccessControl, Account, Credentials } from '../access/access-control.ts';
@@ -20,7 +22,7 @@ import { ProblemError } from './problem.ts';
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** The permission that the route requires: the name of a command, or `open`. */
+    /** The permission that the route requires: the name of a command, `login` or `open`. */
     readonly right?: string;
     /** Whether a GET that requires @admin is logged, as the other methods are. */
     readonly isLogged?: boolean;
@@ -32,13 +34,21 @@ const WRITING_RIGHTS = ['kv.put', 'kv.del'];
 /** Methods that change nothing. */
 export const READ_METHODS = ['GET', 'HEAD'];
 
+const accounts = new WeakMap<FastifyRequest, Account>();
+
+/** Returns the account of a request to a route that is not `open`. */
+export function accountOf(request: FastifyRequest): Account {
+  const account = accounts.get(request);
+  assert(account !== undefined, 'the request was authorized');
+  return account;
+}
+
 /** Authorizes all requests to routes that are added after this call. */
 export function guardRoutes(
   app: FastifyInstance,
   access: AccessControl,
   store: Pick<Store, 'keyspaces'>,
 ): void {
-  const accounts = new WeakMap<FastifyRequest, Account>();
   app.addHook('onRequest', async (request, reply) => {
     const { right, isLogged = !READ_METHODS.includes(request.method) } =
       request.routeOptions.config;
@@ -49,7 +59,7 @@ export function guardRoutes(
       throw loginRefused(request.headers.authorization !== undefined);
     }
     const { rights } = account;
-    if (!(right === undefined ? rights.isAdmin : rights.allows(right))) {
+    if (!(right === undefined ? rights.isAdmin : right === 'login' || rights.allows(right))) {
       throw recordDenial(request, access, {
         account,
         reason: 'command',

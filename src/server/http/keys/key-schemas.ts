@@ -68,7 +68,7 @@ export const ListQuery = Type.Object(
     count: Type.Optional(
       Type.Integer({
         minimum: 1,
-        maximum: 1_000,
+        maximum: 10_000,
         default: PAGE_KEYS,
         description: 'Approximate number of keys; a page may hold more, fewer, or none.',
       }),
@@ -78,6 +78,9 @@ export const ListQuery = Type.Object(
     ),
     match: Type.Optional(
       Type.String({ description: 'Only keys that match this glob, as in SCAN: `user:*`.' }),
+    ),
+    permitted: Type.Optional(
+      Type.Boolean({ description: 'Only keys that match a key pattern of the user.' }),
     ),
     cursor: Type.Optional(Type.String({ description: '`next` of the previous page.' })),
   },

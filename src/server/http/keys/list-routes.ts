@@ -17,6 +17,7 @@ import {
   sendPieces,
 } from '../response-body.ts';
 import { problems } from '../response-schemas.ts';
+import { accountOf } from '../route-rights.ts';
 import {
   CountResponse,
   KeyspaceParams,
@@ -91,7 +92,8 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
   app.get<KeyspaceRoute & { Querystring: ParsedListQuery }>(
     '/v1/keyspaces/:keyspace/keys',
     { schema: list, config: { right: 'scan' } },
-    async ({ params, query }, reply) => {
+    async (request, reply) => {
+      const { params, query } = request;
       const { number } = findKeyspace(store.keyspaces, params.keyspace);
       const { count = PAGE_KEYS, slot, match, cursor } = query;
       const glob = match === undefined ? undefined : parseClientGlob(Buffer.from(match));
@@ -99,7 +101,9 @@ export function addListRoutes(app: FastifyInstance, store: Store, shared: Shared
       const from = cursor === undefined ? start : parseCursor(cursor);
       const page = await store.listKeys({ keyspace: number, from, count });
       if (page.kind === 'no-answer') throw new ProblemError(readFailed(page));
+      const { rights } = accountOf(request);
       const isWanted = (key: Buffer) => {
+        if (query.permitted && !rights.mayAccess(number, key)) return false;
         return (slot === undefined || slotOf(key) === slot) && (glob?.matches(key) ?? true);
       };
       const isLastPage = page.next === undefined || (slot !== undefined && page.next.slot > slot);

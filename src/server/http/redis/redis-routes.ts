@@ -277,7 +277,17 @@ class RedisRoutes {
       if (!resp.reserveMemory(bytes)) throw memoryExhausted();
       onResponseFinished(reply, () => resp.reserveMemory(-bytes));
     }
-    return parseCommands(body, form);
+    const encoding = reply.request.headers['x-kvorum-encoding'];
+    if (encoding === undefined) return parseCommands(body, form);
+    if (encoding !== 'base64') {
+      throw badRequest(
+        `unknown X-Kvorum-Encoding "${encoding}"`,
+        'Use base64, or omit the header.',
+      );
+    }
+    // The words are decoded twice, so that a malformed request runs no command.
+    for (const _ of decodeWords(parseCommands(body, form))) await this.#pause();
+    return decodeWords(parseCommands(body, form));
   }
 
   /**
@@ -345,6 +355,17 @@ function declaredBody({ body, headers, method }: FastifyRequest): Buffer | undef
 
 function replyOfPart(part: ReplyPart): Reply {
   return part.kind === 'array' ? null : part.reply;
+}
+
+/** Decodes every word from base64, which lets JSON carry any bytes. Throws BAD_REQUEST. */
+function* decodeWords(steps: Steps): Steps {
+  for (const words of steps) {
+    yield words?.map((word) => {
+      const bytes = Buffer.from(word.toString('latin1'), 'base64');
+      if (bytes.toString('base64') === word.toString('latin1')) return bytes;
+      throw badRequest('a word is not base64', 'Encode every word, with padding.');
+    });
+  }
 }
 
 /** Passes commands through, but throws BAD_REQUEST for any that would end the transaction early. */

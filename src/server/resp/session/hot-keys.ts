@@ -4,7 +4,8 @@
 // The number of tracked keys is bounded: when there are too many, the keys with the fewest calls
 // are evicted.
 
-import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { type KeyspaceNumber, SLOT_COUNT } from '../../../base/ids.ts';
+import { slotOf } from '../../../ring/slot.ts';
 
 export interface HotKey {
   readonly keyspace: KeyspaceNumber;
@@ -17,16 +18,28 @@ const TRACKED_KEYS_MAX = 1_024;
 const KEYS_KEPT_AFTER_TRIM = 256;
 /** Longer keys are not tracked, because they would take too much memory. */
 const KEY_BYTES_MAX = 1_024;
+/** Number of equal slot ranges in which the sampled calls are also counted. */
+const SECTORS = 128;
 
 export class HotKeys {
+  readonly #sectors = new Uint32Array(SECTORS);
   #counts = new Map<string, number>();
 
   record(keyspace: KeyspaceNumber, key: Buffer): void {
     if (key.length > KEY_BYTES_MAX) return;
+    const sector = Math.floor(slotOf(key) / (SLOT_COUNT / SECTORS));
+    this.#sectors[sector] = (this.#sectors[sector] as number) + 1;
     const name = `${keyspace}:${key.toString('latin1')}`;
     this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1);
     if (this.#counts.size > TRACKED_KEYS_MAX)
       this.#counts = new Map(this.#topKeys(KEYS_KEPT_AFTER_TRIM, 2));
+  }
+
+  /** Returns the sampled calls of each sector of the ring, and resets the counts. */
+  takeSectors(): number[] {
+    const counts = Array.from(this.#sectors);
+    this.#sectors.fill(0);
+    return counts;
   }
 
   /** Returns the keys with the most calls since the previous take(), and resets the counts. */

@@ -1,0 +1,44 @@
+// The file `backup-history` in the data directory: a JSON array of the latest reported backups. A
+// file that cannot be read counts as empty, because the list is only a reminder.
+
+import { messageOf } from '../base/errors.ts';
+import type { Disk, Log } from '../host/host.ts';
+import {
+  type BackupHistory,
+  type BackupRecord,
+  mergeBackups,
+} from '../server/http/reports/backup-history.ts';
+import { readWhole, replaceWhole } from '../storage/whole-file.ts';
+
+const NAME = 'backup-history';
+
+export class BackupHistoryFile implements BackupHistory {
+  records: readonly BackupRecord[] = [];
+  readonly #log: Log;
+  #disk: Disk | undefined;
+  /** Resolves when all changes so far are saved. It never rejects. */
+  saved: Promise<void> = Promise.resolve();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  async open(disk: Disk): Promise<void> {
+    try {
+      const stored: BackupRecord[] = JSON.parse(String((await readWhole(disk, NAME)) ?? '[]'));
+      this.records = mergeBackups([...stored, ...this.records]);
+    } catch (error) {
+      this.#log.warn('backup history not read', { why: messageOf(error) });
+    }
+    this.#disk = disk;
+  }
+
+  add(record: BackupRecord): void {
+    this.records = mergeBackups([record, ...this.records]);
+    const disk = this.#disk;
+    if (disk === undefined) return;
+    this.saved = this.saved
+      .then(() => replaceWhole(disk, NAME, Buffer.from(JSON.stringify(this.records))))
+      .catch((error) => this.#log.warn('backup history not saved', { why: messageOf(error) }));
+  }
+}

@@ -1,0 +1,135 @@
+// What a node reports about itself for GET /v1/nodes: its release, its size and the state of its
+// replicas.
+
+import type { NodeMetrics } from '../../../node/metrics.ts';
+import type { SyncState } from '../../../node/store.ts';
+import { KVORUM_VERSION } from '../../resp/protocol/versions.ts';
+import type { NodeView } from '../node-view.ts';
+import { sum } from './samples.ts';
+
+/** The history may spend this share of the time on counting keys. */
+const COUNTING_SHARE_MAX = 1 / 200;
+
+/** Why a member has no report. `earlier-release`: it is alive, but does not know the request. */
+export const ABSENCES = ['down', 'no-response', 'earlier-release'] as const;
+
+export type Absence = (typeof ABSENCES)[number];
+
+/** The response of GET /v1/nodes. Each member has either `report` or `missing`. */
+export interface NodesPage {
+  readonly nodes: readonly {
+    readonly name: string;
+    readonly report?: NodeReport;
+    readonly missing?: Absence;
+  }[];
+}
+
+export interface KeyspaceKeys {
+  readonly name: string;
+  readonly keys: number;
+  /** Number of keys that will expire. */
+  readonly expiring: number;
+}
+
+export interface NodeReport {
+  readonly release: string;
+  /** The version of Node.js. */
+  readonly runtime: string;
+  readonly clusterName: string;
+  readonly uptimeMs: number;
+  /** Keys of the slots whose first live primary this node is, so that all nodes add up. */
+  readonly keys: number;
+  readonly keyspaces: readonly KeyspaceKeys[];
+  /** Size of all replicas on this node: its tables, value files and commit log. */
+  readonly dataBytes: number;
+  readonly tableBytes: number;
+  readonly valueFileBytes: number;
+  readonly logBytes: number;
+  /** The file system that holds the data directory. */
+  readonly disk: { readonly freeBytes: number; readonly totalBytes: number } | undefined;
+  /** Resident memory of the process. */
+  readonly memoryBytes: number;
+  /** Number of Redis connections. */
+  readonly clients: number;
+  readonly groupsLed: number;
+  readonly sync: Readonly<Record<string, SyncState>>;
+  /** The writes that this node stores for nodes that missed them. */
+  readonly hints: readonly {
+    readonly target: string;
+    readonly count: number;
+    readonly bytes: number;
+    readonly sinceMs: number;
+  }[];
+  readonly slotsRebuilding: number;
+  /** The time as of which all files were verified; 0 during the first pass. */
+  readonly scrubbedAsOfMs: number;
+  readonly damagedFiles: number;
+}
+
+/** Counts the keys of this node. A count visits every slot, so an idle node does not repeat it. */
+export class KeyCounter {
+  readonly #view: Pick<NodeView, 'store'>;
+  #counts: readonly KeyspaceKeys[] = [];
+  /** Describes everything on which the counts depend, as of the last count. */
+  #state = '';
+  #nextEstimateMs = 0;
+
+  constructor(view: Pick<NodeView, 'store'>) {
+    this.#view = view;
+  }
+
+  count({ engine }: NodeMetrics): readonly KeyspaceKeys[] {
+    const { store } = this.#view;
+    const state = `${engine.logBytesWritten} ${store.cluster.ownersTag()} ${store.keyspaces.length}`;
+    const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
+    if (state === this.#state && !mayExpire) return this.#counts;
+    const before = process.threadCpuUsage();
+    const names = new Map(store.keyspaces.map(({ number, name }) => [number, name]));
+    this.#counts = store.keyFigures().keyspaces.map(({ number, keys, expiring }) => {
+      return { name: names.get(number) ?? String(number), keys, expiring: expiring.keys };
+    });
+    this.#state = state;
+    const { user, system } = process.threadCpuUsage(before);
+    this.#nextEstimateMs = performance.now() + (user + system) / 1_000 / COUNTING_SHARE_MAX;
+    return this.#counts;
+  }
+
+  /** Like count(), but returns the previous counts while counting would cost too much. */
+  estimate(metrics: NodeMetrics): readonly KeyspaceKeys[] {
+    return performance.now() < this.#nextEstimateMs ? this.#counts : this.count(metrics);
+  }
+}
+
+export function dataBytesOf({ engine }: NodeMetrics): number {
+  return engine.tableBytes + engine.valueFileBytes + engine.logBytes;
+}
+
+export function reportNode(view: NodeView, metrics: NodeMetrics, keys: KeyCounter): NodeReport {
+  const { info } = view.resp;
+  const { engine } = metrics;
+  const keyspaces = keys.count(metrics);
+  const hints = Array.from(metrics.hintsPending, ([target, { count, bytes, sinceMs }]) => {
+    return { target, count, bytes, sinceMs };
+  });
+  return {
+    release: KVORUM_VERSION,
+    runtime: process.versions.node,
+    clusterName: view.clusterName,
+    uptimeMs: Math.round(info.clock.monotonicMs() - info.startedAtMs),
+    keys: sum(keyspaces.map((each) => each.keys)),
+    keyspaces,
+    dataBytes: dataBytesOf(metrics),
+    tableBytes: engine.tableBytes,
+    valueFileBytes: engine.valueFileBytes,
+    logBytes: engine.logBytes,
+    disk: engine.disk,
+    memoryBytes: process.memoryUsage.rss(),
+    clients: info.connectionCount(),
+    groupsLed: metrics.groupsLed,
+    sync: Object.fromEntries(metrics.sync),
+    hints: hints.filter(({ count }) => count > 0),
+    slotsRebuilding: metrics.slotsRebuilding,
+    scrubbedAsOfMs: engine.scrub.checkedAsOfMs,
+    damagedFiles: engine.damaged.length,
+  };
+}
