@@ -4,6 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const DRAFT = 'src/replication/log/draft.ts';
+const FLUSHED = 'src/replication/pages/flushed-heads.ts';
 const SWEEP = 'src/replication/pages/sweep.ts';
 const SWEEPER = 'src/replication/pages/sweeper.ts';
 const PAGES = 'src/replication/pages/draft-pages.ts';
@@ -67,6 +68,24 @@ export const PAGE_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/pages/chunks.ts',
     text: 'dot.counter <= position',
     becomes: 'dot.counter > 0',
+  },
+  {
+    name: 'a head that was written during a flush outlives its pages',
+    file: FLUSHED,
+    text: 'if (id > TOKEN_COUNT) return id <= flush.position;',
+    becomes: 'if (id > TOKEN_COUNT) return false;',
+  },
+  {
+    name: 'a restored collection counts as older than every flush',
+    file: FLUSHED,
+    text: 'if (id > TOKEN_COUNT) return',
+    becomes: 'if (id > 0) return',
+  },
+  {
+    name: 'a full disk rejects pops',
+    file: DRAFT,
+    text: 'return sizeOfValue(write) > sizeOfValue(previous);',
+    becomes: 'return true;',
   },
   {
     name: 'the last entry with the new pages of a large result is not logged',

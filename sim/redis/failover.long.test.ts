@@ -3,6 +3,7 @@
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
 import type { ReplyError } from './redis-client.ts';
@@ -18,7 +19,15 @@ function whenSent(s: QueueScenario, text: string, act: (from: string, to: string
 }
 
 test('a pipeline runs once and in order, at whatever moment its leader is killed', async () => {
-  const s = await QueueScenario.start();
+  await killLeadersOfPipelines(await QueueScenario.start());
+});
+
+test('replies are recalled in a linearizable keyspace too', async () => {
+  const keyspaces = [{ ...DEFAULT_KEYSPACE, isLinearizable: true, isSloppy: false }];
+  await killLeadersOfPipelines(await QueueScenario.start(3, { keyspaces }));
+});
+
+async function killLeadersOfPipelines(s: QueueScenario): Promise<void> {
   const commands = ['LPOP q', 'RPUSH q a b', 'LLEN q', 'LPOP q', 'INCR n', 'LPOP q'];
   for (let round = 0; round < 8; round++) {
     const names = s.cluster.names;
@@ -39,7 +48,7 @@ test('a pipeline runs once and in order, at whatever moment its leader is killed
     );
     await s.run(leader, 'LLEN q');
   }
-});
+}
 
 test('a job that was popped for a waiter reaches it although the leader is killed', async () => {
   const s = await QueueScenario.start();
@@ -142,3 +151,40 @@ test('waiters survive a leader that hangs or stops, but not a lost majority', as
   equal(await s.run('n1', 'RPUSH q x'), 1);
   deepEqual(await s.repliesOf([moved]), [['q', 'x']]);
 });
+
+test('waiters keep their order, and a queue its jobs, while their slot moves', async () => {
+  const s = await QueueScenario.start();
+  const { cluster, world } = s;
+  const queues = [...'abcdefgh'];
+  const waiters = [];
+  for (const node of ['n2', 'n1', 'n3']) {
+    for (const key of queues) waiters.push(await s.block(node, `BLPOP {${key}}idle 0`));
+  }
+  ok(await world.settle(cluster.join('n4')));
+  const padding = '.'.repeat(900);
+  let count = 0;
+  for (; !hasArrived(s); count++) {
+    const pops = queues.map((key) => s.startPipeline('n2', `BLPOP {${key}}busy 0`));
+    await world.runFor(150);
+    const pushes = queues.map((key) => `RPUSH {${key}}busy ${count}`);
+    await s.pipeline('n3', ...pushes, ...queues.map((key) => `RPUSH ${key} ${count}${padding}`));
+    deepEqual(
+      await world.settle(Promise.all(pops)),
+      queues.map((key) => [[`{${key}}busy`, `${count}`]]),
+    );
+  }
+  ok(count > 3 && queues.some((key) => cluster.holders(`0/${key}`).includes('n4')));
+  await s.pipeline('n4', ...queues.map((key) => `RPUSH {${key}}idle 0 1 2`));
+  deepEqual(
+    await s.repliesOf(waiters),
+    ['0', '1', '2'].flatMap((job) => queues.map((key) => [`{${key}}idle`, job])),
+  );
+  const jobs = Array.from({ length: count }, (_, job) => `${job}${padding}`);
+  for (const key of queues) deepEqual(await s.run('n4', `LRANGE ${key} 0 -1`), jobs);
+});
+
+function hasArrived({ cluster }: QueueScenario): boolean {
+  return cluster.running().every(({ topology: { placement } }) => {
+    return placement.moving === undefined && placement.owners.includes(3);
+  });
+}

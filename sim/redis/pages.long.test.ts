@@ -7,6 +7,7 @@ import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
+import { requestsIn } from '../cluster/led-group.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 import { runTrees } from './tree-run.ts';
 
@@ -75,6 +76,38 @@ test('a flush removes pages, and database 1 has collections too', async () => {
     ]),
     MEMBERS,
   );
+});
+
+test('a collection that changes during a slow flush does not outlive its pages', async () => {
+  const scenario = await PageScenario.begin();
+  const { cluster, world } = scenario;
+  await scenario.add('n1', 'medium', MEMBERS);
+  const parts = await backUp(scenario, async () => undefined);
+  equal(await scenario.send('n1', 'DEL', 'medium'), 1);
+  equal(await restore(scenario, parts, 'missing'), 1);
+  await scenario.add('n1', 'z', MEMBERS);
+  // The last step reaches n1 and n2 only after they have elected a leader again.
+  const isDelayed = Promise.withResolvers<void>();
+  world.network.onFrame = (from, to, frame) => {
+    if (!requestsIn(frame).some(({ kind }) => kind === 'flush')) return;
+    world.network.setLink(from, to, { delayMsMin: 1_800 });
+    isDelayed.resolve();
+  };
+  const flushing = (cluster.node('n3') as Node).flush(LATEST);
+  await world.settle(isDelayed.promise);
+  await world.runFor(1_100);
+  for (const key of ['z', 'medium']) {
+    await scenario.add('n1', key, ['last']);
+    equal(await scenario.send('n1', 'ZCARD', key), MEMBERS.length + 1);
+  }
+  world.network.healAll();
+  equal(await world.settle(flushing), true);
+  await world.runFor(2_000);
+  for (const key of ['z', 'medium']) await scenario.expect('n2', key, []);
+  equal(await scenario.send('n2', 'DBSIZE'), 0);
+  equal(await restore(scenario, parts, 'missing'), 1);
+  await scenario.expect('n2', 'medium', MEMBERS);
+  await scenario.expectNoLeftovers(60_000);
 });
 
 test('a backup has a collection as it was at one moment, and restores it anywhere', async () => {

@@ -2,7 +2,7 @@
 
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, Value } from './redis-client.ts';
-import { RedisCluster } from './redis-cluster.ts';
+import { RedisCluster, type RedisClusterOptions } from './redis-cluster.ts';
 import { RedisScenario } from './test-scenario.ts';
 
 export interface Waiter {
@@ -15,8 +15,8 @@ export interface Waiter {
 const SERVED_MS_MAX = 10_000;
 
 export class QueueScenario extends RedisScenario {
-  static async start(size = 3): Promise<QueueScenario> {
-    const cluster = await RedisCluster.started(new SimWorld(1), size, { storage: {} });
+  static async start(size = 3, options: RedisClusterOptions = {}): Promise<QueueScenario> {
+    const cluster = await RedisCluster.started(new SimWorld(1), size, { storage: {}, ...options });
     const scenario = new QueueScenario(cluster);
     if (size === 3) for (const name of cluster.names) await scenario.run(name, 'LLEN first');
     return scenario;

@@ -94,20 +94,25 @@ test('a delete finds an acknowledged value that is missing on its leader', async
   await world.settle(cluster.closeAll());
 });
 
-test('deletes are retried after a leader crash but keep newer writes', async () => {
-  const deletes = await new Deletes(3).start();
-  const { cluster, world } = deletes;
-  const [rewritten, ...others] = KEYS as [string, ...string[]];
-  await deletes.put('n2', [rewritten, ...others]);
-  world.network.setLink('n2', 'n1', { delayMsMin: 200 });
-  const sending = deletes.send('n2', [rewritten, ...others]);
-  await world.runFor(20);
-  const change = { kind: 'edit', name: 'append', words: [Buffer.from('later')] } as const;
-  await world.settle(
-    cluster.node('n3')!.write({ keyspace: LATEST, key: Buffer.from(rewritten), change }),
-  );
-  cluster.crash('n1');
-  assert.deepEqual(await world.settle(sending), ['indeterminate', ...others.map(() => 'ok')]);
-  assert.deepEqual(await deletes.liveKeys('n3', [rewritten, ...others]), [rewritten]);
-  await world.settle(cluster.closeAll());
-});
+for (const lost of ['request', 'reply'] as const) {
+  test(`deletes run once if their ${lost} is lost with the leader`, async () => {
+    const deletes = await new Deletes(3).start();
+    const { cluster, world } = deletes;
+    const rewritten = KEYS[0] as string;
+    await deletes.put('n2', KEYS);
+    const [from, to] = lost === 'request' ? ['n2', 'n1'] : ['n1', 'n2'];
+    world.network.setLink(from, to, { delayMsMin: 200 });
+    const sending = deletes.send('n2', KEYS);
+    await world.runFor(50);
+    const change = { kind: 'edit', name: 'append', words: [Buffer.from('later')] } as const;
+    await world.settle(
+      cluster.node('n3')!.write({ keyspace: LATEST, key: Buffer.from(rewritten), change }),
+    );
+    cluster.crash('n1');
+    world.network.reset('n1', 'n2');
+    assert.deepEqual(new Set(await world.settle(sending)), new Set(['ok']));
+    // The APPEND survives exactly if the deletes were executed before it.
+    assert.deepEqual(await deletes.liveKeys('n3', KEYS), lost === 'reply' ? [rewritten] : []);
+    await world.settle(cluster.closeAll());
+  });
+}

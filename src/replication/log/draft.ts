@@ -5,8 +5,14 @@ import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { Dot } from '../../causality/dot.ts';
-import { encodeObject } from '../../causality/object-format.ts';
-import { LOG, lastPositionOf, limitPosition, termOf } from '../../causality/position.ts';
+import { encodeObject, hasCollection } from '../../causality/object-format.ts';
+import {
+  LOG,
+  lastPositionOf,
+  limitPosition,
+  positionIn,
+  termOf,
+} from '../../causality/position.ts';
 import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/siblings.ts';
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
@@ -25,6 +31,7 @@ import type {
   WriteRequest,
 } from '../../protocol/request.ts';
 import { bytesOfPage } from '../pages/anchor.ts';
+import { isFlushedHead } from '../pages/flushed-heads.ts';
 import type { Freeze, Freezes } from '../pages/freezes.ts';
 import { type MergedValues, mergedValues, mergeFailed } from '../quorum/merged-values.ts';
 import { decide, decideOnStaleCopy, orderOf, type ReadCoverage } from '../replica/change.ts';
@@ -315,7 +322,7 @@ export class Draft implements Author {
     const object = { context: mergeVectors(seen, [dot]), siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
     if (size > PROGRAM_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
-    const isNew = page.id > this.start;
+    const isNew = page.id > this.start && page.id <= this.position;
     this.#record(name, { at, object, encoded: undefined, bytes: size, isNew });
   }
 
@@ -324,6 +331,16 @@ export class Draft implements Author {
     const isFrozen =
       at.page !== ANCHOR && before.siblings.some(({ dot }) => dot.counter <= position);
     if (isFrozen) this.writePage({ ...at, id: token }, bytesOfPage(before));
+  }
+
+  /** Whether the newest value is a collection that a flush has ended (flushed-heads.ts). */
+  isFlushed(slot: Slot, object: StoredObject): boolean {
+    if (!hasCollection(object)) return false;
+    const { context, keyspace } = this.#options;
+    const position = positionIn(context.watermarks.keyspaceWatermarkOf(keyspace.number));
+    const [newest] = position === 0 ? [] : liveSiblings(object, this.nowMs);
+    const pageOf = (at: PageAt) => this.#writes.get(nameOfPage(at))?.object ?? this.pageBefore(at);
+    return newest !== undefined && isFlushedHead(newest, slot, { position, pageOf });
   }
 
   /** Throws DISK_FULL if the group has no room for further data. */
@@ -416,6 +433,10 @@ export class Draft implements Author {
    */
   #settled(read: KeyRead): StoredObject {
     const object = this.#current(read);
+    if (this.isFlushed(read.at.slot, object)) {
+      this.replace(read.at.slot, read.at.key, undefined, 'derived');
+      return this.#current(read);
+    }
     const latest = this.#options.keyspace.isLinearizable ? latestOf(object) : undefined;
     if (latest === undefined) return object;
     const isAlive = isLive(latest, this.nowMs);

@@ -3,7 +3,7 @@
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
-import { liveSiblings } from '../../causality/siblings.ts';
+import { EMPTY_OBJECT, liveSiblings } from '../../causality/siblings.ts';
 import { decodeEnvelope, encodeEnvelope, NO_PAGES } from '../../collections/envelope.ts';
 import { pagesOfHead } from '../../collections/head.ts';
 import { pagesOfPage } from '../../collections/node.ts';
@@ -29,7 +29,8 @@ const LINGER_MS = 3_000;
 export function copyChunk(draft: Draft, slot: Slot, { cursor }: Copy): Buffer {
   const { key, token } = cursor;
   const isFirst = cursor.unread.length === 0;
-  const [live] = isFirst ? liveSiblings(draft.objectBefore(slot, key), draft.nowMs) : [];
+  const object = isFirst ? draft.objectBefore(slot, key) : EMPTY_OBJECT;
+  const [live] = draft.isFlushed(slot, object) ? [] : liveSiblings(object, draft.nowMs);
   const known = draft.freezes.withToken(token);
   const begun = live && { token, slot, id: idOf(live), position: draft.start, value: live };
   const freeze = isFirst ? begun : known;

@@ -226,7 +226,9 @@ export class Sweeper implements PageListener {
     for (const [number, dueMs] of this.#dueMs) {
       const keyspace = Math.floor(number / SLOT_COUNT) as KeyspaceNumber;
       const at = { keyspace, slot: (number % SLOT_COUNT) as Slot };
-      if (dueMs <= erasableMs && this.#isResponsible(at)) due.push(at);
+      if (dueMs > erasableMs) continue;
+      if (this.#isResponsible(at)) due.push(at);
+      else this.#dueMs.set(number, erasableMs + WALK_AFTER_MS);
     }
     await fanOut(due, WALKS_MAX, (at) => {
       this.#dueMs.delete(numberOf(at));

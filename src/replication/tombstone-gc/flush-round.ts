@@ -120,10 +120,11 @@ export class FlushMember {
     let range: ScanRange | undefined = { keyspace: number, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
       const page = await engine.scan(range, SCAN_PAGE_OPTIONS);
-      for (const { key } of page.entries) {
+      const erasing = page.entries.map(async ({ key }) => {
         const at = { keyspace: number, slot, key };
         await replica.whenKept(keyspace, await replica.merge(keyspace, at, absent));
-      }
+      });
+      await Promise.all(erasing);
       range = page.next;
     }
   }
