@@ -82,7 +82,7 @@ export function withoutHash({ key, value }: Entry): Entry {
 }
 
 /** Returns FNV-1a, followed by a shift and a multiplication that spread it to the high bits. */
-function hashOf(name: Buffer): number {
+export function hashOf(name: Buffer): number {
   let hash = 0x811c9dc5;
   for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name[at]!, 0x01000193);
   return Math.imul(hash ^ (hash >>> 15), 0x9e3779b1) >>> 0;

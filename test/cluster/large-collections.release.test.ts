@@ -1,10 +1,11 @@
 // Tests a collection that is much larger than `--memory`, and a queue with a long past: memory
 // stays bounded, a node catches up and is rebuilt, and the disk space comes back.
 
-import { equal } from 'node:assert/strict';
+import { equal, ok } from 'node:assert/strict';
 import { readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
+import { hashOf } from '../../src/collections/hashed-tree.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { checkPeaks, MIB, runLoad } from '../support/memory-load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
@@ -12,14 +13,33 @@ import { requires } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const ELEMENTS = 10_000_000;
-const BATCH = 500;
+const SCATTERED = 20_000;
+const BATCH = 1_000;
 const MEMORY_MIB = 32;
+const LOAD = { connections: 1, depth: 4 };
 const SLOW = { everyMs: 1_000, msMax: 900_000 };
 /** What an empty node keeps in tables and value files, with room to spare. */
 const EMPTY_BYTES_MAX = 4 * MIB;
 
-function batchAt(index: number): string[] {
-  return Array.from({ length: BATCH }, (_, at) => `job:${index * BATCH + at}:`.padEnd(40, 'x'));
+const nameOf = (number: number) => `job:${100_000_000 + number}`;
+
+function batchAt<Item>(index: number, itemAt: (at: number) => Item): Item[] {
+  return Array.from({ length: BATCH }, (_, at) => itemAt(index * BATCH + at));
+}
+
+/**
+ * Returns the members by rank. They are added in the order of their hashes, because in any other
+ * order each of them would rewrite a page of its own, which takes an hour.
+ */
+function sortMembers(): (rank: number) => string {
+  const sorted = new BigUint64Array(ELEMENTS);
+  const name = Buffer.from(nameOf(0));
+  for (let number = 0; number < ELEMENTS; number++) {
+    name.write(nameOf(number), 'latin1');
+    sorted[number] = (BigInt(hashOf(name)) << 32n) | BigInt(number);
+  }
+  sorted.sort();
+  return (rank) => nameOf(Number(BigInt.asUintN(32, sorted[rank] as bigint)));
 }
 
 async function dataBytesOf({ directory }: RunningNode): Promise<number> {
@@ -29,43 +49,80 @@ async function dataBytesOf({ directory }: RunningNode): Promise<number> {
   return files.reduce((sum, each) => sum + (each.status === 'fulfilled' ? each.value.size : 0), 0);
 }
 
-test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
-  const cluster = await startCluster({
-    nodes: 3,
-    flags: ['--memory', `${MEMORY_MIB}mb`],
-    owner: t,
-  });
-  const [first, second, third] = cluster.nodes as [RunningNode, RunningNode, RunningNode];
-  const check = (after: string) => {
-    t.diagnostic(`${after}: ${checkPeaks(cluster.nodes, MEMORY_MIB * MIB)}`);
+/** Starts a cluster. `step` reports the time and the space, and checks the peaks of memory. */
+async function start(t: TestContext) {
+  const flags = ['--memory', `${MEMORY_MIB}mb`];
+  const cluster = await startCluster({ nodes: 3, flags, owner: t });
+  const largestBytes = async () => Math.max(...(await Promise.all(cluster.nodes.map(dataBytesOf))));
+  const step = async (name: string, run: () => Promise<unknown>) => {
+    const fromMs = performance.now();
+    await run();
+    const ms = Math.round(performance.now() - fromMs);
+    const disk = `${((await largestBytes()) / MIB).toFixed(1)} MiB on disk`;
+    console.log(`${name}: ${ms} ms, ${disk}, ${checkPeaks(cluster.nodes, MEMORY_MIB * MIB)}`);
   };
-  const load = { count: ELEMENTS / BATCH, connections: 1, depth: 4 };
-  const members = (index: number) => batchAt(index).flatMap((member) => [String(index), member]);
-  await runLoad(first, { ...load, commandAt: (index) => ['ZADD', 'large', ...members(index)] });
-  check(`${ELEMENTS} members in ${await dataBytesOf(first)} bytes`);
+  const isSmall = async () => (await largestBytes()) < EMPTY_BYTES_MAX;
+  const waitForSpace = () => step('space is back', () => until('it is freed', isSmall, SLOW));
+  const first = cluster.nodes[0] as RunningNode;
+  const redis = await first.connect({ timeoutMs: 60_000 });
+  t.after(() => redis.close());
+  return { cluster, first, redis, step, waitForSpace };
+}
+
+test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
+  const memberAt = sortMembers();
+  const { cluster, first, redis, step, waitForSpace } = await start(t);
+  const add = (index: number) => {
+    return ['ZADD', 'large', ...batchAt(index, (rank) => [String(rank), memberAt(rank)]).flat()];
+  };
+  await step(`${ELEMENTS} members`, () => {
+    return runLoad(first, { ...LOAD, count: ELEMENTS / BATCH, commandAt: add });
+  });
+  const update = (index: number) => {
+    const rank = (index * 7_654_321) % ELEMENTS;
+    return ['ZADD', 'large', String(rank + 0.5), memberAt(rank)];
+  };
+  await step(`${SCATTERED} scattered updates`, () => {
+    return runLoad(first, { count: SCATTERED, connections: 4, depth: 25, commandAt: update });
+  });
 
   await cluster.kill(2);
-  await rm(third.directory, { recursive: true });
+  await rm((cluster.nodes[2] as RunningNode).directory, { recursive: true });
   await cluster.restart(2);
+  const third = cluster.nodes[2] as RunningNode;
   const isRebuilt = async () => (await metricsOf(third))('kvorum_refilling_slots') === 0;
-  await until('the node is rebuilt', isRebuilt, SLOW);
-  check('rebuild');
-  const redis = await third.connect({ timeoutMs: 60_000 });
-  t.after(() => redis.close());
+  await step('rebuild', () => until('the node is rebuilt', isRebuilt, SLOW));
+  ok((await dataBytesOf(third)) > (await dataBytesOf(first)) / 2, 'the node has the pages');
   equal(await redis.send('ZCARD', 'large'), ELEMENTS);
-  equal(await redis.send('ZRANK', 'large', batchAt(7)[0] as string), 7 * BATCH);
+  equal(await redis.send('ZRANK', 'large', memberAt(7_654_321)), 7_654_321);
 
-  equal(await redis.send('DEL', 'large'), 1);
+  await step('DEL', async () => equal(await redis.send('DEL', 'large'), 1));
+  await waitForSpace();
+});
+
+test('a queue with a long past is as small as a new one', requires('linux'), async (t) => {
+  const { first, redis, step, waitForSpace } = await start(t);
+  const push = (key: string, index: number) => ['RPUSH', key, ...batchAt(index, nameOf)];
   const pushOrPop = (index: number) => {
-    return index % 2 === 0 ? ['RPUSH', 'jobs', ...batchAt(index)] : ['LPOP', 'jobs', String(BATCH)];
+    return index % 2 === 0 ? push('old', index) : ['LPOP', 'old', String(BATCH)];
   };
-  await redis.send('RPUSH', 'jobs', ...batchAt(0));
-  await runLoad(second, { ...load, count: 2 * load.count, commandAt: pushOrPop });
-  equal(await redis.send('LLEN', 'jobs'), BATCH);
-  const isSmall = async () => {
-    const sizes = await Promise.all(cluster.nodes.map(dataBytesOf));
-    return Math.max(...sizes) < EMPTY_BYTES_MAX;
-  };
-  await until('the space has come back', isSmall, SLOW);
-  check('delete and queue');
+  for (const key of ['old', 'new']) await redis.send(...push(key, 0));
+  await step(`${ELEMENTS} jobs`, () => {
+    return runLoad(first, { ...LOAD, count: (2 * ELEMENTS) / BATCH, commandAt: pushOrPop });
+  });
+  for (const key of ['old', 'new', 'old', 'new']) {
+    const commandAt = (index: number) => (index % 2 === 0 ? ['RPUSH', key, 'job'] : ['LPOP', key]);
+    await step(`10,000 single jobs through the ${key} queue`, () => {
+      return runLoad(first, { count: 20_000, connections: 4, depth: 50, commandAt });
+    });
+    equal(await redis.send('LLEN', key), BATCH);
+  }
+  await waitForSpace();
+
+  await step('a list of two million jobs', () => {
+    return runLoad(first, { ...LOAD, count: 2_000, commandAt: (index) => push('expiring', index) });
+  });
+  await step('PEXPIRE', async () => equal(await redis.send('PEXPIRE', 'expiring', '1'), 1));
+  await until('the list has expired', async () => (await redis.send('LLEN', 'expiring')) === 0);
+  await waitForSpace();
 });
