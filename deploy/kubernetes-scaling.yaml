@@ -27,6 +27,10 @@ rules:
     resources: [statefulsets/scale]
     resourceNames: [kvorum]
     verbs: [get, patch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [kvorum]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

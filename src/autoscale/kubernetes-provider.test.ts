@@ -13,13 +13,16 @@ import { kubernetesProvider, replicasFor } from './kubernetes-provider.ts';
 import { loopbackCertificate } from './test-certificate.ts';
 
 const NEVER = new AbortController().signal;
-const SCALE = '/apis/apps/v1/namespaces/shop/statefulsets/kvorum/scale';
+const STATEFULSET = '/apis/apps/v1/namespaces/shop/statefulsets/kvorum';
+const SCALE = `${STATEFULSET}/scale`;
 
 /** A fake Kubernetes API server that implements the scale subresource of one StatefulSet. */
 class ApiServer {
   replicas = 3;
   token = 'first';
   mayPatch = true;
+  mayReadStatefulSet = true;
+  firstOrdinal = 0;
   isStuck = false;
   version = 41;
   /** A hook that runs between a request and its response. */
@@ -31,6 +34,11 @@ class ApiServer {
     const body = await text(request);
     this.seen.push(`${method} ${url}`);
     if (headers.authorization !== `Bearer ${this.token}`) return refusal(401, 'Unauthorized');
+    if (url === STATEFULSET) {
+      if (!this.mayReadStatefulSet) return refusal(403, 'statefulsets.apps "kvorum" is forbidden');
+      const ordinals = this.firstOrdinal === 0 ? undefined : { start: this.firstOrdinal };
+      return [200, { metadata: {}, spec: { replicas: this.replicas, ordinals } }];
+    }
     if (url !== SCALE) return refusal(404, 'statefulsets.apps "other" not found');
     if (method === 'GET') {
       const response = this.#scale();
@@ -106,7 +114,8 @@ test('the scale follows the node count, and is patched only if it differs', asyn
   await provider.provide(target(5), NEVER);
   equal(api.replicas, 5);
   await provider.provide(target(5), NEVER);
-  deepEqual(api.seen, [`GET ${SCALE}`, `PATCH ${SCALE}`, `GET ${SCALE}`]);
+  const scaleCalls = api.seen.filter((call) => call.endsWith('/scale'));
+  deepEqual(scaleCalls, [`GET ${SCALE}`, `PATCH ${SCALE}`, `GET ${SCALE}`]);
   await provider.provide({ ...target(4), present: members(5) }, NEVER);
   equal(api.replicas, 5, 'kvorum-4 is still a member');
   await provider.provide(target(4, ['kvorum-4']), NEVER);
@@ -115,6 +124,22 @@ test('the scale follows the node count, and is patched only if it differs', asyn
   await write('token', 'second\n');
   await kubernetesProvider({ ...options, statefulSet: 'shop/kvorum' }).provide(target(6), NEVER);
   equal(api.replicas, 6, 'the token was renewed');
+});
+
+test('the first ordinal is not added to the scale, and is never guessed', async (t) => {
+  const { api, options } = await pod(t);
+  const provider = kubernetesProvider(options);
+  const fromTen = { nodes: 4, present: ['kvorum-10', 'kvorum-11', 'kvorum-12'], gone: [] };
+  api.firstOrdinal = 10;
+  await provider.provide(fromTen, NEVER);
+  equal(api.replicas, 4);
+  await provider.provide({ ...fromTen, lost: ['kvorum-13'] }, NEVER);
+  equal(api.replicas, 5);
+  api.mayReadStatefulSet = false;
+  await rejects(provider.provide(fromTen, NEVER), /answered 403/);
+  api.firstOrdinal = 0;
+  await provider.provide(target(6), NEVER);
+  equal(api.replicas, 6, 'the scale subresource is enough while pod 0 is a member');
 });
 
 test('a concurrent change is re-read, not overwritten', async (t) => {
@@ -161,7 +186,7 @@ test('each failure says what to do, and changes nothing', async (t) => {
     });
   };
   api.mayPatch = false;
-  await fails(/answered 403 .*"kvorum" is forbidden \(Grant the service account "get" and "patch"/);
+  await fails(/answered 403 .*"kvorum" is forbidden \(Grant the service account .* "patch"/);
   api.mayPatch = true;
   api.beforeResponse = () => {
     api.version += 1;

@@ -1,6 +1,7 @@
 // Starts and stops machines by scaling the StatefulSet that runs the nodes. A StatefulSet names its
 // pods kvorum-0, kvorum-1 …, and always stops the pod with the highest ordinal. That pod's member
-// is therefore the one that leaves, and a pod is stopped only after its member has left.
+// is therefore the one that leaves, and a pod is stopped only after its member has left. With
+// `spec.ordinals.start` the ordinals begin at that number.
 //
 // Other tools may change the scale too, for example `kubectl apply` by accident, so it is checked
 // every few seconds and restored. A scale of 0 is taken as intentional and kept: it stops the
@@ -18,6 +19,7 @@ import { type MachineProvider, scalingFailed } from './machine-driver.ts';
 export const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount';
 
 const MERGE_PATCH = 'application/merge-patch+json';
+const FORBIDDEN = 403;
 const CONFLICT = 409;
 const ATTEMPTS_MAX = 5;
 
@@ -44,9 +46,9 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
     },
     async provide(target, signal) {
       const api = await scaleApi(options, signal);
+      const replicas = replicasFor(target, name, await readFirstOrdinal(api, target, options));
       for (let attempt = 1; ; attempt++) {
         const { metadata, spec } = parseScale(await api({ method: 'GET' }), options.statefulSet);
-        const replicas = replicasFor(target, name);
         // The API server omits a scale of 0.
         if (spec.replicas === undefined || spec.replicas === replicas) return;
         // With `resourceVersion`, the server rejects the patch after a concurrent change. That
@@ -65,14 +67,30 @@ export function kubernetesProvider(options: KubernetesOptions): MachineProvider 
 /**
  * Returns the number of pods needed for `nodes` members, counting members outside this StatefulSet
  * and not counting pods named after lost members. The result is never so low that a member's pod
- * would stop.
+ * would stop. `first` is the ordinal of the first pod.
  */
-export function replicasFor({ nodes, present, lost = [] }: MachineTarget, name: string): number {
-  const numbers = present.flatMap((member) => ordinalOf(member, name) ?? []);
+export function replicasFor(target: MachineTarget, name: string, first = 0): number {
+  const { nodes, present, lost = [] } = target;
+  const ordinals = present.flatMap((member) => ordinalOf(member, name) ?? []);
+  const numbers = ordinals.map((ordinal) => ordinal - first).filter((number) => number >= 0);
   let podsNeeded = nodes - (present.length - numbers.length);
   let replicas = 0;
-  for (; podsNeeded > 0; replicas++) if (!lost.includes(`${name}-${replicas}`)) podsNeeded -= 1;
+  for (; podsNeeded > 0; replicas++)
+    if (!lost.includes(`${name}-${first + replicas}`)) podsNeeded -= 1;
   return Math.max(1, replicas, ...numbers.map((number) => number + 1));
+}
+
+/** Reads `spec.ordinals.start`, which the scale subresource lacks. */
+async function readFirstOrdinal(
+  api: Awaited<ReturnType<typeof scaleApi>>,
+  { present }: MachineTarget,
+  { statefulSet }: KubernetesOptions,
+): Promise<number> {
+  const response = await api({ method: 'GET' }, '');
+  // A role may grant only the scale subresource. That is enough while pod 0 is a member.
+  const hasPodZero = present.includes(`${statefulSet.split('/').at(-1)}-0`);
+  if (response.status === FORBIDDEN && hasPodZero) return 0;
+  return parseScale(response, statefulSet).spec.ordinals?.start ?? 0;
 }
 
 function ordinalOf(pod: string, statefulSet: string): number | undefined {
@@ -97,11 +115,14 @@ async function scaleApi(options: KubernetesOptions, signal: AbortSignal) {
     string | undefined,
   ];
   const namespace = explicitNamespace ?? (await readNamespace(serviceAccount));
-  const path = `/apis/apps/v1/namespaces/${namespace}/statefulsets/${name}/scale`;
-  const url = new URL(path, `https://${host.includes(':') ? `[${host}]` : host}:${port}`);
+  const path = `/apis/apps/v1/namespaces/${namespace}/statefulsets/${name}`;
+  const origin = `https://${host.includes(':') ? `[${host}]` : host}:${port}`;
   const tokenFile = options.tokenFile ?? join(serviceAccount, 'token');
   const caFile = options.caFile ?? join(serviceAccount, 'ca.crt');
-  return (call: ScaleCall) => callJson({ ...call, url, tokenFile, caFile, signal, timeoutMs });
+  return (call: ScaleCall, subresource = '/scale') => {
+    const url = new URL(`${path}${subresource}`, origin);
+    return callJson({ ...call, url, tokenFile, caFile, signal, timeoutMs });
+  };
 }
 
 async function readNamespace(serviceAccount: string): Promise<string> {
@@ -114,15 +135,17 @@ async function readNamespace(serviceAccount: string): Promise<string> {
   }
 }
 
-/** The Kubernetes Scale resource. */
+/** The fields of a StatefulSet and of its Scale resource. Only the former has `ordinals`. */
 interface Scale {
   readonly metadata: { readonly resourceVersion?: string };
-  readonly spec: { readonly replicas?: number };
+  readonly spec: { readonly replicas?: number; readonly ordinals?: { readonly start?: number } };
 }
 
 const FIXES: Readonly<Record<number, string>> = {
   401: 'Check the token of the service account.',
-  403: 'Grant the service account "get" and "patch" on the scale subresource of this StatefulSet.',
+  [FORBIDDEN]:
+    'Grant the service account "get" on this StatefulSet, and "get" and "patch" on the scale ' +
+    'subresource.',
   404: 'Set scale-statefulset to the name of the StatefulSet of these pods.',
   [CONFLICT]:
     'Another controller also scales this StatefulSet. Let only Kvorum set its ' + 'replica count.',
