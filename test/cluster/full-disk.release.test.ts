@@ -152,7 +152,8 @@ test('a node with a full disk reports it, serves reads and recovers', PREREQUISI
     redis = await cluster.connect(0, LONG_TIMEOUT);
     deepEqual(await filler.missing(redis), []);
     match(((await redis.send('SET', 'no', 'x')) as ReplyError).text, /DISK_FULL/);
-    equal((await fetch(`${node.httpUrl}/readyz`)).status, 503);
+    equal((await fetch(`${node.httpUrl}/readyz`)).status, 200);
+    equal((await fetch(`${node.httpUrl}/readyz?for=writes`)).status, 503);
     await makeRoom();
   });
 

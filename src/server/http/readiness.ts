@@ -12,13 +12,13 @@ import type {
 } from '../../node/store.ts';
 import type { NodeView, RunningNode, Stage } from './node-view.ts';
 
-/** The values of `for` in /readyz?for=. If it is omitted, both kinds are checked. */
+/** The values of `for` in /readyz?for=. If it is omitted, either kind is enough. */
 export const REQUEST_KINDS = ['reads', 'writes'] as const;
 
 export type RequestKind = (typeof REQUEST_KINDS)[number];
 
 export interface Readiness {
-  /** Whether the node has started and serves the requested kinds for at least some keys. */
+  /** Whether the node has started and serves a requested kind for at least some keys. */
   readonly isReady: boolean;
   readonly stage: Stage;
   readonly hasQuorum: boolean;
@@ -32,8 +32,9 @@ export interface Readiness {
 const NOTHING_SERVED = { reads: 'none', writes: 'none', hasQuorum: false } as const;
 
 /**
- * A node is ready if it serves at least some keys. All other nodes reject the same keys, so
- * removing them all from a load balancer would only stop what still works.
+ * A node is ready if it serves at least some requests. All other nodes reject the same requests, so
+ * removing them all from a load balancer would only stop what still works: with full disks, the
+ * reads and the deletes that free space.
  */
 export function readinessOf(
   view: NodeView,
@@ -42,7 +43,7 @@ export function readinessOf(
   const stage = view.stage();
   const { reads, writes, hasQuorum } = view.running()?.served() ?? NOTHING_SERVED;
   const refused = kinds.filter((kind) => ({ reads, writes })[kind] === 'none');
-  const isReady = stage === 'serving' && refused.length === 0;
+  const isReady = stage === 'serving' && refused.length < kinds.length;
   const why = hasQuorum ? 'the disks of too many nodes are full' : 'too few nodes are alive';
   const reason = stage === 'serving' ? `${refused.join(' and ')} are refused: ${why}` : undefined;
   return {
