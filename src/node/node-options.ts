@@ -22,6 +22,8 @@ export interface NodeOptions {
   readonly peerBind?: Address | undefined;
   /** The node's current addresses, if they may differ from those in the topology. */
   readonly addresses?: Addresses | undefined;
+  /** The server on which the node runs, if it may differ from the host in the topology. */
+  readonly hostName?: string | undefined;
   /** Milliseconds after which the outcome of a request is decided without the missing replicas. */
   readonly requestMs?: number;
   readonly storage?: EngineOptions;

@@ -1,4 +1,4 @@
-import { deepEqual, equal, ok, throws } from 'node:assert/strict';
+import { deepEqual, equal, notDeepEqual, ok, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   type Address,
@@ -12,6 +12,7 @@ import { SlotSet } from '../base/slot-set.ts';
 import { DEFAULT_KEYSPACE } from '../protocol/keyspace.ts';
 import {
   computeWaveSize,
+  findHostSharers,
   nextMigrationStep,
   type Progress,
   withCancelledMigration,
@@ -314,4 +315,29 @@ test('a leaving member keeps voting until enough others have reported disk ids',
   deepEqual(votersWith([0, 1, 2]), [0, 1, 2]);
   deepEqual(votersWith([0, 1, 2, 3]), [1, 2, 3]);
   deepEqual(votersWith([0, 1]), [1]);
+});
+
+test('a host may be renamed exactly if no other member shares the old or the new host', () => {
+  const members = [1, 2, 3, 4, 5].map(member).with(4, { ...member(5), host: 'n4' });
+  const keyspaces = [DEFAULT_KEYSPACE];
+  const before = new PlacedTopology({ clusterId: CLUSTER, epoch: 1, members, keyspaces });
+  const sharers = (index: number, host: string) => {
+    return findHostSharers(before, member(index).id, host).map(({ name }) => name);
+  };
+  const replicasAfter = (index: number, host: string) => {
+    const { id, clientAddress, httpAddress, peerAddress } = member(index);
+    const renamed = withChangedMember(before, id, {
+      clientAddress,
+      httpAddress,
+      peerAddress,
+      host,
+    });
+    const [layout] = new PlacedTopology({ ...renamed, keyspaces }).layouts;
+    return [...(layout?.listsOf(DEFAULT_KEYSPACE) ?? [])].map(({ primaries }) => primaries);
+  };
+  const replicas = replicasAfter(1, 'n1');
+  deepEqual([sharers(1, 'zebra'), replicasAfter(1, 'zebra')], [[], replicas]);
+  deepEqual([sharers(1, 'n2'), sharers(5, 'zebra'), sharers(5, 'n4')], [['n2'], ['n4'], []]);
+  notDeepEqual(replicasAfter(1, 'n2'), replicas);
+  notDeepEqual(replicasAfter(5, 'zebra'), replicas);
 });

@@ -373,6 +373,25 @@ export function withKnownPlacement<Reported extends Pick<ClusterMember, 'id' | '
 }
 
 /**
+ * Returns the members that prevent a member from renaming its host. Placement depends only on which
+ * members share a host, so a member that is alone on its old and on its new host moves no replica.
+ */
+export function findHostSharers(
+  { members, placement }: AgreedTopology,
+  id: NodeId,
+  host: string,
+): ClusterMember[] {
+  const self = members.find((member) => member.id === id) as ClusterMember;
+  if (self.host === host) return [];
+  return members.filter((other, index) => {
+    if (other === self || (other.host !== host && other.host !== self.host)) return false;
+    const hasSlots = [placement, placement.moving].some((side) => side?.owners.includes(index));
+    const isElsewhere = other.rack !== self.rack || other.dataCenter !== self.dataCenter;
+    return isPresent(other) || hasSlots || isElsewhere;
+  });
+}
+
+/**
  * Adds a member that replaces another. Both changes are in one topology, so the next plan moves the
  * slots directly from the old member to the new. An existing member replaces nobody, because the
  * request may be repeated after the plan was cancelled. Throws BAD_OPTION.
@@ -420,7 +439,7 @@ export function withChangedMember(
   to:
     | Pick<ClusterMember, 'membership'>
     | Pick<ClusterMember, 'capacity' | 'configuredCapacity'>
-    | Addresses,
+    | (Addresses & Partial<Pick<ClusterMember, 'host'>>),
 ): AgreedTopology {
   const members = topology.members.map((member) =>
     member.id === id ? { ...member, ...to } : member,

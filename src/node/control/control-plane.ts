@@ -75,8 +75,9 @@ export class ControlPlane {
         afterMs,
       });
     }
+    const { hostName: host } = options;
     this.#addressUpdater =
-      addresses && new AddressUpdater({ map, clock, log, controller, addresses });
+      addresses && new AddressUpdater({ map, clock, log, controller, addresses, host });
     this.#moves = new MoveProgress(map, clock, engine);
     const progress = this.#moves;
     this.members = new MemberChanges({ map, identity, peers, reservations, controller, progress });
