@@ -1,19 +1,24 @@
 // `kvorum backup` copies the keys, users, functions and keyspace definitions of a running cluster
-// into a directory.
+// into a directory or S3-compatible storage.
 
 import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import { readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
 import { type BackupReport, backUp } from '../admin/backup/backup-run.ts';
+import type { StoreWriter } from '../admin/backup/backup-store.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
-import type { HttpFlags } from '../admin/http-request.ts';
+import { DirectoryStore } from '../admin/backup/directory-store.ts';
+import { sendJson } from '../admin/http-request.ts';
 import { Progress } from '../admin/progress.ts';
 import { messageOf } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
 import { restrictToOwner } from '../daemon/private-directory.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
+import { onStopSignals } from '../host/stop-signals.ts';
+import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
+import { exitCodeOfSignal } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
 import { printData, printJson, printNote } from './output.ts';
 
@@ -23,49 +28,69 @@ Examples:
   backup 1: 1000000 keys, 139 MB; fetched 139 MB in 21.3 s; 3 users, 1 function libraries
   $ kvorum backup /backups/shop --keep 7     the next night: only what has changed is fetched
   backup 2: 1000212 keys, 139 MB; fetched 1.8 MB in 1.2 s; 3 users, 1 function libraries
+  $ kvorum backup s3://backups/shop --keep 7 --s3-endpoint https://storage.example.com
 
 A backup contains every write that was acknowledged before it began, and the users, functions and
 keyspace definitions. Nodes may be down or restart as long as reads succeed. An interrupted backup
 cannot be restored, but the next backup reuses its files.
+${S3_HELP}
 KVORUM_HTTP_URL is the default for --url. More: docs/operating/backup.md`;
 
-interface BackupFlags extends HttpFlags {
+interface BackupFlags extends LocationFlags {
   readonly keep?: string;
   readonly adopt?: boolean;
 }
 
 export function defineBackup(command: Command): void {
-  addHttpOptions(command, '30s')
-    .argument('<directory>', 'directory for the backups of this cluster; created if missing')
+  addLocationOptions(addHttpOptions(command, '30s'))
+    .argument('<location>', 'directory (created if missing) or s3://BUCKET/PREFIX for this cluster')
     .option('--keep <number>', 'keep only this many of the latest backups (default: keep all)')
     .option('--adopt', 'treat backups without a cluster UUID as backups of this cluster')
     .addHelpText('after', HELP)
-    .action(async (directory: string, flags: BackupFlags) => {
+    .action(async (location: string, flags: BackupFlags) => {
       const keep = flags.keep === undefined ? undefined : parseKeepCount(flags.keep);
       const startMs = performance.now();
+      const store = await openStore(location, flags);
       const cluster = await ClusterCopies.open(flags);
-      const disk = await openNodeDisk(directory);
+      const isLocal = store instanceof DirectoryStore;
+      if (isLocal) await openNodeDisk(location);
       // Validate the directory first, because taking the lock creates files in it.
-      await readBackups(directory);
-      const lock = await disk.lock();
+      await readBackups(store);
+      const writer = await store.lock();
+      const stopListening = isLocal ? undefined : releaseOnSignal(writer);
       try {
-        await makeDirectoryPrivate(directory);
+        if (isLocal) await makeDirectoryPrivate(location);
         const progress = new Progress('backup', { isForTerminals: true });
         const report = await backUp({
-          directory,
-          disk,
+          store,
+          writer,
           cluster,
           progress,
           keep,
           adoptsAll: flags.adopt,
         });
         for (const warning of listWarnings(report)) printNote(`warning: ${warning}`);
+        const tookMs = Math.round(performance.now() - startMs);
         if (flags.json) printJson(withoutSecrets(report));
-        else printData(`${formatReport(report, performance.now() - startMs)}\n`);
+        else printData(`${formatReport(report, tookMs)}\n`);
+        const where = isLocal ? resolve(location) : store.location;
+        const summary = { number: report.number, location: where, ...totalsOf(report), tookMs };
+        // The console shows the latest backup. Older nodes lack the route, which is no failure.
+        await sendJson(flags, 'POST', '/v1/backups', summary).catch(() => undefined);
       } finally {
-        await lock.release();
+        await writer.release();
+        stopListening?.();
       }
     });
+}
+
+/** Unlike the lock of a directory, a lock in object storage outlives its process for a while. */
+function releaseOnSignal(writer: StoreWriter): () => void {
+  const exit = (signal: NodeJS.Signals) => process.exit(exitCodeOfSignal(signal));
+  return onStopSignals({
+    onStop: (signal) => void writer.release().finally(() => exit(signal)),
+    onSecond: exit,
+  });
 }
 
 /**
@@ -98,10 +123,14 @@ function parseKeepCount(text: string): number {
   throw badOption(`--keep cannot be "${text}"`, 'Give the number of backups to keep, such as 7.');
 }
 
-function formatReport(report: BackupReport, tookMs: number): string {
-  const { number, keyspaces, fetched, definitions } = report;
+function totalsOf({ keyspaces }: BackupReport): { keys: number; bytes: number } {
   const keys = keyspaces.reduce((sum, each) => sum + each.keys, 0);
-  const bytes = keyspaces.reduce((sum, each) => sum + each.bytes, 0);
+  return { keys, bytes: keyspaces.reduce((sum, each) => sum + each.bytes, 0) };
+}
+
+function formatReport(report: BackupReport, tookMs: number): string {
+  const { number, fetched, definitions } = report;
+  const { keys, bytes } = totalsOf(report);
   const seconds = (tookMs / 1_000).toFixed(1);
   const fetchedText = `fetched ${formatByteSize(fetched.bytes)} in ${seconds} s`;
   const { users = [], libraries = [] } = definitions ?? {};

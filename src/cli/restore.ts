@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { type Manifest, readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
+import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
 import {
   describeRestored,
@@ -15,9 +16,9 @@ import {
   restore,
 } from '../admin/backup/restore-run.ts';
 import { printKeyspaces } from '../admin/backup/saved-keyspaces.ts';
-import type { HttpFlags } from '../admin/http-request.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
+import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
 import { type Column, printData, printJson, printNote, textTable } from './output.ts';
@@ -34,10 +35,12 @@ Examples:
        1  2026-11-20T02:00:00.112Z  1000000  139 MB      3
        2  2026-11-21T02:00:00.093Z  1000212  139 MB      4
   $ kvorum restore /backups/shop --backup 1 --check
+  $ kvorum restore s3://backups/shop --backup 2026-11-20
   $ kvorum restore /backups/shop --print-keyspaces >> kvorum.toml
 
 The cluster may have any number of nodes. Client writes during the restore are kept. If it is
 interrupted, repeat it with --missing or --replace. KVORUM_HTTP_URL is the default for --url.
+${S3_HELP}
 Exit code 0 means that everything was restored. More: docs/operating/backup.md`;
 
 const KEYS_ONLY =
@@ -46,7 +49,7 @@ const ADVICE_ON_OMITTED =
   'Remove the cause and repeat it with --missing. --replace overwrites users and libraries, ' +
   '--print-keyspaces shows the keyspaces to configure, and --keys-only ignores all of these.';
 
-interface RestoreFlags extends HttpFlags {
+interface RestoreFlags extends LocationFlags {
   readonly backup?: string;
   readonly keyspace?: string;
   readonly missing?: boolean;
@@ -71,9 +74,9 @@ const COLUMNS: readonly Column<Manifest>[] = [
 ];
 
 export function defineRestore(command: Command): void {
-  addHttpOptions(command, '60s')
-    .argument('<directory>', 'the backup directory')
-    .option('--backup <number>', 'backup number, as shown by --list (default: the latest)')
+  addLocationOptions(addHttpOptions(command, '60s'))
+    .argument('<location>', 'the backup directory, or s3://BUCKET/PREFIX')
+    .option('--backup <number>', 'number or date of a backup, as in --list (default: the latest)')
     .option('--keyspace <name>', 'only this keyspace, and no users or functions')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
@@ -83,22 +86,23 @@ export function defineRestore(command: Command): void {
     .option('--list', 'only list the backups')
     .option('--check', 'only verify all files of the backup')
     .addHelpText('after', HELP)
-    .action(async (directory: string, flags: RestoreFlags) => {
-      const { manifests } = await readBackups(directory);
+    .action(async (location: string, flags: RestoreFlags) => {
+      const store = await openStore(location, flags);
+      const { manifests } = await readBackups(store);
       if (flags.list) return list(manifests, flags);
-      const manifest = selectBackup(directory, manifests, flags.backup);
+      const manifest = selectBackup(store.location, manifests, flags.backup);
       if (flags.printKeyspaces) return printSavedKeyspaces(manifest);
-      await checkFiles(directory, manifest);
+      await checkFiles(store, manifest);
       if (flags.check) return printCheckResult(manifest, flags);
-      await restoreAll(directory, manifest, flags);
+      await restoreAll(store, manifest, flags);
     });
 }
 
-async function restoreAll(directory: string, manifest: Manifest, flags: RestoreFlags) {
+async function restoreAll(store: BackupStore, manifest: Manifest, flags: RestoreFlags) {
   const extent = parseExtent(flags);
   const cluster = await ClusterCopies.open(flags);
   const { keyspace, dropSiblings: mayDropSiblings = false } = flags;
-  const order = { directory, manifest, cluster, extent, keyspace, mayDropSiblings };
+  const order = { store, manifest, cluster, extent, keyspace, mayDropSiblings };
   const keyspaces = await restore(order);
   if (!flags.json) for (const each of keyspaces) printData(`${formatRestored(each)}\n`);
   const saved = flags.keysOnly ? undefined : manifest.definitions;
@@ -131,7 +135,10 @@ function parseExtent({ missing, replace }: RestoreFlags): 'missing' | 'all' | un
   return missing ? 'missing' : undefined;
 }
 
-/** Returns the manifest of the requested backup, by default the latest. Throws BAD_OPTION. */
+/**
+ * Returns the manifest of the requested backup, by default the latest. A date, which may continue
+ * with a time, selects the latest backup whose start time begins with it. Throws BAD_OPTION.
+ */
 function selectBackup(
   directory: string,
   manifests: readonly Manifest[],
@@ -140,13 +147,20 @@ function selectBackup(
   const found =
     wanted === undefined
       ? manifests.at(-1)
-      : manifests.find(({ number }) => String(number) === wanted);
+      : manifests.findLast(({ number, begunAt }) => {
+          return /^\d{4}-\d\d-\d\d/.test(wanted)
+            ? begunAt.startsWith(wanted)
+            : String(number) === wanted;
+        });
   if (found !== undefined) return found;
   if (manifests.length === 0) {
     throw badOption(`${directory} has no complete backup`, 'Create one with kvorum backup.');
   }
   const numbers = manifests.map(({ number }) => number).join(', ');
-  throw badOption(`${directory} has no backup ${wanted}`, `Available backups: ${numbers}.`);
+  throw badOption(
+    `${directory} has no backup ${wanted}`,
+    `Available backups: ${numbers}. --list shows their dates.`,
+  );
 }
 
 function list(manifests: readonly Manifest[], { json }: RestoreFlags): void {

@@ -47,6 +47,7 @@ const PROGRAMS = {
     directory: join(INSTALLED, 'valkey9/bin'),
     probe: version(/^Valkey server v=9\./),
   },
+  seaweedfs: { file: 'weed', directory: join(INSTALLED, 'seaweedfs/bin') },
   'redis-cli': {},
   'redis-benchmark': {},
   'redis-py': pythonWith('redis'),

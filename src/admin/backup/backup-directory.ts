@@ -1,5 +1,5 @@
-// The layout of a backup directory. It may hold several backups of one cluster, which share data
-// files:
+// The layout of a backup directory, which may also be a prefix in a bucket. It may hold several
+// backups of one cluster, which share data files:
 //
 //   backup-0001.json …       one manifest per backup: its contents and the files that it needs
 //   slots-000001.kvslots …   data files (slot-file.ts)
@@ -9,22 +9,20 @@
 // wins.
 
 import { createHash } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { badOption } from '../../config/bad-option.ts';
-import type { Disk } from '../../host/host.ts';
 import type { Definitions } from '../../server/http/definition-routes.ts';
 import { libraryName } from '../../server/resp/scripts/library-name.ts';
-import type { ClusterKeyspace } from './cluster-copies.ts';
 import {
+  type BackupStore,
   corruptionError,
-  type ManifestFile,
-  readIndex,
-  type StoredPart,
-  temporaryName,
-} from './slot-file.ts';
+  type ListedFile,
+  readAhead,
+  type StoreWriter,
+} from './backup-store.ts';
+import type { ClusterKeyspace } from './cluster-copies.ts';
+import { type ManifestFile, readIndex, type StoredPart } from './slot-file.ts';
 
 export interface Manifest {
   readonly format: 1;
@@ -73,6 +71,10 @@ const DATA_FILE = /^slots-(\d{6,})\.kvslots$/;
  */
 const OTHER_ALLOWED_FILES = /^lock\.|\.new$|^lost\+found$/;
 
+export function isBackupFile(name: string): boolean {
+  return MANIFEST.test(name) || DATA_FILE.test(name);
+}
+
 export function manifestName(number: number): string {
   return `backup-${String(number).padStart(4, '0')}.json`;
 }
@@ -95,34 +97,30 @@ export function withoutSecrets<Whole extends Manifest>({ definitions, ...manifes
 export interface BackupDirectory {
   /** The manifests, oldest first. */
   readonly manifests: readonly Manifest[];
-  /** Names of all data files, in order, including unreferenced ones. */
-  readonly dataFiles: readonly string[];
-  /** Temporary files left by an interrupted backup. */
-  readonly leftovers: readonly string[];
+  /** All data files, in order, including unreferenced ones. */
+  readonly dataFiles: readonly ListedFile[];
 }
 
 /**
  * Reads a backup directory. Rejects with BAD_OPTION if it is missing or is not a backup directory,
  * with NEWER_FORMAT, and with CORRUPTION if a manifest is unreadable.
  */
-export async function readBackups(directory: string): Promise<BackupDirectory> {
-  const names = await readdir(directory).catch((error) => {
-    throw badOption(`cannot read ${directory}: ${messageOf(error)}`, 'Specify a directory.');
+export async function readBackups(store: BackupStore): Promise<BackupDirectory> {
+  const files: ListedFile[] = [];
+  for await (const file of store.list()) {
+    if (isBackupFile(file.name)) files.push(file);
+    else if (!OTHER_ALLOWED_FILES.test(file.name)) {
+      const why = `${store.location} is not a backup directory: it contains ${file.name}`;
+      throw badOption(why, 'Specify an empty directory or an existing backup directory.');
+    }
+  }
+  files.sort(({ name: a }, { name: b }) => a.length - b.length || (a < b ? -1 : 1));
+  const manifestFiles = files.filter(({ name }) => MANIFEST.test(name));
+  const manifests = readAhead(manifestFiles, async ({ name }) => {
+    return parseManifest(name, String(await store.read(name, 0, await store.sizeOf(name))));
   });
-  names.sort((a, b) => a.length - b.length || (a < b ? -1 : 1));
-  const foreign = names.find(
-    (name) => ![MANIFEST, DATA_FILE, OTHER_ALLOWED_FILES].some((own) => own.test(name)),
-  );
-  if (foreign !== undefined) {
-    const fix = 'Specify an empty directory or an existing backup directory.';
-    throw badOption(`${directory} is not a backup directory: it contains ${foreign}`, fix);
-  }
-  const manifests: Manifest[] = [];
-  for (const name of names.filter((each) => MANIFEST.test(each))) {
-    manifests.push(parseManifest(name, await readFile(join(directory, name), 'utf8')));
-  }
-  const dataFiles = names.filter((name) => DATA_FILE.test(name));
-  return { manifests, dataFiles, leftovers: names.filter((name) => name.endsWith('.new')) };
+  const dataFiles = files.filter(({ name }) => DATA_FILE.test(name));
+  return { manifests: await Array.fromAsync(manifests), dataFiles };
 }
 
 function parseManifest(name: string, text: string): Manifest {
@@ -138,14 +136,10 @@ function parseManifest(name: string, text: string): Manifest {
   throw new KvorumError('NEWER_FORMAT', message, 'Use the release that wrote it, or a later one.');
 }
 
-export async function writeManifest(disk: Disk, manifest: Manifest): Promise<void> {
-  const name = manifestName(manifest.number);
-  const file = await disk.create(temporaryName(name));
+export async function writeManifest(writer: StoreWriter, manifest: Manifest): Promise<void> {
+  const file = await writer.create(manifestName(manifest.number));
   await file.append(Buffer.from(`${JSON.stringify(manifest, undefined, 2)}\n`));
-  await file.sync();
-  await file.close();
-  await disk.rename(temporaryName(name), name);
-  await disk.syncDirectory();
+  await file.commit();
 }
 
 /** Returns the sequence number in a data file's name. */
@@ -161,9 +155,9 @@ export class SavedSlots {
   readonly #slots = new Map<KeyspaceNumber, Map<Slot, StoredPart[]>>();
 
   /** Builds the index from the data files. Rejects with CORRUPTION. */
-  static async read(directory: string, files: readonly string[]): Promise<SavedSlots> {
+  static async read(store: BackupStore, files: readonly string[]): Promise<SavedSlots> {
     const saved = new SavedSlots();
-    for (const file of files) saved.add(await readIndex(directory, file));
+    for await (const parts of readAhead(files, (file) => readIndex(store, file))) saved.add(parts);
     return saved;
   }
 

@@ -9,6 +9,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import { readCopies } from '../../node/store.ts';
 import { type Manifest, SavedSlots } from './backup-directory.ts';
+import type { BackupStore } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { readParts, type StoredPart } from './slot-file.ts';
 
@@ -35,7 +36,7 @@ export function refuseOtherCluster(
   const theirs = other.clusterUuid ?? other.clusterId;
   const ours = (other.clusterUuid && cluster.clusterUuid) ?? cluster.clusterId;
   const message = `${directory} has backups of the cluster ${theirs}, not ${ours}`;
-  const fix = 'Nothing was changed. Use a separate directory for each cluster.';
+  const fix = 'Nothing was changed. Use a separate directory or prefix for each cluster.';
   throw new KvorumError('FOREIGN_DIRECTORY', message, fix);
 }
 
@@ -44,20 +45,20 @@ export function refuseOtherCluster(
  * fails.
  */
 export async function isOwnBackup(
-  directory: string,
+  store: BackupStore,
   manifest: Manifest,
   cluster: ClusterCopies,
 ): Promise<boolean> {
   if (hasSameUuid(manifest, cluster)) return true;
   try {
     const names = manifest.files.map(({ name }) => name);
-    const saved = await SavedSlots.read(directory, names);
+    const saved = await SavedSlots.read(store, names);
     for (const keyspace of await cluster.keyspaces()) {
       // Timestamps in a linearizable keyspace are terms and counters, which may coincide in two
       // clusters.
       if (keyspace.isLinearizable) continue;
       for (const part of await sampleSlots(saved, keyspace, cluster)) {
-        const bytes = await readParts(directory, [part]);
+        const bytes = await readParts(store, [part]);
         const { parts } = await cluster.copies(keyspace.name, String(part.slot));
         const current = new Set(namesOfCopies(keyspace, parts));
         if (namesOfCopies(keyspace, bytes).some((name) => current.has(name))) return true;

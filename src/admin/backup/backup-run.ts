@@ -3,7 +3,6 @@
 
 import { hasCode, messageOf } from '../../base/errors.ts';
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
-import type { Disk } from '../../host/host.ts';
 import { withCollections } from '../../node/store.ts';
 import { KVORUM_VERSION } from '../../server/resp/protocol/versions.ts';
 import type { Progress } from '../progress.ts';
@@ -19,6 +18,7 @@ import {
   writeManifest,
 } from './backup-directory.ts';
 import { isOwnBackup, refuseOtherCluster } from './backup-origin.ts';
+import type { BackupStore, StoreWriter } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace } from './cluster-copies.ts';
 import { checkFile, hashFile, type ManifestFile, SlotFileWriter } from './slot-file.ts';
 
@@ -40,9 +40,9 @@ export interface BackupReport extends Manifest {
 }
 
 export interface BackupRequest {
-  readonly directory: string;
-  /** The locked disk of `directory`. */
-  readonly disk: Disk;
+  readonly store: BackupStore;
+  /** The holder of the store's lock. */
+  readonly writer: StoreWriter;
   readonly cluster: ClusterCopies;
   readonly progress: Progress;
   /** Number of backups to keep; undefined keeps all. */
@@ -65,20 +65,19 @@ const SLOTS_PER_REQUEST = 2_048;
  * with any cluster, disk or file error.
  */
 export async function backUp(request: BackupRequest): Promise<BackupReport> {
-  const { directory, disk, cluster } = request;
-  const found = await readBackups(directory);
-  refuseOtherCluster(directory, found.manifests, cluster);
-  for (const name of found.leftovers) await disk.remove(name);
+  const { store, writer, cluster } = request;
+  const found = await readBackups(store);
+  refuseOtherCluster(store.location, found.manifests, cluster);
   const begunAt = new Date().toISOString();
   const last = found.manifests.at(-1);
   const isBase = last !== undefined && (await isOwn(request, last));
-  const { files, damage } = await usableFiles(directory, found, isBase ? last.files : []);
+  const { files, damage } = await usableFiles(store, found, isBase ? last.files : []);
   const names = files.map(({ name }) => name);
-  const saved = await SavedSlots.read(directory, names);
+  const saved = await SavedSlots.read(store, names);
   // The name of a missing file must not be reused, because a manifest still has its hash.
-  const listed = found.manifests.flatMap((each) => each.files.map(({ name }) => name));
+  const listed = found.manifests.flatMap((each) => each.files);
   const lastNumber = [...found.dataFiles, ...listed]
-    .map(numberOf)
+    .map(({ name }) => numberOf(name))
     .reduce((a, b) => Math.max(a, b), 0);
   const fetcher = new SlotFetcher(request, saved, lastNumber);
   const keyspaces = await cluster.keyspaces();
@@ -99,38 +98,42 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
     definitions,
     definitionsSha256: hashDefinitions(definitions),
   };
-  await writeManifest(disk, manifest);
+  await writeManifest(writer, manifest);
   const spared = await removeUnneeded(request);
   return { ...manifest, fetched, spared, damage };
 }
 
-async function isOwn({ directory, cluster, adoptsAll }: BackupRequest, manifest: Manifest) {
-  return adoptsAll === true || (await isOwnBackup(directory, manifest, cluster));
+async function isOwn({ store, cluster, adoptsAll }: BackupRequest, manifest: Manifest) {
+  return adoptsAll === true || (await isOwnBackup(store, manifest, cluster));
 }
 
 /**
  * Returns the intact files of `base` plus the files that an interrupted backup has finished since.
  * Corrupt files are left out so that their slots are fetched again; otherwise the new backup could
- * not be restored.
+ * not be restored. A file in object storage is downloaded only if its tag has changed.
  */
 async function usableFiles(
-  directory: string,
+  store: BackupStore,
   { dataFiles, manifests }: BackupDirectory,
   base: readonly ManifestFile[],
 ): Promise<{ files: ManifestFile[]; damage: string[] }> {
   const named = new Set(manifests.flatMap(({ files }) => files.map(({ name }) => name)));
+  const etags = new Map(dataFiles.map(({ name, etag }) => [name, etag]));
   const files: ManifestFile[] = [];
   const damage: string[] = [];
   for (const file of base) {
     try {
-      await checkFile(directory, file);
-      files.push(file);
+      const etag = etags.get(file.name);
+      if (!etag || etag !== file.etag) await checkFile(store, file);
+      files.push({ ...file, etag });
     } catch (error) {
       if (!hasCode(error, 'CORRUPTION')) throw error;
       damage.push(messageOf(error));
     }
   }
-  for (const name of dataFiles) if (!named.has(name)) files.push(await hashFile(directory, name));
+  for (const { name, etag } of dataFiles) {
+    if (!named.has(name)) files.push({ ...(await hashFile(store, name)), etag });
+  }
   return { files, damage };
 }
 
@@ -139,19 +142,18 @@ async function usableFiles(
  * numbers of the older backups that stay because they may belong to another cluster.
  */
 async function removeUnneeded(request: BackupRequest): Promise<number[]> {
-  const { directory, disk, keep = Number.POSITIVE_INFINITY } = request;
-  const { dataFiles, manifests } = await readBackups(directory);
+  const { store, writer, keep = Number.POSITIVE_INFINITY } = request;
+  const { dataFiles, manifests } = await readBackups(store);
   const spared: Manifest[] = [];
   // Manifests are removed first, so that every existing manifest has all of its files.
   for (const manifest of manifests.slice(0, -keep)) {
     const isDisposable = isEmpty(manifest) || (await isOwn(request, manifest));
-    if (isDisposable) await disk.remove(manifestName(manifest.number));
+    if (isDisposable) await writer.remove([manifestName(manifest.number)]);
     else spared.push(manifest);
   }
-  await disk.syncDirectory();
   const kept = [...spared, ...manifests.slice(-keep)];
   const needed = new Set(kept.flatMap(({ files }) => files.map(({ name }) => name)));
-  for (const name of dataFiles) if (!needed.has(name)) await disk.remove(name);
+  await writer.remove(dataFiles.map(({ name }) => name).filter((name) => !needed.has(name)));
   return spared.map(({ number }) => number);
 }
 
@@ -234,11 +236,13 @@ class SlotFetcher {
    * never spans files.
    */
   async #nextWriter(): Promise<SlotFileWriter> {
-    const { disk } = this.#request;
     if (this.#writer?.isSlotComplete && this.#writer.bytes >= FILE_BYTES) await this.#endFile();
     if (this.#writer === undefined) {
       this.#lastNumber += 1;
-      this.#writer = await SlotFileWriter.create(disk, dataFileName(this.#lastNumber));
+      this.#writer = await SlotFileWriter.create(
+        this.#request.writer,
+        dataFileName(this.#lastNumber),
+      );
     }
     return this.#writer;
   }

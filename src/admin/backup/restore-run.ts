@@ -20,11 +20,12 @@ import {
   SavedSlots,
 } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
+import { type BackupStore, corruptionError, readAhead } from './backup-store.ts';
 import type { ClusterCopies, ClusterKeyspace, RestoredKeys } from './cluster-copies.ts';
-import { checkFile, corruptionError, readParts, type StoredPart } from './slot-file.ts';
+import { checkFile, type PartRun, readParts, type StoredPart } from './slot-file.ts';
 
 export interface RestoreRequest {
-  readonly directory: string;
+  readonly store: BackupStore;
   readonly manifest: Manifest;
   readonly cluster: ClusterCopies;
   /** Which keys to restore. If undefined, the keyspaces must be empty. */
@@ -59,7 +60,7 @@ interface Plan {
 }
 
 /** The payload of one request: a contiguous range of a data file, or slots to be emptied. */
-type Piece = readonly [StoredPart, ...StoredPart[]] | { readonly emptySlots: readonly Slot[] };
+type Piece = PartRun | { readonly emptySlots: readonly Slot[] };
 
 const PAGE_BYTES = 1024 * 1024;
 const EMPTY_SLOTS_MAX = 256;
@@ -69,7 +70,7 @@ const EXAMPLES = 3;
 const EXAMPLE_BYTES_MAX = 80;
 
 /** Verifies all files of the backup. Rejects with CORRUPTION, naming the first corrupt file. */
-export async function checkFiles(directory: string, manifest: Manifest): Promise<void> {
+export async function checkFiles(store: BackupStore, manifest: Manifest): Promise<void> {
   const { files, definitions, definitionsSha256 } = manifest;
   if ((definitions && hashDefinitions(definitions)) !== definitionsSha256) {
     const why = 'its users, functions and keyspaces fail their checksum';
@@ -80,7 +81,7 @@ export async function checkFiles(directory: string, manifest: Manifest): Promise
   let bytes = 0;
   try {
     for (const file of files) {
-      await checkFile(directory, file, (count) => {
+      await checkFile(store, file, (count) => {
         bytes += count;
         progress.show({ share: bytes / total, bytes });
       });
@@ -95,9 +96,9 @@ export async function checkFiles(directory: string, manifest: Manifest): Promise
  * if a keyspace has keys or would lose siblings.
  */
 export async function restore(request: RestoreRequest): Promise<RestoredKeyspace[]> {
-  const { directory, manifest } = request;
+  const { store, manifest } = request;
   const saved = await SavedSlots.read(
-    directory,
+    store,
     manifest.files.map(({ name }) => name),
   );
   const plans = await buildPlans(request, saved);
@@ -154,7 +155,7 @@ async function buildPlans(request: RestoreRequest, slots: SavedSlots): Promise<P
   for (const saved of chosen) {
     const target = targets.find(({ name }) => name === saved.name) as ClusterKeyspace;
     const isNarrower = target.conflictRule === 'latest' && saved.conflictRule !== 'latest';
-    const dropped = isNarrower ? await countSiblings(request.directory, slots, saved) : undefined;
+    const dropped = isNarrower ? await countSiblings(request.store, slots, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
     const { digests, time } = await cluster.digests(saved.name);
     const isEmpty =
@@ -192,15 +193,15 @@ function refuseMissing(
  * has several values.
  */
 async function countSiblings(
-  directory: string,
+  store: BackupStore,
   slots: SavedSlots,
   { number }: SavedKeyspace,
 ): Promise<DroppedSiblings | undefined> {
   const dropped = { keys: 0, values: 0, examples: [] as string[] };
   const nowMs = Date.now();
-  for (const part of [...slots.of(number).values()].flat()) {
-    if (part.keys === 0) continue;
-    for (const copy of readCopies(number, await readParts(directory, [part]))) {
+  const filled = [...slots.of(number).values()].flat().filter(({ keys }) => keys > 0);
+  for await (const page of readAhead(groupIntoPages(filled), (run) => readParts(store, run))) {
+    for (const copy of readCopies(number, page)) {
       const surplus = countValues(copy, nowMs) - 1;
       if (surplus <= 0) continue;
       dropped.keys += 1;
@@ -245,7 +246,7 @@ function* piecesFor(
 ): Generator<Piece> {
   // A digest covers keys and versions but not values, and two clusters may have identical versions.
   const trustsDigests = hasSameUuid(manifest, cluster);
-  let parts: StoredPart[] = [];
+  const parts: StoredPart[] = [];
   let emptySlots: Slot[] = [];
   for (let slot = 0 as Slot; slot < SLOT_COUNT; slot++) {
     const clusterDigest = digests.readBigUInt64BE(slot * DIGEST_BYTES);
@@ -257,19 +258,26 @@ function* piecesFor(
       yield { emptySlots };
       emptySlots = [];
     }
-    for (const part of own) {
-      const [first, last] = [parts[0], parts.at(-1)];
-      const isNext = last?.file === part.file && last.offset + last.length === part.offset;
-      const isFull = first !== undefined && part.offset - first.offset >= PAGE_BYTES;
-      if (first !== undefined && (!isNext || isFull)) {
-        yield parts as [StoredPart, ...StoredPart[]];
-        parts = [];
-      }
-      parts.push(part);
-    }
+    for (const part of own) parts.push(part);
   }
-  if (parts.length > 0) yield parts as [StoredPart, ...StoredPart[]];
+  yield* groupIntoPages(parts);
   if (emptySlots.length > 0) yield { emptySlots };
+}
+
+/** Groups parts that follow each other in a file into runs of about one page. */
+function* groupIntoPages(parts: readonly StoredPart[]): Generator<PartRun> {
+  let run: [StoredPart, ...StoredPart[]] | undefined;
+  for (const part of parts) {
+    const last = run?.at(-1);
+    const isNext = last?.file === part.file && last.offset + last.length === part.offset;
+    if (run !== undefined && isNext && part.offset - run[0].offset < PAGE_BYTES) {
+      run.push(part);
+      continue;
+    }
+    if (run !== undefined) yield run;
+    run = [part];
+  }
+  if (run !== undefined) yield run;
 }
 
 /** The chunks of a collection must be restored in order. Their parts have no keys and no digest. */
@@ -277,10 +285,10 @@ function mayBeginWithChunk(piece: Piece): boolean {
   return !('emptySlots' in piece) && piece[0].keys === 0 && piece[0].digest === 0n;
 }
 
-async function send({ directory, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {
+async function send({ store, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {
   const { target, time } = plan;
   const bytes =
-    'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(directory, piece);
+    'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(store, piece);
   const how = { extent: extent ?? 'missing', time } as const;
   return { keys: await cluster.restore(target.name, how, bytes), bytes: bytes.length };
 }

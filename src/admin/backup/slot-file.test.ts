@@ -8,8 +8,8 @@ import { ByteWriter } from '../../base/bytes.ts';
 import { hasCode } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { expectCode, mutants } from '../../base/test-fuzz.ts';
-import { openNodeDisk } from '../../host/node-disk.ts';
 import { writePart } from '../../node/store.ts';
+import { DirectoryStore } from './directory-store.ts';
 import { hashFile, readIndex, readParts, SlotFileWriter } from './slot-file.ts';
 
 const NAME = 'slots-000001.kvslots';
@@ -40,9 +40,10 @@ function page(): Buffer {
 }
 
 async function writeExampleFile(directory: string) {
-  const writer = await SlotFileWriter.create(await openNodeDisk(directory), NAME);
+  const lock = await new DirectoryStore(directory).lock();
+  const writer = await SlotFileWriter.create(lock, NAME);
   await writer.add(KEYSPACE, page());
-  return await writer.finish();
+  return await writer.finish().finally(() => lock.release());
 }
 
 async function exampleInDocs(): Promise<string> {
@@ -57,33 +58,35 @@ async function exampleInDocs(): Promise<string> {
 
 test('a data file matches docs/internals/disk-format.md and reads back unchanged', async (t) => {
   const directory = await temporary(t);
+  const store = new DirectoryStore(directory);
   const file = await writeExampleFile(directory);
   const bytes = await readFile(join(directory, NAME));
   equal(bytes.toString('hex'), await exampleInDocs());
-  deepEqual(await hashFile(directory, NAME), file);
-  const parts = await readIndex(directory, NAME);
+  deepEqual(await hashFile(store, NAME), file);
+  const parts = await readIndex(store, NAME);
   equal(parts.length, 1);
   const [part] = parts as [(typeof parts)[0]];
   const { keyspace, slot, keys, digest } = part;
   deepEqual([keyspace, slot, keys, digest], [1, 7_629, 1, 0x0102030405060708n]);
-  deepEqual(await readParts(directory, [part]), page());
+  deepEqual(await readParts(store, [part]), page());
 });
 
 test('any corruption of a data file is reported with the file name', async (t) => {
   const directory = await temporary(t);
+  const store = new DirectoryStore(directory);
   await writeExampleFile(directory);
   const intact = await readFile(join(directory, NAME));
   const property = fc.asyncProperty(mutants([intact]), async (bytes) => {
     await writeFile(join(directory, NAME), bytes);
     try {
-      for (const part of await readIndex(directory, NAME)) await readParts(directory, [part]);
+      for (const part of await readIndex(store, NAME)) await readParts(store, [part]);
     } catch (error) {
       expectCode(error, ['CORRUPTION']);
     }
   });
   await fc.assert(property, { numRuns: 100 });
   await writeFile(join(directory, NAME), intact.subarray(0, 20));
-  await rejects(readIndex(directory, NAME), (error: Error) => {
+  await rejects(readIndex(store, NAME), (error: Error) => {
     return hasCode(error, 'CORRUPTION') && error.message.startsWith(`${NAME}: `);
   });
 });

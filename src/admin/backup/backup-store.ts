@@ -1,0 +1,69 @@
+// The place that holds the files of a cluster's backups: a directory, or a prefix in a bucket.
+// Files never change, and a file appears under its name only when it is complete and durable.
+
+import { KvorumError } from '../../base/errors.ts';
+
+export interface ListedFile {
+  readonly name: string;
+  /**
+   * A tag that changes with the contents. Only storage that protects its files against decay has
+   * one, so a file with a known tag need not be read to be trusted.
+   */
+  readonly etag?: string | undefined;
+}
+
+/** Reading rejects with CORRUPTION if the file is missing or too short. */
+export interface BackupStore {
+  /** The path or URL, for messages. */
+  readonly location: string;
+  list(): AsyncIterable<ListedFile>;
+  sizeOf(name: string): Promise<number>;
+  read(name: string, offset: number, length: number): Promise<Buffer>;
+  /**
+   * Excludes other writers, and removes the unfinished files of an interrupted writer. Rejects with
+   * DIRECTORY_LOCKED.
+   */
+  lock(): Promise<StoreWriter>;
+}
+
+export interface StoreWriter {
+  create(name: string): Promise<FileDraft>;
+  /** Removes the files. They are durably gone when this resolves. */
+  remove(names: readonly string[]): Promise<void>;
+  release(): Promise<void>;
+}
+
+/** A file that is being written, and that readers do not see yet. */
+export interface FileDraft {
+  /** The caller must not change `bytes` afterwards. */
+  append(bytes: Buffer): Promise<void>;
+  /** Publishes the file, and returns its tag if the store has tags. */
+  commit(): Promise<string | undefined>;
+  abandon(): Promise<void>;
+}
+
+/** Prints a remark on something that does not prevent the backup. */
+export type Notify = (text: string) => void;
+
+/** Number of files that are read at once, which hides the latency of remote storage. */
+const CONCURRENT_READS = 8;
+
+/** Calls `read` for several items at a time, and yields the results in the order of the items. */
+export async function* readAhead<Item, Result>(
+  items: Iterable<Item>,
+  read: (item: Item) => Promise<Result>,
+): AsyncGenerator<Result> {
+  const pending: Promise<Result>[] = [];
+  for (const item of items) {
+    const result = read(item);
+    // A failure is reported when its turn comes.
+    result.catch(() => undefined);
+    if (pending.push(result) === CONCURRENT_READS) yield await (pending.shift() as Promise<Result>);
+  }
+  for (const result of pending) yield await result;
+}
+
+export function corruptionError(name: string, why: string): KvorumError {
+  const fix = 'Take the file from another copy of the backup, or restore an earlier one: --list.';
+  return new KvorumError('CORRUPTION', `${name}: ${why}`, fix);
+}

@@ -1,0 +1,90 @@
+// Stores backups in a local directory. A file is written under a temporary name, synced, and then
+// renamed.
+
+import { type FileHandle, open, readdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { messageOf } from '../../base/errors.ts';
+import { badOption } from '../../config/bad-option.ts';
+import type { Disk } from '../../host/host.ts';
+import { openNodeDisk } from '../../host/node-disk.ts';
+import {
+  type BackupStore,
+  corruptionError,
+  type FileDraft,
+  type ListedFile,
+  type StoreWriter,
+} from './backup-store.ts';
+
+const TEMPORARY = '.new';
+
+export class DirectoryStore implements BackupStore {
+  readonly location: string;
+
+  constructor(directory: string) {
+    this.location = directory;
+  }
+
+  async *list(): AsyncGenerator<ListedFile> {
+    const names = await readdir(this.location).catch((error) => {
+      throw badOption(`cannot read ${this.location}: ${messageOf(error)}`, 'Specify a directory.');
+    });
+    for (const name of names) yield { name };
+  }
+
+  sizeOf(name: string): Promise<number> {
+    return this.#withFile(name, async (file) => (await file.stat()).size);
+  }
+
+  read(name: string, offset: number, length: number): Promise<Buffer> {
+    return this.#withFile(name, async (file) => {
+      const bytes = Buffer.allocUnsafe(length);
+      const { bytesRead } = await file.read(bytes, 0, length, offset);
+      if (bytesRead < length) throw new Error('it is truncated');
+      return bytes;
+    });
+  }
+
+  async lock(): Promise<StoreWriter> {
+    const disk = await openNodeDisk(this.location);
+    const lock = await disk.lock();
+    const remove = async (names: readonly string[]) => {
+      for (const name of names) await disk.remove(name);
+      await disk.syncDirectory();
+    };
+    await remove((await disk.list()).filter((name) => name.endsWith(TEMPORARY)));
+    return { create: (name) => createDraft(disk, name), remove, release: () => lock.release() };
+  }
+
+  async #withFile<T>(name: string, read: (file: FileHandle) => Promise<T>): Promise<T> {
+    let file: FileHandle | undefined;
+    try {
+      file = await open(join(this.location, name), 'r');
+      return await read(file);
+    } catch (error) {
+      throw corruptionError(name, messageOf(error));
+    } finally {
+      await file?.close();
+    }
+  }
+}
+
+async function createDraft(disk: Disk, name: string): Promise<FileDraft> {
+  const temporary = `${name}${TEMPORARY}`;
+  const file = await disk.create(temporary);
+  return {
+    async append(bytes) {
+      await file.append(bytes);
+    },
+    async commit() {
+      await file.sync();
+      await file.close();
+      await disk.rename(temporary, name);
+      await disk.syncDirectory();
+      return undefined;
+    },
+    async abandon() {
+      await file.close();
+      await disk.remove(temporary);
+    },
+  };
+}

@@ -1,0 +1,118 @@
+// Stores backups under a prefix in S3-compatible storage, with the same files as in a directory.
+// Nothing is written to the local disk.
+
+import { hasCode, KvorumError, messageOf } from '../../base/errors.ts';
+import type { S3Client, S3Request } from '../s3/s3-client.ts';
+import { S3Lease } from '../s3/s3-lease.ts';
+import { listObjects, listUploads } from '../s3/s3-listing.ts';
+import { S3Error, type S3Response } from '../s3/s3-response.ts';
+import { abortUpload, deleteObject, S3Upload } from '../s3/s3-upload.ts';
+import { isBackupFile } from './backup-directory.ts';
+import {
+  type BackupStore,
+  corruptionError,
+  type FileDraft,
+  type ListedFile,
+  type Notify,
+  type StoreWriter,
+} from './backup-store.ts';
+
+export interface S3StoreOptions {
+  readonly notify: Notify;
+  /** The age at which the lock of a killed backup expires. */
+  readonly lockExpiryMs?: number;
+}
+
+export class S3Store implements BackupStore {
+  readonly location: string;
+  readonly #client: S3Client;
+  readonly #options: S3StoreOptions;
+
+  constructor(client: S3Client, options: S3StoreOptions) {
+    const { bucket, prefix } = client.settings;
+    this.location = `s3://${bucket}/${prefix}`.slice(0, -1);
+    this.#client = client;
+    this.#options = options;
+  }
+
+  list(): AsyncIterable<ListedFile> {
+    return listObjects(this.#client);
+  }
+
+  async sizeOf(name: string): Promise<number> {
+    const { headers } = await this.#fetch({ method: 'HEAD', name });
+    return Number(headers['content-length']);
+  }
+
+  async read(name: string, offset: number, length: number): Promise<Buffer> {
+    if (length === 0) return Buffer.alloc(0);
+    const headers = { range: `bytes=${offset}-${offset + length - 1}` };
+    const request = { method: 'GET', name, headers, responseBytesMax: length } as const;
+    const { status, body } = await this.#fetch(request);
+    if (status !== 206 && (offset > 0 || body.length > length)) {
+      const fix = 'Check that no proxy removes the header Range.';
+      const message = `${this.location} answered with all of ${name} instead of a range`;
+      throw new KvorumError('OBJECT_STORAGE_FAILED', message, fix);
+    }
+    if (body.length !== length) throw corruptionError(name, 'it is truncated');
+    return body;
+  }
+
+  async lock(): Promise<StoreWriter> {
+    const client = this.#client;
+    const { notify, lockExpiryMs } = this.#options;
+    const lease = new S3Lease(client, lockExpiryMs);
+    await lease.acquire((seconds) => {
+      notify(`${this.location} is locked; waiting up to ${seconds} s for the lock to expire`);
+    });
+    await this.#tidy('remove the uploads of an interrupted backup', async () => {
+      for (const { name, id } of await listUploads(client)) {
+        if (isBackupFile(name)) await abortUpload(client, name, id);
+      }
+    });
+    return {
+      create: async (name) => this.#createDraft(name, lease),
+      async remove(names) {
+        for (const name of names) {
+          await lease.confirm();
+          await deleteObject(client, name);
+        }
+      },
+      release: () => this.#tidy('remove the lock, which will expire', () => lease.release()),
+    };
+  }
+
+  #createDraft(name: string, lease: S3Lease): FileDraft {
+    const upload = new S3Upload(this.#client, name);
+    return {
+      append: (bytes) => upload.append(bytes),
+      async commit() {
+        await lease.confirm();
+        return await upload.commit();
+      },
+      abandon: () => this.#tidy('remove the unfinished upload', () => upload.abandon()),
+    };
+  }
+
+  /** Runs a clean-up whose failure must neither fail the backup nor hide an earlier error. */
+  async #tidy(purpose: string, cleanUp: () => Promise<void>): Promise<void> {
+    try {
+      await cleanUp();
+    } catch (error) {
+      if (!hasCode(error, 'OBJECT_STORAGE_FAILED')) throw error;
+      this.#options.notify(`warning: could not ${purpose}: ${messageOf(error)}`);
+    }
+  }
+
+  /** Only a missing or short object is corruption. An unreachable server proves nothing. */
+  async #fetch(request: S3Request & { readonly name: string }): Promise<S3Response> {
+    try {
+      return await this.#client.send(request);
+    } catch (error) {
+      if (!(error instanceof S3Error) || error.s3Code === 'NoSuchBucket') throw error;
+      if (error.status === 404) throw corruptionError(request.name, 'it is missing');
+      if (error.status === 416) throw corruptionError(request.name, 'it is truncated');
+      throw error;
+    }
+  }
+}

@@ -1,0 +1,197 @@
+// Tests backups in object storage against SeaweedFS. A relay in front of it injects faults.
+
+import { deepEqual, doesNotMatch, equal, match, ok, rejects } from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, type IncomingMessage, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { type TestContext, test } from 'node:test';
+import { readBackups } from '../../src/admin/backup/backup-directory.ts';
+import { S3Store } from '../../src/admin/backup/s3-store.ts';
+import { S3Client } from '../../src/admin/s3/s3-client.ts';
+import { listUploads } from '../../src/admin/s3/s3-listing.ts';
+import { resolveS3Settings } from '../../src/admin/s3/s3-settings.ts';
+import { TestAuthority } from '../../src/host/test-certificates.ts';
+import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
+import { LONG_TIMEOUT } from '../support/load.ts';
+import { BUCKET, READER, startSeaweedFs } from '../support/seaweedfs.ts';
+import { requires } from '../support/tools.ts';
+
+type Fault = 'busy' | 'denied' | 'lost response' | 'cut response' | undefined;
+type Variables = Readonly<Record<string, string>>;
+
+/** Forwards requests to `url`, except where `faults.choose` returns a fault. */
+async function startRelay(t: TestContext, url: string) {
+  const faults = { choose: (_: IncomingMessage): Fault => undefined };
+  const server = createServer((incoming, outgoing) => {
+    const fault = faults.choose(incoming);
+    if (fault === 'busy' || fault === 'denied') {
+      const [status, code] = fault === 'busy' ? [503, 'SlowDown'] : [403, 'AccessDenied'];
+      const refuse = () => outgoing.writeHead(status).end(`<Error><Code>${code}</Code></Error>`);
+      return void incoming.resume().on('end', refuse);
+    }
+    const { method, url: path, headers } = incoming;
+    const forwarded = request(url, { method, path, headers, agent: false }, (response) => {
+      if (fault === 'lost response')
+        return void response.resume().on('end', () => outgoing.destroy());
+      outgoing.writeHead(response.statusCode ?? 0, response.headers);
+      if (fault !== 'cut response') return void response.pipe(outgoing);
+      response.once('data', (chunk) => outgoing.write(chunk.subarray(1), () => outgoing.destroy()));
+    });
+    incoming.pipe(forwarded).on('error', () => outgoing.destroy());
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  return { faults, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}` };
+}
+
+test('backups in object storage', requires('seaweedfs', 'openssl'), async (t) => {
+  const authority = new TestAuthority();
+  t.after(() => authority.remove());
+  const [storage, cluster] = await Promise.all([
+    startSeaweedFs(t, authority.issue('storage')),
+    startCluster({ nodes: 1, owner: t }),
+  ]);
+  const relay = await startRelay(t, storage.url);
+  const node = cluster.nodes[0] as RunningNode;
+  const redis = await cluster.connect(0, LONG_TIMEOUT);
+  t.after(() => redis.close());
+  const location = `s3://${BUCKET}/night ly/shöp+(1)`;
+  const env = { ...storage.env, AWS_ENDPOINT_URL_S3: relay.url };
+  const run = (command: string, ...args: string[]) => {
+    return runKvorum([command, location, ...args, '--url', node.httpUrl], { env });
+  };
+  const succeed = async (command: string, ...args: string[]) => {
+    const result = await run(command, ...args);
+    equal(result.code, 0, result.stderr);
+    return result;
+  };
+  const open = async (where: string, changes: Variables = {}, lockExpiryMs = 30_000) => {
+    const settings = resolveS3Settings(where, {}, { ...env, ...changes });
+    const client = await S3Client.open(settings, { timeoutMs: 60_000, firstPauseMs: 1 });
+    return { client, store: new S3Store(client, { notify: () => undefined, lockExpiryMs }) };
+  };
+  const names = async (where = location) => {
+    const files = await Array.fromAsync((await open(where)).store.list());
+    return files.map(({ name }) => name).sort();
+  };
+  const value = randomBytes(1024 * 1024);
+  for (let key = 0; key < 10; key++) equal(await redis.send('SET', `big:${key}`, value), 'OK');
+
+  await t.test('a backup that fails before its manifest is none, and is resumed', async () => {
+    relay.faults.choose = ({ url }) => (url?.endsWith('.json') ? 'denied' : undefined);
+    const { code, stderr } = await run('backup');
+    equal(code, 1);
+    match(stderr, /OBJECT_STORAGE_FAILED: cannot write .*backup-0001\.json/);
+    relay.faults.choose = () => undefined;
+    deepEqual(await names(), ['slots-000001.kvslots']);
+    match((await run('restore')).stderr, /has no complete backup/);
+    match((await succeed('backup')).stdout, /^backup 1: 10 keys.*fetched 0/);
+  });
+
+  await t.test('the next backup downloads only indexes, and --keep removes the first', async () => {
+    equal(await redis.send('SET', 'order', 'paid'), 'OK');
+    let downloaded = 0;
+    relay.faults.choose = ({ headers: { range = '0-0' } }) => {
+      const [from = 0, to = 0] = range.replace('bytes=', '').split('-').map(Number);
+      downloaded += to - from;
+      return undefined;
+    };
+    match((await succeed('backup', '--keep', '1')).stdout, /^backup 2: 11 keys/);
+    ok(downloaded > 0 && downloaded < 100_000, `${downloaded} bytes`);
+    deepEqual(await names(), ['backup-0002.json', 'slots-000001.kvslots', 'slots-000002.kvslots']);
+  });
+
+  await t.test(
+    'a backup is restored by its date, with a private authority and a role',
+    async () => {
+      equal(await redis.send('FLUSHALL'), 'OK');
+      const { manifests } = await readBackups((await open(location)).store);
+      const date = manifests[0]?.begunAt.slice(0, 10) ?? '';
+      const tls = ['--s3-endpoint', storage.httpsUrl, '--s3-ca', authority.ca];
+      const args = ['restore', location, '--backup', date, ...tls, '--url', node.httpUrl];
+      const { stdout, stderr } = await runKvorum(args, {
+        env: { ...env, ...(await storage.assumeRole()) },
+      });
+      match(stdout, /11 keys written/, stderr);
+      deepEqual(await redis.send('GET', 'big:9'), value);
+    },
+  );
+
+  await t.test('an overwritten object is corruption, and its slots are fetched again', async () => {
+    const path = `/${BUCKET}/night%20ly/sh%C3%B6p%2B%281%29/slots-000002.kvslots`;
+    equal((await storage.request('PUT', path, 'rotten')).status, 200);
+    match((await run('restore', '--check')).stderr, /CORRUPTION: slots-000002/);
+    match((await succeed('backup')).stderr, /fetched again/);
+  });
+
+  await t.test('every request survives a refusal and a lost or cut response', async () => {
+    const attempts = new Map<string, number>();
+    relay.faults.choose = ({ method, url, headers }) => {
+      const key = `${method} ${url} ${headers.range}`;
+      const attempt = attempts.get(key) ?? 0;
+      attempts.set(key, attempt + 1);
+      return (['busy', headers.range ? 'cut response' : 'lost response'] as const)[attempt];
+    };
+    const { store } = await open(`s3://${BUCKET}/faults`);
+    const writer = await store.lock();
+    for (const bytes of [randomBytes(9 * 1024 * 1024), randomBytes(100)]) {
+      const name = `slots-${bytes.length}000.kvslots`;
+      const draft = await writer.create(name);
+      await draft.append(bytes);
+      await draft.commit();
+      ok(bytes.equals(await store.read(name, 0, await store.sizeOf(name))));
+    }
+    const second = await writer.create('slots-100000.kvslots');
+    await rejects(second.commit(), /another process has written/);
+    await writer.release();
+    relay.faults.choose = () => 'busy';
+    await rejects(store.sizeOf('slots-100000.kvslots'), { code: 'OBJECT_STORAGE_FAILED' });
+    relay.faults.choose = () => undefined;
+  });
+
+  await t.test('a live lock excludes; an expired lock is taken over and fenced', async () => {
+    const where = `s3://${BUCKET}/locks`;
+    const holder = await (await open(where, {}, 3_000)).store.lock();
+    const patient = await open(where, {}, 3_600_000);
+    const rival = await open(where, {}, 12_000);
+    await rejects(rival.store.lock(), { code: 'DIRECTORY_LOCKED' });
+    await holder.release();
+    // This writer renews so rarely that it looks like a killed process.
+    const paused = await patient.store.lock();
+    const draft = await paused.create('slots-000001.kvslots');
+    await draft.append(Buffer.alloc(8 * 1024 * 1024 + 1));
+    equal((await listUploads(patient.client)).length, 1);
+    const successor = await (await open(where, {}, 1_500)).store.lock();
+    deepEqual(await listUploads(patient.client), []);
+    await rejects(draft.commit(), /was taken over/);
+    await rejects(paused.remove(['backup-0001.json']), /was taken over/);
+    await Promise.all([paused.release(), successor.release()]);
+    deepEqual(await names(where), []);
+  });
+
+  await t.test('wrong settings are explained, without credentials', async () => {
+    const cases: [Variables, RegExp, string?][] = [
+      [{ AWS_ACCESS_KEY_ID: 'unknown-key' }, /does not know the access key from the environment/],
+      [{ AWS_SECRET_ACCESS_KEY: 'wrong-secret' }, /secret key .* does not match/],
+      [{ ...(await storage.assumeRole()), AWS_SESSION_TOKEN: '' }, /does not know the access key/],
+      [{}, /there is no bucket "absent"/, 's3://absent/shop'],
+      [READER, /cannot write .*lock\..*AccessDenied/],
+      [{ AWS_ENDPOINT_URL_S3: storage.httpsUrl }, /not signed by a trusted authority/],
+      [{ AWS_ENDPOINT_URL_S3: storage.url.replace('http', 'https') }, /does not speak TLS/],
+      [{ AWS_ENDPOINT_URL_S3: node.httpUrl }, /cannot list .* answered 404$/],
+    ];
+    for (const [changes, expected, where = location] of cases) {
+      await rejects((await open(where, changes)).store.lock(), ({ message }: Error) => {
+        match(message, expected);
+        doesNotMatch(message, /\w+-key|\w[-/]secret/);
+        return true;
+      });
+    }
+  });
+
+  await t.test('a wrong clock is named', async (t) => {
+    t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 3_600_000 });
+    await rejects(names(), /the clock of this machine is 60 minutes ahead of the server's/);
+  });
+});
