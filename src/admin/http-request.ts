@@ -5,12 +5,23 @@ import { pipeline, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
+import { openRedisTunnel } from '../client/open-socket.ts';
 import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
-import { type Login, loginFrom, parseLogin, withoutLogin } from './login.ts';
+import type { StatusPage } from '../server/http/readiness.ts';
+import { type Login, loginFrom, parseLogin } from './login.ts';
 import { NodeError } from './node-refusal.ts';
-import { explainDerivedUrl, HTTP_URL_EXAMPLE } from './node-urls.ts';
-import { loadTrustedAuthorities } from './trusted-certificates.ts';
+import {
+  addressOf,
+  findHttpFromRedis,
+  openHttpTunnel,
+  originOf,
+  parseNodeUrl,
+  protocolOf,
+  redisUrlOf,
+  tlsFor,
+  withProtocol,
+} from './node-urls.ts';
 
 export interface HttpFlags {
   readonly url: string;
@@ -21,6 +32,7 @@ export interface HttpFlags {
 type Method = 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
 
 export interface NodeRequest {
+  /** With the scheme redis or rediss, the request goes through the Redis port of the node. */
   readonly url: URL;
   readonly method: Method;
   /** Maximum time without any data from the node. */
@@ -71,19 +83,71 @@ export async function sendJson(
   path: string,
   body?: unknown,
 ): Promise<unknown> {
-  const { url } = flags;
-  if (!/^https?:\/\/[^/]/.test(url) || !URL.canParse(url)) {
-    const fix = `Set --url or KVORUM_HTTP_URL to a URL like ${HTTP_URL_EXAMPLE}.`;
-    throw badOption(`"${withoutLogin(url)}" is not the HTTP address of a node`, fix);
-  }
-  const { origin, pathname, search, hash } = new URL(url);
-  if (`${pathname}${search}${hash}` !== '/') {
-    throw badOption(`--url has a path, query or fragment after ${origin}`, `Write ${origin}.`);
-  }
+  const url = new URL(path, await resolveHttpUrl(flags));
+  return await requestJson({ url, method, timeoutMs: parseTimeoutMs(flags.timeout), body });
+}
+
+/** Caches resolveHttpUrl(), because some commands poll. */
+const httpUrls = new Map<string, URL>();
+
+/**
+ * Returns the base URL for HTTP requests to the node at --url. Its scheme is redis or rediss if the
+ * requests go through the Redis port. Rejects as fetchJson() does.
+ */
+export async function resolveHttpUrl(flags: HttpFlags): Promise<URL> {
+  const url = httpUrls.get(flags.url) ?? (await findHttpUrl(flags));
+  httpUrls.set(flags.url, url);
+  return new URL('/', url);
+}
+
+async function findHttpUrl(flags: HttpFlags): Promise<URL> {
   const timeoutMs = parseTimeoutMs(flags.timeout);
-  return await requestJson({ url: new URL(path, url), method, timeoutMs, body }).catch((error) => {
-    throw explainDerivedUrl(error, url, process.env);
-  });
+  const url = await parseNodeUrl(flags.url, timeoutMs);
+  if (protocolOf(url) === 'redis') {
+    return findHttpFromRedis(url, timeoutMs).catch((error) => {
+      if (!messageOf(error).includes('does not speak RESP')) throw error;
+      return withProtocol(url, 'http');
+    });
+  }
+  if (url.pathname !== '/') {
+    throw badOption(`--url has a path after ${url.origin}`, `Write ${url.origin}.`);
+  }
+  const call = { url: new URL('/healthz', url), method: 'GET', timeoutMs } as const;
+  try {
+    (await sendRequest(call)).resume();
+    return url;
+  } catch (error) {
+    if (!isOtherProtocol(error)) throw toRequestError(call, error);
+    return findHttpFromRedis(withProtocol(url, 'redis'), timeoutMs);
+  }
+}
+
+/** Whether the HTTP parser of Node.js rejected the response. */
+function isOtherProtocol(error: unknown): boolean {
+  return error instanceof Error && 'code' in error && String(error.code).startsWith('HPE_');
+}
+
+/**
+ * Returns the URL for Redis commands to the node at --url. Its scheme is http or https if the
+ * commands go through the HTTP port. Rejects as fetchJson() does.
+ */
+export async function resolveRedisUrl(flags: HttpFlags): Promise<URL> {
+  const timeoutMs = parseTimeoutMs(flags.timeout);
+  const url = await parseNodeUrl(flags.url, timeoutMs);
+  if (protocolOf(url) === 'redis') return url;
+  try {
+    (await openRedisTunnel(addressOf(url), { timeoutMs, tls: await tlsFor(url) })).destroy();
+    return url;
+  } catch (error) {
+    // The Redis port rejects HTTP with an error reply, and release 967a4e78 closes the connection.
+    if (/"-(ERR|NOAUTH) /.test(messageOf(error))) return withProtocol(url, 'redis');
+    if (!messageOf(error).endsWith('it closed the connection')) throw error;
+    const call = { url: new URL('/v1/status', url), method: 'GET', timeoutMs } as const;
+    const { self, members } = (await requestJson(call)) as StatusPage;
+    const member = members.find(({ id }) => id === self.id);
+    if (member === undefined) throw error;
+    return redisUrlOf(member, url);
+  }
 }
 
 /** Sends a request and parses the JSON response. Rejects as fetchJson() does. */
@@ -109,21 +173,17 @@ export async function openResponse(call: NodeRequest): Promise<IncomingMessage> 
   const body = await text(response).catch((error) => {
     throw toRequestError(call, error);
   });
-  throw parseErrorResponse(call.url.origin, status, body);
+  throw parseErrorResponse(originOf(call.url), status, body);
 }
 
 async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
   const { method, timeoutMs, body } = call;
-  const { user, password } = call.login ?? parseLogin(call.url) ?? loginFrom(process.env) ?? {};
-  const auth = password === undefined ? null : `${user}:${password}`;
-  const url = new URL(call.url);
-  url.username = url.password = '';
-  const isEncrypted = url.protocol === 'https:';
-  const send = isEncrypted ? (await import('node:https')).request : request;
-  const ca = isEncrypted ? (call.ca ?? (await loadTrustedAuthorities())) : undefined;
+  const login = call.login ?? parseLogin(call.url) ?? loginFrom(process.env);
+  const auth = login === undefined ? null : `${login.user}:${login.password}`;
+  const { send, url, ...connection } = await chooseTransport(call, login);
   return new Promise((resolve, reject) => {
     let answer: IncomingMessage | undefined;
-    const options = { method, timeout: timeoutMs, agent: false, auth, ca, headers: call.headers };
+    const options = { method, timeout: timeoutMs, auth, headers: call.headers, ...connection };
     const sent = send(url, options, (response) => {
       answer = response;
       resolve(response);
@@ -133,6 +193,22 @@ async function sendRequest(call: NodeRequest): Promise<IncomingMessage> {
     if (body instanceof Readable) pipeline(body, sent, (error) => error && reject(error));
     else sent.end(body === undefined ? undefined : JSON.stringify(body));
   });
+}
+
+/** Returns the function, URL and options with which a request reaches its node. */
+async function chooseTransport(call: NodeRequest, login: Login | undefined) {
+  const { pathname, search, origin, protocol } = call.url;
+  const { timeoutMs } = call;
+  if (protocolOf(call.url) === 'redis') {
+    const socket = (await openHttpTunnel(call.url, { timeoutMs, login })).setTimeout(timeoutMs);
+    // The node may not know the name of its Redis port as a name for HTTP requests.
+    const url = `http://localhost${pathname}${search}`;
+    return { send: request, url, createConnection: () => socket };
+  }
+  const url = `${origin}${pathname}${search}`;
+  if (protocol === 'http:') return { send: request, url, agent: false };
+  const tls = call.ca === undefined ? await tlsFor(call.url) : { ca: call.ca };
+  return { send: (await import('node:https')).request, url, agent: false, ...(tls as object) };
 }
 
 /** Marks a socket timeout, which is reported as NO_ANSWER. */
@@ -162,7 +238,7 @@ function parseErrorResponse(url: string, status: number, body: string): KvorumEr
     return new NodeError(known ?? (status < 500 ? 'BAD_OPTION' : 'UNREACHABLE'), message, fix);
   }
   const what = `${url} answered ${status}: ${body.slice(0, 200)}`;
-  return new KvorumError('UNREACHABLE', what, 'Check that this is the HTTP address of a node.');
+  return new KvorumError('UNREACHABLE', what, 'Check that this is the address of a node.');
 }
 
 function parseProblem(body: string): Readonly<Record<string, string | undefined>> {
@@ -175,16 +251,16 @@ function parseProblem(body: string): Readonly<Record<string, string | undefined>
 
 /** Returns the error for a request or response stream that failed because of `cause`. */
 export function toRequestError({ url, timeoutMs }: NodeRequest, cause: unknown): KvorumError {
+  if (cause instanceof KvorumError) return cause;
   if (cause instanceof SocketTimeout) {
-    const message = `${url.origin} did not answer within ${timeoutMs} ms`;
+    const message = `${originOf(url)} did not answer within ${timeoutMs} ms`;
     return new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.', cause);
   }
   const fault = tlsFault(cause instanceof Error && 'code' in cause && cause.code);
   const fix =
     fault === undefined
-      ? 'Start a cluster with kvorum dev, or give the address of a node with --url or ' +
-        'KVORUM_HTTP_URL.'
+      ? 'Start a cluster with kvorum dev, or give the address of a node with --url or KVORUM_URL.'
       : 'Give the certificate authority of the nodes with --ca, or see docs/operating/tls.md.';
-  const message = `cannot talk to ${url.origin}: ${fault ?? messageOf(cause)}`;
+  const message = `cannot talk to ${originOf(url)}: ${fault ?? messageOf(cause)}`;
   return new KvorumError('UNREACHABLE', message, fix, cause);
 }

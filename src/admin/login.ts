@@ -27,5 +27,5 @@ export function parseLogin({ username, password }: URL): Login | undefined {
 
 /** Returns the URL with its user and password masked, for display. */
 export function withoutLogin(url: string): string {
-  return url.replace(/\/\/[^/]*@/, '//…@');
+  return url.replace(/^([a-z]+:\/\/)?.*@/is, '$1…@');
 }

@@ -1,51 +1,135 @@
-// Default node URLs for commands run without --url: KVORUM_URL for Redis-protocol commands,
-// KVORUM_HTTP_URL for HTTP commands. If only one variable is set, all commands use that node, and
-// its other port is derived with the default offset. With a different offset both variables must be
-// set.
+// Resolves --url. Every command accepts the Redis or the HTTP address of a node, with or without a
+// scheme, and reaches the protocol that it needs through that one port (client/open-socket.ts). So
+// a single forwarded port is enough, and no command guesses at a port that may belong to another
+// cluster.
+//
+// A node of release 967a4e78 cannot switch protocols, and a user may lack the permission to. The
+// command then uses the other port that the node advertises, unless the given port is forwarded.
 
+import type { Socket } from 'node:net';
 import { hasCode, KvorumError } from '../base/errors.ts';
+import { type Address, splitAddress } from '../base/ids.ts';
+import { parseDestination } from '../client/node-url.ts';
+import { probePort, type TlsTrust } from '../client/open-socket.ts';
+import { ReplyError } from '../client/reply-parser.ts';
+import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
+import { badOption } from '../config/bad-option.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
+import { type Login, loginFrom, parseLogin } from './login.ts';
+import { loadTrustedAuthorities } from './trusted-certificates.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
+export type Protocol = 'redis' | 'http';
 
-export const HTTP_URL_EXAMPLE = 'http://127.0.0.1:8001';
+const LOCAL_URLS = { redis: 'redis://127.0.0.1:7001', http: 'http://127.0.0.1:8001' };
 
-export function redisUrl({ KVORUM_URL: own, KVORUM_HTTP_URL: other }: Environment): string {
-  return own ?? (other && deriveUrl(other, 'redis', -HTTP_OFFSET)) ?? 'redis://127.0.0.1:7001';
-}
-
-export function httpUrl({ KVORUM_HTTP_URL: own, KVORUM_URL: other }: Environment): string {
-  return own ?? (other && deriveUrl(other, 'http', HTTP_OFFSET)) ?? HTTP_URL_EXAMPLE;
-}
-
-/**
- * Returns the error of a command, with added advice if `url` was derived from the other URL
- * variable.
- */
-export function explainDerivedUrl(error: unknown, url: string, environment: Environment): unknown {
+/** Returns the default of --url for a command that speaks this protocol. */
+export function defaultUrl(protocol: Protocol, environment: Environment): string {
   const { KVORUM_URL: redis, KVORUM_HTTP_URL: http } = environment;
-  const isOne = (redis === undefined) !== (http === undefined);
-  const guess = redis === undefined ? redisUrl(environment) : httpUrl(environment);
-  const isGuess = isOne && url === guess && url !== (redis ?? http);
-  if (!isGuess || !hasCode(error, 'UNREACHABLE')) return error;
-  const [setVariable, missingVariable] =
-    redis === undefined ? ['KVORUM_HTTP_URL', 'KVORUM_URL'] : ['KVORUM_URL', 'KVORUM_HTTP_URL'];
-  const fix =
-    `The port was derived from the port in ${setVariable}: if it is wrong, set ` +
-    `${missingVariable} too.`;
-  return new KvorumError('UNREACHABLE', error.message, fix, error.cause);
+  return (protocol === 'redis' ? (redis ?? http) : (http ?? redis)) ?? LOCAL_URLS[protocol];
+}
+
+export function protocolOf(url: URL): Protocol {
+  return url.protocol.startsWith('redis') ? 'redis' : 'http';
+}
+
+export function isEncrypted({ protocol }: URL): boolean {
+  return protocol === 'rediss:' || protocol === 'https:';
+}
+
+/** Returns the scheme, host and port of a URL. Unlike `url.origin`, it also works for redis://. */
+export function originOf({ protocol, host }: URL): string {
+  return `${protocol}//${host}`;
+}
+
+export function addressOf(url: URL): Address {
+  return parseDestination([originOf(url)], undefined).addresses[0] as Address;
+}
+
+/** Returns the TLS settings for a URL, or undefined for plaintext. Rejects with BAD_OPTION. */
+export async function tlsFor(url: URL): Promise<TlsTrust | undefined> {
+  return isEncrypted(url) ? { ca: await loadTrustedAuthorities() } : undefined;
+}
+
+/** Returns the URL with another protocol, and optionally another address. The rest is kept. */
+export function withProtocol(url: URL, protocol: Protocol, address: string = addressOf(url)): URL {
+  const login = url.password === '' ? '' : `${url.username}:${url.password}@`;
+  return new URL(`${protocol}${isEncrypted(url) ? 's' : ''}://${login}${address}${url.pathname}`);
 }
 
 /**
- * Derives the node's URL for the other protocol by offsetting the port. Returns `text` unchanged if
- * it is invalid or has no port, so that the command reports the problem.
+ * Parses --url. If it has no scheme, the port is asked whether it speaks HTTP and requires TLS.
+ * Rejects with BAD_OPTION, UNREACHABLE or NO_ANSWER.
  */
-function deriveUrl(text: string, scheme: 'redis' | 'http', portOffset: number): string {
-  const whole = text.includes('://') ? text : `redis://${text}`;
-  const url = URL.canParse(whole) ? new URL(whole) : undefined;
-  if (url === undefined || url.port === '') return text;
-  const { hostname, password, port, protocol, username } = url;
-  const login = password === '' ? '' : `${username}:${password}@`;
-  const isEncrypted = protocol === 'rediss:' || protocol === 'https:';
-  return `${scheme}${isEncrypted ? 's' : ''}://${login}${hostname}:${Number(port) + portOffset}`;
+export async function parseNodeUrl(text: string, timeoutMs: number): Promise<URL> {
+  const [address] = parseDestination([text], undefined).addresses;
+  if (text.includes('://')) return new URL(text);
+  const response = await probePort(address as Address, { timeoutMs });
+  const protocol = response.startsWith('HTTP/') ? 'http' : 'redis';
+  return new URL(`${protocol}${response.includes('port speaks TLS') ? 's' : ''}://${text}`);
+}
+
+export interface TunnelOptions {
+  readonly timeoutMs: number;
+  readonly login?: Login | undefined;
+}
+
+/**
+ * Connects to a Redis port and switches it to HTTP. Rejects with NOT_PERMITTED if the node cannot
+ * or may not switch, or with LOGIN_REFUSED, UNREACHABLE or NO_ANSWER.
+ */
+export async function openHttpTunnel(url: URL, options: TunnelOptions): Promise<Socket> {
+  const connection = await openRedis(url, options);
+  const reply = await connection.send('KV.HTTP');
+  if (!(reply instanceof ReplyError)) return connection.detach();
+  await connection.close();
+  if (isLoginError(reply)) throw loginRefused(reply);
+  const isRefused = reply.word === 'NOPERM' || reply.text.includes('unknown command');
+  const why = `${originOf(url)} does not forward HTTP: ${reply.text}`;
+  const fix = 'Give the HTTP address of a node with --url or KVORUM_HTTP_URL.';
+  throw new KvorumError(isRefused ? 'NOT_PERMITTED' : 'UNREACHABLE', why, fix);
+}
+
+/**
+ * Returns the URL for HTTP requests to the node at a Redis URL: that URL itself if the node can
+ * switch protocols, and otherwise the URL of its HTTP port.
+ */
+export async function findHttpFromRedis(url: URL, timeoutMs: number): Promise<URL> {
+  try {
+    (await openHttpTunnel(url, { timeoutMs })).destroy();
+    return url;
+  } catch (error) {
+    if (!hasCode(error, 'NOT_PERMITTED')) throw error;
+    const connection = await openRedis(url, { timeoutMs });
+    const info = await connection.send('INFO', 'server', 'kvorum').finally(() => {
+      return connection.close();
+    });
+    const { port } = splitAddress(addressOf(url));
+    if (info instanceof ReplyError) {
+      // For KVORUM_URL alone, the HTTP port has always been assumed to be at the default offset.
+      if (process.env.KVORUM_URL !== url.href) throw error;
+      return withProtocol(url, 'http', `${url.hostname}:${port + HTTP_OFFSET}`);
+    }
+    const [, redisPort] = /^tcp_port:(\d+)/m.exec(String(info)) ?? [];
+    const [, httpPort] = /^http_address:.*:(\d+)/m.exec(String(info)) ?? [];
+    if (Number(redisPort) !== port || httpPort === undefined) throw error;
+    return withProtocol(url, 'http', `${url.hostname}:${httpPort}`);
+  }
+}
+
+/** Returns the URL of the Redis port of a member that was reached at its own HTTP port. */
+export function redisUrlOf(
+  member: { readonly clientAddress: string; readonly httpAddress: string },
+  url: URL,
+): URL {
+  if (splitAddress(member.httpAddress).port !== splitAddress(addressOf(url)).port) {
+    const why = `${originOf(url)} does not forward the Redis protocol`;
+    throw badOption(why, 'Give the Redis address of a node with --url or KVORUM_URL.');
+  }
+  return withProtocol(url, 'redis', `${url.hostname}:${splitAddress(member.clientAddress).port}`);
+}
+
+async function openRedis(url: URL, options: TunnelOptions): Promise<RespConnection> {
+  const { timeoutMs, login = parseLogin(url) ?? loginFrom(process.env) } = options;
+  return RespConnection.open(addressOf(url), { timeoutMs, login, tls: await tlsFor(url) });
 }

@@ -25,6 +25,8 @@ Examples:
   n1    127.0.0.1:7001  http://127.0.0.1:8001  4711     .kvorum/dev/n1
   n2    127.0.0.1:7002  http://127.0.0.1:8002  4712     .kvorum/dev/n2
   n3    127.0.0.1:7003  http://127.0.0.1:8003  4713     .kvorum/dev/n3
+
+  Console:  http://127.0.0.1:8001/
   …
   ready
 
@@ -157,9 +159,10 @@ function memoryPerNode(count: number): string {
 function formatHints([first]: readonly RunningNode[]): string {
   const port = first?.clientAddress.split(':')[1];
   return `
-Try:   redis-cli -p ${port} set greeting hello
-       redis-cli -c -p ${port} get greeting     (-c: goes to the node that owns the key)
-       kvorum status --url http://${first?.httpAddress}
-Stop:  Ctrl-C
+Console:  http://${first?.httpAddress}/
+Try:      redis-cli -p ${port} set greeting hello
+          redis-cli -c -p ${port} get greeting     (-c: goes to the node that owns the key)
+          kvorum status --url ${first?.clientAddress}
+Stop:     Ctrl-C
 `;
 }

@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
+import { parseDestination } from '../client/node-url.ts';
 import type { Explanation } from '../node/store.ts';
 import { formatExplanation } from '../server/explanation-text.ts';
 import { addHttpOptions } from './http-options.ts';
@@ -20,19 +21,20 @@ Examples:
   the replicas differ: they are being repaired
 
 A write is named by its node, that node's incarnation, and a counter.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface ExplainFlags extends HttpFlags {
-  readonly keyspace: string;
+  readonly keyspace?: string;
 }
 
 export function defineExplain(command: Command): void {
   addHttpOptions(command)
     .argument('<key>')
-    .option('--keyspace <name>', 'name or number of its keyspace', 'default')
+    .option('--keyspace <name>', 'name or number of its keyspace (default)')
     .addHelpText('after', HELP)
     .action(async (key: string, flags: ExplainFlags) => {
-      const path = `/v1/keyspaces/${encodeURIComponent(flags.keyspace)}/keys`;
+      const { keyspace = 'default' } = parseDestination([flags.url], flags.keyspace);
+      const path = `/v1/keyspaces/${encodeURIComponent(keyspace)}/keys`;
       const url = `${path}/${encodeURIComponent(key)}/explanation`;
       const explanation = (await fetchJson(flags, url)) as Explanation;
       if (flags.json) printJson(explanation);

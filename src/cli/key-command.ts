@@ -2,18 +2,18 @@
 // and translating its error replies.
 
 import { type Command, Option } from 'commander';
-import { loginFrom, withoutLogin } from '../admin/login.ts';
+import { resolveRedisUrl } from '../admin/http-request.ts';
+import { loginFrom } from '../admin/login.ts';
 import { NodeError } from '../admin/node-refusal.ts';
-import { explainDerivedUrl, redisUrl } from '../admin/node-urls.ts';
-import { addCaOption, loadTrustedAuthorities } from '../admin/trusted-certificates.ts';
+import { tlsFor } from '../admin/node-urls.ts';
 import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
 import { parseDestination } from '../client/node-url.ts';
 import { ReplyError, type RespValue } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
-import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import { LEVEL_NAMES } from '../node/store.ts';
+import { addUrlOption } from './http-options.ts';
 
 export interface KeyFlags {
   readonly url: string;
@@ -25,10 +25,7 @@ export interface KeyFlags {
 const REDIRECTS_MAX = 3;
 
 export function addKeyOptions(command: Command, timeout = '5s'): Command {
-  const url = redisUrl(process.env);
-  const option = new Option('--url <url>', 'any node of the cluster, with optional /keyspace');
-  return addCaOption(command)
-    .addOption(option.default(url, JSON.stringify(withoutLogin(url))))
+  return addUrlOption(command, 'redis')
     .option('--keyspace <name>', 'keyspace name or number (default)')
     .option('--timeout <duration>', 'how long to wait for a reply', timeout)
     .option('--json', 'print JSON');
@@ -46,13 +43,10 @@ export function levelOption(flag: '--r' | '--w', what: string): Option {
  * Returns the addresses and connection settings for the cluster at --url. Rejects with BAD_OPTION.
  */
 export async function resolveDestination(flags: KeyFlags) {
-  if (/^https?:/.test(flags.url)) {
-    const why = `"${withoutLogin(flags.url)}" is an HTTP address, not a Redis address`;
-    throw badOption(why, 'Set --url or KVORUM_URL to a URL like redis://127.0.0.1:7001.');
-  }
-  const { isEncrypted, ...found } = parseDestination([flags.url], flags.keyspace);
+  const url = await resolveRedisUrl(flags);
+  const found = parseDestination([url.href], flags.keyspace);
   const { addresses, keyspace, login = loginFrom(process.env) } = found;
-  const tls = isEncrypted ? { ca: await loadTrustedAuthorities() } : undefined;
+  const tls = await tlsFor(url);
   return { addresses, keyspace, login, tls, timeoutMs: parseTimeoutMs(flags.timeout) };
 }
 
@@ -68,10 +62,8 @@ export async function sendCommand(
   const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
   let [address] = addresses as [Address];
   for (let redirects = 0; redirects <= REDIRECTS_MAX; redirects++) {
-    const options = { timeoutMs, protocol, login, tls };
-    const connection = await RespConnection.open(address, options).catch((error) => {
-      throw explainDerivedUrl(error, flags.url, process.env);
-    });
+    const options = { timeoutMs, protocol, login, tls, mayBeHttp: true };
+    const connection = await RespConnection.open(address, options);
     const reply = await sendInKeyspace(keyspace, connection, words).finally(() =>
       connection.close(),
     );

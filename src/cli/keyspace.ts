@@ -3,12 +3,10 @@
 import { existsSync } from 'node:fs';
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
-import { redisUrl } from '../admin/node-urls.ts';
 import { connect } from '../client/kvorum-client.ts';
 import { badOption } from '../config/bad-option.ts';
 import { resolveMergeRule } from '../config/keyspace-list.ts';
 import { mergesOf, nodeConfigs, readConfiguration } from '../config/node-config.ts';
-import { parseTimeoutMs } from '../config/node-setting.ts';
 import {
   checkMergeFunctions,
   createUserModuleJobs,
@@ -16,7 +14,8 @@ import {
 } from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
-import { addHttpOptions } from './http-options.ts';
+import { addHttpOptions, addUrlOption } from './http-options.ts';
+import { resolveDestination } from './key-command.ts';
 import { definePartitionCommands } from './keyspace-partition.ts';
 import { type Column, printData, printJson, textTable } from './output.ts';
 
@@ -33,7 +32,7 @@ Examples:
   $ kvorum keyspace check kvorum.toml    before a node starts with it
 
 Keyspaces are defined in the configuration file (kvorum start --help) and selected in Redis with
-SELECT and a name or number. KVORUM_HTTP_URL is the default for --url.`;
+SELECT and a name or number. KVORUM_URL is the default for --url.`;
 
 const PATH = '/v1/keyspaces';
 
@@ -180,10 +179,9 @@ interface CheckFlags extends Omit<StoredFlags, 'keyspace'> {
  * functions, or the laws of a single merge module.
  */
 export function defineKeyspaceCheck(command: Command): void {
-  command
+  addUrlOption(command, 'redis')
     .argument('<file>', 'a configuration file (.toml), or the module of a merge function')
     .option('--keyspace <name>', 'also test the module on the values of this keyspace')
-    .option('--url <url>', 'any node of the cluster with that keyspace', redisUrl(process.env))
     .option('--timeout <duration>', 'how long to wait for a reply', '5s')
     .option('--json', 'print JSON')
     .addHelpText('after', CHECK_HELP)
@@ -247,9 +245,10 @@ const VALUES_MAX = 60;
  * Reads values, siblings included, from a keyspace of a running cluster, to test a merge function
  * on real data. Rejects with the client's errors.
  */
-export async function readStoredValues({ keyspace, url, timeout }: StoredFlags): Promise<Buffer[]> {
-  const timeoutMs = parseTimeoutMs(timeout);
-  const client = await connect({ nodes: [url], keyspace, timeoutMs });
+export async function readStoredValues(flags: StoredFlags): Promise<Buffer[]> {
+  const { addresses, keyspace, login, tls, timeoutMs } = await resolveDestination(flags);
+  const nodes = addresses.map((address) => `${tls ? 'rediss' : 'redis'}://${address}`);
+  const client = await connect({ nodes, keyspace, timeoutMs, tls, ...login });
   const values: Buffer[] = [];
   try {
     for await (const key of client.keys()) {

@@ -18,7 +18,7 @@ Examples:
 Without --wait the migration continues in the background; kvorum status shows its progress.
 With --lost the node must be down: data that only it held is lost, and its name is retired.
 If keys would keep fewer copies than configured, the request is rejected unless --force is set.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface LeaveFlags extends HttpFlags {
   readonly wait?: boolean;

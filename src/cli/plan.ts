@@ -30,7 +30,7 @@ Examples:
 
 Nothing moves without --yes or --cancel. With --cancel, leaving nodes stay, and joining nodes that
 have no slots yet leave. To undo a capacity change, first set the previous capacity.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface PlanFlags extends HttpFlags {
   readonly add?: string;

@@ -19,7 +19,7 @@ Keys with enough replicas left stay available; the rest return after recovery. W
 the lost nodes had are gone. These nodes must never come back: they would be a cluster of their own.
 Without --lost, it recovers voters that restarted with empty disks and so lost their vote.
 If keys would keep fewer copies than configured, the request is rejected unless --force is set.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface RecoverFlags extends HttpFlags {
   readonly lost?: string;

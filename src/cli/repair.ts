@@ -19,7 +19,7 @@ Examples:
 Repairs the slots of the node at --url. Each slot is compared with each of its other replicas,
 and is counted once per replica. Without --wait the repair continues in the background.
 Exit code 3 when a node could not be compared, 0 otherwise.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface RepairFlags extends HttpFlags {
   readonly slots?: string;

@@ -21,7 +21,7 @@ are being rebuilt, no hints are pending for any node, and no slots are migrating
 so, otherwise 1, and 2 if there is no such node.
 A node that may stop counts as down for other such requests, until it has restarted or for 60
 seconds. So scripts on several machines cannot stop too many nodes at once.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 interface StopFlags extends HttpFlags {
   readonly wait?: boolean;

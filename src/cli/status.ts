@@ -42,7 +42,7 @@ lost data from other replicas).
 Phi: suspicion, 4 is suspect, 8 is down. Heard: time since the last heartbeat.
 Busy: event-loop utilization; near 100% the node is saturated.
 Exit code 3 when reads or writes of any keys are refused.
-KVORUM_HTTP_URL is the default for --url.`;
+KVORUM_URL is the default for --url.`;
 
 type MemberRow = StatusPage['members'][number];
 type Health = MemberRow['health'];

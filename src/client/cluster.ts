@@ -298,7 +298,14 @@ export class NodePool {
 
   async #open(address: Address): Promise<RespConnection> {
     const { keyspace, login, timeoutMs, tls } = this.#options;
-    const connectionOptions = { timeoutMs, protocol: 3, login, tls, onPush: this.#onPush } as const;
+    const connectionOptions = {
+      timeoutMs,
+      protocol: 3,
+      login,
+      tls,
+      mayBeHttp: true,
+      onPush: this.#onPush,
+    } as const;
     const connection = await RespConnection.open(address, connectionOptions);
     const selecting = connection.send('SELECT', keyspace);
     // After READONLY a node replies MOVED for keys that it does not have, instead of forwarding

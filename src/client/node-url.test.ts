@@ -9,9 +9,16 @@ test("a URL gives a node's address and the keyspace", () => {
     ['redis://127.0.0.1:7001/1', '127.0.0.1:7001', '1'],
     ['redis://[::1]/siblings', '[::1]:6379', 'siblings'],
     ['rediss://a:1/2', 'a:1', '2'],
+    ['a:1/1', 'a:1', '1'],
+    ['http://a:8001', 'a:8001'],
+    ['https://a/carts', 'a:443', 'carts'],
   ];
   for (const [url, address, keyspace] of cases) {
-    const destination = { addresses: [address], keyspace, isEncrypted: url.startsWith('rediss') };
+    const destination = {
+      addresses: [address],
+      keyspace,
+      isEncrypted: /^(rediss|https)/.test(url),
+    };
     deepEqual(parseDestination([url], undefined), { ...destination, login: undefined });
   }
   deepEqual(parseDestination(['redis://a:1/2', 'b:1'], '2').keyspace, '2');
@@ -38,8 +45,9 @@ test('no part of a URL is ignored, and errors never show the password', () => {
     'redis://a:1/0?db=1': /more than a node address and a keyspace/,
     'redis://a:1/0/1': /more than a node address and a keyspace/,
     'redis://a:1#1': /more than a node address and a keyspace/,
-    'http://a:1': /not the URL of a node/,
-    'a:1/1': /is not an address/,
+    'ftp://a:1': /not the URL of a node/,
+    'me:secret@a:99999': /^"…@a:99999" is not the URL/,
+    a: /is not an address/,
   };
   for (const [url, message] of Object.entries(refused)) {
     throws(() => parseDestination([url], undefined), { code: 'BAD_OPTION', message });

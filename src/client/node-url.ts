@@ -1,6 +1,7 @@
 // Parses node addresses: `127.0.0.1:7001`, or a URL as Redis clients accept it, with the keyspace
-// as its path: `redis://127.0.0.1:7001/siblings`. A URL with unsupported parts is rejected, because
-// ignoring them could send writes to the wrong destination.
+// as its path: `redis://127.0.0.1:7001/siblings`. The HTTP address of a node is accepted in the
+// same forms. A URL with unsupported parts is rejected, because ignoring them could send writes to
+// the wrong destination.
 
 import { KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
@@ -9,7 +10,7 @@ export interface Destination {
   readonly addresses: readonly Address[];
   /** Name or number of the keyspace; undefined if none is given. */
   readonly keyspace: string | undefined;
-  /** Whether connections use TLS (`rediss://`). */
+  /** Whether connections use TLS (`rediss://` or `https://`). */
   readonly isEncrypted: boolean;
   /** The credentials; undefined if there is no password. */
   readonly login: Login | undefined;
@@ -23,7 +24,12 @@ export interface Login {
 /** The user that applies if none is named, as in Redis. */
 const DEFAULT_USER = 'default';
 
-const DEFAULT_REDIS_PORT = 6379;
+const DEFAULT_PORTS = new Map([
+  ['redis:', 6379],
+  ['rediss:', 6379],
+  ['http:', 80],
+  ['https:', 443],
+]);
 
 /**
  * Parses the addresses, keyspace and credentials in `nodes`. `keyspace` is the keyspace given
@@ -87,12 +93,11 @@ interface ParsedNode {
 }
 
 function parseNode(text: string): ParsedNode {
-  if (!text.includes('://')) {
-    return { address: asAddress(text.replace(/\/$/, '')), isEncrypted: false };
-  }
-  const url = URL.canParse(text) ? new URL(text) : undefined;
-  const shown = text.replace(/\/\/.*@/, '//…@');
-  if (url === undefined || !/^rediss?:$/.test(url.protocol) || url.hostname === '') {
+  if (!/[@/]/.test(text)) return { address: asAddress(text), isEncrypted: false };
+  const whole = text.includes('://') ? text : `redis://${text}`;
+  const url = URL.canParse(whole) ? new URL(whole) : undefined;
+  const shown = text.replace(/^([a-z]+:\/\/)?.*@/is, '$1…@');
+  if (url === undefined || !DEFAULT_PORTS.has(url.protocol) || url.hostname === '') {
     throw badOption(
       `"${shown}" is not the URL of a node`,
       'Use a URL such as redis://127.0.0.1:7001.',
@@ -103,9 +108,9 @@ function parseNode(text: string): ParsedNode {
     const fix = 'Use redis://host:port or redis://host:port/keyspace.';
     throw badOption(`"${shown}" contains more than a node address and a keyspace`, fix);
   }
-  const address = asAddress(`${url.hostname}:${url.port || DEFAULT_REDIS_PORT}`);
+  const address = asAddress(`${url.hostname}:${url.port || DEFAULT_PORTS.get(url.protocol)}`);
   const keyspace = url.pathname.slice(1);
-  const node = { address, login, isEncrypted: url.protocol === 'rediss:' };
+  const node = { address, login, isEncrypted: /^(rediss|https):/.test(url.protocol) };
   return keyspace === '' ? node : { ...node, keyspace };
 }
 

@@ -4,25 +4,22 @@
 // A failed connection is never reopened. All commands in flight are rejected with the same error,
 // and it is unknown whether they were executed.
 
-import { connect as connectSocket, isIP, type Socket } from 'node:net';
-import { connect as connectTls } from 'node:tls';
+import type { Socket } from 'node:net';
 import { ByteWriter } from '../base/bytes.ts';
 import { KvorumError, messageOf } from '../base/errors.ts';
-import { type Address, splitAddress } from '../base/ids.ts';
-import { tlsFault } from '../base/tls-fault.ts';
+import type { Address } from '../base/ids.ts';
 import type { Login } from './node-url.ts';
+import {
+  connectionError,
+  noAnswer,
+  openRedisTunnel,
+  openSocket,
+  type TlsTrust,
+  unreachable,
+} from './open-socket.ts';
 import { ReplyError, ReplyParser, type RespValue } from './reply-parser.ts';
 
-export interface TlsTrust {
-  /**
-   * The CA certificates (PEM) that sign the nodes' certificates. Default: the CAs that Node.js
-   * trusts.
-   */
-  readonly ca?: string | Uint8Array;
-  /** A client certificate and its key (PEM), for a server that requires one. */
-  readonly cert?: string | Uint8Array;
-  readonly key?: string | Uint8Array;
-}
+export type { TlsTrust };
 
 export interface ConnectionOptions {
   /** Timeout for connecting, and for the server's silence while a reply is pending. */
@@ -35,6 +32,10 @@ export interface ConnectionOptions {
   readonly login?: Login | undefined;
   /** Receives push messages, which are not replies (RESP3). */
   readonly onPush?: (push: RespValue) => void;
+  /** Whether the address may also be the HTTP port of a node. */
+  readonly mayBeHttp?: boolean;
+  /** Closes the connection when it is aborted, even while the connection is being opened. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 interface PendingCommand {
@@ -52,14 +53,19 @@ const INITIAL_BUFFER_BYTES = 1024;
 const SEND_EARLY_BYTES = 256 * 1024;
 const ASTERISK = 0x2a;
 const DOLLAR = 0x24;
+/** The H of HTTP, with which no RESP reply begins. */
+const HTTP_FIRST_BYTE = 0x48;
 
 export class RespConnection {
   readonly address: Address;
   readonly #socket: Socket;
-  readonly #timeoutMs: number;
+  /** Resolves with the cause when the connection has failed or was closed. */
+  readonly closed: Promise<KvorumError>;
+  #timeoutMs: number;
   readonly #pending: PendingCommand[] = [];
   #unsent: ByteWriter | undefined;
-  #isConnecting = true;
+  /** Whether the server began to respond in HTTP; undefined until it has sent anything. */
+  #isHttp: boolean | undefined;
   #failure: KvorumError | undefined;
   /** The time at which the server last sent data or drained the socket's write buffer. */
   #lastActivityMs = 0;
@@ -69,26 +75,32 @@ export class RespConnection {
    * LOGIN_REFUSED.
    */
   static async open(address: Address, options: ConnectionOptions = {}): Promise<RespConnection> {
-    const { host, port } = splitAddress(address);
-    const { tls } = options;
-    const socket = tls
-      ? connectTls({ host, port, ...tlsOptionsFor(host, tls) })
-      : connectSocket({ host, port });
-    const connection = new RespConnection(address, socket.setNoDelay(true), options);
-    await new Promise<void>((resolve, reject) => {
-      socket.once(tls ? 'secureConnect' : 'connect', resolve);
-      socket.once('close', () => reject(connection.#failure));
-    });
-    connection.#isConnecting = false;
-    const { login, protocol } = options;
+    const socketOptions = { ...options, timeoutMs: options.timeoutMs ?? TIMEOUT_MS };
+    const direct = new RespConnection(address, await openSocket(address, socketOptions), options);
+    try {
+      return await direct.#greet(options);
+    } catch (error) {
+      if (!options.mayBeHttp || !direct.#isHttp) throw error;
+    }
+    const tunnel = await openRedisTunnel(address, socketOptions);
+    return new RespConnection(address, tunnel, options).#greet(options);
+  }
+
+  async #greet({ login, protocol, mayBeHttp }: ConnectionOptions): Promise<RespConnection> {
     const auth = login === undefined ? [] : ['AUTH', login.user, login.password];
     const begin = protocol === 3 ? ['HELLO', '3', ...auth] : auth;
-    if (begin.length === 0) return connection;
-    const reply = await connection.send(...begin);
-    if (!(reply instanceof ReplyError)) return connection;
-    await connection.close();
+    if (begin.length === 0) {
+      // Any reply shows that the port speaks the Redis protocol.
+      const probed = mayBeHttp ? await this.send('HELLO') : undefined;
+      if (!(probed instanceof ReplyError) || isLoginError(probed)) return this;
+      await this.close();
+      throw unreachable(this.address, probed.text);
+    }
+    const reply = await this.send(...begin);
+    if (!(reply instanceof ReplyError)) return this;
+    await this.close();
     if (isLoginError(reply)) throw loginRefused(reply);
-    throw new KvorumError('UNREACHABLE', reply.text, 'Connect with RESP2 instead.');
+    throw new KvorumError('UNREACHABLE', reply.text, 'Check the address and its scheme.');
   }
 
   private constructor(address: Address, socket: Socket, options: ConnectionOptions) {
@@ -103,7 +115,11 @@ export class RespConnection {
     });
     socket.on('error', (cause) => this.#fail(connectionError(address, cause)));
     socket.on('close', () => this.#fail(unreachable(address, 'it closed the connection')));
+    this.closed = new Promise((resolve) => {
+      socket.once('close', () => resolve(this.#failure as KvorumError));
+    });
     socket.on('data', (chunk: Buffer) => {
+      this.#isHttp ??= chunk[0] === HTTP_FIRST_BYTE;
       this.#lastActivityMs = performance.now();
       try {
         parser.push(chunk);
@@ -127,6 +143,11 @@ export class RespConnection {
    * have been executed.
    */
   send(...words: readonly (string | Buffer | number)[]): Promise<RespValue> {
+    return this.sendWords(words);
+  }
+
+  /** Like send(), for commands that may have more words than a call can have arguments. */
+  sendWords(words: readonly (string | Buffer | number)[]): Promise<RespValue> {
     const isFirst = this.#unsent === undefined;
     if (isFirst && this.#pending.length > 0) this.#checkTimeout();
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
@@ -141,6 +162,16 @@ export class RespConnection {
       this.#pending.push({ resolve, reject });
       if (this.#unsent.length >= SEND_EARLY_BYTES) this.#flush();
     });
+  }
+
+  /** Changes how long the server may be silent before later commands fail; 0 is without limit. */
+  setTimeout(timeoutMs: number): void {
+    this.#timeoutMs = timeoutMs;
+  }
+
+  /** Returns the socket, which has switched to another protocol, and stops reading from it. */
+  detach(): Socket {
+    return this.#socket.setTimeout(0).removeAllListeners('data').removeAllListeners('timeout');
   }
 
   /** Sends all commands of this event-loop tick in one system call. */
@@ -174,14 +205,12 @@ export class RespConnection {
    */
   #checkTimeout(): void {
     const isSending = this.#socket.writableLength > 0;
-    if (!isSending && performance.now() - this.#lastActivityMs >= this.#timeoutMs)
-      this.#handleTimeout();
+    if (isSending || this.#timeoutMs === 0) return;
+    if (performance.now() - this.#lastActivityMs >= this.#timeoutMs) this.#handleTimeout();
   }
 
   #handleTimeout(): void {
-    if (!this.#isConnecting && this.#pending.length === 0) return;
-    const message = `${this.address} did not answer within ${this.#timeoutMs} ms`;
-    this.#fail(new KvorumError('NO_ANSWER', message, 'Check whether the node is overloaded.'));
+    if (this.#pending.length > 0) this.#fail(noAnswer(this.address, this.#timeoutMs));
   }
 
   #fail(error: KvorumError): void {
@@ -237,21 +266,4 @@ function storeLineEnd(out: Buffer, at: number): number {
   out[at] = 0x0d;
   out[at + 1] = 0x0a;
   return at + 2;
-}
-
-function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
-  const own = { cert: cert && Buffer.from(cert), key: key && Buffer.from(key) };
-  return { ...own, ca: ca && Buffer.from(ca), servername: isIP(host) === 0 ? host : undefined };
-}
-
-function connectionError(address: Address, cause: Error): KvorumError {
-  const fault = tlsFault('code' in cause && cause.code);
-  if (fault === undefined) return unreachable(address, messageOf(cause), cause);
-  const fix = 'Provide the CA certificate (tls.ca, --ca), or see docs/operating/tls.md.';
-  return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${fault}`, fix, cause);
-}
-
-function unreachable(address: Address, why: string, cause?: unknown): KvorumError {
-  const fix = 'Check the address, and that the node is running.';
-  return new KvorumError('UNREACHABLE', `cannot talk to ${address}: ${why}`, fix, cause);
 }

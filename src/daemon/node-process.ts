@@ -264,6 +264,7 @@ export class NodeProcess {
       notifyKeyspaceEvents,
       isReady,
       guard: (server) => this.#security.guardClients(server, TLS_REQUIRED_REDIS),
+      acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),
     });
     this.#resp = resp;
     const running = (): Node | undefined => store.node;
@@ -281,6 +282,7 @@ export class NodeProcess {
       view,
       access,
       log,
+      acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {
         this.#security.guardClients(server, TLS_REQUIRED_HTTP, { ALPNProtocols: ['http/1.1'] });
       },

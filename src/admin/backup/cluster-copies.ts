@@ -12,7 +12,14 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../server/http/definition-routes.ts';
-import { fetchJson, type HttpFlags, openResponse, requestJson } from '../http-request.ts';
+import {
+  fetchJson,
+  type HttpFlags,
+  openResponse,
+  requestJson,
+  resolveHttpUrl,
+} from '../http-request.ts';
+import { withProtocol } from '../node-urls.ts';
 import { readDefinitionsByCommands } from './previous-release.ts';
 
 /** A keyspace as the HTTP API describes it. */
@@ -82,12 +89,8 @@ export class ClusterCopies {
     const status = (await fetchJson(flags, '/v1/status')) as ClusterIdentity & {
       readonly members: readonly { readonly httpAddress: string }[];
     };
-    const own = new URL(flags.url);
-    const others = status.members.map(({ httpAddress }) => {
-      const url = new URL(own);
-      url.host = httpAddress;
-      return url;
-    });
+    const own = await resolveHttpUrl(flags);
+    const others = status.members.map(({ httpAddress }) => withProtocol(own, 'http', httpAddress));
     const urls = [own, ...others.filter(({ host }) => host !== own.host)];
     return new ClusterCopies(status, urls, parseTimeoutMs(flags.timeout));
   }

@@ -50,6 +50,13 @@ export class HttpConnections {
     return this.#active.size > this.#limits.activeMax;
   }
 
+  /** Stops limiting a connection that has switched to another protocol. */
+  release(socket: Socket): void {
+    this.#idle.delete(socket);
+    this.#active.delete(socket);
+    socket.setTimeout(0);
+  }
+
   #add(socket: Socket): void {
     if (this.#idle.size + this.#active.size >= this.#limits.connectionsMax) {
       const [oldest = socket] = this.#idle;

@@ -30,6 +30,10 @@ const LINGER_MS = 1_000;
 /** These routes are served however many requests are in progress. */
 const PROBES = ['/healthz', '/readyz', '/metrics'];
 const DRAIN_MS = 2_000;
+/** The only target of CONNECT: the Redis server of this node. */
+const REDIS_TARGET = 'redis:0';
+/** The TCP keep-alive delay of such connections, as on the Redis port. */
+const KEEP_ALIVE_MS = 300_000;
 
 export interface HttpServerOptions {
   readonly address: Address;
@@ -40,10 +44,14 @@ export interface HttpServerOptions {
   readonly log: Log;
   /** Inserts TLS between the server's connections and its connection listener. */
   guard?(server: Server): void;
+  /** Takes over the connections that ask for the Redis protocol with `CONNECT redis:0`. */
+  readonly acceptRedis?: (socket: Socket) => void;
 }
 
 export interface HttpServer {
   readonly address: Address;
+  /** Takes over a connection that arrived at another port, and has passed its TLS listener. */
+  accept(socket: Socket): void;
   /** Starts measuring the process (event-loop lag, garbage collection) for /metrics. */
   measure(): Promise<void>;
   /** Finishes the in-flight requests, then closes, after two seconds at the latest. */
@@ -63,7 +71,19 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     },
     onUnreadable: rejectMalformedRequest,
   });
-  limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
+  const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
+  // Web pages cannot send CONNECT, so they cannot reach the Redis protocol in this way.
+  app.server.on('connect', ({ url }, socket: Socket, head: Buffer) => {
+    if (url !== REDIS_TARGET || options.acceptRedis === undefined || socket.writableLength > 0) {
+      socket.destroy();
+      return;
+    }
+    connections.release(socket);
+    socket.setKeepAlive(true, KEEP_ALIVE_MS).write('HTTP/1.1 200 Connection established\r\n\r\n');
+    if (head.length > 0) socket.unshift(head);
+    options.acceptRedis(socket);
+  });
+  const listenersBehindTls = app.server.listeners('connection');
   options.guard?.(app.server);
   const { host, port } = splitAddress(options.address);
   try {
@@ -75,6 +95,9 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
   return {
     address: joinAddress(host, boundPort),
+    accept(socket) {
+      for (const listener of listenersBehindTls) listener.call(app.server, socket);
+    },
     async measure() {
       await metrics.page();
     },
@@ -87,7 +110,10 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
 }
 
 /** Applies the limits of http-connections.ts and rejects the requests that exceed them. */
-export function limitConnections(app: FastifyInstance, limits: HttpConnectionLimits): void {
+export function limitConnections(
+  app: FastifyInstance,
+  limits: HttpConnectionLimits,
+): HttpConnections {
   const connections = new HttpConnections(app.server, limits);
   app.addHook('onRequest', (request, reply, done) => {
     if (!connections.isOverLimit) return done();
@@ -97,6 +123,7 @@ export function limitConnections(app: FastifyInstance, limits: HttpConnectionLim
     const fix = 'The request was not executed. Retry it, or send it to another node.';
     done(new ProblemError({ status: 503, code: 'OVERLOADED', message, fix }));
   });
+  return connections;
 }
 
 /**

@@ -11,7 +11,11 @@ import { HYPERLOGLOG_COMMANDS } from './commands/collections/hyperloglog-command
 import { SET_COMMANDS } from './commands/collections/set-commands.ts';
 import { SORT_COMMANDS } from './commands/collections/sort-commands.ts';
 import { SORTED_SET_COMMANDS } from './commands/collections/sorted-set-commands.ts';
-import { CONNECTION_COMMANDS, ROUTING_COMMANDS } from './commands/connection-commands.ts';
+import {
+  CLIENT_SETUP_COMMANDS,
+  CONNECTION_COMMANDS,
+  ROUTING_COMMANDS,
+} from './commands/connection-commands.ts';
 import { COUNTER_COMMANDS } from './commands/counter-commands.ts';
 import { DEBUG_COMMANDS } from './commands/debug-command.ts';
 import { DIAGNOSTIC_COMMANDS } from './commands/diagnostic-commands.ts';
@@ -76,6 +80,7 @@ const index = new CommandIndex([
   ...SERVER_COMMANDS,
   ...CLUSTER_COMMANDS,
   ...ROUTING_COMMANDS,
+  ...CLIENT_SETUP_COMMANDS,
   ...KV_COMMANDS,
   ...LISTING_COMMANDS,
   ...OBJECT_COMMANDS,

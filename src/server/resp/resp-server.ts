@@ -65,6 +65,8 @@ export interface RespServerOptions {
   readonly listen?: Listen;
   /** While this returns false, commands without the flag `loading` get the error LOADING. */
   isReady?(): boolean;
+  /** Takes over the connections that send KV.HTTP. */
+  readonly acceptHttp?: (socket: Socket) => void;
 }
 
 export interface RespServer {
@@ -73,6 +75,8 @@ export interface RespServer {
   readonly drops: Readonly<Drops>;
   /** Number of connections whose next command waits for admission. */
   readonly waiting: number;
+  /** Takes over a connection that arrived at another port. */
+  accept(socket: Socket): void;
   /** Opens a session for the commands of an HTTP request, which has no Redis connection. */
   openHttpSession(from: HttpSessionOptions): HttpSession;
   /**
@@ -194,6 +198,7 @@ class ListeningServer implements RespServer, RespServerInfo {
       foundByName: new WeakMap(),
       hashSeed: options.random.u32(),
       isReady: () => options.isReady?.() ?? true,
+      acceptHttp: options.acceptHttp,
       flushLater: (connection) => tickEnd.add(connection),
       onClosed: (connection) => {
         this.#connections.delete(connection.session.id);
@@ -268,7 +273,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   async listen(address: Address, listen: Listen): Promise<void> {
-    this.#listening = await listen(address, (socket) => this.#accept(socket));
+    this.#listening = await listen(address, (socket) => this.accept(socket));
     this.#sweepLater();
     this.#sampleRates();
     this.#noticeLater();
@@ -345,7 +350,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     this.#deadNodeTimer = this.clock.about(pauseMs, () => this.#checkForDeadNodes());
   }
 
-  #accept(socket: Socket): void {
+  accept(socket: Socket): void {
     if (this.#connections.size >= this.limits.connectionsMax && !this.#closeSilentConnection()) {
       this.#refuse(socket);
       return;

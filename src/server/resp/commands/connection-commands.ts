@@ -1,5 +1,5 @@
-// HELLO, AUTH, PING, ECHO, QUIT, RESET, SELECT, READONLY, READWRITE and ASKING: commands that set
-// up and check a connection.
+// HELLO, AUTH, PING, ECHO, QUIT, RESET, SELECT, READONLY, READWRITE, ASKING, KV.CLUSTER and
+// KV.HTTP: commands that set up and check a connection.
 
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
@@ -188,6 +188,35 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
         return error(`ERR DB index is out of range (there are: ${known}) [NO_SUCH_KEYSPACE]`);
       }
       return selectKeyspace(session, keyspace);
+    },
+  },
+]);
+
+export const CLIENT_SETUP_COMMANDS = commandGroup('kvorum', [
+  {
+    name: 'kv.cluster',
+    arity: 1,
+    flags: 'noscript stale fast no_auth loading',
+    categories: FAST,
+    summary: 'Returns the UUID of the cluster, or null if this node does not know it yet.',
+    since: '0.1.0',
+    /** Needs no login, so that a client can check an address before it sends its password. */
+    run({ store }) {
+      return store.cluster.status().clusterUuid ?? null;
+    },
+  },
+  {
+    name: 'kv.http',
+    arity: 1,
+    flags: 'noscript loading stale fast',
+    categories: FAST,
+    summary: 'Turns this connection into a connection to the HTTP API of the node.',
+    since: '0.1.0',
+    /** Grants nothing by itself, because each HTTP request must carry its own credentials. */
+    run({ session }) {
+      if (session.switchToHttp === undefined) return error('ERR KV.HTTP needs a Redis connection');
+      session.switchToHttp();
+      return OK;
     },
   },
 ]);

@@ -63,6 +63,8 @@ export interface ConnectionDependencies
   /** Calls the connection's flush() at the end of the current event-loop tick. */
   flushLater(connection: Connection): void;
   onClosed(connection: Connection): void;
+  /** Hands a socket to the HTTP server, for KV.HTTP. */
+  readonly acceptHttp?: ((socket: Socket) => void) | undefined;
 }
 
 /** Number of connections that this node closed, by reason. */
@@ -141,6 +143,8 @@ export class Connection implements Waiter {
    */
   #isEnding = false;
   #isClosed = false;
+  /** Receives the socket, instead of it being closed, when the connection ends. */
+  #successor: ((socket: Socket) => void) | undefined;
   /**
    * The session's command count when a sweep first saw the current unfinished command; -1 if none.
    */
@@ -173,6 +177,12 @@ export class Connection implements Waiter {
     });
     this.session.push = (message) => this.#push(message);
     this.session.afterReplies = (run) => this.#pipeline.afterReplies(run);
+    if (dependencies.acceptHttp !== undefined) {
+      this.session.switchToHttp = () => {
+        this.#successor = dependencies.acceptHttp;
+        this.session.isQuitting = true;
+      };
+    }
     this.#fastPath = new PlainCommands({
       ...dependencies,
       session: this.session,
@@ -615,7 +625,15 @@ export class Connection implements Waiter {
 
   #close(): void {
     this.#isClosed = true;
-    closeGracefully(this.#socket, NO_BYTES, this.#dependencies.clock);
+    const socket = this.#socket;
+    if (this.#successor === undefined || this.#hasClientEnded) {
+      closeGracefully(socket, NO_BYTES, this.#dependencies.clock);
+      return;
+    }
+    // The connection keeps counting towards the limit of this server until the socket closes.
+    for (const event of ['data', 'drain', 'timeout']) socket.removeAllListeners(event);
+    this.#successor(socket);
+    socket.resume();
   }
 }
 

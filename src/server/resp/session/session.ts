@@ -75,6 +75,11 @@ export interface Session extends Listener, TransactionState {
   bytesOut: number;
   /** Set by QUIT: the connection closes when the replies so far are sent. */
   isQuitting: boolean;
+  /**
+   * Makes the connection continue as an HTTP connection when the replies so far are sent. Absent if
+   * the session has no socket or the node has no HTTP server.
+   */
+  switchToHttp?: () => void;
   /** Whether the connection is closed, in which case long-running commands may stop. */
   isClosed: boolean;
   /** Set while the connection waits in a blocking command; ends that wait. */
