@@ -14,12 +14,16 @@ test('a rule that denies a Redis command also denies its KV equivalent', () => {
   const denied = (rules: string) => own.filter((name) => !rightsOf(rules).allows(name)).join(' ');
   equal(denied('+@all -del'), 'kv.del');
   equal(denied('+@all -get'), 'kv.get kv.explain');
-  equal(denied('+@read +@write -@string'), 'kv.get kv.put kv.explain');
+  equal(denied('+@read +@write +@connection +info -@string'), 'kv.get kv.put kv.explain');
   equal(denied('+@all -@keyspace'), 'kv.del kv.keyspaces kv.scan');
-  equal(denied('+@all -get -set -del -scan -dbsize'), own.join(' '), 'each has an equivalent');
+  equal(
+    denied('+@all -get -set -del -scan -dbsize -hello -info'),
+    own.join(' '),
+    'each has an equivalent',
+  );
   equal(denied('+@all -del +del'), '');
   equal(denied('+@all -del +kv.del'), '', 'a later rule can allow it by name');
-  equal(denied('+@read +kv.put +kv.del -del'), 'kv.del');
+  equal(denied('+@read +@connection +info +kv.put +kv.del -del'), 'kv.del');
 });
 
 test('SELECT rules also restrict requests that name their keyspace', () => {

@@ -84,6 +84,8 @@ const REDIS_EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ['kv.del', 'del'],
   ['kv.scan', 'scan'],
   ['kv.keyspaces', 'dbsize'],
+  ['kv.cluster', 'hello'],
+  ['kv.http', 'info'],
 ]);
 
 export class Rights {

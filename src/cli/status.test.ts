@@ -2,7 +2,8 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Address, NodeId } from '../base/ids.ts';
 import { HEALTHY, type MemberStatus } from '../node/store.ts';
-import { memberTable, syncLines } from './status.ts';
+import { memberTable, totalLines } from './member-table.ts';
+import { syncLines } from './status.ts';
 
 const N1: MemberStatus = {
   ...{ id: 'd9fd8819' as NodeId, name: 'n1', state: 'in', isAlive: true, slots: 8192 },
@@ -15,16 +16,26 @@ const N1: MemberStatus = {
 test('a rebuilding node is marked, and a node that is down shows no load', () => {
   const { health } = N1;
   const refilled = { ...health, load: { ...health.load, isRebuilding: true } };
-  const rows = memberTable([
-    { ...N1, name: 'n3', isAlive: false, health: { ...health, state: 'down' } },
-    { ...N1, name: 'n2', health: refilled },
-    N1,
-  ]).split('\n');
-  const matches = rows.slice(1).map((row) => /^(\S+) +(\S+) +\S+ +(\D+?) +– +– +(\S+)/.exec(row));
+  const figures = { release: '0.1.0', keys: 1_200, dataBytes: 0 };
+  const members = [
+    { ...N1, name: 'n3', isAlive: false, health: { ...health, state: 'down', silentMs: 2_300 } },
+    { ...N1, ...figures, name: 'n2', state: 'joining', health: refilled },
+    { ...N1, ...figures },
+  ] as const;
+  const rows = memberTable(members).split('\n');
   deepEqual(
-    matches.map((found) => found?.slice(1).join()),
-    ['UN,n1,alive,40%', 'UN,n2,alive rebuilding,40%', 'DN,n3,down,–'],
+    rows.map((row) => row.split(/ {2,}/).join('|')),
+    [
+      'Node|State|Address|Release|Keys|Data on disk|Busy|Share of slots|Host',
+      'n1|up|127.0.0.1:7001|0.1.0|1,200|0 B|40%|50.0%|n1',
+      'n2|up, joining, rebuilding|127.0.0.1:7001|0.1.0|1,200|0 B|40%|50.0%|n1',
+      'n3|down for 3 s|127.0.0.1:7001|–|–|–|–|50.0%|n1',
+    ],
   );
+  deepEqual(totalLines(members), [
+    'Data: 2,400 keys, each counted on one node; 0 B with all copies',
+  ]);
+  deepEqual(totalLines([...members, N1]), [], 'a total without a live node would be too low');
 });
 
 test('the sync line shows when the replicas were last in sync', () => {

@@ -1,33 +1,41 @@
-// `kvorum status` shows the members of the cluster as one node sees them, in the layout of
-// nodetool.
+// `kvorum status` shows the members of the cluster and its health, as one node sees them.
 
 import type { Command } from 'commander';
 import { fetchJson, type HttpFlags } from '../admin/http-request.ts';
-import { SLOT_COUNT } from '../base/ids.ts';
+import { KvorumError } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import type { StatusPage } from '../server/http/readiness.ts';
+import type { NodesPage } from '../server/http/reports/node-report.ts';
 import { EXIT } from './exit-code.ts';
 import { addHttpOptions } from './http-options.ts';
+import {
+  compareNames,
+  formatSilence,
+  type MemberRow,
+  memberTable,
+  totalLines,
+} from './member-table.ts';
 import { formatBlockingNodes, formatMigration } from './migration-format.ts';
-import { type Column, printData, printJson, styled, textTable } from './output.ts';
+import { printData, printJson, styled } from './output.ts';
 import { formatPartitions } from './partition-format.ts';
 
 const HELP = `
 Examples:
   $ kvorum status
   Cluster 554aac8ab1cb, epoch 1, as n1 sees it
-  State  Name  Address         Health  Phi  Heard  Busy  Slots   Owns  Rack   DC   Host  Node ID
-  UN     n1    127.0.0.1:7001  alive     –      –   34%   5462  33.3%  rack1  dc1  n1    09491d61
-  UN     n2    127.0.0.1:7002  alive   0.0   0.1s   31%   5461  33.3%  rack1  dc1  n2    5a10c2e7
-  DN     n3    127.0.0.1:7003  down   12.4   2.3s     –   5461  33.3%  rack1  dc1  n3    e1b70f3d
+  Node  State         Address         Release   Keys  Data on disk  Busy  Share of slots
+  n1    up            127.0.0.1:7001  0.1.0    5,104        2.1 MB   34%           33.3%
+  n2    up            127.0.0.1:7002  0.1.0    4,910        2.1 MB   31%           33.3%
+  n3    down for 3 s  127.0.0.1:7003  –            –             –     –           33.3%
   Degraded: 2 of 3 nodes up, every slot is served
+  Data: 10,014 keys, each counted on one node; 4.2 MB with all copies
   Disk of n1: 79 GB of 252 GB free, checked as of 2026-11-20T04:10Z
   Copies of n1, compared: n2 in sync as of 3 s ago; n3 in sync as of 61 s ago
   $ kvorum status --json
 
 During a slot migration, a node that is down blocks the slots that it holds:
   Moving: 3011 of 8190 slots moved, 13 MB left
-    5179 slots wait for n3, down for 14min: start it, replace it, or kvorum leave n3 --lost
+    5179 slots wait for n3, down for 14 min: start it, replace it, or kvorum leave n3 --lost
 
 A keyspace that is not partitioned is listed with its nodes and the reason:
   Keyspace jobs is not partitioned and stays on n1, n2, n3, because of partition = "none"
@@ -35,72 +43,42 @@ A keyspace that is not partitioned is listed with its nodes and the reason:
 With several data centers the nodes are sorted by data center, and the summary counts each:
   Degraded: 3 of 6 nodes up (east 3 of 3, west 0 of 3), some slots lack a quorum
 
-State: U up, D down; N normal, J joining, L leaving. Owns: share of the slots, replicas not counted.
-Health: alive, suspect, down, left (clean shutdown), unheard (no heartbeat since the queried node
-started); in addition slow (late responses), disk-full (rejects writes) and rebuilding (fetching
-lost data from other replicas).
-Phi: suspicion, 4 is suspect, 8 is down. Heard: time since the last heartbeat.
-Busy: event-loop utilization; near 100% the node is saturated.
 Exit code 3 when reads or writes of any keys are refused.
 KVORUM_URL is the default for --url.`;
-
-type MemberRow = StatusPage['members'][number];
-type Health = MemberRow['health'];
-
-/** State letters as in nodetool. Members that are gone or lost are not listed. */
-const STATE_LETTERS = { joining: 'J', in: 'N', leaving: 'L', gone: '-', lost: '-' };
-
-const COLUMNS: readonly Column<MemberRow>[] = [
-  { title: 'State', text: ({ isAlive, state }) => `${isAlive ? 'U' : 'D'}${STATE_LETTERS[state]}` },
-  { title: 'Name', text: ({ name }) => name },
-  { title: 'Address', text: ({ clientAddress }) => clientAddress },
-  { title: 'Health', text: ({ health }) => formatHealth(health) },
-  { title: 'Phi', align: 'right', text: ({ health }) => formatPhi(health) },
-  { title: 'Heard', align: 'right', text: ({ health }) => formatSilence(health) },
-  { title: 'Busy', align: 'right', text: formatBusy },
-  { title: 'Slots', align: 'right', text: ({ slots }) => String(slots) },
-  { title: 'Owns', align: 'right', text: ({ slots }) => share(slots) },
-  { title: 'Rack', text: ({ rack }) => rack },
-  { title: 'DC', text: ({ dataCenter }) => dataCenter },
-  { title: 'Host', text: ({ host }) => host },
-  { title: 'Node ID', text: ({ id }) => id.slice(0, 8) },
-];
 
 export function defineStatus(command: Command): void {
   addHttpOptions(command)
     .addHelpText('after', HELP)
     .action(async (flags: HttpFlags) => {
-      const page = withDefaults((await fetchJson(flags, '/v1/status')) as StatusPage);
+      const [status, nodes] = await Promise.all([
+        fetchJson(flags, '/v1/status'),
+        fetchNodes(flags),
+      ]);
+      const page = withFigures(withDefaults(status as StatusPage), nodes);
       if (flags.json) printJson(page);
       else printData(`${formatStatus(page)}\n`);
       if (!areAllServed(page)) process.exitCode = EXIT.unhealthy;
     });
 }
 
-function formatHealth({ state, isSlow, isDiskFull, load }: Health): string {
-  const conditions = { slow: isSlow, 'disk-full': isDiskFull, rebuilding: load.isRebuilding };
-  return [state, ...Object.entries(conditions).flatMap(([word, is]) => (is ? [word] : []))].join(
-    ' ',
-  );
+/** Fetches the figures of the nodes. The status is useful without them, so a failure is ignored. */
+async function fetchNodes(flags: HttpFlags): Promise<NodesPage['nodes']> {
+  try {
+    return ((await fetchJson(flags, '/v1/nodes')) as NodesPage).nodes;
+  } catch (error) {
+    if (error instanceof KvorumError) return [];
+    throw error;
+  }
 }
 
-function formatPhi({ phi, silentMs }: Health): string {
-  if (silentMs === undefined || silentMs === 0) return '–';
-  return phi < 100 ? phi.toFixed(1) : '>99';
-}
-
-function formatSilence({ silentMs }: Pick<Health, 'silentMs'>): string {
-  if (silentMs === undefined || silentMs === 0) return '–';
-  const seconds = silentMs / 1_000;
-  return seconds < 100 ? `${seconds.toFixed(1)}s` : `${Math.round(seconds / 60)}min`;
-}
-
-/**
- * Formats the event-loop utilization, which is unknown for nodes that are down or run the first
- * release.
- */
-function formatBusy({ isAlive, health: { load } }: MemberRow): string {
-  return isAlive && load.busyPercent !== undefined ? `${load.busyPercent}%` : '–';
+function withFigures(page: StatusPage, nodes: NodesPage['nodes']): StatusPage {
+  const members = page.members.map((member): MemberRow => {
+    const report = nodes.find(({ name }) => name === member.name)?.report;
+    if (report === undefined) return member;
+    const { release, uptimeMs, keys, dataBytes, memoryBytes } = report;
+    return { ...member, release, uptimeMs, keys, dataBytes, memoryBytes };
+  });
+  return { ...page, members };
 }
 
 function formatStatus(page: StatusPage): string {
@@ -116,32 +94,22 @@ function formatStatus(page: StatusPage): string {
       : [`Moving: ${formatMigration(page.moves)}`, ...formatBlockedMigration(page)]),
     ...page.warnings.map(({ message }) => styled('yellow', `  ${message}`, process.stdout)),
     ...formatPartitions(page.partitions),
+    ...totalLines(members),
     ...storageLines(page),
     ...syncLines(page),
     ...(members.length === 1 ? [`Copies: one of each key, on ${self.name} alone`] : []),
   ].join('\n');
 }
 
-export function memberTable(members: readonly MemberRow[]): string {
-  const sorted = members.toSorted((a, b) => {
-    return compareNames(a.dataCenter, b.dataCenter) || compareNames(a.name, b.name);
-  });
-  return textTable(COLUMNS, sorted);
-}
-
 /** Returns lines on the dead nodes that block the slot migration, with their downtime. */
 function formatBlockedMigration({ members, moves }: StatusPage): string[] {
   const sinceOf = (name: string) => {
     const silentMs = members.find((member) => member.name === name)?.health.silentMs;
-    return silentMs === undefined ? '' : ` for ${formatSilence({ silentMs })}`;
+    return silentMs === undefined ? '' : ` for ${formatSilence(silentMs)}`;
   };
   return formatBlockingNodes(moves ?? {}, sinceOf).map((line) =>
     styled('yellow', line, process.stdout),
   );
-}
-
-function compareNames(a: string, b: string): number {
-  return a.localeCompare(b, 'en', { numeric: true });
 }
 
 /**
@@ -200,10 +168,6 @@ function formatRejections({ reads, writes }: StatusPage): string {
   if (reads === 'none' && writes === 'none') return 'reads and writes are refused';
   if (reads === writes) return 'some slots lack a quorum';
   return `reads ${SERVED[reads]}, writes ${SERVED[writes]}`;
-}
-
-function share(slots: number): string {
-  return `${((100 * slots) / SLOT_COUNT).toFixed(1)}%`;
 }
 
 type Engine = StatusPage['engine'];

@@ -87,6 +87,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     match(text, new RegExp(`redis-cli -p ${dev.port} `));
     match(text, new RegExp(`redis-cli -c -p ${dev.port} `));
     match(text, /kvorum status --url/);
+    match(text, new RegExp(`^Console: +http://127.0.0.1:${dev.port + 1_000}/$`, 'm'));
     equal(dev.lines.at(-1), 'ready');
     equal(dev.stderr(), '');
   });
@@ -184,17 +185,17 @@ test('kvorum dev: three nodes, one store', async (t) => {
     match(title ?? '', /^Cluster [0-9a-f]{12}, epoch 1, as n1 sees it$/);
     match(
       columns ?? '',
-      /^State +Name +Address +Health +Phi +Heard +Busy +Slots +Owns +Rack +DC +Host +Node ID$/,
+      /^Node +State +Address +Release +Keys +Data on disk +Busy +Share of slots$/,
     );
     equal(lines[3], 'Healthy: 3 of 3 nodes up');
+    match(lines[4] ?? '', /^Data: \d+ keys?, each counted on one node; [\d.]+ [KM]?B with all/);
     match(
-      lines[4] ?? '',
+      lines[5] ?? '',
       /^Disk of n1: [\d.]+ [KMGTP]?B of [\d.]+ [MGTP]B free, (checked|not yet)/,
     );
     for (const [i, row] of rows.entries()) {
-      const heard = i === 0 ? '– +–' : '\\d+\\.\\d +\\d+\\.\\ds';
-      const health = `UN +n${i + 1} +127.0.0.1:${dev.port + i} +[a-z ]*alive[a-z -]* +${heard}`;
-      match(row, new RegExp(`^${health} +(–|\\d+%) +\\d+ +33\\.\\d%`));
+      const node = `n${i + 1} +up[a-z, ]* +127.0.0.1:${dev.port + i} +\\d+\\.\\d+\\.\\d+`;
+      match(row, new RegExp(`^${node} +\\d+ +[\\d.]+ [KM]?B +(–|\\d+%) +33\\.\\d%$`));
     }
     const page = JSON.parse((await runKvorum(['status', '--json', ...http])).stdout);
     equal(page.isServing, true);
@@ -232,7 +233,7 @@ test('kvorum dev reports a dead node, and the other nodes run until Ctrl-C', asy
   });
   const status = await runKvorum(['status', '--url', http]);
   equal(status.code, 0, 'every slot still has a primary');
-  match(status.stdout, /^DN +n1/m);
+  match(status.stdout, /^n1 +(down|stopped)/m);
   match(status.stdout, /Degraded: 2 of 3 nodes up, every slot is served/);
   const put = await runKvorum(['put', 'a', '1', '--url', `redis://127.0.0.1:${dev.port + 2}`]);
   equal(put.stdout, 'OK\n', put.stderr);

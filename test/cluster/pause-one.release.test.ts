@@ -43,8 +43,8 @@ test('a node freezes, resumes, and stops', async (t) => {
     for (const node of others) await waitForState(node, 'n3', 'down');
     const [first] = others as [RunningNode];
     const status = await runKvorum(['status', '--url', first.httpUrl]);
-    match(status.stdout, /^DN +n3 +\S+ +down(?: rebuilding)? +(?:>99|\d+\.\d) +\d+\.\ds /m);
-    match(status.stdout, /^UN +n2 +\S+ +alive(?: rebuilding)? +\d+\.\d +\d+\.\ds /m);
+    match(status.stdout, /^n3 +down for \d+ s\b/m);
+    match(status.stdout, /^n2 +up(?:, rebuilding)? /m);
     const metrics = await metricsOf(first);
     equal(metrics('kvorum_members_by_state{state="down"}'), 1);
     equal(metrics('kvorum_members_by_state{state="alive"}'), 2);

@@ -1,0 +1,93 @@
+// The table of nodes that `kvorum status` prints, in words that need no legend.
+
+import { SLOT_COUNT } from '../base/ids.ts';
+import { formatByteSize } from '../base/size-text.ts';
+import type { MemberStatus } from '../node/store.ts';
+import type { NodeReport } from '../server/http/reports/node-report.ts';
+import { type Column, textTable } from './output.ts';
+
+type Figures = Pick<NodeReport, 'release' | 'uptimeMs' | 'keys' | 'dataBytes' | 'memoryBytes'>;
+
+/** A member with the figures that it reports, unless it is down or runs an earlier release. */
+export type MemberRow = MemberStatus & Partial<Figures>;
+
+const UNKNOWN = '–';
+
+const COLUMNS: readonly Column<MemberRow>[] = [
+  { title: 'Node', text: ({ name }) => name },
+  { title: 'State', text: formatState },
+  { title: 'Address', text: ({ clientAddress }) => clientAddress },
+  { title: 'Release', text: ({ release }) => release ?? UNKNOWN },
+  { title: 'Keys', align: 'right', text: ({ keys }) => keys?.toLocaleString('en') ?? UNKNOWN },
+  {
+    title: 'Data on disk',
+    align: 'right',
+    text: ({ dataBytes }) => (dataBytes === undefined ? UNKNOWN : formatByteSize(dataBytes)),
+  },
+  { title: 'Busy', align: 'right', text: formatBusy },
+  {
+    title: 'Share of slots',
+    align: 'right',
+    text: ({ slots }) => `${((100 * slots) / SLOT_COUNT).toFixed(1)}%`,
+  },
+];
+
+/** These columns are shown only if they tell the nodes apart in a way that their names do not. */
+const LOCATION_COLUMNS: readonly Column<MemberRow>[] = [
+  { title: 'Data center', text: ({ dataCenter }) => dataCenter },
+  { title: 'Rack', text: ({ rack }) => rack },
+];
+const HOST_COLUMN: Column<MemberRow> = { title: 'Host', text: ({ host }) => host };
+
+export function memberTable(members: readonly MemberRow[]): string {
+  const sorted = members.toSorted((a, b) => {
+    return compareNames(a.dataCenter, b.dataCenter) || compareNames(a.name, b.name);
+  });
+  const locations = LOCATION_COLUMNS.filter(({ text }) => new Set(members.map(text)).size > 1);
+  const hosts = members.some(({ name, host }) => name !== host) ? [HOST_COLUMN] : [];
+  return textTable([...COLUMNS, ...locations, ...hosts], sorted);
+}
+
+/** Returns the line with the totals; there is none unless every live node has reported. */
+export function totalLines(members: readonly MemberRow[]): string[] {
+  const live = members.filter(({ isAlive }) => isAlive);
+  if (live.some(({ keys }) => keys === undefined)) return [];
+  const keys = live.reduce((sum, member) => sum + (member.keys ?? 0), 0);
+  const bytes = live.reduce((sum, member) => sum + (member.dataBytes ?? 0), 0);
+  const count = `${keys.toLocaleString('en')} ${keys === 1 ? 'key' : 'keys'}`;
+  return [`Data: ${count}, each counted on one node; ${formatByteSize(bytes)} with all copies`];
+}
+
+function formatState({ state, health }: MemberRow): string {
+  const since = health.silentMs ? ` for ${formatSilence(health.silentMs)}` : '';
+  const liveness = {
+    alive: 'up',
+    suspect: `silent${since}`,
+    down: `down${since}`,
+    left: `stopped${since}`,
+    unheard: 'not seen yet',
+  }[health.state];
+  const conditions = {
+    joining: state === 'joining',
+    leaving: state === 'leaving',
+    slow: health.isSlow && health.state !== 'down' && health.state !== 'left',
+    'disk full': health.isDiskFull,
+    rebuilding: health.load.isRebuilding,
+  };
+  const words = Object.entries(conditions).flatMap(([word, applies]) => (applies ? [word] : []));
+  return [liveness, ...words].join(', ');
+}
+
+export function formatSilence(silentMs: number): string {
+  const seconds = Math.ceil(silentMs / 1_000);
+  return seconds < 100 ? `${seconds} s` : `${Math.round(seconds / 60)} min`;
+}
+
+/** Formats the event-loop utilization, which is unknown for nodes that are down. */
+function formatBusy({ isAlive, health: { load } }: MemberRow): string {
+  return isAlive && load.busyPercent !== undefined ? `${load.busyPercent}%` : UNKNOWN;
+}
+
+export function compareNames(a: string, b: string): number {
+  return a.localeCompare(b, 'en', { numeric: true });
+}
