@@ -19,6 +19,7 @@ import { type ClusterBenchmark, runClusterBenchmark } from './cluster/benchmark-
 import { collections } from './cluster/collections.ts';
 import { commands } from './cluster/commands.ts';
 import { expiry } from './cluster/expiry.ts';
+import { jobs } from './cluster/jobs.ts';
 import { nodeDown } from './cluster/node-down.ts';
 import { soak } from './cluster/soak.ts';
 import { run as engine } from './engine/engine.ts';
@@ -58,6 +59,7 @@ const STANDARD: Readonly<Record<string, Benchmark>> = {
 
 const OTHERS: Readonly<Record<string, Benchmark>> = {
   collections: onCluster(collections, 'lists, hashes and sorted sets, compared with Valkey'),
+  jobs: onCluster(jobs, 'BullMQ, compared with Valkey'),
   soak: onCluster(soak, 'the session store for 30 minutes at half its peak rate'),
   etcd: { run: etcd, summary: 'a linearizable keyspace compared with etcd' },
   failover: { run: failover, summary: 'the stall of INCR when its leader is killed', usage: '' },

@@ -90,8 +90,9 @@ export class BenchmarkRun {
   }
 
   /** Starts the systems that --systems names. */
-  async startSystems(): Promise<readonly System[]> {
-    for (const start of systemStarters(this.options)) this.#systems.push(await start());
+  async startSystems({ valkeyReplicas }: { valkeyReplicas?: number } = {}): Promise<readonly System[]> {
+    const starters = systemStarters(this.options, valkeyReplicas);
+    for (const start of starters) this.#systems.push(await start());
     return this.#systems;
   }
 

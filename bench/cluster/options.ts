@@ -12,6 +12,7 @@ const DESCRIPTIONS = {
   keys: 'the number of keys',
   'more-keys': 'the number of keys that are added before the last measurement',
   elements: 'the sizes of the collections',
+  jobs: 'the number of jobs in one measurement',
   'value-bytes': 'the size of a value',
   memory: 'the --memory of each node, or "default"',
   maxmemory: 'the size limit of the cache; "half" is half the size of the values',

@@ -122,15 +122,15 @@ export class ValkeySystem extends System {
   /** The server processes, with the primary first. */
   readonly servers: ValkeyServer[] = [];
 
-  static async start(program: ValkeyProgram): Promise<ValkeySystem> {
+  static async start(program: ValkeyProgram, replicas = VALKEY_REPLICAS): Promise<ValkeySystem> {
     const system = new ValkeySystem(program.name);
     try {
       await system.#add(program, ['--repl-diskless-sync-delay', '0']);
-      for (let count = 0; count < VALKEY_REPLICAS; count++) {
+      for (let count = 0; count < replicas; count++) {
         await system.#add(program, ['--replicaof', `127.0.0.1 ${system.ports[0]}`]);
       }
-      const ready = await system.send(['SET', 'ready', 1], ['WAIT', VALKEY_REPLICAS, TIMEOUT_MS]);
-      if (ready !== VALKEY_REPLICAS) throw new Error(`only ${ready} Valkey replicas are in sync`);
+      const ready = await system.send(['SET', 'ready', 1], ['WAIT', replicas, TIMEOUT_MS]);
+      if (ready !== replicas) throw new Error(`only ${ready} Valkey replicas are in sync`);
     } catch (error) {
       await system.stop();
       throw error;
@@ -159,13 +159,13 @@ export class ValkeySystem extends System {
 }
 
 /** Validates --systems, and returns a function for each system that starts it. */
-export function systemStarters(options: Options): (() => Promise<System>)[] {
+export function systemStarters(options: Options, valkeyReplicas?: number): (() => Promise<System>)[] {
   return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
     if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start(Number(name), options);
     if (name !== 'valkey') throw options.invalid('systems', 'a list such as 3,6,valkey');
     const path = options.text('valkey');
     const program = findValkey(path === 'auto' ? undefined : path);
-    if (program !== undefined) return () => ValkeySystem.start(program);
+    if (program !== undefined) return () => ValkeySystem.start(program, valkeyReplicas);
     const alternatives = 'Or pass --valkey PATH, or measure only Kvorum with --systems 3,6.';
     throw new UsageError(`Valkey 9 was not found. ${INSTALL_VALKEY} ${alternatives}`);
   });
