@@ -90,7 +90,11 @@ export class BenchmarkRun {
   }
 
   /** Starts the systems that --systems names. */
-  async startSystems({ valkeyReplicas }: { valkeyReplicas?: number } = {}): Promise<readonly System[]> {
+  async startSystems({
+    valkeyReplicas,
+  }: {
+    valkeyReplicas?: number;
+  } = {}): Promise<readonly System[]> {
     const starters = systemStarters(this.options, valkeyReplicas);
     for (const start of starters) this.#systems.push(await start());
     return this.#systems;

@@ -159,7 +159,10 @@ export class ValkeySystem extends System {
 }
 
 /** Validates --systems, and returns a function for each system that starts it. */
-export function systemStarters(options: Options, valkeyReplicas?: number): (() => Promise<System>)[] {
+export function systemStarters(
+  options: Options,
+  valkeyReplicas?: number,
+): (() => Promise<System>)[] {
   return [...new Set(options.text('systems').toLowerCase().split(','))].map((name) => {
     if (/^[1-9]\d?$/.test(name)) return () => KvorumSystem.start(Number(name), options);
     if (name !== 'valkey') throw options.invalid('systems', 'a list such as 3,6,valkey');

@@ -301,7 +301,7 @@ async function submit(call: Call, find: FindCommand, job: ScriptJob): Promise<Re
   const commands = listOfCall(call, keys);
   const work = { commands, isReadOnly, isOutOfMemory, mayPublish: mayPublish(script) };
   try {
-    return await runAtomically(call, find, { ...work, isSlow: () => script.isSlow });
+    return await runAtomically(call, find, { ...work, script });
   } catch (thrown) {
     const reply = hasCode(thrown, 'CROSS_SLOT') ? unsupportedCommandOf(script) : undefined;
     if (reply === undefined) throw thrown;

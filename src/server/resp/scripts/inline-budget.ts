@@ -2,8 +2,9 @@
 // clients.
 
 import type { Clock } from '../../../host/host.ts';
-import type { Limits } from '../../../lua/lua.ts';
+import type { Limits, Prototype } from '../../../lua/lua.ts';
 import { SLICE_MS } from '../session/time-slices.ts';
+import type { CompiledScripts, ScriptSource } from './script-engine.ts';
 
 /**
  * This time limit leaves room within 50 ms for the last operation and for moving the script to a
@@ -24,6 +25,11 @@ const UNITS_PER_MS = 1_000_000;
  * interrupted: copying one string, and collecting garbage.
  */
 const INLINE_BYTES_MAX = 16 * 1024 * 1024;
+/**
+ * A script of this size compiles in a few milliseconds, but takes longer than the time limit in a
+ * process that has just started. The largest script of BullMQ has 40 KB.
+ */
+const UNTIMED_SOURCE_BYTES_MAX = 64 * 1024;
 
 export class BudgetExceeded extends Error {
   constructor() {
@@ -56,6 +62,20 @@ export class InlineBudget implements Limits {
 
   resume(): void {
     this.#deadlineMs = this.#nowMs() + this.#msLeft;
+  }
+
+  /** Returns the compiled script or its syntax error. Only a large script is charged for that. */
+  compile(compiled: CompiledScripts, source: ScriptSource): Prototype | string {
+    if (source.text.length > UNTIMED_SOURCE_BYTES_MAX) return compiled.compile(source, this);
+    const work = this.#work;
+    this.pause();
+    this.#deadlineMs = Number.POSITIVE_INFINITY;
+    try {
+      return compiled.compile(source, this);
+    } finally {
+      this.#work = work;
+      this.resume();
+    }
   }
 
   /**

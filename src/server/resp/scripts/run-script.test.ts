@@ -258,6 +258,31 @@ it('a script that was slow once returns to the main thread', async () => {
   assert.equal(await yieldsToOthers(script, '1', 'a', '1'), false);
 });
 
+it('a script on collections that was slow once needs no thread afterwards', async (t) => {
+  client.server.clock = { ...client.server.clock, monotonicMs: () => 0 };
+  const threadRuns = t.mock.method(client.server.scripts.slow, 'run');
+  const script = "for i = 1, ARGV[1] do end return redis.call('RPUSH', 'list', ARGV[1])";
+  assert.equal(await sendRequest('EVAL', script, '1', 'list', '5000000'), 1);
+  assert.ok(threadRuns.mock.callCount() > 0);
+  // As on a node that is not the leader, where no run of the script ever ends.
+  Object.assign(client.server.scripts.known.find(sha1Of(Buffer.from(script)))!, { isSlow: true });
+  threadRuns.mock.resetCalls();
+  assert.equal(await sendRequest('EVAL', script, '1', 'list', '1'), 2);
+  assert.equal(threadRuns.mock.callCount(), 0);
+});
+
+it('a slow compiler does not move a script of ordinary size to a thread', async (t) => {
+  const { server } = client;
+  let nowMs = 0;
+  server.clock = { ...server.clock, monotonicMs: () => (nowMs += 5) };
+  await server.scripts.close();
+  Object.assign(server, { scripts: new Scripts(server.clock, silentLog) });
+  const threadChecks = t.mock.method(server.scripts.slow, 'check');
+  const script = `if false then ${'x = x + 1 '.repeat(4_000)} end`;
+  assert.equal(await sendRequest('SCRIPT', 'LOAD', script), sha1Of(Buffer.from(script)));
+  assert.equal(threadChecks.mock.callCount(), 0);
+});
+
 it('messages are sent when the script commits', async () => {
   const received: unknown[] = [];
   const subscriber = { listening: undefined, push: (message: unknown) => received.push(message) };

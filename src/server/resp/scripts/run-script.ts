@@ -119,7 +119,7 @@ class ScriptRun extends InlineBudget implements ScriptHost {
     this.#logLineCount = 0;
     this.#isContinuing = false;
     return this.#execute(() => {
-      const program = this.#call.server.scripts.compiled.compile(this.#input, this);
+      const program = this.compile(this.#call.server.scripts.compiled, this.#input);
       if (typeof program === 'string') return toScriptValue(syntaxErrorReply(program), 2);
       return runProgram(program, this.#input, this);
     });

@@ -24,6 +24,8 @@ export interface Script {
   isSlow: boolean;
   /** How many runs in a row have exceeded the budget of the main thread. */
   overrunCount: number;
+  /** Whether a run has used a collection, which only the leader can do. */
+  needsLeader: boolean;
 }
 
 /**
@@ -136,7 +138,7 @@ export function shebangWords(line: Buffer): string[] | undefined {
 export function scriptOf(text: Buffer, isLoaded: boolean, sha = sha1Of(text)): Script | string {
   const script = {
     ...{ sha, text, luaFrom: 0, flags: [] },
-    ...{ isLoaded, isSlow: isLongText(text), overrunCount: 0 },
+    ...{ isLoaded, isSlow: isLongText(text), overrunCount: 0, needsLeader: false },
   };
   if (text.subarray(0, 2).toString('latin1') !== '#!') return script;
   const luaFrom = text.indexOf('\n');

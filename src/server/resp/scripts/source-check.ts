@@ -26,7 +26,10 @@ export function checkScript(
 ): MaybePromise<CheckResult> {
   const host = new CheckHost(dependencies);
   try {
-    if (!script.isSlow) return checkSource(dependencies.compiled, script, host);
+    if (!script.isSlow) {
+      host.compile(dependencies.compiled, script);
+      return checkSource(dependencies.compiled, script, host);
+    }
   } catch (thrown) {
     if (!(thrown instanceof BudgetExceeded)) throw thrown;
   }

@@ -6,7 +6,7 @@
 // of the keys, and the leader commits the writes if those keys are unchanged. After repeated
 // conflicts the leader is told to wait after all, so that a slow script on a busy key cannot
 // starve. So it is for a script with many undeclared keys, each of which would cost this node a
-// round trip.
+// round trip, and for a script that uses collections.
 //
 //   leader ──declined──► this node ──► commit ──conflict──► leader … ──► leader, which may wait
 
@@ -30,6 +30,7 @@ import {
   writeFailedReply,
 } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
+import type { Script } from '../scripts/script-cache.ts';
 import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
@@ -59,8 +60,8 @@ export interface AtomicWork {
   readonly extraMs?: number;
   /** Whether a script may call PUBLISH, whose reply counts the subscribers of this node. */
   readonly mayPublish?: boolean;
-  /** Whether the leader would decline the commands, as far as this node knows. */
-  isSlow?(): boolean;
+  /** What this node has learned from earlier calls of the script. */
+  readonly script?: Pick<Script, 'isSlow' | 'needsLeader'>;
   /** For a blocking command: `first`, or the function that submits it as a waiter. */
   readonly blocking?: 'first' | SubmitWaiter | undefined;
   /** Absent for a single command. */
@@ -142,7 +143,7 @@ class AtomicRun {
   readonly #seed: number;
   #conflictCount = 0;
   /** Whether the commands use a collection, so that this node cannot run them. */
-  #needsLeader = false;
+  #needsLeader: boolean;
   #receipt: WriteReceipt | undefined;
   /** The keys that tracking knew before the leader read them; undefined if it knew all keys. */
   #trackedKeys: Set<string> | undefined;
@@ -153,6 +154,7 @@ class AtomicRun {
     this.#work = work;
     this.#keyspace = findKeyspaceByNumber(call.store.keyspaces, call.session.keyspace);
     this.#slot = work.commands.slot;
+    this.#needsLeader = work.script?.needsLeader ?? false;
     const { random } = call.server;
     this.#seed = (random.u32() >>> 16) * 2 ** 32 + random.u32();
   }
@@ -166,7 +168,9 @@ class AtomicRun {
     for (;;) {
       let attempt = this.#slot === undefined ? await this.#runHere() : undefined;
       if (attempt === undefined || attempt.kind === 'declined') attempt = await this.#runOnLeader();
-      if (attempt.kind === 'declined') attempt = await this.#runHereAlone();
+      // Commands without declared keys must find their slot here, even if they need the leader.
+      const isOfUse = !this.#needsLeader || this.#work.commands.slot === undefined;
+      if (attempt.kind === 'declined' && isOfUse) attempt = await this.#runHereAlone();
       if (attempt.kind === 'done') return await this.#finish(attempt);
       if (attempt.kind === 'changed') return CHANGED;
       if (attempt.kind === 'failed') return attempt.reply;
@@ -186,7 +190,8 @@ class AtomicRun {
 
   /** Whether the leader should be asked to run the commands. */
   get #suitsLeader(): boolean {
-    return this.#conflictCount >= CONFLICTS_MAX || this.#work.isSlow?.() !== true;
+    if (this.#needsLeader || this.#conflictCount >= CONFLICTS_MAX) return true;
+    return this.#work.script?.isSlow !== true;
   }
 
   #runOnLeader(): MaybePromise<Attempt> {
@@ -304,7 +309,7 @@ class AtomicRun {
    */
   async #runHere(isFinal = false): Promise<Attempt> {
     const { server, session, store, turn } = this.#call;
-    const { commands, isOutOfMemory, transaction } = this.#work;
+    const { commands, isOutOfMemory, script, transaction } = this.#work;
     const keys = new StagedKeys({
       store,
       keyspace: this.#keyspace,
@@ -337,6 +342,8 @@ class AtomicRun {
     } catch (thrown) {
       if (thrown !== DECLINED) throw thrown;
       this.#needsLeader ||= keys.needsLeader;
+      // Only a complete run could show that the script is fast again, and none will follow here.
+      if (script && this.#needsLeader) Object.assign(script, { needsLeader: true, isSlow: false });
       return { kind: 'declined' };
     }
     if (keys.unread !== undefined) return { kind: 'failed', reply: readFailedReply(keys.unread) };
