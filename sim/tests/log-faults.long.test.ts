@@ -52,7 +52,7 @@ test('a delete whose reply is lost is not applied twice, whatever the clocks say
   world.network.reset('n1', 'n2');
   world.network.healAll();
   cluster.crash('n1');
-  equal((await world.settle(deleting)).kind, 'indeterminate');
+  equal((await world.settle(deleting)).kind, 'ok');
   equal(await read('n3'), 'new');
 });
 

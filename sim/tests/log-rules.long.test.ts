@@ -281,7 +281,7 @@ test('a leader whose reads hang makes way for another member', async () => {
 });
 
 test('a delete whose leader is lost is not repeated behind a later command', async () => {
-  const { world, cluster, node, append, edit } = await startLedGroup();
+  const { world, cluster, node, append, edit, read } = await startLedGroup();
   equal(await append('n2', '1'), 'ok');
   const stream = {};
   loseRequests(world, ({ kind }, _, to) => kind === 'log-execute' && to === 'n1');
@@ -290,7 +290,8 @@ test('a delete whose leader is lost is not repeated behind a later command', asy
   await world.runFor(5);
   cluster.crash('n1');
   const [deleted, appended] = await world.settle(Promise.all([deleting, appending]));
-  deepEqual([deleted.kind, appended], ['indeterminate', 'indeterminate']);
+  deepEqual([deleted.kind, appended], ['ok', 'ok']);
+  equal(await read('n3'), '2');
 });
 
 test('the commands behind a refused command are refused too', async () => {

@@ -137,7 +137,8 @@ async function putSiblings({ httpUrl }: RunningNode, values: readonly string[]):
 
 function jsonOf({ code, stdout, stderr }: CommandResult) {
   equal(code, 0, stderr);
-  equal(stderr, '');
+  // A run that takes long reports its progress.
+  equal(stderr.replaceAll(/^(backup|restore): \d.*\n/gm, ''), '');
   return JSON.parse(stdout);
 }
 
