@@ -72,17 +72,12 @@ async function start(t: TestContext) {
 test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
   const memberAt = sortMembers();
   const { cluster, first, redis, step, waitForSpace } = await start(t);
-  const add = (index: number) => {
-    return ['ZADD', 'large', ...batchAt(index, (rank) => [String(rank), memberAt(rank)]).flat()];
-  };
+  const add = (index: number) => ['SADD', 'large', ...batchAt(index, memberAt)];
   await step(`${ELEMENTS} members`, () => {
     return runLoad(first, { ...LOAD, count: ELEMENTS / BATCH, commandAt: add });
   });
-  const update = (index: number) => {
-    const rank = (index * 7_654_321) % ELEMENTS;
-    return ['ZADD', 'large', String(rank + 0.5), memberAt(rank)];
-  };
-  await step(`${SCATTERED} scattered updates`, () => {
+  const update = (index: number) => ['SADD', 'large', nameOf(ELEMENTS + index)];
+  await step(`${SCATTERED} scattered members`, () => {
     return runLoad(first, { count: SCATTERED, connections: 4, depth: 25, commandAt: update });
   });
 
@@ -93,8 +88,8 @@ test('a collection may be larger than memory, and leaves nothing', requires('lin
   const isRebuilt = async () => (await metricsOf(third))('kvorum_refilling_slots') === 0;
   await step('rebuild', () => until('the node is rebuilt', isRebuilt, SLOW));
   ok((await dataBytesOf(third)) > (await dataBytesOf(first)) / 2, 'the node has the pages');
-  equal(await redis.send('ZCARD', 'large'), ELEMENTS);
-  equal(await redis.send('ZRANK', 'large', memberAt(7_654_321)), 7_654_321);
+  equal(await redis.send('SCARD', 'large'), ELEMENTS + SCATTERED);
+  equal(await redis.send('SISMEMBER', 'large', nameOf(7_654_321)), 1);
 
   await step('DEL', async () => equal(await redis.send('DEL', 'large'), 1));
   await waitForSpace();
