@@ -5,7 +5,7 @@ import { pipeline, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { ERROR_CODES, KvorumError, messageOf } from '../base/errors.ts';
 import { tlsFault } from '../base/tls-fault.ts';
-import { openRedisTunnel } from '../client/open-socket.ts';
+import { openRedisTunnel, type TlsTrust } from '../client/open-socket.ts';
 import { badOption } from '../config/bad-option.ts';
 import { parseTimeoutMs } from '../config/node-setting.ts';
 import type { StatusPage } from '../server/http/readiness.ts';
@@ -41,8 +41,8 @@ export interface NodeRequest {
   readonly body?: unknown;
   /** Additional request headers. An `authorization` header replaces the login. */
   readonly headers?: Readonly<Record<string, string>>;
-  /** The certificate authorities to trust for https://, instead of those from --ca. */
-  readonly ca?: Buffer;
+  /** The TLS settings for https://, instead of those from --ca and --cert. */
+  readonly tls?: TlsTrust | undefined;
   /**
    * The login credentials. They default to the credentials in the URL, then to those in the
    * environment.
@@ -207,7 +207,7 @@ async function chooseTransport(call: NodeRequest, login: Login | undefined) {
   }
   const url = `${origin}${pathname}${search}`;
   if (protocol === 'http:') return { send: request, url, agent: false };
-  const tls = call.ca === undefined ? await tlsFor(call.url) : { ca: call.ca };
+  const tls = call.tls ?? (await tlsFor(call.url));
   return { send: (await import('node:https')).request, url, agent: false, ...(tls as object) };
 }
 

@@ -16,7 +16,7 @@ import { isLoginError, loginRefused, RespConnection } from '../client/resp-conne
 import { badOption } from '../config/bad-option.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
-import { loadTrustedAuthorities } from './trusted-certificates.ts';
+import { loadClientCertificate, loadTrustedAuthorities } from './trusted-certificates.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 export type Protocol = 'redis' | 'http';
@@ -26,7 +26,23 @@ const LOCAL_URLS = { redis: 'redis://127.0.0.1:7001', http: 'http://127.0.0.1:80
 /** Returns the default of --url for a command that speaks this protocol. */
 export function defaultUrl(protocol: Protocol, environment: Environment): string {
   const { KVORUM_URL: redis, KVORUM_HTTP_URL: http } = environment;
-  return (protocol === 'redis' ? (redis ?? http) : (http ?? redis)) ?? LOCAL_URLS[protocol];
+  const given = protocol === 'redis' ? (redis ?? http) : (http ?? redis);
+  return given ?? findOwnTlsUrl(environment) ?? LOCAL_URLS[protocol];
+}
+
+/**
+ * Returns the URL of the node whose variables configure TLS in this environment, as in a container
+ * or its preStop hook. The URL has the advertised name, for which the certificate is valid.
+ */
+function findOwnTlsUrl(environment: Environment): string | undefined {
+  const { KVORUM_TLS_CERT, KVORUM_TLS, KVORUM_HTTP, KVORUM_CLUSTER, KVORUM_NODE_ID } = environment;
+  if (!KVORUM_TLS_CERT || KVORUM_TLS?.toLowerCase() === 'off') return undefined;
+  const own = KVORUM_CLUSTER?.split(',').find((each) =>
+    each.trim().startsWith(`${KVORUM_NODE_ID}=`),
+  );
+  const [, listed] = /=(.+):\d+/.exec(own ?? '') ?? [];
+  const [, port = '8001'] = /:(\d+)$/.exec(KVORUM_HTTP ?? '') ?? [];
+  return `https://${listed ?? environment.KVORUM_ADVERTISE ?? 'localhost'}:${port}`;
 }
 
 export function protocolOf(url: URL): Protocol {
@@ -48,7 +64,8 @@ export function addressOf(url: URL): Address {
 
 /** Returns the TLS settings for a URL, or undefined for plaintext. Rejects with BAD_OPTION. */
 export async function tlsFor(url: URL): Promise<TlsTrust | undefined> {
-  return isEncrypted(url) ? { ca: await loadTrustedAuthorities() } : undefined;
+  if (!isEncrypted(url)) return undefined;
+  return { ca: await loadTrustedAuthorities(), ...(await loadClientCertificate()) };
 }
 
 /** Returns the URL with another protocol, and optionally another address. The rest is kept. */

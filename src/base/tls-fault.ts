@@ -6,6 +6,9 @@ export function tlsFault(code: unknown): string | undefined {
   const known = String(code);
   if (known === 'CERT_HAS_EXPIRED') return 'its certificate has expired';
   if (known === 'CERT_NOT_YET_VALID') return 'its certificate is not valid yet';
+  if (known === 'INVALID_PURPOSE') {
+    return 'its certificate lacks the extended key usage (serverAuth or clientAuth) for its role';
+  }
   if (UNTRUSTED.test(known)) return 'its certificate is not signed by a trusted authority';
   return NO_TLS.test(known) ? 'it does not speak TLS' : undefined;
 }

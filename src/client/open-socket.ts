@@ -99,7 +99,9 @@ function nextEvent(
 
 function tlsOptionsFor(host: string, { ca, cert, key }: TlsTrust) {
   const own = { cert: cert && Buffer.from(cert), key: key && Buffer.from(key) };
-  return { ...own, ca: ca && Buffer.from(ca), servername: isIP(host) === 0 ? host : undefined };
+  // An intermediate authority is trusted without its root.
+  const trust = { ca: ca && Buffer.from(ca), allowPartialTrustChain: ca !== undefined };
+  return { ...own, ...trust, servername: isIP(host) === 0 ? host : undefined };
 }
 
 export function connectionError(address: Address, cause: Error): KvorumError {

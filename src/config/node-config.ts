@@ -2,7 +2,7 @@
 // it before anything is opened.
 //
 // The founding nodes of a cluster share one member list. Flags that describe a single node (--rack,
-// --host …) are therefore accepted only if no list names the node: when it runs alone or joins a
+// --dc …) are therefore accepted only if no list names the node: when it runs alone or joins a
 // running cluster. The bind addresses (--listen, --http, --peer) may differ from the advertised
 // addresses.
 
@@ -60,6 +60,7 @@ import {
   authenticatesPeers,
   parseSecuritySettings,
   rejectUnauthenticatedTls,
+  withPeerKeyUsages,
 } from './security-config.ts';
 import { parseSizeLimit } from './size-limit-config.ts';
 import { type UserSources, userSources } from './user-sources.ts';
@@ -80,6 +81,12 @@ export interface NodeConfig {
   readonly clientBind: Address;
   readonly httpBind: Address;
   readonly peerBind: Address;
+  /** Where /metrics is served without TLS or login; undefined if it is not. */
+  readonly metricsBind: Address | undefined;
+  /** The `host` setting. The node announces it if the topology has another host. */
+  readonly hostName: string | undefined;
+  /** Names of the listed members whose host the list leaves open, if this node is not listed. */
+  readonly foundersWithoutHost: readonly string[];
   /** Host names accepted in HTTP requests, in addition to those of the members. */
   readonly httpNames: readonly string[];
   readonly storage: StorageOptions;
@@ -231,6 +238,7 @@ function sharedConfig(configuration: Configuration) {
     clientBind: () => bindAddress(settings.get('listen')),
     httpBind: () => bindAddress(settings.get('http')),
     peerBind: () => bindAddress(settings.get('peer')),
+    metricsBind: () => bindAddress(settings.get('metrics-listen')),
     httpNames: () => httpNames(settings.get('http-names')),
     storage: () => storageOptions(settings),
     sizeLimit: () => parseSizeLimit(settings),
@@ -256,7 +264,12 @@ function sharedConfig(configuration: Configuration) {
   const topology = { clusterId, epoch: 1, members, keyspaces };
   const isListed = listedMembers(configuration) !== undefined;
   const advertised = settings.get('advertise');
-  return { ...own, clusterName, isListed, advertised, dataDirectory, topology };
+  const hostName = settings.get('host')?.value;
+  const cluster = settings.get('cluster');
+  const founders = isListed ? [] : cluster ? parseClusterFlag(cluster) : (file.members ?? []);
+  const foundersWithoutHost = founders.flatMap(({ name, host }) => (host ? [] : name));
+  const location = { hostName, foundersWithoutHost };
+  return { ...own, ...location, clusterName, isListed, advertised, dataDirectory, topology };
 }
 
 function ownConfig(
@@ -266,6 +279,8 @@ function ownConfig(
   const own = ownMember(shared.topology.members, id);
   const isJoining = shared.join.length > 0 && !shared.isListed;
   const member = isJoining ? advertisedMember(own, advertised) : own;
+  const hasPeers = shared.topology.members.length > 1 || isJoining;
+  const security = hasPeers ? withPeerKeyUsages(shared.security) : shared.security;
   const config = {
     ...shared,
     topology: isJoining ? { ...shared.topology, members: [member] } : shared.topology,
@@ -274,13 +289,13 @@ function ownConfig(
     clientBind: shared.clientBind ?? own.clientAddress,
     httpBind: shared.httpBind ?? own.httpAddress,
     peerBind: shared.peerBind ?? own.peerAddress,
-    security: { ...shared.security, isOpen },
+    security: { ...security, isOpen },
   };
   refuseSharedPorts(config);
-  if (shared.topology.members.length > 1 || isJoining) rejectUnauthenticatedTls(config.security);
+  if (hasPeers) rejectUnauthenticatedTls(config.security);
   if (!isOpen) {
     const { aclFile, password, passwordFile } = config.users;
-    const clients = (aclFile ?? password ?? passwordFile) !== undefined;
+    const clients = (aclFile ?? password ?? passwordFile ?? security.tls?.clientCa) !== undefined;
     rejectUnauthenticatedPorts(config, { clients, peers: authenticatesPeers(config.security) });
   }
   return config;
@@ -393,6 +408,7 @@ function rejectUnlistedNodeSettings(configuration: Configuration): void {
     // A setting that agrees with the list is allowed, so that listed nodes and later joiners can
     // share the same settings.
     if (name === 'advertise' && own?.listen.startsWith(`${setting.value}:`)) return;
+    if (name === 'host' && own !== undefined && own.host === undefined) return;
     if (name !== 'advertise' && String(own?.[name]) === setting.value) return;
     const why = `${setting.from} would be known only to this node, but all nodes need it`;
     const key = name === 'advertise' ? 'listen' : name;
@@ -512,7 +528,7 @@ const PEER_PORT_TEXTS = {
  * leave `default` without a password. Throws BAD_OPTION.
  */
 export function refuseOpenClients(config: NodeConfig, isOpen: boolean): void {
-  if (!config.security.isOpen)
+  if (!config.security.isOpen && config.security.tls?.clientCa === undefined)
     rejectUnauthenticatedPorts(config, { clients: !isOpen, peers: true });
 }
 

@@ -1,4 +1,4 @@
-import { deepEqual, match, throws } from 'node:assert/strict';
+import { deepEqual, match, rejects, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
 import { readNodeConfig } from './node-config.ts';
@@ -42,4 +42,12 @@ test('a node that cannot authenticate its peers does not start', async () => {
   for (const guard of guards) match(await refused({ ...beyond, ...guard }), /^started$/);
   const between = { tlsCert: 'a.pem', tlsCa: 'ca.pem', tls: 'optional' };
   match(await refused({ ...beyond, ...between }), /is reachable/);
+});
+
+test('client certificates authenticate clients, and need TLS to be required', async () => {
+  const flags = { tlsCert: 'a.pem', tlsClientCa: 'ca.pem', peer: '127.0.0.1:9001' };
+  await readNodeConfig({ ...flags, listen: '0.0.0.0:7001' }, {});
+  for (const tls of ['optional', 'off']) {
+    await rejects(readNodeConfig({ ...flags, tls }, {}), /cannot require certificates of clients/);
+  }
 });

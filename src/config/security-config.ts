@@ -2,7 +2,7 @@
 // starts (host/security.ts).
 
 import type { SecurityOptions } from '../host/security.ts';
-import type { TlsPath } from '../host/tls-files.ts';
+import type { KeyUsage, TlsPath } from '../host/tls-files.ts';
 import { badOption } from './bad-option.ts';
 import { oneOf, SETTING_CHOICES, type SettingName, type Settings } from './node-setting.ts';
 
@@ -17,18 +17,36 @@ export function parseSecuritySettings(settings: Settings): TlsSettings {
     return setting && { path: setting.value, from: setting.from };
   };
   const [cert, key, ca] = [path('tls-cert'), path('tls-key'), path('tls-ca')];
-  const anyTlsFile = cert ?? key ?? ca;
+  const clientCa = path('tls-client-ca');
+  const anyTlsFile = cert ?? key ?? ca ?? clientCa;
   const rule =
     oneOf<Rule>(settings, 'tls', SETTING_CHOICES.tls) ??
     (anyTlsFile === undefined ? 'off' : 'required');
   const secret = path('cluster-secret-file');
+  if (clientCa !== undefined && rule !== 'required') {
+    const why = `${clientCa.from} cannot require certificates of clients while TLS is ${rule}`;
+    throw badOption(why, 'Move all clients to TLS first, then set tls to "required".');
+  }
   if (rule === 'off') return { tls: undefined, isTlsRequired: false, secret };
   if (cert === undefined) {
     const from = (anyTlsFile ?? settings.get('tls'))?.from;
     const fix = 'Set tls-cert; docs/operating/tls.md shows how to create a certificate.';
     throw badOption(`${from} needs a certificate of this node`, fix);
   }
-  return { tls: { cert, key: key ?? cert, ca }, isTlsRequired: rule === 'required', secret };
+  const tls = { cert, key: key ?? cert, ca, ...(clientCa && { clientCa }) };
+  return { tls, isTlsRequired: rule === 'required', secret };
+}
+
+/**
+ * Returns the settings of a node that has peers, with the key usages that they demand of its
+ * certificate. With a cluster secret, peers do not ask a connecting node for its certificate.
+ */
+export function withPeerKeyUsages(settings: TlsSettings): TlsSettings {
+  const { tls, secret, isTlsRequired } = settings;
+  if (tls?.ca === undefined) return settings;
+  const isMutual = secret === undefined && isTlsRequired;
+  const usages: KeyUsage[] = isMutual ? ['serverAuth', 'clientAuth'] : ['serverAuth'];
+  return { ...settings, tls: { ...tls, usages } };
 }
 
 /** Returns whether other nodes must authenticate. */

@@ -10,14 +10,16 @@ import { requestJson } from '../admin/http-request.ts';
 import type { Login } from '../admin/login.ts';
 import { type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { type Address, asAddress, asClusterUuid, type ClusterUuid } from '../base/ids.ts';
+import type { TlsTrust } from '../client/open-socket.ts';
 import { RespConnection } from '../client/resp-connection.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { readPassword } from '../config/user-sources.ts';
 import type { Disk, Log } from '../host/host.ts';
-import { readAuthorities } from '../host/tls-files.ts';
+import { readAuthorities, readTlsFile } from '../host/tls-files.ts';
 import { readIntactRecord } from '../node/identity/cluster-identity.ts';
 import type { Node } from '../node/node.ts';
 import { copiesOf, type TopologyReport } from '../node/store.ts';
+import type { StatusPage } from '../server/http/readiness.ts';
 import { readIdentity } from '../storage/open-engine.ts';
 import { type AgreedTopology, isPresent, type Topology } from '../topology/topology.ts';
 import { decodeTopology } from '../topology/topology-codec.ts';
@@ -32,6 +34,8 @@ const SHORT_REQUEST_TIMEOUT_MS = 2_000;
 /** Initial and maximum interval between searches for members that do not respond. */
 const SEARCH_MS = 1_000;
 const SEARCH_MS_MAX = 15_000;
+/** How long a new node lets running founders announce their hosts; they try every 2 seconds. */
+const FOUNDER_HOSTS_MS = 8_000;
 /** Errors that a retry would not change. */
 const PERMANENT_ERRORS: readonly ErrorCode[] = ['CONFIRMATION_REQUIRED', 'FOREIGN_DIRECTORY'];
 
@@ -68,8 +72,10 @@ export async function joinCluster(
   const addresses = [...config.join, ...otherMemberAddresses(known, member.name)];
   const endpoints = await listEndpoints(addresses, config);
   const endMs = performance.now() + (canStart ? 0 : JOIN_TIMEOUT_MS);
+  const checkFounders = newFounderCheck(config);
   for (let attempt = 1; ; attempt++) {
     try {
+      if (!canStart) await checkFounders(endpoints);
       const timeoutMs = canStart ? SHORT_REQUEST_TIMEOUT_MS : JOIN_REQUEST_TIMEOUT_MS;
       const { agreed, clusterUuid } = await firstResponse(endpoints, (endpoint) => {
         return requestMembership({ ...endpoint, timeoutMs }, path, body);
@@ -91,6 +97,30 @@ export async function joinCluster(
 }
 
 /**
+ * Returns a check that rejects while founders may still announce their hosts. If this node joined
+ * first, a founder on the same machine could not announce that machine any more, and the two would
+ * get replicas of the same keys.
+ */
+function newFounderCheck({ hostName, foundersWithoutHost, replace }: NodeConfig) {
+  let endMs: number | undefined;
+  return async (endpoints: readonly Endpoint[]): Promise<void> => {
+    if (hostName === undefined || replace !== undefined || foundersWithoutHost.length === 0) return;
+    const { epoch, members } = await firstResponse(endpoints, async (endpoint) => {
+      return (await getJson(endpoint, '/v1/status')) as StatusPage;
+    });
+    const founders = members.filter(({ name }) => foundersWithoutHost.includes(name));
+    // No founder can announce anything before all founders have started.
+    if (epoch > 1 || founders.every(({ isAlive }) => isAlive)) {
+      endMs ??= performance.now() + FOUNDER_HOSTS_MS;
+    }
+    const isPending = founders.some(({ name, host }) => host === name);
+    if (!isPending || performance.now() > (endMs ?? Number.POSITIVE_INFINITY)) return;
+    const why = 'the founding nodes have not announced their hosts yet';
+    throw new KvorumError('NO_ANSWER', why, 'Start all nodes of the member list.');
+  };
+}
+
+/**
  * Searches for unreachable members until the node is closed. If all nodes of a cluster got new
  * addresses while they were stopped, they find each other through the addresses in `--join` or the
  * member list.
@@ -100,23 +130,27 @@ export async function findMembers(config: NodeConfig, node: Node, isClosed: () =
   const listed = isListed ? topology.members.filter(({ name }) => name !== member.name) : [];
   const addresses = [...join, ...listed.map(({ httpAddress }) => httpAddress)];
   if (addresses.length === 0) return;
-  const endpoints = await listEndpoints(addresses, config);
+  // The files are read for each search, because the certificate may have been renewed.
+  const search = async () => {
+    const endpoints = await listEndpoints(addresses, config);
+    await Promise.allSettled(endpoints.map((endpoint) => learnFrom(endpoint, node)));
+  };
   for (let pauseMs = SEARCH_MS; ; pauseMs = Math.min(2 * pauseMs, SEARCH_MS_MAX)) {
     await sleep(pauseMs, undefined, { ref: false });
     if (isClosed()) return;
     if (!node.members.isAnyMissing) pauseMs = SEARCH_MS;
-    else await Promise.allSettled(endpoints.map((endpoint) => learnFrom(endpoint, node)));
+    else await Promise.allSettled([search()]);
   }
 }
 
 async function learnFrom(endpoint: Endpoint, node: Node): Promise<void> {
+  node.members.learnAddresses((await getJson(endpoint, '/v1/topology')) as TopologyReport);
+}
+
+async function getJson(endpoint: Endpoint, path: string): Promise<unknown> {
   const target = { ...endpoint, timeoutMs: SHORT_REQUEST_TIMEOUT_MS };
   const http = await resolveHttpAddress(target);
-  const response = await requestJson({
-    ...buildRequest(http, '/v1/topology', target),
-    method: 'GET',
-  });
-  node.members.learnAddresses(response as TopologyReport);
+  return await requestJson({ ...buildRequest(http, path, target), method: 'GET' });
 }
 
 /**
@@ -138,7 +172,7 @@ function otherMemberAddresses(known: AgreedTopology | undefined, name: string): 
 interface Endpoint {
   readonly address: Address;
   /** TLS settings; undefined for a plaintext connection. */
-  readonly tls: { readonly ca: Buffer | undefined } | undefined;
+  readonly tls: TlsTrust | undefined;
   readonly login: Login | undefined;
 }
 
@@ -153,8 +187,10 @@ async function listEndpoints(
   const { tls, isTlsRequired } = config.security;
   const login = nodeLogin(config);
   const ca = tls?.ca && (await readAuthorities(tls.ca));
+  // The other nodes may require a client certificate.
+  const own = tls && { cert: await readTlsFile(tls.cert), key: await readTlsFile(tls.key) };
   return addresses.flatMap((address) => [
-    ...(tls === undefined ? [] : [{ address, login, tls: { ca } }]),
+    ...(tls === undefined ? [] : [{ address, login, tls: { ca, ...own } }]),
     ...(isTlsRequired ? [] : [{ address, login, tls: undefined }]),
   ]);
 }
@@ -192,7 +228,7 @@ async function requestMembership(target: TimedEndpoint, path: string, body: obje
 
 function buildRequest(address: Address, path: string, { login, tls, timeoutMs }: TimedEndpoint) {
   const url = new URL(path, `${tls === undefined ? 'http' : 'https'}://${address}`);
-  return { url, login, timeoutMs, ca: tls?.ca };
+  return { url, login, timeoutMs, tls };
 }
 
 /** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */

@@ -22,6 +22,7 @@ import { FILTERED_JOBS } from '../node/expiry/filtered-jobs.ts';
 import { beginRejoin, finishRejoin, type Rejoin } from '../node/identity/rejoin.ts';
 import { type Node, startNode } from '../node/node.ts';
 import type { ClusterWarning } from '../node/store.ts';
+import { requireClientCertificates } from '../server/http/client-certificates.ts';
 import { type HttpServer, startHttpServer } from '../server/http/http-server.ts';
 import type { Stage } from '../server/http/node-view.ts';
 import { EventLog } from '../server/http/reports/events.ts';
@@ -51,6 +52,14 @@ const TLS_REQUIRED_REDIS = '-ERR this port speaks TLS: use rediss://, or --tls w
 const TLS_REQUIRED_HTTP =
   'HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\n' +
   'This port speaks TLS: use https://.\n';
+
+const REDIS_PORT = {
+  plainRefusal: TLS_REQUIRED_REDIS,
+  certificateRefusal: (why: string) => {
+    return `-ERR this port requires a client certificate, and rejects this client: ${why}\r\n`;
+  },
+};
+const HTTP_PORT = { plainRefusal: TLS_REQUIRED_HTTP, tls: { ALPNProtocols: ['http/1.1'] } };
 
 export class NodeProcess {
   #stage: Exclude<Stage, 'suspended'> = 'starting';
@@ -124,7 +133,7 @@ export class NodeProcess {
       const pace = { antiEntropyMs, moveBytesPerSecond, relieveAfterMs, scaling };
       const { servers } = this.#store;
       const onUsers = (users: readonly UserRecord[]) => access.follow(users);
-      const { isListed, join, member, sizeLimit } = this.#config;
+      const { isListed, join, member, sizeLimit, hostName } = this.#config;
       const { clientAddress, httpAddress, peerAddress } = member;
       const hasConfiguredAddresses = isListed || join.length > 0;
       const addresses = hasConfiguredAddresses
@@ -132,7 +141,7 @@ export class NodeProcess {
         : undefined;
       const parts = { topology: placed, self, addresses, peerBind, storage, gossip, sizeLimit };
       const onRejoin = this.#rejoinDue.resolve;
-      const options = { ...parts, clusterUuid, servers, onUsers, onRejoin, ...pace };
+      const options = { ...parts, hostName, clusterUuid, servers, onUsers, onRejoin, ...pace };
       const node = await startNode({ ...this.#host, disk }, options);
       await this.#inspectDirectory();
       await this.#backups.open(disk);
@@ -173,9 +182,12 @@ export class NodeProcess {
    * location in the topology.
    */
   #warnIfLocationDiffers({ topology }: Node): void {
-    const { isListed, member } = this.#config;
+    const { isListed, member, hostName } = this.#config;
     const known = topology.members.find(({ name }) => name === member.name);
-    const fields = LOCATION_FIELDS.filter((field) => known?.[field] !== member[field]);
+    // A configured host is announced, or else reported, by node/control/address-updater.ts.
+    const fields = LOCATION_FIELDS.filter((field) => {
+      return known?.[field] !== member[field] && (field !== 'host' || hostName === undefined);
+    });
     if (isListed || fields.length === 0) return;
     const differing = fields.map((field) => `${field} ${known?.[field]}, not ${member[field]}`);
     this.#log.warn('a node keeps its place as long as it has slots', { why: differing.join('; ') });
@@ -263,7 +275,7 @@ export class NodeProcess {
       redirect,
       notifyKeyspaceEvents,
       isReady,
-      guard: (server) => this.#security.guardClients(server, TLS_REQUIRED_REDIS),
+      guard: (server) => this.#security.guardClients(server, REDIS_PORT),
       acceptHttp: (socket) => (this.#http ? this.#http.accept(socket) : socket.destroy()),
     });
     this.#resp = resp;
@@ -278,13 +290,16 @@ export class NodeProcess {
     const names = hostNames(this.#config);
     this.#http = await startHttpServer({
       address: httpBind,
+      metricsAddress: this.#config.metricsBind,
       names,
       view,
       access,
       log,
       acceptRedis: (socket) => resp.accept(socket),
       guard: (server) => {
-        this.#security.guardClients(server, TLS_REQUIRED_HTTP, { ALPNProtocols: ['http/1.1'] });
+        security.guardClients(server, HTTP_PORT);
+        if (!security.requiresClientCertificates) return;
+        requireClientCertificates(server, (socket) => security.refuseClient(socket));
       },
     });
   }
@@ -300,7 +315,10 @@ function differencesBetween(
   const changed = present.flatMap((member) => {
     const own = listed.find(({ name }) => name === member.name);
     if (own === undefined) return [`${member.name} has joined`];
-    const fields = LISTED_FIELDS.filter((field) => own[field] !== member[field]);
+    // A list without a host leaves it to the member.
+    const fields = LISTED_FIELDS.filter((field) => {
+      return own[field] !== member[field] && (field !== 'host' || own.host !== own.name);
+    });
     return fields.map((field) => `${member.name}: ${field} ${member[field]}, not ${own[field]}`);
   });
   return [...departed.map(({ name }) => `${name} has left`), ...changed];

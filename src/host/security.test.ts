@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { connect as tlsConnect } from 'node:tls';
 import { type Address, splitAddress } from '../base/ids.ts';
+import { readNodeConfig } from '../config/node-config.ts';
 import { frameOf, preambleOf } from './frame-stream.ts';
 import type { Endpoint, Log, LogFields } from './host.ts';
 import { eventually, Listener, networkContract } from './network.contract.ts';
@@ -291,7 +292,7 @@ test('changed files are reloaded without a restart; invalid files are ignored', 
   install(node);
   const security = await secured({ issued: { cert, key }, secret });
   const server = createServer((socket) => socket.pipe(socket));
-  security.guardClients(server, 'TLS, please');
+  security.guardClients(server, { plainRefusal: 'TLS, please' });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   closers.push(() => server.close());
   const { port } = server.address() as { readonly port: number };
@@ -341,4 +342,30 @@ test('a secret that is too short is rejected', async () => {
   for (const short of ['', 'letmein']) {
     await rejects(secured({ secret: secretFile('short', short) }), { code: 'BAD_OPTION' });
   }
+});
+
+test('an intermediate authority is trusted without its root, and trusts no sibling', async () => {
+  const [ours, sibling] = ['ours', 'sibling'].map((name) => {
+    return authority.issue(name, { isAuthority: true });
+  }) as [Issued, Issued];
+  const kind = { issued: authority.issue('n1', {}, ours), ca: ours.cert };
+  const [a, b] = [await TestEndpoint.open(kind), await TestEndpoint.open(kind)];
+  await assertDelivery(a, b);
+  const other = await TestEndpoint.open({ ...kind, issued: authority.issue('n1', {}, sibling) });
+  match(await refusal(other, b), /not signed by a trusted authority/);
+});
+
+test('a certificate without clientAuth works with a secret, and is otherwise refused', async () => {
+  const issued = authority.issue('n1', { usages: 'serverAuth' });
+  const open = async (flags: Readonly<Record<string, string>>) => {
+    const files = { tlsCert: issued.cert, tlsKey: issued.key, tlsCa: authority.ca };
+    const { security } = await readNodeConfig({ ...files, ...flags }, {});
+    (await openSecurity(security, { clock, log: silentLog })).close();
+  };
+  const cluster = { cluster: 'n1=127.0.0.1:7001,n2=127.0.0.1:7002', nodeId: 'n1' };
+  await rejects(open(cluster), { message: /CN=n1 lacks the extended key usage clientAuth$/ });
+  await open({});
+  await open({ ...cluster, clusterSecretFile: secret });
+  const kind = { issued, ca: authority.ca, secret };
+  await assertDelivery(await TestEndpoint.open(kind), await TestEndpoint.open(kind));
 });

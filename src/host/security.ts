@@ -7,6 +7,8 @@
 // The secret takes precedence, because its proof is bound to the TLS connection: a man in the
 // middle fails whatever certificates it presents. If a CA is also configured, only the connecting
 // node verifies the certificate.
+//
+// With a client CA, the Redis and HTTP ports demand a certificate of every client.
 
 import type { Server, Socket } from 'node:net';
 import {
@@ -81,6 +83,17 @@ export async function openSecurity(
   return security;
 }
 
+export interface ClientPort {
+  /** The message sent to plaintext clients if TLS is required. */
+  readonly plainRefusal: string;
+  /**
+   * Formats the message sent to clients without a required certificate. If it is omitted, these
+   * clients are accepted, and the server must check each request with refuseClient().
+   */
+  readonly certificateRefusal?: (why: string) => string;
+  readonly tls?: TlsOptions;
+}
+
 interface Files {
   readonly credentials: LiveFiles<Credentials> | undefined;
   readonly secrets: LiveFiles<Secrets> | undefined;
@@ -150,25 +163,41 @@ export class NodeSecurity implements PeerSecurity {
     this.#warned = warnings;
   }
 
-  /**
-   * Enables TLS on the Redis or HTTP port. `refusal` is the message sent to plaintext clients if
-   * TLS is required.
-   */
-  guardClients(server: Server, refusal: string, tls?: TlsOptions): void {
+  get requiresClientCertificates(): boolean {
+    return this.#options.tls?.clientCa !== undefined;
+  }
+
+  /** Enables TLS on the Redis or HTTP port. */
+  guardClients(server: Server, { plainRefusal, certificateRefusal, tls }: ClientPort): void {
     const { credentials } = this.#files;
     if (credentials === undefined) return;
     addTlsListener(server, {
       credentials,
-      tls,
-      plainRefusal: this.mayBePlain ? undefined : refusal,
+      authorities: 'clientCa',
+      tls: { ...tls, requestCert: this.requiresClientCertificates, rejectUnauthorized: false },
+      plainRefusal: this.mayBePlain ? undefined : plainRefusal,
+      screen: (socket) => {
+        if (!this.requiresClientCertificates || certificateRefusal === undefined) return undefined;
+        const why = findCertificateFault(socket);
+        return why === undefined ? undefined : { why, message: certificateRefusal(why) };
+      },
       onEntered: (isEncrypted) => {
         this.connections[isEncrypted ? 'tls' : 'plain'] += 1;
       },
-      onRefused: (from, why) => {
-        this.connections.refused += 1;
-        this.#log.info('client-refused', { from, why });
-      },
+      onRefused: (from, why) => this.#recordRefusal(from, why),
     });
+  }
+
+  /** Returns and logs why the client's certificate is not accepted; undefined if it is accepted. */
+  refuseClient(socket: Socket): string | undefined {
+    const why = findCertificateFault(socket);
+    if (why !== undefined) this.#recordRefusal(`${socket.remoteAddress}:${socket.remotePort}`, why);
+    return why;
+  }
+
+  #recordRefusal(from: string, why: string): void {
+    this.connections.refused += 1;
+    this.#log.info('client-refused', { from, why });
   }
 
   guard(server: Server): void {
@@ -203,13 +232,9 @@ export class NodeSecurity implements PeerSecurity {
 
   refusalOf(socket: Socket, caller: Address): string | undefined {
     if (!this.#usesMutualTls || this.mayBePlain) return undefined;
-    if (!(socket instanceof TLSSocket)) return 'it does not speak TLS';
-    const certificate = socket.getPeerCertificate();
-    if (certificate.subject === undefined) return 'it has no certificate';
-    if (!socket.authorized) {
-      const code = String(socket.authorizationError);
-      return tlsFault(code) ?? `its certificate cannot be verified: ${code}`;
-    }
+    const fault = findCertificateFault(socket);
+    if (fault !== undefined) return fault;
+    const certificate = (socket as TLSSocket).getPeerCertificate();
     return checkServerIdentity(splitAddress(caller).host, certificate)?.message;
   }
 
@@ -221,6 +246,16 @@ export class NodeSecurity implements PeerSecurity {
   get #usesMutualTls(): boolean {
     return this.#options.tls?.ca !== undefined && this.#files.secrets === undefined;
   }
+}
+
+/** Returns why the connecting party has no verified certificate; undefined if it has one. */
+function findCertificateFault(socket: Socket): string | undefined {
+  if (!(socket instanceof TLSSocket)) return 'it does not speak TLS';
+  // `authorized` alone is not enough: it is true for a resumed session that had no certificate.
+  if (socket.getPeerCertificate()?.raw === undefined) return 'it has no certificate';
+  if (socket.authorized) return undefined;
+  const code = String(socket.authorizationError);
+  return tlsFault(code) ?? `its certificate cannot be verified: ${code}`;
 }
 
 interface Secrets {

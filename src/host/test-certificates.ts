@@ -21,6 +21,8 @@ interface CertificateOptions {
   readonly days?: number;
   /** Whether the certificate may sign other certificates. */
   readonly isAuthority?: boolean;
+  /** Extended key usages in openssl syntax, such as `serverAuth`. By default there is no limit. */
+  readonly usages?: string;
 }
 
 /**
@@ -49,6 +51,7 @@ export class TestAuthority {
     const added = [
       ...['-addext', `subjectAltName=${hosts}`],
       ...(isAuthority ? ['-addext', 'basicConstraints=critical,CA:TRUE'] : []),
+      ...(options.usages ? ['-addext', `extendedKeyUsage=${options.usages}`] : []),
     ];
     openssl('req', ...NEW_KEY, '-subj', `/CN=${name}`, ...added, '-keyout', key, '-out', request);
     const by = signer ?? { cert: this.ca, key: join(this.folder, 'ca.key') };

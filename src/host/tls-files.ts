@@ -24,7 +24,16 @@ export interface TlsPaths {
   readonly key: TlsPath;
   /** The CA certificates that sign the certificates of other nodes. */
   readonly ca: TlsPath | undefined;
+  /** The CA certificates that sign the certificates of clients. If set, clients must have one. */
+  readonly clientCa?: TlsPath;
+  /** The extended key usages that other nodes demand of the certificate. */
+  readonly usages?: readonly KeyUsage[];
 }
+
+/** The object identifiers of the extended key usages of TLS (RFC 5280, 4.2.1.12). */
+const KEY_USAGES = { serverAuth: '1.3.6.1.5.5.7.3.1', clientAuth: '1.3.6.1.5.5.7.3.2' } as const;
+
+export type KeyUsage = keyof typeof KEY_USAGES;
 
 /** The validated contents of the TLS files. */
 export interface Credentials {
@@ -32,6 +41,7 @@ export interface Credentials {
   readonly cert: Buffer;
   readonly key: Buffer;
   readonly ca: Buffer | undefined;
+  readonly clientCa: Buffer | undefined;
   readonly certificate: X509Certificate;
   /** The earliest expiry time of any certificate in the chain, in milliseconds since 1970. */
   readonly endsMs: number;
@@ -46,18 +56,20 @@ export async function readCredentials(
   nowMs: number,
   known?: Credentials,
 ): Promise<Credentials> {
-  const [cert, key, ca] = await Promise.all([
+  const [cert, key, ca, clientCa] = await Promise.all([
     readTlsFile(paths.cert),
     readTlsFile(paths.key),
-    paths.ca && readTlsFile(paths.ca),
+    paths.ca && readAuthorities(paths.ca),
+    paths.clientCa && readAuthorities(paths.clientCa),
   ]);
-  if (known?.cert.equals(cert) && known.key.equals(key) && isSame(known.ca, ca)) return known;
-  if (ca !== undefined) parseCertificates(ca, paths.ca as TlsPath);
+  const hasSameAuthorities = isSame(known?.ca, ca) && isSame(known?.clientCa, clientCa);
+  if (known?.cert.equals(cert) && known.key.equals(key) && hasSameAuthorities) return known;
   const chain = parseCertificates(cert, paths.cert);
   const [certificate] = chain;
   checkKey(chain, parsePrivateKey(key, paths.key), paths);
   checkOrder(chain, paths.cert);
   for (const each of chain) checkValidityPeriod(each, paths.cert, nowMs);
+  for (const usage of paths.usages ?? []) checkKeyUsage(chain, usage, paths.cert);
   try {
     createSecureContext({ cert, key, ca });
   } catch (error) {
@@ -70,17 +82,30 @@ export async function readCredentials(
     );
   }
   const endsMs = Math.min(...chain.map(({ validTo }) => Date.parse(validTo)));
-  return { cert, key, ca, certificate, endsMs };
+  return { cert, key, ca, clientCa, certificate, endsMs };
 }
 
 /**
- * Reads CA certificates in the form that node:tls accepts. Rejects with BAD_OPTION if the file is
- * invalid.
+ * Reads CA certificates in the form that node:tls accepts. Each certificate is trusted, even an
+ * intermediate without its root. Rejects with BAD_OPTION if the file is invalid.
  */
 export async function readAuthorities(file: TlsPath): Promise<Buffer> {
-  const bytes = await readTlsFile(file);
-  parseCertificates(bytes, file);
-  return bytes;
+  const authorities = parseCertificates(await readTlsFile(file), file);
+  return Buffer.from(authorities.map(formatTrustAnchor).join(''));
+}
+
+/** The DER that `openssl x509 -addtrust serverAuth -addtrust clientAuth` appends. */
+const TRUSTED_FOR_TLS = Buffer.from('3016301406082b0601050507030106082b06010505070302', 'hex');
+
+/**
+ * Returns the PEM of an authority. OpenSSL ends a chain only at a self-signed certificate or at a
+ * certificate with trust settings, and a TLS server of Node.js has no option that changes this.
+ */
+function formatTrustAnchor(authority: X509Certificate): string {
+  if (authority.subject === authority.issuer) return authority.toString();
+  const base64 = Buffer.concat([authority.raw, TRUSTED_FOR_TLS]).toString('base64');
+  const lines = base64.replace(/.{1,64}/g, '$&\n');
+  return `-----BEGIN TRUSTED CERTIFICATE-----\n${lines}-----END TRUSTED CERTIFICATE-----\n`;
 }
 
 function isSame(a: Buffer | undefined, b: Buffer | undefined): boolean {
@@ -169,6 +194,22 @@ function checkOrder(chain: Chain, file: TlsPath): void {
       'precedes it';
     throw tlsFileError(file, `has its certificates in the wrong order: ${names}`, ORDER_FIX);
   }
+}
+
+const USAGE_FIXES: Readonly<Record<KeyUsage, string>> = {
+  serverAuth: 'Request a certificate with serverAuth.',
+  clientAuth:
+    'Request a certificate with serverAuth and clientAuth, or give all nodes a ' +
+    'cluster-secret-file, with which they authenticate each other instead.',
+};
+
+/** A certificate without the extension for extended key usages may be used for any purpose. */
+function checkKeyUsage(chain: Chain, usage: KeyUsage, file: TlsPath): void {
+  const unfit = chain.find(({ keyUsage }) => keyUsage?.includes(KEY_USAGES[usage]) === false);
+  if (unfit === undefined) return;
+  const name = commonNameOf(unfit.subject) || 'the certificate';
+  const why = `would be rejected by other nodes: ${name} lacks the extended key usage ${usage}`;
+  throw tlsFileError(file, why, USAGE_FIXES[usage]);
 }
 
 function checkValidityPeriod(certificate: X509Certificate, file: TlsPath, nowMs: number): void {

@@ -23,6 +23,13 @@ export interface TlsListenerOptions {
    * accepted.
    */
   readonly plainRefusal: string | undefined;
+  /**
+   * Returns why a client is rejected after its handshake, and the message that it is sent;
+   * undefined if the client is accepted.
+   */
+  readonly screen?: (socket: TLSSocket) => { why: string; message: string } | undefined;
+  /** Selects the authorities that verify the certificates of connecting parties. */
+  readonly authorities?: 'ca' | 'clientCa';
   readonly onEntered?: (isEncrypted: boolean) => void;
   /** Called for each rejected connection. */
   readonly onRefused: (from: string, why: string) => void;
@@ -36,6 +43,7 @@ export const HANDSHAKE_MS_MAX = 10_000;
 const PENDING_MAX = 1_024;
 /** How long a rejected client has to read the error message. */
 const REJECT_LINGER_MS = 1_000;
+const NO_TLS = 'it does not speak TLS';
 
 /**
  * Adds TLS termination to `server`. Must be called after the server's connection listener is
@@ -72,11 +80,16 @@ class TlsListener {
       for (const listener of listeners) listener.call(server, socket);
     };
     const settings = (): TlsOptions => {
-      const { cert, key, ca } = credentials.content;
+      const { cert, key, [options.authorities ?? 'ca']: ca } = credentials.content;
       return { minVersion: 'TLSv1.2', ...options.tls, cert, key, ca };
     };
     this.#tlsServer = createServer(settings());
-    this.#tlsServer.on('secureConnection', this.#accept);
+    this.#tlsServer.on('secureConnection', (socket) => {
+      const refusal = options.screen?.(socket);
+      if (refusal === undefined) return this.#accept(socket);
+      socket.on('error', () => socket.destroy());
+      this.#reject(socket, refusal);
+    });
     this.#tlsServer.on('tlsClientError', (error, socket) => {
       const from = addressOf(socket);
       socket.destroy();
@@ -104,7 +117,8 @@ class TlsListener {
       socket.pause();
       socket.unshift(chunk);
       if (chunk[0] === TLS_FIRST_BYTE) this.#tlsServer.emit('connection', socket);
-      else if (plainRefusal !== undefined) this.#reject(from, socket, plainRefusal);
+      else if (plainRefusal !== undefined)
+        this.#reject(socket, { why: NO_TLS, message: plainRefusal });
       else acceptPlaintext();
     };
     socket.once('data', onFirstChunk);
@@ -139,9 +153,9 @@ class TlsListener {
     oldest?.destroy();
   }
 
-  #reject(from: string, socket: Socket, why: string): void {
-    this.#options.onRefused(from, 'it does not speak TLS');
-    socket.end(why);
+  #reject(socket: Socket, { why, message }: { why: string; message: string }): void {
+    this.#options.onRefused(addressOf(socket), why);
+    socket.end(message);
     // Discard the input, because closing with unread input sends a reset and the client might miss
     // the error message.
     socket.resume();

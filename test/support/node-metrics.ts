@@ -14,8 +14,9 @@ const TIMEOUT_MS = 60_000;
 
 export async function metricsOf(node: RunningNode): Promise<Metrics> {
   const url = new URL('/metrics', node.httpUrl);
-  const ca = node.tls?.ca === undefined ? undefined : Buffer.from(node.tls.ca);
-  const page = await text(await openResponse({ url, method: 'GET', timeoutMs: TIMEOUT_MS, ca }));
+  const page = await text(
+    await openResponse({ url, method: 'GET', timeoutMs: TIMEOUT_MS, tls: node.tls }),
+  );
   const lines = page.split('\n').filter((line) => line !== '' && !line.startsWith('#'));
   const samples = new Map(
     lines.map((line) => {

@@ -14,6 +14,7 @@ import {
   HttpConnections,
 } from './http-connections.ts';
 import type { MetricsPage } from './metric-table.ts';
+import { startMetricsServer } from './metrics-server.ts';
 import type { NodeView } from './node-view.ts';
 import { malformedRequest, ProblemError, problemBody } from './problem.ts';
 
@@ -37,6 +38,8 @@ const KEEP_ALIVE_MS = 300_000;
 
 export interface HttpServerOptions {
   readonly address: Address;
+  /** The address of the port that serves only /metrics, if there is one. */
+  readonly metricsAddress?: Address | undefined;
   /** Host names with which requests may address this node. */
   readonly names: readonly string[];
   readonly view: NodeView;
@@ -91,6 +94,17 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   } catch (cause) {
     throw listenError(options.address, '--http', cause);
   }
+  const { metricsAddress, names } = options;
+  const metricsServer =
+    metricsAddress &&
+    (await startMetricsServer({
+      address: metricsAddress,
+      names,
+      metricsPage: () => metrics.page(),
+    }).catch(async (error) => {
+      await app.close();
+      throw error;
+    }));
   const bound = app.server.address();
   const boundPort = bound !== null && typeof bound === 'object' ? bound.port : port;
   return {
@@ -102,6 +116,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
       await metrics.page();
     },
     async close() {
+      metricsServer?.close().closeAllConnections();
       const deadline = setTimeout(() => app.server.closeAllConnections(), DRAIN_MS);
       await app.close();
       clearTimeout(deadline);
