@@ -5,7 +5,8 @@
 #   docker compose -f deploy/compose.yaml up --build --wait
 #   redis-cli -p 7001 -a "$(cat deploy/password.secret)"
 #
-# For three machines, run one service on each, and put their host names in KVORUM_CLUSTER.
+# For three machines, run `docker compose build` and one service on each, put their host names in
+# KVORUM_CLUSTER, and publish the ports 7001, 8001 and 9001.
 
 name: kvorum
 
@@ -17,7 +18,7 @@ x-environment: &environment
 
 x-node: &node
   image: kvorum
-  build: { context: .., dockerfile: deploy/Dockerfile }
+  pull_policy: never
   restart: unless-stopped
   init: true
   read_only: true
@@ -32,6 +33,8 @@ x-node: &node
 services:
   n1:
     <<: *node
+    # Only this service builds the image, because concurrent builds of one tag conflict.
+    build: { context: .., dockerfile: deploy/Dockerfile }
     environment: { <<: *environment, KVORUM_NODE_ID: n1 }
     ports: ["127.0.0.1:7001:7001", "127.0.0.1:8001:8001"]
     volumes: ["n1:/data"]

@@ -10,6 +10,8 @@
 # cluster, and later pods join it. To add a node, run `kubectl scale statefulset kvorum --replicas=4`.
 # Before you scale down, run `kubectl exec kvorum-0 -- kvorum leave kvorum-3 --wait` for the last
 # pod. Update `replicas` below as well, because the next `kubectl apply` sets it.
+#
+# The chart in deploy/helm/kvorum creates the same objects, and adds TLS, zones and backups.
 
 apiVersion: v1
 kind: Service
@@ -17,13 +19,14 @@ metadata:
   name: kvorum
   labels: { app.kubernetes.io/name: kvorum }
 spec:
+  type: ClusterIP
   selector: { app.kubernetes.io/name: kvorum }
   ports:
     - { name: redis, port: 7001 }
     - { name: http, port: 8001 }
 ---
-# Gives the nodes their DNS names, such as kvorum-0.kvorum-nodes. The names must resolve before the
-# pods are ready, because a node needs its peers to become ready.
+# Gives the nodes their DNS names, such as kvorum-0.kvorum-nodes.NAMESPACE.svc. The names must
+# resolve before the pods are ready, because a node needs its peers to become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -37,6 +40,7 @@ spec:
     - { name: redis, port: 7001 }
     - { name: http, port: 8001 }
     - { name: peer, port: 9001 }
+    - { name: metrics, port: 9101 }
 ---
 # Two of a key's three replicas must stay available.
 apiVersion: policy/v1
@@ -69,9 +73,12 @@ spec:
       labels: { app.kubernetes.io/name: kvorum }
       annotations:
         prometheus.io/scrape: "true"
-        prometheus.io/port: "8001"
+        prometheus.io/port: "9101"
     spec:
       serviceAccountName: kvorum
+      # Only deploy/kubernetes-scaling.yaml gives the token any rights.
+      automountServiceAccountToken: true
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -80,7 +87,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       # Spread the pods, and so the replicas of a key, over machines and zones. With more than three
       # nodes, two replicas of a key may share a zone unless each node knows its zone:
-      # docs/operating/install.md#zones-in-kubernetes
+      # docs/operating/kubernetes.md#machines-and-zones
       topologySpreadConstraints:
         - maxSkew: 1
           topologyKey: topology.kubernetes.io/zone
@@ -89,6 +96,7 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
           labelSelector: { matchLabels: { app.kubernetes.io/name: kvorum } }
       terminationGracePeriodSeconds: 120
       containers:
@@ -96,16 +104,19 @@ spec:
           image: kvorum
           imagePullPolicy: IfNotPresent
           env:
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             - { name: KVORUM_NODE_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: KVORUM_HOST, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - name: KVORUM_CLUSTER
-              value: kvorum-0=kvorum-0.kvorum-nodes:7001,kvorum-1=kvorum-1.kvorum-nodes:7001,kvorum-2=kvorum-2.kvorum-nodes:7001
-            - { name: KVORUM_JOIN, value: "kvorum:8001" }
-            - { name: KVORUM_ADVERTISE, value: $(KVORUM_NODE_ID).kvorum-nodes }
-            - { name: KVORUM_MEMORY, value: 1gb }
+              value: kvorum-0=kvorum-0.kvorum-nodes.$(POD_NAMESPACE).svc:7001,kvorum-1=kvorum-1.kvorum-nodes.$(POD_NAMESPACE).svc:7001,kvorum-2=kvorum-2.kvorum-nodes.$(POD_NAMESPACE).svc:7001
+            - { name: KVORUM_JOIN, value: "kvorum.$(POD_NAMESPACE).svc:8001" }
+            - { name: KVORUM_ADVERTISE, value: $(KVORUM_NODE_ID).kvorum-nodes.$(POD_NAMESPACE).svc }
             - { name: KVORUM_PEER, value: "0.0.0.0:9001" }
-            - { name: KVORUM_PASSWORD_FILE, value: /run/secrets/kvorum/password }
+            - { name: KVORUM_METRICS_LISTEN, value: "0.0.0.0:9101" }
+            - { name: KVORUM_HTTP_NAMES, value: "kvorum.$(POD_NAMESPACE),*.svc,*.svc.cluster.local" }
             - { name: KVORUM_CLUSTER_SECRET_FILE, value: /run/secrets/kvorum/cluster }
-            - { name: KVORUM_HTTP_NAMES, value: "*.svc,*.svc.cluster.local" }
+            - { name: KVORUM_PASSWORD_FILE, value: /run/secrets/kvorum/password }
+            - { name: KVORUM_MEMORY, value: 1gb }
           envFrom:
             # Defined by deploy/kubernetes-scaling.yaml, if that file is applied.
             - configMapRef: { name: kvorum-scaling, optional: true }
@@ -113,6 +124,7 @@ spec:
             - { name: redis, containerPort: 7001 }
             - { name: http, containerPort: 8001 }
             - { name: peer, containerPort: 9001 }
+            - { name: metrics, containerPort: 9101 }
           # KVORUM_MEMORY, 300 MB for the process, and room for connections and the page cache.
           resources:
             requests: { cpu: "1", memory: 2Gi }
@@ -121,17 +133,18 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
+          # With TLS, the three probes need the scheme HTTPS.
           startupProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
             periodSeconds: 1
             failureThreshold: 60
           livenessProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: HTTP }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, port: http, scheme: HTTP }
             periodSeconds: 2
             timeoutSeconds: 2
           lifecycle:
@@ -143,7 +156,13 @@ spec:
             - { name: data, mountPath: /data }
             - { name: secrets, mountPath: /run/secrets/kvorum, readOnly: true }
       volumes:
-        - { name: secrets, secret: { secretName: kvorum, defaultMode: 0440 } }
+        - name: secrets
+          secret:
+            secretName: kvorum
+            defaultMode: 288 # 0440
+            items:
+              - { key: password, path: password }
+              - { key: cluster, path: cluster }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

@@ -1,7 +1,7 @@
 // Tests that the Dockerfile, the Compose file, the Kubernetes manifests and the systemd unit in
 // deploy/ use only settings of this release, and that their nodes can form a cluster.
 
-import { deepEqual, equal, ok, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -9,17 +9,11 @@ import { parse, parseAllDocuments } from 'yaml';
 import { type NodeConfig, readNodeConfig } from '../../src/config/node-config.ts';
 import { NODE_SETTINGS } from '../../src/config/node-setting.ts';
 import { ROOT } from '../tidy/source-file.ts';
+import { DOCKERFILE, IMAGE_ENV, resolveEnv } from './image.ts';
 
 type Environment = Readonly<Record<string, string>>;
 
 const read = (name: string) => readFile(join(ROOT, 'deploy', name), 'utf8');
-const dockerfile = await read('Dockerfile');
-/**
- * The `KVORUM_…` environment variables of the image. Containers add their own variables to these.
- */
-const image: Environment = Object.fromEntries(
-  [...dockerfile.matchAll(/(KVORUM_\w+)=(\S+)/g)].map(([, name, value]) => [name, value]),
-);
 const PORTS = [7001, 8001, 9001];
 
 function assertListeners({ clientBind, httpBind, peerBind, dataDirectory }: NodeConfig): void {
@@ -31,11 +25,21 @@ function assertListeners({ clientBind, httpBind, peerBind, dataDirectory }: Node
 }
 
 test('the image runs a single node if a password is set', async () => {
-  const environment = { ...image, KVORUM_PASSWORD: 'secret' };
+  const environment = { ...IMAGE_ENV, KVORUM_PASSWORD: 'secret' };
   const { clientBind, httpBind } = await readNodeConfig({}, environment);
   deepEqual([clientBind, httpBind], ['0.0.0.0:7001', '0.0.0.0:8001']);
-  await rejects(readNodeConfig({}, image), /reachable from other machines/);
-  deepEqual(/^EXPOSE (.*)$/m.exec(dockerfile)?.[1]?.split(' ').map(Number), PORTS);
+  await rejects(readNodeConfig({}, IMAGE_ENV), /reachable from other machines/);
+  deepEqual(/^EXPOSE (.*)$/m.exec(DOCKERFILE)?.[1]?.split(' ').map(Number), PORTS);
+});
+
+test('the image gets the files of the package, but not the secrets of Compose', async () => {
+  match(DOCKERFILE, /node scripts\/build\.js;/, 'only the whole build writes licenses.txt');
+  const rules = (await read('Dockerfile.dockerignore')).split('\n');
+  const [, copied = ''] = /cp -R --parents (.*?) image$/ms.exec(DOCKERFILE) ?? [];
+  for (const path of copied.split(/[\s\\]+/)) ok(rules.includes(`!${path.split('/')[0]}`), path);
+  const { secrets } = parse(await read('compose.yaml'));
+  for (const { file } of Object.values<{ file: string }>(secrets)) match(file, /\.secret$/);
+  equal(rules.at(-2), '**/*.secret');
 });
 
 test('the services of the Compose file form one cluster', async () => {
@@ -43,7 +47,7 @@ test('the services of the Compose file form one cluster', async () => {
   const configs = await Promise.all(
     Object.entries<{ environment: Environment; volumes: string[] }>(services).map(
       async ([name, service]) => {
-        const config = await readNodeConfig({}, { ...image, ...service.environment });
+        const config = await readNodeConfig({}, { ...IMAGE_ENV, ...service.environment });
         assertListeners(config);
         equal(config.member.clientAddress, `${name}:7001`);
         deepEqual(service.volumes, [`${name}:/data`]);
@@ -53,13 +57,9 @@ test('the services of the Compose file form one cluster', async () => {
     ),
   );
   equal(configs.length, 3);
+  equal(Object.values<object>(services).filter((service) => 'build' in service).length, 1);
   equal(new Set(configs.map(({ topology }) => topology.clusterId)).size, 1);
 });
-
-interface Variable {
-  readonly name: string;
-  readonly value?: string;
-}
 
 test('the pods of the StatefulSet form one cluster, which later pods join', async () => {
   const documents = async (name: string) => {
@@ -70,23 +70,25 @@ test('the pods of the StatefulSet form one cluster, which later pods join', asyn
   const { spec } = manifests.find(({ kind }) => kind === 'StatefulSet');
   const [container] = spec.template.spec.containers;
   const configOf = (pod: string) => {
-    const entries = container.env.map(({ name, value = pod }: Variable) => {
-      return [name, value.replace('$(KVORUM_NODE_ID)', pod)];
-    });
-    return readNodeConfig({}, { ...image, ...Object.fromEntries(entries), ...scaling.data });
+    const fields = {
+      'metadata.name': pod,
+      'metadata.namespace': 'shop',
+      'spec.nodeName': 'machine',
+    };
+    return readNodeConfig({}, { ...resolveEnv(container.env, fields), ...scaling.data });
   };
   const ids = new Set<string>();
   for (let pod = 0; pod < spec.replicas; pod++) {
     const config = await configOf(`kvorum-${pod}`);
     assertListeners(config);
-    equal(config.member.clientAddress, `kvorum-${pod}.${spec.serviceName}:7001`);
-    equal(config.isListed, true);
+    equal(config.member.clientAddress, `kvorum-${pod}.${spec.serviceName}.shop.svc:7001`);
+    deepEqual([config.isListed, config.hostName], [true, 'machine']);
     ids.add(config.topology.clusterId);
   }
   equal(ids.size, 1);
   const later = await configOf('kvorum-3');
-  deepEqual([later.isListed, later.join], [false, ['kvorum:8001']]);
-  equal(later.member.peerAddress, `kvorum-3.${spec.serviceName}:9001`);
+  deepEqual([later.isListed, later.join], [false, ['kvorum.shop.svc:8001']]);
+  equal(later.member.peerAddress, `kvorum-3.${spec.serviceName}.shop.svc:9001`);
   equal(later.scaling?.rules.min, spec.replicas);
 });
 

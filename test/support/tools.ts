@@ -66,6 +66,9 @@ const PROGRAMS = {
   zsh: {},
   etcd: { directory: join(INSTALLED, 'kubernetes/bin') },
   'kube-apiserver': { directory: join(INSTALLED, 'kubernetes/bin') },
+  'kube-controller-manager': { directory: join(INSTALLED, 'kubernetes/bin') },
+  'kube-scheduler': { directory: join(INSTALLED, 'kubernetes/bin') },
+  helm: { directory: join(INSTALLED, 'helm/bin') },
   kubectl: { directory: join(INSTALLED, 'kubernetes/bin') },
 } satisfies Record<string, Program>;
 

@@ -1,0 +1,168 @@
+# Alerts for Prometheus 2 and later. Scrape /metrics of all nodes with the job name `kvorum`:
+#
+#   rule_files: [alerts.yaml]
+#   scrape_configs:
+#     - job_name: kvorum
+#       authorization: { credentials_file: password }
+#       static_configs: [{ targets: ['n1:8001', 'n2:8001', 'n3:8001'] }]
+#
+# `docs` names the page with details.
+
+groups:
+  - name: kvorum
+    rules:
+      - alert: KvorumKeysRefused
+        expr: >-
+          max by (job) (kvorum_reads_served{keys="all"}) == 0
+          or max by (job) (kvorum_writes_served{keys="all"}) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: No node can serve reads or writes of some keys.
+          remedy: Restart the nodes that are down, or free space on full disks.
+          docs: docs/operating/monitor.md#readiness
+      - alert: KvorumNodeSilent
+        expr: up{job="kvorum"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not respond to scrapes."
+          remedy: Restart the node. If its disk or machine is gone, replace it.
+          docs: docs/operating/scale.md#replacing-a-dead-node
+      - alert: KvorumNodeNotServing
+        expr: kvorum_serving == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} is not serving requests."
+          remedy: Its /readyz endpoint reports the reason.
+          docs: docs/operating/monitor.md#readiness
+      - alert: KvorumNodeDown
+        expr: max by (job) (kvorum_members_by_state{state="down"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} members are down, and other nodes store hints for them."
+          remedy: Find them with kvorum status. Restart or replace them.
+          docs: docs/operating/scale.md#replacing-a-dead-node
+      - alert: KvorumStorageFailed
+        expr: kvorum_engine_state{state="poisoned"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The disk of {{ $labels.instance }} failed, and the node rejects writes.
+          remedy: Read its log, check the disk, and restart the node.
+          docs: docs/reference/errors.md#log_poisoned
+      - alert: KvorumDiskFull
+        expr: kvorum_engine_state{state="disk-full"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because its disk is full."
+          remedy: Delete keys or other files, make the disk larger, or add a node.
+          docs: docs/operating/troubleshoot.md#a-full-disk
+      - alert: KvorumDiskNearlyFull
+        expr: kvorum_disk_free_bytes < 2 * kvorum_disk_reserved_bytes
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space and will soon reject writes."
+          remedy: Make the disk larger, or add a node.
+          docs: docs/operating/troubleshoot.md#a-full-disk
+      - alert: KvorumDataDamaged
+        expr: >-
+          increase(kvorum_scrub_damage_found_total[1d]) > 0
+          or increase(kvorum_engine_corrupt_reads_total[1d]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of {{ $labels.instance }} returned corrupt data; replicas repair it.
+          remedy: Replace the disk if it happens again.
+          docs: docs/operating/troubleshoot.md#a-lost-disk
+      - alert: KvorumDataUnchecked
+        expr: time() - (kvorum_scrub_checked_timestamp_seconds > 0) > 14 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not completed a scrub for two weeks."
+          remedy: Use a faster disk, or raise both scrub-period and this rule's threshold.
+          docs: docs/reference/configuration.md#settings-of-a-node
+      - alert: KvorumCopiesMissing
+        expr: kvorum_refilling_slots > 0
+        for: 2h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is still rebuilding {{ $value }} slots after a disk loss."
+          remedy: Start the nodes that are down, because they hold the other replicas.
+          docs: docs/operating/troubleshoot.md#a-lost-disk
+      - alert: KvorumTooFewHosts
+        expr: >-
+          max by (job, keyspace) (kvorum_keyspace_copies_missing) > 0
+          and on (job) max by (job) (kvorum_members) > 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "Each key of {{ $labels.keyspace }} is missing {{ $value }} replicas."
+          remedy: Add nodes, each on its own host.
+          docs: docs/operating/troubleshoot.md#keys-have-too-few-replicas
+      - alert: KvorumDeletesNotPurged
+        expr: kvorum_reaping_waits > 0
+        for: 2d
+        labels: { severity: warning }
+        annotations:
+          summary: Tombstones are not purged because {{ $labels.node }} is down or not upgraded.
+          remedy: Start or upgrade that node, or declare it lost.
+          docs: docs/operating/scale.md#replacing-a-dead-node
+      - alert: KvorumOverloaded
+        expr: sum by (job, instance) (rate(kvorum_requests_refused_total[5m])) > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects {{ $value | humanize }} requests per second."
+          remedy: Add nodes, and spread the clients over all nodes.
+          docs: docs/operating/monitor.md#capacity
+      - alert: KvorumBusy
+        expr: max by (job, member) (avg_over_time(kvorum_member_busy_ratio[10m])) > 0.7
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} is more than 70 % busy."
+          remedy: Add nodes, and spread the clients over all nodes.
+          docs: docs/operating/monitor.md#capacity
+      - alert: KvorumWritesSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(kvorum_write_duration_seconds_bucket[5m]))) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The p99 write latency is {{ $value | humanizeDuration }}.
+          remedy: Look for a slow disk, a slow network, or a busy node.
+          docs: docs/operating/monitor.md#capacity
+      - alert: KvorumCertificateEnds
+        expr: kvorum_certificate_ends_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          remedy: Replace the certificate file. The node reloads it without a restart.
+          docs: docs/operating/tls.md#renewing
+      - alert: KvorumClockWrong
+        expr: max by (job, member) (abs(kvorum_member_clock_ahead_seconds)) > 3
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: The clock of {{ $labels.member }} is {{ $value | humanizeDuration }} off.
+          remedy: Correct the clock, and synchronize it with NTP.
+          docs: docs/operating/troubleshoot.md#a-clock-is-wrong
+      - alert: KvorumSettingsDiffer
+        expr: max by (job, member) (kvorum_member_keyspaces_differing) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
+          remedy: Give all nodes the same keyspaces, and restart them.
+          docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
+      - alert: KvorumLoginsFail
+        expr: sum by (job, instance) (increase(kvorum_logins_failed_total[10m])) > 50
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refused {{ $value | humanize }} logins in ten minutes."
+          remedy: Find the client in the node's log or with ACL LOG. It may have an old password.
+          docs: docs/operating/access.md#auditing
