@@ -88,10 +88,13 @@ const REDIS_EQUIVALENTS: ReadonlyMap<string, string> = new Map([
   ['kv.http', 'info'],
 ]);
 
+/** Commands that show keys or values of every keyspace, so that a rule `db=` denies them. */
+const OBSERVE_ALL_KEYSPACES = ['monitor', 'slowlog|get', 'debug'];
+
 export class Rights {
   /** Whether the user may do everything, so that no further check is needed. */
   readonly mayAll: boolean;
-  /** Whether the user may run all commands of the category @admin. */
+  /** Whether the user may run all commands of the category @admin, in all keyspaces. */
   readonly isAdmin: boolean;
   readonly #selectors: readonly CompiledSelector[];
 
@@ -219,7 +222,8 @@ function firstDeniedChannel(
 }
 
 /** Applies the command rules of a selector in order. */
-function commandRightsOf({ allowsAll, rules }: Selector, catalog: CommandCatalog): CommandRights {
+function commandRightsOf(selector: Selector, catalog: CommandCatalog): CommandRights {
+  const { allowsAll, rules, keyspaces } = selector;
   const { categories } = catalog;
   const commands = new Set<string>(allowsAll ? categories.keys() : []);
   const firstArguments = new Map<string, Set<string>>();
@@ -250,6 +254,10 @@ function commandRightsOf({ allowsAll, rules }: Selector, catalog: CommandCatalog
   }
   for (const [kvorumCommand, equivalent] of REDIS_EQUIVALENTS) {
     if (!commands.has(equivalent) && !named.has(kvorumCommand)) commands.delete(kvorumCommand);
+  }
+  for (const name of keyspaces === 'all' ? [] : OBSERVE_ALL_KEYSPACES) {
+    commands.delete(name);
+    firstArguments.delete(name);
   }
   return { commands, firstArguments, restrictsSelect };
 }

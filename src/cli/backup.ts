@@ -2,7 +2,7 @@
 // into a directory or S3-compatible storage.
 
 import { readdir } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
 import { type BackupReport, backUp } from '../admin/backup/backup-run.ts';
@@ -14,7 +14,7 @@ import { Progress } from '../admin/progress.ts';
 import { messageOf } from '../base/errors.ts';
 import { formatByteSize } from '../base/size-text.ts';
 import { badOption } from '../config/bad-option.ts';
-import { restrictToOwner } from '../daemon/private-directory.ts';
+import { restrictAccess } from '../daemon/private-directory.ts';
 import { openNodeDisk } from '../host/node-disk.ts';
 import { onStopSignals } from '../host/stop-signals.ts';
 import { addLocationOptions, type LocationFlags, openStore, S3_HELP } from './backup-location.ts';
@@ -99,8 +99,7 @@ function releaseOnSignal(writer: StoreWriter): () => void {
  */
 async function makeDirectoryPrivate(directory: string): Promise<void> {
   try {
-    await restrictToOwner(directory);
-    for (const name of await readdir(directory)) await restrictToOwner(join(directory, name));
+    await restrictAccess(directory, ['.', ...(await readdir(directory))]);
   } catch (error) {
     printNote(`warning: other users may be able to read ${directory}: ${messageOf(error)}`);
   }

@@ -60,3 +60,13 @@ test('in a directory with other files, only those of the node are changed', asyn
   await makePrivate(directory, { warn: t.mock.fn() });
   deepEqual(await readModes(directory), { '.': '755', identity: '600', 'notes.txt': '644' });
 });
+
+test('the group of a setgid directory keeps its access, and others lose theirs', async (t) => {
+  const umask = process.umask(0);
+  t.after(() => void process.umask(umask));
+  const directory = await readableDirectory(t, ['identity']);
+  await chmod(directory, 0o2775);
+  await (await (await openNodeDisk(directory)).create('users')).close();
+  await makePrivate(directory, { warn: t.mock.fn() });
+  deepEqual(await readModes(directory), { '.': '770', identity: '640', users: '660' });
+});

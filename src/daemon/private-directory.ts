@@ -1,6 +1,6 @@
 // Makes an existing data directory private to its owner. New files and directories are created
 // private (host/node-disk.ts), but files of earlier releases and directories created by an operator
-// are usually world-readable.
+// are usually world-readable. The group of a setgid directory keeps its permissions.
 //
 // `--data` may name a directory that also serves other purposes, such as a home directory. So only
 // the files of the node are changed, and the directory only if it contains nothing else.
@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { messageOf } from '../base/errors.ts';
 import { SAVED_USERS_NAME } from '../config/saved-users.ts';
 import type { Log } from '../host/host.ts';
-import { LOCK_NAME_PREFIX } from '../host/node-disk.ts';
+import { LOCK_NAME_PREFIX, readSharedGroupMode } from '../host/node-disk.ts';
 import { errnoOf } from '../host/node-disk-file.ts';
 import { isNodeFile } from '../storage/open-engine.ts';
 import { isSetAsideFolder } from './set-aside.ts';
@@ -30,8 +30,7 @@ export async function makePrivate(directory: string, log: Pick<Log, 'warn'>): Pr
     const entries = await readdir(directory);
     const names = entries.filter((name) => name !== VOLUME_ENTRY && !isSetAsideFolder(name));
     const own = names.filter(isOwnFile);
-    if (own.length === names.length) await restrictToOwner(directory);
-    for (const name of own) await restrictToOwner(join(directory, name));
+    await restrictAccess(directory, own.length === names.length ? ['.', ...own] : own);
   } catch (error) {
     log.warn('data directory not made private', { directory, why: messageOf(error) });
   }
@@ -42,15 +41,30 @@ function isOwnFile(name: string): boolean {
   return isNodeFile(name) || isSavedUsers || name.startsWith(LOCK_NAME_PREFIX);
 }
 
-/** Removes the permissions of group and others, unless the path is a shared directory. */
-export async function restrictToOwner(path: string): Promise<void> {
+/**
+ * Restricts the named entries of a directory, where `.` is the directory itself. Rejects with the
+ * first failure, after it has tried all entries.
+ */
+export async function restrictAccess(directory: string, names: readonly string[]): Promise<void> {
+  const forbidden = GROUP_AND_OTHERS & ~(await readSharedGroupMode(directory));
+  let failure: unknown;
+  for (const name of names) {
+    await removePermissions(join(directory, name), forbidden).catch((error) => {
+      failure ??= error;
+    });
+  }
+  if (failure !== undefined) throw failure;
+}
+
+/** Leaves a directory alone that belongs to another user or to all users. */
+async function removePermissions(path: string, forbidden: number): Promise<void> {
   try {
     const status = await stat(path);
     // The root of a Kubernetes volume belongs to root, and the node reaches it through its group.
     const isShared = status.uid !== process.geteuid?.() || (status.mode & STICKY) !== 0;
     if (status.isDirectory() && isShared) return;
     const mode = status.mode & 0o7777;
-    if ((mode & GROUP_AND_OTHERS) !== 0) await chmod(path, mode & ~GROUP_AND_OTHERS);
+    if ((mode & forbidden) !== 0) await chmod(path, mode & ~forbidden);
   } catch (error) {
     // The storage engine is running, and may have deleted the file.
     if (errnoOf(error) !== 'ENOENT') throw error;

@@ -4,9 +4,21 @@
 // (syncDirectory), and so are the parents of a directory that was created.
 //
 // Files and directories are created private to their owner: they hold values and password hashes.
+// The exception is a setgid directory, which an operator or Kubernetes' fsGroup has given to a
+// group: its files grant that group what the directory grants it.
 
 import { readFileSync, type StatsFs, writeFileSync } from 'node:fs';
-import { mkdir, open, readdir, readFile, rename, rm, statfs, writeFile } from 'node:fs/promises';
+import {
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  stat,
+  statfs,
+  writeFile,
+} from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { assert } from '../base/assert.ts';
@@ -21,6 +33,20 @@ const THREAD_IO = '/proc/thread-self/io';
 
 export const PRIVATE_DIRECTORY_MODE = 0o700;
 const PRIVATE_FILE_MODE = 0o600;
+const SETGID = 0o2000;
+const GROUP = 0o070;
+const GROUP_READ_WRITE = 0o060;
+
+/** Returns the group's permissions if the directory is deliberately shared with it, or else 0. */
+export async function readSharedGroupMode(directory: string): Promise<number> {
+  const { mode } = await stat(directory);
+  return (mode & SETGID) === 0 ? 0 : mode & GROUP;
+}
+
+async function readFileMode(directory: string): Promise<number> {
+  const groupMode = await withDiskErrors(directory, () => readSharedGroupMode(directory));
+  return PRIVATE_FILE_MODE | (groupMode & GROUP_READ_WRITE);
+}
 
 /** Opens the disk, creating `directory` if it is missing. Rejects with IO_ERROR or DISK_FULL. */
 export async function openNodeDisk(directory: string): Promise<Disk> {
@@ -33,7 +59,7 @@ export async function openNodeDisk(directory: string): Promise<Disk> {
       if (made === resolve(firstMade)) return;
     }
   });
-  return new NodeDisk(path);
+  return new NodeDisk(path, await readFileMode(path));
 }
 
 /**
@@ -65,9 +91,11 @@ function deviceReads(): number {
 
 class NodeDisk implements Disk {
   readonly #directory: string;
+  readonly #fileMode: number;
   readonly #directReads = new DirectReads(deviceReads);
 
-  constructor(directory: string) {
+  constructor(directory: string, fileMode: number) {
+    this.#fileMode = fileMode;
     this.#directory = directory;
   }
 
@@ -121,7 +149,7 @@ class NodeDisk implements Disk {
   #openWith(name: string, flags: string): Promise<DiskFile> {
     return withDiskErrors(name, async () => {
       const path = this.#path(name);
-      const handle = await open(path, flags, PRIVATE_FILE_MODE);
+      const handle = await open(path, flags, this.#fileMode);
       const { size } = await handle.stat();
       return new NodeDiskFile({ name, path, handle, size, directReads: this.#directReads });
     });
@@ -178,10 +206,11 @@ export const LOCK_NAME_PREFIX = 'lock.';
  */
 export async function lockDirectory(directory: string): Promise<DiskLock> {
   const pidFile = join(directory, 'lock.pid');
-  const database = lockDatabase(join(directory, 'lock.db'));
+  const mode = await readFileMode(directory);
+  const database = lockDatabase(join(directory, 'lock.db'), mode);
   if (database === undefined) throw await lockedError(directory, pidFile);
   const ignoreError = () => undefined;
-  await writeFile(pidFile, `${process.pid}\n`, { mode: PRIVATE_FILE_MODE }).catch(ignoreError);
+  await writeFile(pidFile, `${process.pid}\n`, { mode }).catch(ignoreError);
   return {
     async release() {
       if (!database.isOpen) return;
@@ -191,10 +220,10 @@ export async function lockDirectory(directory: string): Promise<DiskLock> {
   };
 }
 
-function lockDatabase(path: string): DatabaseSync | undefined {
+function lockDatabase(path: string, mode: number): DatabaseSync | undefined {
   let database: DatabaseSync | undefined;
   try {
-    createIfMissing(path);
+    createIfMissing(path, mode);
     database = new DatabaseSync(path);
     database.exec(TAKE_LOCK);
     return database;
@@ -212,9 +241,9 @@ function lockDatabase(path: string): DatabaseSync | undefined {
  * existing file is not opened here, because closing it would release a lock that this process holds
  * on it.
  */
-function createIfMissing(path: string): void {
+function createIfMissing(path: string, mode: number): void {
   try {
-    writeFileSync(path, '', { flag: 'wx', mode: PRIVATE_FILE_MODE });
+    writeFileSync(path, '', { flag: 'wx', mode });
   } catch (error) {
     if (errnoOf(error) !== 'EEXIST') throw error;
   }

@@ -189,6 +189,14 @@ test('users of a cluster', async (t) => {
       );
       deepEqual(await words('SELECT 1', 'SET b 1', 'COPY b b DB 0'), ['ok', 'ok', 'NOPERM']);
       equal(((await bob.send('KV.KEYSPACES')) as unknown[]).length, 1);
+      for (const path of [
+        'keyspaces/0/digests',
+        'keyspaces/0/copies',
+        'hot-keys',
+        'slow-commands',
+      ]) {
+        equal((await fetch(`${n2.httpUrl}/v1/${path}`, { headers })).status, 403, path);
+      }
       await bob.close();
     },
   );

@@ -5,7 +5,8 @@
 //   { config: { right: 'login' } }     any user
 //   { config: { right: 'open' } }      anyone, without a password
 //
-// A route that names no permission requires all commands of the category @admin.
+// A route that names no permission requires all commands of the category @admin, which a user that
+// is confined to some keyspaces never has.
 
 import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
@@ -179,7 +180,8 @@ function recordDenial(
   const { name } = account;
   const client = describeClient(request, account);
   access.denials.add({ reason, context: 'toplevel', object, name, client });
-  const deniedObject = { key: 'this key', database: 'this keyspace' }[reason as string] ?? object;
+  const command = object === '@admin' ? '@admin on all keyspaces' : object;
+  const deniedObject = { key: 'this key', database: 'this keyspace' }[reason as string] ?? command;
   const message = `the user "${printable(name)}" has no permission for ${deniedObject}`;
   const fix = 'Ask the cluster administrator to grant the permission (ACL SETUSER).';
   return new ProblemError({ status: 403, code: 'NOT_PERMITTED', message, fix });

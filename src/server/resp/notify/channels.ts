@@ -4,6 +4,7 @@
 // A message is compared with every pattern, and neither a message from another node nor a keyspace
 // event can be rejected. So the work per message is bounded at the time a pattern is subscribed to.
 
+import type { Rights } from '../../../access/rights.ts';
 import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type Glob, parseClientGlob } from '../../../base/glob.ts';
@@ -12,8 +13,16 @@ import type { Reply } from '../protocol/reply.ts';
 
 export type Scope = 'channels' | 'patterns' | 'shardChannels';
 
+export const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
+  channels: 'subscribe',
+  patterns: 'psubscribe',
+  shardChannels: 'ssubscribe',
+};
+
 /** The pub/sub view of a connection. */
 export interface Listener {
+  /** The connection's user, which receives the events only of the keyspaces that it may use. */
+  readonly account?: { readonly rights: Rights };
   /** The connection's subscriptions; undefined until it subscribes for the first time. */
   listening: Listening | undefined;
   /** Sends a message between two replies. */
@@ -162,9 +171,11 @@ export class Channels {
   /** Sends a message to the subscribers on this node and returns the number of deliveries. */
   publish(scope: 'channels' | 'shardChannels', channel: Buffer, message: Buffer): number {
     const kind = scope === 'channels' ? 'message' : 'smessage';
-    let count = this.#send(scope, channel.toString('latin1'), [kind, channel, message]);
+    const text = channel.toString('latin1');
+    const keyspace = keyspaceOfEventChannel(text);
+    let count = this.#send(scope, text, [kind, channel, message], keyspace);
     for (const { key, name } of this.#matchingPatterns(scope, channel)) {
-      count += this.#send('patterns', key, ['pmessage', name, channel, message]);
+      count += this.#send('patterns', key, ['pmessage', name, channel, message], keyspace);
     }
     return count;
   }
@@ -227,10 +238,14 @@ export class Channels {
     return matching;
   }
 
-  #send(scope: Scope, key: string, message: readonly Reply[]): number {
+  #send(scope: Scope, key: string, message: readonly Reply[], keyspace?: number): number {
     const subscribers = this.#subscribers[scope].get(key);
     if (subscribers === undefined) return 0;
-    const all = subscribers instanceof Set ? [...subscribers] : [subscribers];
+    let all = subscribers instanceof Set ? [...subscribers] : [subscribers];
+    if (keyspace !== undefined) {
+      const use = { command: LISTENING_COMMANDS[scope], keyspaces: [keyspace] };
+      all = all.filter((listener) => listener.account?.rights.denial(use) === undefined);
+    }
     for (const listener of all) listener.push(message);
     return all.length;
   }
@@ -265,6 +280,12 @@ export class Channels {
     this.#patterns.delete(key);
     account(this.#patternUsage, key, -1);
   }
+}
+
+/** Returns the keyspace if the channel is one on which keyspace-events.ts publishes. */
+export function keyspaceOfEventChannel(channel: string): number | undefined {
+  const digits = /^__key(?:space|event)@(\d+)__:/.exec(channel)?.[1];
+  return digits === undefined ? undefined : Number(digits);
 }
 
 /** Like Channels.reach(), for the node that has made the summary. Throws BAD_BYTES. */

@@ -330,9 +330,11 @@ class KeyExpiries {
   }
 }
 
-/** Whether the session tracks the key by a prefix. */
-function isInterested({ tracking }: Session, name: string): boolean {
-  return tracking?.prefixes?.some((prefix) => name.startsWith(prefix, 1)) ?? false;
+/** Whether the session tracks the key by a prefix, in a keyspace that its user may use. */
+function isInterested({ tracking, account }: Session, name: string): boolean {
+  if (!tracking?.prefixes?.some((prefix) => name.startsWith(prefix, 1))) return false;
+  const keyspaces = [name.charCodeAt(0)];
+  return account.rights.denial({ command: 'client|tracking', keyspaces }) === undefined;
 }
 
 /** Returns the approximate memory of an entry in the table of readers. */

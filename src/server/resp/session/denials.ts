@@ -4,12 +4,12 @@
 import type { ChannelUse, CommandUse, Denial, KeyUse, Rights } from '../../../access/rights.ts';
 import type { ByteSpan } from '../../../base/bytes.ts';
 import type { Denied, DeniedIn } from '../../access/access-log.ts';
-import type { Scope } from '../notify/channels.ts';
+import { keyspaceOfEventChannel, LISTENING_COMMANDS, type Scope } from '../notify/channels.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { PlainName } from '../protocol/resp-parser.ts';
 import { clientLine } from './client-line.ts';
 import type { Call, Command } from './command.ts';
-import { keysOf } from './command-keys.ts';
+import { keysOf, usesKeys } from './command-keys.ts';
 import type { KeyPositions } from './command-spec.ts';
 import type { Session } from './session.ts';
 
@@ -21,20 +21,14 @@ const ACCESS_ERRORS = {
     'NOPERM this user has no permissions to access one of the channels used as arguments',
   ),
 };
-const LISTENING_COMMANDS: Readonly<Record<Scope, string>> = {
-  channels: 'subscribe',
-  patterns: 'psubscribe',
-  shardChannels: 'ssubscribe',
-};
 /**
  * Commands whose channels are checked. The unsubscribe commands only end existing subscriptions.
  */
 const CHANNEL_COMMANDS = ['publish', 'spublish', ...Object.values(LISTENING_COMMANDS)];
 
-/** Commands that use the selected keyspace although they name no key, or may name none. */
+/** Commands that use the selected keyspace although they name no key. */
 const KEYSPACE_COMMANDS = new Set([
   ...['scan', 'keys', 'randomkey', 'dbsize', 'flushdb', 'kv.scan'],
-  ...['eval', 'evalsha', 'eval_ro', 'evalsha_ro', 'fcall', 'fcall_ro'],
   ...['cluster|countkeysinslot', 'cluster|getkeysinslot'],
 ]);
 
@@ -89,18 +83,25 @@ export function findDenial(
 ): Denial | undefined {
   const { args } = call;
   const keys = keyUses(command, args);
+  const channels = channelUses(command.name, args);
   return rights.denial({
     command: command.name,
     firstArgument: args[1],
     keys,
-    channels: channelUses(command.name, args),
-    keyspaces: keyspaceUses(command.name, keys.length > 0, call),
+    channels,
+    keyspaces: channels.length > 0 ? eventKeyspaces(channels) : keyspaceUses(command, call),
   });
 }
 
+/** Returns the keyspaces whose events the channels carry. Other channels belong to no keyspace. */
+function eventKeyspaces(channels: readonly ChannelUse[]): number[] {
+  return channels.flatMap(
+    ({ channel }) => keyspaceOfEventChannel(channel.toString('latin1')) ?? [],
+  );
+}
+
 function keyspaceUses(
-  name: string,
-  hasKeys: boolean,
+  command: Command,
   { args, session, store }: Pick<Call, 'args' | 'session' | 'store'>,
 ): CommandUse['keyspaces'] {
   // An argument that names no keyspace is ignored here, because the command itself rejects it.
@@ -113,7 +114,7 @@ function keyspaceUses(
       return found?.number ?? [];
     });
   };
-  switch (name) {
+  switch (command.name) {
     case 'flushall':
       return 'all';
     case 'select':
@@ -124,7 +125,7 @@ function keyspaceUses(
     case 'copy':
       return [session.keyspace, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
     default:
-      return hasKeys || KEYSPACE_COMMANDS.has(name) ? [session.keyspace] : [];
+      return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name) ? [session.keyspace] : [];
   }
 }
 
