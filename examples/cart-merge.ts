@@ -2,6 +2,7 @@
 // count of each item, so when two browsers change a cart concurrently, the merged cart contains the
 // items from both.
 //
+//   cp -r node_modules/kvorum/examples .              # not needed in a checkout
 //   kvorum keyspace check examples/cart-merge.ts      # tries it on the values of cart-merge.corpus
 //
 //   [[keyspaces]]                                     # in the configuration of the nodes

@@ -4,11 +4,12 @@
 //   program/kvorum.js, …    the command line and the node; modules that load together share a file
 //   client/client.js .cjs   `kvorum/client` for import and for require, one file each
 //   client/client.d.ts …    its declarations
+//   examples/….mjs          the programs in examples/, to be run where they are installed
 //   licenses.txt            licences of the bundled packages
 //
 // `node scripts/build.js FOLDER` builds the program only, into that folder: for tests.
 
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -74,6 +75,10 @@ async function buildPackage() {
     writeFileSync(join(DIST, 'client', name), declarations);
   }
   writeFileSync(join(DIST, 'licenses.txt'), licensesOf(program));
+  for (const name of readdirSync(join(ROOT, 'examples')).filter((each) => each.endsWith('.ts'))) {
+    const file = join(DIST, 'examples', name.replace(/\.ts$/, '.mjs'));
+    await bundle(`examples/${name}`, { file });
+  }
 }
 
 /** Builds kvorum.js and its dependencies. Returns the paths of all bundled modules. */
@@ -93,6 +98,7 @@ async function bundle(entry, output) {
     input,
     cwd: ROOT,
     platform: 'node',
+    external: ['kvorum/client'],
     plugins: [namedFiles],
     transform: { inject: GLOBALS },
   });

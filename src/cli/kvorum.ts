@@ -117,6 +117,11 @@ const COMMANDS: readonly CommandRow[] = [
     load: async () => (await import('./explain.ts')).defineExplain,
   },
   {
+    name: 'docs',
+    summary: 'print a page of the manual, an example or a deployment file',
+    load: async () => (await import('./docs.ts')).defineDocs,
+  },
+  {
     name: 'completion',
     summary: 'print a script that completes commands in bash, zsh or fish',
     load: async () => {
@@ -153,6 +158,7 @@ First steps:
   $ redis-cli -p 7001              any Redis client works
 
 Every command takes --json, and --help shows its examples.
+Messages cite files in docs/, examples/ and deploy/: kvorum docs FILE prints them.
 Settings: flags override KVORUM_… variables, which override the --config file.
 
 ${EXIT_CODES_HELP}`;

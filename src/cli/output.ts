@@ -50,7 +50,7 @@ function formatError(error: unknown): string {
   const plain = (text = '') => escapeControlsInLines(text);
   const lines = [`${styled(['red', 'bold'], 'error', process.stderr)} ${code}: ${plain(message)}`];
   if (cause !== undefined && !message?.includes(cause)) lines.push(`  why:  ${plain(cause)}`);
-  lines.push(`  fix:  ${plain(fix)}`, `  more: ${docs}`);
+  lines.push(`  fix:  ${plain(fix)}`, `  more: ${docs} (kvorum docs ${code})`);
   return lines.join('\n');
 }
 

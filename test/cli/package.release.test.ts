@@ -4,7 +4,7 @@
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -13,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import { rolldown } from 'rolldown';
 import { isThorough } from '../../src/base/test-repeats.ts';
 import { freePorts } from '../support/free-ports.ts';
+import { linkFindings } from '../tidy/document-rules.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const TSC = join(ROOT, 'node_modules/typescript/bin/tsc');
@@ -88,6 +89,24 @@ test('the package, installed into an empty project', async (t) => {
     for (const name of Object.keys(dependencies)) match(text, new RegExp(`^${name} \\d`, 'm'));
   });
 
+  const installed = join(project, 'node_modules/kvorum');
+
+  await t.test('includes the manual, whose links resolve, and the deployment files', async () => {
+    const paths = await readdir(installed, { recursive: true });
+    const read = async (path: string) => ({
+      path,
+      text: await readFile(join(installed, path), 'utf8'),
+    });
+    const pages = await Promise.all(paths.filter((path) => path.endsWith('.md')).map(read));
+    ok(pages.length > 40 && paths.includes('deploy/kubernetes.yaml'));
+    deepEqual(linkFindings(pages, new Set(paths)), []);
+    const { stderr } = await run([cli, 'backup', 'here', '--keep', 'none']);
+    const [, reference = '', code = ''] = /more: (\S+) \(kvorum docs (\w+)\)/.exec(stderr) ?? [];
+    for (const page of [reference, code]) {
+      match((await run([cli, 'docs', page])).stdout, /^## BAD_OPTION\n/);
+    }
+  });
+
   await writeFile(join(project, 'longer.ts'), KEEP_LONGER_MODULE);
   await writeFile(join(project, 'kvorum.toml'), KEYSPACES);
   const port = await startDev(t, project, ['--config', 'kvorum.toml']);
@@ -98,6 +117,16 @@ test('the package, installed into an empty project', async (t) => {
     equal((await run([cli, 'get', 'greeting', ...url(2)])).stdout, 'hello\n');
     const page = await fetch(`http://127.0.0.1:${port + 1_000}/v1/docs`);
     equal(page.status, 200);
+  });
+
+  await t.test('runs its examples', async () => {
+    const cart = join(installed, 'dist/examples/shopping-cart.mjs');
+    const { stdout, stderr } = await run([cart, `127.0.0.1:${port}`, `127.0.0.1:${port + 1}`]);
+    match(stdout, /merged cart .*\["bread","eggs","milk"\]/, stderr);
+    const examples = (await run([cli, 'docs', '--path', 'examples'])).stdout.trim();
+    await cp(examples, join(project, 'examples'), { recursive: true });
+    const checked = await run([cli, 'keyspace', 'check', join(project, 'examples/cart-merge.ts')]);
+    match(checked.stdout, /: lawful, /, checked.stderr);
   });
 
   await t.test('uses a merge module from the project', async () => {

@@ -2,6 +2,7 @@
 // existing files and headings, and no committed text contains a machine-specific location.
 
 import { posix } from 'node:path';
+import { parseHeadings } from '../../src/admin/manual.ts';
 import type { Finding } from './source-file.ts';
 import { lineAt } from './source-file.ts';
 
@@ -69,18 +70,8 @@ function isValidLink(
   const target = file === '' ? from : posix.join(posix.dirname(from), file).replace(/\/$/, '');
   if (!paths.has(target)) return false;
   const document = byPath.get(target);
-  return anchor === undefined || document === undefined || anchors(document.text).has(anchor);
-}
-
-/** Anchors of headings, as code hosts generate them. */
-function anchors(text: string): Set<string> {
-  const headings = [...withoutFences(text).matchAll(/^#{1,6} (.+)$/gm)];
-  return new Set(
-    headings.map((match) => {
-      const words = (match[1] as string).toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, '');
-      return words.trim().replaceAll(' ', '-');
-    }),
-  );
+  if (anchor === undefined || document === undefined) return true;
+  return parseHeadings(document.text).some((heading) => heading.anchor === anchor);
 }
 
 export function localReferenceFindings(documents: readonly Document[]): Finding[] {

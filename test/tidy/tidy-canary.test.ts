@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
+import { referenceFindings } from './package-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
 import * as sizes from './size-rules.ts';
@@ -27,6 +28,17 @@ function canary(name: string, rule: Rule, cases: readonly Case[]): void {
     }
   });
 }
+
+const PACKED = new Map([['docs/a.md', '# A\n## Full disk\n']]);
+
+canary('references', (files) => referenceFindings(files, PACKED), [
+  ['src/a.ts', "fix('See docs/a.md#full-disk.');", false],
+  ['src/a.ts', "fix('See docs/a.md#disk.');", true],
+  ['src/a.ts', "fix('See b.md.');", true],
+  ['src/a.ts', "fix('Try examples/b.toml');", true],
+  ['src/a.ts', '// See docs/b.md.', false],
+  ['deploy/a.service', 'Documentation=file:///opt/kvorum/docs/b.md', true],
+]);
 
 canary('skipped tests', skipFindings, [
   ['test/a.test.ts', "test('a', (t) => t.skip('no server'));", true],

@@ -2,7 +2,7 @@
 // test/tidy/, and tidy-canary.test.ts shows that each reports violations.
 
 import { deepEqual, fail } from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { lstatSync, readFileSync } from 'node:fs';
 import { posix } from 'node:path';
 import { test } from 'node:test';
 import { ERROR_CODES } from '../../src/base/errors.ts';
@@ -10,6 +10,7 @@ import { HISTOGRAM_ROWS, METRIC_ROWS } from '../../src/server/http/metric-table.
 import * as documents from './document-rules.ts';
 import { errorPageFindings, unusedCodeFindings } from './error-codes.ts';
 import { layerFindings, undeclaredPackages } from './layer-rules.ts';
+import { isPacked, referenceFindings } from './package-rules.ts';
 import { banFindings, machineFindings, purityFindings } from './purity-rules.ts';
 import { reachabilityFindings } from './reachability.ts';
 import * as sizes from './size-rules.ts';
@@ -100,6 +101,28 @@ test('a page has one title', () => expectNone(documents.titleFindings(pages)));
 test('no link is broken', () => {
   const folders = paths.flatMap((path) => ancestors(path));
   expectNone(documents.linkFindings(pages, new Set([...paths, ...folders])));
+});
+
+test('links and references lead somewhere for a user who has only the package', () => {
+  const entries = JSON.parse(read('package.json')).files;
+  // npm packs no symbolic links.
+  const packed = paths.filter((path) => {
+    return isPacked(path, entries) && lstatSync(`${ROOT}/${path}`).isFile();
+  });
+  const contents = new Map([
+    ...packed.flatMap(ancestors).map((folder) => [folder, ''] as const),
+    ...packed.map((path) => [path, read(path)] as const),
+  ]);
+  const packedPages = pages.filter(({ path }) => contents.has(path));
+  const bundled = texts.filter(
+    ({ path }) => /^src\/.*\.(ts|html)$/.test(path) && !isTestMaterial(path),
+  );
+  const others = packed.filter((path) => /^(bin|examples|deploy)\//.test(path));
+  const citing = [...bundled, ...others.map((path) => ({ path, text: read(path) }))];
+  expectNone([
+    ...documents.linkFindings(packedPages, new Set(contents.keys())),
+    ...referenceFindings(citing, contents),
+  ]);
 });
 
 test('no text is machine-specific', () => expectNone(documents.localReferenceFindings(texts)));

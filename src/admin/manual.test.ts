@@ -1,0 +1,40 @@
+import { doesNotMatch, equal, match, ok, throws } from 'node:assert/strict';
+import { test } from 'node:test';
+import { ERROR_CODES } from '../base/errors.ts';
+import { Manual, parseHeadings } from './manual.ts';
+
+const manual = new Manual();
+
+test('a page is found by a reference as messages cite it, or by its ending', () => {
+  for (const reference of ['docs/operating/tls.md', '(docs/operating/tls.md).', 'TLS', 'tls.md']) {
+    equal(manual.find(reference).name, 'docs/operating/tls.md');
+  }
+  equal(manual.find('collections').name, 'docs/guides/collections.md');
+  equal(manual.find('internals/collections').name, 'docs/internals/collections.md');
+  match(manual.find('examples/').text, /^examples\/two-places\.toml$/m);
+  ok(manual.listPages().every(({ name, title }) => manual.find(name).text.includes(`# ${title}`)));
+});
+
+test('a section includes its subsections, and a comment in a code block is no heading', () => {
+  const { text } = manual.find('backup#making-backups');
+  match(text, /^## Making backups\n.*\n### Object storage\n/s);
+  doesNotMatch(text, /^## Restore/m);
+  equal(
+    parseHeadings('# A `b`\n```sh\n# c\n```\n## D')
+      .map(({ anchor }) => anchor)
+      .join(),
+    'a-b,d',
+  );
+});
+
+test('every error code leads to its description', () => {
+  for (const code of ERROR_CODES) ok(manual.find(code).text.startsWith(`## ${code}\n`), code);
+  match(manual.find('FOREIGN_ORIGIN').text, /^## Over HTTP/);
+});
+
+test('other files are not found, and a wrong section is answered with the right ones', () => {
+  for (const reference of ['', 'package.json', 'docs/../package.json', 'ls']) {
+    throws(() => manual.find(reference), /the manual has no page/);
+  }
+  throws(() => manual.find('backup#nothing'), { fix: /It has: .*object-storage/ });
+});

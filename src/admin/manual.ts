@@ -1,0 +1,110 @@
+// Finds the pages, examples and deployment files of the installed package by the references that
+// messages cite, such as `docs/operating/tls.md#renewing`, or by their endings: `tls#renewing`.
+
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { join, resolve, sep } from 'node:path';
+import { ERROR_CODES } from '../base/errors.ts';
+import { badOption } from '../config/bad-option.ts';
+
+export interface Found {
+  /** The path within the package. */
+  readonly name: string;
+  /** The absolute path. */
+  readonly path: string;
+  /** The text of the file or section; for a folder, the names of its files. */
+  readonly text: string;
+}
+
+export interface Heading {
+  /** The anchor, as code hosts generate it. */
+  readonly anchor: string;
+  readonly level: number;
+  /** The offset in the page. */
+  readonly start: number;
+}
+
+/** This module is two levels deep both in a checkout and in the bundle (dist/program). */
+const PACKAGE_ROOT = resolve(import.meta.dirname, '../..');
+const TOP_PAGES = ['README.md', 'CHANGELOG.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md'];
+const FOLDERS = ['docs', 'examples', 'deploy'];
+const ERRORS_PAGE = 'docs/reference/errors.md';
+
+export class Manual {
+  readonly root = PACKAGE_ROOT;
+  /** All files and folders. Internals come last, so that a short name prefers the user's page. */
+  readonly #names = [...TOP_PAGES, ...FOLDERS]
+    .filter((name) => existsSync(join(PACKAGE_ROOT, name)))
+    .flatMap((name) => (FOLDERS.includes(name) ? [name, ...listBelow(name)] : name))
+    .sort((a, b) => Number(a.includes('/internals')) - Number(b.includes('/internals')));
+
+  listPages(): { name: string; title: string }[] {
+    return this.#names
+      .filter((name) => name.endsWith('.md'))
+      .map((name) => {
+        const [, title = ''] = /^# (.*)/m.exec(readFileSync(join(this.root, name), 'utf8')) ?? [];
+        return { name, title };
+      });
+  }
+
+  /** Throws BAD_OPTION if there is no such file or section. */
+  find(reference: string): Found {
+    // A reference that is copied from a sentence may bring its punctuation along.
+    const bare = reference.replace(/^\(|[).,;:/]{1,3}$/g, '');
+    const isCode = ERROR_CODES.some((code) => code === bare.toUpperCase());
+    const [file = '', anchor] = isCode ? [ERRORS_PAGE, bare] : bare.split('#');
+    const name = this.#findName(file);
+    if (name === undefined) return this.#findHttpCode(bare);
+    const path = join(this.root, name);
+    if (statSync(path).isDirectory())
+      return { name, path, text: `${listBelow(name).join('\n')}\n` };
+    const text = readFileSync(path, 'utf8');
+    return { name, path, text: anchor ? cutSection(name, text, anchor.toLowerCase()) : text };
+  }
+
+  #findName(file: string): string | undefined {
+    const endings = [`/${file}`, `/${file}.md`].map((ending) => ending.toLowerCase());
+    return this.#names.find((name) => {
+      return endings.some((ending) => `/${name.toLowerCase()}`.endsWith(ending));
+    });
+  }
+
+  /** The codes that occur only over HTTP share one section. */
+  #findHttpCode(code: string): Found {
+    if (!this.#names.includes(ERRORS_PAGE)) {
+      const fix = 'Install the whole package, with its folder docs.';
+      throw badOption(`the manual is missing in ${this.root}`, fix);
+    }
+    const found = this.find(`${ERRORS_PAGE}#over-http`);
+    if (found.text.includes(`| \`${code.toUpperCase()}\``)) return found;
+    throw badOption(`the manual has no page "${code}"`, 'kvorum docs lists the pages.');
+  }
+}
+
+/** Returns the paths below a folder, without the secrets that deploy/compose.yaml keeps there. */
+function listBelow(folder: string): string[] {
+  return readdirSync(join(PACKAGE_ROOT, folder), { recursive: true, encoding: 'utf8' })
+    .map((name) => `${folder}/${name.replaceAll(sep, '/')}`)
+    .filter((name) => !name.endsWith('.secret'))
+    .sort();
+}
+
+export function parseHeadings(page: string): Heading[] {
+  const blocks = /^(```|~~~)[\s\S]*?^\1|^(#{1,6}) (.+)$/gm;
+  return [...page.matchAll(blocks)].flatMap(({ 2: marks, 3: title, index }) => {
+    if (marks === undefined || title === undefined) return [];
+    const words = title.toLowerCase().replace(/[^\p{L}\p{N}\s_-]/gu, '');
+    return { anchor: words.trim().replaceAll(' ', '-'), level: marks.length, start: index };
+  });
+}
+
+/** Returns a section with its subsections. Throws BAD_OPTION. */
+function cutSection(name: string, page: string, anchor: string): string {
+  const headings = parseHeadings(page);
+  const first = headings.find((heading) => heading.anchor === anchor);
+  if (first === undefined) {
+    const anchors = headings.map((heading) => heading.anchor).join(', ');
+    throw badOption(`${name} has no section "${anchor}"`, `It has: ${anchors}.`);
+  }
+  const next = headings.find(({ level, start }) => start > first.start && level <= first.level);
+  return `${page.slice(first.start, next?.start).trimEnd()}\n`;
+}

@@ -1,0 +1,52 @@
+// `kvorum docs` prints the manual, examples and deployment files that ship with the package. It
+// accepts every reference that a message cites, so that a reference needs no checkout.
+
+import type { Command } from 'commander';
+import { Manual } from '../admin/manual.ts';
+import { printData, printJson, textTable } from './output.ts';
+
+const HELP = `
+Examples:
+  $ kvorum docs                                    lists the pages
+  $ kvorum docs start                              the tutorial
+  $ kvorum docs docs/operating/tls.md#renewing     a reference in a message; or: tls#renewing
+  $ kvorum docs DISK_FULL                          an error code
+  $ kvorum docs deploy/kubernetes.yaml > kubernetes.yaml
+  $ cp -r "$(kvorum docs --path examples)" .`;
+
+interface DocsFlags {
+  readonly path?: boolean;
+  readonly json?: boolean;
+}
+
+export function defineDocs(command: Command): void {
+  command
+    .argument('[page]', 'a page, page#section, an error code, or a file in examples/ or deploy/')
+    .option('--path', 'print where the file or folder is installed, instead of its text')
+    .option('--json', 'print JSON')
+    .addHelpText('after', HELP)
+    .action((reference: string | undefined, flags: DocsFlags) => {
+      const manual = new Manual();
+      if (reference === undefined && !flags.path) return printContents(manual, flags);
+      const found = manual.find(reference ?? 'docs');
+      if (flags.json) printJson(found);
+      else printData(flags.path ? `${found.path}\n` : found.text);
+    });
+}
+
+function printContents(manual: Manual, { json }: DocsFlags): void {
+  const pages = manual.listPages();
+  if (json) {
+    printJson({ directory: manual.root, pages });
+    return;
+  }
+  const table = textTable(
+    [
+      { title: 'Page', text: ({ name }) => name },
+      { title: 'Title', text: ({ title }) => title },
+    ],
+    pages,
+  );
+  const where = `The pages, examples/ and deploy/ are in ${manual.root}`;
+  printData(`${table}\n\nkvorum docs PAGE prints a page. ${where}\n`);
+}
