@@ -281,11 +281,9 @@ it(
     await connection.send('HSET', 'a}b', 1, 'changed');
     deepEqual(await runImport([path('collections.jsonl')]), { code: PARTIAL, same: 4, kept: 1 });
     await source.runAll(['FLUSHALL', 'SET list other']);
-    equal(
-      (await runKvorum(['import', path('collections.jsonl'), '--overwrite', '--url', source.url]))
-        .code,
-      0,
-    );
+    const toRedis = ['--overwrite', '--url', `${source.url}/0`];
+    const back = await runKvorum(['import', path('collections.jsonl'), ...toRedis]);
+    equal(back.code, 0, back.stderr);
     ok(isDeepStrictEqual(await source.list(), expected));
     const [firstLine] = (await readSortedLines(path('collections.jsonl'))).filter((line) =>
       line.includes('"piece":1,'),

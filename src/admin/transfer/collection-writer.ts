@@ -3,7 +3,7 @@
 // That key expires by itself if the import is killed.
 
 import { randomBytes } from 'node:crypto';
-import { hasCode } from '../../base/errors.ts';
+import { hasCode, KvorumError } from '../../base/errors.ts';
 import {
   batchesOf,
   type CollectionPart,
@@ -25,6 +25,7 @@ import {
 import type { StagedCollection } from './entry.ts';
 import type { ImportTarget } from './import-target.ts';
 import { scoreWord } from './json-items.ts';
+import { excerpt } from './omissions.ts';
 import { stagedParts } from './staged-collections.ts';
 import type { StagingArea } from './staging-area.ts';
 
@@ -43,7 +44,16 @@ const RESTORED_MAX = { count: 5_000, bytes: 1024 * 1024 } as const;
 /** A large collection counts as this size, which limits how many are built at once. */
 const LARGE_BYTES = 4 * 1024 * 1024;
 const TEMPORARY_TTL_MS = 3_600_000;
+const INCOMPLETE = -1;
 const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
+const COUNTING = {
+  list: 'LLEN',
+  set: 'SCARD',
+  hash: 'HLEN',
+  zset: 'ZCARD',
+  stream: 'XLEN',
+} as const;
+const ELEMENT_KINDS: readonly CollectionPart['kind'][] = ['element', 'field', 'member', 'entry'];
 
 /**
  * ARGV holds commands, each after the number of its words. Most commands of streams take one id.
@@ -56,8 +66,13 @@ while at <= #ARGV do
   at = last + 1
 end`;
 
-/** Renames KEYS[1] to KEYS[2] with the command in ARGV[1], and sets the expiry in ARGV[2]. */
+/**
+ * Renames KEYS[1] to KEYS[2] with the command in ARGV[1], and sets the expiry in ARGV[2]. Returns
+ * INCOMPLETE unless the command in ARGV[3] counts ARGV[4] elements: if the temporary key has been
+ * evicted or flushed, the next batch has created it again without the earlier ones.
+ */
 const PUBLISH = `
+if redis.call(ARGV[3], KEYS[1]) ~= tonumber(ARGV[4]) then return ${INCOMPLETE} end
 if redis.call(ARGV[1], KEYS[1], KEYS[2]) == 0 then return 0 end
 if ARGV[2] == '0' then redis.call('PERSIST', KEYS[2])
 else redis.call('PEXPIREAT', KEYS[2], ARGV[2]) end
@@ -75,7 +90,7 @@ export function prepareCollection(staging: StagingArea, staged: StagedCollection
 
 /** Returns `same` if the key has the same content already, whatever its expiry. */
 export async function writeCollection(
-  target: ImportTarget,
+  target: Pick<ImportTarget, 'send'>,
   collection: ReadyCollection,
   { overwrites }: { readonly overwrites: boolean },
 ): Promise<'written' | 'same' | 'kept'> {
@@ -113,13 +128,22 @@ async function buildAndRename(
   const { key, type, expiresAt } = collection;
   const temporary = temporaryKeyFor(key);
   let isRenamed = false;
+  let count = 0;
   try {
     for (const batch of batchesOf(collection.parts(), BATCH_LIMITS)) {
       if (type === 'stream') await writeStreamParts(write, temporary, batch);
       else await write(ADDING[type], temporary, ...batch.flatMap(elementWords));
       await write('PEXPIRE', temporary, TEMPORARY_TTL_MS);
+      count += batch.filter(({ kind }) => ELEMENT_KINDS.includes(kind)).length;
     }
-    isRenamed = (await write('EVAL', PUBLISH, 2, temporary, key, rename, expiresAt)) === 1;
+    const options = [rename, expiresAt, COUNTING[type], count];
+    const result = await write('EVAL', PUBLISH, 2, temporary, key, ...options);
+    if (result === INCOMPLETE) {
+      const message = `${excerpt(key)} was evicted or deleted while it was being written`;
+      const fix = 'That key is unchanged. Raise maxmemory if it is set, and repeat the import.';
+      throw new KvorumError('OUT_OF_MEMORY', message, fix);
+    }
+    isRenamed = result === 1;
     return isRenamed;
   } finally {
     // If this fails too, the key expires, and the first error is the one to report.
@@ -142,12 +166,17 @@ function elementWords(part: CollectionPart): Words {
 
 /** Lua can unpack this many words. A longer command is sent by itself. */
 const SCRIPT_COMMAND_WORDS_MAX = 4_000;
+/** The leader executes nothing else during a script, and stops a script that takes too long. */
+const SCRIPT_LIMITS = { count: 100, bytes: 256 * 1024 } as const;
 
 async function writeStreamParts(write: Send, key: string, parts: readonly CollectionPart[]) {
-  const commands = parts.flatMap((part) => streamCommands(key, part));
-  if (commands.every(({ length }) => length <= SCRIPT_COMMAND_WORDS_MAX)) {
-    await write('EVAL', RUN_ALL, 1, key, ...commands.flatMap((words) => [words.length, ...words]));
-  } else for (const words of commands) await write(...words);
+  for (const batch of batchesOf(parts, SCRIPT_LIMITS)) {
+    const commands = batch.flatMap((part) => streamCommands(key, part));
+    if (commands.every(({ length }) => length <= SCRIPT_COMMAND_WORDS_MAX)) {
+      const args = commands.flatMap((words) => [words.length, ...words]);
+      await write('EVAL', RUN_ALL, 1, key, ...args);
+    } else for (const words of commands) await write(...words);
+  }
 }
 
 /**
