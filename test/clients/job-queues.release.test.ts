@@ -1,6 +1,6 @@
 // Runs BullMQ, Sidekiq, Celery and RQ on their default settings against three nodes: first their
-// usual features, then 10,000 jobs while the leader is killed twice. Each program in
-// test/libraries/jobs/ has these roles:
+// usual features, then 10,000 jobs each, all at once, while the leader is killed twice. Each
+// program in test/libraries/jobs/ has these roles:
 //
 //   example          uses the library's features and checks the results
 //   add FIRST END    adds a job for each number of the range, and fails if one is not acknowledged
@@ -23,12 +23,16 @@ import { until } from '../support/until.ts';
 
 const JOBS = Number(process.env.KVORUM_JOBS ?? 10_000);
 const KILLS = 2;
-const ROUND_MS_MAX = 10 * 60_000;
-const OUTPUT_CHARACTERS_KEPT = 4_000;
+const STALL_MS_MAX = 3 * 60_000;
+const POLL_MS = 250;
+/** An error of ioredis is followed by the whole text of its script. */
+const OUTPUT_CHARACTERS_KEPT = 100_000;
 
 interface Library {
   readonly name: string;
   readonly tools: readonly Tool[];
+  /** The number of worker processes, for a library whose worker runs one job at a time. */
+  readonly workerCount?: number;
   client(): readonly string[];
   worker(url: string): readonly string[];
 }
@@ -55,6 +59,7 @@ const LIBRARIES: readonly Library[] = [
   {
     name: 'RQ',
     tools: ['rq'],
+    workerCount: 4,
     client: () => [toolPath('rq'), 'rq_jobs.py'],
     worker: (url) => [
       toolPath('rq'),
@@ -67,43 +72,53 @@ const LIBRARIES: readonly Library[] = [
   },
 ];
 
-test('job queues work on their defaults, and lose no job when the leader dies', async (t) => {
+const TOOLS = LIBRARIES.flatMap(({ tools }) => tools);
+
+test('job queues lose no job when the leader dies', requires(...TOOLS), async (t) => {
   const folder = join(installLibraries(t), 'jobs');
   const cluster = await startCluster({ nodes: 3, owner: t });
-  for (const library of LIBRARIES) {
-    await t.test(library.name, requires(...library.tools), async (t) => {
-      const run = new LibraryRun(t, library, folder);
-      await run.withWorker(cluster.nodes[0] as RunningNode, ['example'], async () => undefined);
-      writeFileSync(run.doneFile, '');
-      for (let round = 0; round < KILLS; round++) await runRound(cluster, run, round);
-      const done = run.doneJobs();
-      deepEqual(new Set(done), new Set(Array.from({ length: JOBS }, (_, number) => number)));
-      t.diagnostic(`${JOBS} jobs are done, and ${done.length - JOBS} ran twice`);
-    });
+  const runs = LIBRARIES.map((library) => new LibraryRun(t, library, folder));
+  await Promise.all(runs.map((run) => run.runExample(cluster.nodes[0] as RunningNode)));
+  for (let round = 0; round < KILLS; round++) {
+    const [first, end] = [round, round + 1].map((each) => Math.round((each * JOBS) / KILLS));
+    const counts = await runRound(cluster, runs, { first: first as number, end: end as number });
+    t.diagnostic(`the leader was killed after ${counts.join(', ')} jobs`);
+  }
+  for (const run of runs) {
+    const done = run.doneJobs();
+    deepEqual(new Set(done), new Set(Array.from({ length: JOBS }, (_, number) => number)));
+    t.diagnostic(`${run.name}: ${JOBS} jobs are done, and ${done.length - JOBS} ran twice`);
   }
 });
 
-/** Runs a share of the jobs, and kills the leader when a third of that share is done. */
-async function runRound(cluster: RunningCluster, run: LibraryRun, round: number): Promise<void> {
-  const [first, end] = [round, round + 1].map((each) => Math.round((each * JOBS) / KILLS)) as [
-    number,
-    number,
-  ];
+/**
+ * Runs a range of jobs with each library, and kills the leader when the fastest library has done a
+ * third of them. Returns how many jobs each library had done by then.
+ */
+async function runRound(
+  cluster: RunningCluster,
+  runs: readonly LibraryRun[],
+  { first, end }: { readonly first: number; readonly end: number },
+): Promise<number[]> {
   const leader = await findLeader(cluster);
   const follower = cluster.nodes[(leader + 1) % cluster.nodes.length] as RunningNode;
-  const untilDone = (count: number) => {
-    return until(`${count} jobs are done`, () => run.hasFinished(count), {
-      msMax: ROUND_MS_MAX,
-      everyMs: 100,
-    });
-  };
-  await run.withWorker(follower, ['add', String(first), String(end)], async () => {
-    await untilDone(first + Math.ceil((end - first) / 3));
+  const stops = runs.map((run) => run.startWorkers(follower));
+  // One job shows that a library is ready, so that the kill finds all of them at work.
+  await Promise.all(runs.map((run) => run.runJobs(follower, first, first + 1)));
+  const third = first + Math.ceil((end - first) / 3);
+  const killLeader = async () => {
+    await Promise.race(runs.map((run) => run.untilDone(third)));
     equal(await findLeader(cluster), leader);
     await cluster.kill(leader);
-    await untilDone(end);
-  });
+    return runs.map((run) => run.doneJobs().length);
+  };
+  const [counts] = await Promise.all([
+    killLeader(),
+    ...runs.map((run) => run.runJobs(follower, first + 1, end)),
+  ]);
+  await Promise.all(stops.map((stop) => stop()));
   await cluster.restart(leader);
+  return counts;
 }
 
 async function findLeader(cluster: RunningCluster): Promise<number> {
@@ -119,42 +134,74 @@ async function findLeader(cluster: RunningCluster): Promise<number> {
 }
 
 class LibraryRun {
-  readonly doneFile: string;
+  readonly name: string;
+  readonly #doneFile: string;
   readonly #t: TestContext;
   readonly #library: Library;
   readonly #folder: string;
   #failure: Error | undefined;
 
   constructor(t: TestContext, library: Library, folder: string) {
+    this.name = library.name;
     this.#t = t;
     this.#library = library;
     this.#folder = folder;
-    this.doneFile = join(folder, `${library.name}.done`);
-    writeFileSync(this.doneFile, '');
+    this.#doneFile = join(folder, `${library.name}.done`);
+    writeFileSync(this.#doneFile, '');
   }
 
   doneJobs(): number[] {
-    return readFileSync(this.doneFile, 'latin1').split('\n').slice(0, -1).map(Number);
+    return readFileSync(this.#doneFile, 'latin1').split('\n').slice(0, -1).map(Number);
   }
 
-  /** Whether `count` different jobs are done. Throws if a program has failed. */
-  hasFinished(count: number): boolean {
-    if (this.#failure !== undefined) throw this.#failure;
-    return new Set(this.doneJobs()).size >= count;
+  async runExample(node: RunningNode): Promise<void> {
+    const stop = this.startWorkers(node);
+    await this.#runClient(node, ['example']);
+    await stop();
+    writeFileSync(this.#doneFile, '');
   }
 
-  /** Runs a worker until both the client, with these arguments, and `meanwhile` have finished. */
-  async withWorker(node: RunningNode, role: readonly string[], meanwhile: () => Promise<void>) {
-    const worker = this.#start(node, this.#library.worker(node.url));
-    const client = this.#start(node, [...this.#library.client(), ...role]);
-    await Promise.all([meanwhile(), client.closed]);
-    worker.child.kill('SIGTERM');
-    await worker.closed;
+  /** Adds a range of jobs, and waits until the workers have done them. */
+  async runJobs(node: RunningNode, first: number, end: number): Promise<void> {
+    await Promise.all([this.#runClient(node, ['add', `${first}`, `${end}`]), this.untilDone(end)]);
+  }
+
+  /** Waits until `count` different jobs are done. Rejects if a program fails or the jobs stall. */
+  async untilDone(count: number): Promise<void> {
+    const countDone = () => {
+      this.#throwFailure();
+      return new Set(this.doneJobs()).size;
+    };
+    for (let done = countDone(); done < count; done = countDone()) {
+      const what = `${this.name} has done more than ${done} of ${count} jobs`;
+      const options = { msMax: STALL_MS_MAX, everyMs: POLL_MS };
+      await until(what, () => countDone() > done, options);
+    }
+  }
+
+  /** Returns the function that stops the workers. */
+  startWorkers(node: RunningNode): () => Promise<void> {
+    const workers = Array.from({ length: this.#library.workerCount ?? 1 }, () => {
+      return this.#start(node, this.#library.worker(node.url));
+    });
+    return async () => {
+      for (const { child } of workers) child.kill('SIGTERM');
+      await Promise.all(workers.map(({ closed }) => closed));
+      this.#throwFailure();
+    };
+  }
+
+  async #runClient(node: RunningNode, role: readonly string[]): Promise<void> {
+    await this.#start(node, [...this.#library.client(), ...role]).closed;
+    this.#throwFailure();
+  }
+
+  #throwFailure(): void {
     if (this.#failure !== undefined) throw this.#failure;
   }
 
   #start(node: RunningNode, [command = '', ...args]: readonly string[]) {
-    const env = { KVORUM_PORT: String(node.port), REDIS_URL: node.url, DONE_FILE: this.doneFile };
+    const env = { KVORUM_PORT: String(node.port), REDIS_URL: node.url, DONE_FILE: this.#doneFile };
     const child = spawn(command, args, {
       cwd: this.#folder,
       env: { ...process.env, ...env },

@@ -4,17 +4,22 @@ import { deepEqual, equal } from 'node:assert/strict';
 import { appendFileSync } from 'node:fs';
 import { FlowProducer, Queue, QueueEvents, Worker } from 'bullmq';
 
+const WORKERS = 8;
+const PRODUCERS = 8;
 const [role, first, end] = process.argv.slice(2);
 const connection = { host: '127.0.0.1', port: Number(process.env.KVORUM_PORT) };
 
 if (role === 'work') {
   const run = async ({ data }) => appendFileSync(process.env.DONE_FILE, `${data.number}\n`);
-  const worker = new Worker('numbers', run, { connection });
-  process.on('SIGTERM', () => worker.close());
+  const workers = Array.from({ length: WORKERS }, () => new Worker('numbers', run, { connection }));
+  process.on('SIGTERM', () => Promise.all(workers.map((worker) => worker.close())));
 } else if (role === 'add') {
   const queue = new Queue('numbers', { connection });
-  for (let number = Number(first); number < Number(end); number++)
-    await queue.add('note', { number });
+  let next = Number(first);
+  const produce = async () => {
+    while (next < Number(end)) await queue.add('note', { number: next++ });
+  };
+  await Promise.all(Array.from({ length: PRODUCERS }, produce));
   await queue.close();
 } else await runExample();
 
@@ -48,6 +53,11 @@ async function runExample() {
   const { job: fleet } = await flows.add({ name: 'fleet', queueName: 'paint', data: {}, children });
   deepEqual(await fleet.waitUntilFinished(events), ['black', 'white']);
   deepEqual(await queue.getJobCounts('completed', 'failed'), { completed: 7, failed: 0 });
+  const repeated = Promise.withResolvers();
+  worker.on('completed', (job) => job.opts.repeat?.count === 2 && repeated.resolve());
+  await queue.upsertJobScheduler('often', { every: 200 }, { name: 'car', data: { color: 'tan' } });
+  await repeated.promise;
+  equal(await queue.removeJobScheduler('often'), true);
   await worker.close();
   await queue.upsertJobScheduler('nightly', { pattern: '0 3 * * *' });
   equal((await queue.getJobSchedulers()).length, 1);

@@ -25,6 +25,13 @@ def total(numbers):
     return sum(numbers)
 
 
+@app.task(name='flaky', bind=True)
+def flaky(task):
+    if task.request.retries == 0:
+        raise task.retry(countdown=0)
+    return task.request.retries
+
+
 if __name__ == '__main__':
     if sys.argv[1] == 'add':
         for number in range(int(sys.argv[2]), int(sys.argv[3])):
@@ -32,6 +39,7 @@ if __name__ == '__main__':
     else:
         assert add.delay(4, 4).get(timeout=120) == 8
         assert add.apply_async((1, 2), countdown=1).get(timeout=120) == 3
+        assert flaky.delay().get(timeout=120) == 1
         assert (add.s(1, 1) | add.s(5))().get(timeout=120) == 7
         assert chord(add.s(n, n) for n in range(10))(total.s()).get(timeout=120) == 90
         assert len(app.control.ping(timeout=120, limit=1)) == 1

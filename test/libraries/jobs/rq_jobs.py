@@ -3,6 +3,7 @@
 import os
 import sys
 import time
+from datetime import timedelta
 
 
 def note(number):
@@ -37,3 +38,7 @@ if __name__ == '__main__':
         assert wait_for(failing).is_failed
         assert {first.id, second.id} <= set(queue.finished_job_registry.get_job_ids())
         assert queue.failed_job_registry.get_job_ids() == [failing.id]
+        later = queue.enqueue_in(timedelta(hours=1), 'rq_jobs.divide', 8, 2)
+        assert queue.scheduled_job_registry.get_job_ids() == [later.id]
+        queue.scheduled_job_registry.requeue(later.id)
+        assert wait_for(later).return_value() == 4

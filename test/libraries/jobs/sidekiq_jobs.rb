@@ -11,8 +11,21 @@ class NoteJob
   end
 end
 
+class FailingJob
+  include Sidekiq::Worker
+
+  def perform
+    raise 'out of paint'
+  end
+end
+
 def wait_until(what)
-  1200.times { yield ? return : sleep(0.1) }
+  1200.times do
+    result = yield
+    return result if result
+
+    sleep 0.1
+  end
   abort "timed out waiting for #{what}"
 end
 
@@ -25,8 +38,13 @@ when 'example'
   Sidekiq::Client.push_bulk('class' => NoteJob, 'args' => [['first'], ['second']])
   abort 'the job is not scheduled' unless Sidekiq::ScheduledSet.new.size == 1
   Sidekiq::ScheduledSet.new.first.add_to_queue
+  NoteJob.perform_in(1, 'soon')
   done = -> { File.read(ENV.fetch('DONE_FILE')).split.sort }
-  wait_until('the jobs') { done.call == %w[first later now second] }
+  wait_until('the jobs') { done.call == %w[first later now second soon] }
+  id = FailingJob.perform_async
+  wait_until('the failure') { Sidekiq::RetrySet.new.find_job(id) }.retry
+  wait_until('the second failure') { Sidekiq::RetrySet.new.find_job(id) }.kill
+  abort 'the job is not dead' unless Sidekiq::DeadSet.new.map(&:jid) == [id]
   wait_until('the heartbeat') { Sidekiq::ProcessSet.new.size == 1 }
   wait_until('the statistics') { Sidekiq::Stats.new.processed >= 4 }
 end
