@@ -50,6 +50,11 @@ const TURN_READ_BYTES = 16 * 1024 * 1024;
  * once for each of them. After this many runs, the turn waits for the disk instead.
  */
 const RUNS_BEFORE_BLOCKING = 8;
+/**
+ * Programs pause for the node's other work every few milliseconds. A turn goes on for this long
+ * nevertheless, because each turn costs a check and a commit. Its draft's time stands still.
+ */
+const TURN_MS = 20;
 /** Maximum number of waiters that a turn serves. */
 const TURN_WAITERS_MAX = 1_024;
 
@@ -279,32 +284,40 @@ export class Turn {
       this.unservedKeys = wakeups.keys;
       return executed;
     };
-    for (;;) {
-      const isFull = draft.bytes >= TURN_BYTES || this.#reads.bytes >= TURN_READ_BYTES;
-      if ((isFull && executed.length > 0) || wakeups.served.size >= TURN_WAITERS_MAX) return end();
-      const waiter = wakeups.next();
-      const job = waiter ?? jobs[next++];
-      if (job === undefined) return end();
-      const wait = waiter === undefined ? waitOf(job) : undefined;
-      if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
-      else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups)))
-        continue;
-      if (waiter === undefined) taken.push(job);
-      if (wait !== undefined) continue;
-      draft.beginCommand();
-      const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job.command);
-      const note = (result: Result) => {
-        const isDeclined = result.kind === 'executed' && result.isDeclined;
-        if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
-        if (waiter !== undefined) wakeups.served.add(waiter);
-        if (isDeclined) declined.add(job.lane);
-        executed.push({ job, result, hasWritten: draft.hasWritten });
-        if (waiters.size > 0) wakeups.signal(draft.writtenNames);
-      };
-      // The time of a draft stands still, so a long program ends the turn.
-      if (running instanceof Promise) return running.then(note).then(end);
-      note(running);
-    }
+    const { clock } = this.#dependencies.context;
+    const endMs = clock.monotonicMs() + TURN_MS;
+    const afterPause = () => {
+      return draft.isIncomplete || clock.monotonicMs() >= endMs ? end() : advance();
+    };
+    const advance = (): MaybePromise<ExecutedJob[]> => {
+      for (;;) {
+        const isFull = draft.bytes >= TURN_BYTES || this.#reads.bytes >= TURN_READ_BYTES;
+        if ((isFull && executed.length > 0) || wakeups.served.size >= TURN_WAITERS_MAX)
+          return end();
+        const waiter = wakeups.next();
+        const job = waiter ?? jobs[next++];
+        if (job === undefined) return end();
+        const wait = waiter === undefined ? waitOf(job) : undefined;
+        if (wait !== undefined) wakeups.signal(wait.keys.map(({ key }) => nameOfKey(key)));
+        else if (!(waiter === undefined ? this.#admit(job) : this.#admitWaiter(job, wakeups)))
+          continue;
+        if (waiter === undefined) taken.push(job);
+        if (wait !== undefined) continue;
+        draft.beginCommand();
+        const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job.command);
+        const note = (result: Result) => {
+          const isDeclined = result.kind === 'executed' && result.isDeclined;
+          if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
+          if (waiter !== undefined) wakeups.served.add(waiter);
+          if (isDeclined) declined.add(job.lane);
+          executed.push({ job, result, hasWritten: draft.hasWritten });
+          if (waiters.size > 0) wakeups.signal(draft.writtenNames);
+        };
+        if (running instanceof Promise) return running.then(note).then(afterPause);
+        note(running);
+      }
+    };
+    return advance();
   }
 
   /** Like #admit(). An element is not popped for a node that is down, where it would be lost. */
