@@ -4,7 +4,7 @@
 
 import type { Log, LogFields } from '../../../host/host.ts';
 
-/** Maximum number of events in each of the two lists, so that one list cannot displace the other. */
+/** Maximum number of events in each list. With two lists, one cannot displace the other. */
 const EVENTS_MAX = 200;
 const TEXT_CHARACTERS_MAX = 400;
 /** Equal events within this time are one event, even if several nodes report them. */

@@ -80,7 +80,8 @@ export class KeyCounter {
 
   count({ engine }: NodeMetrics): readonly KeyspaceKeys[] {
     const { store } = this.#view;
-    const state = `${engine.logBytesWritten} ${store.cluster.ownersTag()} ${store.keyspaces.length}`;
+    const owners = store.cluster.ownersTag();
+    const state = `${engine.logBytesWritten} ${owners} ${store.keyspaces.length}`;
     const mayExpire = this.#counts.some(({ expiring }) => expiring > 0);
     if (state === this.#state && !mayExpire) return this.#counts;
     const before = process.threadCpuUsage();

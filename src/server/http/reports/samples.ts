@@ -66,7 +66,7 @@ export function addCalls(all: readonly CommandCalls[]): CommandCalls {
   return Object.fromEntries(sums);
 }
 
-/** Combines the consecutive samples of one node into intervals that end at multiples of `everyMs`. */
+/** Combines the samples of one node into intervals that end at multiples of `everyMs`. */
 export function coarsen(samples: readonly Sample[], everyMs: number): Sample[] {
   const groups = Map.groupBy(samples, ({ atMs }) => Math.ceil(atMs / everyMs) * everyMs);
   return Array.from(groups, ([atMs, group]) => ({
