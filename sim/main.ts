@@ -6,6 +6,7 @@
 //   npm run sim -- --seeds 500 --from 1
 //   npm run sim -- --power-cuts         the whole cluster loses power again and again
 //   npm run sim -- --moves              members come and go in every run
+//   npm run sim -- --keyspaces          like --moves, and keyspaces change in every run
 //   npm run sim -- --short              much shorter runs with few clients; with --moves too
 //   npm run sim -- --trees              the pages of collections under all faults; with --moves too
 //   npm run sim -- --redis              clients speak RESP: transactions, scripts, pub/sub, caches
@@ -34,6 +35,7 @@ interface Options {
   readonly from?: string;
   readonly powerCuts?: boolean;
   readonly moves?: boolean;
+  readonly keyspaces?: boolean;
   readonly short?: boolean;
   readonly redis?: boolean;
   readonly serial?: boolean;
@@ -46,6 +48,7 @@ interface Options {
 
 const PROGRESS_EVERY = 50;
 const MOVES = { faultProfile: { hasMoves: true } };
+const KEYSPACES = { nodes: 5, faultProfile: { hasMoves: true, hasAlteredKeyspaces: true } };
 
 const program = new Command('sim')
   .description(
@@ -55,6 +58,7 @@ const program = new Command('sim')
   .option('--seeds <n>', 'number of seeds (default: 500; for mutants, at most 40 each)')
   .option('--from <n>', 'the first seed (default: a number from the clock, printed)')
   .option('--power-cuts', 'inject only whole-cluster power cuts, many per run')
+  .option('--keyspaces', 'add membership and keyspace changes to every run, on five nodes')
   .option('--moves', 'add membership changes to the random faults of every run')
   .option('--short', 'much shorter runs with a few linearizable and counter clients')
   .option('--redis', 'clients speak RESP: transactions, scripts, pub/sub, events and caches')
@@ -73,7 +77,13 @@ const from = Number(options.from ?? Date.now() % 1_000_000_000);
 const huntsFrom = Number(options.from ?? 1);
 const order: WorkerRequest = {
   mutant: options.mutant,
-  scenario: options.powerCuts ? POWER_CUTS : options.moves ? MOVES : undefined,
+  scenario: options.powerCuts
+    ? POWER_CUTS
+    : options.keyspaces
+      ? KEYSPACES
+      : options.moves
+        ? MOVES
+        : undefined,
   isShort: options.short,
   isRedis: options.redis,
   isSerial: options.serial,
@@ -121,6 +131,7 @@ function print(report: Report): void {
     serial && '--serial',
     trees && '--trees',
     short && '--short',
+    options.keyspaces && '--keyspaces',
     moves ? '--moves' : powerCuts && '--power-cuts',
   ];
   const order = ['npm run sim --', `--seed ${report.seed}`, ...kinds.filter(Boolean)];

@@ -78,11 +78,7 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
     }
   }
   const hinted = new Set<string>();
-  for await (const { at } of new HintStore({
-    clock,
-    engine,
-    keyspaces: topology.keyspaces,
-  }).all()) {
+  for await (const { at } of new HintStore({ clock, engine, view }).all()) {
     hinted.add(nameOf(at.keyspace, at.key));
   }
   const absent = (name: string) => watermarks.objectAt(slotAtOf(name));

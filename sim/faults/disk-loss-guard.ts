@@ -135,7 +135,11 @@ export class DiskLossGuard {
     const isRebuilt = this.#isAnotherIncomplete(name) || this.#isAnyRebuilding();
     if (isFinished() || (isRebuilt && isCalm !== true)) return false;
     const isReplaced = fate === 'lost' || fate === 'old';
-    const copiesMin = COPIES_LEFT_MIN[fate];
+    const { configured, layouts } = this.#cluster.topology;
+    const keyspaces = [configured, ...layouts.map((layout) => layout.keyspaces)].flat();
+    // With five copies, it takes three to meet every read quorum.
+    const isWide = COPIES_LEFT_MIN[fate] > 1 && keyspaces.some(({ n }) => n > 4);
+    const copiesMin = COPIES_LEFT_MIN[fate] + Number(isWide);
     const images = await this.#inspector.inspectAll();
     const isRedundant = isReplaced
       ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)

@@ -41,6 +41,8 @@ export interface FaultProfile {
    * (moves.ts).
    */
   readonly hasMoves: boolean;
+  /** Whether a run with moves also creates, alters and drops keyspaces (keyspace-churn.ts). */
+  readonly hasAlteredKeyspaces: boolean;
   /** Mean milliseconds between two power cuts. */
   readonly powerCutMs: number;
   /** Mean milliseconds between the crash of a node and its restart. */
@@ -71,6 +73,7 @@ const FAULT_KINDS = [
   'hasReadErrors',
   'hasIslands',
   'hasMoves',
+  'hasAlteredKeyspaces',
 ] as const;
 
 /**
@@ -78,7 +81,7 @@ const FAULT_KINDS = [
  * generates for the other kinds.
  */
 const KINDS_WITH_OWN_RNG: readonly string[] = [
-  ...['hasRot', 'hasReadErrors', 'hasIslands', 'hasMoves'],
+  ...['hasRot', 'hasReadErrors', 'hasIslands', 'hasMoves', 'hasAlteredKeyspaces'],
 ];
 
 /** Returns a random profile that enables each kind of fault with probability 0.4. */

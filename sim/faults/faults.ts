@@ -127,7 +127,9 @@ export class Faults {
       [this.#faultProfile.hasIslands, 3_000, () => this.#cutOff(island)],
     ];
     for (const [isOn, meanMs, strike] of kinds) if (isOn) this.#repeat(meanMs, strike);
-    if (this.#faultProfile.hasMoves) this.moves.start();
+    const { hasAlteredKeyspaces, hasMoves } = this.#faultProfile;
+    if (hasMoves) this.moves.start();
+    if (hasMoves && hasAlteredKeyspaces) this.moves.keyspaces.start();
   }
 
   /** Ends all current faults and prevents new ones. Machines that are down stay down. */

@@ -21,6 +21,7 @@ import type { SimWorld } from '../world/sim-host.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import type { DiskLossGuard } from './disk-loss-guard.ts';
 import { MINIMUM_LAYOUT } from './fault-profile.ts';
+import { KeyspaceChurn } from './keyspace-churn.ts';
 
 /** Number of times that each kind of change was decided. */
 export interface MoveCounts {
@@ -31,6 +32,9 @@ export interface MoveCounts {
   resized: number;
   cancelled: number;
   repartitioned: number;
+  recopied: number;
+  created: number;
+  dropped: number;
 }
 
 export interface MoveDependencies {
@@ -67,7 +71,9 @@ type Change = (topology: AgreedTopology) => AgreedTopology;
 export class Moves {
   readonly counts: MoveCounts = {
     ...{ joined: 0, replaced: 0, left: 0, lost: 0, resized: 0, cancelled: 0, repartitioned: 0 },
+    ...{ recopied: 0, created: 0, dropped: 0 },
   };
+  readonly keyspaces: KeyspaceChurn;
   readonly #dependencies: MoveDependencies;
   readonly #random: SimRandom;
   /** Maps the name of every past or current member to its data center. */
@@ -84,6 +90,10 @@ export class Moves {
     this.#dependencies = parts;
     this.#random = parts.world.random.fork('moves');
     const { cluster, dataCenters } = parts;
+    this.keyspaces = new KeyspaceChurn({
+      ...{ ...parts, counts: this.counts },
+      request: (send) => this.#requestFromAnyNode(send),
+    });
     this.#dataCenterByName = new Map(
       cluster.names.map((name, index) => [name, dataCenters?.[index]]),
     );
@@ -101,6 +111,7 @@ export class Moves {
   /** Stops requesting changes. Pending changes run to completion. */
   stop(): void {
     this.#isFinished = true;
+    this.keyspaces.stop();
   }
 
   /**
@@ -109,7 +120,8 @@ export class Moves {
    */
   async settle(): Promise<void> {
     const { world, cluster, history } = this.#dependencies;
-    for (let waitedMs = 0; this.#pending.size > 0 || !this.#isStable(); waitedMs += STEP_MS) {
+    const isAtRest = () => this.keyspaces.restore() && this.#pending.size === 0 && this.#isStable();
+    for (let waitedMs = 0; !isAtRest(); waitedMs += STEP_MS) {
       if (waitedMs > SETTLE_MS_MAX) {
         const states = cluster.running().map(({ topology }) => describeTopology(topology));
         const open = [...this.#pending.keys()];

@@ -44,8 +44,8 @@ import {
 
 export interface Quorums {
   /** Read and write quorum sizes, capped at the length of the preference list. */
-  readonly read: number;
-  readonly write: number;
+  readonly read: number | 'majority';
+  readonly write: number | 'majority';
 }
 
 /** A topology change that a controller may propose. */
@@ -334,7 +334,8 @@ export class SlotMoves {
     const counted = isWrite && !this.#isRuleEnabled('both lists') ? [topology.owners] : lists;
     const most = isWrite ? this.#quorums.write : this.#quorums.read;
     for (const list of counted) {
-      if (sizeOf(answered & list) < Math.min(most, sizeOf(list))) return;
+      const needed = most === 'majority' ? (sizeOf(list) >> 1) + 1 : Math.min(most, sizeOf(list));
+      if (sizeOf(answered & list) < needed) return;
     }
     coordinator.requests.delete(request);
     if (isWrite) {

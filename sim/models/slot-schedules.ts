@@ -26,6 +26,10 @@ export const SHAPES = {
   'grows and shrinks': { lists: GROWING, quorums: MAJORITY },
   'W=1, R=N': { lists: GROWING, quorums: { read: 3, write: 1 } },
   'W=N, R=1': { lists: GROWING, quorums: { read: 1, write: 3 } },
+  'copies are raised and lowered': {
+    lists: [0b00111, 0b11111, 0b00111, 0b00001, 0b11111, 0b11100],
+    quorums: { read: 'majority', write: 'majority' },
+  },
   'one lost': { lists: [0b00111, 0b01110, 0b11100], quorums: MAJORITY, hasLost: true },
 } as const satisfies Record<string, Shape>;
 

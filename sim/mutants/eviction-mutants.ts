@@ -32,7 +32,7 @@ export const EVICTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'maxmemory evicts from a linearizable or added keyspace',
     file: `${EVICTION}/size-limits.ts`,
-    text: 'context.keyspaces.filter(sharesSizeLimit)',
-    becomes: 'context.keyspaces',
+    text: 'keyspaces.filter(sharesSizeLimit)',
+    becomes: 'keyspaces',
   },
 ];

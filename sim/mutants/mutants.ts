@@ -4,6 +4,7 @@ import { BATCH_MUTANTS } from './batch-mutants.ts';
 import { CAUSALITY_MUTANTS } from './causality-mutants.ts';
 import { EVICTION_MUTANTS } from './eviction-mutants.ts';
 import { FORWARD_MUTANTS } from './forward-mutants.ts';
+import { KEYSPACE_MUTANTS } from './keyspace-mutants.ts';
 import { LOG_MUTANTS } from './log-mutants.ts';
 import { MOVE_MUTANTS } from './move-mutants.ts';
 import type { Mutant } from './mutant.ts';
@@ -23,6 +24,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...FORWARD_MUTANTS,
   ...CAUSALITY_MUTANTS,
   ...EVICTION_MUTANTS,
+  ...KEYSPACE_MUTANTS,
   ...LOG_MUTANTS,
   ...MOVE_MUTANTS,
   ...PAGE_MUTANTS,

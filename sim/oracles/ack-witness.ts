@@ -11,6 +11,7 @@
 // more often those that name fallbacks or arrive during a flush.
 
 import { LOG } from '../../src/causality/position.ts';
+import { majority } from '../../src/protocol/consistency-level.ts';
 import type { WriteReceipt } from '../../src/protocol/request.ts';
 import type { PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
@@ -22,8 +23,6 @@ import type { HintLedger } from './hint-ledger.ts';
 import type { History, WriteRecord } from './history.ts';
 import { replicasOf, writeSetsOf } from './topology-history.ts';
 
-/** The write quorum of both simulated keyspaces. */
-const W = 2;
 const RARE_CASE_CHANCE = 0.3;
 /**
  * Writes that are acknowledged within this time after a flush count as concurrent with the flush.
@@ -132,12 +131,12 @@ export class AckWitness {
       const isByFallback = writer !== undefined && !holders.includes(writer);
       return holders.some((node) => held.includes(node)) || isByFallback;
     };
-    // During a slot migration, each replica set needs W copies.
+    // During a slot migration, each replica set needs W copies, which is always a majority.
     const isEnough = (topology: PlacedTopology) => {
       return writeSetsOf(topology, name).every((side) => {
         const counts = (node: string) =>
           side.includes(node) || !replicasOf(topology, name).includes(node);
-        return held.filter(counts).length >= W;
+        return held.filter(counts).length >= majority(side.length);
       });
     };
     // The coordinator may have adopted a newer topology during the write.

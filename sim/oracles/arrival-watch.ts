@@ -9,18 +9,13 @@
 // Both invariants are checked for the slots of all written keys, at the moment when the first node
 // adopts a topology.
 
+import { majority } from '../../src/protocol/consistency-level.ts';
 import { FILLING, type PlacedTopology } from '../../src/topology/topology.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows, slotAtOf } from '../cluster/disk-image.ts';
 import type { DiskInspector } from './disk-inspector.ts';
 import type { History, WriteRecord } from './history.ts';
 import { readSetsOf, replicasOf } from './topology-history.ts';
-
-/**
- * Minimum number of copies that intersects every read quorum: N − R + 1 for both simulated
- * keyspaces.
- */
-const COPIES_MIN = 2;
 
 export interface ArrivalWatchDependencies {
   readonly cluster: SimCluster;
@@ -93,7 +88,8 @@ export class ArrivalWatch {
       const { dot } = write;
       if (dot === undefined) continue;
       const have = readers.filter((node) => knows(disks.get(node) as DiskImage, name, dot));
-      if (have.length >= COPIES_MIN) continue;
+      // R is a majority in all simulated keyspaces, and N − R + 1 copies meet every read quorum.
+      if (have.length > readers.length - majority(readers.length)) continue;
       const what = `${name} = ${write.value ?? 'a delete'}`;
       history.violations.push(
         `not handed over: of [${readers}], only [${have}] have ${what} in epoch ${topology.epoch}`,

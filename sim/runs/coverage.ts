@@ -104,6 +104,9 @@ const EVIDENCE: Readonly<Record<string, (evidence: RunEvidence) => number>> = {
   'a member gets another capacity': ({ moves }) => moves.resized,
   'a plan is cancelled': ({ moves }) => moves.cancelled,
   'a keyspace is gathered or spread': ({ moves }) => moves.repartitioned,
+  'a keyspace gets other copies': ({ moves }) => moves.recopied,
+  'a keyspace is created': ({ moves }) => moves.created,
+  'a keyspace is dropped': ({ moves }) => moves.dropped,
   'a wiped node is rebuilt': ({ disks, wiped }) =>
     [...wiped].filter((name) => disks.get(name)?.objects.size !== 0).length,
   'a fallback counts for W': ({ history }) => history.writes.filter((w) => w.isSloppy).length,

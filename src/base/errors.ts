@@ -46,6 +46,7 @@ export const ERROR_CODES = [
   'OUT_OF_MEMORY',
   'CROSS_SLOT',
   'KEYSPACE_GATHERING',
+  'KEYSPACE_EXISTS',
   'OBJECT_STORAGE_FAILED',
 ] as const;
 

@@ -14,8 +14,10 @@ import {
 } from '../daemon/merge-candidates.ts';
 import type { MergeRule } from '../merge/merge-function.ts';
 import { isPlainDatabase, type Keyspace } from '../node/store.ts';
+import type { ListResponse } from '../server/http/keyspace-schemas.ts';
 import { addHttpOptions, addUrlOption } from './http-options.ts';
 import { resolveDestination } from './key-command.ts';
+import { defineChangeCommands, formatAwaited, formatChange } from './keyspace-change.ts';
 import { definePartitionCommands } from './keyspace-partition.ts';
 import { type Column, printData, printJson, textTable } from './output.ts';
 
@@ -26,13 +28,14 @@ Examples:
        0  default   3  2  2  latest     fsync
        1  siblings  3  2  2  siblings   fsync
   Redis databases with the defaults: 2-15
-  $ kvorum keyspace describe siblings
+  $ kvorum keyspace create locks --consistency linearizable
+  $ kvorum keyspace alter locks --copies 5 --wait
   $ kvorum keyspace describe 1 --json
   $ kvorum keyspace gather jobs          so that transactions can span slots on any cluster
   $ kvorum keyspace check kvorum.toml    before a node starts with it
 
-Keyspaces are defined in the configuration file (kvorum start --help) and selected in Redis with
-SELECT and a name or number. KVORUM_URL is the default for --url.`;
+Redis clients use a keyspace with SELECT and its name or number. A configuration file can define
+keyspaces too, until a command changes them. KVORUM_URL is the default for --url.`;
 
 const PATH = '/v1/keyspaces';
 
@@ -51,9 +54,10 @@ export function defineKeyspace(command: Command): void {
   command.addHelpText('after', HELP);
   addHttpOptions(command.command('list').description('list all keyspaces, one per line')).action(
     async (flags: HttpFlags) => {
-      const { keyspaces } = (await fetchJson(flags, PATH)) as { keyspaces: Keyspace[] };
-      if (flags.json) printJson(keyspaces);
-      else printData(`${keyspaceTable(keyspaces)}\n`);
+      const list = (await fetchJson(flags, PATH)) as ListResponse;
+      if (flags.json) return printJson(list.keyspaces);
+      const table = keyspaceTable(list.keyspaces as readonly object[] as Keyspace[]);
+      printData(`${[table, ...describeProgress(list)].join('\n')}\n`);
     },
   );
   addHttpOptions(command.command('describe').description('show all settings of one keyspace'))
@@ -64,6 +68,7 @@ export function defineKeyspace(command: Command): void {
       if (flags.json) printJson(keyspace);
       else printData(`${describe(keyspace)}\n`);
     });
+  defineChangeCommands(command);
   definePartitionCommands(command);
   defineKeyspaceCheck(
     command.command('check').description('check a configuration or a merge function before use'),
@@ -81,6 +86,17 @@ export function keyspaceTable(keyspaces: readonly Keyspace[]): string {
   return plain.length === 0
     ? table
     : `${table}\nRedis databases with the defaults: ${formatRanges(plain)}`;
+}
+
+/** Returns a line for each change in progress. Nodes of earlier releases report none. */
+function describeProgress({ dropping = [], keyspaces }: ListResponse): string[] {
+  const named = keyspaces.filter(({ name, number }) => name !== String(number));
+  return [
+    ...named.flatMap((keyspace) => formatChange(keyspace) ?? []),
+    ...dropping.map(({ name, number, waitsFor }) => {
+      return `${name} is dropped, and number ${number} is being erased${formatAwaited(waitsFor)}`;
+    }),
+  ];
 }
 
 /** Formats numbers as ranges: `2-6, 8-15`. */

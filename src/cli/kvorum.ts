@@ -58,8 +58,13 @@ const COMMANDS: readonly CommandRow[] = [
   },
   {
     name: 'keyspace',
-    summary: 'list, describe and check the keyspaces of a cluster',
+    summary: 'list, create, alter and drop the keyspaces of a cluster',
     load: async () => (await import('./keyspace.ts')).defineKeyspace,
+  },
+  {
+    name: 'settings',
+    summary: 'show and change the settings of a cluster',
+    load: async () => (await import('./settings.ts')).defineSettings,
   },
   {
     name: 'config',

@@ -21,18 +21,39 @@ export async function waitForMigration(
   initial: TopologyReport,
   isFinished: (topology: TopologyReport) => boolean,
 ): Promise<TopologyReport> {
-  let topology = initial;
+  return await pollWithProgress(flags, initial, {
+    fetch: () => fetchJson(flags, '/v1/topology') as Promise<TopologyReport>,
+    isFinished,
+    describe: ({ moves }) =>
+      moves && [formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'),
+  });
+}
+
+interface Polling<State> {
+  fetch(): Promise<State>;
+  isFinished(state: State): boolean;
+  /** Returns the progress message, or undefined if there is nothing to report. */
+  describe(state: State): string | undefined;
+}
+
+/** Polls a state until it is finished, and returns it. */
+export async function pollWithProgress<State>(
+  flags: HttpFlags,
+  initial: State,
+  { describe, fetch, isFinished }: Polling<State>,
+): Promise<State> {
+  let state = initial;
   let printedMs = performance.now();
-  while (!isFinished(topology)) {
+  while (!isFinished(state)) {
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    topology = (await retryOnce(() => fetchJson(flags, '/v1/topology'))) as TopologyReport;
-    const { moves } = topology;
-    if (flags.json || moves === undefined) continue;
+    state = await retryOnce(fetch);
+    const message = describe(state);
+    if (flags.json || message === undefined) continue;
     if (performance.now() - printedMs < PROGRESS_PERIOD_MS) continue;
     printedMs = performance.now();
-    printNote([formatMigration(moves), ...formatBlockingNodes(moves)].join('\n'));
+    printNote(message);
   }
-  return topology;
+  return state;
 }
 
 /** Retries a failed request once, because the node may be overloaded or restarting. */

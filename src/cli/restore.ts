@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { type Manifest, readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
 import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
+import { describeRecreated, recreateKeyspaces } from '../admin/backup/recreate-keyspaces.ts';
 import {
   describeRestored,
   listOmitted,
@@ -80,7 +81,7 @@ export function defineRestore(command: Command): void {
     .option('--keyspace <name>', 'only this keyspace, and no users or functions')
     .option('--missing', 'write only keys that the cluster does not have')
     .option('--replace', 'reset every key to the backup, and delete keys created since')
-    .option('--keys-only', 'ignore the users, functions and keyspace definitions of the backup')
+    .option('--keys-only', 'ignore the users, functions, keyspaces and settings of the backup')
     .option('--drop-siblings', 'where the conflict rule has become latest, keep the newest value')
     .option('--print-keyspaces', "only print the backup's keyspaces as configuration")
     .option('--list', 'only list the backups')
@@ -103,14 +104,17 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   const cluster = await ClusterCopies.open(flags);
   const { keyspace, dropSiblings: mayDropSiblings = false } = flags;
   const order = { store, manifest, cluster, extent, keyspace, mayDropSiblings };
+  const saved = flags.keysOnly ? undefined : manifest.definitions;
+  const options = { onlyKeyspace: keyspace, mayMerge: extent !== undefined };
+  const created = await recreateKeyspaces(cluster, saved?.keyspaces ?? [], options);
+  if (!flags.json) for (const each of created) printData(`${describeRecreated(each)}\n`);
   const keyspaces = await restore(order);
   if (!flags.json) for (const each of keyspaces) printData(`${formatRestored(each)}\n`);
-  const saved = flags.keysOnly ? undefined : manifest.definitions;
   const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
   const definitions =
     saved && (await restoreDefinitions(cluster, saved, { existing, onlyKeyspace: keyspace }));
   const omitted = definitions === undefined ? [] : listOmitted(definitions);
-  if (flags.json) printJson({ backup: manifest.number, keyspaces, definitions, omitted });
+  if (flags.json) printJson({ backup: manifest.number, created, keyspaces, definitions, omitted });
   else for (const line of definitions ? describeRestored(definitions) : []) printData(`${line}\n`);
   if (manifest.definitions === undefined && !flags.keysOnly) printNote(KEYS_ONLY);
   if (omitted.length === 0) return;

@@ -43,7 +43,7 @@ const MemberSchema = Type.Object(
   { additionalProperties: false },
 );
 
-const KeyspaceSchema = Type.Object(
+export const KeyspaceSchema = Type.Object(
   {
     number: Type.Integer({ minimum: 0, maximum: KEYSPACE_NUMBER_MAX }),
     name: Name,

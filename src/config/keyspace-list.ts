@@ -101,7 +101,8 @@ export function parseKeyspaces(
 /** Returns the name and location of a keyspace, or of one of its keys, for error messages. */
 type Where = (key?: keyof KeyspaceTable) => string;
 
-function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspace {
+/** Module paths are relative to `path`. Throws BAD_OPTION. */
+export function parseKeyspace(table: KeyspaceTable, path: string, where: Where): Keyspace {
   const { number, partition = 'auto', ttl } = table;
   const {
     copies,

@@ -15,6 +15,7 @@ import {
   type NodeId,
   splitAddress,
 } from '../base/ids.ts';
+import type { Keyspace } from '../protocol/keyspace.ts';
 import type { ClusterMember, Topology } from '../topology/topology.ts';
 import { badOption } from './bad-option.ts';
 import { allOf, eachOf } from './config-errors.ts';
@@ -107,9 +108,11 @@ export function nodeIdOf(clusterName: string, name: string): NodeId {
   return asNodeId(digest(['node', clusterName, name]).slice(0, 40));
 }
 
+type Placed = Pick<Keyspace, 'n' | 'copies'> & { readonly number: number };
+
 export function clusterIdOf(
   clusterName: string,
-  { members, keyspaces }: Pick<Topology, 'members' | 'keyspaces'>,
+  { members, keyspaces }: Pick<Topology, 'members'> & { readonly keyspaces: readonly Placed[] },
 ): ClusterId {
   const locations = members
     .map(({ name, host, rack, dataCenter, capacity }) => [name, host, rack, dataCenter, capacity])

@@ -220,7 +220,9 @@ test('databases 1 to 15 exist as in Redis, and move no key', async (t) => {
   );
   equal(own.clusterId, usual.clusterId);
   throws(() => findKeyspace(own.keyspaces, '16'), {
-    fix: 'There are: default (0), carts (3), siblings (20), and the databases up to 15.',
+    fix:
+      'There are: default (0), carts (3), siblings (20), and the databases up to 15. ' +
+      'Add one with kvorum keyspace create.',
   });
 });
 

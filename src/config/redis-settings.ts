@@ -8,7 +8,7 @@ const ADVICE: Readonly<Record<string, string>> = {
   save: 'Every write goes to the disk, so there are no snapshots. kvorum backup makes a copy.',
   'cluster-enabled': 'Every node speaks Redis Cluster. Leave it out.',
   'cluster-node-timeout': 'gossip sets how soon a silent node counts as down.',
-  databases: 'There are 16 databases, and [[keyspaces]] in the configuration file defines more.',
+  databases: 'There are 16 databases, and kvorum keyspace create adds more.',
   replicaof: NO_REPLICAS,
   slaveof: NO_REPLICAS,
   'tls-port': 'TLS uses the port in listen. Set tls-cert, and tls to optional or required.',

@@ -49,7 +49,8 @@ export function parseScalingConfig(
   return { rules, provider: createProvider(settings, environment) };
 }
 
-function parseRange({ value, from }: Setting): { min: number; max: number } {
+/** Throws BAD_OPTION. */
+export function parseRange({ value, from }: Setting): { min: number; max: number } {
   const [, least = '', most = ''] = /^(\d+)\s*\.\.\s*(\d+)$/.exec(value) ?? [];
   const [min, max] = [Number(least), Number(most)];
   if (least !== '' && min >= 1 && min <= max && max <= NODES_MAX) return { min, max };

@@ -7,6 +7,7 @@ import { NodeError } from '../admin/node-refusal.ts';
 import { MachineDriver } from '../autoscale/machine-driver.ts';
 import { hasCode, KvorumError, messageOf } from '../base/errors.ts';
 import { splitAddress } from '../base/ids.ts';
+import { createKeyspaceFormat } from '../config/keyspace-options.ts';
 import { DEFAULT_CLUSTER_NAME, DEV_CLUSTER_NAME, nodeIdOf } from '../config/member-list.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { type Disk, type Host, sleep } from '../host/host.ts';
@@ -30,10 +31,12 @@ import { type RespServer, startRespServer } from '../server/resp/resp-server.ts'
 import { readIdentity } from '../storage/open-engine.ts';
 import { type ClusterMember, isPresent, PlacedTopology } from '../topology/topology.ts';
 import { BackupHistoryFile } from './backup-history-file.ts';
+import { keepSettings } from './cluster-settings.ts';
 import { findMembers, type JoinedCluster, joinCluster } from './join-cluster.ts';
 import { checkMergeFunctions, createUserModuleJobs } from './merge-candidates.ts';
 import { applyUserSettings, type NodeAccess, openAccessControl } from './node-access.ts';
 import { makePrivate } from './private-directory.ts';
+import { firstTopology, warnOfOverriddenKeyspaces } from './recorded-keyspaces.ts';
 import { fileMoverFor, nameSetAsideFolder, watchSetAside } from './set-aside.ts';
 import { StartingStore } from './starting-store.ts';
 
@@ -147,7 +150,13 @@ export class NodeProcess {
       await this.#backups.open(disk);
       this.#warnIfLocationDiffers(node);
       this.#warnIfMemberListDiffers(node);
+      warnOfOverriddenKeyspaces(node.topology, this.#log);
       this.#store.node = node;
+      const { settings } = (this.#resp as RespServer).info;
+      await keepSettings(settings, { config: this.#config, disk, node });
+      node.firstDecision.start();
+      // The first decision changes no member, so the list may have newer addresses than it.
+      if (isListed && node.topology.epoch === 2) node.members.learnAddresses(placed);
       findMembers(this.#config, node, () => this.#stage === 'stopping').catch((error) => {
         this.#log.warn('members not searched for', { why: messageOf(error) });
       });
@@ -170,7 +179,8 @@ export class NodeProcess {
    * Returns the node's initial topology, which applies unless its data directory has a later one.
    */
   async #initialTopology(disk: Disk) {
-    const { join, member, topology } = this.#config;
+    const { join, member } = this.#config;
+    const topology = await firstTopology(this.#config, disk);
     const { topology: stated, clusterUuid }: JoinedCluster =
       join.length === 0 ? { topology } : await joinCluster(this.#config, disk, this.#log);
     const own = stated.members.find(({ name }) => name === member.name) ?? member;
@@ -243,10 +253,13 @@ export class NodeProcess {
   #mayServe(waitedMs: number): boolean {
     const node = this.#store.node;
     if (node === undefined) return false;
+    // The keyspaces may have changed while this node was down.
+    if (node.isBehind && waitedMs < QUORUM_WAIT_MS) return false;
     const { membersAlive, members, slotsRebuilding } = node.metrics();
     // In a new cluster the slots are rebuilt as soon as the nodes have compared their empty copies.
     const isIdentified = node.cluster.status().clusterUuid !== undefined;
-    if (membersAlive === members && slotsRebuilding === 0 && isIdentified) return true;
+    const isFounded = isIdentified && !node.firstDecision.isDue;
+    if (membersAlive === members && slotsRebuilding === 0 && isFounded) return true;
     if (waitedMs < ALL_MEMBERS_WAIT_MS) return false;
     if (membersAlive === members) return true;
     const missing = members - membersAlive;
@@ -286,7 +299,14 @@ export class NodeProcess {
     const shown = { running, store, resp, logLines, security, directoryWarnings };
     const { clusterName } = this.#config;
     const reported = { clusterName, events: this.#events, backups: this.#backups };
-    const view = { name: member.name, stage: () => this.stage, ...shown, ...reported };
+    const keyspaceFormat = createKeyspaceFormat(this.#config.topology.keyspaces);
+    const view = {
+      name: member.name,
+      keyspaceFormat,
+      stage: () => this.stage,
+      ...shown,
+      ...reported,
+    };
     const names = hostNames(this.#config);
     this.#http = await startHttpServer({
       address: httpBind,

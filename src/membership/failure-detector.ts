@@ -64,7 +64,7 @@ interface MemberRecord {
 export class FailureDetector {
   /** Number of times that any member went down. */
   downs = 0;
-  readonly #preset: GossipPreset;
+  #preset: GossipPreset;
   readonly #records: MemberRecord[];
   /** When this process was last known to be running. */
   #awakeMs: number;
@@ -79,6 +79,10 @@ export class FailureDetector {
     this.#wokeMs = nowMs;
     this.#records = [];
     this.extend(count);
+  }
+
+  setPreset(preset: GossipPreset): void {
+    this.#preset = preset;
   }
 
   /** Adds members at the end of the list, until there are `count`. */

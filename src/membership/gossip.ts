@@ -91,7 +91,7 @@ export class Gossip {
    */
   isAwaited = false;
   readonly #table: MemberTable;
-  readonly #options: GossipOptions;
+  #options: GossipOptions;
   /** Exchanges started by this node that are awaiting a response, oldest first. */
   readonly #pendingExchanges = new Map<number, PendingExchange>();
   #lastExchange: number;
@@ -110,6 +110,12 @@ export class Gossip {
   /** Number of exchanges started by this node that timed out. */
   get exchangesLost(): number {
     return this.#exchangesLost;
+  }
+
+  setPreset(preset: GossipPreset): void {
+    this.#options = { ...this.#options, preset };
+    this.detector.setPreset(preset);
+    this.#table.setMessageBytesMax(preset.messageBytesMax);
   }
 
   /** Appends members to the list. Existing members keep their indexes. */
@@ -311,17 +317,21 @@ export class MemberTable {
   readonly #heartbeats: Heartbeat[];
   readonly #indexes = new Map<number, number>();
   readonly #self: number;
-  readonly #bytesMax: number;
+  #bytesMax = 0;
   /** Index of the member with which the next digest starts. */
   #cursor = 0;
 
   constructor({ members, self, generation, epoch, messageBytesMax }: MemberTableOptions) {
     assert(self >= 0 && self < members.length, 'a node must be a member of its own cluster');
     this.#self = self;
-    this.#bytesMax = messageBytesMax - MESSAGE_OVERHEAD_BYTES;
+    this.setMessageBytesMax(messageBytesMax);
     this.#heartbeats = [];
     this.extend(members);
     this.#heartbeats[self] = { ...this.of(self), generation, epoch };
+  }
+
+  setMessageBytesMax(bytes: number): void {
+    this.#bytesMax = bytes - MESSAGE_OVERHEAD_BYTES;
   }
 
   get size(): number {

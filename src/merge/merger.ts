@@ -109,7 +109,7 @@ export class Merger {
     module: string,
     limitMs: number,
   ): MaybePromise<MergeOutcome> {
-    const siblings = dots.map(({ actor, counter }) => `${actor}:${counter}`).join(' ');
+    const siblings = [module, ...dots.map(({ actor, counter }) => `${actor}:${counter}`)].join(' ');
     const known = this.#cache.get(siblings, this.#clock.monotonicMs());
     if (known !== undefined) return known;
     const merge = this.#modules.merge(module, inputs, limitMs);

@@ -19,6 +19,7 @@ import type { MemberIndex } from '../protocol/addressing.ts';
 import type { ClusterView, OtherSide } from '../protocol/cluster-view.ts';
 import type { Keyspace } from '../protocol/keyspace.ts';
 import { clusterTagOf } from '../protocol/wire.ts';
+import { findRecord } from '../topology/keyspace-records.ts';
 import {
   type Addresses,
   type ClusterMember,
@@ -85,7 +86,7 @@ export class ClusterMap implements ClusterView {
     this.time = new ClusterTime(clock, this.members.length);
     this.#rebuildIndexes();
     this.selfNumber = this.#numbers[this.self] as number;
-    this.fingerprints = new KeyspaceFingerprints(topology.keyspaces);
+    this.fingerprints = new KeyspaceFingerprints(topology.keyspaces, topology.definitions);
     this.gossip = new Gossip({
       members: this.#numbers,
       self: this.self,
@@ -117,7 +118,7 @@ export class ClusterMap implements ClusterView {
     this.#rebuildIndexes();
     this.gossip.extend(this.#numbers.slice(known));
     this.gossip.absent = this.#absent;
-    this.fingerprints.setKeyspaces(topology.keyspaces);
+    this.fingerprints.setKeyspaces(topology.keyspaces, topology.definitions);
   }
 
   /**
@@ -190,6 +191,25 @@ export class ClusterMap implements ClusterView {
     return this.members.length;
   }
 
+  get isMigrating(): boolean {
+    return this.topology.placement.moving !== undefined;
+  }
+
+  get keyspaces(): readonly Keyspace[] {
+    return this.topology.keyspaces;
+  }
+
+  /**
+   * Whether a member that routes by another epoch may mean another keyspace by this number: one
+   * that has since been dropped or replaced, or one that this node does not know yet.
+   */
+  isOtherKeyspace(number: KeyspaceNumber, epoch: number): boolean {
+    const { topology } = this;
+    if (epoch < topology.epoch)
+      return epoch < (findRecord(topology.definitions, number)?.since ?? 0);
+    return epoch > topology.epoch && !topology.served.some((each) => each.number === number);
+  }
+
   keyspace(number: KeyspaceNumber, slot?: Slot): Keyspace {
     return this.topology.keyspace(number, slot);
   }
@@ -206,7 +226,7 @@ export class ClusterMap implements ClusterView {
     const self = nameOf(this.self);
     const where = `on ${others}, but not on ${self}, which therefore rejects requests for it`;
     const why = `keyspace ${number} ("${name}") is linearizable ${where}`;
-    const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
+    const fix = 'Run kvorum keyspace alter on a node with the right definition.';
     throw new KvorumError('NOT_ENOUGH_REPLICAS', why, fix);
   }
 

@@ -100,7 +100,7 @@ function keyspaceWarning(
   const others = members.filter(({ health }) => health.keyspacesDiffering.includes(number));
   const label = own === undefined ? `${number}` : `${number} ("${own.name}")`;
   const where = `on ${members[self]?.name} as on ${namesOf(others)}`;
-  const fix = 'give all nodes the same [[keyspaces]] and restart them';
+  const fix = 'give all nodes the same [[keyspaces]], or decide it with kvorum keyspace alter';
   const message = `keyspace ${label} is not the same ${where}: ${fix}`;
   return { kind: 'keyspace', name: own?.name ?? String(number), message };
 }

@@ -5,6 +5,7 @@ import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { Stamp } from '../membership/gossip-message.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
+import type { KeyspaceRecord } from '../topology/keyspace-records.ts';
 
 const FIRST_MARKER = NODE_NUMBER_MAX + 1;
 const NONE: readonly number[] = [];
@@ -26,13 +27,15 @@ const NONE: readonly number[] = [];
  * requests, and their writes are rejected.
  *
  * Databases without their own configuration are omitted, because most nodes have no other
- * keyspaces.
+ * keyspaces. Keyspaces that the topology records are not compared, because no configuration applies
+ * to them.
  */
 export class KeyspaceFingerprints {
   /** The fingerprints of this node, to be added to each of its digests. */
   readonly stamps: Stamp[] = [];
   /** The numbers of keyspaces that are linearizable on another node, and not on this one. */
   overruled: ReadonlySet<number> = new Set();
+  #recorded: ReadonlySet<number> = new Set();
   #own: ReadonlyMap<number, number> = new Map();
   #ownLinearizable: ReadonlySet<number> = new Set();
   /** For each member, the numbers of the keyspaces that it configures differently. */
@@ -42,15 +45,18 @@ export class KeyspaceFingerprints {
   /** The members that have sent a digest since this node started. */
   readonly #heard = new Set<MemberIndex>();
 
-  constructor(keyspaces: readonly Keyspace[]) {
-    this.setKeyspaces(keyspaces);
+  constructor(keyspaces: readonly Keyspace[], records?: readonly KeyspaceRecord[]) {
+    this.setKeyspaces(keyspaces, records);
   }
 
   /** Replaces the keyspaces of this node. */
-  setKeyspaces(keyspaces: readonly Keyspace[]): void {
+  setKeyspaces(keyspaces: readonly Keyspace[], records: readonly KeyspaceRecord[] = []): void {
+    this.#recorded = new Set(records.map(({ keyspace }) => keyspace.number));
     this.stamps.length = 0;
     for (const keyspace of keyspaces) {
-      if (isPlainDatabase(keyspace)) continue;
+      // A digest without any fingerprint would be taken for that of an earlier release.
+      const isOmitted = keyspace.number !== 0 && this.#recorded.has(keyspace.number);
+      if (isOmitted || isPlainDatabase(keyspace)) continue;
       const [member, generation] = [FIRST_MARKER + keyspace.number, fingerprintOf(keyspace)];
       const version = keyspace.isLinearizable ? 1 : 0;
       this.stamps.push({ member, generation, version, hasLeft: false });
@@ -76,6 +82,7 @@ export class KeyspaceFingerprints {
    * Whether the keyspace is linearizable on this node, but the member has not reported the same.
    */
   isWeakerOn(member: MemberIndex, number: number): boolean {
+    if (this.#recorded.has(number)) return false;
     return this.#ownLinearizable.has(number) && !this.#linearizable[member]?.has(number);
   }
 
@@ -90,7 +97,8 @@ export class KeyspaceFingerprints {
 
   #updateOverruled(): void {
     const all = this.#linearizable.flatMap((numbers) => [...(numbers ?? [])]);
-    this.overruled = new Set(all.filter((number) => !this.#ownLinearizable.has(number)));
+    const configured = all.filter((number) => !this.#recorded.has(number));
+    this.overruled = new Set(configured.filter((number) => !this.#ownLinearizable.has(number)));
   }
 
   /** Whether the member has reported the same definition of the keyspace. */
@@ -99,7 +107,7 @@ export class KeyspaceFingerprints {
   }
 
   differing(member: MemberIndex): readonly number[] {
-    return this.#differing[member] ?? NONE;
+    return this.#differing[member]?.filter((number) => !this.#recorded.has(number)) ?? NONE;
   }
 }
 

@@ -13,12 +13,12 @@ import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
 import { type DiskSpace, type Host, sleep } from '../host/host.ts';
 import type { Outgoing } from '../membership/gossip.ts';
-import { GOSSIP_PRESETS } from '../membership/gossip-preset.ts';
+import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import { callPeer, type Peers } from '../protocol/cluster-view.ts';
 import type { ProgramOutcome, ProgramRequest, Programs } from '../protocol/execution.ts';
-import type { Keyspace } from '../protocol/keyspace.ts';
+import { type Keyspace, refuseDropped } from '../protocol/keyspace.ts';
 import { FastPath } from '../replication/batch/fast-path.ts';
 import { Coordinator } from '../replication/coordinator/coordinator.ts';
 import type { LimitSettings } from '../replication/eviction/limit-settings.ts';
@@ -37,6 +37,7 @@ import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { Responder } from '../replication/responder.ts';
 import { explainKey } from '../replication/scan/explain.ts';
 import { countKeys, keyFigures, listKeys } from '../replication/scan/key-listing.ts';
+import { hasCopies } from '../replication/tombstone-gc/erase-copies.ts';
 import { FlushMember, flushKeyspace } from '../replication/tombstone-gc/flush-round.ts';
 import type { SendRequest } from '../replication/tombstone-gc/purge-round.ts';
 import { RoundMember } from '../replication/tombstone-gc/round-member.ts';
@@ -50,9 +51,12 @@ import { ClusterMap, notAMember } from './cluster-map.ts';
 import { clusterWarnings, copiesMissing } from './cluster-warnings.ts';
 import { ControlPlane } from './control/control-plane.ts';
 import type { Outcome } from './control/controller.ts';
+import { FirstDecision } from './control/first-decision.ts';
+import { KeyspaceChanges } from './control/keyspace-changes.ts';
+import { KeyspaceEraser } from './control/keyspace-eraser.ts';
 import type { ChangeOutcome, MemberChanges } from './control/member-changes.ts';
 import { Partitioner } from './control/partitioner.ts';
-import type { ScaleReport } from './control/scaler.ts';
+import type { NodeRange, ScaleReport } from './control/scaler.ts';
 import { StopReservations } from './control/stop-reservations.ts';
 import { TopologyFollower } from './control/topology-follower.ts';
 import { startExpiryHorizon } from './expiry/expiry-horizon.ts';
@@ -136,6 +140,9 @@ export class Node implements Store {
   readonly cluster: ClusterInfo;
   readonly repairScheduler: RepairScheduler;
   readonly members: MemberChanges;
+  readonly keyspaceChanges: KeyspaceChanges;
+  /** Not started by open(): a node can run without it, at epoch 1. */
+  readonly firstDecision: FirstDecision;
   readonly partitioning: Partitioner;
   readonly plain: FastPath;
   readonly programs: Programs;
@@ -164,6 +171,7 @@ export class Node implements Store {
   readonly #gossip: GossipAgent;
   readonly #follower: TopologyFollower;
   readonly #control: ControlPlane;
+  readonly #keyspaceEraser: KeyspaceEraser;
   readonly #onUsers: NodeOptions['onUsers'];
 
   /** Each component receives only fully constructed components. Nothing runs before open(). */
@@ -247,8 +255,10 @@ export class Node implements Store {
       ...{ context, map, identity, peers, voter, reservations, requestWithin },
       follower: this.#follower,
     });
-    this.proposer = this.#control.proposer;
-    this.members = this.#control.members;
+    ({ proposer: this.proposer, members: this.members } = this.#control);
+    this.keyspaceChanges = this.#createKeyspaceChanges();
+    this.firstDecision = new FirstDecision(context, map, this.#control.controller);
+    this.#keyspaceEraser = this.#createKeyspaceEraser();
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
     this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * requestMs);
@@ -281,6 +291,26 @@ export class Node implements Store {
     });
   }
 
+  #createKeyspaceChanges(): KeyspaceChanges {
+    return new KeyspaceChanges({
+      ...{ map: this.#map, members: this.members },
+      countKeys: (keyspace) => this.countKeys(keyspace),
+      hasCopies: (keyspace) => hasCopies(this.#context.engine, keyspace),
+    });
+  }
+
+  #createKeyspaceEraser(): KeyspaceEraser {
+    return new KeyspaceEraser({
+      ...{ context: this.#context, map: this.#map, controller: this.#control.controller },
+      flush: (keyspace, isWanted) => {
+        return this.#flushOnAll(keyspace, async (member, request) => {
+          if (isWanted()) return await this.#sendRequest(member, request);
+          return { kind: 'lost', wasSent: false };
+        });
+      },
+    });
+  }
+
   /**
    * Starts listening for other nodes (at `peerBind`; see NodeOptions) and starts all background
    * work.
@@ -302,6 +332,7 @@ export class Node implements Store {
     this.#coordinator.log.start();
     this.#follower.start();
     this.#control.start();
+    this.#keyspaceEraser.follow();
     this.#delivery.start();
     this.repairScheduler.start();
     this.#corruptionRepairer.start();
@@ -316,6 +347,8 @@ export class Node implements Store {
     const limitsClosed = this.limits.close();
     this.#follower.close();
     this.partitioning.close();
+    this.firstDecision.close();
+    this.#keyspaceEraser.close();
     await this.#control.close();
     this.#delivery.close();
     this.repairScheduler.close();
@@ -330,11 +363,13 @@ export class Node implements Store {
 
   /** Updates the components after routing has switched to a new topology. */
   #followTopology(): void {
-    const { expiring, keyspaces } = this.#context;
+    const { expiring, view } = this.#context;
     this.repairScheduler.comparison.follow();
     this.#coordinator.extend();
     this.#coordinator.log.followTopology();
-    for (const { number } of keyspaces) expiring.recount(number);
+    for (const { number } of view.keyspaces) expiring.recount(number);
+    this.limits.followTopology();
+    this.#keyspaceEraser.follow();
     this.#control.followTopology();
     this.#onUsers?.(this.topology.users);
   }
@@ -342,6 +377,19 @@ export class Node implements Store {
   /** The current and the target number of nodes. */
   get scale(): ScaleReport {
     return this.#control.scale;
+  }
+
+  setScaleRange(range: NodeRange): void {
+    this.#control.setScaleRange(range);
+  }
+
+  setGossipPreset(name: GossipPresetName): void {
+    this.#map.gossip.setPreset(GOSSIP_PRESETS[name]);
+  }
+
+  /** Whether another node has reported a later topology, which this node is about to fetch. */
+  get isBehind(): boolean {
+    return this.#map.highestSeenEpoch > this.#map.epoch;
   }
 
   /** The topology by which requests are routed. */
@@ -372,7 +420,7 @@ export class Node implements Store {
   }
 
   get keyspaces(): readonly Keyspace[] {
-    return this.#map.topology.keyspaces;
+    return this.#map.topology.served;
   }
 
   get libraries(): readonly string[] {
@@ -421,23 +469,30 @@ export class Node implements Store {
   }
 
   async listKeys(request: ListRequest) {
+    refuseDropped(this.#map.keyspace(request.keyspace));
     return this.#context.admission.run('scan', 0, () =>
       listKeys(this.#context, request, (each) => this.#keyExists(each)),
     );
   }
 
   async countKeys(keyspace: KeyspaceNumber): Promise<number> {
+    refuseDropped(this.#map.keyspace(keyspace));
     return this.#context.admission.run('scan', 0, () => countKeys(this.#context, keyspace));
   }
 
   async flush(keyspace: KeyspaceNumber): Promise<boolean> {
+    refuseDropped(this.#map.keyspace(keyspace));
     // A linearizable keyspace is deleted key by key, because nodes would not all flush it at the
     // same instant.
     if (this.#map.keyspace(keyspace).isLinearizable) return false;
+    return await this.#flushOnAll(keyspace, this.#sendRequest);
+  }
+
+  async #flushOnAll(keyspace: KeyspaceNumber, sendRequest: SendRequest): Promise<boolean> {
     const members = this.#map.present;
     if (!members.every((member) => this.#map.isAlive(member))) return false;
     const writers = { former: this.#map.formerWrites(), hasLog: this.#coordinator.log.isEnabled };
-    return await flushKeyspace(this.#sendRequest, members, keyspace, writers);
+    return await flushKeyspace(sendRequest, members, keyspace, writers);
   }
 
   keyFigures(): KeyStatistics {

@@ -76,8 +76,8 @@ export class RepairScheduler {
 
   /** Returns all keyspaces, except unconfigured databases that are empty on this node. */
   #usedKeyspaces(): KeyspaceNumber[] {
-    const { engine, keyspaces } = this.#context;
-    return keyspaces.flatMap((keyspace) => {
+    const { engine } = this.#context;
+    return this.#map.topology.served.flatMap((keyspace) => {
       const { number } = keyspace;
       const isUsed = !isPlainDatabase(keyspace) || engine.digests(number) !== undefined;
       return isUsed ? [number] : [];

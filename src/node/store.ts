@@ -60,6 +60,7 @@ export {
   findKeyspaceByNumber,
   formatKeyspaceNames,
   isPlainDatabase,
+  KEYSPACE_NUMBER_MAX,
   type Keyspace,
 } from '../protocol/keyspace.ts';
 export type { CopyPosition } from '../protocol/messages.ts';
@@ -101,6 +102,7 @@ export {
 } from '../protocol/size-limit.ts';
 export type { KeyAccesses } from '../protocol/usage-messages.ts';
 export { BatchedRequests } from '../replication/batch/batched-requests.ts';
+export type { SettingsFile } from '../replication/eviction/limit-settings.ts';
 export { type LimitStatus, NO_LIMITS, OUT_OF_MEMORY } from '../replication/eviction/size-limits.ts';
 export type { Gate } from '../replication/load/admission.ts';
 export { mayMissWrites } from '../replication/quorum/read-coverage.ts';
@@ -117,6 +119,11 @@ export { PARTITION_STATES } from '../topology/partitions.ts';
 export { PARTITION_CHOOSERS } from '../topology/topology.ts';
 export type { Backup } from './backup.ts';
 export type { ProposedChange } from './control/change-preview.ts';
+export type {
+  KeyspaceChange,
+  KeyspaceChanges,
+  KeyspaceReport,
+} from './control/keyspace-changes.ts';
 export type {
   ChangeOutcome,
   JoiningNode,
@@ -146,6 +153,7 @@ export {
 } from './status.ts';
 
 export interface Store {
+  /** The keyspaces that clients can use, ordered by number. Commands change them at run time. */
   readonly keyspaces: readonly Keyspace[];
   /** Reports whether admission control currently allows get() and write() to be called. */
   readonly gate: Gate;

@@ -15,7 +15,7 @@ import { RebuildState } from '../replication/replica/rebuild-state.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
 import { loadPurgeState } from '../replication/tombstone-gc/tombstone-collector.ts';
 import type { Engine } from '../storage/engine.ts';
-import { readLimitFile, writeLimitFile } from '../storage/open-engine.ts';
+import { LIMIT_NAME, readSettingsFile, writeSettingsFile } from '../storage/open-engine.ts';
 import { checkReplicationFactors, copiesOf } from '../topology/keyspace-copies.ts';
 import { PlacedTopology } from '../topology/topology.ts';
 import { decodeTopology, encodeTopology } from '../topology/topology-codec.ts';
@@ -36,8 +36,9 @@ export async function loadTopology(
     return configured;
   }
   const agreed = decodeTopology(identity.topology);
-  checkReplicationFactors(agreed.copies ?? configured.copies, copiesOf(configured.configured));
-  return new PlacedTopology({ ...agreed, keyspaces: configured.configured });
+  const { local } = configured;
+  checkReplicationFactors(agreed.copies ?? configured.copies, copiesOf(local), agreed.definitions);
+  return new PlacedTopology({ ...agreed, keyspaces: local });
 }
 
 export function baseContext(
@@ -46,9 +47,8 @@ export function baseContext(
   engine: Engine,
   requestMs: number,
 ): BaseContext {
-  const { keyspaces } = map.topology;
   const digestSeed = map.clusterTag;
-  return { clock, log, random, engine, view: map, keyspaces, requestMs, digestSeed };
+  return { clock, log, random, engine, view: map, requestMs, digestSeed };
 }
 
 /**
@@ -75,8 +75,9 @@ export async function loadLimitSettings(
   { disk }: Host,
   configured = NO_SIZE_LIMIT,
 ): Promise<LimitSettings> {
-  const saved = await readLimitFile(disk);
-  return new LimitSettings(configured, { saved, save: (content) => writeLimitFile(disk, content) });
+  const saved = await readSettingsFile(disk, LIMIT_NAME);
+  const save = (content: Buffer) => writeSettingsFile(disk, LIMIT_NAME, content);
+  return new LimitSettings(configured, { saved, save });
 }
 
 /** Discards the stored logs if a part of them is unreadable. This node then recovers them. */

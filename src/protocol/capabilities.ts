@@ -61,6 +61,8 @@ export const CAPABILITIES = {
   collections: 26,
   /** Request 30 of `ask-server`, for the reports that the console and `kvorum status` show. */
   'node-reports': 30,
+  /** Topologies with keyspace records and pinned quorums (topology/keyspace-records.ts). */
+  'keyspace-records': 28,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -24,9 +24,13 @@ export interface ClusterView {
    * never reused.
    */
   readonly memberCount: number;
+  /** Whether a slot migration is in progress. */
+  readonly isMigrating: boolean;
+  /** All keyspaces, dropped keyspaces included. A later topology may have more, but never fewer. */
+  readonly keyspaces: readonly Keyspace[];
   /**
    * The keyspace with N, R and W capped to what the topology can serve. Throws NO_SUCH_KEYSPACE.
-   * While the number of nodes changes, N may differ between slots.
+   * During a migration, N, R and W may differ between slots.
    */
   keyspace(number: KeyspaceNumber, slot?: Slot): Keyspace;
   /**

@@ -78,6 +78,27 @@ export interface Keyspace {
   readonly limits: ObjectLimits;
   /** The keyspace's own size limit; see also sharesSizeLimit(). */
   readonly sizeLimit?: SizeLimit | undefined;
+  /**
+   * Whether clients cannot use the keyspace. Background work may still refer to its number, so it
+   * stays in the topology, as an unnamed database.
+   */
+  readonly isDropped?: boolean | undefined;
+}
+
+/** The settings that decide which replicas a request reaches. */
+export type Quorums = Pick<Keyspace, 'n' | 'copies' | 'r' | 'w'>;
+
+export function quorumsOf({ n, copies, r, w }: Quorums): Quorums {
+  return { n, copies, r, w };
+}
+
+export function haveSameQuorums(one: Quorums, other: Quorums): boolean {
+  const [a, b] = [one, other].map(({ copies = {} }) => String(Object.entries(copies).sort()));
+  return one.n === other.n && a === b && haveSameLevels(one, other);
+}
+
+export function haveSameLevels(one: Quorums, other: Quorums): boolean {
+  return one.r === other.r && one.w === other.w;
 }
 
 /**
@@ -122,7 +143,7 @@ export function isPlainDatabase({ number, name }: Pick<Keyspace, 'number' | 'nam
  */
 export function sharesSizeLimit(keyspace: Keyspace): boolean {
   const { number, name, isLinearizable, sizeLimit } = keyspace;
-  if (isLinearizable || sizeLimit !== undefined) return false;
+  if (isLinearizable || sizeLimit !== undefined || keyspace.isDropped) return false;
   const isSiblings = number === SIBLINGS_KEYSPACE.number && name === SIBLINGS_KEYSPACE.name;
   return number === 0 || isSiblings || isPlainDatabase(keyspace);
 }
@@ -211,13 +232,17 @@ export function findKeyspaceByNumber(
   throw noSuchKeyspace(keyspaces, String(number));
 }
 
+/** Throws NO_SUCH_KEYSPACE for a connection that has selected a keyspace before its drop. */
+export function refuseDropped({ isDropped, number }: Keyspace): void {
+  if (!isDropped) return;
+  const fix = 'Nothing was done. Select another keyspace; kvorum keyspace list shows them.';
+  throw new KvorumError('NO_SUCH_KEYSPACE', `keyspace ${number} has been dropped`, fix);
+}
+
 function noSuchKeyspace(keyspaces: readonly Keyspace[], nameOrNumber: string): KvorumError {
   const message = `there is no keyspace "${nameOrNumber}"`;
-  return new KvorumError(
-    'NO_SUCH_KEYSPACE',
-    message,
-    `There are: ${formatKeyspaceNames(keyspaces)}.`,
-  );
+  const fix = `There are: ${formatKeyspaceNames(keyspaces)}. Add one with kvorum keyspace create.`;
+  return new KvorumError('NO_SUCH_KEYSPACE', message, fix);
 }
 
 /**

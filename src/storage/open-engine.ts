@@ -19,7 +19,6 @@ import {
   renewIdentity,
   type StoredIdentity,
 } from './identity-file.ts';
-import { LIMIT_NAME } from './limit-file.ts';
 import { segmentNumberOf } from './log/log-format.ts';
 import { type LogExpectation, type RecoveredLog, recoverLog } from './log/log-recovery.ts';
 import { UNFINISHED_NAME } from './log/log-segment.ts';
@@ -27,6 +26,7 @@ import { type EngineHost, LogStructuredEngine } from './log-structured-engine.ts
 import { MemoryBudget } from './memory-budget.ts';
 import { MemtableStack } from './memtable/memtable-stack.ts';
 import { readScrubProgress, SCRUB_NAME } from './scrub/scrub-job.ts';
+import { LIMIT_NAME, SETTINGS_NAME } from './settings-file.ts';
 import { Summary } from './slot-summary.ts';
 import { type DiskReserve, SpaceWatch, sizeLimitsOn } from './space-watch.ts';
 import { BlockCache } from './sstable/block-cache.ts';
@@ -43,7 +43,7 @@ import { temporaryNameOf } from './whole-file.ts';
 export { type ClusterRecord, readClusterRecord, writeClusterRecord } from './cluster-file.ts';
 export { readIdentity, writeIdentity } from './identity-file.ts';
 /** Exported for callers that need a directory's owner or topology before they open it. */
-export { readLimitFile, writeLimitFile } from './limit-file.ts';
+export { LIMIT_NAME, readSettingsFile, SETTINGS_NAME, writeSettingsFile } from './settings-file.ts';
 
 const MIB = 1024 * 1024;
 
@@ -218,7 +218,7 @@ function isData(name: string): boolean {
 
 /** Whether a node writes a file of this name into its data directory. */
 export function isNodeFile(name: string): boolean {
-  const isOwn = [CLUSTER_NAME, LIMIT_NAME].some(
+  const isOwn = [CLUSTER_NAME, LIMIT_NAME, SETTINGS_NAME].some(
     (own) => name === own || name === temporaryNameOf(own),
   );
   return isEngineFile(name) || isOwn;

@@ -1,9 +1,11 @@
 // The replication factor of each keyspace. All nodes must agree on it, or one node would look for
 // keys where another does not write them. It is part of the topology once the cluster has decided
-// on one; before that it is part of the cluster id.
+// on one; before that it is part of the cluster id. Keyspaces with a record (keyspace-records.ts)
+// are exempt, because no node reads their factors from its configuration.
 
 import { KvorumError } from '../base/errors.ts';
 import { type Copies, isPlainDatabase, type Keyspace } from '../protocol/keyspace.ts';
+import { findRecord, type KeyspaceRecord } from './keyspace-records.ts';
 
 /** The configured replication factor of a keyspace, in total or per data center. */
 export interface KeyspaceCopies {
@@ -24,8 +26,11 @@ export function copiesOf(keyspaces: readonly Keyspace[]): KeyspaceCopies[] {
 /** Throws BAD_OPTION if a node's replication factors differ from those of its cluster. */
 export function checkReplicationFactors(
   cluster: readonly KeyspaceCopies[],
-  node: readonly KeyspaceCopies[],
+  configured: readonly KeyspaceCopies[],
+  records?: readonly KeyspaceRecord[],
 ): void {
+  const isRecorded = ({ number }: KeyspaceCopies) => findRecord(records, number) !== undefined;
+  const node = [...cluster.filter(isRecorded), ...configured.filter((each) => !isRecorded(each))];
   for (const { number, name } of [...cluster, ...node]) {
     const [agreed, own] = [cluster, node].map((each) => formatReplication(each, number));
     if (agreed === own) continue;
@@ -33,7 +38,8 @@ export function checkReplicationFactors(
     throw new KvorumError(
       'BAD_OPTION',
       why,
-      `Set "n" on this node to the value that the other nodes use: ${agreed}.`,
+      `Set "n" on this node to the value that the other nodes use: ${agreed}. To change it in ` +
+        'the cluster, run kvorum keyspace alter or create with --copies.',
     );
   }
 }

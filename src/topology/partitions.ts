@@ -88,13 +88,14 @@ export function refuseAgainstConfiguration(
   wanted: PartitionChoice['partition'],
 ): void {
   if (partition === 'auto' || partition === wanted) return;
-  const fix = `Set partition = "${wanted}" or "auto" on all nodes, and restart them one by one.`;
+  const fix = `Change that setting: kvorum keyspace alter ${name} --partition ${wanted}`;
   const why = `keyspace "${name}" is configured with partition = "${partition}"`;
   throw new KvorumError('BAD_OPTION', why, fix);
 }
 
-/** Whether a topology without a migration needs one, to balance slots or to follow a choice. */
+/** Whether an idle topology needs a migration: to balance slots, or for a choice or new quorums. */
 export function needsPlan(topology: AgreedTopology, keyspaces: readonly Keyspace[]): boolean {
+  if (topology.placement.quorums !== undefined) return true;
   return findUnfollowed(topology, keyspaces).length > 0 || !isBalanced(topology);
 }
 

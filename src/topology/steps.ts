@@ -13,10 +13,12 @@ import { KvorumError } from '../base/errors.ts';
 import { type NodeId, SLOT_COUNT } from '../base/ids.ts';
 import { SlotSet, uniformSpans } from '../base/slot-set.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
+import { haveSameQuorums, quorumsOf } from '../protocol/keyspace.ts';
 import { quotaRanges } from '../ring/quota.ts';
 import { rebalance } from '../ring/rebalance.ts';
 import type { Replication } from '../ring/replica-rule.ts';
 import { checkMembers, ownersIn, type Ring, slotsOwned } from '../ring/ring.ts';
+import { applyPins, withPin } from './keyspace-records.ts';
 import {
   type Addresses,
   type AgreedTopology,
@@ -27,6 +29,7 @@ import {
   FILLING,
   isPresent,
   type Membership,
+  type Migration,
   numberOf,
   type PartitionChoice,
   type Placement,
@@ -97,8 +100,8 @@ export function nextMigrationStep(
 
 /** Returns the placement that is in effect once the current migration, if any, has finished. */
 export function finalPlacement({ placement }: AgreedTopology): Placement {
-  const { owners, homes } = placement.moving ?? placement;
-  return { owners, ...(homes && { homes }) };
+  const { owners, homes, quorums } = placement.moving ?? placement;
+  return { owners, ...(homes && { homes }), ...(quorums && { quorums }) };
 }
 
 /** Starts filling the next slots if there is room for half a wave. */
@@ -205,9 +208,10 @@ export function withPlannedMigration(
   return withMigrationTo(topology, owners);
 }
 
-/** Starts a migration to these owners, in which no slot has taken a step yet. */
+/** Starts a migration to these owners and to the defined quorums. No slot has taken a step yet. */
 export function withMigrationTo(topology: AgreedTopology, owners: Uint16Array): AgreedTopology {
-  const moving = { ...finalPlacement(topology), owners, stages: new Uint8Array(SLOT_COUNT) };
+  const { quorums: _, ...unpinned } = finalPlacement(topology);
+  const moving = { ...unpinned, owners, stages: new Uint8Array(SLOT_COUNT) };
   return next(topology, { placement: { ...topology.placement, moving } });
 }
 
@@ -269,7 +273,7 @@ function ownersWithSuccessor(
 /**
  * Reverses the current migration. Members that were leaving stay, and members that were getting
  * their first slots leave. Keyspaces that were being gathered or spread get their earlier mode
- * back. Throws BAD_OPTION.
+ * back, and altered keyspaces their earlier quorums. Throws BAD_OPTION.
  */
 export function withCancelledMigration(topology: AgreedTopology): AgreedTopology {
   const { moving, ...earlier } = topology.placement;
@@ -294,10 +298,31 @@ export function withCancelledMigration(topology: AgreedTopology): AgreedTopology
   }
   return next(topology, {
     members,
-    placement: { ...finalPlacement(topology), moving: { ...earlier, stages } },
+    ...revertQuorums(topology, { ...finalPlacement(topology), moving: { ...earlier, stages } }),
     partitions: topology.partitions?.flatMap((choice) => revertChoice(choice, topology.placement)),
     wanted: wantedCountAfterChange(topology, members, 'cancelled'),
   });
+}
+
+/** Redefines the keyspaces whose quorums a cancelled migration was changing. */
+function revertQuorums(
+  topology: AgreedTopology,
+  reversed: Placement & { readonly moving: Migration },
+): Pick<AgreedTopology, 'definitions' | 'placement'> {
+  let [abandoned, restored] = [reversed.quorums, reversed.moving.quorums];
+  const definitions = topology.definitions?.map((record) => {
+    const [from, to] = [
+      applyPins(record.keyspace, abandoned),
+      applyPins(record.keyspace, restored),
+    ];
+    if (haveSameQuorums(from, to)) return record;
+    abandoned = withPin(abandoned, from.number, from);
+    restored = withPin(restored, to.number, undefined);
+    return { ...record, keyspace: { ...record.keyspace, ...quorumsOf(to) } };
+  });
+  if (definitions === undefined) return { placement: reversed };
+  const moving = { ...reversed.moving, quorums: restored };
+  return { definitions, placement: { ...reversed, quorums: abandoned, moving } };
 }
 
 /**
@@ -509,9 +534,9 @@ function withMembership(member: ClusterMember, membership: Membership): ClusterM
 
 function next(topology: AgreedTopology, change: Partial<AgreedTopology>): AgreedTopology {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { libraries, partitions, users } = topology;
+  const { definitions, libraries, partitions, users } = topology;
   const kept = { clusterId, copies, libraries, members, placement, users, voters, wanted };
-  return { ...kept, partitions, ...change, epoch: epoch + 1 };
+  return { ...kept, partitions, ...(definitions && { definitions }), ...change, epoch: epoch + 1 };
 }
 
 /**

@@ -5,6 +5,8 @@
 //   stages         [stage, slot count, stage, slot count, …]
 //   homes, nextHomes   { keyspace number: home slot, … }
 //   partitions     [{ keyspace, partition, by, atMs }, …]
+//   definitions    [{ keyspace, since, erasing }, …]; see keyspace-codec.ts
+//   quorums, nextQuorums   { keyspace number: { n, copies, r, w }, … }
 //   users          [{ name, rules }, …]; a deleted user has no rules
 //   libraries      [text, …], one character per byte
 //
@@ -14,6 +16,7 @@ import type { UserRecord } from '../access/user.ts';
 import { badBytes } from '../base/bytes.ts';
 import { asClusterId, asNodeId, type KeyspaceNumber, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { uniformSpans } from '../base/slot-set.ts';
+import { parsePins, parseRecords } from './keyspace-codec.ts';
 import type { KeyspaceCopies } from './keyspace-copies.ts';
 import {
   type AgreedTopology,
@@ -32,11 +35,12 @@ const FORMAT = 1;
 
 export function encodeTopology(topology: AgreedTopology): Buffer {
   const { clusterId, copies, epoch, members, placement, voters, wanted } = topology;
-  const { libraries, partitions, users } = topology;
-  const { owners, homes, moving } = placement;
+  const { definitions, libraries, partitions, users } = topology;
+  const { owners, homes, moving, quorums } = placement;
   const text = JSON.stringify({
     ...{ format: FORMAT, clusterId, epoch, wanted, voters, members, copies },
     ...{ users, libraries, partitions, homes, nextHomes: moving?.homes },
+    ...{ definitions, quorums, nextQuorums: moving?.quorums },
     owners: encodeRuns(owners),
     next: moving && encodeRuns(moving.owners),
     stages: moving && encodeRuns(moving.stages),
@@ -55,7 +59,7 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     throw badBytes('the topology has no valid voters');
   }
   const owners = decodeRuns(json, 'owners', isMember);
-  const current = { owners, ...parseHomes(json.homes) };
+  const current = { owners, ...parseHomes(json.homes), ...parsePins(json.quorums) };
   const placement: Placement =
     json.next === undefined ? current : { ...current, moving: parseMigration() };
   const epoch = requireInteger(json.epoch, 'the epoch');
@@ -68,13 +72,18 @@ export function decodeTopology(bytes: Buffer): AgreedTopology {
     json.libraries === undefined ? undefined : requireList(json, 'libraries').map(text);
   const partitions =
     json.partitions === undefined ? undefined : requireList(json, 'partitions').map(parseChoice);
-  const definitions = { users, libraries, ...(partitions && { partitions }) };
+  const definitions = {
+    users,
+    libraries,
+    ...(partitions && { partitions }),
+    ...parseRecords(json.definitions),
+  };
   return { clusterId, epoch, members, placement, voters, wanted, copies, ...definitions };
 
   function parseMigration() {
     const stages = decodeRuns(json, 'stages', (stage) => stage <= ARRIVED);
     const next = { owners: decodeRuns(json, 'next', isMember), ...parseHomes(json.nextHomes) };
-    return { ...next, stages: new Uint8Array(stages) };
+    return { ...next, ...parsePins(json.nextQuorums), stages: new Uint8Array(stages) };
   }
 }
 

@@ -16,7 +16,8 @@
 //   3 arrived    R of the next primaries  W of the next primaries
 //
 // The slots of an unpartitioned keyspace (partitions.ts) all have the stage of slot 0, so they
-// never belong to different replicas.
+// never belong to different replicas. A change of N, R or W is a migration too, between layouts
+// with the same owners (keyspace-records.ts).
 //
 // Source: scylladb `docs/dev/topology-over-raft.md`, with one stage fewer.
 
@@ -36,7 +37,12 @@ import { SlotSet, type SlotSpan, uniformSpans } from '../base/slot-set.ts';
 import { NODE_NUMBER_MAX } from '../causality/dot.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
 import type { OtherSide } from '../protocol/cluster-view.ts';
-import { cappedTo, findKeyspaceByNumber, type Keyspace } from '../protocol/keyspace.ts';
+import {
+  cappedTo,
+  findKeyspaceByNumber,
+  haveSameLevels,
+  type Keyspace,
+} from '../protocol/keyspace.ts';
 import { defaultRequirement } from '../protocol/quorum-requirement.ts';
 import { placeTokens } from '../ring/placement.ts';
 import {
@@ -48,6 +54,12 @@ import {
 import type { Replication } from '../ring/replica-rule.ts';
 import { type Member, ownersIn } from '../ring/ring.ts';
 import { copiesOf, type KeyspaceCopies } from './keyspace-copies.ts';
+import {
+  applyPins,
+  applyRecords,
+  type KeyspaceRecord,
+  type PinnedQuorums,
+} from './keyspace-records.ts';
 
 /**
  * The states of a member. `in`: it owns slots, or will. `leaving`: its slots are migrating to other
@@ -101,6 +113,7 @@ export const ARRIVED = 3;
 export interface Placement {
   readonly owners: Uint16Array;
   readonly homes?: Homes | undefined;
+  readonly quorums?: PinnedQuorums | undefined;
   /** During a migration, the next owner and the stage of each slot. */
   readonly moving?: Migration | undefined;
 }
@@ -108,6 +121,7 @@ export interface Placement {
 export interface Migration {
   readonly owners: Uint16Array;
   readonly homes?: Homes | undefined;
+  readonly quorums?: PinnedQuorums | undefined;
   readonly stages: Uint8Array;
 }
 
@@ -144,6 +158,11 @@ export interface AgreedTopology {
   readonly libraries?: readonly string[] | undefined;
   /** The choices that the homes follow. A keyspace without a choice is partitioned. */
   readonly partitions?: readonly PartitionChoice[] | undefined;
+  /**
+   * The keyspaces that commands have defined. Undefined until all members were known to support
+   * such records.
+   */
+  readonly definitions?: readonly KeyspaceRecord[] | undefined;
 }
 
 export interface Voter {
@@ -157,7 +176,9 @@ export interface Voter {
  * has no placement or voters yet.
  */
 export interface Topology extends Omit<AgreedTopology, 'placement' | 'voters'> {
-  /** The keyspaces configured on this node, which must be the same on every node. */
+  /**
+   * The keyspaces in this node's configuration. Those without a record must be equal everywhere.
+   */
   readonly keyspaces: readonly Keyspace[];
   readonly placement?: Placement | undefined;
   readonly voters?: readonly Voter[] | undefined;
@@ -173,9 +194,15 @@ export class PlacedTopology implements AgreedTopology {
   readonly clusterId: ClusterId;
   readonly epoch: number;
   readonly members: readonly ClusterMember[];
+  /** The keyspaces in this node's configuration. */
+  readonly local: readonly Keyspace[];
+  readonly definitions: readonly KeyspaceRecord[] | undefined;
+  /** All keyspaces as they are defined, by a record or else by the configuration. */
   readonly configured: readonly Keyspace[];
-  /** The configured keyspaces, with N, R and W capped to what the current owners can serve. */
+  /** All keyspaces with the N, R and W that the current layout serves. */
   readonly keyspaces: readonly Keyspace[];
+  /** The same without the dropped keyspaces. */
+  readonly served: readonly Keyspace[];
   readonly placement: Placement;
   readonly voters: readonly Voter[];
   readonly wanted: number | undefined;
@@ -201,6 +228,8 @@ export class PlacedTopology implements AgreedTopology {
   readonly #held: SlotSet[][] = [];
   /** Cache for holders(). Slots with the same old and next primaries share one array. */
   readonly #holders = new Map<Members, Map<Members, Members>>();
+  /** Cache for holders() of slots that keep their primaries but change R or W. */
+  readonly #sameHolders = new Map<Members, Members>();
 
   /**
    * Computes the placement of a topology. Throws PLACEMENT_IMPOSSIBLE if the members cannot form a
@@ -210,7 +239,12 @@ export class PlacedTopology implements AgreedTopology {
    * preference lists can be reused.
    */
   constructor(topology: Topology, before?: PlacedTopology) {
-    const { clusterId, epoch, keyspaces, placement } = topology;
+    const { clusterId, definitions, epoch, keyspaces: local, placement } = topology;
+    const isSame =
+      local === before?.local && JSON.stringify(definitions) === JSON.stringify(before.definitions);
+    const keyspaces = isSame ? before.configured : applyRecords(local, definitions);
+    this.local = local;
+    this.definitions = definitions;
     this.clusterId = clusterId;
     this.epoch = epoch;
     this.configured = keyspaces;
@@ -236,6 +270,7 @@ export class PlacedTopology implements AgreedTopology {
     this.spans = moving ? uniformSpans(owners, moving.owners, moving.stages) : uniformSpans(owners);
     this.#downMembers = [...this.members.keys()].filter((member) => this.isUnreachable(member));
     this.keyspaces = this.#layout.keyspaces;
+    this.served = this.keyspaces.filter(({ isDropped }) => !isDropped);
     this.voters =
       topology.voters ?? chooseVoters(this.members).map((member) => ({ member, birth: 0 }));
     const slotHolders = ownersIn(owners);
@@ -284,6 +319,16 @@ export class PlacedTopology implements AgreedTopology {
     return this.#next === undefined || this.#next.homes[number] !== undefined;
   }
 
+  /** Whether the current migration changes R or W of the keyspace. */
+  changesLevels(number: KeyspaceNumber): boolean {
+    const next = this.#next?.keyspace(number);
+    return next !== undefined && !haveSameLevels(this.#layout.keyspace(number), next);
+  }
+
+  has(number: number): boolean {
+    return this.#layout.has(number);
+  }
+
   /**
    * Returns the epoch since which a migrating slot has had its current set of primaries, as far as
    * this node has observed; 0 if it had them before the migration. Cancelling a plan does not
@@ -301,8 +346,9 @@ export class PlacedTopology implements AgreedTopology {
       const { number } = keyspace;
       const earlier = known[number];
       const history = earlier && known.indexOf(earlier);
-      const twins = `${this.twinOf(number)} ${before?.twinOf(number)} ${history}`;
-      const since = byTwins.get(twins) ?? this.#ledSinceIn(keyspace, before, earlier);
+      const previous = before?.has(number) ? before : undefined;
+      const twins = `${this.twinOf(number)} ${previous?.twinOf(number)} ${history}`;
+      const since = byTwins.get(twins) ?? this.#ledSinceIn(keyspace, previous, earlier);
       byTwins.set(twins, since);
       byNumber[number] = since;
     }
@@ -343,7 +389,8 @@ export class PlacedTopology implements AgreedTopology {
     const involved = this.configured.flatMap((keyspace) => {
       if (slot !== 0 && this.movesAsOne(keyspace.number)) return [];
       const sides = this.layouts.map((layout) => layout.tableOf(keyspace).primaries(slot));
-      return new Set(sides.map(String)).size === 1 ? [] : sides.flat();
+      const isSame = new Set(sides.map(String)).size === 1 && !this.changesLevels(keyspace.number);
+      return isSame ? [] : sides.flat();
     });
     return this.#downMembers.filter((member) => involved.includes(member));
   }
@@ -358,7 +405,7 @@ export class PlacedTopology implements AgreedTopology {
 
   /**
    * Returns the natural and pending replicas of the slot, which must all receive its writes. The
-   * result is the same array as primaries() only if there is no other side with different members.
+   * result is the same array as primaries() only if no other side has different members or quorums.
    */
   holders(keyspace: Keyspace, slot: Slot): readonly MemberIndex[] {
     const primaries = this.primaries(keyspace, slot);
@@ -376,13 +423,16 @@ export class PlacedTopology implements AgreedTopology {
       holders = areSame ? primaries : [...primaries, ...added];
       known.set(others, holders);
     }
-    return holders;
+    if (holders !== primaries || !this.changesLevels(keyspace.number)) return holders;
+    if (!this.#sameHolders.has(primaries)) this.#sameHolders.set(primaries, [...primaries]);
+    return this.#sameHolders.get(primaries) as Members;
   }
 
-  /** Returns the first keyspace that has the same replicas as this keyspace in every slot. */
+  /** Returns the first keyspace with the same replicas and handovers in every slot. */
   twinOf(number: KeyspaceNumber): KeyspaceNumber {
     const own = this.keyspace(number);
     const twin = this.keyspaces.find((each) => {
+      if (this.changesLevels(each.number) !== this.changesLevels(number)) return false;
       return this.layouts.every((layout) => layout.tableOf(each) === layout.tableOf(own));
     });
     return twin?.number ?? number;
@@ -396,6 +446,7 @@ export class PlacedTopology implements AgreedTopology {
   /** Returns the slots of which the member is a natural or pending replica. */
   heldBy(keyspace: Keyspace, member: MemberIndex): SlotSet {
     const { number } = keyspace;
+    if (!this.has(number)) return SlotSet.NONE;
     const held = (this.#held[number] ??= this.#held[this.twinOf(number)] ??= []);
     held[member] ??= this.slotsWhere((slot) => this.holders(keyspace, slot).includes(member));
     return held[member];
@@ -422,10 +473,11 @@ export class PlacedTopology implements AgreedTopology {
   }
 }
 
-/** The primaries and fallbacks of all slots, derived from one list of owners and the homes. */
+/** The primaries and fallbacks of all slots, derived from the owners, homes and quorums. */
 export class Layout {
   readonly owners: Uint16Array;
   readonly homes: Homes;
+  readonly #quorums: PinnedQuorums;
   /** The keyspaces, with N, R and W capped to what these owners can serve. */
   readonly keyspaces: readonly Keyspace[];
   /**
@@ -447,9 +499,10 @@ export class Layout {
 
   constructor(
     members: readonly ClusterMember[],
-    { owners, homes = {} }: Placement,
+    { owners, homes = {}, quorums = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ) {
+    this.#quorums = quorums;
     this.owners = owners;
     this.homes = homes;
     this.#configured = keyspaces;
@@ -457,7 +510,8 @@ export class Layout {
       const member = members[index];
       if (member !== undefined) this.#owning.set(index, member);
     }
-    this.keyspaces = keyspacesFor([...this.#owning.values()], keyspaces);
+    const pinned = keyspaces.map((keyspace) => applyPins(keyspace, quorums));
+    this.keyspaces = keyspacesFor([...this.#owning.values()], pinned);
     const known = new Map<string, PreferenceTable>();
     for (const keyspace of this.keyspaces) {
       const { number, n, copies = n } = keyspace;
@@ -474,15 +528,22 @@ export class Layout {
     }
   }
 
-  /** Returns whether these members, owners, homes and keyspaces would produce this layout. */
+  /**
+   * Returns whether these members, this placement and these keyspaces would produce this layout.
+   */
   matches(
     members: readonly ClusterMember[],
-    { owners, homes = {} }: Placement,
+    { owners, homes = {}, quorums = {} }: Placement,
     keyspaces: readonly Keyspace[],
   ): boolean {
-    if (JSON.stringify(homes) !== JSON.stringify(this.homes)) return false;
+    const own = JSON.stringify([this.homes, this.#quorums]);
+    if (JSON.stringify([homes, quorums]) !== own) return false;
     if (keyspaces !== this.#configured || !areSameOwners(owners, this.owners)) return false;
     return [...this.#owning].every(([index, member]) => hasSamePlacement(members[index], member));
+  }
+
+  has(number: number): boolean {
+    return this.#byNumber[number] !== undefined;
   }
 
   /** Returns the capped keyspace. Throws NO_SUCH_KEYSPACE. */

@@ -182,7 +182,7 @@ test('kvorum dev: three nodes, one store', async (t) => {
     equal(table.code, 0, table.stderr);
     const [title, columns, ...lines] = table.stdout.trimEnd().split('\n');
     const rows = lines.slice(0, 3);
-    match(title ?? '', /^Cluster [0-9a-f]{12}, epoch 1, as n1 sees it$/);
+    match(title ?? '', /^Cluster [0-9a-f]{12}, epoch \d+, as n1 sees it$/);
     match(
       columns ?? '',
       /^Node +State +Address +Release +Keys +Data on disk +Busy +Share of slots$/,

@@ -4,7 +4,7 @@
 import { match, ok, throws } from 'node:assert/strict';
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -135,8 +135,6 @@ test(
       await rm(directory, { recursive: true });
     });
     const tutorial = await readPage('start.md');
-    const [, config = ''] = /^```toml\n([\s\S]*?)^```/m.exec(tutorial) ?? [];
-    await writeFile(join(directory, 'kvorum.toml'), config);
     for (const page of [tutorial, await readPage('guides/recipes.md')]) {
       const steps = parseSteps(page);
       ok(steps.length >= 5, 'the page has commands');

@@ -24,6 +24,7 @@ const PURE: readonly string[] = [
   'src/node/transport/pending-requests.ts',
   'src/node/served-requests.ts',
   'src/topology/keyspace-copies.ts',
+  'src/topology/keyspace-records.ts',
   'src/topology/topology.ts',
   'src/datatypes/',
   'src/collections/',

@@ -5,6 +5,7 @@ import { Readable } from 'node:stream';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
+import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { ChunkPage, Keyspace, RestoreExtent } from '../../node/store.ts';
 import type {
@@ -12,6 +13,7 @@ import type {
   Definitions,
   ExistingPolicy,
 } from '../../server/http/definition-routes.ts';
+import type { ChangeResponse } from '../../server/http/keyspace-schemas.ts';
 import {
   fetchJson,
   type HttpFlags,
@@ -25,6 +27,9 @@ import { readDefinitionsByCommands } from './previous-release.ts';
 /** A keyspace as the HTTP API describes it. */
 export interface ClusterKeyspace extends Omit<Keyspace, 'merge'> {
   readonly merge?: { readonly name: string; readonly limitMs: number } | undefined;
+  /** This field and the next are absent in responses and backups of earlier releases. */
+  readonly options?: KeyspaceOptions | undefined;
+  readonly definedBy?: 'configuration' | 'cluster' | undefined;
 }
 
 interface ClusterIdentity {
@@ -98,6 +103,14 @@ export class ClusterCopies {
   async keyspaces(): Promise<readonly ClusterKeyspace[]> {
     const response = await this.#request('GET', '/v1/keyspaces', async (stream) => json(stream));
     return (response as { readonly keyspaces: readonly ClusterKeyspace[] }).keyspaces;
+  }
+
+  /** Alters the keyspace `target`, or creates a keyspace if that is undefined. */
+  async defineKeyspace(target: string | undefined, definition: object): Promise<ChangeResponse> {
+    const body = Buffer.from(JSON.stringify(definition));
+    const path = `${target === undefined ? '/v1/keyspaces' : pathOf(target)}?force=true`;
+    const method = target === undefined ? 'POST' : 'PATCH';
+    return (await this.#request(method, path, async (each) => json(each), body)) as ChangeResponse;
   }
 
   async definitions(): Promise<Definitions> {
@@ -199,7 +212,7 @@ export class ClusterCopies {
 
   /** Sends a request to one node after another until it succeeds. */
   async #request<T>(
-    method: 'GET' | 'POST',
+    method: 'GET' | 'POST' | 'PATCH',
     path: string,
     read: (response: Awaited<ReturnType<typeof openResponse>>) => Promise<T>,
     body?: Buffer,

@@ -1,5 +1,6 @@
-// The last step of a restore: restores users and function libraries, and compares keyspace
-// definitions. It runs after the keys, because a restored user may revoke the command's own access.
+// The last step of a restore: restores users, function libraries and settings, and compares
+// keyspace definitions. It runs after the keys, because a restored user may revoke the command's
+// own access.
 
 import { DEFAULT_USER } from '../../access/user.ts';
 import { printable } from '../../base/byte-text.ts';
@@ -35,33 +36,40 @@ export async function restoreDefinitions(
   const { existing, onlyKeyspace } = options;
   const chosen = saved.keyspaces.filter(({ name }) => name === (onlyKeyspace ?? name));
   const keyspaces = compareKeyspaces(chosen, await cluster.keyspaces());
-  const { users, libraries } = saved;
-  if (onlyKeyspace !== undefined || users.length + libraries.length === 0) {
+  const { users, libraries, settings = {} } = saved;
+  const count = users.length + libraries.length + Object.keys(settings).length;
+  if (onlyKeyspace !== undefined || count === 0) {
     return { keyspaces, users: [], libraries: [] };
   }
   const outcomes = await cluster
-    .restoreDefinitions({ users, libraries }, existing)
+    .restoreDefinitions({ users, libraries, settings }, existing)
     .catch((error) => refuseAll(saved, messageOf(error)));
   return { keyspaces, ...outcomes };
 }
 
-function refuseAll({ users, libraries }: Definitions, why: string): DefinitionOutcomes {
+function refuseAll(
+  { users, libraries, settings = {} }: Definitions,
+  why: string,
+): DefinitionOutcomes {
   const refuse = (name: string) => ({ name, result: 'refused', why }) as const;
   return {
     users: users.map(({ name }) => refuse(name)),
     libraries: libraries.map((code) => refuse(libraryName(code))),
+    settings: Object.keys(settings).map(refuse),
   };
 }
 
 /** Returns human-readable lines on what was restored and what was deliberately kept. */
-export function describeRestored({ users, libraries, keyspaces }: RestoredDefinitions): string[] {
-  const settings = keyspaces.filter(({ changesMeaning }) => !changesMeaning);
+export function describeRestored(restored: RestoredDefinitions): string[] {
+  const { users, libraries, keyspaces, settings = [] } = restored;
+  const differing = keyspaces.filter(({ changesMeaning }) => !changesMeaning);
   const hasDefault = users.some((user) => user.name === DEFAULT_USER && user.result === 'written');
   return [
     ...describeOutcomes('users', users),
     ...(hasDefault ? [DEFAULT_USER_RESTORED] : []),
     ...describeOutcomes('function libraries', libraries),
-    ...settings.map(({ name, text }) => `keyspace ${name} keeps its settings: ${text}`),
+    ...describeOutcomes('settings', settings),
+    ...differing.map(({ name, text }) => `keyspace ${name} keeps its settings: ${text}`),
   ];
 }
 
@@ -78,7 +86,8 @@ function describeOutcomes(title: string, outcomes: readonly DefinitionOutcome[])
 }
 
 /** Lists each definition that was not restored, with the reason. */
-export function listOmitted({ users, libraries, keyspaces }: RestoredDefinitions): string[] {
+export function listOmitted(restored: RestoredDefinitions): string[] {
+  const { users, libraries, keyspaces, settings = [] } = restored;
   const refused = (kind: string, outcomes: readonly DefinitionOutcome[]) => {
     return outcomes
       .filter(({ result }) => result === 'refused')
@@ -88,6 +97,7 @@ export function listOmitted({ users, libraries, keyspaces }: RestoredDefinitions
   return [
     ...refused('user', users),
     ...refused('library', libraries),
+    ...refused('setting', settings),
     ...changed.map(({ name, text }) => `keyspace ${name} (${text})`),
   ];
 }

@@ -182,8 +182,8 @@ function refuseMissing(
   const names = missing.map(({ name, keys }) => `"${name}" (${keys} keys)`).join(', ');
   const how =
     definitions === undefined
-      ? 'Define it as in the cluster of the backup'
-      : 'Add what --print-keyspaces shows to the configuration of all nodes and restart them';
+      ? 'Create it as in the cluster of the backup (kvorum keyspace create)'
+      : 'Restore with --missing and without --keys-only, which creates it';
   const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }

@@ -1,8 +1,9 @@
-// The keyspace definitions of a backup. A restore cannot change them, because they live in each
-// node's configuration file. It only compares them and prints the TOML tables for that file.
+// The keyspace definitions of a backup: their options, their differences from a cluster, and their
+// TOML tables for a configuration file.
 
 import { stringify } from 'smol-toml';
 import type { KeyspaceTable } from '../../config/config-schema.ts';
+import { type KeyspaceOptions, optionsOf } from '../../config/keyspace-options.ts';
 import { isPlainDatabase } from '../../node/store.ts';
 import type { ClusterKeyspace } from './cluster-copies.ts';
 
@@ -56,20 +57,14 @@ function show(value: unknown): string {
 }
 
 function toTable(keyspace: ClusterKeyspace): KeyspaceTable {
-  const { number, name, n, copies = n, r, w, merge, limits, ttlMs } = keyspace;
-  const quorum: KeyspaceTable['quorum'] = keyspace.isSloppy ? 'sloppy' : 'strict';
-  const eventual = {
-    ...{ r, w, quorum, durability: keyspace.durability },
-    ...(merge === undefined ? { 'conflict-rule': keyspace.conflictRule } : { merge: merge.name }),
-    ...(merge && { 'merge-limit': `${merge.limitMs}ms` }),
-  } as const;
-  return {
-    ...{ number, name, n: copies },
-    ...(keyspace.isLinearizable ? { consistency: 'linearizable' } : eventual),
-    ...(keyspace.partition && { partition: keyspace.partition }),
-    ttl: ttlMs === 0 ? 'never' : `${ttlMs}ms`,
-    'siblings-warned': limits.siblingsWarned,
-    'siblings-max': limits.siblingsMax,
-    'object-max': `${limits.objectBytesMax / 1024 ** 2}mb`,
-  };
+  return { number: keyspace.number, name: keyspace.name, ...savedOptionsOf(keyspace) };
+}
+
+/**
+ * Earlier releases report no options, and report the copies of a single data center by its name.
+ */
+export function savedOptionsOf({ merge, options, ...keyspace }: ClusterKeyspace): KeyspaceOptions {
+  if (options !== undefined) return options;
+  const copies = Object.keys(keyspace.copies ?? {}).length > 1 ? keyspace.copies : undefined;
+  return optionsOf({ ...keyspace, copies, merge: merge && { ...merge, module: undefined } });
 }

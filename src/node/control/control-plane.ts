@@ -14,7 +14,7 @@ import { Controller } from './controller.ts';
 import { HotNodeDetector } from './hot-node-detector.ts';
 import { MemberChanges } from './member-changes.ts';
 import { MoveProgress } from './move-progress.ts';
-import { type ScaleReport, Scaler, scaleOf } from './scaler.ts';
+import { type NodeRange, type ScaleReport, Scaler, scaleOf } from './scaler.ts';
 import type { StopReservations } from './stop-reservations.ts';
 import type { TopologyFollower } from './topology-follower.ts';
 
@@ -87,6 +87,10 @@ export class ControlPlane {
   /** The current and the target number of nodes. */
   get scale(): ScaleReport {
     return this.#scaler?.report ?? scaleOf(this.#map);
+  }
+
+  setScaleRange(range: NodeRange): void {
+    if (this.#scaler !== undefined) this.#scaler.range = range;
   }
 
   start(): void {

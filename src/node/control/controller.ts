@@ -4,8 +4,8 @@
 //
 // In every round the controller polls the progress of all nodes. When all nodes with slots have
 // adopted the current topology, it proposes the next step of the slot migration. When no slot is
-// migrating and a member has too many or too few slots, or a keyspace is to be gathered or spread,
-// it makes a plan.
+// migrating and a member has too many or too few slots, or a keyspace is to be gathered or spread
+// or to get other quorums, it makes a plan.
 //
 // Every voter also finishes a decision whose proposer has crashed or given up. Otherwise it would
 // take effect with the next change, perhaps months later, and name voters that have long since
@@ -20,6 +20,7 @@ import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { PeerResponse } from '../../protocol/cluster-view.ts';
 import type { TopologyReply, TopologyRequest } from '../../protocol/messages.ts';
 import { slotsToTakeOver, slotsWaitingFor } from '../../replication/repair/handover.ts';
+import { findRecord } from '../../topology/keyspace-records.ts';
 import {
   findConfiguredChoices,
   needsPlan,
@@ -230,7 +231,9 @@ export class Controller {
   async #followConfiguration(): Promise<void> {
     const { map, supportsHomes } = this.#dependencies;
     const isAgreed = (keyspace: number, member: MemberIndex) =>
-      member === map.self || map.fingerprints.isSameOn(member, keyspace);
+      member === map.self ||
+      findRecord(map.topology.definitions, keyspace) !== undefined ||
+      map.fingerprints.isSameOn(member, keyspace);
     const choice = findConfiguredChoices(map.topology, map.wallMs()).find(({ keyspace }) => {
       return map.present.every((member) => isAgreed(keyspace, member));
     });

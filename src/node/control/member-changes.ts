@@ -32,6 +32,7 @@ import {
   isPresent,
   type Layout,
   type PartitionChoice,
+  PlacedTopology,
 } from '../../topology/topology.ts';
 import { encodeTopology } from '../../topology/topology-codec.ts';
 import { standingOf } from '../cluster-info.ts';
@@ -86,6 +87,10 @@ export interface JoiningNode extends MemberDescription {
   readonly keyspaces: readonly KeyspaceCopies[];
   /** Name of the member that the joining node replaces. */
   readonly replace?: string | undefined;
+}
+
+interface KnownAddresses extends Pick<TopologyReport, 'clusterId' | 'clusterUuid'> {
+  readonly members: readonly Pick<ClusterMember, 'id' | 'peerAddress'>[];
 }
 
 export type ChangeOutcome =
@@ -159,8 +164,8 @@ export class MemberChanges {
     return this.#map.present.some((member) => !this.#map.isAlive(member));
   }
 
-  /** Learns the new addresses of members from another node's topology report. */
-  learnAddresses({ clusterId, clusterUuid, members }: TopologyReport): void {
+  /** Learns the new addresses of members from another node's topology report, or a member list. */
+  learnAddresses({ clusterId, clusterUuid, members }: KnownAddresses): void {
     const { topology } = this.#map;
     if (clusterId !== topology.clusterId || this.#isOtherUuid(clusterUuid)) return;
     for (const { id, peerAddress } of members) {
@@ -185,7 +190,7 @@ export class MemberChanges {
       const why = `the directory of "${newcomer.name}" belongs to another cluster (${clusterId})`;
       throw new KvorumError('BAD_OPTION', why, OTHER_DIRECTORY_FIX);
     }
-    checkReplicationFactors(topology.copies, keyspaces);
+    checkReplicationFactors(topology.copies, keyspaces, topology.definitions);
     const index = members.findIndex(({ name }) => name === newcomer.name);
     const known = members[index];
     if (clusterId !== undefined && (known === undefined || this.#isOtherUuid(clusterUuid))) {
@@ -330,6 +335,30 @@ export class MemberChanges {
     return await this.#change((latest) => withUsers(latest, change));
   }
 
+  /**
+   * Changes the keyspace records. Rejects with PLACEMENT_IMPOSSIBLE, LEVEL_IMPOSSIBLE, or any error
+   * that `change` throws.
+   */
+  async changeKeyspaces(
+    change: (latest: PlacedTopology) => AgreedTopology,
+  ): Promise<ChangeOutcome> {
+    const map = this.#map;
+    // A member that has sent no frame is trusted if all members were once known to be upgraded.
+    const wereUpgraded = map.topology.definitions !== undefined;
+    const older = map.present.filter((member) => {
+      return !(this.#peers.supports(member, 'keyspace-records') ?? wereUpgraded);
+    });
+    if (older.length > 0) {
+      return { kind: 'unknown-to', members: older.map((member) => this.#nameOf(member)) };
+    }
+    return await this.#change(() => {
+      const next = change(map.topology);
+      // The layouts of a migration in progress must be possible too.
+      new PlacedTopology({ ...next, keyspaces: map.topology.local }, map.topology);
+      return next;
+    });
+  }
+
   /** Changes the function libraries. Rejects with any error that `change` throws. */
   async changeLibraries(
     change: (libraries: readonly string[]) => readonly string[],
@@ -348,9 +377,7 @@ export class MemberChanges {
    * Estimates what a change would migrate after the current migration. Throws the errors of join().
    */
   preview(proposal: ProposedChange): MovePreview {
-    const { present, topology } = this.#map;
-    const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
-    let next = withProposedChange(topology, proposal);
+    let next = withProposedChange(this.#map.topology, proposal);
     if (proposal.add !== undefined && proposal.remove !== undefined) {
       const index = this.#indexOf(proposal.remove);
       const membership = this.#map.isAlive(index) ? 'leaving' : 'lost';
@@ -360,10 +387,17 @@ export class MemberChanges {
     }
     if (proposal.gather !== undefined) next = this.#choose(proposal.gather, 'none')(next);
     if (proposal.spread !== undefined) next = this.#choose(proposal.spread, 'slots')(next);
+    return this.previewTopology(next);
+  }
+
+  /** Like preview(), for the topology that a change would produce. */
+  previewTopology(next: AgreedTopology): MovePreview {
+    const { present, topology } = this.#map;
+    const down = new Set(present.filter((member) => !this.#map.isAlive(member)));
     const planned = withNextPlan(withDownMembers(next, down), topology.configured);
     const { keyspaces } = planned.layouts.at(-1) as Layout;
     const known = copyWarnings(topology).map(({ message }) => message);
-    const warnings = copyWarnings({ configured: topology.configured, keyspaces })
+    const warnings = copyWarnings({ configured: planned.configured, keyspaces })
       .map(({ message }) => message)
       .filter((message) => !known.includes(message));
     const copyLoss = describeCopyLoss(topology, next);

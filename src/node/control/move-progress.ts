@@ -3,11 +3,12 @@
 // A plan moves replicas of all keyspaces. Progress is measured on the keyspace with the most
 // replicas, whose primaries change wherever those of any other partitioned keyspace do. A keyspace
 // that is unpartitioned before or after the plan moves differently, so its slots count separately.
+// So do those of a keyspace whose quorums change.
 
 import { SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { Clock } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { type Keyspace, quorumsOf } from '../../protocol/keyspace.ts';
 import type { Engine, EngineStats } from '../../storage/engine.ts';
 import { ARRIVED, areSameOwners, FILLING, type PlacedTopology } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -218,18 +219,27 @@ function movesIn(topology: PlacedTopology): Move[] {
       const stage = topology.stageOf(keyspace.number, slot);
       const holdingUp = stage < ARRIVED ? topology.blockingMembers(isOne ? (0 as Slot) : slot) : [];
       const move = { keyspace, slots: toSlot + 1 - slot, stage, newcomers, holdingUp };
-      if (newcomers.length > 0 || after.length < before.length) moves.push(move);
+      const isResized = newcomers.length > 0 || after.length < before.length;
+      if (isResized || topology.changesLevels(keyspace.number)) moves.push(move);
     }
   }
   return moves;
 }
 
 /** Returns the keyspaces on which progress is measured, each with the keyspaces it stands for. */
-function measuredKeyspaces({ configured, layouts }: PlacedTopology) {
+function measuredKeyspaces({ configured, layouts, placement }: PlacedTopology) {
   const hasHome = ({ number }: Keyspace) =>
     layouts.some(({ homes }) => homes[number] !== undefined);
   const partitioned = configured.filter((keyspace) => !hasHome(keyspace));
-  const groups = [partitioned, ...configured.filter(hasHome).map((keyspace) => [keyspace])];
+  const byChange = Map.groupBy(partitioned, ({ number }) => {
+    const pins = [placement, placement.moving].map((side) => side?.quorums?.[number]);
+    const quorums = layouts.map((layout) => quorumsOf(layout.keyspace(number)));
+    return pins.some((pin) => pin !== undefined) ? JSON.stringify(quorums) : '';
+  });
+  const groups = [
+    ...byChange.values(),
+    ...configured.filter(hasHome).map((keyspace) => [keyspace]),
+  ];
   return groups
     .filter((group) => group.length > 0)
     .map((represented) => ({ keyspace: keyspaceWithMostReplicas(represented), represented }));

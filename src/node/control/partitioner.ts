@@ -117,7 +117,7 @@ function judge(topology: PlacedTopology, keyspace: Keyspace): Verdict {
   if (chosen !== 'none' && !isChoosing) {
     const remedy =
       partition === 'slots'
-        ? 'remove partition = "slots" from the configuration'
+        ? `allow it: kvorum keyspace alter ${name} --partition none`
         : `put all its keys on the same nodes: kvorum keyspace gather ${name}`;
     const why = `keyspace "${name}" is partitioned, so an atomic request must stay in one slot`;
     const fix = `Nothing was done. Give the keys a common hash tag, as in {user1}:a, or ${remedy}`;

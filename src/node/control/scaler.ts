@@ -27,6 +27,11 @@ interface ScalerDependencies {
   readonly options: ScalingOptions;
 }
 
+export interface NodeRange {
+  readonly min: number;
+  readonly max: number;
+}
+
 /** The current and the target number of nodes. */
 export interface ScaleReport {
   readonly nodes: number;
@@ -38,6 +43,8 @@ export interface ScaleReport {
 }
 
 export class Scaler {
+  /** The range of nodes that a command has set, which overrides the configured range. */
+  range: NodeRange | undefined;
   readonly #dependencies: ScalerDependencies;
   #memory: ScaleState | undefined;
   #why: string | undefined;
@@ -107,7 +114,7 @@ export class Scaler {
         ),
         isMoving: controller.hasWork,
       },
-      options.rules,
+      { ...options.rules, ...this.range },
     );
     this.#why = decision.why;
     if (decision.wanted !== topology.wanted) {

@@ -184,7 +184,7 @@ export class TopologyFollower {
     const { context, host, map, onSwap, rounds } = this.#dependencies;
     const agreed = decodeTopology(encoded);
     if (agreed.epoch <= map.epoch || this.#isClosed) return;
-    const keyspaces = map.topology.configured;
+    const keyspaces = map.topology.local;
     const before = map.topology;
     const placed = new PlacedTopology({ ...agreed, keyspaces }, before);
     onSwap.before();
@@ -204,7 +204,7 @@ export class TopologyFollower {
    */
   #coverGained(before: PlacedTopology, placed: PlacedTopology): void {
     const { context, map } = this.#dependencies;
-    for (const keyspace of context.keyspaces) {
+    for (const keyspace of placed.keyspaces) {
       const gained = placed.heldBy(keyspace, map.self).without(before.heldBy(keyspace, map.self));
       context.watermarks.coverGained(keyspace.number, gained);
     }

@@ -383,7 +383,10 @@ export class RemotePeers implements Peers, Receiver {
     // A frame from this node itself was meant for a node that previously had this address.
     if (isSameCluster && member === map.self) return undefined;
     const isLost = member !== undefined && map.isLost(member);
-    const isOld = !capabilities.isSupportedRelease;
+    // A node without keyspace records would serve the configured keyspaces instead.
+    const needsRecords = (map.topology.definitions?.length ?? 0) > 0;
+    const isOld =
+      !capabilities.isSupportedRelease || (needsRecords && !capabilities.has('keyspace-records'));
     if (isSameCluster && member !== undefined && !isLost && !isOld) return member;
     this.counters.framesRefused += 1;
     if (isSameCluster && isLost) map.recordLostMemberContact(member);
@@ -417,7 +420,9 @@ export class RemotePeers implements Peers, Receiver {
     }
     const { map } = this.#dependencies;
     const { request } = message;
-    if (message.kind === 'relay' && !map.isOutdated(member, epoch)) this.#relay(message, sender);
+    if (message.kind === 'relay' && !map.isOutdated(member, epoch)) {
+      if (!this.#isForOtherKeyspace(request, epoch)) this.#relay(message, sender);
+    }
     const isWrite = 'sentMs' in request;
     const arrival = isWrite ? this.#lateWrites.judge(member, request, capabilities) : undefined;
     const lateMs = arrival?.lateMs ?? 0;
@@ -513,11 +518,14 @@ export class RemotePeers implements Peers, Receiver {
    * consider them complete.
    *
    * A flush from a member with an earlier topology is rejected, because it may omit newer members.
+   *
+   * No request passes between nodes that disagree on which keyspace a number stands for.
    */
   #checkTopology(member: MemberIndex, request: Request, epoch: number): Reply | undefined {
     const { map } = this.#dependencies;
     if (map.isOutdated(member, epoch) && !SLOT_INDEPENDENT.has(request.kind))
       return refusal(slotNotHeldError());
+    if (this.#isForOtherKeyspace(request, epoch)) return OTHER_TOPOLOGY;
     if (request.kind === 'compare-digests' && epoch !== map.epoch) return OTHER_TOPOLOGY;
     if (request.kind === 'begin-flush' && epoch < map.epoch) return OTHER_TOPOLOGY;
     if (COORDINATED_REQUESTS.has(request.kind) && epoch > map.epoch + 1) return OTHER_TOPOLOGY;
@@ -534,6 +542,12 @@ export class RemotePeers implements Peers, Receiver {
     return undefined;
   }
 
+  #isForOtherKeyspace(request: Request, epoch: number): boolean {
+    const { map } = this.#dependencies;
+    if (epoch === map.epoch || !('keyspace' in request)) return false;
+    return map.isOtherKeyspace(request.keyspace, epoch);
+  }
+
   /**
    * Rejects writes to a linearizable keyspace from a node on which the keyspace is not
    * linearizable.
@@ -547,7 +561,7 @@ export class RemotePeers implements Peers, Receiver {
     if (request.kind.startsWith('log-') && !map.fingerprints.hasHeardFrom(requester))
       return undefined;
     const why = `keyspace ${request.keyspace} is linearizable here, but not on the requesting node`;
-    const fix = 'Give all nodes the same [[keyspaces]] and restart them.';
+    const fix = 'Run kvorum keyspace alter on a node with the right definition.';
     return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix };
   }
 

@@ -81,7 +81,7 @@ export class ForwardRoutes {
   chooseReaders(rules: Rules, slot: Slot): Readers | undefined {
     const { view } = this.#context;
     const keyspace = view.keyspace(rules.keyspace.number, slot);
-    if (keyspace.n !== rules.keyspace.n) return undefined;
+    if (keyspace.n !== rules.keyspace.n || keyspace.r !== rules.keyspace.r) return undefined;
     const primaries = view.primaries(keyspace, slot);
     const chosen = this.#chosen;
     let cacheKey = 0;

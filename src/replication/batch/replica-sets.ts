@@ -10,11 +10,12 @@ import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import {
   availableFallbacks,
+  type ClusterView,
   fallbackDataCenter,
   localFirst,
   type PeerResponse,
 } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import {
   countsTowardShare,
   defaultRequirement,
@@ -149,12 +150,13 @@ export class ReplicaSets {
     const { view } = this.#context;
     const keyspace = view.keyspace(number);
     const home = view.dataCenterOf(view.self);
-    const r = defaultRequirement(keyspace, 'R', home);
+    const isBatched = !keyspace.isDropped && !changesNamedLevel(view, keyspace);
+    const r = isBatched ? defaultRequirement(keyspace, 'R', home) : undefined;
     return {
       keyspace,
       hasReads: r?.length === 1 && keyspace.merge === undefined,
       r: r?.[0]?.needed ?? 0,
-      w: defaultRequirement(keyspace, 'W', home),
+      w: isBatched ? defaultRequirement(keyspace, 'W', home) : undefined,
       dependsOnHome: keyspace.r === 'local-quorum' || keyspace.w === 'local-quorum',
       ownReceipt: new ReadReceipt(view, keyspace),
       window: this.#scheduler.windowOf(number),
@@ -279,4 +281,15 @@ export class ReplicaSets {
     this.#isResetDue = true;
     this.#context.clock.atTickEnd(() => this.reset());
   }
+}
+
+/** Whether some slots already have another level than `keyspace`, and either level is a name. */
+function changesNamedLevel(view: ClusterView, keyspace: Keyspace): boolean {
+  if (!view.isMigrating) return false;
+  const changed = view.slotsWhere((slot) => {
+    const own = view.keyspace(keyspace.number, slot);
+    const levels = [own.r, own.w, keyspace.r, keyspace.w];
+    return !haveSameLevels(own, keyspace) && levels.some((level) => typeof level === 'string');
+  });
+  return changed.size > 0;
 }

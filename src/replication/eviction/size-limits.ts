@@ -33,7 +33,7 @@ import { AccessTable, hashKey, type KeyBytes, withWrite } from './access-table.t
 import { KeyEvictor } from './evict-key.ts';
 import { KeyMetadata, type ListBudget } from './key-lists.ts';
 import type { LimitSettings } from './limit-settings.ts';
-import { LimitedKeys } from './limited-keys.ts';
+import { LimitedKeys, type LimitedKeysDependencies } from './limited-keys.ts';
 import { describeObject, describePlain, LEDGER_BYTES } from './slot-ledger.ts';
 import { UsageExchange } from './usage-exchange.ts';
 
@@ -55,6 +55,8 @@ export interface Limits {
   readonly isOn: boolean;
   /** Returns the status of the shared limit, followed by the limits of individual keyspaces. */
   statuses(): readonly [LimitStatus, ...LimitStatus[]];
+  /** The fields of the shared limit that change() has set, on any node. */
+  changedFields(): readonly (keyof SizeLimit)[];
   /** The limit that applies to the keyspace. */
   limitOf(keyspace: KeyspaceNumber): SizeLimit;
   /** Resolves when statuses() is up to date. Returns undefined if there is no limit. */
@@ -107,6 +109,7 @@ const STATUS_TIMEOUT_MS = 100;
 export const NO_LIMITS: Limits = {
   isOn: false,
   statuses: () => [{ ...NO_SIZE_LIMIT, keyspace: undefined, usedBytes: 0, evictedKeys: 0 }],
+  changedFields: () => [],
   limitOf: () => NO_SIZE_LIMIT,
   refresh: () => undefined,
   change: () => Promise.reject(new KvorumError('CLOSED', 'the node is starting', 'Try again.')),
@@ -123,9 +126,10 @@ export class SizeLimits implements Limits, SizeListener {
   readonly #settings: LimitSettings;
   readonly #exchange: UsageExchange;
   readonly #budget: ListBudget;
-  readonly #shared: LimitedKeys;
-  readonly #all: readonly LimitedKeys[];
-  readonly #byKeyspace: (LimitedKeys | undefined)[] = [];
+  readonly #dependencies: LimitedKeysDependencies;
+  #shared: LimitedKeys;
+  #all: readonly LimitedKeys[] = [];
+  #byKeyspace: (LimitedKeys | undefined)[] = [];
   /**
    * Maps a limit to the promise that all its waiting writes share, so that they keep their order.
    */
@@ -150,27 +154,52 @@ export class SizeLimits implements Limits, SizeListener {
       beginRound: () => this.#beginRound(),
       onReply: (reply) => this.#merge(reply),
     });
-    const dependencies = {
+    this.#dependencies = {
       ...{ context, onEvicted, budget: this.#budget },
       evictor: new KeyEvictor(context, coordinator),
       table: () => this.#table,
       mayEvict: () => this.#mayEvict(),
       refresh: () => this.#refreshWithin(REFRESH_TIMEOUT_MS),
     };
-    const databases = context.keyspaces.filter(sharesSizeLimit).map(({ number }) => number);
-    this.#shared = new LimitedKeys(SHARED_SCOPE, databases, dependencies);
-    const others = context.keyspaces.flatMap(({ number, sizeLimit }) => {
-      if (sizeLimit === undefined || sizeLimit.bytes === 0) return [];
-      const keys = new LimitedKeys(number, [number], dependencies);
-      keys.limit = sizeLimit;
-      return keys;
-    });
-    this.#all = [this.#shared, ...others];
-    for (const keys of this.#all) for (const each of keys.keyspaces) this.#byKeyspace[each] = keys;
+    this.#shared = new LimitedKeys(SHARED_SCOPE, [], this.#dependencies);
+    this.#assignLimits();
   }
 
   start(): void {
     this.#applySettings();
+  }
+
+  /** Applies the limits of created, altered and dropped keyspaces. */
+  followTopology(): void {
+    if (!this.#isClosed && this.#assignLimits()) this.#applySettings();
+  }
+
+  /** Assigns each keyspace to its limit. Returns whether anything has changed. */
+  #assignLimits(): boolean {
+    const { keyspaces } = this.#context.view;
+    const before = this.#all;
+    const databases = keyspaces.filter(sharesSizeLimit).map(({ number }) => number);
+    if (String(databases) !== String(this.#shared.keyspaces)) {
+      const { evictedKeys } = this.#shared;
+      this.#shared = new LimitedKeys(SHARED_SCOPE, databases, this.#dependencies);
+      this.#shared.evictedKeys = evictedKeys;
+    }
+    let hasChanged = false;
+    const others = keyspaces.flatMap(({ number, sizeLimit }) => {
+      if (sizeLimit === undefined || sizeLimit.bytes === 0) return [];
+      const known = before.find(({ scope }) => scope === number);
+      const keys = known ?? new LimitedKeys(number, [number], this.#dependencies);
+      if (LIMIT_FIELDS.every((field) => keys.limit[field] === sizeLimit[field])) return keys;
+      keys.limit = sizeLimit;
+      hasChanged = true;
+      return keys;
+    });
+    this.#all = [this.#shared, ...others];
+    const retired = before.filter((keys) => !this.#all.includes(keys));
+    for (const keys of retired) keys.limit = NO_SIZE_LIMIT;
+    this.#byKeyspace = [];
+    for (const keys of this.#all) for (const each of keys.keyspaces) this.#byKeyspace[each] = keys;
+    return hasChanged || retired.length > 0;
   }
 
   async close(): Promise<void> {
@@ -186,6 +215,10 @@ export class SizeLimits implements Limits, SizeListener {
       return { ...limit, keyspace, usedBytes, evictedKeys };
     };
     return [statusOf(this.#shared), ...this.#all.slice(1).map(statusOf)];
+  }
+
+  changedFields(): readonly (keyof SizeLimit)[] {
+    return this.#settings.registers.map(({ field }) => field);
   }
 
   limitOf(keyspace: KeyspaceNumber): SizeLimit {

@@ -26,8 +26,8 @@ export class Groups {
 
   /** Whether this node has the group's keyspace, and a topology that lists all its members. */
   isKnown({ keyspace, members }: GroupId): boolean {
-    const { keyspaces, view } = this.#dependencies.context;
-    const isConfigured = keyspaces.some(({ number }) => number === keyspace);
+    const view = this.#view;
+    const isConfigured = view.keyspaces.some(({ number }) => number === keyspace);
     return isConfigured && members.every((member) => member < view.memberCount);
   }
 

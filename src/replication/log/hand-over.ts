@@ -123,7 +123,7 @@ export class HandOver {
   copy(group: Group, { epoch, items }: LogEntry): boolean | Promise<boolean> {
     const { view } = this.#context;
     if (view.epoch < epoch) return false;
-    if (view.epoch === 1) return true;
+    if (view.epoch === epoch && !view.isMigrating) return true;
     const { keyspace } = group.id;
     const parts = new Map<Group, { readonly slot: Slot; readonly items: ByteWriter }>();
     for (const reader = new ItemReader(keyspace, items); reader.next(); ) {

@@ -21,6 +21,7 @@ import {
   type RunningWait,
   type WaitRequest,
 } from '../../protocol/execution.ts';
+import { refuseDropped } from '../../protocol/keyspace.ts';
 import type { Barrier, Command } from '../../protocol/log-commands.ts';
 import type { LogRequest } from '../../protocol/log-messages.ts';
 import type { Reply } from '../../protocol/messages.ts';
@@ -191,7 +192,7 @@ export class ReplicatedLog implements Programs {
   }
 
   async submit({ keyspace, slot, program, ...request }: ProgramRequest): Promise<ProgramOutcome> {
-    this.#context.view.keyspace(keyspace);
+    refuseDropped(this.#context.view.keyspace(keyspace));
     this.#context.view.refuseOverruled(keyspace);
     if (program.length > PROGRAM_BYTES_MAX) {
       const why = `a transaction or script has more than ${PROGRAM_BYTES_MAX} bytes`;

@@ -9,6 +9,7 @@ import {
   type QuorumRequirement,
   requirementOf,
 } from '../../protocol/quorum-requirement.ts';
+import { haveSameMembers } from '../../ring/preference-list.ts';
 import type { Group } from './group.ts';
 import type { Job } from './job.ts';
 
@@ -27,7 +28,12 @@ export function requiredCopiesOf(
         ? defaultRequirement(keyspace, 'W', home)
         : requirementOf(keyspace, { letter: 'W', level: w, home });
     // During a migration, N may differ between the two sides.
-    return keyspace.n === group.id.members.length ? need : undefined;
+    if (keyspace.n !== group.id.members.length) return undefined;
+    const other = w === undefined ? view.otherSide(keyspace, command.slot) : undefined;
+    if (other === undefined || other.keyspace.w === keyspace.w) return need;
+    // While W changes, the same group needs both values. HandOver.copy() serves another group.
+    if (!haveSameMembers(other.primaries, group.id.members)) return need;
+    return [...(need ?? []), ...(defaultRequirement(other.keyspace, 'W', home) ?? [])];
   } catch (error) {
     // The level was possible in the topology in which the job began.
     if (!(error instanceof KvorumError)) throw error;

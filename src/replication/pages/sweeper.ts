@@ -67,9 +67,9 @@ export class Sweeper implements PageListener {
   }
 
   start(): void {
-    const { engine, keyspaces, replica } = this.#context;
+    const { engine, replica, view } = this.#context;
     replica.reportPagesTo(this);
-    for (const { number: keyspace } of keyspaces) {
+    for (const { number: keyspace } of view.keyspaces) {
       const words = engine.digests(keyspace)?.words;
       for (let slot = 0 as Slot; words !== undefined && slot < SLOT_COUNT; slot++) {
         if (words[2 * slot] !== 0 || words[2 * slot + 1] !== 0) this.#walkLater({ keyspace, slot });

@@ -3,7 +3,7 @@
 
 import type { KeyAt, MemberIndex } from '../../protocol/addressing.ts';
 import { coordinators, fallbackDataCenter } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { type Keyspace, refuseDropped } from '../../protocol/keyspace.ts';
 import {
   limitedTo,
   type QuorumRequirement,
@@ -28,6 +28,7 @@ export class RequestPlacement {
     const slot = slotOf(request.key);
     this.#context.traffic.note(slot);
     const keyspace = this.#context.view.keyspace(request.keyspace, slot);
+    if (!isBegun) refuseDropped(keyspace);
     return this.locatedAt(keyspace, { keyspace: request.keyspace, slot, key: request.key });
   }
 

@@ -160,8 +160,8 @@ export class AntiEntropy {
    * data, it starts the comparison itself.
    */
   #keyspacesFor(member: MemberIndex): Keyspace[] {
-    const { engine, keyspaces, rebuild } = this.#context;
-    const used = keyspaces.filter((keyspace) => {
+    const { engine, rebuild, view } = this.#context;
+    const used = view.keyspaces.filter((keyspace) => {
       if (!isPlainDatabase(keyspace) || rebuild.needsMemberIn(keyspace, member)) return true;
       if (this.#comparison.handOver.needsMemberIn(keyspace, member)) return true;
       return engine.digests(keyspace.number) !== undefined;

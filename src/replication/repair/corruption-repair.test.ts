@@ -57,7 +57,7 @@ test('a node with a nearly full disk keeps its term promises during a repair', a
   logs.load(record);
   const none = { records: () => [] };
   const context = testContext({
-    ...{ clock: host.clock, engine, keyspaces: [], logs, view: {} },
+    ...{ clock: host.clock, engine, logs, view: { keyspaces: [] } },
     ...{ watermarks: none, dead: none, rebuild: none },
     hints: { pending: new Map(), forget: () => undefined },
   });
@@ -74,7 +74,7 @@ test('startup detects unreadable term promises before the corruption is listed',
   const { server, tables } = await withPromise();
   for (const name of tables) server.machine.directory.flipBit(name, 30);
   const engine = await server.restart(SMALL);
-  const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+  const context = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
   const { logs, unreadable } = await server.settle(loadPurgeState(context));
   equal(engine.damagedSlots(PURGE_KEYSPACE).size, 0);
   equal(logs.logOf(GROUP).state.term, 0);
@@ -85,7 +85,7 @@ test('a dropped slot loses its watermark, even if that is unreadable until a res
   const server = new TestServer();
   const start = async () => {
     const engine = await server.restart(SMALL);
-    const context = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    const context = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
     return { engine, ...(await server.settle(loadPurgeState(context))) };
   };
   const first = await start();
@@ -126,7 +126,7 @@ for (const [hasKey, how, isKept] of [
   test(`${how}: ${slot} ${isKept ? 'keeps' : 'loses'} its watermark`, async () => {
     const server = new TestServer();
     const engine = await server.restart(SMALL);
-    const base = testContext({ engine, keyspaces: [], view: { wallMs: () => 0 } });
+    const base = testContext({ engine, view: { keyspaces: [], wallMs: () => 0 } });
     const { dead, watermarks } = await server.settle(loadPurgeState(base));
     const watermark = [{ actor: actorOf(1, 1), counter: 7 }];
     await server.settle(watermarks.raise(AT.keyspace, [{ ...AT, watermark }], 0));

@@ -96,7 +96,7 @@ export class CorruptionRepairer {
   async #repair(): Promise<void> {
     try {
       let isRepaired = true;
-      for (const keyspace of this.#context.keyspaces) {
+      for (const keyspace of this.#context.view.keyspaces) {
         if (!(await this.#repairKeyspace(keyspace))) isRepaired = false;
       }
       if (isRepaired && !this.#isClosed) this.#rewriteMetadata();
@@ -233,7 +233,8 @@ export class CorruptionRepairer {
    * missing, so all targets must be alive.
    */
   async #repairHints(): Promise<void> {
-    const { engine, hints, keyspaces, log, view } = this.#context;
+    const { engine, hints, log, view } = this.#context;
+    const { keyspaces } = view;
     if (engine.damagedSlots(HINTS_KEYSPACE).size === 0) return;
     for (const each of keyspaces) {
       await this.#dropRestorable(each, this.#slotsHeldForOtherNodes(each), NO_FILES);

@@ -19,7 +19,7 @@ import { SlotSet } from '../../base/slot-set.ts';
 import { descends, EMPTY_VECTOR } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type ClusterView, callPeer } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
+import { haveSameLevels, type Keyspace } from '../../protocol/keyspace.ts';
 import type { Watermarks } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { ComparedSlots } from './shared-slots.ts';
@@ -46,7 +46,8 @@ const NO_SIDES: HandoverSides = { receivers: [], sources: [] };
  * A slot is handed over twice: while it is filling, so that the new primaries can serve reads, and
  * again once they do. By then no node writes to the old side alone, so the second handover
  * transfers the last data that only an old primary had: indeterminate writes, which a reader may
- * have seen. A slot with the same primaries before and after the migration needs no handover.
+ * have seen. A slot that keeps its primaries, R and W needs no handover. If only R or W changes,
+ * the primaries hand over to each other, so that any new read quorum has all earlier writes.
  */
 function sidesOf(
   view: Pick<ClusterView, 'primaries' | 'otherSide' | 'isFilling'>,
@@ -54,11 +55,12 @@ function sidesOf(
   slot: Slot,
 ): HandoverSides {
   const reading = view.primaries(keyspace, slot);
-  const others = view.otherSide(keyspace, slot)?.primaries;
-  if (others === undefined) return NO_SIDES;
+  const otherSide = view.otherSide(keyspace, slot);
+  if (otherSide === undefined) return NO_SIDES;
+  const others = otherSide.primaries;
   const areSame =
     others.length === reading.length && others.every((member) => reading.includes(member));
-  if (areSame) return NO_SIDES;
+  if (areSame && haveSameLevels(otherSide.keyspace, keyspace)) return NO_SIDES;
   return view.isFilling(keyspace, slot)
     ? { receivers: others, sources: reading }
     : { receivers: reading, sources: others };
@@ -113,7 +115,7 @@ export class Handover {
    * alone.
    */
   follow(): void {
-    const { keyspaces, view } = this.#context;
+    const { view } = this.#context;
     this.#countsFromMs = Number.POSITIVE_INFINITY;
     let absent = '';
     for (let member = 0; member < view.memberCount; member++) {
@@ -125,7 +127,7 @@ export class Handover {
     // Share the result between keyspaces with the same replicas (most of them), because this
     // computation blocks all requests.
     const twins: PendingHandover[] = [];
-    for (const { number } of keyspaces) {
+    for (const { number } of view.keyspaces) {
       const due = (twins[view.twinOf(number)] ??= this.#computePending(number));
       this.#expected.set(number, carryOverProgress(due, this.#expected.get(number)));
     }
@@ -164,7 +166,7 @@ export class Handover {
   /** Whether a comparison with the member would advance a handover. */
   needsMember(member: MemberIndex): boolean {
     if (this.#countsFromMs > this.#context.clock.monotonicMs()) return false;
-    return this.#context.keyspaces.some((keyspace) => this.needsMemberIn(keyspace, member));
+    return this.#context.view.keyspaces.some((keyspace) => this.needsMemberIn(keyspace, member));
   }
 
   needsMemberIn({ number }: Pick<Keyspace, 'number'>, member: MemberIndex): boolean {

@@ -24,7 +24,7 @@ export async function dropReleased(
 ): Promise<boolean> {
   const { log } = context;
   let isDone = true;
-  for (const keyspace of context.keyspaces) {
+  for (const keyspace of context.view.keyspaces) {
     const givenUp = findReleasedSlots(context, keyspace);
     if (givenUp.length === 0) continue;
     const dropped = await dropInKeyspace(context, rounds, keyspace, givenUp);

@@ -88,7 +88,7 @@ export class SlotCopier {
    * Never rejects.
    */
   async run(): Promise<void> {
-    const sources = this.#context.keyspaces.flatMap(({ number }) => {
+    const sources = this.#context.view.keyspaces.flatMap(({ number }) => {
       return [...this.#slotsBySource(number)].map(([member, slots]) => {
         return this.#planTasks(number, member, slots);
       });

@@ -162,6 +162,8 @@ function viewOf(self: MemberIndex, clock: Clock): ClusterView {
       movesAsOne: () => false,
       ledSince: () => 1,
       isPresent: () => true,
+      isMigrating: false,
+      keyspaces: [DEFAULT_KEYSPACE],
       isSettled: true,
       isChanging: false,
     },

@@ -2,7 +2,6 @@
 
 import type { Clock, Log, Random } from '../../host/host.ts';
 import type { ClusterView } from '../../protocol/cluster-view.ts';
-import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Engine } from '../../storage/engine.ts';
 
 /** Startup step 1: the clock, log, storage engine and cluster view. */
@@ -12,7 +11,6 @@ export interface BaseContext {
   readonly random: Random;
   readonly engine: Engine;
   readonly view: ClusterView;
-  readonly keyspaces: readonly Keyspace[];
   /**
    * Request timeout in milliseconds. When it expires, the outcome is decided without the missing
    * responses.

@@ -206,8 +206,8 @@ export class ExpiringKeys {
    * configuration.
    */
   #groupOf({ keyspace: number, slot }: SlotAt): ExpiryGroup | undefined {
-    const { keyspaces, view } = this.#context;
-    const keyspace = keyspaces.find((each) => each.number === number);
+    const { view } = this.#context;
+    const keyspace = view.keyspaces.find((each) => each.number === number);
     if (keyspace === undefined) return undefined;
     const groups = (this.#groups[number] ??= new Map<readonly MemberIndex[], ExpiryGroup>());
     const primaries = view.primaries(keyspace, slot);

@@ -156,8 +156,8 @@ export class ExpiryNotifier {
   }
 
   #leads({ keyspace: number, slot }: SlotAt): boolean {
-    const { keyspaces, view } = this.#context;
-    const isConfigured = keyspaces.some((keyspace) => keyspace.number === number);
+    const { view } = this.#context;
+    const isConfigured = view.keyspaces.some((keyspace) => keyspace.number === number);
     return isConfigured && view.leader(view.keyspace(number), slot) === view.self;
   }
 

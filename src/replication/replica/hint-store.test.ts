@@ -57,7 +57,11 @@ test('hints that are unreadable at startup count as present and are loaded later
   const { directory } = server.machine;
   const table = directory.names().find((name) => name.endsWith('.kvtable')) as string;
   const clock = server.world.node('other').boot().clock;
-  const hintStore = new HintStore({ clock, engine: reopened, keyspaces: [DEFAULT_KEYSPACE] });
+  const hintStore = new HintStore({
+    clock,
+    engine: reopened,
+    view: { keyspaces: [DEFAULT_KEYSPACE] },
+  });
   // Flipping a bit and flipping it back simulates a transient disk read error.
   directory.flipBit(table, 10);
   await server.settle(hintStore.load());

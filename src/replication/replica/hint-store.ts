@@ -64,13 +64,15 @@ export interface NeededHint {
   readonly sequence: number;
 }
 
-type HintStoreDependencies = Pick<BaseContext, 'clock' | 'engine' | 'keyspaces'>;
+interface HintStoreDependencies extends Pick<BaseContext, 'clock' | 'engine'> {
+  readonly view: Pick<BaseContext['view'], 'keyspaces'>;
+}
 
 export class HintStore {
   readonly counters: HintCounters = { kept: 0, delivered: 0, refused: 0 };
   readonly #engine: Engine;
   readonly #clock: Clock;
-  readonly #keyspaces: ReadonlySet<KeyspaceNumber>;
+  readonly #view: HintStoreDependencies['view'];
   readonly #limits: HintLimits;
   #pending = new Map<number, PendingHints>();
   /**
@@ -81,13 +83,10 @@ export class HintStore {
   /** Number of changes to the counts, with which load() detects concurrent updates. */
   #changes = 0;
 
-  constructor(
-    { clock, engine, keyspaces }: HintStoreDependencies,
-    limits: HintLimits = HINT_LIMITS,
-  ) {
+  constructor({ clock, engine, view }: HintStoreDependencies, limits: HintLimits = HINT_LIMITS) {
     this.#engine = engine;
     this.#clock = clock;
-    this.#keyspaces = new Set(keyspaces.map(({ number }) => number));
+    this.#view = view;
     this.#limits = limits;
   }
 
@@ -127,8 +126,12 @@ export class HintStore {
   async *all(unreadable?: Set<Slot>): AsyncGenerator<Hint> {
     for await (const entry of readableEntries(this.#engine, HINTS_KEYSPACE, unreadable)) {
       const hint = readHint(entry);
-      if (this.#keyspaces.has(hint.at.keyspace)) yield hint;
+      if (this.#isKnown(hint)) yield hint;
     }
+  }
+
+  #isKnown({ at }: Hint): boolean {
+    return this.#view.keyspaces.some(({ number }) => number === at.keyspace);
   }
 
   /** Resets the counts after all hints were dropped. */
@@ -145,8 +148,7 @@ export class HintStore {
     let range: ScanRange | undefined = { keyspace: HINTS_KEYSPACE, fromSlot: slot, toSlot: slot };
     while (range !== undefined) {
       const page = await this.#engine.scan(range, SCAN_PAGE_OPTIONS);
-      if (page.entries.some((entry) => this.#keyspaces.has(readHint(entry).at.keyspace)))
-        return true;
+      if (page.entries.some((entry) => this.#isKnown(readHint(entry)))) return true;
       range = page.next;
     }
     return false;

@@ -50,7 +50,7 @@ class Disk {
       return { sequence: 1, durable: Promise.resolve() };
     };
     const get = () => (this.value === undefined ? undefined : { value: this.value, sequence: 1 });
-    const engine = { write, get } as unknown as Engine;
+    const engine = { write, get, identity: { incarnationBefore: 1 } } as unknown as Engine;
     const clock = { monotonicMs: () => this.nowMs };
     const holders: Holders = (keyspace, slot) => this.holders(keyspace, slot);
     const startedTogether = () => this.isNewCluster;
@@ -142,7 +142,7 @@ test('a newly added database is complete in an old directory, not in a new one',
     } as unknown as Engine;
     const clock = { monotonicMs: () => 0 };
     const rebuildState = new RebuildState(
-      testContext({ engine, clock, view, keyspaces: [database] }),
+      testContext({ engine, clock, view: { ...view, keyspaces: [database] } }),
     );
     await rebuildState.load();
     return rebuildState.slotsWaiting;
@@ -176,7 +176,7 @@ test('after a replica change, gained slots are rebuilt and other rebuilds contin
         [2, 0, 3, 1],
       ][(slot + shift) % 3] as number[];
     disk.holders = later;
-    rebuildState.follow({ epoch, ...createSlotQueries(primaries) });
+    rebuildState.follow({ epoch, keyspaces: [DEFAULT_KEYSPACE], ...createSlotQueries(primaries) });
     disk.nowMs += REQUEST_MS;
     const awaited = waiting.map((missing, at) => {
       const [was, is] = [primaries(0, at as Slot), later(DEFAULT_KEYSPACE, at as Slot)];

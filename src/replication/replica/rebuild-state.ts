@@ -15,6 +15,10 @@
 // directory has no record of a database, a newer version of Kvorum introduced that database. This
 // node cannot have acknowledged any write in it, so its slots are complete.
 //
+// The same holds for a keyspace that is created while this node runs, unless the node is rebuilding
+// other slots: then it may have lost its disk after the creation. A dropped keyspace is complete,
+// because its data is void.
+//
 // Invariant: a complete slot stays complete, also after a restart, until distrust() or begin().
 
 import { badBytes } from '../../base/bytes.ts';
@@ -42,7 +46,7 @@ interface RebuildProgress {
 }
 
 /** The previous topology. */
-type PreviousTopology = Pick<ClusterView, 'epoch' | 'heldBy'>;
+type PreviousTopology = Pick<ClusterView, 'epoch' | 'heldBy' | 'keyspaces'>;
 
 /**
  * The slots that a comparison found to be in sync: all slots or a range of slots, minus the slots
@@ -79,12 +83,14 @@ export class RebuildState {
    * except for corrupt records.
    */
   async load(): Promise<void> {
-    const { engine, keyspaces } = this.#context;
+    const { engine, view } = this.#context;
+    const { keyspaces } = view;
     for (const keyspace of keyspaces) {
       const { number } = keyspace;
       const stored = await readRecord(engine, rebuiltKey(number));
       const isNew = stored === undefined && isPlainDatabase(keyspace);
-      const complete = isNew && !isFresh(engine) ? SlotSet.ALL : completeIn(stored);
+      const isComplete = keyspace.isDropped || (isNew && !isFresh(engine));
+      const complete = isComplete ? SlotSet.ALL : completeIn(stored);
       const isFirst = stored === undefined || stored === 'damaged';
       const progress = { byMember: new Map(), slots: SlotSet.NONE, isSaved: !isNew, isFirst };
       this.#progress[number] = progress;
@@ -184,9 +190,16 @@ export class RebuildState {
    * missing data.
    */
   follow(before: PreviousTopology): void {
-    const { clock, keyspaces, requestMs, view } = this.#context;
+    const { clock, engine, requestMs, view } = this.#context;
     const isNext = view.epoch === before.epoch + 1;
-    for (const keyspace of keyspaces) {
+    // A fresh node that shares no slot in its configured topology is rebuilding nothing.
+    const isIntact = this.slotsWaiting === 0 && (isNext || before.epoch > 1 || !isFresh(engine));
+    const known = new Set(before.keyspaces.flatMap((each) => (each.isDropped ? [] : each.number)));
+    for (const keyspace of view.keyspaces) {
+      if (keyspace.isDropped || !known.has(keyspace.number)) {
+        this.#restart(keyspace, keyspace.isDropped || isIntact ? SlotSet.NONE : SlotSet.ALL);
+        continue;
+      }
       const progress = this.#progress[keyspace.number] as RebuildProgress;
       const gained = view.heldBy(keyspace, view.self).without(before.heldBy(keyspace, view.self));
       this.#requireSync(keyspace, progress, isNext ? gained : gained.union(progress.slots));
@@ -195,6 +208,16 @@ export class RebuildState {
       this.#hasLostSince = true;
       this.#countsFromMs = clock.monotonicMs() + requestMs;
     }
+  }
+
+  /** Discards the progress of a new or dropped keyspace, in which `slots` must be rebuilt. */
+  #restart(keyspace: Keyspace, slots: SlotSet): void {
+    const known = this.#progress[keyspace.number];
+    const { isFirst = true, isSaved = false } = known ?? {};
+    const isSame = isSaved && known?.slots.size === 0 && slots.size === 0;
+    const progress = { byMember: new Map(), slots: SlotSet.NONE, isSaved: isSame, isFirst };
+    this.#progress[keyspace.number] = progress;
+    this.#requireSync(keyspace, progress, slots);
   }
 
   /**
@@ -218,7 +241,7 @@ export class RebuildState {
    * Resolves when the current state is durable. Throws or rejects with the errors of Engine.write.
    */
   async record(): Promise<void> {
-    for (const { number } of this.#context.keyspaces) {
+    for (const { number } of this.#context.view.keyspaces) {
       this.#save(number, this.#progress[number] as RebuildProgress);
     }
     await this.#context.engine.whenDurable(this.#savedSequence);
@@ -226,7 +249,7 @@ export class RebuildState {
 
   /** Returns the current records, so that they can be rewritten. */
   records(): Put[] {
-    return this.#context.keyspaces.map(({ number }) =>
+    return this.#context.view.keyspaces.map(({ number }) =>
       rebuiltPut(number, this.#completeIn(number), true),
     );
   }
@@ -236,7 +259,7 @@ export class RebuildState {
    * of Engine.write.
    */
   distrust(): void {
-    const { keyspaces } = this.#context;
+    const { keyspaces } = this.#context.view;
     this.onDistrust?.();
     for (const keyspace of keyspaces) {
       const progress = this.#progress[keyspace.number] as RebuildProgress;

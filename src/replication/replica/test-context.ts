@@ -24,8 +24,10 @@ export function testContext(
   const clock = (overrides.clock ?? nodeClock()) as Clock;
   const counters = { admission: new Admission(clock), traffic: new SlotTraffic() };
   const machine = { clock, log: silentLog, random: nodeRandom(), ...counters };
-  const settings = { keyspaces: [DEFAULT_KEYSPACE], requestMs: 1_000, digestSeed: 7 };
-  const context = { ...machine, ...settings, ...overrides } as ReplicationContext;
+  const settings = { requestMs: 1_000, digestSeed: 7 };
+  const view = overrides.view ?? {};
+  if (view.keyspaces === undefined) Object.assign(view, { keyspaces: [DEFAULT_KEYSPACE] });
+  const context = { ...machine, ...settings, ...overrides, view } as ReplicationContext;
   return { ...context, stalls: new WriteStalls(context) };
 }
 

@@ -116,7 +116,7 @@ export interface KeyStatistics {
 }
 
 export function keyFigures(context: ReplicationContext): KeyStatistics {
-  const own = context.keyspaces.flatMap((keyspace) => ownFigures(context, keyspace) ?? []);
+  const own = context.view.keyspaces.flatMap((keyspace) => ownFigures(context, keyspace) ?? []);
   return { keyspaces: own, expired: context.expiring.expired };
 }
 

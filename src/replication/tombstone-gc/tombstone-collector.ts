@@ -322,8 +322,8 @@ export class TombstoneCollector {
 
   /** Returns the slot's keyspace, or undefined if it has been removed from the configuration. */
   #keyspaceOf({ keyspace: number, slot }: SlotAt): Keyspace | undefined {
-    const { keyspaces, view } = this.#context;
-    const isConfigured = keyspaces.some((keyspace) => keyspace.number === number);
+    const { view } = this.#context;
+    const isConfigured = view.keyspaces.some((keyspace) => keyspace.number === number);
     return isConfigured ? view.keyspace(number, slot) : undefined;
   }
 
@@ -382,11 +382,13 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
  * Returns a function that lists the nodes that never create dots in a slot. That function returns
  * undefined for keyspaces that have been removed from the configuration.
  */
-function bystandersOf({ view, keyspaces }: BaseContext): BystandersOf {
+function bystandersOf({ view }: BaseContext): BystandersOf {
   // The cache is keyed by the array of replicas, which all slots of one preference list share.
-  const known = new Map(keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]));
+  const known = new Map(
+    view.keyspaces.map((each) => [each, new WeakMap<object, readonly number[]>()]),
+  );
   return ({ keyspace, slot }: SlotAt) => {
-    const configured = keyspaces.find(({ number }) => number === keyspace);
+    const configured = view.keyspaces.find(({ number }) => number === keyspace);
     if (configured === undefined) return undefined;
     const holders = view.holders(configured, slot);
     if (!holders.includes(view.self)) return undefined;

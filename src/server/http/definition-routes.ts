@@ -1,5 +1,6 @@
-// Routes through which `kvorum backup` saves and `kvorum restore` restores the cluster's users and
-// function libraries. Names, rules and code are byte strings, with one character per byte.
+// Routes through which `kvorum backup` saves and `kvorum restore` restores the cluster's users,
+// function libraries and settings. Names, rules and code are byte strings, with one character per
+// byte.
 
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import Type, { type Static } from 'typebox';
@@ -9,13 +10,14 @@ import { hasSpace, parseUserRules, RuleError } from '../../access/user-rules.ts'
 import { messageOf } from '../../base/errors.ts';
 import { dumpOfLibraries } from '../../rdb/dump.ts';
 import type { AccessControl } from '../access/access-control.ts';
-import { changeReply, replyOf } from '../resp/protocol/error-replies.ts';
+import { changeReply } from '../resp/protocol/error-replies.ts';
 import { isError, type Reply } from '../resp/protocol/reply.ts';
 import { libraryName } from '../resp/scripts/library-name.ts';
 import type { NodeView } from './node-view.ts';
 import { badRequest, notReady, ProblemError } from './problem.ts';
 import { problems, SERIALIZE_UNCHANGED } from './response-schemas.ts';
-import { authenticate, clientOf } from './route-rights.ts';
+import { runAsCaller } from './run-as-caller.ts';
+import { changeSettings, currentSettings } from './setting-routes.ts';
 
 const PATH = '/v1/definitions';
 const TAGS = ['backup'];
@@ -29,6 +31,11 @@ const Definitions = Type.Object({
       'Users with their rules, as in ACL LIST. The built-in passwordless user is ' + 'omitted.',
   }),
   libraries: Type.Array(Bytes, { description: 'The code of each function library.' }),
+  settings: Type.Optional(
+    Type.Record(Type.String(), Type.String(), {
+      description: 'The settings that commands have changed.',
+    }),
+  ),
 });
 
 const RestoreQuery = Type.Object(
@@ -45,7 +52,11 @@ const Outcome = Type.Object({
   result: Type.Enum(['written', 'identical', 'kept', 'refused']),
   why: Type.Optional(Type.String({ description: 'Why the definition was kept or refused.' })),
 });
-const Outcomes = Type.Object({ users: Type.Array(Outcome), libraries: Type.Array(Outcome) });
+const Outcomes = Type.Object({
+  users: Type.Array(Outcome),
+  libraries: Type.Array(Outcome),
+  settings: Type.Optional(Type.Array(Outcome)),
+});
 
 export type Definitions = Static<typeof Definitions>;
 export type DefinitionOutcome = Static<typeof Outcome>;
@@ -58,7 +69,7 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
   const { access } = view.resp.info;
   const read = {
     operationId: 'getDefinitions',
-    summary: 'Get the users and function libraries for a backup',
+    summary: 'Get the users, function libraries and settings for a backup',
     tags: TAGS,
     response: {
       200: { description: 'The definitions, with password hashes.', ...Definitions },
@@ -68,15 +79,17 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
   app.get(PATH, { schema: read, config: { isLogged: true } }, async (): Promise<Definitions> => {
     rejectWhileStarting(view);
     const users = access.users.filter((user) => !isBuiltIn(user));
+    const changed = currentSettings(view).filter(({ source }) => source === 'cluster');
     return {
       users: users.map((user) => ({ name: user.name, rules: rulesOf(user) })),
       libraries: [...view.store.libraries],
+      settings: Object.fromEntries(changed.map(({ name, value }) => [name, value])),
     };
   });
 
   const write = {
     operationId: 'restoreDefinitions',
-    summary: 'Restore users and function libraries from a backup',
+    summary: 'Restore users, function libraries and settings from a backup',
     description: 'Nothing is deleted. The request is safe to retry.',
     tags: TAGS,
     querystring: RestoreQuery,
@@ -94,11 +107,16 @@ export function addDefinitionRoutes(app: FastifyInstance, view: NodeView): void 
       rejectWhileStarting(view);
       const { query } = request;
       const wanted = parseDefinitions(request.body);
-      const run = (words: readonly Buffer[]) => runCommand(request, view, words);
+      const run = (words: readonly Buffer[]) => runAsCaller(request, view, words);
       const current = view.store.libraries;
       // Users are restored last, because that may revoke the caller's permissions.
       const libraries = await restoreLibraries(wanted.libraries, current, query.existing, run);
-      return { libraries, users: await restoreUsers(wanted.users, access, query.existing) };
+      const settings = await restoreSettings(request, view, wanted.settings ?? {}, query.existing);
+      return {
+        libraries,
+        settings,
+        users: await restoreUsers(wanted.users, access, query.existing),
+      };
     },
   );
 }
@@ -183,6 +201,29 @@ function judgeUser(user: User, access: AccessControl, policy: ExistingPolicy): V
   return judgeConflict(policy);
 }
 
+async function restoreSettings(
+  request: FastifyRequest,
+  view: NodeView,
+  wanted: Readonly<Record<string, string>>,
+  policy: ExistingPolicy,
+): Promise<DefinitionOutcome[]> {
+  const outcomes: DefinitionOutcome[] = [];
+  for (const [name, value] of Object.entries(wanted)) {
+    const known = currentSettings(view).find((each) => each.name === name);
+    let verdict: Verdict = { result: 'written' };
+    if (known?.source === 'cluster') {
+      verdict = known.value === value ? { result: 'identical' } : judgeConflict(policy);
+    }
+    try {
+      if (verdict.result === 'written') await changeSettings(request, view, { [name]: value });
+    } catch (error) {
+      verdict = { result: 'refused', why: messageOf(error) };
+    }
+    outcomes.push({ name, ...verdict });
+  }
+  return outcomes;
+}
+
 async function restoreLibraries(
   wanted: readonly string[],
   current: readonly string[],
@@ -202,24 +243,4 @@ async function restoreLibraries(
   if (written.length === 0) return outcomes;
   const words = ['FUNCTION', 'RESTORE', dumpOfLibraries(written), 'REPLACE'];
   return finalizeOutcomes(outcomes, await run(words.map((word) => Buffer.from(word))));
-}
-
-/** Runs a Redis command with the rights of the caller. */
-async function runCommand(
-  request: FastifyRequest,
-  view: NodeView,
-  words: readonly Buffer[],
-): Promise<Reply> {
-  const { localAddress, localPort } = request.socket;
-  const session = view.resp.openHttpSession({
-    account: await authenticate(request, view.resp.info.access),
-    remoteAddress: clientOf(request),
-    localAddress: `${localAddress}:${localPort}`,
-  });
-  try {
-    const [reply] = await session.run([words]);
-    return reply ?? replyOf('CLOSED', 'the command was not run');
-  } finally {
-    session.end();
-  }
 }

@@ -32,6 +32,7 @@ import { guardOrigins } from './cross-origin.ts';
 import { rejectUnsupportedHeaders } from './keys/key-request.ts';
 import { addKeyRoutes } from './keys/key-routes.ts';
 import { addListRoutes } from './keys/list-routes.ts';
+import { addKeyspaceRoutes } from './keyspace-routes.ts';
 import { addMemberRoutes } from './member-routes.ts';
 import type { MetricsPage } from './metric-table.ts';
 import type { NodeView } from './node-view.ts';
@@ -64,6 +65,7 @@ import {
 } from './response-schemas.ts';
 import { guardRoutes, READ_METHODS } from './route-rights.ts';
 import { addSessionRoutes } from './session-routes.ts';
+import { addSettingRoutes } from './setting-routes.ts';
 
 /** Maximum body size for requests that need no body. Writes have their own limit. */
 const BODY_BYTES_MAX = 64 * 1024;
@@ -292,6 +294,8 @@ function addApi(api: FastifyInstance, view: NodeView, shared: SharedResources): 
     },
   );
   addMemberRoutes(api, view);
+  addKeyspaceRoutes(api, view);
+  addSettingRoutes(api, view);
   addRepairRoutes(api, view);
   addBackupRoutes(api, view);
   api.register(async (keys) => {

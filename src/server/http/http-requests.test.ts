@@ -8,6 +8,7 @@ import { connect, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { type Address, splitAddress } from '../../base/ids.ts';
+import { createKeyspaceFormat } from '../../config/keyspace-options.ts';
 import { nodeClock } from '../../host/node-clock.ts';
 import { silentLog } from '../../host/node-log.ts';
 import { testAccess } from '../access/test-access.ts';
@@ -34,6 +35,7 @@ before(async () => {
   const view = {
     ...{ name: 'n1', store, resp, stage: () => 'serving' as const, running: () => undefined },
     ...{ clusterName: 'test', events: { list: () => [] }, backups: { records: [], add() {} } },
+    keyspaceFormat: createKeyspaceFormat([]),
     security: { certificateEndsMs: undefined, connections, warnings: () => [] },
     logLines: () => ({ written: 0, dropped: 0, repeated: 0, waiting: 0 }),
   };

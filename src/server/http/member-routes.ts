@@ -472,7 +472,7 @@ function requireMember(view: NodeView, name: string): RunningNode {
   throw new ProblemError({ status: 404, code: 'NO_SUCH_MEMBER', message, fix });
 }
 
-function requireRunningNode(view: NodeView): RunningNode {
+export function requireRunningNode(view: NodeView): RunningNode {
   const node = view.running();
   if (node === undefined) throw new ProblemError(notReady(view.stage()));
   return node;

@@ -6,6 +6,7 @@ import type {
   Backup,
   ClusterInfo,
   ClusterWarning,
+  KeyspaceChanges,
   MemberChanges,
   RepairScheduler,
   ScaleReport,
@@ -13,6 +14,7 @@ import type {
   Store,
 } from '../../node/store.ts';
 import type { RespServer } from '../resp/resp-server.ts';
+import type { KeyspaceFormat } from './keyspace-schemas.ts';
 import type { BackupHistory } from './reports/backup-history.ts';
 import type { EventLog } from './reports/events.ts';
 
@@ -37,6 +39,7 @@ export interface NodeView {
   readonly events: Pick<EventLog, 'list'>;
   readonly backups: BackupHistory;
   readonly security: SecurityView;
+  readonly keyspaceFormat: KeyspaceFormat;
   stage(): Stage;
   /** Warnings about the data directory of this node. */
   directoryWarnings?(): readonly ClusterWarning[];
@@ -72,6 +75,7 @@ export interface RunningNode {
     | 'reserveStop'
     | 'preview'
   >;
+  readonly keyspaceChanges: KeyspaceChanges;
   readonly backup: Pick<Backup, 'survey' | 'copies' | 'chunk' | 'restore'>;
   readonly repairScheduler: Pick<RepairScheduler, 'beginRepair' | 'findRepair' | 'syncedSlots'>;
 }

@@ -157,7 +157,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} defines {{ $value }} keyspaces differently."
-          remedy: Give all nodes the same keyspaces, and restart them.
+          remedy: Run kvorum keyspace alter on a node with the right definition.
           docs: docs/operating/troubleshoot.md#a-keyspace-differs-between-nodes
       - alert: KvorumLoginsFail
         expr: sum by (job, instance) (increase(kvorum_logins_failed_total[10m])) > 50

@@ -198,8 +198,6 @@ export const KeyspaceResponse = Type.Object({
   }),
 });
 
-export const KeyspacesResponse = Type.Object({ keyspaces: Type.Array(KeyspaceResponse) });
-
 const Replicas = Type.Array(
   Type.Object({
     node: Type.String(),

@@ -1,4 +1,4 @@
-// Routes that list the keyspaces, and the keys of a keyspace page by page in slot order. A cursor
+// Routes that count the keys of a keyspace, and list them page by page in slot order. A cursor
 // is the position at which the previous page ended, so it never expires and no node has to remember
 // it. Keys that exist during the whole listing are listed exactly once; other keys may or may not
 // appear.
@@ -21,8 +21,6 @@ import { accountOf } from '../route-rights.ts';
 import {
   CountResponse,
   KeyspaceParams,
-  KeyspaceResponse,
-  KeyspacesResponse,
   KeysResponse,
   ListQuery,
   PAGE_KEYS,
@@ -37,35 +35,6 @@ const CURSOR = /^(\d{1,5})-([0-9a-f]{8})$/;
 const FAILURES = problems({ 404: 'There is no such keyspace.' });
 
 export function addListRoutes(app: FastifyInstance, store: Store, shared: SharedResources): void {
-  const tags = ['keyspaces'];
-  const all = {
-    operationId: 'listKeyspaces',
-    summary: 'List all keyspaces',
-    tags,
-    response: { 200: { description: 'All keyspaces.', ...KeyspacesResponse }, ...problems() },
-  };
-  app.get('/v1/keyspaces', { schema: all, config: { right: 'info' } }, async () => ({
-    keyspaces: store.keyspaces,
-  }));
-
-  const one = {
-    operationId: 'getKeyspace',
-    summary: 'Get one keyspace',
-    tags,
-    params: KeyspaceParams,
-    response: {
-      200: { description: 'The keyspace definition.', ...KeyspaceResponse },
-      ...FAILURES,
-    },
-  };
-  app.get<KeyspaceRoute>(
-    '/v1/keyspaces/:keyspace',
-    { schema: one, config: { right: 'info' } },
-    async ({ params }) => {
-      return findKeyspace(store.keyspaces, params.keyspace);
-    },
-  );
-
   const count = {
     operationId: 'countKeys',
     summary: 'Count the keys of a keyspace',

@@ -86,7 +86,10 @@ function lowerCase(bytes: Buffer): Buffer {
  * Returns all parameters. redis-benchmark reads save and appendonly; redis_exporter maxmemory,
  * maxclients and databases; session stores notify-keyspace-events; BullMQ maxmemory-policy.
  */
-function configParameters({ server, store }: Call): readonly (readonly [string, string])[] {
+function configParameters({
+  server,
+  store,
+}: Pick<Call, 'server' | 'store'>): readonly (readonly [string, string])[] {
   const { limits, diagnostics, events, settings, tracking } = server;
   const { slowLog } = diagnostics;
   const [sizeLimit] = store.limits.statuses();
@@ -96,7 +99,7 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
     ['busy-reply-threshold', String(SCRIPT_MS_MAX)],
     ['cluster-enabled', 'yes'],
     ['cluster-require-full-coverage', 'no'],
-    ['databases', String(store.keyspaces.length)],
+    ['databases', String((store.keyspaces.at(-1)?.number ?? 0) + 1)],
     ['io-threads', '1'],
     ['latency-monitor-threshold', '0'],
     ['lua-time-limit', String(SCRIPT_MS_MAX)],
@@ -113,8 +116,37 @@ function configParameters({ server, store }: Call): readonly (readonly [string, 
     ['slowlog-max-len', String(slowLog.lengthMax)],
     ['timeout', '0'],
     ['tracking-table-max-keys', String(tracking.keysMax)],
-    ...[...TUNING_PARAMETERS].map(([name, each]) => [name, settings.tuningValue(each)] as const),
+    ...[...TUNING_PARAMETERS].map(([name, each]) => [name, settings.valueOf(each)] as const),
+    ...settings.processSettings.map((each) => [each.name, settings.valueOf(each)] as const),
   ];
+}
+
+const DESCRIPTIONS: Readonly<Record<string, string>> = {
+  maxmemory: 'size limit of the databases in bytes, in the whole cluster; 0: none',
+  'maxmemory-policy': 'which keys are evicted at that limit',
+  'maxmemory-samples': 'keys examined for each evicted key',
+  [NOTIFY]: 'keyspace events to publish, such as KEA',
+  'slowlog-log-slower-than': 'microseconds after which a command enters the slow log',
+  'slowlog-max-len': 'entries in the slow log of each node',
+  'tracking-table-max-keys': 'keys that each node tracks for client-side caching',
+};
+
+/**
+ * Lists the parameters that CONFIG SET can change; tuning parameters only if it has changed them.
+ */
+export function listSettings(call: Pick<Call, 'server' | 'store'>) {
+  const { settings } = call.server;
+  const limits = call.store.limits.changedFields().map((field) => {
+    return field === 'bytes' ? 'maxmemory' : `maxmemory-${field}`;
+  });
+  return configParameters(call).flatMap(([name, value]) => {
+    const isChanged = settings.isChanged(name) || limits.includes(name);
+    const own = settings.processSettings.find((each) => each.name === name);
+    const tuning = isChanged ? 'a tuning parameter of Redis' : undefined;
+    const description = DESCRIPTIONS[name] ?? own?.description ?? tuning;
+    if (description === undefined) return [];
+    return { name, value, source: isChanged ? 'cluster' : 'node', description } as const;
+  });
 }
 
 /** Returns the size limit field that a parameter sets, or the reason why its value is invalid. */
@@ -138,6 +170,7 @@ function parseLimitParameter(name: string, value: string): Partial<SizeLimit> | 
 async function setParameters(call: Call): Promise<Reply> {
   const words = call.args.slice(2).map((word) => word.toString('latin1'));
   if (words.length % 2 === 1) return SYNTAX_ERROR;
+  const { settings } = call.server;
   const current = new Map(configParameters(call));
   const changes = new Map<string, string>();
   const seen = new Set<string>();
@@ -155,7 +188,8 @@ async function setParameters(call: Call): Promise<Reply> {
     }
     if (seen.has(name)) return failed('duplicate parameter');
     seen.add(name);
-    const tuning = TUNING_PARAMETERS.get(name);
+    const tuning =
+      TUNING_PARAMETERS.get(name) ?? settings.processSettings.find((each) => each.name === name);
     if (tuning !== undefined) {
       const parsed = tuning.parse(value);
       if (typeof parsed !== 'string') return failed(parsed.fault);
@@ -183,8 +217,7 @@ async function setParameters(call: Call): Promise<Reply> {
     }
   }
   if (sizeLimit !== undefined) await call.store.limits.change(sizeLimit);
-  const { settings } = call.server;
   for (const [name, value] of changes) settings.set(name, value);
-  if (changes.size > 0) await settings.sync();
+  if (changes.size > 0) await Promise.all([settings.save(), settings.sync()]);
   return OK;
 }

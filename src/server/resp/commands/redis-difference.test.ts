@@ -19,7 +19,8 @@ const DIFFERENCES: Readonly<Record<string, string>> = {
   'CONFIG GET MaxMemory': '*2\r\n$9\r\nmaxmemory\r\n$1\r\n0\r\n',
   // Our hint follows the standard text.
   'SELECT a':
-    '-ERR there is no keyspace "a" (There are: default (0), second (1).) [NO_SUCH_KEYSPACE]\r\n',
+    '-ERR there is no keyspace "a" (There are: default (0), second (1). Add one with ' +
+    'kvorum keyspace create.) [NO_SUCH_KEYSPACE]\r\n',
   'SELECT 99':
     '-ERR DB index is out of range (there are: default (0), second (1)) [NO_SUCH_KEYSPACE]\r\n',
   // An expiry in the year 292,277,026 is stored as the year 287,396: 53 bits of milliseconds.

@@ -1,7 +1,7 @@
 // The parameters that CONFIG SET has changed, replicated to the servers of all nodes. A client
 // sends the command to one node but means the cluster, so a node that restarts, joins or was
-// partitioned must learn them too. As in Redis they are not persisted: they last while at least one
-// node is running.
+// partitioned must learn them too. Each node saves them in its data directory, and they override
+// its configuration.
 //
 // Each parameter is a last-writer-wins register. A node exchanges all registers with each other
 // member once, and again after any of its registers has changed; it repeats an exchange until the
@@ -15,7 +15,7 @@ import {
   type EncodingLimits,
 } from '../../../collections/encoding-limits.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
-import type { Store } from '../../../node/store.ts';
+import type { SettingsFile, Store } from '../../../node/store.ts';
 import { parseEventClasses } from '../notify/event-classes.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import { encodeServerRequest } from '../notify/server-requests.ts';
@@ -47,6 +47,13 @@ const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>>
   },
 };
 
+/** A setting of the node's process that must be equal on all nodes. */
+export interface ProcessSetting extends Omit<TuningParameter, 'limit'> {
+  readonly description: string;
+  /** Applies a value that parse() has returned. */
+  apply(value: string): void;
+}
+
 interface Register {
   readonly value: string;
   /**
@@ -67,6 +74,7 @@ const FIRST_RETRIES = 200;
 
 export class SharedSettings {
   encodingLimits: EncodingLimits = DEFAULT_ENCODING_LIMITS;
+  processSettings: readonly ProcessSetting[] = [];
   readonly #server: Server;
   readonly #store: Pick<Store, 'servers' | 'wallMs'>;
   readonly #clock: Clock;
@@ -75,6 +83,9 @@ export class SharedSettings {
   #inSync = new Set<number>();
   #firstRetriesLeft = FIRST_RETRIES;
   #timer: Timer | undefined;
+  #file: SettingsFile | undefined;
+  #isSaved = true;
+  #saving: Promise<void> | undefined;
 
   constructor(server: Server, store: Pick<Store, 'servers' | 'wallMs'>, clock: Clock) {
     this.#server = server;
@@ -82,8 +93,48 @@ export class SharedSettings {
     this.#clock = clock;
   }
 
+  /** Loads the saved registers, and saves all later changes. Throws BAD_BYTES. */
+  open(file: SettingsFile, processSettings: readonly ProcessSetting[]): void {
+    const wasSaved = this.#isSaved;
+    this.processSettings = processSettings;
+    for (const [name, { value }] of this.#registers) this.#apply(name, value);
+    if (file.saved !== undefined) this.#mergeAll(file.saved);
+    this.#isSaved = wasSaved;
+    this.#file = file;
+  }
+
+  /** Resolves when the registers are durable on this node. Rejects on a disk error. */
+  async save(): Promise<void> {
+    const file = this.#file;
+    if (file === undefined || (this.#isSaved && this.#saving === undefined)) return;
+    this.#saving ??= this.#writeTo(file).finally(() => {
+      this.#saving = undefined;
+    });
+    await this.#saving;
+  }
+
+  async #writeTo(file: SettingsFile): Promise<void> {
+    while (!this.#isSaved) {
+      this.#isSaved = true;
+      await file.save(this.#encode(new ByteWriter())).catch((error) => {
+        this.#isSaved = false;
+        throw error;
+      });
+    }
+  }
+
+  /** Saves in the background. After a failure, the next retry of start() saves again. */
+  #saveSoon(): void {
+    if (!this.#isSaved) this.save().catch(() => undefined);
+  }
+
+  isChanged(name: string): boolean {
+    return this.#registers.has(name);
+  }
+
   start(): void {
     const retry = () => {
+      this.#saveSoon();
       this.sync();
       this.start();
     };
@@ -100,7 +151,7 @@ export class SharedSettings {
     this.#timer?.cancel();
   }
 
-  tuningValue({ name, initial }: TuningParameter): string {
+  valueOf({ name, initial }: TuningParameter): string {
     return this.#registers.get(name)?.value ?? initial;
   }
 
@@ -162,18 +213,25 @@ export class SharedSettings {
       const name = r.bytes().toString('latin1');
       this.#merge(name, { value: r.bytes().toString('latin1'), timeMs: r.varint() });
     }
+    this.#saveSoon();
   }
 
-  /** Applies a register if it is newer. Parameters that only a later release knows are ignored. */
+  /** Keeps a register if it is newer, also that of a parameter which this node does not have. */
   #merge(name: string, register: Register): void {
-    const tuning = TUNING_PARAMETERS.get(name);
-    const isKnown = tuning !== undefined || Object.hasOwn(SETTERS, name);
-    if (!isKnown || !isLater(register, this.#registers.get(name))) return;
+    if (!isLater(register, this.#registers.get(name))) return;
     this.#registers.set(name, register);
     this.#inSync = new Set();
-    SETTERS[name]?.(this.#server, register.value);
-    if (tuning?.limit === undefined) return;
-    this.encodingLimits = { ...this.encodingLimits, [tuning.limit]: Number(register.value) };
+    this.#isSaved = false;
+    this.#apply(name, register.value);
+  }
+
+  #apply(name: string, value: string): void {
+    if (Object.hasOwn(SETTERS, name)) SETTERS[name]?.(this.#server, value);
+    const setting = this.processSettings.find((each) => each.name === name);
+    if (setting?.parse(value) === value) setting.apply(value);
+    const { limit } = TUNING_PARAMETERS.get(name) ?? {};
+    if (limit !== undefined)
+      this.encodingLimits = { ...this.encodingLimits, [limit]: Number(value) };
   }
 }
 

@@ -1,0 +1,61 @@
+// Tests the creation, alteration and drop of keyspaces in a running cluster.
+
+import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { test } from 'node:test';
+import { KeyspaceScenario } from './test-keyspace-scenario.ts';
+
+test('a keyspace is created and dropped while a node is down, and never returns', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  await scenario.kill('n3');
+  const { keyspace } = await scenario.create('locks', { consistency: 'linearizable' });
+  equal(keyspace.number, 16);
+  equal(await scenario.sendIn('16', 'n2', 'SET', 'a', 'old', 'NX'), 'OK');
+  await scenario.revive('n3');
+  equal(await scenario.sendIn('locks', 'n3', 'GET', 'a'), 'old');
+  equal(await scenario.sendIn('locks', 'n3', 'RPUSH', 'list', 'old'), 1);
+  await scenario.until(() => scenario.copiesOf(16).every((keys) => keys === 2));
+  await scenario.kill('n3');
+
+  const selected = await scenario.connect('n2', 'SELECT locks');
+  await scenario.drop('locks');
+  for (const words of [['GET', 'a'], ['SET', 'a', 'late'], ['INCR', 'n'], ['DBSIZE']]) {
+    match(JSON.stringify(await scenario.send(selected, ...words)), /keyspace 16 has been dropped/);
+  }
+  await scenario.until(() => scenario.copiesOf(16).every((keys) => keys === 0));
+  await rejects(scenario.create('other', { number: 16 }), /not free until all nodes are up/);
+  equal((await scenario.create('locks')).keyspace.number, 17);
+  equal(await scenario.sendIn('locks', 'n1', 'GET', 'a'), null);
+
+  await scenario.revive('n3');
+  await scenario.untilAtRest();
+  deepEqual(scenario.copiesOf(16), [0, 0, 0]);
+  await scenario.create('other', { number: 16 });
+  equal(await scenario.sendIn('other', 'n3', 'EXISTS', 'a', 'list'), 0);
+  equal(await scenario.sendIn('other', 'n3', 'RPUSH', 'list', 'new'), 1);
+});
+
+test('changes that would break a guarantee are refused, and the others apply at once', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  await scenario.create('carts', { number: 2, 'conflict-rule': 'siblings' });
+  await scenario.sendIn('2', 'n1', 'SET', 'a', '1');
+  await rejects(scenario.create('carts'), { code: 'KEYSPACE_EXISTS' });
+  await rejects(scenario.alter('carts', { consistency: 'linearizable' }), /cannot become linear/);
+  await rejects(scenario.alter('carts', { 'conflict-rule': 'latest' }), /would discard/);
+  await rejects(scenario.alter('carts', { n: 5 }), /need 5 hosts, and the cluster has 3/);
+  await rejects(scenario.alter('carts', { n: { mars: 3 } }), { code: 'PLACEMENT_IMPOSSIBLE' });
+  await rejects(scenario.alter('carts', { n: 1 }), { code: 'CONFIRMATION_REQUIRED' });
+  await rejects(scenario.drop('default'), /cannot be dropped/);
+
+  await scenario.alter('carts', { name: 'baskets', ttl: '1h', merge: 'max', maxmemory: '1kb' });
+  await scenario.sendIn('baskets', 'n2', 'SET', 'b', '2'.repeat(2_000));
+  equal(await scenario.sendIn('baskets', 'n2', 'TTL', 'b'), 3_600);
+  await scenario.until(() =>
+    scenario.node('n2').limits.isFull(scenario.node().keyspaces[2]!.number),
+  );
+  match(JSON.stringify(await scenario.sendIn('baskets', 'n2', 'SET', 'c', '3')), /OOM/);
+
+  await scenario.drop('baskets');
+  await scenario.untilAtRest();
+  equal(await scenario.sendIn('2', 'n3', 'MSET', 'c', '3'), 'OK');
+  equal(await scenario.sendIn('2', 'n3', 'DBSIZE'), 1);
+});
