@@ -1,266 +1,171 @@
-// The web console, a page that every node serves. It uses the public HTTP API, polls the status
-// every second, and fails over to another node when its own node is down.
+// The web console, a page that every node serves. It uses only the public HTTP API of that node,
+// which gathers what the other nodes know. If the node fails, the page continues through another.
 //
-//   #/             health and recommended actions       overview-page.ts
-//   #/data/…       keys and values                      data-page.ts, key-page.ts
-//   #/traffic      traffic of the last hour             traffic-page.ts
-//   #/ring         joining and leaving members          ring-page.ts
-//   #/copies       health of the data                   copies-page.ts
-//   #/connect      snippets for clients                 connect-page.ts
+//   api/      requests, and the types of their responses      shell/    navigation, login, pages
+//   text/     parsing and formatting, without the DOM         cluster/  health, charts, the ring
+//   ui/       components, dialogs, hooks                      keys/     the key browser and editors
+//   styles/   CSS                                             tools/    the remaining pages
 
-import { type ComponentChild, h, render } from 'preact';
-import { useEffect, useErrorBoundary, useRef, useState } from 'preact/hooks';
-import { renderError } from './components.ts';
-import { ConnectPage } from './connect-page.ts';
-import { CopiesPage } from './copies-page.ts';
-import { DataPage } from './data-page.ts';
-import { formatDuration } from './formatting.ts';
-import {
-  currentOrigin,
-  fetchStatus,
-  isBlockedByBrowser,
-  isLoggedIn,
-  logIn,
-  logOut,
-  NodeError,
-  type Status,
-} from './node-api.ts';
-import { OverviewPage, verdictOf } from './overview-page.ts';
-import { RingPage } from './ring-page.ts';
-import { TrafficPage } from './traffic-page.ts';
+import { h, render } from 'preact';
+import { useEffect, useErrorBoundary, useMemo, useRef, useState } from 'preact/hooks';
+import { isLoggedIn, isRefused, NodeError, requestJson, setFallbacks } from './api/node-api.ts';
+import { setFirstKeyspace } from './api/redis.ts';
+import type { NodeEntry, Session, Status } from './api/reports.ts';
+import { verdictOf } from './cluster/advice.ts';
+import { parseRoute } from './shell/addresses.ts';
+import { type Cluster, ClusterContext, type CurrentUser, UserContext } from './shell/contexts.ts';
+import { Login } from './shell/login.ts';
+import { mayOpen, PAGES, type PageEntry } from './shell/pages.ts';
+import { Sidebar } from './shell/sidebar.ts';
+import { compareNames, formatDuration } from './text/formatting.ts';
+import { empty, notice, renderError } from './ui/components.ts';
+import { closeDialog, Overlays } from './ui/dialog.ts';
+import { useLoaded, useReport } from './ui/hooks.ts';
+import { b, button, type Child, div, p, tag, use } from './ui/tags.ts';
 
-const POLL_MS = 1_000;
+const STATUS_MS = 1_500;
+const NODES_MS = 5_000;
+const SESSION_MS = 10_000;
+/** A healthy node responds within this time; otherwise another node is tried. */
+const STATUS_TIMEOUT_MS = 2_500;
 /** Age at which the status counts as stale. A single failed poll is not reported. */
 const STALE_MS = 4_000;
-const PAGES = [
-  ['', 'Overview'],
-  ['data', 'Data'],
-  ['traffic', 'Traffic'],
-  ['ring', 'Ring'],
-  ['copies', 'Copies'],
-  ['connect', 'Connect'],
-] as const;
+const DEFAULT_CLUSTER_NAME = 'kvorum';
 
-const LIGHTS = { ok: 'healthy', warning: 'a problem', bad: 'requests are refused' };
-
-function parseRoute(hash: string): readonly string[] {
-  return hash
-    .replace(/^#\/?/, '')
-    .split('/')
-    .map((part) => {
-      try {
-        return decodeURIComponent(part);
-      } catch {
-        return part; // A malformed escape in a hand-typed URL is left undecoded.
-      }
+function Console(): Child {
+  const [wantsLogin, setWantsLogin] = useState(false);
+  const session = useReport<Session>('/v1/session', SESSION_MS);
+  const { data, error, reload } = session;
+  const user = useMemo((): CurrentUser | undefined => {
+    if (data === undefined) return undefined;
+    setFirstKeyspace(data.keyspaces.find(({ number }) => number === 0)?.name);
+    const commands = new Set(data.commands);
+    return { ...data, may: (command) => commands.has(command), reload };
+  }, [JSON.stringify(data)]);
+  if (wantsLogin || isRefused(error)) {
+    return use(Login, {
+      error: isLoggedIn() ? error : undefined,
+      isBusy: session.isLoading,
+      // Starting afresh leaves nothing of the previous user on the page.
+      onAttempt: user === undefined ? reload : () => location.reload(),
+      onCancel: wantsLogin ? () => setWantsLogin(false) : undefined,
     });
-}
-
-/** The latest status, and when it was received, by performance.now(). */
-interface ReceivedStatus {
-  readonly status: Status;
-  readonly atMs: number;
-}
-
-function Console(): ComponentChild {
-  const [received, setReceived] = useState<ReceivedStatus>();
-  const [error, setError] = useState<unknown>();
-  const [route, setRoute] = useState(parseRoute(location.hash));
-  const [round, setRound] = useState(0);
-  const mustReload = useRef(false);
-  useEffect(() => {
-    const handleHashChange = ({ oldURL }: HashChangeEvent) => {
-      const next = parseRoute(location.hash);
-      const [before] = parseRoute(new URL(oldURL).hash);
-      if (mustReload.current && next[0] !== before) location.reload();
-      else setRoute(next);
-    };
-    addEventListener('hashchange', handleHashChange);
-    return () => removeEventListener('hashchange', handleHashChange);
-  }, []);
-  useEffect(() => {
-    let timer = 0;
-    let isUnmounted = false;
-    const next = async () => {
-      const result = await fetchStatus().catch((cause: unknown) => cause);
-      if (isUnmounted) return;
-      const isError = result instanceof Error;
-      setError(isError ? result : undefined);
-      if (!isError) setReceived({ status: result as Status, atMs: performance.now() });
-      // Polling stops after a rejected login, because each retry would be another failed login.
-      if (!isRefused(result)) timer = setTimeout(next, POLL_MS);
-    };
-    next();
-    return () => {
-      isUnmounted = true;
-      clearTimeout(timer);
-    };
-  }, [round]);
-  if (isRefused(error)) return h(Login, { error, again: () => setRound(round + 1) });
-  const status = received?.status;
-  // The browser allows requests to newly joined nodes only after the page is reloaded.
-  mustReload.current =
-    error === undefined &&
-    currentOrigin() === location.origin &&
-    status?.members.some((member) => member.isAlive && isBlockedByBrowser(member)) === true;
-  if (received === undefined || status === undefined) {
-    return h(
-      'main',
-      { class: 'page' },
-      error === undefined ? h('p', null, 'Loading …') : renderError(error),
-    );
   }
-  const [page = '', ...rest] = route;
-  const ageMs = performance.now() - received.atMs;
-  const isOld = error !== undefined && ageMs > STALE_MS;
-  const verdict = isOld ? 'bad' : verdictOf(status);
-  document.title = `${verdict === 'ok' ? '' : '⚠ '}Kvorum ${status.self.name}`;
-  return h(
-    'div',
-    { class: 'frame' },
-    navigation(status, page, verdict),
-    h(
-      'main',
-      null,
-      isOld && renderOutage(error, ageMs),
-      h(Page, { address: route.join('/') }, renderPage(page, rest, status, isOld)),
-    ),
-  );
+  if (user === undefined)
+    return tag('main')({ class: 'login' }, renderError(error) ?? p('Loading…'));
+  const frame = use(Frame, { user, sessionError: error, onLogIn: () => setWantsLogin(true) });
+  return h(UserContext.Provider, { value: user }, frame) as Child;
 }
 
-function isRefused(error: unknown): error is NodeError {
-  return error instanceof NodeError && (error.status === 401 || error.status === 403);
-}
-
-function renderOutage(error: unknown, silentMs: number): ComponentChild {
-  const isSilence = error instanceof NodeError && error.status === 0;
-  return h(
-    'div',
-    { class: 'page' },
-    h(
-      'section',
-      { class: 'verdict bad', role: 'alert' },
-      h(
-        'h1',
-        null,
-        isSilence ? 'No node is responding' : 'The nodes are not reporting their status',
-      ),
-      renderError(error),
-      h('p', null, `The data on this page is ${formatDuration(silentMs)} old.`),
-    ),
-  );
-}
-
-/**
- * An error boundary, so that a failure on one page, such as from a mistyped URL, leaves the other
- * pages usable.
- */
-function Page({
-  address,
-  children,
-}: {
-  readonly address: string;
-  readonly children?: ComponentChild;
-}): ComponentChild {
-  const [error, reset] = useErrorBoundary();
+function useRoute(): readonly string[] {
+  const [route, setRoute] = useState(parseRoute(location.hash));
   useEffect(() => {
-    if (error !== undefined) reset();
-  }, [address]);
-  return error === undefined ? children : h('div', { class: 'page' }, renderError(error));
+    const follow = () => {
+      closeDialog();
+      setRoute(parseRoute(location.hash));
+    };
+    addEventListener('hashchange', follow);
+    return () => removeEventListener('hashchange', follow);
+  }, []);
+  useEffect(() => scrollTo(0, 0), [route.join('/')]);
+  return route;
 }
 
-function renderPage(
-  page: string,
-  route: readonly string[],
-  status: Status,
-  isOld: boolean,
-): ComponentChild {
-  if (page === 'data') return h(DataPage, { route });
-  if (page === 'traffic') return h(TrafficPage, { status });
-  if (page === 'ring') return h(RingPage, { status });
-  if (page === 'copies') return h(CopiesPage, { status });
-  if (page === 'connect') return h(ConnectPage, { status });
-  return h(OverviewPage, { status, isOld });
-}
-
-function navigation(
-  status: Status,
-  current: string,
-  verdict: ReturnType<typeof verdictOf>,
-): ComponentChild {
-  const leave = () => {
-    logOut();
-    location.reload();
+/** Polls the state of the cluster, if the user may see it. */
+function useClusterState(user: CurrentUser) {
+  const mayInfo = user.may('info');
+  const loadStatus = async () => {
+    if (!mayInfo) return undefined;
+    const status = await requestJson<Status>('/v1/status', { timeoutMs: STATUS_TIMEOUT_MS });
+    return { status, atMs: performance.now() };
   };
-  const isElsewhere = currentOrigin() !== location.origin;
-  return h(
-    'header',
-    null,
-    h(
-      'a',
-      { class: 'name', href: '#/' },
-      h('span', { class: `light ${verdict}`, role: 'img', 'aria-label': LIGHTS[verdict] }),
-      'Kvorum',
+  const { data, error } = useLoaded(loadStatus, [mayInfo], STATUS_MS);
+  const reports = useReport<{ nodes: NodeEntry[] }>(mayInfo ? '/v1/nodes' : undefined, NODES_MS);
+  useEffect(() => (isRefused(error) ? user.reload() : undefined), [error]);
+  if (data === undefined) return { cluster: undefined, error, ageMs: 0 };
+  const { status } = data;
+  const nodes = reports.data?.nodes ?? [];
+  const members = status.members
+    .filter(({ state }) => state !== 'gone' && state !== 'lost')
+    .sort((x, y) => compareNames(x.name, y.name));
+  // A node of an earlier release does not have the routes that this page needs.
+  const earlier = nodes
+    .filter(({ missing }) => missing === 'earlier-release')
+    .map(({ name }) => name);
+  const usable = members.filter(({ name, isAlive }) => isAlive && !earlier.includes(name));
+  setFallbacks(usable.map(({ httpAddress }) => httpAddress));
+  // A node that has joined knows the name of the cluster only if it was given the setting.
+  const names = [user.clusterName, ...nodes.flatMap(({ report }) => report?.clusterName ?? [])];
+  const name = names.find((each) => each !== DEFAULT_CLUSTER_NAME) ?? DEFAULT_CLUSTER_NAME;
+  const ageMs = performance.now() - data.atMs;
+  const isStale = error !== undefined && ageMs > STALE_MS;
+  const cluster: Cluster = { name, status, members, nodes, isStale };
+  return { cluster, error: isStale ? error : undefined, ageMs };
+}
+
+interface FrameProps {
+  readonly user: CurrentUser;
+  readonly sessionError: unknown;
+  readonly onLogIn: () => void;
+}
+
+function Frame({ user, sessionError, onLogIn }: FrameProps): Child {
+  const route = useRoute();
+  const { cluster, error, ageMs } = useClusterState(user);
+  const main = useRef<HTMLElement>(null);
+  const [path = ''] = route;
+  const entry = PAGES.find((each) => (path === '' ? mayOpen(user, each) : each.path === path));
+  const isWaiting = entry?.right === 'info' && user.may('info') && cluster === undefined;
+  // The element stays the same between polls, so that only the users of the status render again.
+  const content = useMemo(() => {
+    return isWaiting ? null : use(Page, { entry, user, route: route.slice(1), key: path });
+  }, [route, user, isWaiting]);
+  const alarm = cluster !== undefined && verdictOf(cluster) !== 'ok' ? '⚠ ' : '';
+  const titles = [entry?.title ?? 'Console', cluster?.name ?? user.clusterName, 'Kvorum'];
+  document.title = alarm + titles.join(' · ');
+  const outage = user.may('info') ? error : sessionError;
+  const frame = div(
+    { class: 'frame' },
+    button(
+      { type: 'button', class: 'skip', onClick: () => main.current?.focus() },
+      'Skip to content',
     ),
-    h(
-      'nav',
-      { 'aria-label': 'Pages' },
-      PAGES.map(([page, title]) =>
-        h(
-          'a',
-          { key: page, href: `#/${page}`, 'aria-current': page === current ? 'page' : undefined },
-          title,
-        ),
-      ),
+    use(Sidebar, { user, cluster, path: entry?.path, onLogIn }),
+    tag('main')(
+      { ref: main, tabIndex: -1 },
+      outage !== undefined && renderOutage(outage, ageMs),
+      content,
     ),
-    h(
-      'div',
-      { class: 'self' },
-      h('small', { class: isElsewhere ? 'elsewhere' : '' }, `as seen by ${status.self.name}`),
-      isLoggedIn() && h('button', { type: 'button', onClick: leave }, 'Log out'),
-    ),
+    use(Overlays, {}),
   );
+  return h(ClusterContext.Provider, { value: cluster }, frame) as Child;
 }
 
-function Login({
-  error,
-  again,
-}: {
-  readonly error: NodeError;
-  readonly again: () => void;
-}): ComponentChild {
-  // Each response creates a new error object, so comparing them shows whether an attempt is
-  // pending.
-  const [tried, setTried] = useState<NodeError>();
-  const submit = (event: Event) => {
-    event.preventDefault();
-    setTried(error);
-    const form = new FormData(event.currentTarget as HTMLFormElement);
-    logIn(String(form.get('user')), String(form.get('password')));
-    again();
-  };
-  return h(
-    'main',
-    { class: 'login' },
-    h(
-      'form',
-      { class: 'panel', onSubmit: submit },
-      h('h1', null, 'Kvorum'),
-      h(
-        'label',
-        null,
-        'User',
-        h('input', { name: 'user', defaultValue: 'default', autocomplete: 'username' }),
-      ),
-      h(
-        'label',
-        null,
-        'Password',
-        h('input', { name: 'password', type: 'password', autocomplete: 'current-password' }),
-      ),
-      h('button', { class: 'main', disabled: tried === error }, 'Log in'),
-      isLoggedIn() && renderError(error),
-    ),
+function renderOutage(error: unknown, ageMs: number): Child {
+  const isSilence = error instanceof NodeError && error.status === 0;
+  const title = isSilence ? 'No node is responding.' : 'The nodes are not reporting their status.';
+  const age = ageMs > 0 && ` The data on this page is ${formatDuration(ageMs)} old.`;
+  const cause = p(error instanceof Error ? error.message : String(error));
+  return div({ class: 'outage' }, notice('bad', b(title), age, cause));
+}
+
+interface PageProps {
+  readonly entry: PageEntry | undefined;
+  readonly user: CurrentUser;
+  readonly route: readonly string[];
+}
+
+/** An error boundary, so that a failure on one page leaves the other pages usable. */
+function Page({ entry, user, route }: PageProps): Child {
+  const [error, reset] = useErrorBoundary();
+  useEffect(() => (error === undefined ? undefined : reset()), [route.join('/')]);
+  if (error !== undefined) return div({ class: 'page' }, renderError(error));
+  if (entry === undefined) return empty('search', 'There is no such page');
+  if (mayOpen(user, entry)) return use(entry.component, { route });
+  return empty(
+    'user',
+    'This page is not available',
+    `The user ${user.user} does not have the permission for it.`,
   );
 }
 

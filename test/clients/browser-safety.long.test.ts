@@ -161,7 +161,7 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     const edited = json.replace('false', 'true');
     await browser.type('Value', edited);
     await browser.click('JSON');
-    await browser.waitForText('indented only for reading');
+    await browser.waitForText('indented for reading');
     match(await browser.field('Value'), /^\{\n {2}"id": 12345678901234567890,\n.*true/s);
     await browser.click('Save');
     await untilStored('order', Buffer.from(edited));
@@ -187,9 +187,9 @@ test('a browser and a node without passwords', requires('chromium'), async (t) =
     }`);
     await openKey('found');
     await upload();
-    await browser.waitForText('Replace the stored value with photo.bin');
-    await browser.click('No');
-    await browser.waitForText('Upload a file');
+    await browser.waitForText('will be replaced with photo.bin');
+    await browser.click('Cancel');
+    await until('the dialog has closed', async () => !(await browser.text()).includes('photo.bin'));
     equal(String(await redis.send('GET', 'found')), SCRIPT);
     await upload();
     await browser.click('Replace');

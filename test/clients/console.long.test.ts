@@ -1,180 +1,109 @@
-// Tests the console in a real browser against three real nodes. Every task is done through the UI.
+// A short path through the console in a real browser, against three real nodes. The full tour is
+// console-tour.release.test.ts.
 
 import { deepEqual, equal, match, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Browser } from '../support/browser.ts';
-import { startCluster } from '../support/cluster-fixture.ts';
+import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { requires, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
 const BREAK = `document.title = 'broken'`;
 const MARKUP = `<img src=x onerror="${BREAK}"><script>${BREAK}</script>`;
-/**
- * Script that checks whether the first node's chart line has that node's colour in the current
- * colour scheme.
- */
-const HAS_ITS_COLOUR = `(() => {
-  const probe = document.body.appendChild(document.createElement('i'));
-  probe.style.color = 'var(--node-0)';
-  const { color } = getComputedStyle(probe);
-  probe.remove();
-  const markers = [...document.querySelectorAll('.u-series .u-marker')];
-  return markers.some((each) => getComputedStyle(each).borderTopColor === color);
-})()`;
 const FIRST_VIEW_BYTES_MAX = 100_000;
 
 test('the console', requires('chromium'), async (t) => {
   const cluster = await startCluster({ nodes: 3, owner: t });
-  const [n1, n2, n3] = cluster.nodes as [Node, Node, Node];
-  const redis = await cluster.connect(0);
+  const [n1] = cluster.nodes as [RunningNode];
+  const redis = await cluster.connect(0, { timeoutMs: 60_000 });
   const browser = await Browser.start(toolPath('chromium'));
   t.after(() => browser.close());
-  const go = (route: string) => browser.open(`${n1.httpUrl}/#/${route}`);
+  await redis.send('MSET', 'user:1', '{"name":"Ann"}', 'user:12', 'x', MARKUP, MARKUP);
+  await redis.send('HSET', 'cart:1', 'milk', '1');
+  const stored = async (...words: [string, ...string[]]) => String(await redis.send(...words));
 
-  await t.test('the first view is small and contacts no other host', async () => {
-    await go('');
-    await browser.waitForText('Healthy');
+  await t.test('the first view is small, and covers all nodes through one port', async () => {
+    await browser.open(n1.httpUrl);
     await browser.waitForText('3 of 3 nodes are up');
+    await browser.waitForText('n3 started');
+    const keys = `document.querySelector('.tile b').textContent`;
+    await until('the keys are counted', async () => (await browser.evaluate(keys)) === '4');
     const loaded = await browser.evaluate<string[]>(
       `performance.getEntriesByType('resource').map(({ name }) => name)`,
     );
-    const files = loaded.filter((url) => url.includes('/console/'));
     deepEqual([...new Set(loaded.map((url) => new URL(url).origin))], [n1.httpUrl]);
+    // Only the built program bundles the scripts and drops their comments.
+    if (process.env.TESTED_PROGRAM === undefined) return;
+    const files = loaded.filter((url) => url.includes('/console/'));
     const texts = await Promise.all(files.map(async (url) => (await fetch(url)).text()));
     const bytes = texts.reduce((sum, text) => sum + gzipSync(text).length, 0);
     ok(bytes < FIRST_VIEW_BYTES_MAX, `${bytes} bytes`);
   });
 
-  await t.test('finds, shows, changes, expires and deletes a key', async () => {
-    await redis.send('SET', 'user:1', '{"name":"Ann"}');
-    await redis.send('SET', 'other', 'x');
-    await go('data/default');
-    await browser.waitForText('2 found among 2 keys');
-    await browser.type('Part of a key, or a pattern with *', 'user:*');
-    await browser.click('Find');
-    await browser.waitForText('1 found among 2 keys');
-    await browser.click('user:1');
-    await browser.waitForText('All replicas agree.');
-    equal(await browser.field('Value'), '{"name":"Ann"}');
-    await browser.click('JSON');
-    await browser.waitForText('indented only for reading');
-    equal(await browser.field('Value'), '{\n  "name": "Ann"\n}');
-    await browser.click('Text');
-    await browser.type('Value', '{"name":"Bo"}');
-    await browser.type('Expires in seconds', '500');
-    await browser.evaluate(`void (window.editedForm = document.querySelector('form.value'))`);
-    await browser.click('Save');
-    await until(
-      'the value is saved',
-      async () => String(await redis.send('GET', 'user:1')) === '{"name":"Bo"}',
-    );
-    ok(Number(await redis.send('TTL', 'user:1')) > 400);
-    await until('the page shows it', () => {
-      return browser.evaluate<boolean>(`!window.editedForm.isConnected`);
-    });
-    equal(await browser.field('Value'), '{"name":"Bo"}');
-    await browser.click('Delete …');
-    await browser.click('Delete');
-    await until('the key is gone', async () => (await redis.send('EXISTS', 'user:1')) === 0);
-  });
-
-  await t.test('shows and deletes a collection', async () => {
-    await redis.send('ZADD', 'scores', 7.5, '<b>Ann</b>');
-    await go(`data/default/${Buffer.from('scores').toString('base64url')}`);
-    await browser.waitForText('A sorted set with 1 element');
-    await browser.waitForText('<b>Ann</b>');
-    await browser.click('Delete …');
-    await browser.click('Delete');
-    await until('the key is gone', async () => (await redis.send('EXISTS', 'scores')) === 0);
-  });
-
   await t.test('markup in keys and values is shown as text', async () => {
-    await redis.send('SET', MARKUP, MARKUP);
-    await browser.type('Part of a key, or a pattern with *', '');
-    await browser.click('Find');
+    await browser.click('Keys');
     await browser.click(MARKUP);
-    await until('the value is shown', () =>
-      browser.evaluate<boolean>(
-        `document.querySelector('textarea')?.value === ${JSON.stringify(MARKUP)}`,
-      ),
-    );
+    equal(await browser.field('Value'), MARKUP);
     equal(await browser.evaluate(`document.querySelectorAll('img, body script').length`), 0);
     match(await browser.evaluate('document.title'), /Kvorum/);
   });
 
-  await t.test('siblings can be merged into one value', async () => {
-    const url = `${n1.httpUrl}/v1/keyspaces/siblings/keys/cart`;
-    const context = (await fetch(url)).headers.get('x-kvorum-context') ?? '';
-    for (const body of ['milk', 'eggs']) {
-      await fetch(url, { method: 'PUT', body, headers: { 'x-kvorum-context': context } });
-    }
-    await go('data/siblings/Y2FydA');
-    await browser.waitForText('2 conflicting values');
-    await browser.click('Use value 2');
-    await browser.type('Value', 'milk and eggs');
+  await t.test('finds a key by a pattern, and saves JSON in its stored layout', async () => {
+    await browser.type('Search keys', 'user:[0-9]');
+    await browser.press('Enter');
+    await browser.waitForText('1 key found');
+    await browser.click('user:1');
+    await browser.waitForText('"name": "Ann"');
+    await browser.type('Value', (await browser.field('Value')).replace('Ann', 'Bo B'));
     await browser.click('Save');
-    await until(
-      'one value is left',
-      async () => (await (await fetch(url)).text()) === 'milk and eggs',
-    );
+    await browser.waitForText('Saved');
+    equal(await stored('GET', 'user:1'), '{"name":"Bo B"}');
   });
 
-  await t.test('shows traffic, repairs and connection snippets', async () => {
-    await go('traffic');
-    await browser.waitForText('SET', 30_000);
-    for (const scheme of ['dark', 'light'] as const) {
-      await browser.setScheme(scheme);
-      await until(`the charts are ${scheme}`, () => browser.evaluate<boolean>(HAS_ITS_COLOUR));
+  await t.test('the command line completes, quotes and recalls', async () => {
+    await browser.click('Command line');
+    await browser.type('Command', 'hgeta');
+    await browser.waitForText('HGETALL');
+    await browser.press('Tab');
+    await until('it is completed', async () => (await browser.field('Command')) === 'HGETALL ');
+    const line = String.raw`ECHO "a b\xff"`;
+    await browser.type('Command', line);
+    await browser.press('Enter');
+    await browser.waitForText(String.raw`${line}${'\n'}"a b\xff"`);
+    await browser.press('ArrowUp');
+    await until('it is recalled', async () => (await browser.field('Command')) === line);
+  });
+
+  await t.test('a user with a key prefix sees only that, and edits a hash', async () => {
+    const rules = ['~cart:*', '+@read', '+@write', '+@connection', '-@dangerous'];
+    await redis.send('ACL', 'SETUSER', 'shop', 'on', '>secret', ...rules);
+    await browser.click('Keys');
+    await browser.click('Log in');
+    await browser.type('User', 'shop');
+    await browser.type('Password', 'secret');
+    await browser.press('Enter');
+    await browser.waitForText('You have access to cart:*');
+    await browser.click('cart:1');
+    await browser.click('Edit field milk');
+    await browser.type('Value', '2');
+    await browser.click('Save');
+    await browser.waitForText('Saved');
+    equal(await stored('HGET', 'cart:1', 'milk'), '2');
+    ok(!/user:|Overview|Users/.test(await browser.text()));
+    deepEqual(await redis.send('ACL', 'LOG'), []);
+    const headers = { authorization: `Basic ${btoa('shop:secret')}` };
+    for (const report of ['nodes', 'events', 'load', 'clients', 'slow-commands', 'backups']) {
+      equal((await fetch(`${n1.httpUrl}/v1/${report}`, { headers })).status, 403, report);
     }
-    await go('copies');
-    await browser.click('Compare and repair now');
-    await browser.waitForText('Done. ', 60_000);
-    await go('connect');
-    await browser.waitForText(`redis-cli -h 127.0.0.1 -p ${n1.port} set greeting hello`);
-  });
-
-  await t.test('warns about losing a replica before one of three nodes leaves', async () => {
-    await go('ring');
-    await browser.click('Remove …');
-    await browser.waitForText('But keys would keep 2 of 3 copies');
-    await browser.waitForText('slots would move without copying any data');
-    await browser.waitForText('Yes, discard the replicas');
-    await browser.click('No');
-  });
-
-  await t.test('a share change is planned, confirmed and migrated', async () => {
-    await go('ring');
-    await browser.waitForText('Members in epoch 1');
-    await browser.type('Share', '2');
-    await browser.click('Change …');
-    await browser.waitForText('slots would move');
-    await browser.click('Yes, move them');
-    await browser.waitForText('Migration in progress', 30_000);
-    await until(
-      'the slots have moved',
-      async () => !(await browser.text()).includes('Migration in progress'),
-      { msMax: 120_000 },
-    );
   });
 
   await t.test('a dead node is reported, even if it served the page', async () => {
-    await go('');
-    await browser.waitForText('3 of 3 nodes are up', 60_000);
-    for (const victim of [n3, n1]) {
-      const diedMs = performance.now();
-      await cluster.kill(cluster.nodes.indexOf(victim));
-      await browser.waitForText(`${victim.name} is down`);
-      t.diagnostic(
-        `${victim.name} was reported after ${Math.round(performance.now() - diedMs)} ms`,
-      );
-      if (victim === n3) {
-        await cluster.restart(2);
-        await browser.waitForText('3 of 3 nodes are up', 60_000);
-      }
-    }
-    await browser.waitForText(`as seen by ${n2.name}`);
+    await browser.click('Log out');
+    await browser.click('Overview');
+    await browser.waitForText('3 of 3 nodes are up');
+    await cluster.kill(0);
+    await browser.waitForText('n1 is down');
+    await browser.waitForText('via n2');
   });
 });
-
-type Node = Awaited<ReturnType<typeof startCluster>>['nodes'][number];

@@ -12,6 +12,7 @@ const FLAGS = [
   '--remote-debugging-port=0',
   '--no-sandbox', // Chromium's sandbox is disabled because CI runs as root.
   '--disable-gpu',
+  '--hide-scrollbars',
   '--disable-background-networking',
   '--disable-component-update',
   '--no-first-run',
@@ -20,6 +21,17 @@ const FLAGS = [
   '--host-resolver-rules=MAP *.test 127.0.0.1, MAP db 127.0.0.1',
   '--no-proxy-server',
 ];
+
+const KEY_CODES = { Tab: 9, Enter: 13, Escape: 27, ArrowUp: 38 } as const;
+/** An expression for the part of the page that a user can reach: an open dialog covers the rest. */
+const SCOPE = `(document.querySelector('dialog[open]') ?? document)`;
+
+/** Returns an expression for the field with the given label. */
+function fieldOf(label: string): string {
+  return `[...${SCOPE}.querySelectorAll('input, select, textarea')].find((each) => {
+    return (each.ariaLabel ?? each.labels[0]?.firstChild.textContent) === ${JSON.stringify(label)};
+  })`;
+}
 
 interface Reply {
   readonly id?: number;
@@ -125,12 +137,14 @@ export class Browser {
     });
   }
 
-  /** Waits for a button, link or label with the given text and clicks it. */
+  /** Waits for a button, link or label with the given text or accessible name, and clicks it. */
   async click(text: string): Promise<void> {
     // Finds and clicks the element in one step, because the page may re-render between two steps.
     const click = `(() => {
-      const found = [...document.querySelectorAll('button, a, label')].find((each) => {
-        return each.textContent.trim() === ${JSON.stringify(text)} && !each.matches(':disabled');
+      const found = [...${SCOPE}.querySelectorAll('button, a, label, summary')].find((each) => {
+        const name = each.querySelector('.name')?.textContent;
+        const names = [each.textContent.trim(), each.ariaLabel, name];
+        return names.includes(${JSON.stringify(text)}) && !each.matches(':disabled');
       });
       found?.click();
       return found !== undefined;
@@ -140,26 +154,29 @@ export class Browser {
 
   /** Waits for the field with the given label and returns its value. */
   async field(label: string): Promise<string> {
-    const value = `document.querySelector('[aria-label="${label}"]')?.value`;
-    await until(`there is a field "${label}"`, () =>
-      this.evaluate<boolean>(`${value} !== undefined`),
-    );
-    return this.evaluate(value);
+    await until(`there is a field "${label}"`, () => this.evaluate<boolean>(`!!${fieldOf(label)}`));
+    return this.evaluate(`${fieldOf(label)}.value`);
   }
 
-  /** Replaces the contents of the field with the given label. */
+  /** Waits for the field with the given label, focuses it and replaces its contents. */
   async type(label: string, text: string): Promise<void> {
+    await this.field(label);
     await this.evaluate(`(() => {
-      const label = ${JSON.stringify(label)};
-      const field = document.querySelector('[aria-label="' + label + '"]') ??
-        [...document.querySelectorAll('label')]
-          .find((each) => each.textContent.trim().startsWith(label))
-          .querySelector('input, select, textarea');
+      const field = ${fieldOf(label)};
       const { set } = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(field), 'value');
+      field.focus();
       set.call(field, ${JSON.stringify(text)});
       field.dispatchEvent(new Event('input', { bubbles: true }));
       field.dispatchEvent(new Event('change', { bubbles: true }));
     })()`);
+  }
+
+  /** Presses a key in the focused element. */
+  async press(key: keyof typeof KEY_CODES): Promise<void> {
+    const event = { key, windowsVirtualKeyCode: KEY_CODES[key] };
+    const text = key === 'Enter' ? { text: '\r' } : {};
+    await this.#send('Input.dispatchKeyEvent', { type: 'keyDown', ...event, ...text });
+    await this.#send('Input.dispatchKeyEvent', { type: 'keyUp', ...event });
   }
 
   async takeScreenshot(): Promise<Buffer> {

@@ -12,7 +12,12 @@ import type { NodeView } from './node-view.ts';
 import { noSuchPath, ProblemError } from './problem.ts';
 
 const PAGE = new URL('../../console/console.html', import.meta.url);
-const STYLE = new URL('../../console/console.css', import.meta.url);
+const STYLES = [
+  new URL('../../console/styles/base.css', import.meta.url),
+  new URL('../../console/styles/layout.css', import.meta.url),
+  new URL('../../console/styles/components.css', import.meta.url),
+  new URL('../../console/styles/keys.css', import.meta.url),
+];
 const SCRIPT = new URL('../../console/console.ts', import.meta.url);
 
 /** The placeholder through which the page receives the addresses of the nodes that it may query. */
@@ -25,9 +30,9 @@ const PACKAGES: ReadonlyMap<string, string> = new Map([
   ['uplot/dist/uPlot.esm.js', 'uplot.js'],
 ]);
 const IMPORTED = /\bfrom\s*(['"])([^'"]+)\1/g;
-const FILE_NAME = /^[a-z][a-z-]*\.js$/;
+const FILE_NAME = /^(?:[a-z]+\/)?[a-z][a-z-]*\.js$/;
 
-export const SCRIPT_ROUTE = '/console/:name';
+export const SCRIPT_ROUTE = '/console/*';
 
 export function addConsole(app: FastifyInstance, view: NodeView): void {
   const hidden = { schema: { hide: true }, config: { right: 'open' } };
@@ -43,10 +48,11 @@ export function addConsole(app: FastifyInstance, view: NodeView): void {
     );
   });
   app.get('/console/console.css', hidden, async (request, reply) => {
-    return send(request, reply, 'text/css', await readFile(STYLE, 'utf8'));
+    const styles = await Promise.all(STYLES.map((file) => readFile(file, 'utf8')));
+    return send(request, reply, 'text/css', styles.join(''));
   });
-  app.get<{ Params: { name: string } }>(SCRIPT_ROUTE, hidden, async (request, reply) => {
-    const text = await loadScript(request.params.name);
+  app.get<{ Params: { '*': string } }>(SCRIPT_ROUTE, hidden, async (request, reply) => {
+    const text = await loadScript(request.params['*']);
     if (text === undefined) throw new ProblemError(noSuchPath('GET', request.url));
     return send(request, reply, 'text/javascript', text);
   });
@@ -68,8 +74,9 @@ async function loadScript(name: string): Promise<string | undefined> {
 
 function asBrowserModule(code: string): string {
   return code.replace(IMPORTED, (whole, quote: string, from: string) => {
-    const file = PACKAGES.get(from) ?? from.replace(/^\.\/(.*)\.ts$/, '$1.js');
-    return file === from ? whole : `from ${quote}./${file}${quote}`;
+    const file = PACKAGES.get(from);
+    const path = file === undefined ? from.replace(/^(\..*)\.ts$/, '$1.js') : `/console/${file}`;
+    return path === from ? whole : `from ${quote}${path}${quote}`;
   });
 }
 

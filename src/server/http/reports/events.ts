@@ -47,7 +47,7 @@ const PUBLIC_EVENTS: Readonly<Record<string, Describe>> = {
   'log-poisoned': (_, node) => `${node} cannot write to its commit log`,
   suspended: (_, node) => `${node} was suspended, because another cluster lists it as a member`,
   'data set aside': (_, node) => `${node} has set data aside`,
-  'backup recorded': ({ number, keys }) => `Backup ${number} finished (keys: ${keys})`,
+  'backup recorded': ({ number }) => `Backup ${number} finished`,
 };
 
 const ADMIN_EVENTS: Readonly<Record<string, Describe>> = {

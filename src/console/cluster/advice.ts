@@ -1,0 +1,108 @@
+// Judges the health of the cluster, and says what to do about each problem.
+
+import type { Member, Status } from '../api/reports.ts';
+import type { Cluster } from '../shell/contexts.ts';
+import { formatCount, formatDuration, formatList } from '../text/formatting.ts';
+
+export interface Advice {
+  readonly level: 'bad' | 'warning' | 'info';
+  readonly what: string;
+  readonly remedy: string;
+}
+
+const FULL_SOON_PERCENT = 15;
+
+/**
+ * Returns whether a current member is down. That includes members that the queried node has not
+ * heard from since it started.
+ */
+export function isDown({ isAlive, state }: Member): boolean {
+  return state !== 'gone' && state !== 'lost' && !isAlive;
+}
+
+/** Returns the problems that an operator should know about, worst first. */
+export function collectAdvice(status: Status): readonly Advice[] {
+  const { members, moves, reads, writes } = status;
+  const advice: Advice[] = [];
+  const refused = [reads === 'all' ? [] : 'reads', writes === 'all' ? [] : 'writes'].flat();
+  // A suspended node explains its rejections in a warning of its own.
+  if (refused.length > 0 && status.self.stage !== 'suspended') {
+    const extent = reads === 'none' || writes === 'none' ? 'all' : 'some';
+    const what = `The nodes reject ${refused.join(' and ')} of ${extent} keys`;
+    advice.push({
+      level: 'bad',
+      what,
+      remedy: 'Start the nodes that are down, and free space on disks that are full.',
+    });
+  }
+  for (const member of members.filter(isDown)) {
+    const { silentMs } = member.health;
+    const since =
+      silentMs === undefined ? '' : ` and has not responded for ${formatDuration(silentMs)}`;
+    const what = `${member.name} is down${since}`;
+    const remedy =
+      'Restart it, and it will catch up on missed writes. If its machine is permanently lost, ' +
+      `start another node with --join and --replace ${member.name}, or declare it lost.`;
+    advice.push({ level: refused.length > 0 ? 'bad' : 'warning', what, remedy });
+  }
+  for (const { name, health } of members.filter((each) => each.isAlive)) {
+    const { freePercent, isRebuilding } = health.load;
+    if (health.isDiskFull) {
+      const remedy = 'Free up disk space, delete keys, or add a node.';
+      advice.push({
+        level: 'warning',
+        what: `The disk of ${name} is full: the node rejects writes`,
+        remedy,
+      });
+    } else if (freePercent < FULL_SOON_PERCENT) {
+      const what = `The disk of ${name} has ${freePercent}% free`;
+      advice.push({
+        level: 'info',
+        what,
+        remedy: 'Add a node, or give this node a larger disk.',
+      });
+    }
+    if (isRebuilding && !status.warnings.some(({ kind }) => kind === 'rebuilding')) {
+      const remedy =
+        'It restores its replicas from the other nodes automatically: keep those nodes running.';
+      advice.push({ level: 'info', what: `${name} is being rebuilt`, remedy });
+    }
+  }
+  const warningAdvice = status.warnings.map(({ kind, message }): Advice => {
+    const colon = message.indexOf(': ');
+    const what = colon < 0 ? message : message.slice(0, colon);
+    const level = kind === 'copies' ? 'info' : 'warning';
+    return { level, what, remedy: colon < 0 ? '' : message.slice(colon + 2) };
+  });
+  if (members.length === 1 && !status.warnings.some(({ kind }) => kind === 'copies-given-up')) {
+    const remedy = 'Take backups, or add two more nodes, each on its own host.';
+    advice.push({ level: 'info', what: 'Each key has only one replica, on this node', remedy });
+  }
+  if (moves !== undefined) {
+    const done = moves.slotsTotal - moves.slotsLeft;
+    const total = formatCount(moves.slotsTotal);
+    const what = `Slot migration in progress: ${formatCount(done)} of ${total} slots are done`;
+    const { slotsWaiting = 0, waitsFor = [] } = moves;
+    const remedy =
+      slotsWaiting === 0
+        ? 'No action is needed. The Ring page shows the progress.'
+        : `${formatCount(slotsWaiting)} slots are blocked until ${formatList(waitsFor)} is back.`;
+    advice.push({ level: 'info', what, remedy });
+  }
+  return [...advice, ...warningAdvice].sort(
+    (a, b) => LEVELS.indexOf(a.level) - LEVELS.indexOf(b.level),
+  );
+}
+
+const LEVELS = ['bad', 'warning', 'info'];
+
+export const VERDICTS = {
+  ok: 'Healthy',
+  warning: 'Degraded',
+  bad: 'Requests are refused',
+} as const;
+
+export function verdictOf({ status, isStale }: Cluster): keyof typeof VERDICTS {
+  if (isStale || status.reads !== 'all' || status.writes !== 'all') return 'bad';
+  return collectAdvice(status).some(({ level }) => level !== 'info') ? 'warning' : 'ok';
+}

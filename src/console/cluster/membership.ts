@@ -1,0 +1,158 @@
+// The membership changes that an administrator can request, and the progress of a migration.
+// Nothing migrates until its size has been shown and confirmed.
+
+import { useState } from 'preact/hooks';
+import { NodeError, requestCluster, sendJson } from '../api/node-api.ts';
+import type { Member, Status } from '../api/reports.ts';
+import {
+  formatAmount,
+  formatCount,
+  formatDuration,
+  formatList,
+  formatSize,
+} from '../text/formatting.ts';
+import { action, card, field, meter, notice, whenLoaded } from '../ui/components.ts';
+import { confirm, dialog, openDialog, openForm } from '../ui/dialog.ts';
+import { useLoaded } from '../ui/hooks.ts';
+import { type Child, input, p } from '../ui/tags.ts';
+import { isDown } from './advice.ts';
+
+/** The response of POST /v1/plan. */
+interface Preview {
+  readonly slots: number;
+  readonly bytes?: number;
+  /** The replicas that would be given up. */
+  readonly copyLoss?: readonly string[];
+}
+
+interface Change {
+  readonly name: string;
+  readonly title: string;
+  readonly warning?: string;
+  /** The request body for POST /v1/plan. */
+  readonly plan: object;
+  readonly request: { readonly method: string; readonly body?: string };
+  readonly query?: string;
+}
+
+export function memberActions(member: Member): Child {
+  const { name } = member;
+  const removal = { name, plan: { remove: name }, request: { method: 'DELETE' } };
+  const lost = {
+    title: `Declare ${name} lost`,
+    warning: `${name} must never be restarted with its data.`,
+    query: 'lost=true',
+  };
+  const remove = () =>
+    openDialog(ChangeDialog, {
+      ...removal,
+      ...(isDown(member) ? lost : { title: `Remove ${name}` }),
+    });
+  return [
+    action('Change share…', () => askForShare(member)),
+    action(isDown(member) ? 'Declare lost…' : 'Remove…', remove, { kind: 'danger' }),
+  ];
+}
+
+function askForShare({ name, capacity: current }: Member): void {
+  const share = input({
+    name: 'share',
+    type: 'number',
+    min: 0.1,
+    max: 100,
+    step: 'any',
+    required: true,
+    defaultValue: String(current),
+  });
+  openForm({
+    title: `Change the share of ${name}`,
+    body: field('Share', share, 'A node with twice the share gets twice the slots.'),
+    submitText: 'Show plan',
+    async submit(values) {
+      const capacity = Number(values('share'));
+      openDialog(ChangeDialog, {
+        ...{ name, title: `Change the share of ${name} to ${capacity}` },
+        plan: { capacity: { [name]: capacity } },
+        request: { method: 'PATCH', body: JSON.stringify({ capacity }) },
+      });
+      return undefined;
+    },
+  });
+}
+
+function ChangeDialog({ name, title, warning, plan, request, query }: Change): Child {
+  const preview = useLoaded(() => sendJson<Preview>('POST', '/v1/plan', plan), []);
+  const [lateLoss, setLateLoss] = useState<readonly string[]>();
+  const copyLoss = lateLoss ?? preview.data?.copyLoss ?? [];
+  const submit = async () => {
+    const parameters = new URLSearchParams(query);
+    if (copyLoss.length > 0) parameters.set('force', 'true');
+    try {
+      await requestCluster(`/v1/members/${encodeURIComponent(name)}?${parameters}`, request);
+      return 'The change has started';
+    } catch (error) {
+      if (!(error instanceof NodeError && error.code === 'CONFIRMATION_REQUIRED')) throw error;
+      // The cluster has changed since the preview, so the user is asked again.
+      setLateLoss([error.message]);
+      return undefined;
+    }
+  };
+  return dialog({
+    ...{ title, submit, isDisabled: preview.data === undefined },
+    isDangerous: request.method === 'DELETE',
+    submitText: copyLoss.length > 0 ? 'Give up the replicas' : 'Move the slots',
+    body: [
+      whenLoaded(preview, (shown) => p(describeMigration(shown))),
+      warning && notice('warning', warning),
+      copyLoss.length > 0 && notice('warning', `But ${copyLoss.join('; ')}.`),
+    ],
+  });
+}
+
+export function describeMigration({ slots, bytes }: Preview): string {
+  if (slots === 0) return 'No slots would move.';
+  if (bytes === 0) return `${formatAmount(slots, 'slot')} would move without copying any data.`;
+  const size = bytes === undefined ? '' : `, about ${formatSize(bytes)}`;
+  return `${formatAmount(slots, 'slot')} would move${size}.`;
+}
+
+export function migrationCard({ moves }: Status, isAdmin: boolean): Child {
+  if (moves === undefined) return null;
+  const { slotsTotal, slotsLeft, bytesLeft, leftMs, slotsWaiting = 0, waitsFor = [] } = moves;
+  const progress = [
+    `${formatCount(slotsTotal - slotsLeft)} of ${formatCount(slotsTotal)} slots have moved`,
+    bytesLeft === undefined ? [] : `${formatSize(bytesLeft)} left`,
+    leftMs === undefined ? [] : `about ${formatDuration(leftMs)}`,
+  ];
+  const question = {
+    title: 'Cancel the migration?',
+    text: 'Leaving nodes will stay, and nodes without slots will leave.',
+    submitText: 'Cancel migration',
+  };
+  const cancel = () =>
+    confirm(question, async () => {
+      await requestCluster('/v1/plan', { method: 'DELETE' });
+      return 'The slots are migrating back';
+    });
+  const blocked = `${formatAmount(slotsWaiting, 'slot')} must wait for ${formatList(waitsFor)}`;
+  return card(
+    {
+      title: 'Migration in progress',
+      note: progress.flat().join(' · '),
+      actions: isAdmin && action('Cancel migration…', cancel, { kind: 'danger' }),
+    },
+    meter(1 - slotsLeft / slotsTotal, 'Slots moved'),
+    waitsFor.length > 0 &&
+      notice('warning', `${blocked}: restart it, replace it, or declare it lost.`),
+  );
+}
+
+export function joinCommand({ members }: Status): string {
+  const alive = members.filter(({ isAlive }) => isAlive).map((each) => each.clientAddress);
+  const [, port = '7001'] = /:(\d+)$/.exec(alive[0] ?? '') ?? [];
+  const taken = members.map(({ name }) => name);
+  let number = members.length + 1;
+  while (taken.includes(`n${number}`)) number += 1;
+  const node = `--node-id n${number} --listen HOST:${port}`;
+  return `npx kvorum start ${node} --join ${alive.slice(0, 2).join(',')}`;
+}

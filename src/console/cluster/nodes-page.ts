@@ -1,0 +1,175 @@
+// The list of nodes, and the page of one node.
+
+import type { History, Member, NodeReport, Point } from '../api/reports.ts';
+import { type Cluster, useCluster, useUser } from '../shell/contexts.ts';
+import { formatCount, formatDuration, formatPercent, formatSize } from '../text/formatting.ts';
+import {
+  ABSENCE_TEXTS,
+  CopyText,
+  card,
+  empty,
+  facts,
+  meter,
+  notice,
+  page,
+} from '../ui/components.ts';
+import { type Column, table } from '../ui/table.ts';
+import { a, type Child, code, div, section, small, use } from '../ui/tags.ts';
+import { RecentEvents } from './events-page.ts';
+import {
+  headlineTiles,
+  nodeCharts,
+  seriesOf,
+  trafficCharts,
+  useHistory,
+} from './history-charts.ts';
+import { joinCommand, memberActions, migrationCard } from './membership.ts';
+import { nodeLink, reportOf, statePill } from './node-marks.ts';
+
+export function NodesPage({ route: [name] }: { readonly route: readonly string[] }): Child {
+  const cluster = useCluster();
+  const { isAdmin } = useUser();
+  const { history, recent, rangeButtons } = useHistory();
+  if (name) return use(NodePage, { name, history, recent, rangeButtons, key: name });
+  const joining =
+    'Run this on the new machine. Slots migrate to the node without interrupting clients.';
+  return page(
+    {
+      title: 'Nodes',
+      note: 'Each key is counted on one of its replicas. Data on disk includes all replicas.',
+      actions: rangeButtons,
+    },
+    migrationCard(cluster.status, isAdmin),
+    section({ class: 'card' }, nodeTable(cluster, recent)),
+    div({ class: 'grid' }, nodeCharts(cluster, history, ['requests', 'cpu'])),
+    isAdmin &&
+      card(
+        { title: 'Add a node', note: joining },
+        use(CopyText, { text: joinCommand(cluster.status) }),
+      ),
+  );
+}
+
+export function nodeTable(cluster: Cluster, recent: History | undefined): Child {
+  const rows = cluster.members.map((member) => {
+    const { report, missing } = cluster.nodes.find(({ name }) => name === member.name) ?? {};
+    return { member, report, missing, point: seriesOf(recent, member.name).points.at(-1) };
+  });
+  type Row = (typeof rows)[number];
+  const figure = (
+    title: string,
+    of: (report: NodeReport, point: Point | undefined) => number | undefined,
+    format: (value: number) => string,
+    from?: Column<Row>['from'],
+  ): Column<Row> => {
+    const numberOf = ({ report, point }: Row) => report && of(report, point);
+    const cell = (row: Row) => {
+      const value = numberOf(row);
+      return value === undefined ? '–' : format(value);
+    };
+    return { title, kind: 'number', from, cell, sortBy: (row) => numberOf(row) ?? -1 };
+  };
+  return table(rows, [
+    {
+      title: 'Node',
+      cell: ({ member }) => nodeLink(cluster, member.name),
+      sortBy: ({ member }) => member.name,
+    },
+    { title: 'State', cell: ({ member }) => statePill(member) },
+    { title: 'Address', from: 'wide', cell: ({ member }) => code(member.clientAddress) },
+    {
+      title: 'Release',
+      from: 'wide',
+      cell: ({ report, missing }) =>
+        report?.release ?? (missing === 'earlier-release' ? small('earlier') : '–'),
+    },
+    figure('Keys', ({ keys }) => keys, formatCount),
+    figure('On disk', ({ dataBytes }) => dataBytes, formatSize),
+    figure(
+      'Requests / s',
+      (_, point) => point && point.reads + point.writes,
+      formatCount,
+      'medium',
+    ),
+    figure('CPU', (_, point) => point?.cpuPercent, formatPercent, 'wide'),
+    figure('Memory', ({ memoryBytes }) => memoryBytes, formatSize, 'medium'),
+    figure('Clients', ({ clients }) => clients, formatCount, 'wide'),
+    figure(
+      'Uptime',
+      ({ uptimeMs }) => uptimeMs,
+      (ms) => formatDuration(ms, 2),
+      'medium',
+    ),
+  ]);
+}
+
+type NodePageProps = ReturnType<typeof useHistory> & { readonly name: string };
+
+function NodePage({ name, history, recent, rangeButtons }: NodePageProps): Child {
+  const cluster = useCluster();
+  const { isAdmin } = useUser();
+  const member = cluster.members.find((each) => each.name === name);
+  if (member === undefined)
+    return empty('nodes', `${name} is not a member`, a({ href: '#/nodes' }, 'All nodes'));
+  const report = reportOf(cluster, name);
+  const { missing } = cluster.nodes.find((each) => each.name === name) ?? {};
+  const about =
+    report &&
+    `Kvorum ${report.release} on Node.js ${report.runtime} · ` +
+      `up ${formatDuration(report.uptimeMs, 2)}`;
+  return page(
+    {
+      title: [a({ href: '#/nodes', class: 'crumb' }, 'Nodes'), name, statePill(member)],
+      note: about,
+      actions: report && rangeButtons,
+    },
+    missing && notice('info', `${name} reports no figures: ${ABSENCE_TEXTS[missing]}.`),
+    report && headlineTiles([report], seriesOf(recent, name), 'Its replicas and log'),
+    report &&
+      div(
+        { class: 'grid' },
+        trafficCharts(history, name),
+        nodeCharts(cluster, history, ['cpu', 'memory'], name),
+      ),
+    div(
+      { class: 'grid' },
+      card(
+        { title: 'Membership', actions: isAdmin && memberActions(member) },
+        memberFacts(member, report),
+      ),
+      report && card('Storage', storageFacts(report)),
+    ),
+    use(RecentEvents, { node: name }),
+  );
+}
+
+function memberFacts(member: Member, report: NodeReport | undefined): Child {
+  return facts([
+    ['Redis address', code(member.clientAddress)],
+    ['HTTP address', code(member.httpAddress)],
+    ['Location', `${member.dataCenter} · rack ${member.rack} · host ${member.host}`],
+    ['Share', String(member.capacity)],
+    ['Slots as first replica', formatCount(member.slots)],
+    ['Replica groups led', report && formatCount(report.groupsLed)],
+  ]);
+}
+
+function storageFacts({
+  tableBytes,
+  valueFileBytes,
+  logBytes,
+  disk,
+  keyspaces,
+}: NodeReport): Child {
+  const free = disk && `${formatSize(disk.freeBytes)} of ${formatSize(disk.totalBytes)} free`;
+  return facts([
+    ['Tables', formatSize(tableBytes)],
+    ['Large values', formatSize(valueFileBytes)],
+    ['Commit log', formatSize(logBytes)],
+    ['Keyspaces with data', formatCount(keyspaces.length)],
+    [
+      'Whole file system',
+      disk && meter(1 - disk.freeBytes / disk.totalBytes, 'File system used', free),
+    ],
+  ]);
+}

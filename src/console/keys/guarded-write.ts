@@ -1,0 +1,44 @@
+// Changes an element of a collection only if it still has the value that the user saw. Otherwise an
+// edit could overwrite another client's write, or hit the wrong element of a list that has shifted.
+
+import { NodeError } from '../api/node-api.ts';
+import { type Command, runAtomically, runCommand, runCommands } from '../api/redis.ts';
+import { base64Of } from '../text/value-text.ts';
+
+/** The arguments are the expected reply, then each command as its length and its words. */
+const SCRIPT = `local at = 2
+while at <= #ARGV do
+  local isCheck, length = at == 2, tonumber(ARGV[at])
+  local reply = redis.call(unpack(ARGV, at + 1, at + length))
+  if isCheck and reply ~= ARGV[1] then return 0 end
+  at = at + length + 1
+end
+return 1`;
+
+interface GuardedWrite {
+  readonly keyspace: string;
+  readonly key: Uint8Array;
+  readonly read: Command;
+  readonly expected: Uint8Array;
+  readonly writes: readonly Command[];
+  readonly may: (command: string) => boolean;
+}
+
+export async function writeIfUnchanged(write: GuardedWrite): Promise<void> {
+  if (await (write.may('eval') ? writeInScript(write) : checkThenWrite(write))) return;
+  const what = 'Another client has changed this element since it was loaded, so nothing was saved';
+  throw new NodeError(412, what, 'Copy your changes, then reload the key.');
+}
+
+async function writeInScript({ keyspace, key, read, expected, writes }: GuardedWrite) {
+  const words = [read, ...writes].flatMap((command) => [command.length, ...command]);
+  return (await runCommand(['EVAL', SCRIPT, 1, key, expected, ...words], { keyspace })) === 1n;
+}
+
+/** For users who may not run scripts. A write between the two requests goes unnoticed. */
+async function checkThenWrite({ keyspace, read, expected, writes, may }: GuardedWrite) {
+  const current = await runCommand(read, { keyspace, isRead: true });
+  if (!(current instanceof Uint8Array) || base64Of(current) !== base64Of(expected)) return false;
+  await (may('exec') ? runAtomically : runCommands)(writes, { keyspace });
+  return true;
+}

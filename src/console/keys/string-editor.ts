@@ -1,0 +1,227 @@
+// The editor for a string: as text, as formatted JSON or as bytes, with its siblings side by side.
+// Saving changes nothing that the user did not touch, neither the layout of JSON, nor line endings,
+// nor the expiry. It fails if another client has written the key since it was loaded.
+
+import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import {
+  decodeKeyName,
+  fetchWholeValue,
+  type LoadedKey,
+  type LoadedValue,
+  saveKey,
+} from '../api/key-access.ts';
+import { clusterMs } from '../api/node-api.ts';
+import { formatSize } from '../text/formatting.ts';
+import {
+  bytesOfText,
+  compactJson,
+  detectLineEnding,
+  formatHexDump,
+  indentedJson,
+} from '../text/value-text.ts';
+import { action, notice, renderError, segmented, toolbar } from '../ui/components.ts';
+import { confirm, showToast } from '../ui/dialog.ts';
+import { onSubmit, onText, useTask } from '../ui/hooks.ts';
+import {
+  b,
+  button,
+  type Child,
+  div,
+  form,
+  h3,
+  input,
+  label,
+  pre,
+  small,
+  span,
+  textarea,
+} from '../ui/tags.ts';
+import type { OpenKey } from './collection-editor.ts';
+
+type View = 'Text' | 'JSON' | 'Bytes';
+
+/** What the user has typed, and the view in which it was typed. */
+interface Draft {
+  readonly text: string;
+  readonly view: View;
+}
+
+const NO_VALUE: LoadedValue = { bytes: bytesOfText(''), text: '', size: 0, expiresAt: undefined };
+/** Longer JSON is not coloured, so that typing stays fast. */
+const COLORED_CHARACTERS_MAX = 20_000;
+const JSON_TOKEN = /("(?:[^"\\\n]|\\.)*"(?: *:)?|-?\d[\d.eE+-]*|\b(?:true|false|null)\b)/;
+
+type StringEditorProps = OpenKey & { readonly code: string; readonly loaded: LoadedKey };
+
+export function StringEditor({ keyspace, code, loaded, may, reload }: StringEditorProps): Child {
+  const [chosenIndex, setChosenIndex] = useState(0);
+  const value = loaded.values[chosenIndex] ?? NO_VALUE;
+  const [chosenView, setView] = useState<View>();
+  const [draft, setDraft] = useState<Draft>();
+  const task = useTask();
+  // A draft survives a reload only if the stored values are the same, as after a change of expiry.
+  useLayoutEffect(() => {
+    setDraft(undefined);
+    setChosenIndex(0);
+  }, [JSON.stringify(loaded.values.map(({ text }) => text))]);
+  const state = useMemo(() => computeState(value, draft, chosenView), [value, draft, chosenView]);
+  const { bytes, view, views, shown, isWhole, obstacle } = state;
+  const mayWrite = may('kv.put');
+  const store = async (content: BlobPart) => {
+    const ttlMs =
+      value.expiresAt === undefined ? undefined : Math.max(1, value.expiresAt - clusterMs());
+    await saveKey(keyspace, code, loaded, { value: content, ttlMs });
+    reload();
+    return 'Saved';
+  };
+  const save = () =>
+    task.run(async () => {
+      if (state.isInvalidJson)
+        throw new Error('This is not valid JSON. Correct it, or save it from the Text view');
+      showToast(await store(bytes));
+    });
+  const download = () =>
+    task.run(async () => {
+      offerFile(
+        isWhole ? new Blob([bytes]) : await fetchWholeValue(keyspace, code),
+        decodeKeyName(code).key,
+      );
+    });
+  const upload = ({ currentTarget }: Event) => {
+    const chooser = currentTarget as HTMLInputElement;
+    const [file] = chooser.files ?? [];
+    // Otherwise choosing the same file again would not count as a change.
+    chooser.value = '';
+    if (file === undefined) return;
+    const replaced =
+      loaded.values.length > 1 ? `All ${loaded.values.length} stored values` : 'The current value';
+    const text = `${replaced} will be replaced with ${file.name} (${formatSize(file.size)}).`;
+    confirm({ title: 'Replace the value?', text, submitText: 'Replace' }, () => store(file));
+  };
+  const choose = (index: number) => {
+    setChosenIndex(index);
+    setDraft(undefined);
+  };
+  const isChanged =
+    (draft !== undefined && state.text !== value.text) || loaded.values.length !== 1;
+  const onInput = onText((text) => {
+    setView(view);
+    setDraft({ text, view });
+  });
+  const isColored = view === 'JSON' && shown.length <= COLORED_CHARACTERS_MAX;
+  const notes = [
+    formatSize(isWhole ? bytes.length : value.size),
+    (mayWrite || !isWhole) && obstacle,
+  ];
+  return form(
+    { class: 'stack', onSubmit: onSubmit(save) },
+    loaded.values.length > 1 && renderSiblings(loaded, chosenIndex, mayWrite ? choose : undefined),
+    toolbar(
+      segmented(
+        'Show the value as',
+        Object.fromEntries(views.map((each) => [each, each])),
+        view,
+        (each) => setView(each as View),
+      ),
+      small(notes.filter(Boolean).join(' · ')),
+    ),
+    div(
+      { class: `editor ${view.toLowerCase()} ${isColored ? 'colored' : ''}` },
+      div(
+        pre({ 'aria-hidden': true }, isColored ? colorJson(shown) : shown, '\n'),
+        textarea({
+          value: shown,
+          onInput,
+          readOnly: !mayWrite || view === 'Bytes' || obstacle !== undefined,
+          spellcheck: false,
+          'aria-label': 'Value',
+        }),
+      ),
+    ),
+    renderError(task.error),
+    toolbar(
+      mayWrite &&
+        button({ class: 'primary', disabled: task.isRunning || !isWhole || !isChanged }, 'Save'),
+      mayWrite &&
+        label(
+          { class: 'button' },
+          'Upload…',
+          input({ type: 'file', class: 'hidden', onChange: upload }),
+        ),
+      loaded.values.length > 0 && action('Download', download),
+      draft !== undefined && isChanged && small('Unsaved changes'),
+    ),
+  );
+}
+
+/** Computes what the editor shows and what it would save. */
+function computeState(value: LoadedValue, draft: Draft | undefined, chosenView: View | undefined) {
+  const isWhole = value.size === value.bytes.length;
+  const stored = value.text ?? '';
+  const lineEnd = detectLineEnding(stored);
+  const storedJson = /^\s*[[{]/.test(stored) ? indentedJson(stored) : undefined;
+  // The JSON view can be edited only if its layout can be turned back into the stored layout.
+  const isCompact = storedJson !== undefined && compactJson(stored) === stored;
+  const isReversible = isCompact || storedJson === stored;
+  const isInvalidJson =
+    draft?.view === 'JSON' && chosenView === 'JSON' && indentedJson(draft.text) === undefined;
+  let { text } = value;
+  if (draft?.view === 'JSON' && isCompact && indentedJson(draft.text) !== undefined)
+    text = compactJson(draft.text);
+  else if (draft !== undefined) text = draft.text.replaceAll('\n', lineEnd ?? '\n');
+  const bytes = draft === undefined ? value.bytes : bytesOfText(text ?? '');
+  const json = text === undefined || storedJson === undefined ? undefined : indentedJson(text);
+  const hasJson = json !== undefined || draft?.view === 'JSON';
+  const views: View[] =
+    text === undefined ? ['Bytes'] : hasJson ? ['JSON', 'Text', 'Bytes'] : ['Text', 'Bytes'];
+  const usual = text === undefined ? 'Bytes' : hasJson && isReversible ? 'JSON' : 'Text';
+  const view = chosenView !== undefined && views.includes(chosenView) ? chosenView : usual;
+  let shown = (view === 'JSON' ? json : undefined) ?? text ?? '';
+  if (view === 'Bytes') shown = formatHexDump(bytes);
+  else if (draft?.view === view) shown = draft.text;
+  let obstacle: string | undefined;
+  if (!isWhole) obstacle = `only the first ${formatSize(bytes.length)} are shown`;
+  else if (lineEnd === undefined) obstacle = 'mixed line endings cannot be edited here';
+  else if (view === 'JSON' && !isReversible) obstacle = 'indented for reading; edit it as Text';
+  return { text, bytes, view, views, shown, isWhole, obstacle, isInvalidJson };
+}
+
+function colorJson(text: string): Child {
+  return text.split(JSON_TOKEN).map((piece, index) => {
+    if (index % 2 === 0) return piece;
+    const kind = piece.endsWith(':') ? 'name' : piece.startsWith('"') ? 'string' : 'literal';
+    return span({ class: `json-${kind}` }, piece);
+  });
+}
+
+/** Renders all siblings side by side. Any of them can be the starting point for the new value. */
+function renderSiblings(
+  { values }: LoadedKey,
+  chosen: number,
+  choose: ((index: number) => void) | undefined,
+): Child {
+  const sibling = ({ text, bytes }: LoadedValue, index: number) =>
+    div(
+      { class: index === chosen ? 'sibling chosen' : 'sibling' },
+      h3(`Value ${index + 1}`, index === 0 && small(' newest')),
+      pre(text === undefined ? formatHexDump(bytes) : (indentedJson(text) ?? text)),
+      choose && action(`Use value ${index + 1}`, () => choose(index)),
+    );
+  return [
+    notice(
+      'info',
+      b(`This key has ${values.length} siblings. `),
+      'They were written concurrently. Saving replaces all of them.',
+    ),
+    div({ class: 'siblings' }, values.map(sibling)),
+  ];
+}
+
+function offerFile(blob: Blob, name: string): void {
+  const url = URL.createObjectURL(blob);
+  const link = document.createElement('a');
+  link.href = url;
+  link.download = name.replaceAll(/[^\p{L}\p{N}.-]+/gu, '_').slice(0, 100) || 'value';
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+}

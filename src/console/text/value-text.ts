@@ -1,0 +1,125 @@
+// Converts values and keys to readable, editable text without changing what the user did not touch:
+// JSON numbers keep their digits, lines keep their endings, and binary data is shown as bytes.
+
+/** Maximum indentation depth of JSON. Deeper levels are not indented further. */
+const INDENTS_MAX = 20;
+const ROW_BYTES = 16;
+/** Maximum number of hex dump rows, which is 64 KiB. */
+const ROWS_MAX = 4_096;
+const JSON_PART = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
+/** Matches characters that are invisible or change the text direction. */
+const INVISIBLE = /[\p{Cc}\u200b\u2028\u2029\u202a-\u202e\u2066-\u2069\ufeff]/u;
+
+export function bytesOfText(text: string): Uint8Array<ArrayBuffer> {
+  return new TextEncoder().encode(text);
+}
+
+export function bytesOfBase64(text: string): Uint8Array<ArrayBuffer> {
+  return Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
+}
+
+export function base64Of(bytes: Uint8Array): string {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+}
+
+/** Returns a pattern for SCAN that matches exactly this text. */
+export function escapeGlob(text: string): string {
+  return text.replace(/[*?[\]\\]/g, '\\$&');
+}
+
+/** Returns the pattern for a search: a glob as it is, or else a match anywhere in the name. */
+export function patternOfSearch(search: string): string {
+  if (search === '') return '*';
+  return /[*?[\\]/.test(search) ? search : `*${search}*`;
+}
+
+/**
+ * Decodes UTF-8, or returns undefined if the bytes are invalid. With `isBeginning` they may end
+ * inside a character.
+ */
+export function textOfBytes(bytes: Uint8Array, isBeginning = false): string | undefined {
+  try {
+    const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+    return decoder.decode(bytes, { stream: isBeginning });
+  } catch {
+    return undefined;
+  }
+}
+
+/**
+ * Pretty-prints JSON, or returns undefined if the text is not JSON. JSON.parse() only validates it,
+ * because it would round large numbers.
+ */
+export function indentedJson(text: string): string | undefined {
+  try {
+    JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  let depth = 0;
+  const line = () => `\n${'  '.repeat(Math.min(depth, INDENTS_MAX))}`;
+  return text.replace(JSON_PART, (part) => {
+    if (part.startsWith('"')) return part;
+    const mark = part.replace(/\s+/g, '');
+    if (mark === '{' || mark === '[') {
+      depth += 1;
+      return `${mark}${line()}`;
+    }
+    if (mark === '}' || mark === ']') {
+      depth -= 1;
+      return `${line()}${mark}`;
+    }
+    if (mark === ',') return `,${line()}`;
+    return mark === ':' ? ': ' : mark;
+  });
+}
+
+/** Removes the white space between the tokens of valid JSON. */
+export function compactJson(text: string): string {
+  return text.replace(JSON_PART, (part) =>
+    part.startsWith('"') ? part : part.replace(/\s+/g, ''),
+  );
+}
+
+/**
+ * Returns the line ending of a text, or undefined if it has mixed endings. A text field converts
+ * all of them to line feeds.
+ */
+export function detectLineEnding(text: string): string | undefined {
+  const [end = '\n', ...others] = new Set(text.match(/\r\n|\r|\n/g));
+  return others.length === 0 ? end : undefined;
+}
+
+/** Formats a hex dump with sixteen bytes per row, in hexadecimal and as characters. */
+export function formatHexDump(bytes: Uint8Array): string {
+  const rows: string[] = [];
+  for (let at = 0; at < bytes.length && rows.length < ROWS_MAX; at += ROW_BYTES) {
+    const row = Array.from(bytes.subarray(at, at + ROW_BYTES));
+    const hex = row.map((byte) => byte.toString(16).padStart(2, '0')).join(' ');
+    const characters = row.map((byte) =>
+      byte > 31 && byte < 127 ? String.fromCharCode(byte) : '·',
+    );
+    rows.push(
+      `${at.toString(16).padStart(6, '0')}  ${hex.padEnd(3 * ROW_BYTES)} ${characters.join('')}`,
+    );
+  }
+  const left = bytes.length - ROWS_MAX * ROW_BYTES;
+  if (left > 0) rows.push(`… and ${left.toLocaleString('en')} more bytes`);
+  return rows.join('\n');
+}
+
+/** Splits a text into pieces. Pieces of invisible characters are escaped and marked. */
+export function visiblePieces(
+  text: string,
+): readonly { readonly text: string; readonly isEscape: boolean }[] {
+  return text.split(new RegExp(`(${INVISIBLE.source}+)`, 'u')).flatMap((piece, index) => {
+    if (piece === '') return [];
+    const isEscape = index % 2 === 1;
+    return { text: isEscape ? Array.from(piece, escapeOf).join('') : piece, isEscape };
+  });
+}
+
+function escapeOf(character: string): string {
+  const short = { '\n': '\\n', '\r': '\\r', '\t': '\\t' }[character];
+  return short ?? `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+}

@@ -1,0 +1,102 @@
+// The Backups page: when the last backups were taken, and how to take and restore a backup.
+
+import { clusterMs } from '../api/node-api.ts';
+import type { Gathered } from '../api/reports.ts';
+import { useUser } from '../shell/contexts.ts';
+import { formatCount, formatDateTime, formatMillis, formatSize } from '../text/formatting.ts';
+import {
+  CopyText,
+  card,
+  notice,
+  page,
+  renderAgo,
+  renderMissing,
+  renderText,
+  whenLoaded,
+} from '../ui/components.ts';
+import { useReport } from '../ui/hooks.ts';
+import { table } from '../ui/table.ts';
+import { b, type Child, code, div, use } from '../ui/tags.ts';
+
+interface Backup {
+  readonly number: number;
+  readonly location: string;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly tookMs: number;
+  readonly atMs: number;
+}
+
+const POLL_MS = 10_000;
+/** A nightly backup is overdue after this time. */
+const OVERDUE_MS = 26 * 3_600_000;
+
+export function BackupsPage(): Child {
+  const { isOpen } = useUser();
+  const loaded = useReport<Gathered & { backups: Backup[] }>('/v1/backups', POLL_MS);
+  const snippet = (...commands: string[]) => {
+    const login = isOpen ? [] : ['export KVORUM_USER=USER KVORUM_PASSWORD_FILE=FILE'];
+    const lines = commands.map((command) => `npx kvorum ${command} --url ${location.origin}`);
+    return use(CopyText, { text: [...login, ...lines].join('\n') });
+  };
+  return page(
+    {
+      title: 'Backups',
+      note: 'The command line takes backups while the cluster runs, and reports them here.',
+    },
+    whenLoaded(loaded, (report) => [renderMissing(report), renderBackups(report.backups)]),
+    div(
+      { class: 'grid' },
+      card(
+        {
+          title: 'Take a backup',
+          note: 'To a directory or to object storage. Later backups fetch only what has changed.',
+        },
+        snippet('backup ./backups --keep 7'),
+        snippet('backup s3://BUCKET/PREFIX --keep 7'),
+      ),
+      card(
+        { title: 'Restore a backup', note: 'Into this cluster, or into an empty one.' },
+        snippet('restore ./backups'),
+        snippet('restore s3://BUCKET/PREFIX'),
+      ),
+    ),
+  );
+}
+
+function renderBackups(backups: readonly Backup[]): Child {
+  const [last] = backups;
+  if (last === undefined)
+    return notice(
+      'warning',
+      b('No backup has been reported. '),
+      'Replicas do not protect against deleting the wrong keys.',
+    );
+  return [
+    notice(
+      clusterMs() - last.atMs > OVERDUE_MS ? 'warning' : 'ok',
+      b('The last backup finished ', renderAgo(last.atMs), '.'),
+    ),
+    card(
+      'Latest backups',
+      table(backups, [
+        { title: 'Finished', cell: ({ atMs }) => formatDateTime(atMs) },
+        {
+          title: 'Location',
+          kind: 'data',
+          from: 'medium',
+          cell: (backup) => code(renderText(backup.location)),
+        },
+        { title: 'Number', kind: 'number', from: 'medium', cell: ({ number }) => number },
+        { title: 'Keys', kind: 'number', cell: ({ keys }) => formatCount(keys) },
+        { title: 'Size', kind: 'number', cell: ({ bytes }) => formatSize(bytes) },
+        {
+          title: 'Duration',
+          kind: 'number',
+          from: 'wide',
+          cell: ({ tookMs }) => formatMillis(tookMs),
+        },
+      ]),
+    ),
+  ];
+}

@@ -1,0 +1,229 @@
+// The dialogs that create, alter and drop a keyspace. An alteration shows its plan first.
+
+import { useState } from 'preact/hooks';
+import { sendJson } from '../api/node-api.ts';
+import { describeMigration } from '../cluster/membership.ts';
+import { capitalize, formatAmount, formatDuration, formatList } from '../text/formatting.ts';
+import { dropdown, field, notice, whenLoaded } from '../ui/components.ts';
+import { dialog } from '../ui/dialog.ts';
+import { onText, useLoaded } from '../ui/hooks.ts';
+import { table } from '../ui/table.ts';
+import { type Child, code, div, input, p, tag } from '../ui/tags.ts';
+
+interface Quorums {
+  readonly n: number;
+  readonly r: number | string;
+  readonly w: number | string;
+}
+
+export interface Keyspace extends Quorums {
+  readonly name: string;
+  readonly number: number;
+  readonly isLinearizable: boolean;
+  readonly conflictRule: string;
+  readonly merge?: { readonly name: string };
+  readonly durability: string;
+  readonly ttlMs: number;
+  readonly options: Readonly<Record<string, unknown>>;
+  readonly change?: {
+    readonly to: Quorums;
+    readonly state: 'waiting' | 'moving';
+    readonly slotsTotal: number;
+    readonly slotsLeft: number;
+    readonly waitsFor: readonly string[];
+  };
+}
+
+interface Plan {
+  readonly changes: readonly {
+    readonly option: string;
+    readonly from: string;
+    readonly to: string;
+  }[];
+  readonly slots: number;
+  readonly bytes?: number;
+  readonly durationMs?: number;
+  readonly waitsFor: readonly string[];
+  readonly warnings: readonly string[];
+  readonly copyLoss: readonly string[];
+}
+
+/** An option of a keyspace, its label, and either its choices or an example. */
+type OptionField = readonly [option: string, label: string, choices: readonly string[] | string];
+
+const MAIN_FIELDS: readonly (readonly OptionField[])[] = [
+  [
+    ['consistency', 'Consistency', ['eventual', 'linearizable']],
+    ['conflict-rule', 'Conflict rule', ['latest', 'siblings']],
+  ],
+  [
+    ['n', 'Copies', '3'],
+    ['r', 'Read quorum', 'majority'],
+    ['w', 'Write quorum', 'majority'],
+  ],
+];
+const MORE_FIELDS: readonly (readonly OptionField[])[] = [
+  [
+    ['durability', 'Durability', ['fsync', 'interval']],
+    ['quorum', 'Quorum', ['sloppy', 'strict']],
+    ['partition', 'Partitioning', ['auto', 'slots', 'none']],
+  ],
+  [
+    ['ttl', 'Default expiry', '30m or never'],
+    ['merge', 'Merge function', 'none'],
+  ],
+  [
+    ['maxmemory', 'Size limit', '1gb'],
+    ['maxmemory-policy', 'Eviction policy', 'noeviction'],
+  ],
+];
+
+/** Copies per data center are written as `east=3, west=2`. */
+function formatOption(value: unknown): string {
+  if (typeof value !== 'object' || value === null) return String(value ?? '');
+  return Object.entries(value)
+    .map((pair) => pair.join('='))
+    .join(', ');
+}
+
+function parseOption(option: string, text: string): unknown {
+  if (/^\d+$/.test(text)) return Number(text);
+  if (option !== 'n' || !text.includes('=')) return text;
+  const pairs = text.split(',').map((pair) => pair.split('=').map((part) => part.trim()));
+  return Object.fromEntries(pairs.map(([name, count]) => [name, Number(count)]));
+}
+
+function pathOf(name: string): string {
+  return `/v1/keyspaces/${encodeURIComponent(name)}`;
+}
+
+interface KeyspaceDialogProps {
+  /** Undefined for a new keyspace. */
+  readonly keyspace: Keyspace | undefined;
+  readonly onChange: () => void;
+}
+
+export function KeyspaceDialog({ keyspace, onChange }: KeyspaceDialogProps): Child {
+  const [name, setName] = useState('');
+  /** Only edited options are sent, so that the cluster derives the others. */
+  const [edits, setEdits] = useState<Readonly<Record<string, string>>>({});
+  const [plan, setPlan] = useState<Plan>();
+  const current = (option: string) => formatOption(keyspace?.options[option]);
+  const changed = Object.entries(edits).filter(
+    ([option, text]) => text.trim() !== '' && text !== current(option),
+  );
+  const options = Object.fromEntries(
+    changed.map(([option, text]) => [option, parseOption(option, text.trim())]),
+  );
+  const renderField = ([option, label, choices]: OptionField) => {
+    const value = edits[option] ?? current(option);
+    const set = (text: string) => {
+      setEdits((before) => ({ ...before, [option]: text }));
+      setPlan(undefined);
+    };
+    if (typeof choices === 'string')
+      return field(label, input({ value, onInput: onText(set), placeholder: choices }));
+    const offered = [...new Set([current(option), ...choices])];
+    return field(
+      label,
+      dropdown(
+        offered.map((choice) => [choice, choice || 'default']),
+        value,
+        set,
+      ),
+    );
+  };
+  const renderRows = (rows: typeof MAIN_FIELDS) =>
+    rows.map((row) => div({ class: 'row' }, row.map(renderField)));
+  const submit = async () => {
+    if (keyspace === undefined) await sendJson('POST', '/v1/keyspaces', { name, ...options });
+    else if (plan === undefined) {
+      setPlan(
+        (await sendJson<{ plan: Plan }>('PATCH', `${pathOf(keyspace.name)}?dryRun=true`, options))
+          .plan,
+      );
+      return undefined;
+    } else
+      await sendJson(
+        'PATCH',
+        `${pathOf(keyspace.name)}?force=${plan.copyLoss.length > 0}`,
+        options,
+      );
+    onChange();
+    return keyspace === undefined ? 'Keyspace created' : 'Keyspace altered';
+  };
+  const isLossy = plan !== undefined && plan.copyLoss.length > 0;
+  const nextStep = plan === undefined ? 'Show plan' : isLossy ? 'Give up the replicas' : 'Apply';
+  return dialog({
+    title: keyspace === undefined ? 'New keyspace' : `Alter the keyspace ${keyspace.name}`,
+    submitText: keyspace === undefined ? 'Create' : nextStep,
+    ...{ submit, isDangerous: isLossy, isDisabled: keyspace !== undefined && changed.length === 0 },
+    body: [
+      keyspace === undefined &&
+        field(
+          'Name',
+          input({ value: name, onInput: onText(setName), required: true, placeholder: 'locks' }),
+        ),
+      renderRows(MAIN_FIELDS),
+      tag('details')(
+        tag('summary')('More options'),
+        div({ class: 'stack' }, renderRows(MORE_FIELDS)),
+      ),
+      plan && renderPlan(plan),
+    ],
+  });
+}
+
+function renderPlan(plan: Plan): Child {
+  const { changes, durationMs, waitsFor, warnings, copyLoss } = plan;
+  const duration =
+    durationMs === undefined || plan.slots === 0
+      ? ''
+      : ` That takes about ${formatDuration(Math.max(durationMs, 1_000))}.`;
+  const waiting = waitsFor.length === 0 ? [] : `it cannot finish without ${formatList(waitsFor)}`;
+  return [
+    table(changes, [
+      { title: 'Option', cell: ({ option }) => code(option) },
+      { title: 'From', cell: ({ from }) => from },
+      { title: 'To', cell: ({ to }) => to },
+    ]),
+    p(describeMigration(plan) + duration),
+    [waiting, warnings, copyLoss]
+      .flat()
+      .map((text) => notice('warning', `${capitalize(text.replace(/\.$/, ''))}.`)),
+  ];
+}
+
+export function DropDialog({
+  name,
+  onChange,
+}: {
+  readonly name: string;
+  readonly onChange: () => void;
+}): Child {
+  const [typed, setTyped] = useState('');
+  const preview = useLoaded(
+    () => sendJson<{ keys?: number }>('DELETE', `${pathOf(name)}?dryRun=true`),
+    [],
+  );
+  const describe = ({ keys }: { keys?: number }) => {
+    const lost = keys === undefined ? 'all its keys' : `its ${formatAmount(keys, 'key')}`;
+    return notice(
+      'warning',
+      `This deletes the keyspace and ${lost} on all nodes. It cannot be undone.`,
+    );
+  };
+  return dialog({
+    title: `Drop the keyspace ${name}?`,
+    body: [
+      whenLoaded(preview, describe),
+      field('Type its name to confirm', input({ value: typed, onInput: onText(setTyped) })),
+    ],
+    ...{ submitText: 'Drop', isDangerous: true, isDisabled: typed !== name },
+    async submit() {
+      await sendJson('DELETE', `${pathOf(name)}?${new URLSearchParams({ confirm: typed })}`);
+      onChange();
+      return 'Keyspace dropped';
+    },
+  });
+}

@@ -1,0 +1,183 @@
+// The keyspaces with their definitions and running changes, and the settings of the whole cluster.
+
+import { useState } from 'preact/hooks';
+import { sendJson } from '../api/node-api.ts';
+import { keyAddress } from '../shell/addresses.ts';
+import { useCluster, useUser } from '../shell/contexts.ts';
+import { formatCount, formatDuration, formatList, sum } from '../text/formatting.ts';
+import {
+  action,
+  card,
+  field,
+  iconButton,
+  meter,
+  notice,
+  page,
+  pill,
+  whenLoaded,
+} from '../ui/components.ts';
+import { openDialog, openForm } from '../ui/dialog.ts';
+import { useReport } from '../ui/hooks.ts';
+import { table } from '../ui/table.ts';
+import { a, b, type Child, code, div, input, section, small, use } from '../ui/tags.ts';
+import { DropDialog, type Keyspace, KeyspaceDialog } from './keyspace-dialogs.ts';
+
+interface KeyspaceList {
+  readonly keyspaces: readonly Keyspace[];
+  readonly dropping?: readonly { readonly name: string; readonly waitsFor: readonly string[] }[];
+}
+
+interface Setting {
+  readonly name: string;
+  readonly value: string;
+  readonly source: 'cluster' | 'node';
+  readonly description: string;
+}
+
+const POLL_MS = 2_000;
+
+export function KeyspacesPage(): Child {
+  const user = useUser();
+  const { nodes } = useCluster();
+  const [showsAll, setShowsAll] = useState(false);
+  const loaded = useReport<KeyspaceList>('/v1/keyspaces', POLL_MS);
+  const onChange = () => {
+    loaded.reload();
+    user.reload();
+  };
+  const counts = nodes.flatMap(({ report }) => report?.keyspaces ?? []);
+  const keysOf = ({ name }: Keyspace) =>
+    sum(counts.filter((each) => each.name === name).map(({ keys }) => keys));
+  const isDatabase = ({ name, number }: Keyspace) => name === String(number);
+  const nameCell = (keyspace: Keyspace) => {
+    const { name } = keyspace;
+    const title = b(isDatabase(keyspace) ? `Database ${name}` : name);
+    return user.keyspaces.some((each) => each.name === name)
+      ? a({ href: keyAddress(name) }, title)
+      : title;
+  };
+  const buttons = (keyspace: Keyspace) => [
+    iconButton('edit', `Alter ${keyspace.name}`, () =>
+      openDialog(KeyspaceDialog, { keyspace, onChange }),
+    ),
+    keyspace.number !== 0 &&
+      !isDatabase(keyspace) &&
+      iconButton('trash', `Drop ${keyspace.name}`, () =>
+        openDialog(DropDialog, { name: keyspace.name, onChange }),
+      ),
+  ];
+  const render = ({ keyspaces, dropping = [] }: KeyspaceList) => {
+    const shown = keyspaces.filter((each) => showsAll || !isDatabase(each) || keysOf(each) > 0);
+    const hidden = keyspaces.length - shown.length;
+    return [
+      shown.map(renderChange),
+      dropping.map(({ name, waitsFor }) =>
+        notice('info', `The keyspace ${name} is being erased.${describeWait(waitsFor)}`),
+      ),
+      section(
+        { class: 'card' },
+        table(shown, [
+          { title: 'Keyspace', cell: nameCell, sortBy: ({ name }) => name },
+          {
+            title: 'Number',
+            kind: 'number',
+            from: 'wide',
+            cell: ({ number }) => number,
+            sortBy: ({ number }) => number,
+          },
+          {
+            title: 'Keys',
+            kind: 'number',
+            cell: (each) => formatCount(keysOf(each)),
+            sortBy: keysOf,
+          },
+          { title: 'Copies', kind: 'number', cell: ({ n }) => n },
+          { title: 'Quorums', from: 'medium', cell: ({ r, w }) => `R ${r} · W ${w}` },
+          { title: 'Consistency', from: 'medium', cell: describeConsistency },
+          { title: 'Durability', from: 'wide', cell: ({ durability }) => durability },
+          {
+            title: 'Default expiry',
+            from: 'wide',
+            cell: ({ ttlMs }) => (ttlMs === 0 ? 'none' : formatDuration(ttlMs, 2)),
+          },
+          user.isAdmin && { title: '', cell: buttons },
+        ]),
+        hidden > 0 && div(action(`Show empty databases (${hidden})`, () => setShowsAll(true))),
+      ),
+    ];
+  };
+  const create = () => openDialog(KeyspaceDialog, { keyspace: undefined, onChange });
+  return page(
+    {
+      title: 'Keyspaces',
+      note: 'Each keyspace has its own number of copies, quorums and consistency.',
+      actions: user.isAdmin && action('New keyspace', create, { kind: 'primary', icon: 'plus' }),
+    },
+    whenLoaded(loaded, render),
+    user.isAdmin && use(Settings, {}),
+  );
+}
+
+function describeConsistency({ isLinearizable, conflictRule, merge }: Keyspace): Child {
+  if (isLinearizable) return pill('Linearizable', 'info');
+  if (merge !== undefined) return pill(`Merged by ${merge.name}`);
+  return pill(conflictRule === 'latest' ? 'Latest write wins' : 'Keeps siblings');
+}
+
+function describeWait(nodes: readonly string[]): string {
+  return nodes.length === 0 ? '' : ` Waiting for ${formatList(nodes)}.`;
+}
+
+function renderChange({ name, change }: Keyspace): Child {
+  if (change === undefined) return null;
+  const { to, state, slotsTotal, slotsLeft, waitsFor } = change;
+  const done = state === 'waiting' ? 0 : slotsTotal - slotsLeft;
+  const progress =
+    state === 'waiting'
+      ? 'The migration has not started yet.'
+      : `${formatCount(done)} of ${formatCount(slotsTotal)} slots are done.`;
+  return card(
+    {
+      title: `${name} is changing to N ${to.n} · R ${to.r} · W ${to.w}`,
+      note: progress + describeWait(waitsFor),
+    },
+    meter(done / Math.max(1, slotsTotal), 'Slots done'),
+  );
+}
+
+function Settings(): Child {
+  const loaded = useReport<{ settings: Setting[] }>('/v1/settings');
+  const edit = ({ name, value, description }: Setting) =>
+    openForm({
+      title: 'Change a setting on all nodes',
+      body: field(name, input({ name: 'value', class: 'mono', defaultValue: value }), description),
+      submitText: 'Save',
+      async submit(values) {
+        await sendJson('PATCH', '/v1/settings', { [name]: values('value') });
+        loaded.reload();
+        return 'Setting saved';
+      },
+    });
+  return card(
+    { title: 'Cluster settings', note: 'A change applies on all nodes without a restart.' },
+    whenLoaded(loaded, ({ settings }) =>
+      table(settings, [
+        {
+          title: 'Setting',
+          kind: 'text',
+          cell: ({ name, description }) => [code(name), small({ class: 'line' }, description)],
+        },
+        { title: 'Value', cell: ({ value }) => (value === '' ? '–' : code(value)) },
+        {
+          title: 'Set by',
+          from: 'medium',
+          cell: ({ source }) => (source === 'cluster' ? 'the cluster' : small('default or node')),
+        },
+        {
+          title: '',
+          cell: (setting) => iconButton('edit', `Change ${setting.name}`, () => edit(setting)),
+        },
+      ]),
+    ),
+  );
+}

@@ -1,0 +1,108 @@
+// The slow logs of all nodes in one table.
+
+import { runCommand } from '../api/redis.ts';
+import type { Gathered } from '../api/reports.ts';
+import { useUser } from '../shell/contexts.ts';
+import { joinWords } from '../text/command-words.ts';
+import { formatMillis } from '../text/formatting.ts';
+import { bytesOfBase64 } from '../text/value-text.ts';
+import {
+  action,
+  empty,
+  field,
+  page,
+  renderAgo,
+  renderMissing,
+  whenLoaded,
+} from '../ui/components.ts';
+import { openForm } from '../ui/dialog.ts';
+import { useReport } from '../ui/hooks.ts';
+import { table } from '../ui/table.ts';
+import { type Child, code, input, section } from '../ui/tags.ts';
+
+interface SlowCommand {
+  readonly node: string;
+  readonly atMs: number;
+  readonly tookMs: number;
+  /** In base64. */
+  readonly words: readonly string[];
+  readonly address: string;
+  readonly clientName: string;
+}
+
+type SlowLog = Gathered & {
+  readonly commands: readonly SlowCommand[];
+  readonly slowerThanMs: number;
+};
+
+const POLL_MS = 5_000;
+
+export function SlowLogPage(): Child {
+  const { may } = useUser();
+  const loaded = useReport<SlowLog>('/v1/slow-commands', POLL_MS);
+  const thresholdMs = loaded.data?.slowerThanMs;
+  const note =
+    (thresholdMs ?? 0) < 0
+      ? 'The slow log is off.'
+      : thresholdMs !== undefined &&
+        `Commands on all nodes that took ${formatMillis(thresholdMs)} or longer`;
+  const change = () =>
+    openForm({
+      title: 'Change the threshold',
+      body: field(
+        'Milliseconds',
+        input({
+          name: 'ms',
+          type: 'number',
+          step: 'any',
+          required: true,
+          defaultValue: String(thresholdMs),
+        }),
+        'Values below 1 ms cost throughput. A negative value turns the log off.',
+      ),
+      submitText: 'Save',
+      async submit(values) {
+        await runCommand([
+          'CONFIG',
+          'SET',
+          'slowlog-log-slower-than',
+          Math.round(1_000 * Number(values('ms'))),
+        ]);
+        loaded.reload();
+        return 'Threshold saved';
+      },
+    });
+  return page(
+    { title: 'Slow log', note, actions: may('config|set') && action('Change threshold…', change) },
+    whenLoaded(loaded, (log) => [
+      renderMissing(log),
+      section(
+        { class: 'card' },
+        log.commands.length === 0 ? empty('clock', 'No slow commands') : commandTable(log.commands),
+      ),
+    ]),
+  );
+}
+
+function commandTable(commands: readonly SlowCommand[]): Child {
+  return table(commands, [
+    { title: 'When', cell: ({ atMs }) => renderAgo(atMs), sortBy: ({ atMs }) => -atMs },
+    {
+      title: 'Duration',
+      kind: 'number',
+      cell: ({ tookMs }) => formatMillis(tookMs),
+      sortBy: ({ tookMs }) => tookMs,
+    },
+    {
+      title: 'Command',
+      kind: 'data',
+      cell: ({ words }) => code({ class: 'clamped' }, joinWords(words.map(bytesOfBase64))),
+    },
+    { title: 'Node', from: 'medium', cell: ({ node }) => node, sortBy: ({ node }) => node },
+    {
+      title: 'Client',
+      from: 'wide',
+      cell: ({ address, clientName }) => clientName.slice(0, 30) || code(address),
+    },
+  ]);
+}
