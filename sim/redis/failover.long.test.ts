@@ -97,17 +97,20 @@ test('the clients of a deposed leader learn whether their commands were committe
     await s.run('n1', 'RPUSH q a');
     network.onFrame = (from, to, frame) => {
       if (from !== 'n1' || !frame.includes('pushed')) return;
-      if (isCommitted) network.setLink(to, from, { delayMsMin: 300 });
-      else network.setLink(from, to, { delayMsMin: 300 });
+      if (isCommitted) network.setLink(to, from, { lossChance: 1 });
+      else network.setLink(from, to, { lossChance: 1 });
     };
-    const running = s.startPipeline('n1', 'RPUSH q pushed', 'LPOP q');
+    // These commands are slow, so their time outlasts an election.
+    const running = s.startPipeline('n1', 'LINSERT q AFTER a pushed', 'LREM q 1 a');
     await s.world.runFor(50);
     network.onFrame = undefined;
-    network.reset('n1', 'n2');
-    // The replies that would have completed the entry are overtaken by the next term.
-    equal(await s.run('n2', 'LLEN q'), 1);
+    s.world.node('n1').pause();
     network.healAll();
-    deepEqual(await s.world.settle(running), [2, 'a']);
+    await s.world.runUntil(() => ['n2', 'n3'].every((name) => !s.cluster.wouldSendTo(name, 'n1')));
+    await s.world.runFor(1_500);
+    equal(await s.run('n2', 'LINDEX q -1'), isCommitted ? 'pushed' : 'a');
+    s.world.node('n1').resume();
+    deepEqual(await s.world.settle(running), [2, 1]);
     deepEqual(await s.run('n3', 'LRANGE q 0 -1'), ['pushed']);
   }
 });
