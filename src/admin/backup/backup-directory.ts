@@ -182,10 +182,11 @@ export class SavedSlots {
     return parts.reduce((digest, part) => digest ^ part.digest, 0n);
   }
 
-  /** Returns whether the file contains any current part. */
-  needs(file: string): boolean {
-    return [...this.#slots.values()].some((slots) => {
-      return slots.values().some((parts) => parts[0]?.file === file);
+  /** Returns whether the file contains any current part of these keyspaces. */
+  needs(file: string, keyspaces: readonly Pick<ClusterKeyspace, 'number'>[]): boolean {
+    return keyspaces.some(({ number }) => {
+      const slots = this.of(number).values();
+      return slots.some((parts) => parts[0]?.file === file);
     });
   }
 

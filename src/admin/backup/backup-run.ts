@@ -94,7 +94,7 @@ export async function backUp(request: BackupRequest): Promise<BackupReport> {
     begunAt,
     endedAt: new Date().toISOString(),
     keyspaces: keyspaces.flatMap((keyspace) => saved.summaryOf(keyspace)),
-    files: [...files, ...fetcher.files].filter(({ name }) => saved.needs(name)),
+    files: [...files, ...fetcher.files].filter(({ name }) => saved.needs(name, keyspaces)),
     definitions,
     definitionsSha256: hashDefinitions(definitions),
   };
