@@ -75,9 +75,12 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
     onUnreadable: rejectMalformedRequest,
   });
   const connections = limitConnections(app, DEFAULT_HTTP_CONNECTION_LIMITS);
+  // A socket may not switch back and forth, because each switch takes the place of a connection.
+  const fromRedis = new WeakSet<Socket>();
   // Web pages cannot send CONNECT, so they cannot reach the Redis protocol in this way.
   app.server.on('connect', ({ url }, socket: Socket, head: Buffer) => {
-    if (url !== REDIS_TARGET || options.acceptRedis === undefined || socket.writableLength > 0) {
+    const maySwitch = url === REDIS_TARGET && !fromRedis.has(socket) && socket.writableLength === 0;
+    if (!maySwitch || options.acceptRedis === undefined) {
       socket.destroy();
       return;
     }
@@ -110,6 +113,7 @@ export async function startHttpServer(options: HttpServerOptions): Promise<HttpS
   return {
     address: joinAddress(host, boundPort),
     accept(socket) {
+      fromRedis.add(socket);
       for (const listener of listenersBehindTls) listener.call(app.server, socket);
     },
     async measure() {

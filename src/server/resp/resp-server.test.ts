@@ -1,5 +1,6 @@
 import { strict as assert } from 'node:assert';
-import { connect, type Socket } from 'node:net';
+import { once } from 'node:events';
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { afterEach, describe, test } from 'node:test';
 import fc from 'fast-check';
 import { KvorumError } from '../../base/errors.ts';
@@ -127,8 +128,8 @@ class RawClient {
   #isClosed = false;
   #wake = () => {};
 
-  constructor(server: RespServer) {
-    this.socket = connect({ port: server.info.port, host: '127.0.0.1', noDelay: true });
+  constructor(server: RespServer, port = server.info.port) {
+    this.socket = connect({ port, host: '127.0.0.1', noDelay: true });
     this.socket.on('data', (chunk) => {
       this.#received += chunk.toString('latin1');
       this.#wake();
@@ -557,5 +558,17 @@ describe('RespServer starts and stops', () => {
     await until(() => held.size === 1);
     await server.close();
     await raw.expectClose('');
+  });
+
+  test('close also ends a stuck connection that arrived at another port', async () => {
+    const server = await start();
+    const otherPort = createServer((socket) => server.accept(socket)).listen(0, '127.0.0.1');
+    open.push(otherPort);
+    await once(otherPort, 'listening');
+    const { port } = otherPort.address() as AddressInfo;
+    new RawClient(server, port).send('HOLD a\r\n');
+    await until(() => held.size === 1);
+    await server.close();
+    assert.equal(server.info.connectionCount(), 0);
   });
 });

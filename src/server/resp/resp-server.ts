@@ -136,6 +136,8 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly #connections = new Map<number, Connection>();
   /** Maps connections that may not have sent a command yet to their accept time, oldest first. */
   readonly #unused = new Map<Connection, number>();
+  /** For each socket from another port, a promise that resolves when it has closed. */
+  readonly #adopted = new Set<Promise<void>>();
   #nextId: number;
   #lingeringRejections = 0;
   #listening: Listening | undefined;
@@ -273,7 +275,7 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   async listen(address: Address, listen: Listen): Promise<void> {
-    this.#listening = await listen(address, (socket) => this.accept(socket));
+    this.#listening = await listen(address, (socket) => this.#admit(socket));
     this.#sweepLater();
     this.#sampleRates();
     this.#noticeLater();
@@ -300,7 +302,7 @@ class ListeningServer implements RespServer, RespServerInfo {
     const deadline = this.clock.after(DRAIN_MS, () => {
       for (const connection of this.#connections.values()) connection.destroy();
     });
-    await closed;
+    await Promise.all([closed, ...this.#adopted]);
     deadline.cancel();
     this.scripts.close();
   }
@@ -351,6 +353,21 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   accept(socket: Socket): void {
+    if (this.#isClosing || socket.destroyed) {
+      socket.destroy();
+      return;
+    }
+    // The listener does not count this socket, so close() must wait for it separately.
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#adopted.add(promise);
+    socket.once('close', () => {
+      this.#adopted.delete(promise);
+      resolve();
+    });
+    this.#admit(socket);
+  }
+
+  #admit(socket: Socket): void {
     if (this.#connections.size >= this.limits.connectionsMax && !this.#closeSilentConnection()) {
       this.#refuse(socket);
       return;
