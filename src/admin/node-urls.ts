@@ -70,7 +70,7 @@ export async function tlsFor(url: URL): Promise<TlsTrust | undefined> {
 
 /** Returns the URL with another protocol, and optionally another address. The rest is kept. */
 export function withProtocol(url: URL, protocol: Protocol, address: string = addressOf(url)): URL {
-  const login = url.password === '' ? '' : `${url.username}:${url.password}@`;
+  const login = url.username + url.password === '' ? '' : `${url.username}:${url.password}@`;
   return new URL(`${protocol}${isEncrypted(url) ? 's' : ''}://${login}${address}${url.pathname}`);
 }
 
@@ -79,7 +79,9 @@ export function withProtocol(url: URL, protocol: Protocol, address: string = add
  * Rejects with BAD_OPTION, UNREACHABLE or NO_ANSWER.
  */
 export async function parseNodeUrl(text: string, timeoutMs: number): Promise<URL> {
-  const [address] = parseDestination([text], undefined).addresses;
+  // Unlike the client, the command line accepts a user without a password.
+  const checked = text.replace(/^([a-z]+:\/\/)?[^:@/]+:?@/i, '$1');
+  const [address] = parseDestination([checked], undefined).addresses;
   if (text.includes('://')) return new URL(text);
   const response = await probePort(address as Address, { timeoutMs });
   const protocol = response.startsWith('HTTP/') ? 'http' : 'redis';
