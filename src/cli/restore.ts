@@ -174,7 +174,7 @@ function list(manifests: readonly Manifest[], { json }: RestoreFlags): void {
 
 function printCheckResult({ number, files }: Manifest, { json }: RestoreFlags): void {
   if (json) printJson({ backup: number, files });
-  else printData(`backup ${number} is intact: ${files.length} files read`);
+  else printData(`backup ${number} is intact: ${files.length} files read\n`);
 }
 
 function formatRestored(keyspace: RestoredKeyspace): string {
