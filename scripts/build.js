@@ -26,6 +26,16 @@ const DECLARATIONS = [
   'client/kv-reply.d.ts',
   'client/request-options.d.ts',
   'client/session.d.ts',
+  'client/codecs.d.ts',
+  'client/contention-error.d.ts',
+  'client/key-handle.d.ts',
+  'client/value-handles.d.ts',
+  'client/collection-handles.d.ts',
+  'client/stream-handle.d.ts',
+  'client/commands.d.ts',
+  'client/transaction.d.ts',
+  'client/subscriber.d.ts',
+  'client/lock.d.ts',
   'client/kvorum-client.d.ts',
 ];
 /**
@@ -141,5 +151,7 @@ function mergeDeclarations(texts, entryText) {
     .join('')
     .replace(/^(import|export) .* from '.*';\n/gm, '')
     .replace(/^export /gm, '');
-  return `${body}export { ${names.map((name) => name.trim()).join(', ')} };\n`;
+  // `await using` needs Symbol.asyncDispose, which projects with an older target do not declare.
+  const library = '/// <reference lib="esnext.disposable" />\n';
+  return `${library}${body}export { ${names.map((name) => name.trim()).join(', ')} };\n`;
 }

@@ -8,7 +8,7 @@ import { KvorumError } from '../base/errors.ts';
  * Returns the bytes of a key or a value; a string is encoded as UTF-8. Throws BAD_OPTION for other
  * types.
  */
-export function checkBytes(what: 'key' | 'value', argument: unknown): Buffer {
+export function checkBytes(what: string, argument: unknown): Buffer {
   if (typeof argument === 'string') return Buffer.from(argument);
   if (Buffer.isBuffer(argument)) return argument;
   if (argument instanceof Uint8Array) {
@@ -50,6 +50,32 @@ export function rejectUnknownOptions(options: unknown, known: readonly string[])
     if (known.includes(name)) continue;
     throw badOption(`unknown option "${name}"`, `Valid options: ${known.join(', ')}.`);
   }
+}
+
+/** Returns `argument` if it is a string. Throws BAD_OPTION otherwise. */
+export function checkText(what: string, argument: unknown): string {
+  if (typeof argument === 'string') return argument;
+  const fix = 'Pass a string, or use a codec such as codecs.json() for other values.';
+  throw badOption(`${what} must be a string, not ${kindOf(argument)}`, fix);
+}
+
+/** Returns `argument` if it is an integer of at least `minimum`. Throws BAD_OPTION otherwise. */
+export function checkInteger(
+  what: string,
+  argument: unknown,
+  minimum = Number.MIN_SAFE_INTEGER,
+): number {
+  if (Number.isSafeInteger(argument) && (argument as number) >= minimum) return argument as number;
+  const bound = minimum > Number.MIN_SAFE_INTEGER ? ` of at least ${minimum}` : '';
+  throw badOption(
+    `${what} must be an integer${bound}, not ${kindOf(argument)}`,
+    'Correct the call.',
+  );
+}
+
+/** Returns a time to wait, which may be 0 or Infinity. Throws BAD_OPTION for other arguments. */
+export function checkWaitMs(argument: unknown): number {
+  return argument === Number.POSITIVE_INFINITY ? argument : checkInteger('waitMs', argument, 0);
 }
 
 function kindOf(argument: unknown): string {

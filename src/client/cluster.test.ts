@@ -2,7 +2,8 @@ import { deepEqual, equal, throws } from 'node:assert/strict';
 import { test } from 'node:test';
 import { KvorumError } from '../base/errors.ts';
 import { type Address, asAddress } from '../base/ids.ts';
-import { chooseHomeNode, failureOf, failureOfConnection, mayRetry, SlotMap } from './cluster.ts';
+import { chooseHomeNode, SlotMap } from './cluster.ts';
+import { failureOf, failureOfConnection, mayRetry } from './failure.ts';
 import { ReplyError } from './reply-parser.ts';
 
 const row = (from: number, to: number, port: number) => [from, to, [Buffer.from('h'), port, null]];
@@ -64,6 +65,12 @@ for (const [text, code, retried] of table) {
     equal(mayRetry(failure, false), retried.includes('write'));
   });
 }
+
+test('a script that returns an error of its own is not run again', () => {
+  const isRetried = (text: string) => mayRetry(failureOf(new ReplyError(text), true), false);
+  equal(isRetried('TRYAGAIN the queue is full'), false);
+  equal(isRetried('TRYAGAIN slow down [OVERLOADED]'), true);
+});
 
 test('a disconnect before sending has no effect; after it, it is indeterminate', () => {
   const broken = new KvorumError('UNREACHABLE', 'it broke', 'Look.');

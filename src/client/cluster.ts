@@ -8,21 +8,14 @@
 // clients meet. In a linearizable keyspace one node leads all slots of a small cluster, so that
 // node becomes the home node and gets all requests.
 
-import { ERROR_CODES, type ErrorCode, KvorumError } from '../base/errors.ts';
 import { type Address, asAddress, joinAddress, SLOT_COUNT, type Slot } from '../base/ids.ts';
 import { slotOf } from '../ring/slot.ts';
-import type { Login } from './node-url.ts';
+import { type Failure, failureOf, failureOfConnection, mayRetry } from './failure.ts';
+import { type Lease, NodePool, type PoolOptions } from './node-pool.ts';
 import { ReplyError, type RespValue } from './reply-parser.ts';
-import { isLoginError, loginRefused, RespConnection, type TlsTrust } from './resp-connection.ts';
+import type { RespConnection } from './resp-connection.ts';
 
-export interface ClusterOptions {
-  readonly nodes: readonly Address[];
-  readonly keyspace: string;
-  readonly login: Login | undefined;
-  readonly timeoutMs: number;
-  /** TLS settings; undefined for plaintext connections. */
-  readonly tls?: TlsTrust;
-}
+export type ClusterOptions = PoolOptions;
 
 export interface ClusterRequest {
   /** The request goes to the owner of this key; undefined if any node may receive it. */
@@ -32,6 +25,17 @@ export interface ClusterRequest {
   /** Whether any replica serves the request as well as the owner does; false by default. */
   readonly isPlain?: boolean;
   readonly signal: AbortSignal | undefined;
+  /** Whether the request runs a script, whose errors must not be taken for those of the node. */
+  readonly isScript?: boolean;
+  /** Replaces the sending of `words`, for a request that consists of several commands. */
+  readonly exchange?: (connection: RespConnection) => Promise<RespValue>;
+  /**
+   * Like `exchange`, but on a dedicated connection, which the function must release or close. Once
+   * it runs, it alone responds to `signal`.
+   */
+  readonly exchangeAlone?: (lease: Lease) => Promise<RespValue>;
+  /** How long the command may block, in addition to the timeout. */
+  readonly waitMs?: number;
 }
 
 const PAUSE_MS_MIN = 20;
@@ -65,6 +69,24 @@ export class Cluster {
     this.#pool = new NodePool(options, (push) => this.#onPush(push));
   }
 
+  get options(): ClusterOptions {
+    return this.#options;
+  }
+
+  /** A signal that is aborted, with the error CLOSED, by close(). */
+  get closed(): AbortSignal {
+    return this.#pool.closed;
+  }
+
+  /** Returns a separate set of connections to the same cluster, for another keyspace. */
+  forKeyspace(keyspace: string): Cluster {
+    const other = new Cluster({ ...this.#options, keyspace });
+    other.#pool.learnFrom(this.#pool);
+    other.#map = this.#map;
+    other.#chooseHome();
+    return other;
+  }
+
   /** Connects and reads the slot map. Rejects if no node responds. */
   async open(): Promise<void> {
     await this.send({ key: undefined, words: ['PING'], isRead: true, signal: undefined });
@@ -76,10 +98,11 @@ export class Cluster {
    * signal's abort reason.
    */
   async send(request: ClusterRequest): Promise<RespValue> {
-    const endMs = performance.now() + this.#options.timeoutMs;
+    const endMs = performance.now() + this.#options.timeoutMs + (request.waitMs ?? 0);
+    const signal = request.exchangeAlone === undefined ? request.signal : undefined;
     for (let attempt = 0; ; attempt++) {
       request.signal?.throwIfAborted();
-      const reply = await abortable(this.#attempt(request, attempt), request.signal);
+      const reply = await abortable(this.#attempt(request, attempt), signal);
       if (!isFailure(reply)) return reply;
       const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** attempt);
       const isLate = performance.now() + pauseMs >= endMs;
@@ -95,30 +118,36 @@ export class Cluster {
   }
 
   async #attempt(request: ClusterRequest, attempt: number): Promise<RespValue | Failure> {
-    const { key, words } = request;
+    const { key } = request;
     let address = this.#addressFor(request, attempt);
     for (let hops = 0; ; hops++) {
-      const reply = await this.#sendTo(address, words);
-      if (reply instanceof Map && reply.has('token')) this.#noteLeader(reply);
+      const reply = await this.#sendTo(address, request);
+      if (reply instanceof Map && isLinearizableReply(request, reply)) this.#noteLeader(reply);
       if (!(reply instanceof ReplyError)) return reply;
-      if (reply.word !== 'MOVED' || hops > 0) return failureOf(reply);
-      void this.#refresh();
+      const [, target] = /^MOVED \d+ (\S+:\d+)$/.exec(reply.text) ?? [];
+      if (target === undefined || hops > 0) return failureOf(reply, request.isScript);
+      // A client that cannot reach the target has a correct map, and gains nothing from a new one.
+      if (this.#pool.isUsable(asAddress(target))) void this.#refresh();
       if (key !== undefined && address === this.#home) this.#movedSlots.add(slotOf(key));
-      address = asAddress(reply.text.split(' ')[2] ?? '');
+      address = asAddress(target);
     }
   }
 
-  async #sendTo(address: Address, words: ClusterRequest['words']): Promise<RespValue | Failure> {
-    let connection: RespConnection;
+  /** Sends a request to this node or, if it cannot be reached, to another node. */
+  async #sendTo(
+    address: Address,
+    request: Pick<ClusterRequest, 'words' | 'exchange' | 'exchangeAlone'>,
+  ): Promise<RespValue | Failure> {
+    const { words, exchange, exchangeAlone } = request;
+    let wasSent = false;
     try {
-      connection = this.#pool.openTo(address) ?? (await this.#pool.connectionTo(address));
+      const connection = this.#pool.readyFor(address) ?? (await this.#pool.connectionFor(address));
+      const lease = exchangeAlone && (await this.#pool.lease(connection.address));
+      wasSent = (lease?.connection ?? connection).isOpen;
+      if (lease !== undefined && exchangeAlone !== undefined) return await exchangeAlone(lease);
+      return await (exchange === undefined ? connection.sendWords(words) : exchange(connection));
     } catch (error) {
-      return failureOfConnection(error, false);
-    }
-    try {
-      return await connection.send(...words);
-    } catch (error) {
-      return failureOfConnection(error, true);
+      return failureOfConnection(error, wasSent);
     }
   }
 
@@ -129,7 +158,7 @@ export class Cluster {
     const mayBeHome = isPlain || this.#isLinearizable;
     const first = key && ((mayBeHome && this.#homeOf(key)) || this.#map.ownerOf(key));
     if (first !== undefined && attempt === 0) return first;
-    const known = this.#map.addresses.length > 0 ? this.#map.addresses : this.#options.nodes;
+    const known = this.#pool.usableAddresses();
     const others = known.filter((each) => each !== first);
     return (others[attempt % Math.max(1, others.length)] ?? known[0]) as Address;
   }
@@ -154,7 +183,8 @@ export class Cluster {
 
   async #moveTo(name: string): Promise<void> {
     for (const address of this.#map.addresses) {
-      const info = await this.#sendTo(address, ['INFO', 'kvorum']);
+      const info = await this.#sendTo(address, { words: ['INFO', 'kvorum'] });
+      if (!this.#pool.isUsable(address)) continue;
       if (!String(info).includes(`node_name:${name}\r\n`)) continue;
       this.#home = address;
       this.#movedSlots.clear();
@@ -170,8 +200,11 @@ export class Cluster {
   }
 
   async #readMap(): Promise<void> {
-    for (const address of new Set([...this.#map.addresses, ...this.#options.nodes])) {
-      const reply = await this.#sendTo(address, ['CLUSTER', 'SLOTS']);
+    for (const address of new Set([
+      ...this.#pool.readyAddresses(),
+      ...this.#pool.usableAddresses(),
+    ])) {
+      const reply = await this.#sendTo(address, { words: ['CLUSTER', 'SLOTS'] });
       if (!Array.isArray(reply) || reply.length === 0) continue;
       this.#map = new SlotMap(reply);
       this.#chooseHome();
@@ -192,6 +225,7 @@ export class Cluster {
 
   #chooseHome(): void {
     const { addresses } = this.#map;
+    this.#pool.members = addresses;
     const isLed = this.#leader !== undefined && addresses.some((each) => each === this.#home);
     const home = isLed ? this.#home : chooseHomeNode(addresses, this.#homeRandom);
     if (home === this.#home) return;
@@ -211,6 +245,11 @@ export function chooseHomeNode(nodes: readonly Address[], random: number): Addre
     : [...nodes].sort()[Math.floor(random * nodes.length)];
 }
 
+/** Checks the command too, because a hash may have a field that is named `token`. */
+function isLinearizableReply({ words }: ClusterRequest, reply: Map<unknown, unknown>): boolean {
+  return reply.has('token') && String(words[0]).startsWith('KV.');
+}
+
 function isFailure(reply: RespValue | Failure): reply is Failure {
   return typeof reply === 'object' && reply !== null && 'kind' in reply;
 }
@@ -226,106 +265,6 @@ export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefine
     signal.addEventListener('abort', abort, { once: true });
     promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort));
   });
-}
-
-export interface PoolOptions {
-  /** Name or number of the keyspace. */
-  readonly keyspace: string;
-  readonly login?: Login | undefined;
-  readonly timeoutMs: number;
-  readonly tls?: TlsTrust;
-}
-
-/**
- * The connections of a client: one to each node that it has used, shared by all requests in flight.
- * Each selects the keyspace of the client before anything else is sent.
- */
-export class NodePool {
-  readonly #options: PoolOptions;
-  readonly #onPush: (push: RespValue) => void;
-  readonly #connections = new Map<Address, Promise<RespConnection>>();
-  /** The connections that have selected the keyspace. They may have closed since. */
-  readonly #ready = new Map<Address, RespConnection>();
-  #isClosed = false;
-
-  constructor(options: PoolOptions, onPush: (push: RespValue) => void) {
-    this.#options = options;
-    this.#onPush = onPush;
-  }
-
-  /** Returns the connection to a node if it is ready without waiting. */
-  openTo(address: Address): RespConnection | undefined {
-    const connection = this.#ready.get(address);
-    return connection?.isOpen && !this.#isClosed ? connection : undefined;
-  }
-
-  /**
-   * Returns the connection to a node, opening it if needed. Rejects with UNREACHABLE, NO_ANSWER or
-   * CLOSED, or with the node's error about the keyspace.
-   */
-  connectionTo(address: Address): Promise<RespConnection> {
-    if (this.#isClosed) return Promise.reject(closedError());
-    const known = this.#connections.get(address);
-    if (known !== undefined) return this.#reopenIfClosed(known, address);
-    const opening = this.#open(address);
-    this.#connections.set(address, opening);
-    opening.catch(() => this.#forget(address, opening));
-    return opening;
-  }
-
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    const closing = [...this.#connections.values()].map(async (opening) => {
-      const connection = await opening.catch(() => undefined);
-      await connection?.close();
-    });
-    await Promise.all(closing);
-  }
-
-  async #reopenIfClosed(
-    opening: Promise<RespConnection>,
-    address: Address,
-  ): Promise<RespConnection> {
-    const connection = await opening;
-    if (connection.isOpen) return connection;
-    this.#forget(address, opening);
-    return this.connectionTo(address);
-  }
-
-  #forget(address: Address, opening: Promise<RespConnection>): void {
-    if (this.#connections.get(address) === opening) this.#connections.delete(address);
-  }
-
-  async #open(address: Address): Promise<RespConnection> {
-    const { keyspace, login, timeoutMs, tls } = this.#options;
-    const connectionOptions = {
-      timeoutMs,
-      protocol: 3,
-      login,
-      tls,
-      mayBeHttp: true,
-      onPush: this.#onPush,
-    } as const;
-    const connection = await RespConnection.open(address, connectionOptions);
-    const selecting = connection.send('SELECT', keyspace);
-    // After READONLY a node replies MOVED for keys that it does not have, instead of forwarding
-    // each request.
-    const readOnly = connection.send('READONLY');
-    const notices = connection.send('CLIENT', 'MAINT_NOTIFICATIONS', 'ON');
-    const [selected] = await Promise.all([selecting, readOnly, notices]);
-    if (!(selected instanceof ReplyError)) {
-      // The connection is marked ready later, so that no new request overtakes the requests that
-      // waited for it.
-      setImmediate(() => this.#ready.set(address, connection));
-      return connection;
-    }
-    await connection.close();
-    throw failureOf(selected).error;
-  }
-}
-
-function closedError(): KvorumError {
-  return new KvorumError('CLOSED', 'the client was closed', 'Create a new client with connect().');
 }
 
 /**
@@ -371,81 +310,4 @@ export class SlotMap {
   #listOwners(): void {
     this.addresses = [...new Set(this.#owners)].filter((each) => each !== undefined);
   }
-}
-
-/** A failed request. `refused`: it was not executed. `lost`: whether it was executed is unknown. */
-export type Failure =
-  | { readonly kind: 'refused'; readonly error: KvorumError; readonly isTransient: boolean }
-  | { readonly kind: 'lost'; readonly error: KvorumError };
-
-/** Error words that mean: the request was not executed, and a retry may succeed. */
-const TRANSIENT_WORDS = new Set([
-  ...['LOADING', 'CLUSTERDOWN', 'TRYAGAIN', 'NOREPLICAS', 'MISCONF', 'MOVED'],
-]);
-/** Error codes that a retry cannot fix, even though nothing was sent yet. */
-const PERMANENT_CODES = new Set<ErrorCode>([
-  ...(['BAD_OPTION', 'CLOSED', 'NO_SUCH_KEYSPACE'] as const),
-  ...(['LOGIN_REFUSED', 'NOT_PERMITTED'] as const),
-]);
-const INDETERMINATE_FIX = 'Read the key back before you write it again.';
-
-export function failureOf(reply: ReplyError): Failure {
-  if (isLoginError(reply)) {
-    return { kind: 'refused', error: loginRefused(reply), isTransient: false };
-  }
-  const code = parseErrorCode(reply);
-  const { message, fix = fixFor(code) } = splitErrorReply(reply);
-  const error = new KvorumError(code, message, fix);
-  if (code === 'INDETERMINATE') return { kind: 'lost', error };
-  return { kind: 'refused', error, isTransient: TRANSIENT_WORDS.has(reply.word) };
-}
-
-/** Classifies a broken connection. `wasSent` is whether it broke after the command was sent. */
-export function failureOfConnection(cause: unknown, wasSent: boolean): Failure {
-  if (!(cause instanceof KvorumError)) throw cause;
-  const isFinal = PERMANENT_CODES.has(cause.code);
-  if (!wasSent || isFinal) return { kind: 'refused', error: cause, isTransient: !isFinal };
-  const message = `${cause.message}, after the request was sent`;
-  return {
-    kind: 'lost',
-    error: new KvorumError('INDETERMINATE', message, INDETERMINATE_FIX, cause),
-  };
-}
-
-/**
- * Returns whether a failed request may be retried. A read changes nothing, so it may be retried
- * after an unknown outcome. A write is retried only if it was certainly not executed, because a
- * second execution could undo other clients' writes.
- */
-export function mayRetry(failure: Failure, isRead: boolean): boolean {
-  return failure.kind === 'lost' ? isRead : failure.isTransient;
-}
-
-/**
- * Extracts the error code. Kvorum's error replies end with their code: `… [NOT_ENOUGH_REPLICAS]`.
- */
-function parseErrorCode({ text, word }: ReplyError): ErrorCode {
-  const bracketed = /\[([A-Z_]+)\]$/.exec(text)?.[1];
-  const code = ERROR_CODES.find((each) => each === bracketed);
-  if (code !== undefined) return code;
-  if (word === 'NOPERM') return 'NOT_PERMITTED';
-  return TRANSIENT_WORDS.has(word) ? 'UNREACHABLE' : 'BAD_OPTION';
-}
-
-/**
- * Splits an error reply into message and fix. The fix is a trailing sentence in parentheses, which
- * may be nested: `… (Ask for (a).)`.
- */
-function splitErrorReply({ text }: ReplyError): { message: string; fix?: string } {
-  const message = text.replace(/^(ERR|NOPERM) /, '').replace(/ \[[A-Z_]+\]$/, '');
-  const [, before, fix] = /^(.*?) \(([A-Z].*\.)\)$/.exec(message) ?? [];
-  return before === undefined || fix === undefined ? { message } : { message: before, fix };
-}
-
-function fixFor(code: ErrorCode): string {
-  if (code === 'INDETERMINATE') return INDETERMINATE_FIX;
-  if (code === 'NOT_PERMITTED') return 'Ask the cluster administrator for the permission.';
-  return code === 'BAD_OPTION'
-    ? 'Correct the call.'
-    : 'See docs/reference/errors.md for this code.';
 }

@@ -1,5 +1,6 @@
 // The TypeScript client. It sends each request to a node that has the key, over one connection to
-// each node, retries what is safe to retry, and returns contexts and siblings as values.
+// each node, and retries only what is safe to retry. This file has the requests that return
+// contexts and siblings; commands.ts has the typed views of keys.
 //
 //   const kv = await connect({ nodes: ['127.0.0.1:7001'] });
 //   await kv.put('greeting', 'hello');
@@ -13,10 +14,24 @@ import {
   checkArray,
   checkBytes,
   checkPairs,
+  checkText,
   rejectUnknownOptions,
 } from './argument-checks.ts';
-import { abortable, Cluster } from './cluster.ts';
-import { type Bytes, parseRead, parseWritten, type Read, type Written } from './kv-reply.ts';
+import { Cluster } from './cluster.ts';
+import { ClusterExecutor } from './cluster-executor.ts';
+import type { Codec } from './codecs.ts';
+import { Commands } from './commands.ts';
+import { ContentionError } from './contention-error.ts';
+import { ATTEMPTS_MAX, backOff } from './executor.ts';
+import {
+  type Bytes,
+  type CancelSignal,
+  parseRead,
+  parseWritten,
+  type Read,
+  type Written,
+} from './kv-reply.ts';
+import { acquireLock, type Lock, type LockOptions } from './lock.ts';
 import { parseDestination } from './node-url.ts';
 import type { RespValue } from './reply-parser.ts';
 import type {
@@ -28,9 +43,32 @@ import type {
   WriteOptions,
 } from './request-options.ts';
 import { KvorumSession, type SessionToken } from './session.ts';
+import { type SubscribeOptions, Subscriber, type Subscription, type Topic } from './subscriber.ts';
+import {
+  type Results,
+  runTransaction,
+  runWatched,
+  type WatchOptions,
+  type WatchView,
+} from './transaction.ts';
 
 export { type ErrorCode, KvorumError } from '../base/errors.ts';
+export { type Codec, codecs } from './codecs.ts';
+export type {
+  HashHandle,
+  ListHandle,
+  RankOptions,
+  Scored,
+  ScoreRange,
+  SetHandle,
+  SortedRangeOptions,
+  SortedSetHandle,
+} from './collection-handles.ts';
+export type { Argument, CommandOptions, Commands, Reply, Script, ScriptCall } from './commands.ts';
+export { type ContentionCode, ContentionError } from './contention-error.ts';
+export type { KeyHandle, ScanOptions, WaitOptions } from './key-handle.ts';
 export type { Context, Read, Written } from './kv-reply.ts';
+export type { Lock, LockOptions } from './lock.ts';
 export type {
   Key,
   KeysOptions,
@@ -41,11 +79,31 @@ export type {
   WriteOptions,
 } from './request-options.ts';
 export type { KvorumSession, SessionToken } from './session.ts';
+export type {
+  ConsumeOptions,
+  ConsumerGroup,
+  FollowOptions,
+  GroupReadOptions,
+  StreamAddOptions,
+  StreamEntry,
+  StreamHandle,
+  StreamRangeOptions,
+} from './stream-handle.ts';
+export type { ChannelMessage, SubscribeOptions, Subscription, Topic } from './subscriber.ts';
+export type { Results, WatchOptions, WatchView } from './transaction.ts';
+export type {
+  CounterHandle,
+  ExpiryOptions,
+  ValueHandle,
+  ValuePutOptions,
+  ValueUpdateOptions,
+} from './value-handles.ts';
 
 export interface ConnectOptions {
   /**
-   * The Redis addresses of some nodes of the cluster, as `host:port` or
-   * `redis://user:password@host:port/keyspace`. The client learns the other nodes from them.
+   * The Redis or HTTP addresses of some nodes of the cluster, as `host:port` or
+   * `redis://user:password@host:port/keyspace`. The client learns the other nodes from them, and
+   * uses only these addresses where it cannot reach the others, as behind a forwarded port.
    */
   readonly nodes: readonly string[];
   /** The user name, if no URL contains it. Default: `default`. */
@@ -55,11 +113,14 @@ export interface ConnectOptions {
   readonly keyspace?: string;
   /** Timeout of a request with all its retries. Default: 5,000 ms. */
   readonly timeoutMs?: number;
-  /**
-   * For `rediss://host:port` nodes, the CA certificates (PEM) that sign the nodes' certificates.
-   * Default: the CAs that Node.js trusts.
-   */
-  readonly tls?: { readonly ca?: string | Uint8Array };
+  /** Settings for `rediss://` and `https://` nodes, in PEM format. */
+  readonly tls?: {
+    /** The CA certificates that sign the nodes' certificates. Default: those of Node.js. */
+    readonly ca?: string | Uint8Array;
+    /** A client certificate and its key, for nodes that require one. */
+    readonly cert?: string | Uint8Array;
+    readonly key?: string | Uint8Array;
+  };
 }
 
 interface KeyRequest {
@@ -72,13 +133,6 @@ interface KeyRequest {
 }
 
 const TIMEOUT_MS = 5_000;
-const ATTEMPTS_MAX = 20;
-/**
- * Maximum backoff of update() after its first attempt. It doubles with each attempt, up to the
- * upper limit.
- */
-const UPDATE_PAUSE_MS_MIN = 10;
-const UPDATE_PAUSE_MS_MAX = 1_000;
 /**
  * Maximum number of in-flight requests of getMany() and putMany(). It keeps every connection busy
  * without long queues.
@@ -93,6 +147,7 @@ const READ_OPTIONS: readonly (keyof ReadOptions)[] = ['after', 'r', 'signal'];
 const WRITE_OPTIONS: readonly (keyof WriteOptions)[] = ['context', 'condition', 'w', 'signal'];
 const PUT_OPTIONS: readonly (keyof PutOptions)[] = [...WRITE_OPTIONS, 'ttlMs'];
 const UPDATE_OPTIONS: readonly (keyof UpdateOptions)[] = ['w', 'signal', 'ttlMs', 'attemptsMax'];
+const TRY_LOCK_OPTIONS: readonly (keyof LockOptions)[] = ['keyspace', 'ttlMs', 'signal'];
 
 /**
  * Connects to a cluster. Rejects with UNREACHABLE if no node responds, or with LOGIN_REFUSED,
@@ -135,13 +190,18 @@ export async function connect(options: ConnectOptions): Promise<KvorumClient> {
  * Every method rejects with a KvorumError: NOT_ENOUGH_REPLICAS (nothing was written), INDETERMINATE
  * (the write may or may not appear), NO_ANSWER, UNREACHABLE, BAD_OPTION and others. If its signal
  * is aborted, it rejects with the reason of the signal; a write that was already sent may still
- * take effect.
+ * take effect. A write whose outcome is unknown is never sent again. Locks and conflicts also
+ * reject with a ContentionError.
  */
-export class KvorumClient {
+export class KvorumClient extends Commands {
   readonly #cluster: Cluster;
+  /** The connections to other keyspaces that locks have named. */
+  readonly #lockClusters = new Map<string, Cluster>();
+  #subscriber: Subscriber | undefined;
 
   /** Clients are created with connect(). */
   private constructor(cluster: Cluster) {
+    super(new ClusterExecutor(cluster));
     this.#cluster = cluster;
   }
 
@@ -150,6 +210,7 @@ export class KvorumClient {
     return new KvorumClient(cluster);
   }
 
+  /** Reads all values of a key, with the context for a write that replaces them. */
   async get(key: Key, options: ReadOptions = {}): Promise<Read> {
     rejectUnknownOptions(options, READ_OPTIONS);
     const { after, r, signal } = options;
@@ -158,6 +219,7 @@ export class KvorumClient {
     return parseRead(await this.#send(request));
   }
 
+  /** Writes bytes or a string, and returns which replicas hold the write. */
   async put(key: Key, value: Key, options: PutOptions = {}): Promise<Written> {
     rejectUnknownOptions(options, PUT_OPTIONS);
     const { ttlMs, signal } = options;
@@ -192,7 +254,7 @@ export class KvorumClient {
     rejectUnknownOptions(updateOptions, UPDATE_OPTIONS);
     const { attemptsMax = ATTEMPTS_MAX, ...options } = updateOptions;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
-      if (attempt > 0) await abortable(backOff(attempt), options.signal);
+      if (attempt > 0) await backOff(attempt, options.signal);
       const { values, context } = await this.get(key, { signal: options.signal });
       const value = await change(values);
       if (value === undefined) return { isApplied: false };
@@ -262,9 +324,120 @@ export class KvorumClient {
     return new KvorumSession(this, token);
   }
 
-  /** Closes all connections. Requests in flight are rejected. */
-  close(): Promise<void> {
-    return this.#cluster.close();
+  /** Returns the typed commands with a signal that cancels them. */
+  withSignal(signal: CancelSignal): Commands {
+    return new Commands(new ClusterExecutor(this.#cluster, signal));
+  }
+
+  /**
+   * Runs commands atomically, and resolves with their results. `queue` must not be async, because
+   * no result is known before all commands have run. To read first, use watch().
+   *
+   *   const [left] = await kv.transaction((tx) => [
+   *     tx.counter('stock').decrement(),
+   *     tx.list('orders').pushBack('ann'),
+   *   ]);
+   */
+  transaction<const Queued extends readonly unknown[]>(
+    queue: (tx: Commands) => Queued,
+    options: KeysOptions = {},
+  ): Promise<Results<Queued>> {
+    return runTransaction(queue, (key, commands) => {
+      rejectUnknownOptions(options, ['signal']);
+      return new ClusterExecutor(this.#cluster).runAtomically(key, commands, options.signal);
+    });
+  }
+
+  /**
+   * Calls `work`, which reads through `view` and then runs `view.transaction()`. If one of `keys`
+   * has changed meanwhile, nothing is written and `work` is called again. Rejects with CONFLICT
+   * after too many attempts. Each running call uses a connection of its own.
+   */
+  watch<Result>(
+    keys: readonly Key[],
+    work: (view: WatchView) => Result | Promise<Result>,
+    options: WatchOptions = {},
+  ): Promise<Result> {
+    return runWatched(this.#cluster, { keys, options }, work);
+  }
+
+  /**
+   * Subscribes to channels or patterns, and resolves when that is in effect. If the node dies, the
+   * client subscribes again through another node.
+   *
+   *   for await (const { channel, data } of await kv.subscribe({ pattern: 'orders:*' })) { … }
+   */
+  subscribe<T>(
+    topics: Topic | readonly Topic[],
+    options: SubscribeOptions & { readonly codec: Codec<T> },
+  ): Promise<Subscription<T>>;
+  subscribe(
+    topics: Topic | readonly Topic[],
+    options?: SubscribeOptions,
+  ): Promise<Subscription<string>>;
+  subscribe(topics: Topic | readonly Topic[], options: SubscribeOptions = {}) {
+    this.#subscriber ??= new Subscriber(this.#cluster);
+    return this.#subscriber.subscribe<unknown>(topics, options);
+  }
+
+  /**
+   * Takes a lock in a linearizable keyspace, and waits if another client holds it. Rejects with
+   * LOCK_BUSY after `waitMs`. Locks are not reentrant, and waiters are served in no fixed order.
+   *
+   *   await using lock = await kv.lock('report', { keyspace: 'locks' });
+   */
+  async lock(name: Key, options: LockOptions = {}): Promise<Lock> {
+    rejectUnknownOptions(options, [...TRY_LOCK_OPTIONS, 'waitMs']);
+    const lock = await acquireLock(this.#clusterOf(options.keyspace), name, options);
+    if (lock !== undefined) return lock;
+    const message = `the lock "${checkBytes('key', name)}" did not become free in time`;
+    throw new ContentionError('LOCK_BUSY', message, 'Try again later, or raise waitMs.');
+  }
+
+  /** Like lock(), but resolves with undefined at once if another client holds the lock. */
+  async tryLock(name: Key, options: Omit<LockOptions, 'waitMs'> = {}): Promise<Lock | undefined> {
+    rejectUnknownOptions(options, TRY_LOCK_OPTIONS);
+    return acquireLock(this.#clusterOf(options.keyspace), name, { ...options, waitMs: 0 });
+  }
+
+  /**
+   * Runs `work` while it holds a lock, and then releases the lock. Rejects with LOCK_LOST if the
+   * lock was lost before `work` finished.
+   */
+  async withLock<Result>(
+    name: Key,
+    work: (lock: Pick<Lock, 'token' | 'signal'>) => Result | Promise<Result>,
+    options: LockOptions = {},
+  ): Promise<Result> {
+    const lock = await this.lock(name, options);
+    try {
+      const result = await work(lock);
+      lock.signal.throwIfAborted();
+      return result;
+    } finally {
+      await lock.release();
+    }
+  }
+
+  /** Closes all connections. Requests in flight are rejected, and held locks expire. */
+  async close(): Promise<void> {
+    await Promise.all([this.#cluster, ...this.#lockClusters.values()].map((each) => each.close()));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #clusterOf(keyspace: string | undefined): Cluster {
+    const { options, closed } = this.#cluster;
+    if (keyspace === undefined || keyspace === options.keyspace || closed.aborted) {
+      return this.#cluster;
+    }
+    const known = this.#lockClusters.get(checkText('the keyspace', keyspace));
+    if (known !== undefined) return known;
+    const cluster = this.#cluster.forKeyspace(keyspace);
+    this.#lockClusters.set(keyspace, cluster);
+    return cluster;
   }
 
   #send({ command, key, wanted, signal, isPlain }: KeyRequest): Promise<RespValue> {
@@ -272,15 +445,6 @@ export class KvorumClient {
     const words = [command, bytes, ...wanted];
     return this.#cluster.send({ key: bytes, words, isRead: command === 'KV.GET', isPlain, signal });
   }
-}
-
-/**
- * Waits with randomized exponential backoff. Only one of several concurrent updates of a key
- * succeeds, so the backoff spreads the others out until they run one by one.
- */
-function backOff(attempt: number): Promise<void> {
-  const maxMs = Math.min(UPDATE_PAUSE_MS_MAX, UPDATE_PAUSE_MS_MIN * 2 ** (attempt - 1));
-  return new Promise((resolve) => setTimeout(resolve, Math.random() * maxMs));
 }
 
 function writeArguments({ context, condition, w }: WriteOptions): (string | number)[] {

@@ -32,6 +32,8 @@ export interface ConnectionOptions {
   readonly login?: Login | undefined;
   /** Receives push messages, which are not replies (RESP3). */
   readonly onPush?: (push: RespValue) => void;
+  /** Whether the push that confirms a subscription to one channel is the command's reply. */
+  readonly confirmsByPush?: boolean;
   /** Whether the address may also be the HTTP port of a node. */
   readonly mayBeHttp?: boolean;
   /** Closes the connection when it is aborted, even while the connection is being opened. */
@@ -53,6 +55,7 @@ const INITIAL_BUFFER_BYTES = 1024;
 const SEND_EARLY_BYTES = 256 * 1024;
 const ASTERISK = 0x2a;
 const DOLLAR = 0x24;
+const CONFIRMATION = /^p?(un)?subscribe$/;
 /** The H of HTTP, with which no RESP reply begins. */
 const HTTP_FIRST_BYTE = 0x48;
 
@@ -78,15 +81,16 @@ export class RespConnection {
     const socketOptions = { ...options, timeoutMs: options.timeoutMs ?? TIMEOUT_MS };
     const direct = new RespConnection(address, await openSocket(address, socketOptions), options);
     try {
-      return await direct.#greet(options);
+      return await direct.greet(options);
     } catch (error) {
       if (!options.mayBeHttp || !direct.#isHttp) throw error;
     }
     const tunnel = await openRedisTunnel(address, socketOptions);
-    return new RespConnection(address, tunnel, options).#greet(options);
+    return new RespConnection(address, tunnel, options).greet(options);
   }
 
-  async #greet({ login, protocol, mayBeHttp }: ConnectionOptions): Promise<RespConnection> {
+  /** Logs in and sets the protocol, if open() has not. Closes the connection if that fails. */
+  async greet({ login, protocol, mayBeHttp }: ConnectionOptions): Promise<RespConnection> {
     const auth = login === undefined ? [] : ['AUTH', login.user, login.password];
     const begin = protocol === 3 ? ['HELLO', '3', ...auth] : auth;
     if (begin.length === 0) {
@@ -107,7 +111,12 @@ export class RespConnection {
     this.address = address;
     this.#socket = socket;
     this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
-    const parser = new ReplyParser((reply) => this.#handleReply(reply), options.onPush);
+    const onPush = (push: RespValue) => {
+      const isReply = options.confirmsByPush && Array.isArray(push) && CONFIRMATION.test(push[0]);
+      if (isReply) this.#handleReply(push);
+      else options.onPush?.(push);
+    };
+    const parser = new ReplyParser((reply) => this.#handleReply(reply), onPush);
     socket.setTimeout(this.#timeoutMs);
     socket.on('timeout', () => this.#handleTimeout());
     socket.on('drain', () => {
@@ -167,6 +176,16 @@ export class RespConnection {
   /** Changes how long the server may be silent before later commands fail; 0 is without limit. */
   setTimeout(timeoutMs: number): void {
     this.#timeoutMs = timeoutMs;
+  }
+
+  /**
+   * Tells the server that no more commands follow. A blocked command then replies as if its time
+   * were up, so no element that was popped for it is lost.
+   */
+  finish(timeoutMs: number): void {
+    this.#flush();
+    this.#timeoutMs = timeoutMs;
+    this.#socket.setTimeout(timeoutMs).end();
   }
 
   /** Returns the socket, which has switched to another protocol, and stops reading from it. */
