@@ -266,7 +266,7 @@ test('kvorum dev keeps the data when the number of nodes changes', async (t) => 
     return runKvorum(['status', '--url', `http://127.0.0.1:${port + 1_000}`]);
   };
   const alone = await startDev(t, ['--nodes', '1']);
-  match((await statusOf(alone)).stdout, /\nHealthy: 1 of 1 nodes up\nDisk of n1/);
+  match((await statusOf(alone)).stdout, /\nHealthy: 1 of 1 nodes up\nData: .*\nDisk of n1/);
   equal((await runKvorum(['put', ...keyOn(alone, 0), '--', 'hello'])).stdout, 'OK\n');
   equal(await stopWithSignal(alone, 'SIGINT'), 0);
   const pair = await startDev(t, ['--nodes', '2'], alone);
