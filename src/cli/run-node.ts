@@ -10,6 +10,7 @@
 // that restarts, and the restart is well tested.
 
 import { messageOf } from '../base/errors.ts';
+import { fitCommandsToMemory } from '../collections/command-memory.ts';
 import type { NodeConfig } from '../config/node-config.ts';
 import { NodeProcess } from '../daemon/node-process.ts';
 import { governMainHeap } from '../host/heap-governor.ts';
@@ -33,6 +34,7 @@ export interface RunOptions {
 /** Resolves when a signal has stopped the node; rejects if it could not start. */
 export async function runNode(config: NodeConfig, options: RunOptions): Promise<void> {
   governMainHeap();
+  fitCommandsToMemory(config.storage.memoryBytes ?? Number.POSITIVE_INFINITY);
   const log = nodeLog({ node: config.member.name, level: config.logLevel });
   process.on('exit', () => log.flush());
   crashOnBugs(log);

@@ -2,7 +2,7 @@
 // that the keys of pending entries stay short whatever the names are.
 //
 //   tree 2   group name → number │ id last delivered │ count entries read, or -1
-//   tree 3   group number, consumer name → number │ varint seen time
+//   tree 3   group number, consumer name → number │ varint seen time │ varint active time, or 0
 //   tree 4   group number, id → varint delivery time │ count deliveries │ owner number │ its name
 //   tree 5   consumer number, id → nothing
 //
@@ -34,7 +34,9 @@ export interface GroupPosition {
 export interface Consumer {
   readonly name: Buffer;
   readonly number: Buffer;
+  /** When it last tried to read or claim, and when it last got an entry; 0 for never. */
   readonly seenMs: number;
+  readonly activeMs: number;
 }
 
 /** An entry that was delivered and is not acknowledged yet. */
@@ -135,15 +137,19 @@ export class ConsumerGroup {
     return value && decodeConsumer(name, value);
   }
 
-  /** Records that a consumer was seen, and creates it if it is new. */
-  seeConsumer(name: Buffer, seenMs: number): Consumer & { readonly isNew: boolean } {
-    const known = this.findConsumer(name);
-    const number = known?.number ?? encodeNumber(this.stream.takeNumber());
-    const w = new ByteWriter(16);
+  /** Creates a consumer, which must not exist. */
+  createConsumer(name: Buffer, times: Pick<Consumer, 'seenMs' | 'activeMs'>): Consumer {
+    const consumer = { name, number: encodeNumber(this.stream.takeNumber()), ...times };
+    this.saveConsumer(consumer);
+    return consumer;
+  }
+
+  saveConsumer({ name, number, seenMs, activeMs }: Consumer): void {
+    const w = new ByteWriter(24);
     w.raw(number);
     w.varint(seenMs);
+    w.varint(activeMs);
     this.#consumers.set(this.#consumerKey(name), w.view());
-    return { name, number, seenMs, isNew: known === undefined };
   }
 
   /** Deletes a consumer with its pending entries, and returns their number. */
@@ -221,8 +227,10 @@ export class ConsumerGroup {
     const { stream } = this;
     let { entriesRead, lastId } = this.#position;
     const entries = stream.range({ first: lastId + 1n, last: MAX_ID, count });
+    const firstId = entries.length > 0 ? stream.firstId : MIN_ID;
     for (const { id } of entries) {
-      const isCounted = entriesRead !== undefined && !stream.hasGapFrom(id);
+      const isCounted =
+        entriesRead !== undefined && lastId >= firstId && !stream.hasGapFrom(lastId);
       entriesRead = isCounted ? (entriesRead as bigint) + 1n : stream.addedUpTo(id);
       lastId = id;
     }
@@ -234,13 +242,13 @@ export class ConsumerGroup {
    * Delivers the pending entries of a consumer again. An entry that has been deleted is returned as
    * its id.
    */
-  readHistory(owner: Consumer, range: IdRange): (StreamEntry | StreamId)[] {
+  readHistory(owner: Consumer, range: IdRange, deliveredMs: number): (StreamEntry | StreamId)[] {
     const pending = this.pending(range, owner);
     this.stream.prefetch(pending.map(({ id }) => id));
     return pending.map(({ id, deliveries }) => {
       const entry = this.stream.get(id);
       if (entry === undefined) return id;
-      this.setPending({ id, owner, deliveredMs: owner.seenMs, deliveries: deliveries + 1n });
+      this.setPending({ id, owner, deliveredMs, deliveries: deliveries + 1n });
       return entry;
     });
   }
@@ -285,7 +293,7 @@ function encodeGroup(number: Buffer, { lastId, entriesRead }: GroupPosition): Bu
 
 function decodeConsumer(name: Buffer, value: Buffer): Consumer {
   const r = new ByteReader(value);
-  return { name, number: r.raw(NUMBER_BYTES), seenMs: r.varint() };
+  return { name, number: r.raw(NUMBER_BYTES), seenMs: r.varint(), activeMs: r.varint() };
 }
 
 function decodePending(id: StreamId, value: Buffer): PendingEntry {

@@ -186,8 +186,9 @@ function addToStream(stream: Stream, part: StreamPart): void {
   } else {
     const group = findGroup(stream, part.group) as ConsumerGroup;
     const time = clamp(part.kind === 'consumer' ? part.seenAt : part.deliveredAt);
-    const known = part.kind === 'pending' ? group.findConsumer(part.consumer) : undefined;
-    const owner = known ?? group.seeConsumer(part.consumer, time);
+    const owner =
+      group.findConsumer(part.consumer) ??
+      group.createConsumer(part.consumer, { seenMs: time, activeMs: time });
     if (part.kind === 'consumer') return;
     group.setPending({
       id: part.id,

@@ -2,8 +2,10 @@
 // alone, so both ends and every index are reached in O(log n).
 
 import type { Collection } from './collection.ts';
+import { checkHeld } from './command-memory.ts';
 import type { EncodingLimits } from './encoding-limits.ts';
 import { type Entry, NO_BYTES } from './node.ts';
+import { STEP_ELEMENTS, type Steps } from './steps.ts';
 import type { Tree } from './tree.ts';
 
 export type ListEnd = 'left' | 'right';
@@ -11,6 +13,15 @@ export type ListEnd = 'left' | 'right';
 /** Redis' size limit for a listpack whose limit is a number of elements. */
 const COUNTED_LISTPACK_BYTES = 8_192;
 const LISTPACK_HEADER_BYTES = 7;
+
+export interface ListSearch {
+  readonly from: ListEnd;
+  /** The number of matches that are left out, and the maximum number that is returned. */
+  readonly skipped?: number;
+  readonly count: number;
+  /** The maximum number of elements that are compared. */
+  readonly compared?: number;
+}
 
 export class List {
   readonly #collection: Collection;
@@ -37,13 +48,27 @@ export class List {
 
   /** Removes up to `count` elements, and returns them in the order in which they were removed. */
   pop(end: ListEnd, count: number): Buffer[] {
+    const popped = this.sliceFrom(end, 0, count);
+    this.drop(end, count);
+    return popped;
+  }
+
+  /** Returns the elements from `start` to before `stop`, both counted from one end. */
+  sliceFrom(end: ListEnd, start: number, stop: number): Buffer[] {
+    const { length } = this;
+    const entries =
+      end === 'left'
+        ? this.#tree.slice(start, stop)
+        : this.#tree.slice(length - stop, length - start).reverse();
+    return entries.map(({ value }) => value);
+  }
+
+  /** Removes up to `count` elements without reading them. */
+  drop(end: ListEnd, count: number): void {
     const { length } = this;
     const start = end === 'left' ? 0 : Math.max(0, length - count);
-    const stop = Math.min(length, start + count);
-    const popped = this.#tree.slice(start, stop).map(({ value }) => value);
-    this.#tree.removeRange(start, stop);
+    this.#tree.removeRange(start, Math.min(length, start + count));
     this.#updateEncoding();
-    return end === 'left' ? popped : popped.reverse();
   }
 
   /** Here and below, a negative index counts from the end. */
@@ -81,8 +106,11 @@ export class List {
   }
 
   /** Inserts beside the first element that equals `pivot`. Returns false if there is none. */
-  insert(side: 'before' | 'after', { pivot, value }: { pivot: Buffer; value: Buffer }): boolean {
-    const [index] = this.indexesOf(pivot, 'left');
+  *insert(
+    side: 'before' | 'after',
+    { pivot, value }: { pivot: Buffer; value: Buffer },
+  ): Steps<boolean> {
+    const [index] = yield* this.indexesOf(pivot, { from: 'left', count: 1 });
     if (index === undefined) return false;
     this.#tree.insertAt(side === 'before' ? index : index + 1, [entryOf(value)]);
     this.#updateEncoding();
@@ -90,12 +118,12 @@ export class List {
   }
 
   /** Removes the first `count` elements, seen from one end, that equal `value`. Counts them. */
-  remove(value: Buffer, from: ListEnd, count: number): number {
-    const indexes: number[] = [];
-    for (const index of this.indexesOf(value, from)) if (indexes.push(index) >= count) break;
+  *remove(value: Buffer, from: ListEnd, count: number): Steps<number> {
+    const indexes = yield* this.indexesOf(value, { from, count });
     if (from === 'right') indexes.reverse();
     // Neighbours are removed together, and from the back, so that the other indexes stay valid.
-    for (let end = indexes.length; end > 0; ) {
+    for (let [end, runs] = [indexes.length, 1]; end > 0; runs++) {
+      if (runs % STEP_ELEMENTS === 0) yield;
       let start = end - 1;
       while (indexes[start - 1] === indexes[start]! - 1) start -= 1;
       this.#tree.removeRange(indexes[start]!, indexes[end - 1]! + 1);
@@ -105,19 +133,24 @@ export class List {
     return indexes.length;
   }
 
-  /** Yields the index of each element that equals `value`, among the first `searched` of an end. */
-  *indexesOf(value: Buffer, from: ListEnd, searched = this.length): Generator<number, void> {
+  /** Returns the indexes of the elements that equal `value`, in the order of the search. */
+  *indexesOf(value: Buffer, search: ListSearch): Steps<number[]> {
     const { length } = this;
+    const { from, count, compared: searched = length } = search;
     const entries =
       from === 'left'
         ? this.#tree.entries(0, searched)
         : this.#tree.entriesReversed(length - searched, length);
-    let steps = 0;
+    const indexes: number[] = [];
+    let [distance, skipped] = [0, search.skipped ?? 0];
     for (const { value: element } of entries) {
-      const isEqual = element.length === value.length && element.equals(value);
-      if (isEqual) yield from === 'left' ? steps : length - 1 - steps;
-      steps += 1;
+      if (element.length === value.length && element.equals(value) && skipped-- <= 0) {
+        if (indexes.push(from === 'left' ? distance : length - 1 - distance) >= count) break;
+        checkHeld(indexes.length);
+      }
+      if (++distance % STEP_ELEMENTS === 0) yield;
     }
+    return indexes;
   }
 
   #resolve(index: number): number {

@@ -9,6 +9,7 @@ import { Collection } from './collection.ts';
 import { ALL_IDS, type ConsumerGroup, createGroup, findGroup } from './consumer-groups.ts';
 import { DEFAULT_ENCODING_LIMITS as LIMITS } from './encoding-limits.ts';
 import { List } from './list.ts';
+import { finish } from './steps.ts';
 import { Stream } from './stream.ts';
 import { MemoryPages, TINY_PAGES } from './test-pages.ts';
 import { checkTrees } from './test-tree-check.ts';
@@ -41,7 +42,7 @@ test('a list behaves like an array', () => {
       else if (kind === 3) {
         let removed = 0;
         model = model.filter((each) => each !== `${value}` || removed > count || !++removed);
-        equal(list.remove(text(value), from, count + 1), removed);
+        equal(finish(list.remove(text(value), from, count + 1)), removed);
       } else {
         list.trim(value, -1 - value);
         model = model.slice(value, Math.max(0, model.length - value));
@@ -63,7 +64,9 @@ test('a stream through which many jobs have passed is as small as at the start',
   for (let round = 0, id = 0n; round < 20; round++) {
     const stream = new Stream(collection, limits);
     const group = findGroup(stream, text('g')) as ConsumerGroup;
-    const owner = group.seeConsumer(text(round % 2), round);
+    const owner =
+      group.findConsumer(text(round % 2)) ??
+      group.createConsumer(text(round % 2), { seenMs: round, activeMs: 0 });
     for (let count = 0; count < 30; count++) stream.add({ id: ++id, words: [text('f'), text(id)] });
     const earlier = group.pending(ALL_IDS);
     for (const entry of group.readNew(100)) {

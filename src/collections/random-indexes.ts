@@ -1,7 +1,7 @@
 // Chooses random elements of a collection by their indexes. The choice depends only on the seed, so
 // a run that is repeated after loading pages needs the same pages.
 
-import { checkHeld } from './steps.ts';
+import { checkHeld } from './command-memory.ts';
 
 export class RandomIndexes {
   #state: number;

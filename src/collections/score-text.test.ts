@@ -3,15 +3,14 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { mutants } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
-import { formatGeneral } from '../lua/lua.ts';
 import { formatScore, parseScore, parseScoreLimit } from './score-text.ts';
 
-test('a score is printed as by %.17g, and is parsed back exactly', () => {
-  // Powers of two have few digits, and so include the ties of rounding.
+test('a score is printed with few digits, and is parsed back exactly', () => {
+  const texts = ['1.1', '0.000001', '1e-7', '1.234e-4', '100000000000000000', '1e+21', '-inf'];
+  for (const text of texts) assert.equal(formatScore(parseScore(Buffer.from(text))!), text);
   const powers = fc.integer({ min: -60, max: 80 }).map((exponent) => 2 ** exponent);
   const property = fc.property(fc.oneof(fc.double({ noNaN: true }), powers), (score) => {
     const text = formatScore(score);
-    assert.equal(text, formatGeneral(score, 17));
     assert.equal(parseScore(Buffer.from(text)), score);
   });
   fc.assert(property, { ...casesOf(500), examples: [[2 ** -25], [-0], [1e17], [1e-5]] });

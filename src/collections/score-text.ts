@@ -1,8 +1,10 @@
-// Converts scores from and to text, as Redis 7.0 does with `strtod` and `%.17g` of C.
+// Converts scores from and to text, as Redis does from 7.2 on. A score is printed with the fewest
+// digits that identify it.
 
 import { parseShortInteger } from '../base/integer64.ts';
 
-const DIGITS = 17;
+/** Integers up to this size are printed with all their digits. */
+const EXACT_INTEGER_MAX = 2 ** 62;
 const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 const HEXADECIMAL = /^([+-]?)0x([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITE = /^[+-]?inf(?:inity)?$/i;
@@ -29,15 +31,16 @@ export function formatScore(score: number): string {
   if (Number.isSafeInteger(score)) return Object.is(score, -0) ? '-0' : String(score);
   if (score < 0) return `-${formatScore(-score)}`;
   if (score === Infinity) return 'inf';
-  const [mantissa = '', power] = roundHalfToEven(score).split('e');
+  if (Number.isInteger(score) && score <= EXACT_INTEGER_MAX) return String(BigInt(score));
+  const scientific = score.toExponential();
+  const [mantissa = '', power] = scientific.split('e');
+  const digits = mantissa.replace('.', '');
   const exponent = Number(power);
-  const digits = mantissa.replace('.', '').replace(/0+$/, '');
-  if (exponent < -4 || exponent >= DIGITS) {
-    const sign = exponent < 0 ? '-' : '+';
-    return `${withPoint(digits, 1)}e${sign}${String(Math.abs(exponent)).padStart(2, '0')}`;
-  }
+  const decimals = digits.length - 1 - exponent;
+  if (decimals <= 0) return decimals > -8 ? digits + '0'.repeat(-decimals) : scientific;
+  if (decimals >= 7 && Math.abs(exponent) >= 4) return scientific;
   if (exponent < 0) return `0.${'0'.repeat(-exponent - 1)}${digits}`;
-  return withPoint(digits.padEnd(exponent + 1, '0'), exponent + 1);
+  return `${digits.slice(0, exponent + 1)}.${digits.slice(exponent + 1)}`;
 }
 
 function parseDouble(text: string): number | undefined {
@@ -49,15 +52,4 @@ function parseDouble(text: string): number | undefined {
   const magnitude = digits === 0 ? 0 : digits * 2 ** (Number(power) - 4 * fraction.length);
   if (Number.isNaN(magnitude)) return undefined;
   return sign === '-' ? -magnitude : magnitude;
-}
-
-/** Returns the exponential form with 17 digits. JavaScript would round a tie up, and C to even. */
-function roundHalfToEven(value: number): string {
-  const longer = value.toExponential(DIGITS);
-  const isTie = /[02468]5e/.test(longer) && /^.{19}0+e/.test(value.toExponential(60));
-  return isTie ? longer.replace('5e', 'e') : value.toExponential(DIGITS - 1);
-}
-
-function withPoint(digits: string, at: number): string {
-  return at >= digits.length ? digits : `${digits.slice(0, at)}.${digits.slice(at)}`;
 }

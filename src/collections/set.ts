@@ -2,12 +2,13 @@
 
 import { integer64 } from '../base/integer64.ts';
 import type { Collection } from './collection.ts';
+import { checkHeld } from './command-memory.ts';
 import { Dictionary } from './dictionary.ts';
 import { DEFAULT_ENCODING_LIMITS, type EncodingLimits } from './encoding-limits.ts';
 import type { ScanStep } from './hashed-tree.ts';
 import { type Entry, NO_BYTES } from './node.ts';
 import type { RandomIndexes } from './random-indexes.ts';
-import { checkHeld, collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
+import { collectRanges, forEachRange, type Steps, sumOverBatches } from './steps.ts';
 
 export class MemberSet {
   readonly #collection: Collection;

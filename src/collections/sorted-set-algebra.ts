@@ -1,9 +1,10 @@
 // Unions, intersections and differences of sorted sets. A plain set counts as a sorted set whose
 // scores are 1. All results are in ascending order.
 
+import { checkHeld } from './command-memory.ts';
 import { MemberSet } from './set.ts';
 import { compareScored, memberOf, type Scored, type SortedSet } from './sorted-set.ts';
-import { checkHeld, collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts';
+import { collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts';
 
 export interface Operand {
   /** Undefined for a missing key. */

@@ -142,15 +142,6 @@ export class SortedSet {
     this.#cleanIndex();
   }
 
-  /** Removes up to `count` members at one end, and returns them beginning at that end. */
-  pop(end: 'min' | 'max', count: number): Scored[] {
-    const taken = Math.min(count, this.size);
-    const start = end === 'min' ? 0 : this.size - taken;
-    const elements = this.slice(start, start + taken);
-    this.removeRange({ start, end: start + taken });
-    return end === 'min' ? elements : elements.reverse();
-  }
-
   /** Returns the elements from rank `start` to before `end`; by default all. */
   slice(start?: number, end?: number): Scored[] {
     return this.#order.slice(start, end).map(scoredOf);

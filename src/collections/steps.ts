@@ -2,14 +2,12 @@
 // a union of large sets would silence the leader for so long that its followers replace it. An
 // operation on few elements is a single step, and never yields.
 
-import { KvorumError } from '../base/errors.ts';
+import { checkHeld } from './command-memory.ts';
 
 export type Steps<Result> = Generator<void, Result, void>;
 
 /** A step handles this many elements, which takes a few milliseconds. */
 export const STEP_ELEMENTS = 1024;
-/** One command holds at most this many elements as objects, each of about 300 bytes. */
-export const HELD_ELEMENTS_MAX = 2_000_000;
 
 /** Runs all steps at once. */
 export function finish<Result>(steps: Steps<Result>): Result {
@@ -66,14 +64,4 @@ export function* sortInSteps<Item>(
     merged.push(isLeft ? left[l++]! : right[r++]!);
   }
   return merged;
-}
-
-/** Throws VALUE_TOO_LARGE if a command would hold too many elements in memory. */
-export function checkHeld(count: number): void {
-  if (count <= HELD_ELEMENTS_MAX) return;
-  throw new KvorumError(
-    'VALUE_TOO_LARGE',
-    `the command needs more than ${HELD_ELEMENTS_MAX} elements at once`,
-    'Nothing was written. Use a scan, or smaller ranges.',
-  );
 }

@@ -166,12 +166,21 @@ export class Stream {
     if (ids.length > 1) for (const id of ids) this.#entries.prefetchKey(keyOfId(id));
   }
 
-  range({ first, last, count }: IdRange, isReversed = false): StreamEntry[] {
+  range(range: IdRange, isReversed = false): StreamEntry[] {
+    const selected = this.select(range, isReversed);
+    return selected.slice(0, selected.count);
+  }
+
+  /** Returns the size of a range, and a function that reads a part of it. */
+  select({ first, last, count }: IdRange, isReversed = false) {
     const [start, end] = [this.#countBelow(first), this.#countBelow(last + 1n)];
-    const entries = isReversed
-      ? this.#entries.slice(Math.max(start, end - count), end).reverse()
-      : this.#entries.slice(start, Math.min(end, start + count));
-    return entries.map(decodeEntry);
+    const slice = (from: number, to: number): StreamEntry[] => {
+      const entries = isReversed
+        ? this.#entries.slice(end - to, end - from).reverse()
+        : this.#entries.slice(start + from, start + to);
+      return entries.map(decodeEntry);
+    };
+    return { count: Math.max(0, Math.min(count, end - start)), slice };
   }
 
   delete(id: StreamId): boolean {
@@ -198,20 +207,19 @@ export class Stream {
     return removed;
   }
 
-  /**
-   * Whether XDEL may have removed an entry that is not below `id` and not below the first entry.
-   */
+  /** Whether XDEL may have removed an entry that is not below `id`. */
   hasGapFrom(id: StreamId): boolean {
     const { maxDeletedId } = this.#state;
-    if (this.length === 0 || maxDeletedId === MIN_ID || id > maxDeletedId) return false;
-    return this.firstId <= maxDeletedId;
+    return this.length > 0 && maxDeletedId !== MIN_ID && id <= maxDeletedId;
   }
 
   /** Returns how many entries were ever added up to an id; undefined if that cannot be known. */
   addedUpTo(id: StreamId): bigint | undefined {
     const { entriesAdded, lastId, maxDeletedId } = this.#state;
     if (entriesAdded === 0n) return 0n;
-    if (id === lastId || (this.length === 0 && id < lastId)) return entriesAdded;
+    if (this.length === 0 && id <= lastId) return entriesAdded;
+    if (id !== MIN_ID && id < maxDeletedId) return undefined;
+    if (id === lastId) return entriesAdded;
     const { firstId } = this;
     if (id > lastId || id > firstId || maxDeletedId >= firstId) return undefined;
     return entriesAdded - BigInt(this.length) + (id === firstId ? 1n : 0n);

@@ -13,6 +13,7 @@
 
 import { assert } from '../base/assert.ts';
 import { badBytes } from '../base/bytes.ts';
+import { checkHeld } from './command-memory.ts';
 import {
   Cell,
   type Child,
@@ -30,7 +31,6 @@ import {
 } from './node.ts';
 import type { PageChanges } from './page-changes.ts';
 import { type Growth, splitNode } from './split.ts';
-import { checkHeld } from './steps.ts';
 
 /** What the head stores about a tree. */
 export interface Root {

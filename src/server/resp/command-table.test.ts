@@ -15,6 +15,9 @@ const NEEDS = requires('redis7');
 /** Commands that Redis 7.0.15 does not have yet. */
 const NEWER = ['client|setinfo', 'client|no-touch', 'client|maint_notifications'];
 
+/** Commands that got an optional argument in Redis 7.2. */
+const EXTENDED = ['zrank', 'zrevrank'];
+
 const every = (commands: readonly CommandEntry[]): readonly CommandEntry[] =>
   commands.flatMap((command) => [command, ...every(command.subcommands ?? [])]);
 
@@ -78,7 +81,7 @@ it('COMMAND INFO of every command is as in redis-server 7.0.15', NEEDS, async (t
   try {
     const names = every(COMMANDS)
       .map(({ name }) => name)
-      .filter((name) => !NEWER.includes(name) && !name.startsWith('kv.'));
+      .filter((name) => ![...NEWER, ...EXTENDED].includes(name) && !name.startsWith('kv.'));
     for (const name of names) {
       const line = `COMMAND INFO ${name}`;
       const [redisInfo] = parseReply(await redis.send(wordsOf(line))) as unknown[];
@@ -135,7 +138,10 @@ it('every command has complete COMMAND DOCS and can be called', () => {
 it('COMMAND, COUNT, LIST and DOCS report the same commands', async () => {
   const names = COMMANDS.map(({ name }) => name);
   assert.equal(await runOnKvorum('COMMAND COUNT'), `:${names.length}`);
-  assert.deepEqual(await runOnKvorum('COMMAND LIST'), names);
+  assert.deepEqual(
+    await runOnKvorum('COMMAND LIST'),
+    every(COMMANDS).map(({ name }) => name),
+  );
   assert.deepEqual(
     ((await runOnKvorum('COMMAND')) as unknown[][]).map(([name]) => name),
     names,

@@ -140,14 +140,12 @@ function listRow(index: CommandIndex): Row {
     summary: 'Lists the names of commands.',
     since: '7.0.0',
     complexity: PER_COMMAND,
-    /** With a filter, COMMAND LIST includes subcommands too. */
     run({ args }) {
-      const names = index.commands.map(({ name }) => name);
-      if (args.length === 2) return names;
+      const everything = index.commands.flatMap((each) => [each, ...(each.subcommands ?? [])]);
+      if (args.length === 2) return everything.map(({ name }) => name);
       const words = args.map((word) => word.toString('latin1').toLowerCase());
       const [, , filterBy, filter, value] = words;
       if (args.length !== 5 || filterBy !== 'filterby' || value === undefined) return SYNTAX_ERROR;
-      const everything = index.commands.flatMap((each) => [each, ...(each.subcommands ?? [])]);
       if (filter === 'module') return [];
       if (filter === 'aclcat') {
         return everything

@@ -41,7 +41,7 @@ describe('SCAN', () => {
     const client = await filled(20);
     const tens = Array.from({ length: 10 }, (_, n) => `key:${n + 10}`);
     assert.deepEqual((await scanned(client, 'MATCH key:1? TYPE string')).keys, tens);
-    assert.deepEqual(await scanned(client, 'TYPE hash'), { keys: [], pages: 1 });
+    assert.deepEqual(await scanned(client, 'TYPE hash'), { keys: [], pages: 2 });
   });
 
   it('scans only one slot for a pattern with a hash tag', async () => {

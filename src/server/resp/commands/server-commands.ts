@@ -172,10 +172,13 @@ function serverFields({ server }: Call, { self }: ClusterStatus): Fields {
 }
 
 function clientFields({ server }: Call): Fields {
+  const blocked = [...server.sessions()].filter((session) => {
+    return session.unblock !== undefined || server.diagnostics.isPaused(session);
+  });
   return [
     ['connected_clients', server.connectionCount()],
     ['maxclients', server.limits.connectionsMax],
-    ['blocked_clients', [...server.sessions()].filter(({ unblock }) => unblock).length],
+    ['blocked_clients', blocked.length],
     ['tracking_clients', server.tracking.clients],
   ];
 }

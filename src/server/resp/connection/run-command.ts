@@ -11,7 +11,7 @@ import { isNextTracked } from '../notify/tracking.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, isError, type Reply } from '../protocol/reply.ts';
 import type { Call, Command } from '../session/command.ts';
-import { addsData, isBarrier, keysOf } from '../session/command-keys.ts';
+import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
 import { checkPermission } from '../session/denials.ts';
 import { type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
@@ -22,6 +22,8 @@ import type { Session } from '../session/session.ts';
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
 /** Barrier commands that are nevertheless allowed inside a transaction. */
 const NEEDS_NO_STORE = ['hello', 'unwatch'];
+/** A transaction may end with these commands, which its node runs after the commit. */
+const ON_ALL_KEYS = new Set(['keys', 'scan', 'dbsize', 'randomkey', 'flushdb', 'flushall']);
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
 
@@ -89,7 +91,7 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
   const keys = keysOf(command, call.args);
   const refused =
     checkFailedSelect(command, call.session) ??
-    checkAllowedInTransaction(command) ??
+    checkAllowedInTransaction(command, transaction) ??
     checkKeyAndValueSizes(command, call, keys) ??
     maybeMoved(call, keys) ??
     checkMemoryLimit(command, call);
@@ -112,7 +114,18 @@ function checkMemoryLimit(command: Command, { session, store }: Call): Reply | u
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
-function checkAllowedInTransaction(command: Command): Reply | undefined {
+function checkAllowedInTransaction(
+  command: Command,
+  transaction: OpenTransaction,
+): Reply | undefined {
+  if (ON_ALL_KEYS.has(command.name)) {
+    transaction.usesAllKeys = true;
+    return undefined;
+  }
+  if (transaction.usesAllKeys && usesKeys(command)) {
+    const why = 'cannot follow a command on all keys, such as KEYS or FLUSHDB, in a transaction';
+    return error(`ERR ${displayNameOf(command)} ${why}: send that command before MULTI`);
+  }
   if (!needsRealStore(command)) return undefined;
   return error(
     `ERR ${displayNameOf(command)} is not allowed between MULTI and EXEC: send it before MULTI`,

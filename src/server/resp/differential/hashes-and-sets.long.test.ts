@@ -14,6 +14,7 @@ const FLOATS = ['0', '1', '1', '2', '-1', '1.5', '0.1', '-2.25', '7', '1e3', 'in
 const ODD_FLOATS = [
   ...['nan', '', ' 1', '1 ', 'abc', '1e400', '1e-400', '0x1p3', '+Infinity', '.5', '5.', '1e'],
   ...['1e21', '1e-5', '2.98023223876953125e-8', '9007199254740993', '1e308', '4.9e-324'],
+  ...['1e17', '5e18', '0.0001234', '12345.6789012', '1.2345678901234567e22'],
 ];
 const WRONG_TYPE = ['SET', 'string', 'x'];
 
@@ -25,8 +26,15 @@ const randomCount = (c: Choices) => c.mostly([c.smallInteger()], ['-922337203685
 /** A scan of a whole collection in one step, or with arguments that are refused. */
 function scanArguments(c: Choices): Phrase {
   const pattern = c.maybe('MATCH', c.pick(['*', 'name:1*', '?', '[a-c]']));
-  return [c.mostly(['0'], ['x', ' 0', '']), pattern, 'COUNT', c.mostly(['5000'], ['0', 'x'])];
+  const count = ['COUNT', c.mostly(['5000'], ['0', 'x'])];
+  return [c.mostly(['0'], ['x']), pattern, count, c.maybe(c.pick(['NOVALUES', 'NOSCORES']))];
 }
+
+const scanned = atIndex(1, (reply, words) => {
+  return words.some((word) => /^NO(VALUES|SCORES)$/.test(word))
+    ? unordered(reply)
+    : unorderedPairs(reply);
+});
 
 /** Chooses one of several generators, each of which gets a function that picks a key. */
 function generator(
@@ -65,7 +73,7 @@ const HASHES: Family = {
     HKEYS: unordered,
     HVALS: unordered,
     HRANDFIELD: shapeOnly,
-    HSCAN: atIndex(1, unorderedPairs),
+    HSCAN: scanned,
   },
 };
 
@@ -149,7 +157,8 @@ const SORTED_SETS: Family = {
       () => ['ZADD', key(), flags(), c.repeat(1, 2, () => [float(c), name(c)])],
       () => ['ZINCRBY', key(), c.mostly([float(c)], ['nx']), name(c)],
       () => [c.pick(['ZREM', 'ZMSCORE']), key(), names(c)],
-      () => [c.pick(['ZSCORE', 'ZRANK', 'ZREVRANK']), key(), name(c)],
+      () => ['ZSCORE', key(), name(c)],
+      () => [c.pick(['ZRANK', 'ZREVRANK']), key(), name(c), c.maybe('WITHSCORE')],
       () => (c.oneIn(2) ? ['ZCARD', key()] : ['OBJECT', 'ENCODING', c.pick(['z', 'large'])]),
       () => ['ZRANGE', key(), range(), c.maybe('REV'), scores()],
       () => ['ZREVRANGE', key(), rankRange(c), scores(), c.oneIn(9) ? limit(c) : []],
@@ -177,7 +186,7 @@ const SORTED_SETS: Family = {
       () => ['ZSCAN', key(), scanArguments(c)],
     ];
   }),
-  normalizers: { ZRANDMEMBER: shapeOnly, ZSCAN: atIndex(1, unorderedPairs) },
+  normalizers: { ZRANDMEMBER: shapeOnly, ZSCAN: scanned },
 };
 
 /** Ranges of members are defined if the members ascend with their ranks. */

@@ -114,7 +114,7 @@ function entryCommand(c: Choices): Phrase {
     ['XRANGE', key(), range(), count()],
     ['XREVRANGE', key(), range().reverse(), count()],
     ['XSETID', key(), id(), counters],
-    ['XREAD', count(), block(), 'STREAMS', keys, keys.map(() => c.mostly([id()], ['$', '>']))],
+    ['XREAD', count(), block(), 'STREAMS', keys, keys.map(() => c.mostly([id()], ['$', '>', '+']))],
     ['XINFO', 'STREAM', key(), c.maybe('FULL', count())],
   ]);
 }
@@ -162,12 +162,14 @@ function groupCommand(c: Choices): Phrase {
 }
 
 /** Hides the value of these fields, and times since 1970. */
-const UNSPECIFIED = ['$idle', '$radix-tree-nodes'];
+const UNSPECIFIED = ['$idle', '$inactive', '$radix-tree-nodes'];
 
 function withoutTimes(reply: Wire): Wire {
   if (typeof reply === 'string') return /^:\d{13}$/.test(reply) ? ':time' : reply;
   const items = reply.items.map((item, at) => {
-    return UNSPECIFIED.includes(reply.items[at - 1] as string) ? ':' : withoutTimes(item);
+    return UNSPECIFIED.includes(reply.items[at - 1] as string) && item !== ':-1'
+      ? ':'
+      : withoutTimes(item);
   });
   return { type: reply.type, items };
 }

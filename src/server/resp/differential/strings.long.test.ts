@@ -12,10 +12,10 @@ const STRINGS: Family = {
   generate: (choices) => generateCommand(choices.below(2 ** 31)),
 };
 
-compareFamilies([STRINGS], 1_000);
+compareFamilies([STRINGS], 1_000, 'redis7');
 
 test('canary: a different reply and different data are reported', requires('redis7'), async (t) => {
-  const comparison = await Comparison.start();
+  const comparison = await Comparison.start('redis7');
   t.after(() => comparison.stop());
   const reportsOf = (...words: string[]) => {
     const family = { name: 'canary', keys: ['a'], generate: () => words };

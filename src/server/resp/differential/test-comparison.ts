@@ -1,4 +1,4 @@
-// Sends the same generated commands to redis-server and to our server, over sockets: alone, in
+// Sends the same generated commands to a reference server and to ours, over sockets: alone, in
 // pipelines, in transactions and in scripts, with RESP2 and RESP3. After each round it compares the
 // replies, the keyspace events, and the type, content and expiry of every key.
 
@@ -38,6 +38,9 @@ export interface Family {
    */
   diverges?(words: Words): boolean;
 }
+
+/** Collections follow the current servers; the commands on strings follow Redis 7.0. */
+type Reference = 'redis7' | 'valkey9';
 
 const PROTOCOLS = ['2', '3'] as const;
 const MODES = ['alone', 'alone', 'pipeline', 'transaction', 'script'] as const;
@@ -139,10 +142,14 @@ export class Comparison {
     this.#stop = stop;
   }
 
-  static async start(): Promise<Comparison> {
+  static async start(reference: Reference): Promise<Comparison> {
     const store = new NodeStore();
     store.nowMs = Date.now();
-    const redis = await TestRedisServer.start(undefined, ['--enable-debug-command', 'yes']);
+    const redis = await TestRedisServer.start(
+      undefined,
+      ['--enable-debug-command', 'yes'],
+      reference,
+    );
     const kvorum = await startTestServer({ store: await store.open() });
     const port = Number(kvorum.address.split(':')[1]);
     const stop = () => Promise.all([redis.stop(), kvorum.close()]);
@@ -248,7 +255,9 @@ interface Difference {
 
 function normalizeReply(reply: Wire, words: Words, normalize: Normalizer): Wire {
   if (typeof reply !== 'string') return normalize(reply, words);
-  return reply.startsWith('-') || reply === '+QUEUED' ? reply : normalize(reply, words);
+  // Valkey leaves the digest of a script out of its errors, and the word Redis.
+  if (reply.startsWith('-')) return reply.replace(/(?<=script: )\w{40}, |(?<=calling )Redis /g, '');
+  return reply === '+QUEUED' ? reply : normalize(reply, words);
 }
 
 function generateRound(family: Family, choices: Choices, mode: Mode): Words[] {
@@ -275,15 +284,19 @@ function damage(words: Words, choices: Choices): Words {
 }
 
 /** Registers a test for each family and seed. The tests of one call share the two servers. */
-export function compareFamilies(families: readonly Family[], commandsPerSeed: number): void {
+export function compareFamilies(
+  families: readonly Family[],
+  commandsPerSeed: number,
+  reference: Reference = 'valkey9',
+): void {
   let comparison: Comparison;
   before(async () => {
-    if (isAvailable('redis7')) comparison = await Comparison.start();
+    if (isAvailable(reference)) comparison = await Comparison.start(reference);
   });
   after(() => comparison?.stop());
   for (const family of families) {
     for (const seed of seedsFrom(1, 1)) {
-      test(`${family.name}: as redis-server, seed ${seed}`, requires('redis7'), async () => {
+      test(`${family.name}: as ${reference}, seed ${seed}`, requires(reference), async () => {
         const reports = await comparison.compare(family, { seed, count: commandsPerSeed });
         assert.ok(reports.length === 0, `\n${reports.join('\n\n')}`);
       });

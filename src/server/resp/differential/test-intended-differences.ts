@@ -1,5 +1,5 @@
-// The intended differences between our replies and those of redis-server 7.0. Users find them in
-// docs/reference/redis.md.
+// The intended differences between our replies and those of the reference servers. Users find them
+// in docs/reference/redis.md.
 
 import type { Words } from './test-wire-client.ts';
 
@@ -22,14 +22,45 @@ interface IntendedDifference {
 
 const INTENDED: readonly IntendedDifference[] = [
   {
-    why: 'As in Redis 7.2, XSETID does not go below an id that was deleted, which would be reused.',
-    command: /^xsetid /i,
-    ours: /smaller than current max_deleted_entry_id/,
+    why: 'A negative offset selects nothing. In Valkey that depends on the encoding.',
+    command: /^z(rev)?range.* LIMIT -/i,
+    ours: /^(\*\[\]|":0")$|^events /,
   },
   {
-    why: 'As in Redis 7.2, a script may call a blocking command, which then does not wait.',
-    command: /^(b[lrz]|xread)/i,
-    theirs: /not allowed (from script|with BLOCK option)/,
+    why: 'ZSCAN prints scores as ZSCORE does. Valkey prints 17 digits in a large sorted set.',
+    command: /^zscan /i,
+    theirs: /\d{12}|\de[+-]\d\d/,
+  },
+  {
+    why: 'Only Valkey has the option BYPOLYGON.',
+    command: /^geosearch/i,
+    theirs: /BYPOLYGON/,
+  },
+  {
+    why: 'The error for an unknown center is that of Redis.',
+    command: /^geo/i,
+    ours: /could not decode requested zset member/,
+    theirs: /member .* does not exist/,
+  },
+  {
+    why: 'As in Redis, SORT takes an empty element to be 0.',
+    command: /^sort/i,
+    theirs: /can't be converted into double/,
+  },
+  {
+    why: 'As in Redis, GETEX looks at the key before it checks the time.',
+    command: /^getex \S+ EX 0/i,
+    theirs: /invalid expire time/,
+  },
+  {
+    why: 'As in Redis, an expiry in the past has the event `del`. Valkey sends `expired`.',
+    command: /^expire \S+ -1/i,
+    ours: /^events .*:del /,
+  },
+  {
+    why: 'A key that MSET names twice is written once, and so has one event.',
+    command: /^mset(?:nx)? (?:\S* \S* )*(\S*) \S* (?:\S* \S* )*\1 /i,
+    ours: /^events /,
   },
   {
     why: 'A value has at most 20 MiB, and 512 MiB in Redis.',

@@ -83,6 +83,7 @@ export function bytesOf(reply: Reply): number {
   let bytes = 0;
   if (!('kind' in reply)) for (const item of reply) bytes += bytesOf(item);
   else if (reply.kind === 'map') for (const [, item] of reply.entries) bytes += bytesOf(item);
+  else if (reply.kind === 'set') for (const item of reply.items) bytes += bytesOf(item);
   else if (reply.kind === 'encoded') bytes = reply.resp2.length;
   else if (reply.kind === 'simple') bytes = reply.text.length;
   else if (reply.kind === 'pushes') for (const item of reply.messages) bytes += bytesOf(item);

@@ -90,6 +90,7 @@ export class SlowLog {
 interface Pause {
   readonly isForWrites: boolean;
   readonly untilMs: number;
+  readonly waiting: WeakSet<Session>;
   readonly over: Promise<void>;
   readonly end: () => void;
 }
@@ -118,7 +119,14 @@ export class Diagnostics {
   /** Returns a promise if the command must wait for the end of a pause. */
   pauseOf(command: CommandSpec, session: Session): Promise<void> | undefined {
     const pause = this.#pause;
-    return pause !== undefined && mustWait(command, session, pause) ? pause.over : undefined;
+    if (pause === undefined || !mustWait(command, session, pause)) return undefined;
+    pause.waiting.add(session);
+    return pause.over;
+  }
+
+  /** Whether a command of the connection waits for the end of a pause. */
+  isPaused(session: Session): boolean {
+    return this.#pause?.waiting.has(session) === true;
   }
 
   /** Sends a line to the connections that run MONITOR. */
@@ -157,6 +165,7 @@ export class Diagnostics {
     this.#pause = {
       isForWrites: isForWrites && previous?.isForWrites !== false,
       untilMs,
+      waiting: new WeakSet(),
       over,
       end,
     };

@@ -62,6 +62,8 @@ export class OpenTransaction {
   readonly usedCommands = new Set<CommandSpec>();
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
+  /** Whether a command on all keys is queued, after which no command may name a key. */
+  usesAllKeys = false;
   /**
    * The error of the first unsupported command, kept because some clients show only the error of
    * EXEC.

@@ -100,6 +100,6 @@ test('short commands that create large values end a transaction before the commi
   for (let key = 0; key < 500; key++) await run(`SETRANGE {a}${key} 16000000 x`);
   // After these deletes, the remaining writes would be small enough to commit.
   for (let key = 1; key < 500; key++) await run(`DEL {a}${key}`);
-  match(await run('EXEC'), /^-ERR a transaction or script writes more than/);
+  match(await run('EXEC'), /^-ERR a command, transaction or script writes more than/);
   equal(await run('EXISTS {a}0'), '0');
 });

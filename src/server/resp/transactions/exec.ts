@@ -1,9 +1,10 @@
 // EXEC: runs the queued commands atomically. Commands without keys, such as PUBLISH or CLIENT
 // SETNAME, concern the client's own node, so that node runs them in order after the commit.
 
+import { formatErrorWithFix } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
-import { replyOfRefusal } from '../protocol/error-replies.ts';
+import { errorText, replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
 import type { Call, Command, FindCommand } from '../session/command.ts';
 import { addsData, isScript, mayWrite } from '../session/command-keys.ts';
@@ -12,6 +13,8 @@ import { runAtomically } from './run-atomically.ts';
 import { ReplySizes, repliesTooLarge, runQueued } from './run-commands.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
+const NO_MEMORY = errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY));
+const ABORTED_FOR_MEMORY = error(`EXECABORT Transaction discarded because of: ${NO_MEMORY}`);
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
 const REPLY_DROPPED = replyOfRefusal(
   repliesTooLarge('This command was executed, but its reply was dropped.'),
@@ -40,6 +43,7 @@ export async function exec(
     !needsRoom || limits.hasRoom(keyspace) ? undefined : await limits.awaitRoom(keyspace);
   // As in Redis, each script decides whether it can run without memory.
   const isOutOfMemory = refusal === OUT_OF_MEMORY && !used.some(addsData);
+  if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
   if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
   const local = new LocalCommands(call, localCommands);
   if (used.some(isScript)) await local.loadScripts();

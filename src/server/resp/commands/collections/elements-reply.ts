@@ -2,7 +2,7 @@
 // gigabytes on the leader, and again on the client's node. So a long reply is encoded step by step,
 // and travels as bytes. Only scripts and HTTP need its elements as values.
 
-import { KvorumError } from '../../../../base/errors.ts';
+import { checkReplyBytes } from '../../../../collections/command-memory.ts';
 import {
   collectRanges,
   forEachRange,
@@ -23,7 +23,6 @@ export interface Elements {
   slice(start: number, end: number): readonly Reply[];
 }
 
-const REPLY_BYTES_MAX = 256 * 1024 * 1024;
 const RESP3_TYPES = { array: '*', set: '~', map: '%', pairs: '*' };
 const LINE_FEED = 0x0a;
 
@@ -33,9 +32,8 @@ export function* elementsReply(call: Call, { shape, count, slice }: Elements): S
   const checkedSlice = (start: number, end: number) => {
     const elements = slice(start, end);
     bytes += bytesOf(elements);
-    if (bytes <= REPLY_BYTES_MAX) return elements;
-    const what = `the reply has more than ${REPLY_BYTES_MAX} bytes`;
-    throw new KvorumError('VALUE_TOO_LARGE', what, 'Use a scan, or ask for fewer elements.');
+    checkReplyBytes(bytes);
+    return elements;
   };
   if (count <= STEP_ELEMENTS)
     return shaped(shape, count > 0 ? checkedSlice(0, count) : [], protocol);

@@ -1,6 +1,7 @@
 // The geo commands. A geographic index is a sorted set whose scores are positions
 // (collections/geohash.ts).
 
+import { checkHeld } from '../../../../collections/command-memory.ts';
 import {
   distanceBetween,
   distanceWithin,
@@ -11,7 +12,7 @@ import {
   scoreRangesOf,
 } from '../../../../collections/geohash.ts';
 import { compareScored, type Scored, type SortedSet } from '../../../../collections/sorted-set.ts';
-import { checkHeld, forEachRange, type Steps, sortInSteps } from '../../../../collections/steps.ts';
+import { forEachRange, type Steps, sortInSteps } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import {
   type Call,

@@ -269,14 +269,14 @@ export const HASH_COMMANDS = commandGroup('hash', [
     name: 'hscan',
     arity: -3,
     tips: 'nondeterministic_output',
-    syntax: 'key cursor [MATCH pattern] [COUNT count]',
+    syntax: 'key cursor [MATCH pattern] [COUNT count] [NOVALUES]',
     summary: 'Returns the next fields and values of an iteration.',
     since: '2.8.0',
     run: onLeader((call, keys) => {
       return scanElements(call.args, {
         open: () => readHash(call, keys),
         nameOf: fieldOf,
-        itemsOf: ({ key, value }) => [key, value],
+        values: { omittedBy: 'novalues', of: valueIn },
       });
     }),
   },

@@ -260,7 +260,7 @@ export const SET_COMMANDS = commandGroup('set', [
     complexity: 'O(log N + M) for M returned members',
     run: onLeader(({ args }, keys) => {
       const open = () => readSet(keys, args[1]);
-      return scanElements(args, { open, nameOf: itself, itemsOf: (member) => [member] });
+      return scanElements(args, { open, nameOf: itself });
     }),
   },
   ...operationRows('sinter', 'the members that are in all sets', intersectSets),

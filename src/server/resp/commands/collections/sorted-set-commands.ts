@@ -12,6 +12,7 @@ import { collectRanges, type Steps, sumOverBatches } from '../../../../collectio
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
+import { NULL_ARRAY } from '../queues/blocking.ts';
 import { fail, failSyntax, optionOf } from './arguments.ts';
 import { scanElements } from './element-scan.ts';
 import { sampleElements } from './random-elements.ts';
@@ -101,15 +102,19 @@ function rankRow(name: string, from: 'lowest' | 'highest'): Row {
   return {
     ...FAST_READ,
     name,
-    arity: 3,
-    syntax: 'key member',
+    arity: -3,
+    syntax: 'key member [WITHSCORE]',
     summary: `Returns the position of a member, counted from the ${from} score.`,
     since: '2.0.0',
     run: onLeader(({ args }, keys) => {
+      if (args.length > 4) fail(`wrong number of arguments for '${name}' command`);
+      const withScore = args.length === 4;
+      if (withScore && optionOf(args[3]) !== 'withscore') failSyntax();
       const set = readSortedSet(keys, args[1]!);
-      const rank = set?.rankOf(args[2]!);
-      if (set === undefined || rank === undefined) return null;
-      return from === 'lowest' ? rank : set.size - 1 - rank;
+      const ascending = set?.rankOf(args[2]!);
+      if (set === undefined || ascending === undefined) return withScore ? NULL_ARRAY : null;
+      const rank = from === 'lowest' ? ascending : set.size - 1 - ascending;
+      return withScore ? [rank, scoreReply(set.scoreOf(args[2]!))] : rank;
     }),
   };
 }
@@ -203,14 +208,14 @@ export const SORTED_SET_COMMANDS = commandGroup('sorted-set', [
     name: 'zscan',
     arity: -3,
     tips: 'nondeterministic_output',
-    syntax: 'key cursor [MATCH pattern] [COUNT count]',
+    syntax: 'key cursor [MATCH pattern] [COUNT count] [NOSCORES]',
     summary: 'Returns the next members and scores of an iteration.',
     since: '2.8.0',
     run: onLeader(({ args }, keys) => {
       return scanElements(args, {
         open: () => readSortedSet(keys, args[1]!),
         nameOf: memberOf,
-        itemsOf: ({ member, score }) => [member, formatScore(score)],
+        values: { omittedBy: 'noscores', of: ({ score }) => formatScore(score) },
       });
     }),
   },

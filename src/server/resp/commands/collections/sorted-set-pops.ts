@@ -1,10 +1,12 @@
 // ZPOPMIN, ZPOPMAX and ZMPOP, and the parts of them that their blocking forms use.
 
 import type { Scored } from '../../../../collections/sorted-set.ts';
+import { collectRanges, type Steps } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
-import { oneKey, type Row } from '../../session/command.ts';
+import { type Call, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { failSyntax, optionOf, parseAtLeast, parseCount, parseKeyCount } from './arguments.ts';
+import { elementsReply } from './elements-reply.ts';
 import { countedKeys } from './key-positions.ts';
 import { FAST_WRITE, pairOf, SLOW_WRITE, scoredReply, updateSortedSet } from './sorted-set-keys.ts';
 
@@ -17,15 +19,20 @@ export interface Zmpop {
 }
 
 /** Removes up to `count` members and publishes the event. Returns none for a missing key. */
-export function popScored(
+export function* popScored(
   keys: CollectionKeys,
   key: Buffer,
   end: ScoreEnd,
   count: number,
-): Scored[] {
-  const popped = updateSortedSet(keys, key)?.pop(end, count) ?? [];
-  if (popped.length > 0) keys.publish(`zpop${end}`, key);
-  return popped;
+): Steps<Scored[]> {
+  const set = updateSortedSet(keys, key);
+  if (set === undefined || count === 0) return [];
+  const taken = Math.min(count, set.size);
+  const start = end === 'min' ? 0 : set.size - taken;
+  const popped = yield* collectRanges(taken, (from, to) => set.slice(start + from, start + to));
+  set.removeRange({ start, end: start + taken });
+  keys.publish(`zpop${end}`, key);
+  return end === 'min' ? popped : popped.reverse();
 }
 
 /** Parses `numkeys key [key ...] <MIN | MAX> [COUNT count]`, from the argument `countAt` on. */
@@ -39,13 +46,16 @@ export function parseZmpop(args: readonly Buffer[], countAt: number): Zmpop {
   return { keys: args.slice(countAt + 1, endAt), end, count };
 }
 
-/** Pops from the first key that exists. Returns the reply of ZMPOP, or undefined if none exists. */
-export function popFromFirst(keys: CollectionKeys, pop: Zmpop): Reply | undefined {
-  for (const key of pop.keys) {
-    const popped = popScored(keys, key, pop.end, pop.count);
-    if (popped.length > 0) return [key, popped.map(pairOf)];
-  }
-  return undefined;
+/** Pops from a key that exists, and returns the reply of ZMPOP. */
+export function* popWithKey(
+  call: Call,
+  keys: CollectionKeys,
+  key: Buffer,
+  pop: Zmpop,
+): Steps<Reply> {
+  const popped = yield* popScored(keys, key, pop.end, pop.count);
+  const slice = (start: number, end: number) => popped.slice(start, end).map(pairOf);
+  return [key, yield* elementsReply(call, { shape: 'array', count: popped.length, slice })];
 }
 
 function popRow(end: ScoreEnd): Row {
@@ -57,12 +67,12 @@ function popRow(end: ScoreEnd): Row {
     syntax: 'key [count]',
     summary: `Pops the members with the ${end === 'min' ? 'low' : 'high'}est scores.`,
     since: '5.0.0',
-    run: onLeader((call, keys) => {
+    run: onLeader(function* (call, keys) {
       const { args } = call;
       if (args.length > 3) failSyntax();
       const count = args.length === 2 ? 1 : parseCount(args[2]);
-      const popped = popScored(keys, args[1] as Buffer, end, count);
-      return args.length === 2 ? popped.flatMap(pairOf) : scoredReply(call, popped, true);
+      const popped = yield* popScored(keys, args[1] as Buffer, end, count);
+      return args.length === 2 ? popped.flatMap(pairOf) : yield* scoredReply(call, popped, true);
     }),
   };
 }
@@ -79,8 +89,10 @@ export const POP_ROWS: readonly Row[] = [
     syntax: 'numkeys key [key ...] <MIN | MAX> [COUNT count]',
     summary: 'Removes and returns members at one end of the first sorted set that exists.',
     since: '7.0.0',
-    run: onLeader(({ args }, keys) => {
-      return popFromFirst(keys, parseZmpop(args, 1)) ?? { kind: 'null-array' };
+    run: onLeader((call, keys) => {
+      const pop = parseZmpop(call.args, 1);
+      const key = pop.keys.find((each) => keys.update(each, 'zset') !== undefined);
+      return key === undefined ? { kind: 'null-array' } : popWithKey(call, keys, key, pop);
     }),
   },
 ];

@@ -108,7 +108,7 @@ function parseQuery(args: readonly Buffer[], rangeAt: number, form: Form): Query
   }
   if (kind === undefined || kind === 'rank') {
     if (limit !== -1) {
-      fail('syntax LIMIT is only supported in combination with either BYSCORE or BYLEX');
+      fail('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX');
     }
     offset = 0;
   }

@@ -15,7 +15,7 @@ import type { Call, Handler } from '../../session/command.ts';
 import { DECLINED } from '../../session/program-context.ts';
 import type { Unblocking } from '../../session/session.ts';
 import { runOnLeader, WAITED } from '../../transactions/run-atomically.ts';
-import { type CollectionHandler, type CollectionKeys, onLeader } from '../collection-keys.ts';
+import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 
 export const NULL_ARRAY: Reply = { kind: 'null-array' };
 /** Begins the reply of step 1. No real reply of a blocking command begins with a status. */
@@ -42,7 +42,7 @@ type BlockedReply = readonly [
 
 /** Like onLeader(), for a handler that may return block(). */
 export function blocking(
-  handler: CollectionHandler,
+  handler: Parameters<typeof onLeader>[0],
   mayBlock: (args: readonly Buffer[]) => boolean = () => true,
 ): Handler {
   const run = onLeader(handler);

@@ -27,15 +27,31 @@ type Words = readonly [command: Buffer, subcommand: Buffer, key: Buffer, group: 
 const CREATE_WORDS_MAX = 8;
 const GROUP_EXISTS = error('BUSYGROUP Consumer Group name already exists');
 
-/** Records that a consumer is active. A new consumer is created, which publishes an event. */
-export function seeConsumer(
+/** A consumer that gets no entries is saved at most this often, so that polling writes little. */
+const SEEN_INTERVAL_MS = 100;
+
+/** Returns a consumer. A new consumer is created, which publishes an event. */
+export function openConsumer(
   keys: CollectionKeys,
   { group, key }: { readonly group: ConsumerGroup; readonly key: Buffer },
   name: Buffer,
 ): Consumer {
-  const consumer = group.seeConsumer(name, keys.nowMs);
-  if (consumer.isNew) keys.publish('xgroup-createconsumer', key);
-  return consumer;
+  const known = group.findConsumer(name);
+  if (known !== undefined) return known;
+  keys.publish('xgroup-createconsumer', key);
+  return group.createConsumer(name, { seenMs: keys.nowMs, activeMs: 0 });
+}
+
+/** Records an attempt to read or claim, and whether it has made entries pending. */
+export function recordAttempt(
+  group: ConsumerGroup,
+  consumer: Consumer,
+  { nowMs, isActive }: { readonly nowMs: number; readonly isActive: boolean },
+): void {
+  if (isActive) group.saveConsumer({ ...consumer, seenMs: nowMs, activeMs: nowMs });
+  else if (nowMs - consumer.seenMs >= SEEN_INTERVAL_MS) {
+    group.saveConsumer({ ...consumer, seenMs: nowMs });
+  }
 }
 
 function parseOptions(call: Call, isCreate: boolean) {
@@ -158,7 +174,7 @@ const SUBCOMMANDS: readonly Row[] = [
       const [, , key, , name] = call.args as Words;
       const group = requireGroup(call, keys);
       if (group.findConsumer(name) !== undefined) return 0;
-      seeConsumer(keys, { group, key }, name);
+      openConsumer(keys, { group, key }, name);
       return 1;
     },
   ),

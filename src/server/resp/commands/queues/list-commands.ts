@@ -4,6 +4,7 @@
 import { INT64_MIN } from '../../../../base/integer64.ts';
 import type { Collection } from '../../../../collections/collection.ts';
 import { List, type ListEnd } from '../../../../collections/list.ts';
+import type { Steps } from '../../../../collections/steps.ts';
 import { OK, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
@@ -29,7 +30,11 @@ export function listOf({ server }: Call, collection: Collection): List {
 /** Returns a handler for a command whose first argument is a list, which may be missing. */
 function onList(
   use: 'read' | 'update',
-  handler: (open: () => List | undefined, args: Words, keys: CollectionKeys) => Reply,
+  handler: (
+    open: () => List | undefined,
+    args: Words,
+    keys: CollectionKeys,
+  ) => Reply | Steps<Reply>,
 ) {
   return onLeader((call, keys) => {
     const open = () => {
@@ -147,12 +152,12 @@ export const LIST_COMMANDS = commandGroup('list', [
     summary: 'Inserts an element before or after another element of a list.',
     since: '2.2.0',
     complexity: SEARCH,
-    run: onList('update', (open, [, key, where, pivot, value], keys) => {
+    run: onList('update', function* (open, [, key, where, pivot, value], keys) {
       const side = optionOf(where);
       if (side !== 'before' && side !== 'after') return failSyntax();
       const list = open();
       if (list === undefined) return 0;
-      if (!list.insert(side, { pivot, value })) return -1;
+      if (!(yield* list.insert(side, { pivot, value }))) return -1;
       keys.publish('linsert', key);
       return list.length;
     }),
@@ -167,10 +172,11 @@ export const LIST_COMMANDS = commandGroup('list', [
     summary: 'Removes matching elements from a list.',
     since: '1.0.0',
     complexity: 'O(N) for N elements before the last match',
-    run: onList('update', (open, [, key, word, value], keys) => {
+    run: onList('update', function* (open, [, key, word, value], keys) {
       const count = parseInteger(word);
       const limit = Math.abs(count) || Number.POSITIVE_INFINITY;
-      const removed = open()?.remove(value, count < 0 ? 'right' : 'left', limit) ?? 0;
+      const list = open();
+      const removed = list ? yield* list.remove(value, count < 0 ? 'right' : 'left', limit) : 0;
       if (removed > 0) keys.publish('lrem', key);
       return removed;
     }),
@@ -195,7 +201,7 @@ export const LIST_COMMANDS = commandGroup('list', [
   },
 ]);
 
-function findPositions(open: () => List | undefined, args: readonly Buffer[]): Reply {
+function* findPositions(open: () => List | undefined, args: readonly Buffer[]): Steps<Reply> {
   let [rank, searched] = [1, 0];
   let count: number | undefined;
   for (let at = 3; at < args.length; at += 2) {
@@ -205,12 +211,14 @@ function findPositions(open: () => List | undefined, args: readonly Buffer[]): R
     else if (option === 'maxlen') searched = parseAtLeast(word, 0, "MAXLEN can't be negative");
     else failSyntax();
   }
-  const end = rank < 0 ? 'right' : 'left';
-  const found: number[] = [];
-  let skipped = Math.abs(rank) - 1;
-  for (const index of open()?.indexesOf(args[2] as Buffer, end, searched || undefined) ?? []) {
-    if (skipped-- <= 0 && found.push(index) === (count ?? 1)) break;
-  }
+  const search = {
+    from: rank < 0 ? 'right' : 'left',
+    skipped: Math.abs(rank) - 1,
+    count: (count ?? 1) || Number.POSITIVE_INFINITY,
+    compared: searched || undefined,
+  } as const;
+  const list = open();
+  const found = list ? yield* list.indexesOf(args[2] as Buffer, search) : [];
   return count === undefined ? (found[0] ?? null) : found;
 }
 

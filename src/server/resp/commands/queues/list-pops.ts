@@ -2,6 +2,7 @@
 
 import type { Collection } from '../../../../collections/collection.ts';
 import type { ListEnd } from '../../../../collections/list.ts';
+import type { Steps } from '../../../../collections/steps.ts';
 import type { Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row, twoKeys } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
@@ -10,8 +11,10 @@ import {
   failSyntax,
   optionOf,
   parseAtLeast,
+  parseCount,
   parseTimeoutSeconds,
 } from '../collections/arguments.ts';
+import { elementsReply } from '../collections/elements-reply.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from './blocking.ts';
 import { listOf } from './list-commands.ts';
 
@@ -29,16 +32,41 @@ function parseEnd(word: Buffer | undefined): ListEnd {
   return end === 'left' || end === 'right' ? end : failSyntax();
 }
 
-/** Pops from the first list that exists, and returns its key and the elements. */
-function popFirst(call: Call, keys: CollectionKeys, { sources, end, count }: Pop) {
+/** Returns the first list that exists, with its key. */
+function firstList(call: Call, keys: CollectionKeys, sources: readonly Buffer[]) {
   for (const key of sources) {
     const collection = updateOrWait(call, keys, { key, type: 'list' });
-    if (collection === undefined) continue;
-    const elements = listOf(call, collection).pop(end, count);
-    if (count > 0) keys.publish(end === 'left' ? 'lpop' : 'rpop', key);
-    return [key, elements] as const;
+    if (collection !== undefined) return { key, list: listOf(call, collection) };
   }
   return undefined;
+}
+
+/** Pops one element from the first list that exists, and returns its key and the element. */
+function popOne(call: Call, keys: CollectionKeys, { sources, end }: Omit<Pop, 'count'>) {
+  const found = firstList(call, keys, sources);
+  if (found === undefined) return undefined;
+  const [element] = found.list.pop(end, 1);
+  keys.publish(end === 'left' ? 'lpop' : 'rpop', found.key);
+  return [found.key, element as Buffer] as const;
+}
+
+/** Pops from the first list that exists, and returns its key and the reply with the elements. */
+function* popMany(call: Call, keys: CollectionKeys, { sources, end, count }: Pop) {
+  const found = firstList(call, keys, sources);
+  if (found === undefined) return undefined;
+  const { key, list } = found;
+  const elements = yield* elementsReply(call, {
+    shape: 'array',
+    count: Math.min(count, list.length),
+    slice: (start, stop) => list.sliceFrom(end, start, stop),
+  });
+  list.drop(end, count);
+  if (count > 0) keys.publish(end === 'left' ? 'lpop' : 'rpop', key);
+  return [key, elements] as const;
+}
+
+function* popCounted(call: Call, keys: CollectionKeys, pop: Pop): Steps<Reply> {
+  return (yield* popMany(call, keys, pop))?.[1] ?? NULL_ARRAY;
 }
 
 function waitedLists(sources: readonly Buffer[]) {
@@ -59,9 +87,9 @@ function popRow(name: string, end: ListEnd): Row {
     run: onLeader((call, keys) => {
       const { args } = call;
       if (args.length > 3) fail(`wrong number of arguments for '${name}' command`);
-      const count = args[2] && parseAtLeast(args[2], 0, 'value is out of range, must be positive');
-      const popped = popFirst(call, keys, { sources: [args[1] as Buffer], end, count: count ?? 1 });
-      return count === undefined ? (popped?.[1][0] ?? null) : (popped?.[1] ?? NULL_ARRAY);
+      const sources = [args[1] as Buffer];
+      if (args.length === 2) return popOne(call, keys, { sources, end })?.[1] ?? null;
+      return popCounted(call, keys, { sources, end, count: parseCount(args[2]) });
     }),
   };
 }
@@ -80,8 +108,8 @@ function blockingPopRow(name: string, end: ListEnd): Row {
     run: blocking((call, keys) => {
       const timeoutMs = parseTimeoutSeconds(call.args.at(-1) as Buffer);
       const sources = call.args.slice(1, -1);
-      const popped = popFirst(call, keys, { sources, end, count: 1 });
-      return popped?.flat() ?? block(call, keys, { keys: waitedLists(sources), timeoutMs });
+      const popped = popOne(call, keys, { sources, end });
+      return popped ?? block(call, keys, { keys: waitedLists(sources), timeoutMs });
     }),
   };
 }
@@ -161,8 +189,8 @@ export const LIST_POPS = commandGroup('list', [
     summary: 'Pops elements from the first of several lists that exists.',
     since: '7.0.0',
     complexity: PER_ELEMENT,
-    run: onLeader((call, keys) => {
-      return popFirst(call, keys, parseMultiPop(call.args, 1)) ?? NULL_ARRAY;
+    run: onLeader(function* (call, keys) {
+      return (yield* popMany(call, keys, parseMultiPop(call.args, 1))) ?? NULL_ARRAY;
     }),
   },
   {
@@ -175,10 +203,10 @@ export const LIST_POPS = commandGroup('list', [
     summary: 'Pops elements from the first of several lists that exists, or waits for them.',
     since: '7.0.0',
     complexity: PER_ELEMENT,
-    run: blocking((call, keys) => {
+    run: blocking(function* (call, keys) {
       const pop = parseMultiPop(call.args, 2);
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
-      const popped = popFirst(call, keys, pop);
+      const popped = yield* popMany(call, keys, pop);
       return popped ?? block(call, keys, { keys: waitedLists(pop.sources), timeoutMs });
     }),
   },

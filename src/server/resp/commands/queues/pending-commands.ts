@@ -1,12 +1,14 @@
 // The commands on the pending entries of a consumer group: XACK, XPENDING, XCLAIM and XAUTOCLAIM.
 
 import { INT64_MAX } from '../../../../base/integer64.ts';
+import { checkHeld } from '../../../../collections/command-memory.ts';
 import {
   type Consumer,
   type ConsumerGroup,
   findGroup,
   type PendingEntry,
 } from '../../../../collections/consumer-groups.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
 import type { IdRange } from '../../../../collections/stream.ts';
 import {
   formatId,
@@ -26,7 +28,7 @@ import {
   parseInteger,
 } from '../collections/arguments.ts';
 import { NULL_ARRAY } from './blocking.ts';
-import { seeConsumer } from './group-commands.ts';
+import { openConsumer, recordAttempt } from './group-commands.ts';
 import {
   echo,
   entryReply,
@@ -40,7 +42,9 @@ import {
 /** XAUTOCLAIM claims this many entries by default, and examines ten entries for each. */
 const CLAIMED_BY_DEFAULT = 100;
 const EXAMINED_PER_CLAIM = 10;
-const CLAIMED_MAX = INT64_MAX / 16n;
+const COUNT_MAX = INT64_MAX / 16n;
+/** A higher COUNT is capped, so that the claims fit into a log entry. */
+const CLAIMED_MAX = 10_000;
 /** A search for idle entries reads at least this many pending entries at a time. */
 const SEARCH_STEP = 128;
 
@@ -56,7 +60,8 @@ function acknowledge(call: Call, keys: CollectionKeys): Reply {
 
 /** Yields the pending entries of a range in growing steps, for a caller that may stop early. */
 function* searchPending(group: ConsumerGroup, range: IdRange, owner?: Consumer) {
-  for (let { first, count } = range; ; count = Math.max(2 * count, SEARCH_STEP)) {
+  for (let { first, count: wanted } = range; ; wanted = Math.max(2 * wanted, SEARCH_STEP)) {
+    const count = Math.min(wanted, STEP_ELEMENTS);
     const entries = group.pending({ first, last: range.last, count }, owner);
     yield* entries;
     if (entries.length < count) return;
@@ -74,7 +79,7 @@ function summarizePending(group: ConsumerGroup): Reply {
   return [group.pendingCount(), ...bounds.map(formatId), owners];
 }
 
-function listPending(call: Call, keys: CollectionKeys): Reply {
+function* listPending(call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   if (args.length === 3) return summarizePending(requireGroup(call, keys));
   if (args.length < 6 || args.length > 9) failSyntax();
@@ -87,7 +92,10 @@ function listPending(call: Call, keys: CollectionKeys): Reply {
   const owner = name && group.findConsumer(name);
   const found: Reply[] = [];
   if (count <= 0 || (name !== undefined && owner === undefined)) return found;
+  let examined = 0;
   for (const entry of searchPending(group, range, owner)) {
+    if (++examined % STEP_ELEMENTS === 0) yield;
+    checkHeld(found.length);
     const idleMs = idleMsOf(entry, keys);
     if (idleMs < idleMsMin) continue;
     if (found.push([formatId(entry.id), entry.owner.name, idleMs, entry.deliveries]) >= count)
@@ -128,6 +136,17 @@ class Claim {
     this.#keys = keys;
   }
 
+  /** Finds or creates the consumer, once the arguments are known to be valid. */
+  begin(group: ConsumerGroup): void {
+    const [, key, , name] = this.#args as [Buffer, Buffer, Buffer, Buffer];
+    this.#owner = openConsumer(this.#keys, { group, key }, name);
+  }
+
+  end(group: ConsumerGroup): void {
+    const attempt = { nowMs: this.#keys.nowMs, isActive: this.claimed.length > 0 };
+    recordAttempt(group, this.#owner as Consumer, attempt);
+  }
+
   take(group: ConsumerGroup, id: StreamId, pending: PendingEntry | undefined): void {
     const { deliveredMs, idleMsMin, isForced, isIdOnly } = this.options;
     const entry = group.stream.get(id);
@@ -136,11 +155,9 @@ class Claim {
       return;
     }
     if (pending === undefined ? !isForced : idleMsOf(pending, this.#keys) < idleMsMin) return;
-    const [, key, , name] = this.#args as [Buffer, Buffer, Buffer, Buffer];
-    this.#owner ??= seeConsumer(this.#keys, { group, key }, name);
     const counted = (pending?.deliveries ?? 1n) + (isIdOnly ? 0n : 1n);
     const deliveries = this.options.deliveries < 0n ? counted : this.options.deliveries;
-    group.setPending({ id, owner: this.#owner, deliveredMs, deliveries });
+    group.setPending({ id, owner: this.#owner as Consumer, deliveredMs, deliveries });
     this.claimed.push(isIdOnly ? formatId(id) : entryReply(entry));
   }
 }
@@ -177,11 +194,13 @@ function claim(call: Call, keys: CollectionKeys): Reply {
   if (lastId > group.position.lastId) group.moveTo({ ...group.position, lastId });
   group.prefetchPending(ids);
   group.stream.prefetch(ids);
+  claiming.begin(group);
   for (const id of ids) claiming.take(group, id, group.findPending(id));
+  claiming.end(group);
   return claiming.claimed;
 }
 
-function claimIdle(call: Call, keys: CollectionKeys): Reply {
+function* claimIdle(call: Call, keys: CollectionKeys): Steps<Reply> {
   const { args } = call;
   const claiming = new Claim(call, keys, 'XAUTOCLAIM');
   const first = parseRangeStart(args[5] as Buffer);
@@ -194,20 +213,24 @@ function claimIdle(call: Call, keys: CollectionKeys): Reply {
   }
   const group = requireGroup(call, keys);
   const { claimed, deleted } = claiming;
-  let examined = 0;
+  let [examined, cursor] = [0, MIN_ID];
+  claiming.begin(group);
   for (const pending of searchPending(group, { first, last: MAX_ID, count: count + 1 })) {
     if (claimed.length + deleted.length >= count || ++examined > EXAMINED_PER_CLAIM * count) {
-      return [formatId(pending.id), claimed, deleted];
+      cursor = pending.id;
+      break;
     }
+    if (examined % STEP_ELEMENTS === 0) yield;
     claiming.take(group, pending.id, pending);
   }
-  return [formatId(MIN_ID), claimed, deleted];
+  claiming.end(group);
+  return [formatId(cursor), claimed, deleted];
 }
 
 function parseClaimCount(word: Buffer | undefined): number {
   const message = 'COUNT must be > 0';
   const count = parseBigInteger(word, message);
-  return count < 1n || count > CLAIMED_MAX ? fail(message) : Number(count);
+  return count < 1n || count > COUNT_MAX ? fail(message) : Math.min(Number(count), CLAIMED_MAX);
 }
 
 const WRITES = { flags: 'write fast', categories: '@write @stream @fast' };

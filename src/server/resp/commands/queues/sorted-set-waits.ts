@@ -4,7 +4,12 @@ import { type Call, commandGroup, oneKey, type Row } from '../../session/command
 import type { CollectionKeys } from '../collection-keys.ts';
 import { parseTimeoutSeconds } from '../collections/arguments.ts';
 import { pairOf } from '../collections/sorted-set-keys.ts';
-import { parseZmpop, popScored, type ScoreEnd } from '../collections/sorted-set-pops.ts';
+import {
+  parseZmpop,
+  popScored,
+  popWithKey,
+  type ScoreEnd,
+} from '../collections/sorted-set-pops.ts';
 import { block, blocking, updateOrWait } from './blocking.ts';
 
 const POPS = oneKey('RW access delete');
@@ -28,12 +33,12 @@ function popRow(end: ScoreEnd): Row {
     summary: `Pops the member with the ${end === 'min' ? 'low' : 'high'}est score, or waits.`,
     since: '5.0.0',
     complexity: 'O(K + log N) for K keys',
-    run: blocking((call, keys) => {
+    run: blocking(function* (call, keys) {
       const timeoutMs = parseTimeoutSeconds(call.args.at(-1) as Buffer);
       const sources = call.args.slice(1, -1);
       const key = firstExisting(call, keys, sources);
       if (key === undefined) return block(call, keys, { keys: waitedSets(sources), timeoutMs });
-      return [key, ...popScored(keys, key, end, 1).flatMap(pairOf)];
+      return [key, ...(yield* popScored(keys, key, end, 1)).flatMap(pairOf)];
     }),
   };
 }
@@ -56,7 +61,7 @@ export const SORTED_SET_WAITS = commandGroup('sorted-set', [
       const timeoutMs = parseTimeoutSeconds(call.args[1] as Buffer);
       const key = firstExisting(call, keys, pop.keys);
       if (key === undefined) return block(call, keys, { keys: waitedSets(pop.keys), timeoutMs });
-      return [key, popScored(keys, key, pop.end, pop.count).map(pairOf)];
+      return popWithKey(call, keys, key, pop);
     }),
   },
 ]);

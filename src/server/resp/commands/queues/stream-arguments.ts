@@ -3,7 +3,7 @@
 
 import type { Collection } from '../../../../collections/collection.ts';
 import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
-import { Stream, type StreamEntry } from '../../../../collections/stream.ts';
+import { type IdRange, Stream, type StreamEntry } from '../../../../collections/stream.ts';
 import {
   formatId,
   MAX_ID,
@@ -16,6 +16,7 @@ import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
 import type { Call } from '../../session/command.ts';
 import { type CollectionKeys, throwReply } from '../collection-keys.ts';
 import { fail, optionOf } from '../collections/arguments.ts';
+import type { Elements } from '../collections/elements-reply.ts';
 
 const EXCLUSIVE = 0x28;
 /** Errors echo at most this much of an argument. */
@@ -89,6 +90,12 @@ export function failSubcommand({ args: [command, subcommand] }: Call): never {
 /** Returns an argument as Redis shows it in an error: up to its first zero byte. */
 export function echo(word: Buffer | undefined): string {
   return word?.toString('latin1', 0, ECHOED_BYTES_MAX).split('\0', 1)[0] ?? '';
+}
+
+/** Describes the entries of a range for elementsReply(). */
+export function entriesOf(stream: Stream, range: IdRange, isReversed = false): Elements {
+  const { count, slice } = stream.select(range, isReversed);
+  return { shape: 'array', count, slice: (start, end) => slice(start, end).map(entryReply) };
 }
 
 export function entryReply({ id, words }: StreamEntry): Reply {

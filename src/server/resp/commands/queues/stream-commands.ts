@@ -19,9 +19,10 @@ import {
   parseBigInteger,
   parseInteger,
 } from '../collections/arguments.ts';
+import { elementsReply } from '../collections/elements-reply.ts';
 import { NULL_ARRAY } from './blocking.ts';
 import {
-  entryReply,
+  entriesOf,
   parseRangeEnd,
   parseRangeStart,
   parseStrictId,
@@ -149,11 +150,11 @@ function setId(call: Call, keys: CollectionKeys): Reply {
   }
   const stream = updateStream(call, keys, key) ?? fail('no such key');
   const before = stream.counters;
+  if (lastId < before.maxDeletedId) failSetId('current max_deleted_entry_id');
   if (lastId < stream.topId) failSetId('the target stream top item');
   if (entriesAdded !== undefined && entriesAdded < stream.length) {
     fail('The entries_added specified in XSETID is smaller than the target stream length');
   }
-  if (lastId < before.maxDeletedId) failSetId('current max_deleted_entry_id');
   stream.setCounters({
     lastId,
     entriesAdded: entriesAdded ?? before.entriesAdded,
@@ -190,7 +191,7 @@ function rangeRow(name: string, isReversed: boolean): Row {
       const stream = readStream(call, keys, args[1] as Buffer);
       if (stream === undefined) return [];
       if (count <= 0) return NULL_ARRAY;
-      return stream.range({ first, last, count }, isReversed).map(entryReply);
+      return elementsReply(call, entriesOf(stream, { first, last, count }, isReversed));
     }),
   };
 }

@@ -7,20 +7,28 @@ import {
   groupCountOf,
   groupsOf,
 } from '../../../../collections/consumer-groups.ts';
+import type { Steps } from '../../../../collections/steps.ts';
 import type { IdRange, Stream } from '../../../../collections/stream.ts';
 import { formatId } from '../../../../collections/stream-id.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../../session/command.ts';
 import { type CollectionKeys, onLeader } from '../collection-keys.ts';
 import { fail, optionOf, parseInteger } from '../collections/arguments.ts';
-import { entryReply, failNoGroup, failSubcommand, readStream } from './stream-arguments.ts';
+import { elementsReply } from '../collections/elements-reply.ts';
+import {
+  entriesOf,
+  entryReply,
+  failNoGroup,
+  failSubcommand,
+  readStream,
+} from './stream-arguments.ts';
 
 type Fields = readonly (readonly [name: string, value: Reply])[];
 
 /** Without COUNT, XINFO STREAM FULL lists this many entries of each kind. */
 const LISTED_BY_DEFAULT = 10;
 
-function describeStream(stream: Stream, call: Call): Reply {
+function* describeStream(stream: Stream, call: Call): Steps<Reply> {
   const { args } = call;
   const { entriesAdded, lastId, maxDeletedId } = stream.counters;
   const fields: Fields = [
@@ -45,7 +53,7 @@ function describeStream(stream: Stream, call: Call): Reply {
   const range = { ...ALL_IDS, count: wanted < 0 ? LISTED_BY_DEFAULT : wanted || ALL_IDS.count };
   return map([
     ...fields,
-    ['entries', stream.range(range).map(entryReply)],
+    ['entries', yield* elementsReply(call, entriesOf(stream, range))],
     ['groups', groupsOf(stream).map((group) => describeInFull(group, range))],
   ]);
 }
@@ -66,6 +74,7 @@ function describeInFull(group: ConsumerGroup, range: IdRange): Reply {
     return map([
       ['name', consumer.name],
       ['seen-time', consumer.seenMs],
+      ['active-time', consumer.activeMs || -1],
       ['pel-count', group.pendingCount(consumer)],
       ['pending', pending],
     ]);
@@ -101,13 +110,14 @@ function describeConsumers(stream: Stream, { args }: Call, keys: CollectionKeys)
       ['name', consumer.name],
       ['pending', group.pendingCount(consumer)],
       ['idle', Math.max(0, keys.nowMs - consumer.seenMs)],
+      ['inactive', consumer.activeMs === 0 ? -1 : Math.max(0, keys.nowMs - consumer.activeMs)],
     ]);
   });
 }
 
 function subcommand(
   row: Pick<Row, 'name' | 'arity' | 'syntax' | 'summary' | 'tips'>,
-  describe: (stream: Stream, call: Call, keys: CollectionKeys) => Reply,
+  describe: (stream: Stream, call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
 ): Row {
   return {
     ...row,

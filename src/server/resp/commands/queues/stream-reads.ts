@@ -1,6 +1,7 @@
 // XREAD and XREADGROUP, which read from several streams and may wait for new entries.
 
 import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
 import type { Stream } from '../../../../collections/stream.ts';
 import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../../../collections/stream-id.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
@@ -13,9 +14,11 @@ import {
   parseInteger,
   parseTimeoutMs,
 } from '../collections/arguments.ts';
+import { elementsOf, elementsReply } from '../collections/elements-reply.ts';
 import { block, blocking, NULL_ARRAY, updateOrWait } from './blocking.ts';
-import { seeConsumer } from './group-commands.ts';
+import { openConsumer, recordAttempt } from './group-commands.ts';
 import {
+  entriesOf,
   entryReply,
   failNoKeyOrGroup,
   parseStrictId,
@@ -24,6 +27,11 @@ import {
 } from './stream-arguments.ts';
 
 const STREAMS_SYNTAX = 'STREAMS key [key ...] id [id ...]';
+/**
+ * XREADGROUP delivers at most this many entries of a stream, since their pending entries must fit
+ * into one log entry. Without a limit, a consumer that omits COUNT could never read a long backlog.
+ */
+const DELIVERED_MAX = 50_000;
 
 interface ReadOptions {
   /** The index of the first key, and the number of keys. The ids follow the keys. */
@@ -61,7 +69,9 @@ function parseOptions(args: readonly Buffer[], hasGroup: boolean): ReadOptions {
     } else failSyntax();
   }
   if (!Number.isInteger(options.keyCount)) {
-    fail("Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.");
+    const [name, symbol] = hasGroup ? ['xreadgroup', '>'] : ['xread', '$'];
+    const rule = `for each stream key an ID or '${symbol}' must be specified`;
+    fail(`Unbalanced '${name}' list of streams: ${rule}.`);
   }
   if (hasGroup && options.member === undefined) fail('Missing GROUP option for XREADGROUP');
   return options;
@@ -78,7 +88,7 @@ function replyOf(keys: CollectionKeys, found: readonly (readonly [Buffer, Reply]
   return keys.protocol === 3 ? map(found) : found;
 }
 
-function read(call: Call, keys: CollectionKeys): Reply {
+function* read(call: Call, keys: CollectionKeys): Steps<Reply> {
   const options = parseOptions(call.args, false);
   const { count, keyCount, timeoutMs } = options;
   const sources = sourcesOf(call.args, options).map(({ key, word }) => {
@@ -90,13 +100,16 @@ function read(call: Call, keys: CollectionKeys): Reply {
           '<consumer> option.',
       );
     }
-    const after = symbol === '$' ? (stream?.counters.lastId ?? MIN_ID) : parseStrictId(word);
+    if (symbol !== '$' && symbol !== '+') return { key, stream, after: parseStrictId(word) };
+    const isFromLast = symbol === '+' && stream !== undefined && stream.length > 0;
+    const after = isFromLast ? stream.topId - 1n : (stream?.counters.lastId ?? MIN_ID);
     return { key, stream, after };
   });
-  const found = sources.flatMap(({ after, key, stream }) => {
-    const entries = stream?.range({ first: after + 1n, last: MAX_ID, count }) ?? [];
-    return entries.length === 0 ? [] : [[key, entries.map(entryReply)] as const];
-  });
+  const found: [Buffer, Reply][] = [];
+  for (const { after, key, stream } of sources) {
+    const entries = stream && entriesOf(stream, { first: after + 1n, last: MAX_ID, count });
+    if (entries?.count) found.push([key, yield* elementsReply(call, entries)]);
+  }
   if (found.length > 0) return replyOf(keys, found);
   if (timeoutMs === undefined) return NULL_ARRAY;
   const ids = sources.map(({ after }) => formatId(after));
@@ -115,7 +128,7 @@ function openForRead(call: Call, keys: CollectionKeys, key: Buffer): Stream | un
   return readStream(call, keys, key);
 }
 
-function readGroup(call: Call, keys: CollectionKeys): Reply {
+function* readGroup(call: Call, keys: CollectionKeys): Steps<Reply> {
   const options = parseOptions(call.args, true);
   const { group: name } = options.member as NonNullable<ReadOptions['member']>;
   // A key that is named twice must have one instance, which sees its own changes.
@@ -130,10 +143,12 @@ function readGroup(call: Call, keys: CollectionKeys): Reply {
       failNoKeyOrGroup({ key, name }, ' in XREADGROUP with GROUP option');
     return { key, group, after: parseGroupId(word) };
   });
-  const found = sources.flatMap((source) => {
-    const entries = deliver(keys, source, options);
-    return entries === undefined ? [] : [[source.key, entries] as const];
-  });
+  const found: [Buffer, Reply][] = [];
+  for (const source of sources) {
+    const entries = yield* deliver(keys, source, options);
+    if (entries.length === 0 && source.after === undefined) continue;
+    found.push([source.key, yield* elementsReply(call, elementsOf('array', entries))]);
+  }
   if (found.length > 0) return replyOf(keys, found);
   if (options.timeoutMs === undefined) return NULL_ARRAY;
   const need = `group ${name.toString('latin1')}`;
@@ -144,36 +159,45 @@ function readGroup(call: Call, keys: CollectionKeys): Reply {
 /** Returns undefined for `>`, which asks for new entries. */
 function parseGroupId(word: Buffer): StreamId | undefined {
   const symbol = word.length === 1 ? optionOf(word) : '';
-  if (symbol !== '$') {
+  if (symbol !== '$' && symbol !== '+') {
     const id = symbol === '>' ? MAX_ID : parseStrictId(word);
     return id === MAX_ID ? undefined : id;
   }
   return fail(
-    'The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this ' +
-      'consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would ' +
-      'just return an empty result set.',
+    `The ${symbol} ID is meaningless in the context of XREADGROUP: you want to read the history ` +
+      'of this consumer by specifying a proper ID, or use the > ID to get new messages. ' +
+      `The ${symbol} ID would just return an empty result set.`,
   );
 }
 
-/** Returns the entries for the consumer, or undefined if it has asked for new entries in vain. */
-function deliver(
+/** Returns new entries for the consumer, or its pending entries that follow `after`. */
+function* deliver(
   keys: CollectionKeys,
   { after, group, key }: { key: Buffer; group: ConsumerGroup; after: StreamId | undefined },
   { count, isAcknowledged, member }: ReadOptions,
-): Reply[] | undefined {
-  const entries = after === undefined ? group.readNew(count) : [];
-  // As in Redis 7.0, a poll in vain does not count as a use of the consumer, so it writes nothing.
-  if (after === undefined && entries.length === 0) return undefined;
-  const owner = seeConsumer(keys, { key, group }, member?.consumer as Buffer);
-  if (after !== undefined) {
-    return group.readHistory(owner, { first: after + 1n, last: MAX_ID, count }).map((entry) => {
-      return typeof entry === 'bigint' ? [formatId(entry), NULL_ARRAY] : entryReply(entry);
-    });
+): Steps<Reply[]> {
+  const { nowMs } = keys;
+  const owner = openConsumer(keys, { key, group }, member?.consumer as Buffer);
+  const delivered: Reply[] = [];
+  let first = (after ?? MIN_ID) + 1n;
+  for (let left = Math.min(count, DELIVERED_MAX); left > 0; left -= STEP_ELEMENTS) {
+    if (delivered.length > 0) yield;
+    const range = { first, last: MAX_ID, count: Math.min(left, STEP_ELEMENTS) };
+    const entries =
+      after === undefined ? group.readNew(range.count) : group.readHistory(owner, range, nowMs);
+    for (const entry of entries) {
+      const id = typeof entry === 'bigint' ? entry : entry.id;
+      delivered.push(typeof entry === 'bigint' ? [formatId(id), NULL_ARRAY] : entryReply(entry));
+      if (after === undefined && isAcknowledged) {
+        group.setPending({ id, owner, deliveredMs: nowMs, deliveries: 1n });
+      }
+      first = id + 1n;
+    }
+    if (entries.length < range.count) break;
   }
-  for (const { id } of isAcknowledged ? entries : []) {
-    group.setPending({ id, owner, deliveredMs: keys.nowMs, deliveries: 1n });
-  }
-  return entries.map(entryReply);
+  const isActive = after === undefined && isAcknowledged && delivered.length > 0;
+  recordAttempt(group, owner, { nowMs, isActive });
+  return delivered;
 }
 
 function hasBlockOption(args: readonly Buffer[]): boolean {
