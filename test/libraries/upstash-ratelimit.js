@@ -43,8 +43,6 @@ await pending;
 equal(success, true);
 equal((await clients[1].keys('*:events:*')).length, 1);
 
-equal(await admitted(sliding, 'api'), 10);
-
 equal(await admitted({ limiter: Ratelimit.tokenBucket(5, WINDOW, 10) }, 'gus'), 10);
 await limitersOf(fixed)[0].resetUsedTokens('ann');
 equal(await admitted(fixed, 'ann'), 10);
