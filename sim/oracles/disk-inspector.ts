@@ -11,6 +11,7 @@ import { isSameDot } from '../../src/causality/dot.ts';
 import { subsumes } from '../../src/causality/siblings.ts';
 import type { StoredObject } from '../../src/causality/stored-object.ts';
 import { covers } from '../../src/causality/version-vector.ts';
+import { findRecord } from '../../src/topology/keyspace-records.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, objectOn, slotAtOf } from '../cluster/disk-image.ts';
 import type { History } from './history.ts';
@@ -102,6 +103,15 @@ export class DiskInspector {
     await Promise.all(this.#notes);
   }
 
+  /**
+   * Whether the key is in a keyspace that the run creates and drops. A drop erases copies on
+   * purpose, so that keyspace has an oracle of its own (keyspace-churn.ts).
+   */
+  #isTransient(key: string): boolean {
+    const { definitions } = this.#cluster.topology;
+    return (findRecord(definitions, slotAtOf(key).keyspace)?.since ?? 0) > 0;
+  }
+
   #nextNumber(): number {
     this.#count += 1;
     return this.#count;
@@ -113,6 +123,7 @@ export class DiskInspector {
     if (before !== undefined && before.number > now.number) return;
     this.#seen.set(name, now);
     const hintsWithoutCopy = [...now.image.hinted].filter((key) => {
+      if (this.#isTransient(key)) return false;
       return isEmptyObject(objectOn(now.image, key)) && !this.#history.isFlushed(key);
     });
     if (hintsWithoutCopy.length > 0 && !this.#history.droppedMs.has(name)) {
@@ -127,6 +138,7 @@ export class DiskInspector {
       topologies.every((each) => replicasOf(each, key).includes(name));
     const keys = new Set([...before.image.objects.keys(), ...now.image.objects.keys()]);
     for (const key of keys) {
+      if (this.#isTransient(key)) continue;
       const [was, is] = [objectOn(before.image, key), objectOn(now.image, key)];
       if (!isHolder(key) || subsumes(is, was)) continue;
       const isNew = !before.image.objects.has(key) && now.image.objects.has(key);
