@@ -17,7 +17,11 @@ test('a keyspace is created and dropped while a node is down, and never returns'
   await scenario.kill('n3');
 
   const selected = await scenario.connect('n2', 'SELECT locks');
+  const blocked = await scenario.connect('n2', 'SELECT locks');
+  const popping = blocked.send('BLPOP', 'jobs', '20');
+  await scenario.world.runFor(500);
   await scenario.drop('locks');
+  match(JSON.stringify(await scenario.world.settle(popping)), /keyspace 16 has been dropped/);
   for (const words of [['GET', 'a'], ['SET', 'a', 'late'], ['INCR', 'n'], ['DBSIZE']]) {
     match(JSON.stringify(await scenario.send(selected, ...words)), /keyspace 16 has been dropped/);
   }
@@ -58,4 +62,25 @@ test('changes that would break a guarantee are refused, and the others apply at 
   await scenario.untilAtRest();
   equal(await scenario.sendIn('2', 'n3', 'MSET', 'c', '3'), 'OK');
   equal(await scenario.sendIn('2', 'n3', 'DBSIZE'), 1);
+});
+
+test('a power cut that loses the end of a drop does not erase the writes after it', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { cluster, world } = scenario;
+  await scenario.create('carts', { number: 2 });
+  await scenario.drop('carts');
+  const { epoch } = cluster.topology;
+  await scenario.until(() =>
+    cluster.names.every((name) => {
+      return world.node(name).directory.bytesOf('identity')?.includes(`"epoch":${epoch},`);
+    }),
+  );
+  for (const name of cluster.names) world.node(name).directory.failNextSync('identity.new');
+  await scenario.untilAtRest();
+  equal(await scenario.sendIn('2', 'n1', 'SET', 'a', 'new'), 'OK');
+  for (const name of cluster.names) cluster.crash(name);
+  await world.settle(Promise.all(cluster.names.map((name) => cluster.start(name))));
+  equal(scenario.node().keyspaceChanges.reportDropped().length, 1);
+  await scenario.untilAtRest();
+  equal(await scenario.sendIn('2', 'n2', 'GET', 'a'), 'new');
 });

@@ -1,6 +1,9 @@
 // Finishes the drop of keyspaces (topology/keyspace-steps.ts). Every node erases its own copies at
 // once. When all members are up and have stopped serving a keyspace, the controller flushes it and
 // frees its number.
+//
+// A node routes by a topology before it has saved it. So a drop that a node finds on its disk may
+// have ended, and the number may have new keys. Only the flush erases the copies of such a drop.
 
 import { messageOf } from '../../base/errors.ts';
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -10,6 +13,7 @@ import type { ReplicationContext } from '../../replication/replica/context.ts';
 import { eraseCopies } from '../../replication/tombstone-gc/erase-copies.ts';
 import { findRecord, type KeyspaceRecord } from '../../topology/keyspace-records.ts';
 import { withErasedKeyspace } from '../../topology/keyspace-steps.ts';
+import { withNextEpoch } from '../../topology/steps.ts';
 import type { ClusterMap } from '../cluster-map.ts';
 import type { Controller } from './controller.ts';
 
@@ -25,12 +29,14 @@ interface EraserDependencies {
 
 export class KeyspaceEraser {
   readonly #dependencies: EraserDependencies;
+  readonly #startEpoch: number;
   /** Set from when a round is scheduled until it has ended. */
   #timer: Timer | undefined;
   #isClosed = false;
 
   constructor(dependencies: EraserDependencies) {
     this.#dependencies = dependencies;
+    this.#startEpoch = dependencies.map.epoch;
   }
 
   /**
@@ -50,7 +56,9 @@ export class KeyspaceEraser {
   async #run(): Promise<void> {
     const { context, controller, map } = this.#dependencies;
     try {
-      for (const { keyspace } of findErasing(map)) eraseCopies(context, keyspace.number);
+      for (const { keyspace, since } of findErasing(map)) {
+        if (since > this.#startEpoch) eraseCopies(context, keyspace.number);
+      }
       const ready = findErasing(map).find((record) => findAwaited(map, record).length === 0);
       if (ready !== undefined && controller.isController) await this.#finish(ready);
     } catch (error) {
@@ -62,6 +70,11 @@ export class KeyspaceEraser {
 
   async #finish({ erasing, keyspace: { number }, since }: KeyspaceRecord): Promise<void> {
     const { context, controller, flush, map } = this.#dependencies;
+    if (map.epoch === this.#startEpoch) {
+      // A decision reveals a later topology that the voters have accepted but no node has saved.
+      await controller.change(withNextEpoch);
+      return;
+    }
     const members = String(map.present);
     // Another controller may have finished first, and the number may have new keys by now.
     const isWanted = () => {

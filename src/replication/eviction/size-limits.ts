@@ -185,8 +185,8 @@ export class SizeLimits implements Limits, SizeListener {
       this.#shared.evictedKeys = evictedKeys;
     }
     let hasChanged = false;
-    const others = keyspaces.flatMap(({ number, sizeLimit }) => {
-      if (sizeLimit === undefined || sizeLimit.bytes === 0) return [];
+    const others = keyspaces.flatMap(({ isDropped, number, sizeLimit }) => {
+      if (isDropped || sizeLimit === undefined || sizeLimit.bytes === 0) return [];
       const known = before.find(({ scope }) => scope === number);
       const keys = known ?? new LimitedKeys(number, [number], this.#dependencies);
       if (LIMIT_FIELDS.every((field) => keys.limit[field] === sizeLimit[field])) return keys;

@@ -226,6 +226,8 @@ export class ReplicatedLog implements Programs {
     return new BlockedPrograms({
       ...{ clock, sender },
       start: ({ keyspace, program, slot }, { ms, ...wait }) => {
+        // A cancellation has no program, and must not fail.
+        if (program.length > 0) refuseDropped(this.#context.view.keyspace(keyspace));
         const { promise, resolve } = Promise.withResolvers<JobResult>();
         const command = { kind: 'program', slot, program, wait } as const;
         return { job: this.#enqueue({ command, keyspace, extraMs: ms }, resolve), result: promise };
