@@ -67,7 +67,8 @@ export function logIn(user: string, password: string): void {
 
 export function logOut(): void {
   login = null;
-  sessionStorage.removeItem(SAVED_LOGIN);
+  // This also removes the history of the command line.
+  sessionStorage.clear();
 }
 
 export function isLoggedIn(): boolean {

@@ -1,6 +1,7 @@
 // The editor for a string: as text, as formatted JSON or as bytes, with its siblings side by side.
 // Saving changes nothing that the user did not touch, neither the layout of JSON, nor line endings,
-// nor the expiry. It fails if another client has written the key since it was loaded.
+// nor an expiry; as with any write, a value without one gets the default of its keyspace. Saving
+// fails if another client has written the key since it was loaded.
 
 import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import {

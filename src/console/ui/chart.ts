@@ -2,6 +2,7 @@
 
 import { useEffect, useRef, useState } from 'preact/hooks';
 import UPlot from 'uplot/dist/uPlot.esm.js';
+import { formatSize } from '../text/formatting.ts';
 import { b, type Child, div, h2, li, section, small, span, tag, ul } from './tags.ts';
 
 export interface Line {
@@ -23,6 +24,10 @@ interface ChartProps {
 }
 
 const HEIGHT = 200;
+/** Distances between the ticks of a size axis, which are round in units of 1,024. */
+const SIZE_STEPS = [0, 1, 2, 3, 4].flatMap((power) => {
+  return [1, 2, 5, 10, 20, 50, 100, 200, 512].map((step) => step * 1_024 ** power);
+});
 /** More filled lines than this would hide each other. */
 const FILLED_LINES_MAX = 2;
 
@@ -116,6 +121,7 @@ function plotOptions(
       { ...axis, grid: { show: false }, values: formatTimes, space: 80, size: 26 },
       {
         ...{ ...axis, size: 54, space: 32, grid: { stroke: resolve('var(--line)'), width: 1 } },
+        ...(format === formatSize && { incrs: SIZE_STEPS }),
         values: (_, splits) => splits.map((value) => (value === 0 ? '0' : formatAxis(value))),
       },
     ],

@@ -72,7 +72,7 @@ export function guardRoutes(
     const path = request.url.split('?', 1)[0];
     access.logAdminAction(
       { account, remoteAddress: clientOf(request) },
-      `${request.method} ${path}`,
+      `${request.method} ${path}${isDryRun(request) ? ' (dry run)' : ''}`,
     );
   });
   // Key permissions are checked here, because the key is certain only after parameter validation.
@@ -97,6 +97,12 @@ export function guardRoutes(
     const object = denial.kind === 'command' ? right : denial.name.toString('latin1');
     throw recordDenial(request, access, { account, reason: denial.kind, object });
   });
+}
+
+/** A route that does not declare the parameter would ignore it, and act. */
+function isDryRun({ query, routeOptions }: FastifyRequest): boolean {
+  const { properties = {} } = (routeOptions.schema?.querystring ?? {}) as { properties?: object };
+  return 'dryRun' in properties && (query as { dryRun?: unknown }).dryRun === 'true';
 }
 
 /** Authenticates the `authorization` header. Returns an account without a user if that fails. */

@@ -10,7 +10,7 @@ const TEXT_CHARACTERS_MAX = 400;
 /** Equal events within this time are one event, even if several nodes report them. */
 const SAME_EVENT_MS = 15_000;
 /** Requests that need an administrator but change nothing. */
-const READING_ACTION = /^(GET |POST \/v1\/(plan|backups)$)/;
+const READING_ACTION = /^(GET |POST \/v1\/(plan|backups)$)|^[A-Z]+ \/\S+ \(dry run\)$/;
 
 export const EVENT_LEVELS = ['info', 'warning', 'error'] as const;
 
