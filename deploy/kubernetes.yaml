@@ -113,7 +113,10 @@ spec:
             - { name: KVORUM_ADVERTISE, value: $(KVORUM_NODE_ID).kvorum-nodes.$(POD_NAMESPACE).svc }
             - { name: KVORUM_PEER, value: "0.0.0.0:9001" }
             - { name: KVORUM_METRICS_LISTEN, value: "0.0.0.0:9101" }
-            - { name: KVORUM_HTTP_NAMES, value: "kvorum.$(POD_NAMESPACE),*.svc,*.svc.cluster.local" }
+            - {
+                name: KVORUM_HTTP_NAMES,
+                value: "kvorum.$(POD_NAMESPACE),*.svc,*.svc.cluster.local",
+              }
             - { name: KVORUM_CLUSTER_SECRET_FILE, value: /run/secrets/kvorum/cluster }
             - { name: KVORUM_PASSWORD_FILE, value: /run/secrets/kvorum/password }
             - { name: KVORUM_MEMORY, value: 1gb }

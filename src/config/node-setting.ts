@@ -26,7 +26,7 @@ const SETTING_TABLE = [
   ['listen', '<address>', 'where Redis clients connect (127.0.0.1:7001)'],
   ['http', '<address>', 'where HTTP is served (client port + 1000)'],
   ['http-names', '<names>', 'additional host names accepted in HTTP requests: a.example.org,…'],
-  ['metrics-listen', '<address>', 'where /metrics is also served, without TLS or login (nowhere)'],
+  ['metrics-listen', '<address>', 'where /metrics is also served, without TLS or login'],
   ['peer', '<address>', 'where other nodes connect (client port + 2000)'],
   ['cluster', '<members>', 'all members, the same on every node: n1=host:port@dc/rack,n2=…'],
   ['join', '<addresses>', 'seed nodes of a running cluster to join'],

@@ -65,7 +65,7 @@ for (const [shell, buildCommand] of Object.entries(COMPLETION_COMMANDS)) {
     };
     deepEqual(offered('kvorum sta').sort(), ['start', 'status']);
     deepEqual(offered('kvorum start --redirect ').sort(), ['auto', 'forward', 'moved']);
-    deepEqual(offered('kvorum keyspace d'), ['describe']);
+    deepEqual(offered('kvorum keyspace d').sort(), ['describe', 'drop']);
     ok(offered('kvorum keyspace list --').includes('--timeout'));
     deepEqual(offered('kvorum start --config kvorum.t'), ['kvorum.toml']);
     deepEqual(offered('kvorum completion f'), ['fish']);
