@@ -71,7 +71,10 @@ test('the setting `partition` decides without a request or an operator', async (
     { ...SIBLINGS_KEYSPACE, partition: 'none' },
   ] as const;
   const scenario = await PartitionScenario.start(3, { keyspaces });
-  match(textOf(await scenario.transfer('n1')), /^CROSSSLOT .*partition = "slots"/);
+  match(
+    textOf(await scenario.transfer('n1')),
+    /^CROSSSLOT .*keyspace alter default --partition none/,
+  );
   await scenario.world.runUntil(() => scenario.reports('n1').length > 0);
   const [report] = scenario.reports('n1');
   deepEqual(
