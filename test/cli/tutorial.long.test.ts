@@ -18,7 +18,7 @@ interface Step {
   readonly output: string;
 }
 
-const DEV = 'npx kvorum dev ';
+const DEV = 'npx kvorum dev';
 
 function readPage(name: string): Promise<string> {
   return readFile(new URL(`../../docs/${name}`, import.meta.url), 'utf8');
@@ -88,7 +88,7 @@ class Terminals {
 
   async #startCluster(command: string): Promise<string> {
     await this.stopCluster();
-    const flags = [...command.slice(DEV.length).split(' '), '--port', String(this.#port)];
+    const flags = [...command.split(' ').slice(3), '--port', String(this.#port)];
     const cluster = spawn(process.execPath, [PROGRAM, 'dev', ...flags], {
       cwd: this.#directory,
       stdio: ['ignore', 'pipe', 'ignore'],
