@@ -159,7 +159,9 @@ export class Cluster {
     const first = key && ((mayBeHome && this.#homeOf(key)) || this.#map.ownerOf(key));
     if (first !== undefined && attempt === 0) return first;
     const known = this.#pool.usableAddresses();
-    const others = known.filter((each) => each !== first);
+    // A node that is cut off from its peers lists itself as the only owner.
+    const candidates = known.length > 1 ? known : [...known, ...this.#pool.otherAddresses()];
+    const others = candidates.filter((each) => each !== first);
     return (others[attempt % Math.max(1, others.length)] ?? known[0]) as Address;
   }
 

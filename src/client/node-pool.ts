@@ -85,6 +85,14 @@ export class NodePool {
     return members.length > 0 ? members : this.#options.nodes;
   }
 
+  /** Returns the seeds and the reached addresses that are usable, but own no slots in the map. */
+  otherAddresses(): Address[] {
+    const usable = this.usableAddresses();
+    return [...new Set([...this.#options.nodes, ...this.#reached])].filter((address) => {
+      return !usable.includes(address) && !this.#avoided.has(address);
+    });
+  }
+
   /** Adopts what another pool has found out about the cluster and its addresses. */
   learnFrom(other: NodePool): void {
     this.#clusterUuid = other.#clusterUuid;
