@@ -5,7 +5,7 @@ import Type from 'typebox';
 import { BUILT_IN_FUNCTIONS } from '../merge/built-in-functions.ts';
 import { type Keyspace, PRESETS, type Quorums } from '../protocol/keyspace.ts';
 import { parseRedisSize } from '../protocol/size-limit.ts';
-import type { KeyspaceFormat } from '../server/http/keyspace-schemas.ts';
+import type { KeyspaceFormat } from '../server/http/keyspace-format.ts';
 import { badOption } from './bad-option.ts';
 import { KeyspaceSchema, type KeyspaceTable } from './config-schema.ts';
 import { parseKeyspace } from './keyspace-list.ts';

@@ -12,13 +12,13 @@ import {
   type KeyspaceReport,
 } from '../../node/store.ts';
 import { KeyspaceParams } from './keys/key-schemas.ts';
+import type { Options } from './keyspace-format.ts';
 import {
   ChangeQuery,
   ChangeResponse,
   DropQuery,
   DropResponse,
   ListResponse,
-  type Options,
   ReportResponse,
 } from './keyspace-schemas.ts';
 import { acceptJson, requireRunningNode } from './member-routes.ts';

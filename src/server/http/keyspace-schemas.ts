@@ -1,22 +1,7 @@
 // The requests and responses of keyspace-routes.ts.
 
-import Type, { type Static, type TObject } from 'typebox';
-import type { KeyspaceNumber } from '../../base/ids.ts';
-import type { Keyspace } from '../../node/store.ts';
+import Type, { type Static } from 'typebox';
 import { KeyspaceResponse } from './keys/key-schemas.ts';
-
-/** The keys of a [[keyspaces]] table with their values, without the name and the number. */
-export type Options = Readonly<Record<string, unknown>>;
-
-/** Translates between keyspaces and options; see config/keyspace-options.ts. */
-export interface KeyspaceFormat {
-  readonly schema: TObject;
-  optionsOf(keyspace: Keyspace): Options;
-  /** `first` is keyspace 0, whose copies are the default. Throws BAD_OPTION. */
-  create(id: { name: string; number: KeyspaceNumber }, options: Options, first: Keyspace): Keyspace;
-  /** The options may include a new name. Throws BAD_OPTION. */
-  alter(current: Keyspace, options: Options): Keyspace;
-}
 
 const WaitsFor = Type.Array(Type.String(), {
   description: 'Names of the nodes that are down and delay the change.',

@@ -14,7 +14,7 @@ import type {
   Store,
 } from '../../node/store.ts';
 import type { RespServer } from '../resp/resp-server.ts';
-import type { KeyspaceFormat } from './keyspace-schemas.ts';
+import type { KeyspaceFormat } from './keyspace-format.ts';
 import type { BackupHistory } from './reports/backup-history.ts';
 import type { EventLog } from './reports/events.ts';
 
