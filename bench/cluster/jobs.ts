@@ -42,7 +42,7 @@ export const jobs: ClusterBenchmark = {
     const concurrency = options.text('connections');
     return [
       `Empty jobs, each added and completed; ${concurrency} concurrent producers and a worker of ` +
-        `that concurrency; Valkey without replicas; rounds: ` +
+        `that concurrency; the rival has no replicas; rounds: ` +
         `${rounds} × ${fixed(count)} jobs.`,
       '',
       ...table([['system', 'jobs/s', 'server µs', '÷ Valkey'], ...rows], 1),
