@@ -172,6 +172,30 @@ test('the events of a pipeline arrive in the order of its commands', async () =>
   await send(first, 'CONFIG', 'SET', 'notify-keyspace-events', '');
 });
 
+test('a leader with outdated libraries runs no function, and the caller gives up', async () => {
+  const library = (version: number) =>
+    "#!lua name=lib\nredis.register_function('version', function(keys) " +
+    `redis.call('HSET', keys[1], 'version', ${version}) return ${version} end)`;
+  await send(first, 'FUNCTION', 'LOAD', library(1));
+  await world.runUntil(() => cluster.running().every((node) => node.libraries.length > 0));
+  const outdated = cluster.running().map((node) => ({ node, value: node.libraries }));
+  await send(first, 'FUNCTION', 'LOAD', 'REPLACE', library(2));
+  await world.runUntil(() => outdated.every(({ node }) => node.libraries[0] === library(2)));
+  const replies: string[] = [];
+  for (const [index, client] of clients.entries()) {
+    // The other nodes behave as if the new topology had not reached them.
+    const others = outdated.toSpliced(index, 1);
+    for (const { node, value } of others) {
+      Object.defineProperty(node, 'libraries', { value, configurable: true });
+    }
+    const reply = await send(client, 'FCALL', 'version', 1, 'versions');
+    replies.push(reply === 2 ? 'new' : String((reply as ReplyError).text?.split(' ')[0]));
+    equal(await send(client, 'HSET', 'versions', client.node, 1), 1);
+    for (const { node } of others) Reflect.deleteProperty(node, 'libraries');
+  }
+  deepEqual(replies.sort(), ['TRYAGAIN', 'TRYAGAIN', 'new']);
+});
+
 test('without a majority, programs are refused and say that nothing was written', async () => {
   for (const name of ['n2', 'n3']) cluster.crash(name);
   await world.runFor(5_000);
@@ -181,9 +205,11 @@ test('without a majority, programs are refused and say that nothing was written'
     ['EXEC'],
     ['EVAL_RO', 'return 1', 1, 'x'],
     ['EVAL', 'return 1', 0],
+    ['HGET', 'versions', 'version'],
   ];
-  const [, , exec, read, keyless] = await pipeline(first, commands);
+  const [, , exec, read, keyless, field] = await pipeline(first, commands);
   match((exec as ReplyError).text, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
   match((read as ReplyError).text, /^CLUSTERDOWN /);
   equal(keyless, 1);
+  match((field as ReplyError).text, /^CLUSTERDOWN .*\(the command needs 2 replicas, 1 reachable;/);
 });

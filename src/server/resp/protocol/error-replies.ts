@@ -161,6 +161,19 @@ export function readFailedReply(outcome: NoResponse): Reply {
   return replyOf('NO_ANSWER', `(${numbers})`);
 }
 
+/** Returns the error of a read-only program, such as HGET, which the leader has not executed. */
+export function leaderReadFailedReply(outcome: FailedWriteOutcome): Reply {
+  if (outcome.kind === 'not-applied' && outcome.why !== undefined) {
+    return replyOf('NO_ANSWER', `(${outcome.why.message})`);
+  }
+  const { kind, needed, got } = outcome;
+  const why =
+    kind === 'not-applied' && got < needed
+      ? `the command needs ${needed} replicas${formatDataCenter(outcome)}, ${got} reachable`
+      : 'the leader of the key did not reply in time';
+  return replyOf('NO_ANSWER', `(${why}; safe to retry)`);
+}
+
 /** Returns the error of a single-value command for siblings that could not be merged. */
 export function mergeFailedReply(why: string): Reply {
   const advice = 'KV.GET shows them all; KV.PUT with its context resolves them';

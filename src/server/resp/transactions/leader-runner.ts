@@ -25,7 +25,7 @@ import {
   type ProgramResult,
 } from './program-codec.ts';
 import { ProgramStore } from './program-store.ts';
-import { commandOf, declaredKeys, runCommands } from './run-commands.ts';
+import { callsFunction, commandOf, declaredKeys, runCommands } from './run-commands.ts';
 
 export interface LeaderDependencies {
   readonly server: RespServerInfo;
@@ -143,7 +143,7 @@ class LeaderRun implements ProgramKeys {
     const blocking = isWaiting ? 'waiting' : mayBlock ? 'first' : undefined;
     const libraries = server.scripts.libraries.checksumOf(store.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
-    if (!mayWait && !mayBlock && program.libraries !== libraries) throw DECLINED;
+    if (program.libraries !== libraries && callsFunction(find, program.commands)) throw DECLINED;
     const session = newSession({
       ...{ id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0 },
       account: server.access.importRights(program.rights),

@@ -14,6 +14,7 @@ import { assert } from '../../../base/assert.ts';
 import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { sleep } from '../../../host/host.ts';
 import {
   findKeyspaceByNumber,
   type Keyspace,
@@ -23,8 +24,8 @@ import {
   type WriteReceipt,
 } from '../../../node/store.ts';
 import {
-  describeFailedWrite,
   type FailedWriteOutcome,
+  leaderReadFailedReply,
   readFailedReply,
   replyOf,
   writeFailedReply,
@@ -87,6 +88,8 @@ type Attempt =
 
 /** Number of conflicts after which the leader runs a slow program itself. */
 const CONFLICTS_MAX = 2;
+/** The pause after a leader that may wait has declined, during which a topology can arrive. */
+const DECLINE_PAUSE_MS = 100;
 /** Number of undeclared keys beyond which a slow script runs on the leader. */
 const UNDECLARED_KEYS_MAX = 256;
 /**
@@ -102,6 +105,11 @@ const SLOW_COMMAND_MS = 30_000;
 const CHANGED: Reply = { kind: 'null-array' };
 const NO_VERSIONS: readonly KeyVersion[] = [];
 const TOO_BUSY = replyOf('OVERLOADED', 'other clients keep writing these keys; nothing was done');
+const KEEPS_DECLINING = replyOf(
+  'OVERLOADED',
+  'the leader has other function libraries than this node, or the script uses another ' +
+    'undeclared key in each run; nothing was done',
+);
 
 /** Runs `work` atomically. Rejects with the errors of Programs.submit and Store.get. */
 export function runAtomically(call: Call, find: FindCommand, work: AtomicWork): Promise<Reply> {
@@ -174,11 +182,14 @@ class AtomicRun {
       if (attempt.kind === 'done') return await this.#finish(attempt);
       if (attempt.kind === 'changed') return CHANGED;
       if (attempt.kind === 'failed') return attempt.reply;
-      if (attempt.kind === 'declined') this.#conflictCount = CONFLICTS_MAX - 1;
+      const isDeclined = attempt.kind === 'declined';
       // The attempt in which the leader may wait is always made.
-      const isOverdue =
-        ++this.#conflictCount > CONFLICTS_MAX && server.clock.monotonicMs() >= endMs;
-      if (isOverdue || session.isClosed) return TOO_BUSY;
+      const hasWaited = this.#conflictCount >= CONFLICTS_MAX;
+      if (session.isClosed || (hasWaited && server.clock.monotonicMs() >= endMs)) {
+        return isDeclined ? KEEPS_DECLINING : TOO_BUSY;
+      }
+      this.#conflictCount = isDeclined ? CONFLICTS_MAX : this.#conflictCount + 1;
+      if (isDeclined && hasWaited) await sleep(server.clock, DECLINE_PAUSE_MS);
     }
   }
 
@@ -290,7 +301,7 @@ class AtomicRun {
   /** A program that cannot write fails like a read, which clients retry. */
   #failureReply(outcome: FailedWriteOutcome): Reply {
     if (!this.#work.isReadOnly) return writeFailedReply(outcome);
-    return replyOf('NO_ANSWER', `(${describeFailedWrite(outcome).message}; safe to retry)`);
+    return leaderReadFailedReply(outcome);
   }
 
   /**

@@ -92,6 +92,13 @@ export function* declaredKeys(find: FindCommand, commands: Buffer): Generator<Bu
   }
 }
 
+export function callsFunction(find: FindCommand, commands: Buffer): boolean {
+  for (const args of readCommands(commands)) {
+    if (args.length > 0 && commandOf(find, args).name.startsWith('fcall')) return true;
+  }
+  return false;
+}
+
 export function commandOf(find: FindCommand, args: readonly Buffer[]): Command {
   const found = find(args);
   if (found.kind === 'command') return found.command;
