@@ -2,8 +2,9 @@
 // use the `type` of the nearest package.json, and `npm init` writes "commonjs" there. But a merge
 // module belongs to the configuration, and must not depend on the project that it happens to be in.
 
-import { registerHooks, stripTypeScriptTypes } from 'node:module';
+import { registerHooks } from 'node:module';
 import { compileFunction } from 'node:vm';
+import { stripTypes } from './strip-types.ts';
 
 /**
  * Matches .js and .ts files outside node_modules. Installed packages declare their type correctly.
@@ -39,18 +40,5 @@ function isCommonJs(code: string): boolean {
     return true;
   } catch {
     return false;
-  }
-}
-
-/**
- * Strips types and suppresses the experimental-feature warning, which is of no use to an operator.
- */
-function stripTypes(source: string): string {
-  const { emitWarning } = process;
-  process.emitWarning = () => {};
-  try {
-    return stripTypeScriptTypes(source);
-  } finally {
-    process.emitWarning = emitWarning;
   }
 }

@@ -146,6 +146,7 @@ export const LAYERS: readonly Layer[] = [
       'src/lua/lua.ts', // The Lua engine that runs scripts.
       ...HOST_SEAM, // The host interface provides `Clock` and `Log`.
       'src/host/cheap-sockets.ts', // The server uses this file for the sockets that it accepts.
+      'src/host/strip-types.ts', // A checkout serves the console from its sources.
       'src/ring/slot.ts', // Allowed because Redis Cluster clients request the slot of a key.
       'src/console/console.ts', // The console's browser bundle, which the HTTP server serves.
     ],

@@ -3,9 +3,9 @@
 import { useState } from 'preact/hooks';
 import type { Series } from '../api/reports.ts';
 import { useCluster } from '../shell/contexts.ts';
-import { formatCommand, formatCount, formatPercent, sum } from '../text/formatting.ts';
+import { formatCommand, formatPercent, sum } from '../text/formatting.ts';
 import { card, dropdown, empty, meter, page, renderMissing } from '../ui/components.ts';
-import { table } from '../ui/table.ts';
+import { numberColumn, table } from '../ui/table.ts';
 import { type Child, code, div } from '../ui/tags.ts';
 import { nodeCharts, seriesOf, trafficCharts, useHistory } from './history-charts.ts';
 
@@ -53,18 +53,8 @@ function commandTable({ commands }: Series): Child {
         sortBy: ({ name }) => name,
       },
       { title: 'Share', kind: 'text', from: 'medium', cell: ({ calls }) => share(calls) },
-      {
-        title: 'Calls',
-        kind: 'number',
-        cell: ({ calls }) => formatCount(calls),
-        sortBy: ({ calls }) => calls,
-      },
-      {
-        title: 'Failed',
-        kind: 'number',
-        cell: ({ failed }) => formatCount(failed),
-        sortBy: ({ failed }) => failed,
-      },
+      numberColumn('Calls', ({ calls }) => calls),
+      numberColumn('Failed', ({ failed }) => failed),
     ],
   );
 }

@@ -8,7 +8,7 @@ import { formatAmount, formatCommand, formatCount, formatDuration } from '../tex
 import { empty, iconButton, page, pill, renderMissing, whenLoaded } from '../ui/components.ts';
 import { confirm } from '../ui/dialog.ts';
 import { onText, useReport } from '../ui/hooks.ts';
-import { table } from '../ui/table.ts';
+import { numberColumn, table } from '../ui/table.ts';
 import { type Child, code, input, section, small } from '../ui/tags.ts';
 
 interface Client {
@@ -98,25 +98,11 @@ function clientTable(
     { title: 'Node', cell: ({ node }) => node, sortBy: ({ node }) => node },
     { title: 'User', from: 'medium', cell: ({ user }) => user, sortBy: ({ user }) => user },
     { title: 'Last command', from: 'medium', cell: activity },
+    numberColumn('Commands', ({ commands }) => commands),
+    { ...numberColumn('Idle', ({ idleMs }: Client) => idleMs, formatDuration), from: 'wide' },
     {
-      title: 'Commands',
-      kind: 'number',
-      cell: ({ commands }) => formatCount(commands),
-      sortBy: ({ commands }) => commands,
-    },
-    {
-      title: 'Idle',
-      kind: 'number',
+      ...numberColumn('Connected for', ({ ageMs }: Client) => ageMs, formatDuration),
       from: 'wide',
-      cell: ({ idleMs }) => formatDuration(idleMs),
-      sortBy: ({ idleMs }) => idleMs,
-    },
-    {
-      title: 'Connected for',
-      kind: 'number',
-      from: 'wide',
-      cell: ({ ageMs }) => formatDuration(ageMs),
-      sortBy: ({ ageMs }) => ageMs,
     },
     disconnect && {
       title: '',

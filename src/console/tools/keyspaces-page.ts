@@ -18,7 +18,7 @@ import {
 } from '../ui/components.ts';
 import { openDialog, openForm } from '../ui/dialog.ts';
 import { useReport } from '../ui/hooks.ts';
-import { table } from '../ui/table.ts';
+import { numberColumn, table } from '../ui/table.ts';
 import { a, b, type Child, code, div, input, section, small, use } from '../ui/tags.ts';
 import { DropDialog, type Keyspace, KeyspaceDialog } from './keyspace-dialogs.ts';
 
@@ -85,12 +85,7 @@ export function KeyspacesPage(): Child {
             cell: ({ number }) => number,
             sortBy: ({ number }) => number,
           },
-          {
-            title: 'Keys',
-            kind: 'number',
-            cell: (each) => formatCount(keysOf(each)),
-            sortBy: keysOf,
-          },
+          numberColumn('Keys', keysOf),
           { title: 'Copies', kind: 'number', cell: ({ n }) => n },
           { title: 'Quorums', from: 'medium', cell: ({ r, w }) => `R ${r} · W ${w}` },
           { title: 'Consistency', from: 'medium', cell: describeConsistency },

@@ -17,7 +17,7 @@ import {
 } from '../ui/components.ts';
 import { openForm } from '../ui/dialog.ts';
 import { useReport } from '../ui/hooks.ts';
-import { table } from '../ui/table.ts';
+import { numberColumn, table } from '../ui/table.ts';
 import { type Child, code, input, section } from '../ui/tags.ts';
 
 interface SlowCommand {
@@ -87,12 +87,7 @@ export function SlowLogPage(): Child {
 function commandTable(commands: readonly SlowCommand[]): Child {
   return table(commands, [
     { title: 'When', cell: ({ atMs }) => renderAgo(atMs), sortBy: ({ atMs }) => -atMs },
-    {
-      title: 'Duration',
-      kind: 'number',
-      cell: ({ tookMs }) => formatMillis(tookMs),
-      sortBy: ({ tookMs }) => tookMs,
-    },
+    numberColumn('Duration', ({ tookMs }) => tookMs, formatMillis),
     {
       title: 'Command',
       kind: 'data',

@@ -27,6 +27,15 @@ export function table<Row>(rows: readonly Row[], columns: TableProps<Row>['colum
   return use(Table<Row>, { rows, columns });
 }
 
+/** Returns a sortable column of numbers, which are counts unless `format` is given. */
+export function numberColumn<Row>(
+  title: string,
+  numberOf: (row: Row) => number,
+  format: (value: number) => Child = formatCount,
+): Column<Row> {
+  return { title, kind: 'number', cell: (row) => format(numberOf(row)), sortBy: numberOf };
+}
+
 function Table<Row>({ rows, ...props }: TableProps<Row>): Child {
   const columns = props.columns.filter((column) => column !== false);
   const [order, setOrder] = useState({ title: '', sign: 1 });

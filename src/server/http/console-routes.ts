@@ -4,10 +4,10 @@
 // are served with their types stripped, and the packages that they import come from node_modules.
 
 import { readFile } from 'node:fs/promises';
-import { stripTypeScriptTypes } from 'node:module';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
+import { stripTypes } from '../../host/strip-types.ts';
 import type { NodeView } from './node-view.ts';
 import { noSuchPath, ProblemError } from './problem.ts';
 
@@ -78,17 +78,6 @@ function asBrowserModule(code: string): string {
     const path = file === undefined ? from.replace(/^(\..*)\.ts$/, '$1.js') : `/console/${file}`;
     return path === from ? whole : `from ${quote}${path}${quote}`;
   });
-}
-
-/** Strips types and suppresses Node's experimental-feature warning, which would clutter the log. */
-function stripTypes(source: string): string {
-  const { emitWarning } = process;
-  process.emitWarning = () => {};
-  try {
-    return stripTypeScriptTypes(source);
-  } finally {
-    process.emitWarning = emitWarning;
-  }
 }
 
 async function send(
