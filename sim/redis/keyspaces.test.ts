@@ -1,7 +1,8 @@
 // Tests the creation, alteration and drop of keyspaces in a running cluster.
 
-import { deepEqual, equal, match, rejects } from 'node:assert/strict';
+import { deepEqual, equal, match, ok, rejects } from 'node:assert/strict';
 import { test } from 'node:test';
+import type { RedisClient, Value } from './redis-client.ts';
 import { KeyspaceScenario } from './test-keyspace-scenario.ts';
 
 test('a keyspace is created and dropped while a node is down, and never returns', async () => {
@@ -62,6 +63,76 @@ test('changes that would break a guarantee are refused, and the others apply at 
   await scenario.untilAtRest();
   equal(await scenario.sendIn('2', 'n3', 'MSET', 'c', '3'), 'OK');
   equal(await scenario.sendIn('2', 'n3', 'DBSIZE'), 1);
+});
+
+test('a repeated creation succeeds on any node, and changes nothing', async () => {
+  const scenario = await KeyspaceScenario.start(3);
+  const options = { consistency: 'linearizable', ttl: '1h' } as const;
+  const [first, concurrent] = await scenario.world.settle(
+    Promise.all(['n1', 'n2'].map((node) => scenario.requestCreate(node, 'locks', options))),
+  );
+  deepEqual([first?.outcome?.kind, concurrent?.outcome?.kind], ['decided', 'decided']);
+  await scenario.sendIn('locks', 'n1', 'SET', 'a', '1');
+  for (const number of [undefined, 16]) {
+    const { before, keyspace } = await scenario.create('locks', { ...options, number });
+    deepEqual([before?.number, keyspace.number], [16, 16]);
+  }
+  for (const other of [{ ttl: '2h' }, { number: 17 }]) {
+    await rejects(scenario.create('locks', { ...options, ...other }), { code: 'KEYSPACE_EXISTS' });
+  }
+  equal(scenario.node().keyspaceChanges.definitions.at(-1)?.number, 16);
+  equal(await scenario.sendIn('locks', 'n3', 'GET', 'a'), '1');
+});
+
+test('writes that race with a change of an empty keyspace are kept and reported', async (t) => {
+  const scenario = await KeyspaceScenario.start(3);
+  const { cluster, world } = scenario;
+  for (const [name, before, after] of [
+    ['stronger', {}, { consistency: 'linearizable' }],
+    ['weaker', { consistency: 'linearizable' }, { consistency: 'eventual' }],
+    ['narrower', { 'conflict-rule': 'siblings' }, { 'conflict-rule': 'latest' }],
+  ] as const) {
+    await scenario.create(name, before);
+    const clients: RedisClient[] = [];
+    for (const node of cluster.names) clients.push(await scenario.connect(node, `SELECT ${name}`));
+    const expected = new Map<string, readonly [read: string[], value: Value]>();
+    const write = async (client: RedisClient, id: string) => {
+      for (const [command, read, value] of [
+        [`SET s${id} old`, `GET s${id}`, 'old'],
+        [`INCR n${id}`, `GET n${id}`, '1'],
+        [`RPUSH l${id} old`, `LINDEX l${id} 0`, 'old'],
+      ] as const) {
+        const reply = await client.send(...command.split(' '));
+        if (reply === 'OK' || reply === 1) expected.set(command, [read.split(' '), value]);
+      }
+    };
+    let isChanging = true;
+    let writing: Promise<unknown> = Promise.resolve();
+    // The writes begin after the count has found no key, and last until the change has ended.
+    const countThenWrite = async () => {
+      await Promise.all(clients.map((client, index) => write(client, `${index}`)));
+      writing = Promise.all(
+        clients.map(async (client, index) => {
+          for (let round = 0; isChanging; round++) await write(client, `${index}-${round}`);
+        }),
+      );
+      return 0;
+    };
+    t.mock.method(scenario.node(), 'countKeys', countThenWrite, { times: 1 });
+    const { plan } = await scenario.alter(name, after);
+    isChanging = false;
+    await world.settle(writing);
+    match(plan.warnings.join(), /keys that were written during the change \(\d+\)/);
+    ok(expected.size > 9, name);
+    for (const [command, [read, value]] of expected) {
+      const [writer, reader] = world.random.shuffle(clients) as [RedisClient, RedisClient];
+      equal(await scenario.send(reader, ...read), value, `${name}: ${command}`);
+      const key = read[1] as string;
+      const change = read[0] === 'GET' ? ['SET', key, 'new'] : ['LSET', key, '0', 'new'];
+      equal(await scenario.send(writer, ...change), 'OK');
+      equal(await scenario.send(reader, ...read), 'new', `${name}: after ${command}`);
+    }
+  }
 });
 
 test('a power cut that loses the end of a drop does not erase the writes after it', async () => {

@@ -17,6 +17,8 @@ const WAIT_MS = 120_000;
 /** The built-in keyspaces, with only one unnamed database to save time. */
 export const BUILT_IN = parseKeyspaces([], { path: '', at: () => '' }).slice(0, 3);
 
+type CreateOptions = KeyspaceOptions & { number?: number | undefined };
+
 export class KeyspaceScenario extends RedisScenario {
   static async start(size: number, options: RedisClusterOptions = {}): Promise<KeyspaceScenario> {
     const all = { storage: {}, keyspaces: BUILT_IN, ...options };
@@ -31,11 +33,14 @@ export class KeyspaceScenario extends RedisScenario {
     return this.cluster.node(name) as Node;
   }
 
-  async create(name: string, { number, ...options }: KeyspaceOptions & { number?: number } = {}) {
+  requestCreate(node: string, name: string, { number, ...options }: CreateOptions) {
     const define = (number: KeyspaceNumber, first: Keyspace) =>
       FORMAT.create({ name, number }, options, first);
-    const creating = this.node().keyspaceChanges.create({ name, number, define });
-    const change = await this.world.settle(creating);
+    return this.node(node).keyspaceChanges.create({ name, number, define });
+  }
+
+  async create(name: string, options: CreateOptions = {}) {
+    const change = await this.world.settle(this.requestCreate('n1', name, options));
     equal(change.outcome?.kind, 'decided');
     return change;
   }

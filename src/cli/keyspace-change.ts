@@ -130,7 +130,8 @@ async function create(name: string, flags: ChangeFlags, command: Command): Promi
   if (!flags.json) {
     const { number } = change.keyspace;
     const use = dryRun ? '' : ` In Redis: SELECT ${number}, or SELECT ${name}.`;
-    printData(`${dryRun ? 'Would create' : 'Created'} keyspace ${name}, number ${number}.${use}\n`);
+    const verb = change.existed ? 'Already created' : dryRun ? 'Would create' : 'Created';
+    printData(`${verb} keyspace ${name}, number ${number}.${use}\n`);
     printPlan(change);
   }
   await finish(change, flags);
@@ -157,7 +158,10 @@ async function alter(name: string, flags: ChangeFlags, command: Command): Promis
     printData(`Keyspace ${name}:${list.join('') || ' nothing changes'}\n`);
     printPlan(planned);
   }
-  await finish(flags.dryRun ? planned : await send({ force: flags.force }), flags);
+  const change = flags.dryRun ? planned : await send({ force: flags.force });
+  const later = change.plan.warnings.filter((text) => !planned.plan.warnings.includes(text));
+  if (!flags.json) for (const text of later) printNote(`note: ${text}`);
+  await finish(change, flags);
 }
 
 function printPlan({ plan }: ChangeResponse): void {

@@ -78,7 +78,7 @@ export interface NewKeyspace {
   readonly name: string;
   readonly number?: number | undefined;
   /** Returns the definition, given its number and the definition of keyspace 0. */
-  define(number: KeyspaceNumber, first: Keyspace): Keyspace;
+  readonly define: (number: KeyspaceNumber, first: Keyspace) => Keyspace;
 }
 
 interface KeyspaceChangesDependencies {
@@ -129,7 +129,8 @@ export class KeyspaceChanges {
 
   /**
    * Creates a keyspace. With the number of an unnamed database, that database becomes the keyspace.
-   * Rejects with KEYSPACE_EXISTS, and like alter().
+   * A repeated request succeeds, changes nothing, and returns the keyspace as `before`. Rejects with
+   * KEYSPACE_EXISTS, and like alter().
    */
   async create(wanted: NewKeyspace, options: ChangeOptions = {}): Promise<KeyspaceChange> {
     const { hasCopies } = this.#dependencies;
@@ -137,6 +138,8 @@ export class KeyspaceChanges {
     const isConfiguredElsewhere = (number: KeyspaceNumber) =>
       map.present.some((member) => map.fingerprints.differing(member).includes(number));
     const define = () => {
+      const created = this.#findCreated(wanted);
+      if (created !== undefined) return created;
       this.#refuseTakenName(wanted.name);
       const number = chooseNumber(map.topology, wanted.number, (each) => {
         return hasCopies(each) || isConfiguredElsewhere(each);
@@ -147,7 +150,22 @@ export class KeyspaceChanges {
       }
       return wanted.define(number, this.definitions[0] as Keyspace);
     };
-    return { ...(await this.#apply(define, options)), before: undefined };
+    const before = this.#findCreated(wanted);
+    return { ...(await this.#apply(define, options)), before };
+  }
+
+  /** Returns the keyspace that an equal request has created. */
+  #findCreated({ name, number, define }: NewKeyspace): Keyspace | undefined {
+    const twin = this.definitions.find((each) => each.name === name);
+    if (twin === undefined || twin.number !== (number ?? twin.number)) return undefined;
+    const isEqual = isSame(twin, define(twin.number, this.definitions[0] as Keyspace));
+    return isEqual && this.#isDecided(twin) ? twin : undefined;
+  }
+
+  /** Whether a command has given the keyspace exactly this definition. */
+  #isDecided(keyspace: Keyspace): boolean {
+    const record = findRecord(this.#map.topology.definitions, keyspace.number);
+    return record !== undefined && isSame(this.#find(keyspace.number), keyspace);
   }
 
   /**
@@ -210,14 +228,28 @@ export class KeyspaceChanges {
       throw new KvorumError('CONFIRMATION_REQUIRED', plan.copyLoss.join('; '), fix);
     }
     const outcome = await members.changeKeyspaces((latest): AgreedTopology => {
-      const isRecorded = findRecord(latest.definitions, keyspace.number) !== undefined;
-      if (isRecorded && isSame(this.#find(keyspace.number), keyspace)) return latest;
-      keyspace = define();
+      if (!this.#isDecided(keyspace)) keyspace = define();
+      if (this.#isDecided(keyspace)) return latest;
       // The checks and the confirmation were for `before`.
       if (!isSame(this.#find(keyspace.number), before)) throw changedMeanwhile(keyspace.name);
       return withKeyspace(latest, keyspace);
     });
-    return { before, keyspace, plan, outcome };
+    const raced = outcome.kind === 'decided' ? await this.#describeRace(before, keyspace) : [];
+    return { before, keyspace, plan: { ...plan, warnings: [...plan.warnings, ...raced] }, outcome };
+  }
+
+  /**
+   * Writes are served between the count and the decision. They are kept, but the operator must know
+   * that the keyspace was not empty. Refusing them would need a lease that outlives this node.
+   */
+  async #describeRace(before: Keyspace | undefined, after: Keyspace): Promise<string[]> {
+    if (before === undefined || describeUnsafeChange(before, after) === undefined) return [];
+    const keys = await this.#dependencies.countKeys(after.number).catch((error) => {
+      if (!(error instanceof KvorumError)) throw error;
+      return 'unknown';
+    });
+    if (keys === 0) return [];
+    return [`keys that were written during the change (${keys}) may have had the old guarantees`];
   }
 
   #refuseTakenName(name: string): void {

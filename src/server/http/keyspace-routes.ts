@@ -94,7 +94,7 @@ function addCreate(app: FastifyInstance, view: NodeView): void {
     querystring: ChangeQuery,
     body: Type.Object({ ...id, ...format.schema.properties }, { additionalProperties: false }),
     response: {
-      200: { description: 'What a dry run would create.', ...ChangeResponse },
+      200: { description: 'A dry run, or the keyspace exists as requested.', ...ChangeResponse },
       201: { description: 'The keyspace can be used.', ...ChangeResponse },
       ...problems(FAILURES),
     },
@@ -106,8 +106,9 @@ function addCreate(app: FastifyInstance, view: NodeView): void {
       { name, number, define: (number, first) => format.create({ name, number }, options, first) },
       { isDryRun: query.dryRun, isConfirmed: query.force === true },
     );
-    const response = describeChange(view, change);
-    return reply.code(query.dryRun ? 200 : 201).send(response);
+    const existed = change.before !== undefined;
+    const response = { ...describeChange(view, change), existed };
+    return reply.code(query.dryRun || existed ? 200 : 201).send(response);
   });
 }
 

@@ -45,6 +45,7 @@ export const DropResponse = Type.Object({
 
 export const ChangeResponse = Type.Object({
   keyspace: ReportResponse,
+  existed: Type.Optional(Type.Boolean({ description: 'An equal request has created it before.' })),
   plan: Type.Object({
     changes: Type.Array(
       Type.Object({ option: Type.String(), from: Type.String(), to: Type.String() }),
