@@ -15,6 +15,7 @@ import { ReplyError } from '../client/reply-parser.ts';
 import { isLoginError, loginRefused, RespConnection } from '../client/resp-connection.ts';
 import { badOption } from '../config/bad-option.ts';
 import { HTTP_OFFSET } from '../config/member-list.ts';
+import { readClusterUuid, requireCluster } from './cluster-check.ts';
 import { type Login, loginFrom, parseLogin } from './login.ts';
 import { loadClientCertificate, loadTrustedAuthorities } from './trusted-certificates.ts';
 
@@ -127,13 +128,21 @@ export async function findHttpFromRedis(url: URL, timeoutMs: number): Promise<UR
     if (info instanceof ReplyError) {
       // For KVORUM_URL alone, the HTTP port has always been assumed to be at the default offset.
       if (process.env.KVORUM_URL !== url.href) throw error;
-      return withProtocol(url, 'http', `${url.hostname}:${port + HTTP_OFFSET}`);
+      return verifiedHttpUrl(url, port + HTTP_OFFSET, timeoutMs);
     }
     const [, redisPort] = /^tcp_port:(\d+)/m.exec(String(info)) ?? [];
     const [, httpPort] = /^http_address:.*:(\d+)/m.exec(String(info)) ?? [];
     if (Number(redisPort) !== port || httpPort === undefined) throw error;
-    return withProtocol(url, 'http', `${url.hostname}:${httpPort}`);
+    return verifiedHttpUrl(url, Number(httpPort), timeoutMs);
   }
+}
+
+/** Returns the URL of another port of the same host, if that port leads to the same cluster. */
+async function verifiedHttpUrl(redis: URL, port: number, timeoutMs: number): Promise<URL> {
+  const http = withProtocol(redis, 'http', `${redis.hostname}:${port}`);
+  const options = { timeoutMs, tls: await tlsFor(redis) };
+  await requireCluster(addressOf(http), await readClusterUuid(addressOf(redis), options), options);
+  return http;
 }
 
 /** Returns the URL of the Redis port of a member that was reached at its own HTTP port. */

@@ -2,6 +2,7 @@
 // and translating its error replies.
 
 import { type Command, Option } from 'commander';
+import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { resolveRedisUrl } from '../admin/http-request.ts';
 import { loginFrom } from '../admin/login.ts';
 import { NodeError } from '../admin/node-refusal.ts';
@@ -69,7 +70,9 @@ export async function sendCommand(
     );
     if (!(reply instanceof ReplyError)) return reply;
     if (reply.word !== 'MOVED') throw parseErrorReply(reply);
+    const clusterUuid = await readClusterUuid(address, options);
     address = asAddress(reply.text.split(' ')[2] ?? '');
+    await requireCluster(address, clusterUuid, options);
   }
   const why = `the command was redirected between nodes ${REDIRECTS_MAX} times`;
   throw new KvorumError('UNREACHABLE', why, 'Check that kvorum status is the same on all nodes.');

@@ -4,7 +4,11 @@ import type { Command } from 'commander';
 import { type Manifest, readBackups, withoutSecrets } from '../admin/backup/backup-directory.ts';
 import type { BackupStore } from '../admin/backup/backup-store.ts';
 import { ClusterCopies } from '../admin/backup/cluster-copies.ts';
-import { describeRecreated, recreateKeyspaces } from '../admin/backup/recreate-keyspaces.ts';
+import {
+  describeRecreated,
+  planKeyspaces,
+  recreateKeyspaces,
+} from '../admin/backup/recreate-keyspaces.ts';
 import {
   describeRestored,
   listOmitted,
@@ -12,6 +16,7 @@ import {
 } from '../admin/backup/restore-definitions.ts';
 import {
   checkFiles,
+  checkRestore,
   describeDropped,
   type RestoredKeyspace,
   restore,
@@ -105,10 +110,12 @@ async function restoreAll(store: BackupStore, manifest: Manifest, flags: Restore
   const { keyspace, dropSiblings: mayDropSiblings = false } = flags;
   const order = { store, manifest, cluster, extent, keyspace, mayDropSiblings };
   const saved = flags.keysOnly ? undefined : manifest.definitions;
-  const options = { onlyKeyspace: keyspace, mayMerge: extent !== undefined };
-  const created = await recreateKeyspaces(cluster, saved?.keyspaces ?? [], options);
+  const steps = await planKeyspaces(cluster, saved?.keyspaces ?? [], keyspace);
+  const planned = steps.map((step) => step.saved);
+  const checked = await checkRestore(order, planned);
+  const created = await recreateKeyspaces(cluster, steps);
   if (!flags.json) for (const each of created) printData(`${describeRecreated(each)}\n`);
-  const keyspaces = await restore(order);
+  const keyspaces = await restore(checked);
   if (!flags.json) for (const each of keyspaces) printData(`${formatRestored(each)}\n`);
   const existing = flags.replace ? 'replace' : flags.missing ? 'keep' : 'refuse';
   const definitions =

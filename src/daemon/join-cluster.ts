@@ -6,6 +6,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DEFAULT_USER } from '../access/user.ts';
+import { readClusterUuid, requireCluster } from '../admin/cluster-check.ts';
 import { requestJson } from '../admin/http-request.ts';
 import type { Login } from '../admin/login.ts';
 import { type ErrorCode, hasCode, KvorumError, messageOf } from '../base/errors.ts';
@@ -69,8 +70,11 @@ export async function joinCluster(
   };
   const uuid = identity && (await readIntactRecord({ disk, log }))?.uuid;
   const path = uuid === undefined ? '/v1/members' : `/v1/members?clusterUuid=${uuid}`;
-  const addresses = [...config.join, ...otherMemberAddresses(known, member.name)];
-  const endpoints = await listEndpoints(addresses, config);
+  const stored = await listEndpoints(otherMemberAddresses(known, member.name), config);
+  const endpoints = [
+    ...(await listEndpoints(config.join, config)),
+    ...stored.map((endpoint) => ({ ...endpoint, clusterUuid: uuid })),
+  ];
   const endMs = performance.now() + (canStart ? 0 : JOIN_TIMEOUT_MS);
   const checkFounders = newFounderCheck(config);
   for (let attempt = 1; ; attempt++) {
@@ -174,6 +178,8 @@ interface Endpoint {
   /** TLS settings; undefined for a plaintext connection. */
   readonly tls: TlsTrust | undefined;
   readonly login: Login | undefined;
+  /** The cluster to which the address must belong, if the operator has not given the address. */
+  readonly clusterUuid?: ClusterUuid | undefined;
 }
 
 /**
@@ -233,7 +239,8 @@ function buildRequest(address: Address, path: string, { login, tls, timeoutMs }:
 
 /** Returns the HTTP address of the node that listens at `address` for HTTP or for Redis clients. */
 async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
-  const { address, tls, timeoutMs } = target;
+  const { address, clusterUuid, tls, timeoutMs } = target;
+  if (clusterUuid !== undefined) await requireCluster(address, clusterUuid, target);
   try {
     await requestJson({ ...buildRequest(address, '/healthz', target), method: 'GET' });
     return address;
@@ -244,7 +251,12 @@ async function resolveHttpAddress(target: TimedEndpoint): Promise<Address> {
   const info = String(await connection.send('INFO', 'kvorum'));
   await connection.close();
   const [, http] = /^http_address:(.+)$/m.exec(info) ?? [];
-  if (http !== undefined) return asAddress(http.trim());
+  if (http !== undefined) {
+    const advertised = asAddress(http.trim());
+    const uuid = await readClusterUuid(address, target);
+    if (uuid !== undefined) await requireCluster(advertised, uuid, target);
+    return advertised;
+  }
   const fix = 'Give the HTTP address of a node, such as 10.0.0.1:8001.';
   throw new KvorumError(
     'BAD_OPTION',

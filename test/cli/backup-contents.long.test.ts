@@ -6,8 +6,11 @@ import { chmod, mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { RespConnection } from '../../src/client/resp-connection.ts';
 import { type RunningNode, runKvorum, startCluster } from '../support/cluster-fixture.ts';
 import { LONG_TIMEOUT } from '../support/load.ts';
+import { startFailingNode, startRedirectingNode } from '../support/misleading-nodes.ts';
+import { forwardPort } from '../support/port-forward.ts';
 
 const CARTS = '[[keyspaces]]\nnumber = 20\nname = "carts"\nn = 1\n';
 /** The library contains invalid UTF-8, as does the user's key pattern. */
@@ -16,6 +19,7 @@ const LIBRARY = Buffer.from(
   'latin1',
 );
 const PATTERN = Buffer.from('~cart:\xe4*', 'latin1');
+const LOGIN = { KVORUM_PASSWORD: 'secret' };
 
 function run(node: RunningNode, ...args: string[]) {
   return runKvorum([...args, '--url', node.httpUrl]);
@@ -89,6 +93,58 @@ test('a backup is restored into another cluster', async (t) => {
     for (const name of ['.', ...(await readdir(directory))]) {
       equal((await stat(join(directory, name))).mode & 0o077, 0, name);
     }
+  });
+
+  await t.test('a failover sends no credentials to a node of another cluster', async (t) => {
+    const other = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+    t.after(() => rm(other, { recursive: true }));
+    const foreign = await forwardPort(t, `127.0.0.1:${target.httpPort}`);
+    const own = await forwardPort(t, `127.0.0.1:${source.httpPort}`);
+    const failing = await startFailingNode(t, source, [foreign.address, own.address]);
+    const { code, stderr } = await runKvorum(['backup', other, '--url', failing], { env: LOGIN });
+    equal(code, 0, stderr);
+    match(foreign.sent(), /KV\.CLUSTER/);
+    doesNotMatch(foreign.sent(), /auth/i);
+    match(own.sent(), /authorization: Basic/i);
+  });
+
+  await t.test('a redirection sends no credentials to a node of another cluster', async (t) => {
+    const uuid = String(await from.send('KV.CLUSTER'));
+    const getThrough = async (node: RunningNode) => {
+      const forward = await forwardPort(t, node.address);
+      const url = await startRedirectingNode(t, uuid, forward.address);
+      const result = await runKvorum(['get', 'order', '--url', url], { env: LOGIN });
+      return { ...result, sent: forward.sent() };
+    };
+    const [own, foreign] = await Promise.all([getThrough(source), getThrough(target)]);
+    equal(own.stdout, 'paid\n', own.stderr);
+    match(foreign.stderr, /does not lead to this cluster/);
+    doesNotMatch(foreign.sent, /auth/i);
+  });
+
+  await t.test('a refused restore creates no keyspace', async (t) => {
+    const other = await mkdtemp(join(tmpdir(), 'kvorum-backup-'));
+    t.after(() => rm(other, { recursive: true }));
+    const sendIn2 = async (redis: RespConnection, ...words: string[]) => {
+      const commands = [['SELECT', '2'], words, ['SELECT', '0']];
+      return (await Promise.all(commands.map((each) => redis.send(...each))))[1];
+    };
+    const keyspaces = (node: RunningNode, method = 'GET', path = '', body?: object) =>
+      fetch(`${node.httpUrl}/v1/keyspaces${path}`, { method, body: JSON.stringify(body) });
+    for (const status of [201, 200]) {
+      equal((await keyspaces(source, 'POST', '', { name: 'notes', number: 2 })).status, status);
+    }
+    await sendIn2(from, 'SET', 'note', 'saved');
+    await succeed(source, 'backup', other);
+    match((await run(target, 'restore', other)).stderr, /lose 2 siblings.*Nothing was changed/s);
+    equal((await keyspaces(target, 'GET', '/notes')).status, 404);
+
+    await sendIn2(to, 'SET', 'mine', 'kept');
+    const { stdout } = await succeed(target, 'restore', other, '--keyspace', 'notes', '--replace');
+    match(stdout, /defined as number 16\n.*database 2 has keys/);
+    equal(String(await sendIn2(to, 'GET', 'mine')), 'kept');
+    await sendIn2(to, 'DEL', 'mine');
+    for (const node of [source, target]) await keyspaces(node, 'DELETE', '/notes?confirm=notes');
   });
 
   await t.test('siblings are not dropped without --drop-siblings', async () => {

@@ -5,6 +5,7 @@ import { Readable } from 'node:stream';
 import { buffer, json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type ErrorCode, hasCode, KvorumError } from '../../base/errors.ts';
+import { splitAddress } from '../../base/ids.ts';
 import type { KeyspaceOptions } from '../../config/keyspace-options.ts';
 import { parseTimeoutMs } from '../../config/node-setting.ts';
 import type { ChunkPage, Keyspace, RestoreExtent } from '../../node/store.ts';
@@ -14,6 +15,7 @@ import type {
   ExistingPolicy,
 } from '../../server/http/definition-routes.ts';
 import type { ChangeResponse } from '../../server/http/keyspace-schemas.ts';
+import { otherClusterError, requireCluster } from '../cluster-check.ts';
 import {
   fetchJson,
   type HttpFlags,
@@ -21,7 +23,7 @@ import {
   requestJson,
   resolveHttpUrl,
 } from '../http-request.ts';
-import { withProtocol } from '../node-urls.ts';
+import { addressOf, tlsFor, withProtocol } from '../node-urls.ts';
 import { readDefinitionsByCommands } from './previous-release.ts';
 
 /** A keyspace as the HTTP API describes it. */
@@ -79,8 +81,8 @@ export class ClusterCopies {
   readonly #timeoutMs: number;
   /** Index of the URL that requests currently go to. */
   #urlIndex = 0;
-  /** Indexes of the URLs that are verified to lead to this cluster. */
-  readonly #verified = new Set([0]);
+  /** Index of the URL that was verified last. A failure resets it, because addresses are reused. */
+  #verifiedIndex = 0;
 
   private constructor(identity: ClusterIdentity, urls: readonly URL[], timeoutMs: number) {
     this.clusterId = identity.clusterId;
@@ -92,11 +94,17 @@ export class ClusterCopies {
   /** Discovers the cluster's members. Rejects like fetchJson(). */
   static async open(flags: HttpFlags): Promise<ClusterCopies> {
     const status = (await fetchJson(flags, '/v1/status')) as ClusterIdentity & {
-      readonly members: readonly { readonly httpAddress: string }[];
+      readonly members: readonly { readonly clientAddress: string; readonly httpAddress: string }[];
     };
     const own = await resolveHttpUrl(flags);
     const others = status.members.map(({ httpAddress }) => withProtocol(own, 'http', httpAddress));
-    const urls = [own, ...others.filter(({ host }) => host !== own.host)];
+    // Without a UUID an address cannot be checked, so a forwarded port gets no alternatives.
+    const ports = status.members.flatMap(({ clientAddress, httpAddress }) => {
+      return [clientAddress, httpAddress].map((address) => splitAddress(address).port);
+    });
+    const isDirect = ports.includes(splitAddress(addressOf(own)).port);
+    const isUsable = status.clusterUuid !== undefined || isDirect;
+    const urls = [own, ...others.filter(({ host }) => isUsable && host !== own.host)];
     return new ClusterCopies(status, urls, parseTimeoutMs(flags.timeout));
   }
 
@@ -106,9 +114,14 @@ export class ClusterCopies {
   }
 
   /** Alters the keyspace `target`, or creates a keyspace if that is undefined. */
-  async defineKeyspace(target: string | undefined, definition: object): Promise<ChangeResponse> {
+  async defineKeyspace(
+    target: string | undefined,
+    definition: object,
+    isDryRun: boolean,
+  ): Promise<ChangeResponse> {
     const body = Buffer.from(JSON.stringify(definition));
-    const path = `${target === undefined ? '/v1/keyspaces' : pathOf(target)}?force=true`;
+    const query = `?force=true&dryRun=${isDryRun}`;
+    const path = `${target === undefined ? '/v1/keyspaces' : pathOf(target)}${query}`;
     const method = target === undefined ? 'POST' : 'PATCH';
     return (await this.#request(method, path, async (each) => json(each), body)) as ChangeResponse;
   }
@@ -193,21 +206,17 @@ export class ClusterCopies {
     return response as RestoredKeys;
   }
 
-  /**
-   * Rejects with UNREACHABLE if the URL leads to another cluster. Behind a tunnel, a member's
-   * address in its own network may lead anywhere.
-   */
+  /** Rejects with UNREACHABLE if the URL leads to another cluster. The user has named URL 0. */
   async #verify(index: number): Promise<void> {
-    if (this.#verified.has(index)) return;
+    if (index === 0 || index === this.#verifiedIndex) return;
     const url = new URL('/v1/status', this.#urls[index]);
-    const call = { url, method: 'GET', timeoutMs: this.#timeoutMs } as const;
-    const { clusterId, clusterUuid } = (await requestJson(call)) as ClusterIdentity;
-    if (clusterId !== this.clusterId || clusterUuid !== (this.clusterUuid ?? clusterUuid)) {
-      const fix =
-        "Run the command on a machine from which the members' addresses reach this cluster.";
-      throw new KvorumError('UNREACHABLE', `${url.origin} belongs to another cluster`, fix);
+    const timeoutMs = this.#timeoutMs;
+    await requireCluster(addressOf(url), this.clusterUuid, { timeoutMs, tls: await tlsFor(url) });
+    if (this.clusterUuid === undefined) {
+      const status = (await requestJson({ url, method: 'GET', timeoutMs })) as ClusterIdentity;
+      if (status.clusterId !== this.clusterId) throw otherClusterError(addressOf(url));
     }
-    this.#verified.add(index);
+    this.#verifiedIndex = index;
   }
 
   /** Sends a request to one node after another until it succeeds. */
@@ -234,6 +243,7 @@ export class ClusterCopies {
         // Advances only once if several concurrent requests failed, so that they all retry on the
         // same node.
         if (this.#urlIndex === urlIndex) this.#urlIndex = (urlIndex + 1) % this.#urls.length;
+        this.#verifiedIndex = 0;
         await sleep(PAUSE_MS);
       }
     }

@@ -15,37 +15,60 @@ export interface RecreatedKeyspace {
   readonly notes: readonly string[];
 }
 
-interface RecreateOptions {
-  readonly onlyKeyspace: string | undefined;
-  /** Whether the restore may write into keyspaces that have keys. */
-  readonly mayMerge: boolean;
+/** A keyspace of the backup that the restore defines. It has no keys in the cluster. */
+export interface KeyspaceStep {
+  readonly saved: ClusterKeyspace;
+  /** The empty keyspace that gets the definition; undefined if a keyspace is created. */
+  readonly target: ClusterKeyspace | undefined;
+  /** Whether the saved number belongs to an unnamed database with keys, which must stay there. */
+  readonly isNumberInUse: boolean;
 }
 
-/** Rejects with the cluster's error if a missing keyspace cannot be created. */
-export async function recreateKeyspaces(
+/** Returns the keyspaces to define, and changes nothing. */
+export async function planKeyspaces(
   cluster: ClusterCopies,
-  saved: readonly ClusterKeyspace[],
-  { mayMerge, onlyKeyspace }: RecreateOptions,
-): Promise<RecreatedKeyspace[]> {
-  const chosen = saved.filter(({ name }) => name === (onlyKeyspace ?? name));
+  all: readonly ClusterKeyspace[],
+  onlyKeyspace: string | undefined,
+): Promise<KeyspaceStep[]> {
+  const chosen = all.filter(({ name }) => name === (onlyKeyspace ?? name));
   const current = await cluster.keyspaces();
-  const changes: { keyspace: ClusterKeyspace; target: ClusterKeyspace | undefined }[] = [];
-  for (const keyspace of chosen.filter((each) => !isPlainDatabase(each))) {
-    const namesake = current.find(({ name }) => name === keyspace.name);
-    const target = namesake ?? findUnusedBuiltIn(current, saved, keyspace.number);
-    const differs = compareKeyspaces([keyspace], current).length > 0;
-    if (namesake !== undefined && !(differs && keyspace.definedBy === 'cluster')) continue;
-    const isFree = target?.definedBy === 'configuration' && (await cluster.isEmpty(target.name));
-    if (isFree || namesake === undefined) {
-      changes.push({ keyspace, target: isFree ? target : undefined });
+  const steps: KeyspaceStep[] = [];
+  for (const saved of chosen.filter((each) => !isPlainDatabase(each))) {
+    const namesake = current.find(({ name }) => name === saved.name);
+    const target = namesake ?? findUnusedBuiltIn(current, all, saved.number);
+    const differs = compareKeyspaces([saved], current).length > 0;
+    if (namesake !== undefined && !(differs && saved.definedBy === 'cluster')) continue;
+    if (target?.definedBy === 'configuration' && (await cluster.isEmpty(target.name))) {
+      steps.push({ saved, target, isNumberInUse: false });
+    } else if (namesake === undefined) {
+      const database = current.find((each) => each.number === saved.number);
+      const isPlain = database !== undefined && isPlainDatabase(database);
+      const isNumberInUse = isPlain && !(await cluster.isEmpty(database.name));
+      steps.push({ saved, target: undefined, isNumberInUse });
     }
   }
-  // A restore that is about to be refused changes nothing.
-  for (const { name } of mayMerge || changes.length === 0 ? [] : chosen) {
-    if (current.some((each) => each.name === name) && !(await cluster.isEmpty(name))) return [];
-  }
+  return steps;
+}
+
+/**
+ * Defines the keyspaces, once dry runs have shown that the cluster accepts all of them. Rejects
+ * with the cluster's error, which names the keyspaces that were defined before it.
+ */
+export async function recreateKeyspaces(
+  cluster: ClusterCopies,
+  steps: readonly KeyspaceStep[],
+): Promise<RecreatedKeyspace[]> {
+  for (const step of steps) await define(cluster, step, true);
   const results: RecreatedKeyspace[] = [];
-  for (const { keyspace, target } of changes) results.push(await define(cluster, keyspace, target));
+  try {
+    for (const step of steps) results.push(await define(cluster, step, false));
+  } catch (error) {
+    if (results.length === 0 || !(error instanceof KvorumError)) throw error;
+    const names = results.map(({ name }) => name).join(', ');
+    const fix = error.fix.replace('Nothing was changed. ', '');
+    const done = `No key was written, but these keyspaces were defined: ${names}.`;
+    throw new KvorumError(error.code, error.message, `${done} ${fix}`);
+  }
   return results;
 }
 
@@ -63,21 +86,27 @@ function findUnusedBuiltIn(
 /** Gives up the number or the quorums of the backup if this cluster cannot have them. */
 async function define(
   cluster: ClusterCopies,
-  saved: ClusterKeyspace,
-  target: ClusterKeyspace | undefined,
+  { saved, target, isNumberInUse }: KeyspaceStep,
+  isDryRun: boolean,
 ): Promise<RecreatedKeyspace> {
   const { name } = saved;
   const { n, r, w, 'object-max': objectMax, ...rules } = savedOptionsOf(saved);
   let quorums: object | undefined = { n, r, w, 'object-max': objectMax };
-  let number = target === undefined ? saved.number : undefined;
-  const notes: string[] = [];
+  let number = target === undefined && !isNumberInUse ? saved.number : undefined;
+  let targetName = target?.name;
+  const notes = isNumberInUse ? [`another number, because database ${saved.number} has keys`] : [];
   for (;;) {
     try {
       const body = { name, number, ...rules, ...quorums };
-      const { keyspace, plan } = await cluster.defineKeyspace(target?.name, body);
+      const { keyspace, plan } = await cluster.defineKeyspace(targetName, body, isDryRun);
       return { name, number: keyspace.number, notes: [...notes, ...plan.warnings] };
     } catch (error) {
       if (!(error instanceof KvorumError)) throw error;
+      // The response to a request that renamed the keyspace may have been lost.
+      if (error.code === 'NO_SUCH_KEYSPACE' && targetName !== name) {
+        targetName = name;
+        continue;
+      }
       const isImpossible = ['PLACEMENT_IMPOSSIBLE', 'LEVEL_IMPOSSIBLE'].includes(error.code);
       if (isImpossible && quorums !== undefined) quorums = undefined;
       else if (hasCode(error, 'KEYSPACE_EXISTS') && number !== undefined) number = undefined;

@@ -21,7 +21,7 @@ import {
 } from './backup-directory.ts';
 import { hasSameUuid } from './backup-origin.ts';
 import { type BackupStore, corruptionError, readAhead } from './backup-store.ts';
-import type { ClusterCopies, ClusterKeyspace, RestoredKeys } from './cluster-copies.ts';
+import type { ClusterCopies, ClusterKeyspace, Digests, RestoredKeys } from './cluster-copies.ts';
 import { checkFile, type PartRun, readParts, type StoredPart } from './slot-file.ts';
 
 export interface RestoreRequest {
@@ -50,14 +50,20 @@ export interface DroppedSiblings {
   readonly examples: readonly string[];
 }
 
-/** The restore plan for one keyspace. */
-interface Plan {
+/** A restore that has passed all checks. */
+export interface CheckedRestore {
+  readonly request: RestoreRequest;
+  readonly slots: SavedSlots;
+  readonly keyspaces: readonly CheckedKeyspace[];
+}
+
+interface CheckedKeyspace {
   readonly saved: SavedKeyspace;
-  readonly target: ClusterKeyspace;
-  readonly digests: Buffer;
-  readonly time: string;
   readonly dropped: DroppedSiblings | undefined;
 }
+
+/** The restore plan for one keyspace. */
+type Plan = CheckedKeyspace & Digests;
 
 /** The payload of one request: a contiguous range of a data file, or slots to be emptied. */
 type Piece = PartRun | { readonly emptySlots: readonly Slot[] };
@@ -91,17 +97,13 @@ export async function checkFiles(store: BackupStore, manifest: Manifest): Promis
   }
 }
 
-/**
- * Restores the keys. Rejects before anything is written with NO_SUCH_KEYSPACE, or with BAD_OPTION
- * if a keyspace has keys or would lose siblings.
- */
-export async function restore(request: RestoreRequest): Promise<RestoredKeyspace[]> {
-  const { store, manifest } = request;
-  const saved = await SavedSlots.read(
-    store,
-    manifest.files.map(({ name }) => name),
-  );
-  const plans = await buildPlans(request, saved);
+/** Restores the keys. */
+export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace[]> {
+  const { request, slots: saved } = checked;
+  const plans: Plan[] = [];
+  for (const each of checked.keyspaces) {
+    plans.push({ ...each, ...(await request.cluster.digests(each.saved.name)) });
+  }
   const pieces = plans.map((plan) => ({ plan, pieces: [...piecesFor(plan, saved, request)] }));
   const total = pieces.reduce((sum, each) => sum + each.pieces.length, 0);
   const done = { pieces: 0, keys: 0, bytes: 0 };
@@ -140,35 +142,40 @@ export async function restore(request: RestoreRequest): Promise<RestoredKeyspace
   return results;
 }
 
-async function buildPlans(request: RestoreRequest, slots: SavedSlots): Promise<Plan[]> {
-  const { manifest, cluster, extent, keyspace } = request;
-  const targets = await cluster.keyspaces();
-  const chosen = manifest.keyspaces.filter(
-    ({ name }) => keyspace === undefined || name === keyspace,
-  );
-  if (chosen.length === 0 && keyspace !== undefined) {
+/**
+ * Checks a restore against the cluster as it will be once the `planned` keyspaces are defined, and
+ * changes nothing. Rejects with NO_SUCH_KEYSPACE, or with BAD_OPTION if a keyspace has keys or would
+ * lose siblings.
+ */
+export async function checkRestore(
+  request: RestoreRequest,
+  planned: readonly ClusterKeyspace[],
+): Promise<CheckedRestore> {
+  const { store, manifest, cluster, extent, keyspace } = request;
+  const files = manifest.files.map(({ name }) => name);
+  const slots = await SavedSlots.read(store, files);
+  const targets = [...planned, ...(await cluster.keyspaces())];
+  const chosen = manifest.keyspaces.filter(({ name }) => name === (keyspace ?? name));
+  if (chosen.length === 0 && planned.length === 0 && keyspace !== undefined) {
     const names = manifest.keyspaces.map(({ name }) => name).join(', ');
     throw badOption(`the backup has no keyspace "${keyspace}"`, `It has: ${names}.`);
   }
   refuseMissing(manifest, chosen, targets);
-  const plans: Plan[] = [];
+  const keyspaces: CheckedKeyspace[] = [];
   for (const saved of chosen) {
     const target = targets.find(({ name }) => name === saved.name) as ClusterKeyspace;
     const isNarrower = target.conflictRule === 'latest' && saved.conflictRule !== 'latest';
-    const dropped = isNarrower ? await countSiblings(request.store, slots, saved) : undefined;
+    const dropped = isNarrower ? await countSiblings(store, slots, saved) : undefined;
     if (dropped !== undefined && !request.mayDropSiblings) throw siblingLossError(saved, dropped);
-    const { digests, time } = await cluster.digests(saved.name);
-    const isEmpty =
-      digests.every((byte) => byte === 0) || (await mayRestoreInto(cluster, saved, extent));
-    if (!isEmpty) {
+    if (extent === undefined && !planned.includes(target) && (await hasKeys(cluster, saved))) {
       const fix =
         'Nothing was changed. Add --missing to write only absent keys or to continue an ' +
         'interrupted restore, or --replace to revert all keys to the backup.';
       throw badOption(`the keyspace "${saved.name}" has keys`, fix);
     }
-    plans.push({ saved, target, digests, time, dropped });
+    keyspaces.push({ saved, dropped });
   }
-  return plans;
+  return { request, slots, keyspaces };
 }
 
 /** Throws NO_SUCH_KEYSPACE, naming all keyspaces of the backup that are missing in the cluster. */
@@ -183,7 +190,7 @@ function refuseMissing(
   const how =
     definitions === undefined
       ? 'Create it as in the cluster of the backup (kvorum keyspace create)'
-      : 'Restore with --missing and without --keys-only, which creates it';
+      : 'Restore without --keys-only, which creates it';
   const fix = `Nothing was changed. ${how}, or restore others with --keyspace.`;
   throw new KvorumError('NO_SUCH_KEYSPACE', `there is no keyspace ${names}`, fix);
 }
@@ -230,12 +237,9 @@ function siblingLossError(
   return badOption(message, fix);
 }
 
-async function mayRestoreInto(
-  cluster: ClusterCopies,
-  { name }: SavedKeyspace,
-  extent: RestoreExtent | undefined,
-): Promise<boolean> {
-  return extent !== undefined || (await cluster.isEmpty(name));
+async function hasKeys(cluster: ClusterCopies, { name }: SavedKeyspace): Promise<boolean> {
+  const { digests } = await cluster.digests(name);
+  return digests.some((byte) => byte !== 0) && !(await cluster.isEmpty(name));
 }
 
 /** Yields the slots that differ from the cluster, in page-sized pieces. */
@@ -286,11 +290,11 @@ function mayBeginWithChunk(piece: Piece): boolean {
 }
 
 async function send({ store, cluster, extent }: RestoreRequest, plan: Plan, piece: Piece) {
-  const { target, time } = plan;
+  const { saved, time } = plan;
   const bytes =
     'emptySlots' in piece ? emptyParts(piece.emptySlots) : await readParts(store, piece);
   const how = { extent: extent ?? 'missing', time } as const;
-  return { keys: await cluster.restore(target.name, how, bytes), bytes: bytes.length };
+  return { keys: await cluster.restore(saved.name, how, bytes), bytes: bytes.length };
 }
 
 function emptyParts(slots: readonly Slot[]): Buffer {
