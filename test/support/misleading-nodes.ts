@@ -1,4 +1,4 @@
-// Servers that advertise addresses of a test's choice, as a node behind a forwarded port appears to.
+// Servers that advertise addresses of a test's choice, like a node behind a forwarded port.
 
 import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';

@@ -144,8 +144,8 @@ export async function restore(checked: CheckedRestore): Promise<RestoredKeyspace
 
 /**
  * Checks a restore against the cluster as it will be once the `planned` keyspaces are defined, and
- * changes nothing. Rejects with NO_SUCH_KEYSPACE, or with BAD_OPTION if a keyspace has keys or would
- * lose siblings.
+ * changes nothing. Rejects with NO_SUCH_KEYSPACE, or with BAD_OPTION if a keyspace has keys or
+ * would lose siblings.
  */
 export async function checkRestore(
   request: RestoreRequest,

@@ -129,8 +129,8 @@ export class KeyspaceChanges {
 
   /**
    * Creates a keyspace. With the number of an unnamed database, that database becomes the keyspace.
-   * A repeated request succeeds, changes nothing, and returns the keyspace as `before`. Rejects with
-   * KEYSPACE_EXISTS, and like alter().
+   * A repeated request succeeds, changes nothing, and returns the keyspace as `before`. Rejects
+   * with KEYSPACE_EXISTS, and like alter().
    */
   async create(wanted: NewKeyspace, options: ChangeOptions = {}): Promise<KeyspaceChange> {
     const { hasCopies } = this.#dependencies;
