@@ -118,8 +118,10 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'BCAST reports a write only for the first replica that has it',
     file: TRACKING,
-    text: 'if (tracking.prefixes === undefined) this.#recordKnownWrite(tracking, name, write);',
-    becomes: 'this.#recordKnownWrite(tracking, name, write);',
+    text: 'const names = new Set(unknown.map(({ name }) => name));',
+    becomes:
+      'for (const { name, write } of unknown) this.#recordKnownWrite(tracking, name, write);' +
+      'const names = new Set(unknown.map(({ name }) => name));',
   },
   {
     name: 'caches are not reset when changes may have been missed',

@@ -28,7 +28,7 @@ test('BCAST reports each expiry once, even for keys that the connection never re
   await scenario.connect('n1', 'HELLO 3', 'CLIENT TRACKING ON');
   const listener = await scenario.connect('n1', ...BROADCAST);
   await world.runFor(1_500);
-  deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), keys.sort());
+  deepEqual(listener.pushes.flatMap(([, names]) => names).sort(), keys.sort());
 });
 
 test('BCAST reports an expiry although the leader of the slot has just died', async () => {
@@ -39,7 +39,7 @@ test('BCAST reports an expiry although the leader of the slot has just died', as
   const listener = await scenario.connect('n1', ...BROADCAST);
   scenario.world.node('n2').pause();
   await scenario.world.runFor(900);
-  deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), keys.sort());
+  deepEqual(listener.pushes.flatMap(([, names]) => names).sort(), keys.sort());
 });
 
 test('a BCAST cache that reads through another node does not keep a replaced value', async () => {
@@ -93,4 +93,13 @@ test('a cache is reset when a node fails, and works again while that node is dow
   equal(client.cache.get('k'), 'old');
   await scenario.send('n2', 'SET', 'k', 'new');
   await world.runUntil(() => client.cache.size === 0, 10);
+});
+
+test('BCAST reports the keys of a transaction in one message for each prefix', async () => {
+  const scenario = await RedisScenario.begin();
+  const listener = await scenario.connect('n1', 'HELLO 3', `${BROADCAST[1]} PREFIX b:`);
+  const writes = ['a:1', 'b:1', 'c:1', 'a:2', 'a:1'].map((key) => `INCR ${key}`);
+  await scenario.connect('n2', 'MULTI', ...writes, 'EXEC');
+  await scenario.world.runFor(100);
+  deepEqual(listener.pushes.map(([, names]) => String(names)).sort(), ['a:1,a:2', 'b:1']);
 });

@@ -34,6 +34,11 @@ export function checkReplyBytes(bytes: number): void {
   if (bytes > replyBytesMax) throw tooLarge(`the reply has more than ${replyBytesMax} bytes`);
 }
 
+/** Returns the size at which a command that may return only a part of its result should stop. */
+export function partialReplyBytesMax(): number {
+  return replyBytesMax / 4;
+}
+
 function tooLarge(what: string): KvorumError {
   const fix = 'Nothing was written. Use a scan, or ask for fewer elements.';
   return new KvorumError('VALUE_TOO_LARGE', what, fix);

@@ -74,6 +74,9 @@ export function createGroup(
   return new ConsumerGroup(stream, { key: name, value });
 }
 
+/** Whether a reply has room for one more entry. Once it is false, it must stay false. */
+type Fits = (entry: StreamEntry) => boolean;
+
 export class ConsumerGroup {
   readonly stream: Stream;
   readonly name: Buffer;
@@ -223,10 +226,10 @@ export class ConsumerGroup {
   }
 
   /** Moves the group over the entries that it has not read yet, and returns them. */
-  readNew(count: number): StreamEntry[] {
+  readNew(count: number, fits: Fits = () => true): StreamEntry[] {
     const { stream } = this;
     let { entriesRead, lastId } = this.#position;
-    const entries = stream.range({ first: lastId + 1n, last: MAX_ID, count });
+    const entries = stream.range({ first: lastId + 1n, last: MAX_ID, count }).filter(fits);
     const firstId = entries.length > 0 ? stream.firstId : MIN_ID;
     for (const { id } of entries) {
       const isCounted =
@@ -242,15 +245,22 @@ export class ConsumerGroup {
    * Delivers the pending entries of a consumer again. An entry that has been deleted is returned as
    * its id.
    */
-  readHistory(owner: Consumer, range: IdRange, deliveredMs: number): (StreamEntry | StreamId)[] {
+  readHistory(
+    owner: Consumer,
+    { deliveredMs, fits, ...range }: IdRange & { deliveredMs: number; fits: Fits },
+  ): (StreamEntry | StreamId)[] {
     const pending = this.pending(range, owner);
     this.stream.prefetch(pending.map(({ id }) => id));
-    return pending.map(({ id, deliveries }) => {
+    const delivered: (StreamEntry | StreamId)[] = [];
+    for (const { id, deliveries } of pending) {
       const entry = this.stream.get(id);
-      if (entry === undefined) return id;
-      this.setPending({ id, owner, deliveredMs, deliveries: deliveries + 1n });
-      return entry;
-    });
+      if (entry !== undefined) {
+        if (!fits(entry)) break;
+        this.setPending({ id, owner, deliveredMs, deliveries: deliveries + 1n });
+      }
+      delivered.push(entry ?? id);
+    }
+    return delivered;
   }
 
   #consumerKey(name: Buffer): Buffer {

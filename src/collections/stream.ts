@@ -13,6 +13,7 @@ import { crc32 } from '../base/checksum.ts';
 import { integer64 } from '../base/integer64.ts';
 import type { Collection } from './collection.ts';
 import type { EncodingLimits } from './encoding-limits.ts';
+import type { Head } from './head.ts';
 import { type Entry, NO_BYTES } from './node.ts';
 import {
   ID_BYTES,
@@ -25,7 +26,7 @@ import {
   type StreamId,
   streamId,
 } from './stream-id.ts';
-import type { Tree } from './tree.ts';
+import { EMPTY_ROOT, type Tree } from './tree.ts';
 
 export interface StreamEntry {
   readonly id: StreamId;
@@ -94,6 +95,11 @@ export class Stream {
 
   get length(): number {
     return this.#entries.count;
+  }
+
+  /** The size of all entries. */
+  get bytes(): number {
+    return this.#entries.root.bytes;
   }
 
   get blockCount(): number {
@@ -329,6 +335,15 @@ function encodeState({ lastId, maxDeletedId, entriesAdded, nextNumber, block }: 
   w.raw(keyOfId(block.firstId));
   w.raw(keyOfId(block.lastId));
   return w.view();
+}
+
+/**
+ * Returns a string that changes with the entries of a stream, but not with its consumer groups.
+ * The counters tell the versions of one stream apart, and the checksum a stream that replaces it.
+ */
+export function versionOfEntries({ metadata, roots: [entries = EMPTY_ROOT] }: Head): string {
+  const { entriesAdded, lastId } = metadata.length === 0 ? EMPTY : decodeState(metadata);
+  return `${entriesAdded}:${lastId}:${entries.count}:${crc32(entries.node)}`;
 }
 
 function decodeState(metadata: Buffer): State {

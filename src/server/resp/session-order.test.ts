@@ -65,6 +65,11 @@ const ROWS: readonly (readonly [title: string, lines: string, expected: string])
     `SET k v; CLIENT REPLY SKIP; MGET${' k'.repeat(8)}; PING`,
     '+OK +PONG',
   ],
+  [
+    'the commands behind a transaction use the keyspace that it has selected',
+    'MULTI; SELECT 1; SET k v; EXEC; GET k; SELECT 0; GET k',
+    '+OK +QUEUED +QUEUED *2 +OK +OK $1 v +OK $-1',
+  ],
   ['RESET ends MULTI', 'MULTI; RESET; SET k v; GET k', '+OK +RESET +OK $1 v'],
   [
     'UNWATCH cancels a WATCH that is still reading its key',

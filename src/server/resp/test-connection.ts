@@ -43,6 +43,7 @@ export function testServer(
     events: new KeyspaceEvents(channels, store.servers, host.clock),
     tracking: new Tracking(store, host),
     diagnostics: new Diagnostics(store),
+    scripts: new Scripts(nodeClock(), silentLog),
   };
   return {
     ...parts,
@@ -58,7 +59,6 @@ export function testServer(
     counters: { ...freshCounters(), connectionsAccepted: 1 },
     transactions: new TransactionQueues(),
     ownSlots: new OwnSlots(store),
-    scripts: new Scripts(nodeClock(), silentLog),
     isReady: () => true,
     sessions: () => sessions,
     connectionCount: () => sessions.length,

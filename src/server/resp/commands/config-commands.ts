@@ -13,11 +13,10 @@ import {
 } from '../../../node/store.ts';
 import { parseEventClasses } from '../notify/event-classes.ts';
 import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts';
-import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, Row } from '../session/command.ts';
 import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
-import { TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
+import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
 import { INT64_MAX, integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
@@ -96,13 +95,11 @@ function configParameters({
   return [
     ['appendfsync', 'always'],
     ['appendonly', 'yes'],
-    ['busy-reply-threshold', String(SCRIPT_MS_MAX)],
     ['cluster-enabled', 'yes'],
     ['cluster-require-full-coverage', 'no'],
     ['databases', String((store.keyspaces.at(-1)?.number ?? 0) + 1)],
     ['io-threads', '1'],
     ['latency-monitor-threshold', '0'],
-    ['lua-time-limit', String(SCRIPT_MS_MAX)],
     ['maxclients', String(limits.connectionsMax)],
     ['maxmemory', String(sizeLimit.bytes)],
     ['maxmemory-policy', sizeLimit.policy],
@@ -122,6 +119,7 @@ function configParameters({
 }
 
 const DESCRIPTIONS: Readonly<Record<string, string>> = {
+  [SCRIPT_LIMIT]: 'milliseconds after which a script is stopped, from 5000 to 60000',
   maxmemory: 'size limit of the databases in bytes, in the whole cluster; 0: none',
   'maxmemory-policy': 'which keys are evicted at that limit',
   'maxmemory-samples': 'keys examined for each evicted key',

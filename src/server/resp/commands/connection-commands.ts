@@ -4,7 +4,7 @@
 import { DEFAULT_USER } from '../../../access/user.ts';
 import { printable } from '../../../base/byte-text.ts';
 import { type Address, type KeyspaceNumber, splitAddress } from '../../../base/ids.ts';
-import { findKeyspace, formatKeyspaceNames, type Keyspace } from '../../../node/store.ts';
+import type { Keyspace } from '../../../node/store.ts';
 import type { Account, Credentials } from '../../access/access-control.ts';
 import { isListening } from '../notify/channels.ts';
 import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
@@ -12,10 +12,10 @@ import { REDIS_VERSION } from '../protocol/versions.ts';
 import { clientLine } from '../session/client-line.ts';
 import { type Call, commandGroup } from '../session/command.ts';
 import { forgetTransaction } from '../session/open-transaction.ts';
+import { findSelected } from '../session/selected-keyspace.ts';
 import { checkClientName, type Session } from '../session/session.ts';
-import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
+import { integer64, SYNTAX_ERROR } from './key-access.ts';
 
-const INT32_MAX = 2n ** 31n - 1n;
 /** The keyspace of a new connection. */
 const DEFAULT_DATABASE = 0 as KeyspaceNumber;
 const PONG = simple('PONG');
@@ -32,6 +32,9 @@ const HELLO_NEEDS_LOGIN = error(
     'version at the same time',
 );
 
+const OTHER_DATABASE = error(
+  'ERR a script cannot select another database: send SELECT before the script',
+);
 const FAST = '@fast @connection';
 
 export const CONNECTION_COMMANDS = commandGroup('connection', [
@@ -169,25 +172,18 @@ export const CONNECTION_COMMANDS = commandGroup('connection', [
     summary: 'Selects the keyspace of this connection by its number.',
     since: '1.0.0',
     /**
-     * Selects a keyspace by its name or by its number, which is its database number. After a failed
-     * SELECT the connection has no keyspace, so that commands meant for another keyspace do not run
-     * in the previous one.
+     * After a failed SELECT the connection has no keyspace, so that commands meant for another
+     * keyspace do not run in the previous one.
      */
-    run({ args, session, store }) {
-      const keyspaceName = printable(args[1] as Buffer);
-      session.refusedKeyspace = keyspaceName;
-      if (!/^[-+]?\d+$/.test(keyspaceName))
-        return selectKeyspace(session, findKeyspace(store.keyspaces, keyspaceName));
-      const number = integer64(args[1]);
-      if (number === undefined || number > INT32_MAX || number < -INT32_MAX - 1n) {
-        return NOT_AN_INTEGER;
+    run(call) {
+      const { args, program, session } = call;
+      const found = findSelected(call);
+      if (program !== undefined) {
+        if ('refused' in found) return found.refused;
+        return found.number === session.keyspace ? OK : OTHER_DATABASE;
       }
-      const keyspace = store.keyspaces.find((each) => each.number === Number(number));
-      if (keyspace === undefined) {
-        const known = formatKeyspaceNames(store.keyspaces);
-        return error(`ERR DB index is out of range (there are: ${known}) [NO_SUCH_KEYSPACE]`);
-      }
-      return selectKeyspace(session, keyspace);
+      session.refusedKeyspace = printable(args[1] as Buffer);
+      return 'refused' in found ? found.refused : selectKeyspace(session, found);
     },
   },
 ]);

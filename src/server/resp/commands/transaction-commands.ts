@@ -20,7 +20,7 @@ import {
 } from '../session/open-transaction.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { exec } from '../transactions/exec.ts';
-import { versionOf } from '../transactions/key-version.ts';
+import { watchedVersionOf } from '../transactions/key-version.ts';
 
 const FLAGS = 'noscript loading stale fast allow_busy';
 const CATEGORIES = '@fast @transaction';
@@ -137,7 +137,7 @@ async function watch({ args, server, session, store }: Call): Promise<Reply> {
     session.watched.set(name, {
       keyspace,
       key,
-      version: versionOf(read),
+      version: watchedVersionOf(read),
       context: read.context,
       memory,
     });

@@ -40,6 +40,7 @@ import { isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { CommandSequence } from '../session/command-sequence.ts';
 import { callsOf } from '../session/counters.ts';
 import { forgetTransaction, recordRejection } from '../session/open-transaction.ts';
+import { countsAsWrite } from '../session/paused-writes.ts';
 import { countError } from '../session/recorded-call.ts';
 import type { RespServerInfo } from '../session/server-state.ts';
 import { type Session, stopBlocking } from '../session/session.ts';
@@ -425,9 +426,12 @@ export class Pipeline {
    * Returns a promise if a command with a turn must wait for the end of CLIENT PAUSE. It waits
    * before its start, because it would otherwise be queued by a MULTI that follows it.
    */
-  #pauseBefore({ command, turn }: Pending): Promise<void> | undefined {
-    const { server, session } = this.#dependencies;
-    return turn && server.diagnostics.pauseOf(command as Command, session);
+  #pauseBefore({ args, command, turn }: Pending): Promise<void> | undefined {
+    if (turn === undefined || command === undefined) return undefined;
+    const { server, session, store } = this.#dependencies;
+    return server.diagnostics.pauseOf(command, session, () => {
+      return countsAsWrite(command, { args, server, session, store });
+    });
   }
 
   #mustWaitForFastPath(claim: Claim): boolean {

@@ -14,23 +14,28 @@ import type { Call, Command } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
 import { checkPermission } from '../session/denials.ts';
-import { type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
+import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
+import { countsAsWrite } from '../session/paused-writes.ts';
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
+import { findSelected } from '../session/selected-keyspace.ts';
 import type { Session } from '../session/session.ts';
 
 /** Commands that run immediately even after MULTI. MULTI and WATCH then return their own errors. */
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
 /** Barrier commands that are nevertheless allowed inside a transaction. */
-const NEEDS_NO_STORE = ['hello', 'unwatch'];
+const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
 /** A transaction may end with these commands, which its node runs after the commit. */
 const ON_ALL_KEYS = new Set(['keys', 'scan', 'dbsize', 'randomkey', 'flushdb', 'flushall']);
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
+const SECOND_KEYSPACE = error(
+  'ERR the keys of a transaction must be in one database: send one transaction for each database',
+);
 
 /** Executes and counts a call. The result rejects only if the store does. */
 export function runCommand(command: Command, call: Call): Reply | Promise<Reply> {
   const { server, session } = call;
-  const pauseEnd = server.diagnostics.pauseOf(command, session);
+  const pauseEnd = server.diagnostics.pauseOf(command, session, () => countsAsWrite(command, call));
   if (pauseEnd !== undefined) {
     // Skip the command if the client has disconnected meanwhile, or a subscription would never end.
     return pauseEnd.then(() => (session.isClosed ? null : runCommand(command, call)));
@@ -92,12 +97,29 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
   const refused =
     checkFailedSelect(command, call.session) ??
     checkAllowedInTransaction(command, transaction) ??
+    chooseKeyspace(command, call, transaction) ??
     checkKeyAndValueSizes(command, call, keys) ??
     maybeMoved(call, keys) ??
     checkMemoryLimit(command, call);
   if (refused === undefined) return transaction.queue(command, call.args);
   transaction.isBroken = true;
   return refused;
+}
+
+/**
+ * Records the keyspace that a queued SELECT chooses, or that a queued command uses. Each keyspace
+ * has its own leaders, so the keys of a transaction must be in one keyspace.
+ */
+function chooseKeyspace(command: Command, call: Call, transaction: OpenTransaction) {
+  if (command.name === 'select') {
+    const found = findSelected(call);
+    if ('refused' in found) return found.refused;
+    transaction.selectedKeyspace = found.number;
+  }
+  if (!usesKeys(command)) return undefined;
+  const keyspace = keyspaceOf(call.session);
+  transaction.keyspace ??= keyspace;
+  return transaction.keyspace === keyspace ? undefined : SECOND_KEYSPACE;
 }
 
 /**
@@ -110,7 +132,7 @@ export function needsRealStore(command: Command): boolean {
 }
 
 function checkMemoryLimit(command: Command, { session, store }: Call): Reply | undefined {
-  const isRefused = addsData(command) && store.limits.isFull(session.keyspace);
+  const isRefused = addsData(command) && store.limits.isFull(keyspaceOf(session));
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
@@ -221,11 +243,11 @@ export function maybeMoved(call: Call, keys: readonly Buffer[]): Reply | undefin
   if (slot === undefined) return isForced ? CROSS_SLOT : undefined;
   const hasStaleSlotMap =
     mayHaveStaleSlotMap(session) && session.clientDetector.check(slot, server.ownSlots);
-  const route = store.cluster.route(session.keyspace, slot);
+  const route = store.cluster.route(keyspaceOf(session), slot);
   if (route.isLocal && !hasStaleSlotMap) return undefined;
   const { id, clientAddress } = route.target;
   if (!isForced) {
-    const redirectId = `${session.keyspace}:${slot}@${id}`;
+    const redirectId = `${keyspaceOf(session)}:${slot}@${id}`;
     if (session.movedFrom.has(redirectId)) return undefined;
     if (session.movedFrom.size >= REMEMBERED_MAX) session.movedFrom.clear();
     session.movedFrom.add(redirectId);

@@ -14,6 +14,7 @@
 // invalidation.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
+import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
 import type { CopyChange, Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
@@ -65,6 +66,9 @@ export class Tracking {
   /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
   readonly #expiries: KeyExpiries;
   readonly #merger: ChangeMerger;
+  /** The changes of this tick for each BCAST client, by prefix. */
+  readonly #unsent = new Map<Session, Map<string, KeyChange[]>>();
+  readonly #tickEnd: TickEndQueue<Session>;
 
   /** `sessionOf` looks up any connection of this node by its id. */
   constructor(
@@ -76,13 +80,14 @@ export class Tracking {
     this.#expiries = new KeyExpiries(host.clock, (name) =>
       this.#invalidateReaders(name, UNKNOWN_WRITE_ID),
     );
+    this.#tickEnd = new TickEndQueue(host.clock, (session) => this.#sendBroadcasts(session));
     this.#merger = new ChangeMerger(host.clock, (change) => this.#broadcastChange(change));
     this.news = new WriteNotifier(store.servers, host, {
       changed: (change) => {
         const name = nameOf(change.keyspace, change.key);
         const write = writeOf(change.actor, change.counter);
         this.#invalidateReaders(name, write);
-        if (!this.#broadcast.values().some((session) => isInterested(session, name))) return;
+        if (this.#broadcast.values().every((each) => prefixOf(each, name) === undefined)) return;
         const replicas = store.keyspaces.find(({ number }) => number === change.keyspace)?.n ?? 1;
         this.#merger.add({ name, write }, replicas, isExpiry(change));
       },
@@ -187,10 +192,32 @@ export class Tracking {
     } else if (readers.length > 0) this.#forget(name);
   }
 
-  #broadcastChange({ name, write }: KeyChange): void {
+  #broadcastChange(change: KeyChange): void {
     for (const session of this.#broadcast) {
-      if (isInterested(session, name)) this.#invalidate(session, name, write);
+      const prefix = prefixOf(session, change.name);
+      if (prefix === undefined) continue;
+      const byPrefix = this.#unsent.get(session) ?? new Map<string, KeyChange[]>();
+      if (byPrefix.size === 0) this.#tickEnd.add(session);
+      this.#unsent.set(session, byPrefix);
+      const changes = byPrefix.get(prefix);
+      if (changes === undefined) byPrefix.set(prefix, [change]);
+      else changes.push(change);
     }
+  }
+
+  /** As in Redis, the changes of one tick are sent in one message for each prefix. */
+  #sendBroadcasts(session: Session): void {
+    const byPrefix = this.#unsent.get(session) as Map<string, KeyChange[]>;
+    this.#unsent.delete(session);
+    session.afterReplies(() => {
+      const { tracking } = session;
+      if (tracking === undefined) return;
+      for (const changes of byPrefix.values()) {
+        const unknown = changes.filter((change) => !isKnown(tracking, change));
+        const names = new Set(unknown.map(({ name }) => name));
+        if (names.size > 0) this.#send(session, tracking, Array.from(names, keyOf));
+      }
+    });
   }
 
   #forget(name: string): void {
@@ -209,12 +236,11 @@ export class Tracking {
   #invalidate(session: Session, name: string, write: string): void {
     session.afterReplies(() => {
       const { tracking } = session;
-      if (tracking === undefined) return;
-      if (write !== UNKNOWN_WRITE_ID) {
-        if (tracking.known.get(name) === write) return;
-        if (tracking.prefixes === undefined) this.#recordKnownWrite(tracking, name, write);
+      if (tracking === undefined || isKnown(tracking, { name, write })) return;
+      if (write !== UNKNOWN_WRITE_ID && tracking.prefixes === undefined) {
+        this.#recordKnownWrite(tracking, name, write);
       }
-      this.#send(session, tracking, [Buffer.from(name.slice(1), 'latin1')]);
+      this.#send(session, tracking, [keyOf(name)]);
     });
   }
 
@@ -330,11 +356,17 @@ class KeyExpiries {
   }
 }
 
-/** Whether the session tracks the key by a prefix, in a keyspace that its user may use. */
-function isInterested({ tracking, account }: Session, name: string): boolean {
-  if (!tracking?.prefixes?.some((prefix) => name.startsWith(prefix, 1))) return false;
+/** Returns the prefix by which the session tracks a key, if its user may use the keyspace. */
+function prefixOf({ tracking, account }: Session, name: string): string | undefined {
+  const prefix = tracking?.prefixes?.find((each) => name.startsWith(each, 1));
+  if (prefix === undefined) return undefined;
   const keyspaces = [name.charCodeAt(0)];
-  return account.rights.denial({ command: 'client|tracking', keyspaces }) === undefined;
+  const denial = account.rights.denial({ command: 'client|tracking', keyspaces });
+  return denial === undefined ? prefix : undefined;
+}
+
+function isKnown({ known }: Tracker, { name, write }: KeyChange): boolean {
+  return write !== UNKNOWN_WRITE_ID && known.get(name) === write;
 }
 
 /** Returns the approximate memory of an entry in the table of readers. */
@@ -354,6 +386,10 @@ function writeOf(actor: number, counter: number): string {
 
 function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
   return String.fromCharCode(keyspace) + key.toString('latin1');
+}
+
+function keyOf(name: string): Buffer {
+  return Buffer.from(name.slice(1), 'latin1');
 }
 
 /**

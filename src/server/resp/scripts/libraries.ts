@@ -61,6 +61,12 @@ export class Libraries {
     return thenOrNow(this.#indexOf(texts), ({ functions }) => functions.get(name.toLowerCase()));
   }
 
+  /** Like find(), but only searches the libraries that this node has already read. */
+  findKnown(texts: readonly string[], name: string): LibraryFunction | undefined {
+    const functions = texts.flatMap((text) => this.#known.get(text)?.functions ?? []);
+    return functions.find((each) => each.name.toLowerCase() === name.toLowerCase());
+  }
+
   /** Returns a number by which two nodes can tell whether they have the same libraries. */
   checksumOf(texts: readonly string[]): number {
     if (this.#checksum.texts !== texts) {

@@ -23,7 +23,7 @@ import { ScriptAborted } from './script-aborted.ts';
  * The commands without keys whose replies do not depend on the node. Any other command, such as
  * INFO, describes the client's node or asks other nodes.
  */
-const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'time', 'cluster|keyslot', 'publish']);
+const SAME_ON_ALL_NODES = new Set(['ping', 'echo', 'select', 'time', 'cluster|keyslot', 'publish']);
 /** These commands need the whole store. They see the script's writes, but take no snapshot. */
 const LISTINGS = new Set(['keys', 'scan', 'randomkey', 'dbsize']);
 const WRONG_COUNT = error('ERR Wrong number of args calling Redis command from script');

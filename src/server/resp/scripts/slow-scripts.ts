@@ -70,8 +70,11 @@ export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
   call(words: readonly string[], protocol: Protocol): MaybePromise<ScriptValue>;
 }
 
-/** Maximum run time of a script. Equals the default of `lua-time-limit` in Redis. */
-export const SCRIPT_MS_MAX = 5_000;
+/**
+ * The range of a script's time limit. In Redis `busy-reply-threshold` never ends a script, so a
+ * value below its default must not end one here either. A script may hold up a leader that long.
+ */
+export const TIME_LIMIT_MS = { min: 5_000, max: 60_000 };
 /** Maximum memory of a script. Beyond it, the script gets the error "not enough memory". */
 export const SCRIPT_BYTES_MAX = 256 * 1024 * 1024;
 /** Maximum number of script threads. More would take CPU time from other requests. */
@@ -83,16 +86,20 @@ const IDLE_MS = 10_000;
  */
 const HEAP_MB_MAX = 1_024;
 
-const TOO_LONG = error(
-  `ERR the script ran for more than ${SCRIPT_MS_MAX} ms and was terminated; nothing was done`,
-);
 const KILLED = error('ERR Script killed by user with SCRIPT KILL... (nothing was done)');
 const CRASHED = error('ERR the script ran out of memory or stack space; nothing was done');
 const BUSY = error(
   'BUSY too many slow scripts are running on this node. Try again, or stop them with SCRIPT KILL',
 );
 
+function tooLong(limitMs: number): Reply {
+  return error(
+    `ERR the script ran for more than ${limitMs} ms and was terminated; nothing was done`,
+  );
+}
+
 export class SlowScripts {
+  #limitMs = TIME_LIMIT_MS.min;
   readonly #clock: Clock;
   readonly #running = new Set<ScriptThread>();
   #idle: ScriptThread[] = [];
@@ -101,6 +108,15 @@ export class SlowScripts {
 
   constructor(clock: Clock) {
     this.#clock = clock;
+  }
+
+  /** The time limit of the scripts that start from now on. */
+  get limitMs(): number {
+    return this.#limitMs;
+  }
+
+  set limitMs(wantedMs: number) {
+    this.#limitMs = Math.min(Math.max(wantedMs, TIME_LIMIT_MS.min), TIME_LIMIT_MS.max);
   }
 
   /**
@@ -123,7 +139,7 @@ export class SlowScripts {
     const thread = this.#takeIdleThread() ?? new ScriptThread(this.#clock);
     this.#running.add(thread);
     try {
-      return await thread.run(job, host);
+      return await thread.run(job, host, this.#limitMs);
     } finally {
       this.#running.delete(thread);
       if (!thread.isTerminated) {
@@ -136,7 +152,10 @@ export class SlowScripts {
 
   /** Registers a script that goes on in time slices on the server's thread, until its end(). */
   addSliced(job: RunningJob['job']): SlicedScript {
-    const script = new SlicedScript(this.#clock, job, () => this.#sliced.delete(script));
+    const script = new SlicedScript(this.#clock, job, {
+      limitMs: this.#limitMs,
+      end: () => this.#sliced.delete(script),
+    });
     this.#sliced.add(script);
     return script;
   }
@@ -175,7 +194,7 @@ export class SlowScripts {
 
   #waitForThread(): Promise<void> {
     return new Promise((resolve, reject) => {
-      const timer = this.#clock.after(SCRIPT_MS_MAX, () => {
+      const timer = this.#clock.after(this.#limitMs, () => {
         this.#waiting = this.#waiting.filter((each) => each !== waiting);
         reject(new ScriptAborted(BUSY));
       });
@@ -201,9 +220,11 @@ export class SlicedScript {
   readonly #clock: Clock;
   readonly #job: RunningJob['job'];
   readonly #sinceMs: number;
+  readonly #limitMs: number;
 
-  constructor(clock: Clock, job: RunningJob['job'], end: () => void) {
-    this.end = end;
+  constructor(clock: Clock, job: RunningJob['job'], options: { limitMs: number; end(): void }) {
+    this.end = options.end;
+    this.#limitMs = options.limitMs;
     this.#clock = clock;
     this.#job = job;
     this.#sinceMs = clock.monotonicMs();
@@ -216,7 +237,7 @@ export class SlicedScript {
   /** Throws ScriptAborted if the script must not continue. */
   check(): void {
     if (this.isKilled) throw new ScriptAborted(KILLED);
-    if (this.running.forMs > SCRIPT_MS_MAX) throw new ScriptAborted(TOO_LONG);
+    if (this.running.forMs > this.#limitMs) throw new ScriptAborted(tooLong(this.#limitMs));
   }
 }
 
@@ -255,9 +276,9 @@ class ScriptThread {
     this.#worker.on('exit', () => this.terminate(CRASHED));
   }
 
-  async run(job: CheckJob | RunJob, host: ThreadHost): Promise<Outcome> {
+  async run(job: CheckJob | RunJob, host: ThreadHost, limitMs: number): Promise<Outcome> {
     this.#timer?.cancel();
-    this.#timer = this.#clock.after(SCRIPT_MS_MAX, () => this.terminate(TOO_LONG));
+    this.#timer = this.#clock.after(limitMs, () => this.terminate(tooLong(limitMs)));
     this.#worker.ref();
     const outcome = await new Promise<Outcome | Error>((settle) => {
       const message: ThreadJob = { job, sinceMs: this.#clock.monotonicMs() };

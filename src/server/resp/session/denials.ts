@@ -11,6 +11,7 @@ import { clientLine } from './client-line.ts';
 import type { Call, Command } from './command.ts';
 import { keysOf, usesKeys } from './command-keys.ts';
 import type { KeyPositions } from './command-spec.ts';
+import { keyspaceOf } from './open-transaction.ts';
 import type { Session } from './session.ts';
 
 const NO_LOGIN = error('NOAUTH Authentication required.');
@@ -114,6 +115,7 @@ function keyspaceUses(
       return found?.number ?? [];
     });
   };
+  const selected = keyspaceOf(session);
   switch (command.name) {
     case 'flushall':
       return 'all';
@@ -121,11 +123,11 @@ function keyspaceUses(
     case 'swapdb':
       return named(args.slice(1));
     case 'move':
-      return [session.keyspace, ...named(args.slice(2))];
+      return [selected, ...named(args.slice(2))];
     case 'copy':
-      return [session.keyspace, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
+      return [selected, ...named(args.slice(3).filter((_, at) => isDb(args[at + 2])))];
     default:
-      return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name) ? [session.keyspace] : [];
+      return usesKeys(command) || KEYSPACE_COMMANDS.has(command.name) ? [selected] : [];
   }
 }
 

@@ -2,7 +2,6 @@
 // (SLOWLOG), hot keys, command monitors (MONITOR), and client pauses (CLIENT PAUSE).
 
 import type { Clock } from '../../../host/host.ts';
-import { mayWrite } from './command-keys.ts';
 import type { CommandSpec } from './command-spec.ts';
 import { HotKeys } from './hot-keys.ts';
 import { RateMeter } from './rate-meter.ts';
@@ -117,9 +116,10 @@ export class Diagnostics {
   }
 
   /** Returns a promise if the command must wait for the end of a pause. */
-  pauseOf(command: CommandSpec, session: Session): Promise<void> | undefined {
+  pauseOf(command: CommandSpec, session: Session, isWrite: () => boolean) {
     const pause = this.#pause;
-    if (pause === undefined || !mustWait(command, session, pause)) return undefined;
+    if (pause === undefined || !mayBePaused(command, session)) return undefined;
+    if (pause.isForWrites && !isWrite()) return undefined;
     pause.waiting.add(session);
     return pause.over;
   }
@@ -180,13 +180,11 @@ export class Diagnostics {
   }
 }
 
-function mustWait(command: CommandSpec, { transaction }: Session, { isForWrites }: Pause): boolean {
+function mayBePaused(command: CommandSpec, { transaction }: Session): boolean {
   // CLIENT commands are never paused, so that CLIENT UNPAUSE gets through.
   if (command.name.startsWith('client')) return false;
-  if (transaction === undefined) return !isForWrites || mayWrite(command);
   // Commands between MULTI and EXEC are only queued, and must keep their order.
-  if (command.name !== 'exec') return false;
-  return !isForWrites || transaction.usedCommands.values().some(mayWrite);
+  return transaction === undefined || command.name === 'exec';
 }
 
 /**

@@ -18,7 +18,7 @@ export interface QueuedCommand {
 export interface WatchedKey {
   readonly keyspace: KeyspaceNumber;
   readonly key: Buffer;
-  /** The key's version; see versionOf() in transactions/key-version.ts. */
+  /** The key's version; see watchedVersionOf() in transactions/key-version.ts. */
   readonly version: string;
   /**
    * The key's context at the time of WATCH. It reveals a value that was created and deleted since.
@@ -60,6 +60,10 @@ export class OpenTransaction {
   /** The commands without keys, which this node runs itself. */
   readonly localCommands: QueuedCommand[] = [];
   readonly usedCommands = new Set<CommandSpec>();
+  /** The keyspace of the last queued SELECT. */
+  selectedKeyspace: KeyspaceNumber | undefined;
+  /** The keyspace of all queued commands that use keys. */
+  keyspace: KeyspaceNumber | undefined;
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
   /** Whether a command on all keys is queued, after which no command may name a key. */
@@ -106,6 +110,11 @@ export class OpenTransaction {
     this.#memory.take(-this.#bytes);
     this.#bytes = 0;
   }
+}
+
+/** Returns the keyspace of the connection's next command, which a queued SELECT changes too. */
+export function keyspaceOf(session: TransactionState & { readonly keyspace: KeyspaceNumber }) {
+  return session.transaction?.selectedKeyspace ?? session.keyspace;
 }
 
 /** Ends the transaction of the connection, if it has one, and forgets the watched keys. */

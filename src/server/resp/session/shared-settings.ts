@@ -20,12 +20,14 @@ import { parseEventClasses } from '../notify/event-classes.ts';
 import type { KeyspaceEvents } from '../notify/keyspace-events.ts';
 import { encodeServerRequest } from '../notify/server-requests.ts';
 import type { Tracking } from '../notify/tracking.ts';
+import type { Scripts } from '../scripts/scripts.ts';
 import type { Diagnostics } from './diagnostics.ts';
-import { TUNING_PARAMETERS, type TuningParameter } from './tuning-parameters.ts';
+import { SCRIPT_LIMIT, TUNING_PARAMETERS, type TuningParameter } from './tuning-parameters.ts';
 
 interface Server {
   readonly events: KeyspaceEvents;
   readonly diagnostics: Diagnostics;
+  readonly scripts: Scripts;
   readonly tracking: Tracking;
 }
 
@@ -35,6 +37,9 @@ export const NOTIFY = 'notify-keyspace-events';
 const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>> = {
   [NOTIFY]: ({ events }, value) => {
     events.classes = parseEventClasses(value) ?? events.classes;
+  },
+  [SCRIPT_LIMIT]: ({ scripts }, value) => {
+    scripts.slow.limitMs = Number(value);
   },
   'slowlog-log-slower-than': ({ diagnostics }, value) => {
     diagnostics.slowLog.slowerThanUs = Number(value);

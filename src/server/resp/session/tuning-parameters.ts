@@ -9,11 +9,12 @@ import {
   type EncodingLimits,
 } from '../../../collections/encoding-limits.ts';
 import { parseRedisSize } from '../../../node/store.ts';
+import { TIME_LIMIT_MS } from '../scripts/slow-scripts.ts';
 
 export interface TuningParameter {
   readonly name: string;
   readonly initial: string;
-  /** The limit that the parameter sets; undefined if it has no effect. */
+  /** The limit of an encoding that the parameter sets, if any. */
   readonly limit?: keyof EncodingLimits;
   /** Returns the canonical form of a value, or why it is invalid. */
   parse(text: string): string | { readonly fault: string };
@@ -49,7 +50,10 @@ function switches(initial: 'yes' | 'no', names: readonly string[]): TuningParame
   return names.map((name) => ({ name, initial, parse }));
 }
 
+export const SCRIPT_LIMIT = 'busy-reply-threshold';
+
 const PARAMETERS: readonly TuningParameter[] = [
+  { name: SCRIPT_LIMIT, initial: String(TIME_LIMIT_MS.min), parse: integer(0n) },
   limit('hash-max-listpack-entries', 'hashEntries', integer(0n)),
   limit('hash-max-listpack-value', 'hashValueBytes', size),
   limit('set-max-intset-entries', 'intsetEntries', integer(0n)),
@@ -79,10 +83,12 @@ const PARAMETERS: readonly TuningParameter[] = [
   ...switches('no', ['lazyfree-lazy-user-flush']),
 ];
 
-/** Maps each name to its parameter. Before Redis 7, the listpacks of most types were ziplists. */
+/** Maps each name to its parameter, also the names that some parameters had before Redis 7. */
 export const TUNING_PARAMETERS: ReadonlyMap<string, TuningParameter> = new Map(
   PARAMETERS.flatMap((parameter) => {
-    const oldName = parameter.name.replace(/^(hash|zset|list)-max-listpack/, '$1-max-ziplist');
+    const oldName = parameter.name
+      .replace(/^(hash|zset|list)-max-listpack/, '$1-max-ziplist')
+      .replace(SCRIPT_LIMIT, 'lua-time-limit');
     return [parameter.name, oldName].map((name) => [name, parameter] as const);
   }),
 );

@@ -103,3 +103,26 @@ test('short commands that create large values end a transaction before the commi
   match(await run('EXEC'), /^-ERR a command, transaction or script writes more than/);
   equal(await run('EXISTS {a}0'), '0');
 });
+
+test('the keys of a transaction or script stay in one database', async () => {
+  const { client, sendRequest: run } = connect(new NodeStore());
+  for (const line of ['MULTI', 'SET a 1', 'SELECT second']) await run(line);
+  match(await run('SET a 2'), /^-ERR the keys of a transaction must be in one database/);
+  match(await run('EXEC'), /^-EXECABORT/);
+  await run('MULTI');
+  match(await run('SELECT 7'), /^-ERR DB index is out of range/);
+  await run('SET a 3');
+  match(await run('EXEC'), /^-EXECABORT/);
+  match(await run(`EVAL "return redis.call('SELECT', 1)" 0`), /cannot select another database/);
+  equal(await run('EXISTS a'), '0');
+  equal(client.session.keyspace, 0);
+});
+
+test('a transaction that fails does not change the database', async () => {
+  const store = new NodeStore();
+  const { client, sendRequest: run } = connect(store);
+  for (const line of ['MULTI', 'SELECT 1', 'SET a 1']) await run(line);
+  store.nextWrites.push({ kind: 'not-applied', needed: 2, got: 1 });
+  match(await run('EXEC'), /^-NOREPLICAS/);
+  equal(client.session.keyspace, 0);
+});

@@ -2,6 +2,7 @@
 // SETNAME, concern the client's own node, so that node runs them in order after the commit.
 
 import { formatErrorWithFix } from '../../../base/errors.ts';
+import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { errorText, replyOfRefusal } from '../protocol/error-replies.ts';
@@ -33,7 +34,8 @@ export async function exec(
 ): Promise<Reply> {
   const { commands, localCommands } = transaction;
   if (transaction.isBroken) return error(`${ABORTED} ${transaction.unsupportedError}`.trimEnd());
-  const { keyspace } = call.session;
+  const { session } = call;
+  const keyspace = transaction.keyspace ?? session.keyspace;
   if (watched.some((each) => each.keyspace !== keyspace)) return OTHER_KEYSPACE;
   for (const { key } of watched) commands.declare(key);
   const used = [...transaction.usedCommands];
@@ -47,13 +49,27 @@ export async function exec(
   if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
   const local = new LocalCommands(call, localCommands);
   if (used.some(isScript)) await local.loadScripts();
-  return await runAtomically(call, find, {
-    commands,
-    isReadOnly: !used.some(mayWrite),
-    isOutOfMemory,
-    mayPublish: used.some(isScript),
-    transaction: { watched, runLocal: () => local.runNext() },
-  });
+  const run = (runLocal: () => MaybePromise<Reply>) =>
+    runAtomically(call, find, {
+      commands,
+      isReadOnly: !used.some(mayWrite),
+      isOutOfMemory,
+      mayPublish: used.some(isScript),
+      transaction: { watched, runLocal },
+    });
+  if (keyspace === session.keyspace) return await run(() => local.runNext());
+  // The session is in the keyspace of the keys until the commit. Then the local commands start in
+  // its own keyspace, and each SELECT among them takes effect in its turn.
+  let own: KeyspaceNumber | undefined = session.keyspace;
+  const restoreOnce = () => {
+    session.keyspace = own ?? session.keyspace;
+    own = undefined;
+  };
+  session.keyspace = keyspace;
+  return await run(() => {
+    restoreOnce();
+    return local.runNext();
+  }).finally(restoreOnce);
 }
 
 /** The commands of a transaction that the client's node runs itself. */

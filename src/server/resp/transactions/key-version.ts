@@ -1,6 +1,9 @@
 // Detects whether a key has changed between two reads, for WATCH and for programs that commit what
 // they computed on another node.
 
+import { decodeEnvelope, typeOfValue } from '../../../collections/envelope.ts';
+import { decodeHead } from '../../../collections/head.ts';
+import { versionOfEntries } from '../../../collections/stream.ts';
 import {
   descends,
   type GetOutcome,
@@ -45,8 +48,25 @@ export function hasSameValues(keyspace: Keyspace, earlier: KeyVersion, read: Kno
   return descends(earlier.context, read.context);
 }
 
-/** Like hasSameValues(), but also notices a value that was created and deleted in between. */
+/** Returns the version that WATCH records. As in Redis, it ignores the groups of a stream. */
+export function watchedVersionOf(read: KnownOutcome): string {
+  return streamVersionOf(read) ?? versionOf(read);
+}
+
+function streamVersionOf(read: KnownOutcome): string | undefined {
+  const live = read.kind === 'found' && read.values.length === 1 ? read.values[0] : undefined;
+  if (live === undefined || typeOfValue(live) !== 'stream') return undefined;
+  const { id, head } = decodeEnvelope(live.value);
+  return `stream ${id}:${live.expiresAt}:${versionOfEntries(decodeHead(head))}`;
+}
+
+/**
+ * Whether a key has the version that WATCH has recorded. Unlike hasSameValues(), it notices a value
+ * that was created and deleted in between.
+ */
 export function isUntouched(keyspace: Keyspace, earlier: KeyVersion, read: KnownOutcome): boolean {
+  const stream = streamVersionOf(read);
+  if (stream !== undefined) return stream === earlier.version;
   if (!hasSameValues(keyspace, earlier, read)) return false;
   return read.kind === 'found' || descends(earlier.context, read.context);
 }

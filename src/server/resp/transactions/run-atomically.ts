@@ -32,7 +32,6 @@ import {
 } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Script } from '../scripts/script-cache.ts';
-import { SCRIPT_MS_MAX } from '../scripts/slow-scripts.ts';
 import type { Call, FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { CommandList } from '../session/command-list.ts';
@@ -275,7 +274,7 @@ class AtomicRun {
     // A script may wait for a thread as long as it may then run.
     const extraMs =
       Math.floor(program.wordCount * MS_PER_WORD) +
-      (mayWait ? 2 * SCRIPT_MS_MAX : 0) +
+      (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
       (this.#work.extraMs ?? 0);
     const request = {
       keyspace: this.#keyspace.number,

@@ -1,8 +1,9 @@
 // XREAD and XREADGROUP, which read from several streams and may wait for new entries.
 
+import { partialReplyBytesMax } from '../../../../collections/command-memory.ts';
 import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
 import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
-import type { Stream } from '../../../../collections/stream.ts';
+import type { Stream, StreamEntry } from '../../../../collections/stream.ts';
 import { formatId, MAX_ID, MIN_ID, type StreamId } from '../../../../collections/stream-id.ts';
 import { map, type Reply } from '../../protocol/reply.ts';
 import { type Call, commandGroup, type KeySpec } from '../../session/command.ts';
@@ -174,17 +175,29 @@ function parseGroupId(word: Buffer): StreamId | undefined {
 function* deliver(
   keys: CollectionKeys,
   { after, group, key }: { key: Buffer; group: ConsumerGroup; after: StreamId | undefined },
-  { count, isAcknowledged, member }: ReadOptions,
+  { count, isAcknowledged, keyCount, member }: ReadOptions,
 ): Steps<Reply[]> {
   const { nowMs } = keys;
   const owner = openConsumer(keys, { key, group }, member?.consumer as Buffer);
   const delivered: Reply[] = [];
   let first = (after ?? MIN_ID) + 1n;
-  for (let left = Math.min(count, DELIVERED_MAX); left > 0; left -= STEP_ELEMENTS) {
+  // Without COUNT, the entries of all streams must fit into one reply. At least one is delivered.
+  const bytesMax = Number.isFinite(count) ? Infinity : partialReplyBytesMax() / keyCount;
+  let bytes = 0;
+  const fits = ({ words }: StreamEntry) => {
+    const isFirst = bytes === 0;
+    for (const { length } of words) bytes += length + 1;
+    return isFirst || bytes <= bytesMax;
+  };
+  const averageBytes = Math.max(1, group.stream.bytes) / Math.max(1, group.stream.length);
+  const stepCount = Math.min(STEP_ELEMENTS, Math.ceil(bytesMax / averageBytes));
+  for (let left = Math.min(count, DELIVERED_MAX); left > 0; left -= stepCount) {
     if (delivered.length > 0) yield;
-    const range = { first, last: MAX_ID, count: Math.min(left, STEP_ELEMENTS) };
+    const range = { first, last: MAX_ID, count: Math.min(left, stepCount) };
     const entries =
-      after === undefined ? group.readNew(range.count) : group.readHistory(owner, range, nowMs);
+      after === undefined
+        ? group.readNew(range.count, fits)
+        : group.readHistory(owner, { ...range, deliveredMs: nowMs, fits });
     for (const entry of entries) {
       const id = typeof entry === 'bigint' ? entry : entry.id;
       delivered.push(typeof entry === 'bigint' ? [formatId(id), NULL_ARRAY] : entryReply(entry));

@@ -1,0 +1,45 @@
+// Decides which commands CLIENT PAUSE … WRITE delays. As in Redis, these are the commands that a
+// primary may pass on to its replicas.
+
+import { scriptOf } from '../scripts/script-cache.ts';
+import type { Call } from './command.ts';
+import { isScript, mayWrite } from './command-keys.ts';
+import { readCommands } from './command-list.ts';
+import type { CommandSpec } from './command-spec.ts';
+
+type PausedCall = Pick<Call, 'args' | 'server' | 'session' | 'store'>;
+
+const REPLICATED = ['publish', 'spublish', 'pfcount'];
+
+/** For EXEC, the result concerns the queued commands. */
+export function countsAsWrite(command: CommandSpec, call: PausedCall): boolean {
+  const { transaction } = call.session;
+  const commands = transaction === undefined ? [command] : [...transaction.usedCommands];
+  const isWrite = (each: CommandSpec) => mayWrite(each) || REPLICATED.includes(each.name);
+  if (commands.some((each) => isWrite(each) && !isScript(each))) return true;
+  if (!commands.some(isWrite)) return false;
+  const calls = transaction === undefined ? [call.args] : readCommands(transaction.commands.bytes);
+  return Iterator.from(calls).some((args) => callsWritingScript({ ...call, args }));
+}
+
+/** A script or function may write unless it has the flag `no-writes`. */
+function callsWritingScript({ args, server: { scripts }, store }: PausedCall): boolean {
+  const [name, subject] = args;
+  if (name === undefined || subject === undefined) return false;
+  switch (name.toString('latin1').toLowerCase()) {
+    case 'eval': {
+      const script = scriptOf(subject, false);
+      return typeof script === 'string' || !script.flags.includes('no-writes');
+    }
+    case 'evalsha': {
+      const script = scripts.known.find(subject.toString('latin1').toLowerCase());
+      return !script?.flags.includes('no-writes');
+    }
+    case 'fcall': {
+      const found = scripts.libraries.findKnown(store.libraries, subject.toString('latin1'));
+      return !found?.flags.includes('no-writes');
+    }
+    default:
+      return false;
+  }
+}
