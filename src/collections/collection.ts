@@ -1,7 +1,14 @@
 // An open collection: the trees and the metadata of one head, while one command uses them. Changes
 // stay in this object until it is saved. The file of each type gives the trees their meaning.
 
-import { type CollectionType, decodeHead, type Encoding, encodeHead, type Head } from './head.ts';
+import {
+  type CollectionType,
+  decodeHead,
+  type Encoding,
+  encodeHead,
+  type Head,
+  type HeadFormat,
+} from './head.ts';
 import { NO_BYTES } from './node.ts';
 import { PageChanges } from './page-changes.ts';
 import { PAGE_SIZES, type PageSizes, type Pages } from './pages.ts';
@@ -16,6 +23,7 @@ const FIRST_ENCODINGS: Readonly<Record<CollectionType, Encoding>> = {
 };
 
 export class Collection {
+  readonly format: HeadFormat;
   readonly type: CollectionType;
   encoding: Encoding;
   /** State of the type beside its trees, such as a stream's last id. Replace it to change it. */
@@ -26,6 +34,7 @@ export class Collection {
   #isTouched = false;
 
   private constructor(head: Head, pages: Pages, sizes: PageSizes) {
+    this.format = head.format;
     this.type = head.type;
     this.encoding = head.encoding;
     this.metadata = head.metadata;
@@ -36,7 +45,7 @@ export class Collection {
 
   static create(type: CollectionType, pages: Pages, sizes = PAGE_SIZES): Collection {
     const encoding = FIRST_ENCODINGS[type];
-    const head = { type, encoding, nextPage: 1, metadata: NO_BYTES, roots: [] };
+    const head: Head = { format: 2, type, encoding, nextPage: 1, metadata: NO_BYTES, roots: [] };
     return new Collection(head, pages, sizes);
   }
 
@@ -75,11 +84,11 @@ export class Collection {
 
   /** Passes the changed pages to storage, and returns the new head. The object stays usable. */
   save(): Buffer {
-    const { type, encoding, metadata } = this;
+    const { format, type, encoding, metadata } = this;
     const roots = this.#trees.map((tree) => tree.root);
     this.#pages.save();
     this.#isTouched = false;
-    this.#saved = { type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
+    this.#saved = { format, type, encoding, nextPage: this.#pages.nextPage, metadata, roots };
     return encodeHead(this.#saved);
   }
 }

@@ -46,6 +46,23 @@ export class Dictionary {
     return found === undefined;
   }
 
+  /**
+   * Sets the entries in their order. `setOne` gets each of them until the encoding cannot change
+   * any more, and the rest is set in one pass over the pages.
+   */
+  setAll(entries: readonly Entry[], setOne: (entry: Entry) => void): void {
+    for (let at = 0; at < entries.length; at++) {
+      const isBatch = entries.length - at >= PREFETCHED_NAMES_MIN;
+      const isFinal = isBatch && this.#collection.encoding === 'hashtable';
+      const hashed = isFinal ? this.#asHashed() : undefined;
+      if (hashed !== undefined) {
+        hashed.setAll(entries.slice(at));
+        return;
+      }
+      setOne(entries[at]!);
+    }
+  }
+
   /** Returns whether the name existed. */
   delete(name: Buffer): boolean {
     const hashed = this.#asHashed();
@@ -86,7 +103,7 @@ export class Dictionary {
   }
 
   #asHashed(): HashedTree | undefined {
-    if (this.#collection.metadata.length > 0) this.#hashed ??= new HashedTree(this.#tree);
+    if (this.#collection.metadata.length > 0) this.#hashed ??= new HashedTree(this.#collection, 0);
     return this.#hashed;
   }
 
@@ -96,6 +113,6 @@ export class Dictionary {
 
   #hash(entries: readonly Entry[]): Steps<void> {
     this.#collection.metadata = IS_HASHED;
-    return new HashedTree(this.#tree).fill(entries);
+    return new HashedTree(this.#collection, 0).fill(entries);
   }
 }

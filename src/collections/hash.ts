@@ -43,10 +43,10 @@ export class Hash {
 
   /** Returns the number of new fields. */
   setAll(entries: readonly Entry[]): number {
-    this.#fields.prefetch(entries.map(({ key }) => key));
-    let added = 0;
-    for (const { key, value } of entries) if (this.set(key, value)) added += 1;
-    return added;
+    const before = this.size;
+    this.#fields.setAll(entries, ({ key, value }) => this.set(key, value));
+    if (entries.length > 0) this.#collection.touch();
+    return this.size - before;
   }
 
   /** Returns the number of fields that existed. */

@@ -4,6 +4,8 @@
 // keeps separators short. Names with the same hash are merely neighbours, so chosen names cannot
 // slow down a look-up, and the hash needs no seed.
 
+import type { Collection } from './collection.ts';
+import { NAME_HASHES, type NameHash } from './name-hash.ts';
 import { type Entry, storeBytes } from './node.ts';
 import { collectRanges, forEachRange, type Steps, sortInSteps } from './steps.ts';
 import type { Tree } from './tree.ts';
@@ -20,37 +22,46 @@ export interface ScanStep<Element> {
 
 export class HashedTree {
   readonly tree: Tree;
+  readonly #hashOf: NameHash;
 
-  constructor(tree: Tree) {
-    this.tree = tree;
+  /** Uses the collection's tree with this index. */
+  constructor(collection: Collection, index: number) {
+    this.tree = collection.tree(index);
+    this.#hashOf = NAME_HASHES[collection.format];
   }
 
   get(name: Buffer): Buffer | undefined {
-    return this.tree.get(keyOf(name));
+    return this.tree.get(this.#keyOf(name));
   }
 
   /** Returns the previous value. */
   set(name: Buffer, value: Buffer): Buffer | undefined {
-    return this.tree.set(keyOf(name), value);
+    return this.tree.set(this.#keyOf(name), value);
+  }
+
+  /** Sets many names. Of several entries with the same name, the last entry counts. */
+  setAll(entries: readonly Entry[]): void {
+    const hashed = entries.map((entry) => this.#withHash(entry)).sort(compareHashed);
+    const isLast = (entry: Hashed, at: number) => {
+      return at + 1 === hashed.length || compareHashed(entry, hashed[at + 1]!) !== 0;
+    };
+    this.tree.setAll(hashed.filter(isLast).map(treeEntryOf));
   }
 
   /** Returns the previous value. */
   delete(name: Buffer): Buffer | undefined {
-    return this.tree.delete(keyOf(name));
+    return this.tree.delete(this.#keyOf(name));
   }
 
   /** Replaces the content with entries whose names are distinct. */
   *fill(entries: readonly Entry[]): Steps<void> {
     const hashed = yield* collectRanges(entries.length, (start, end) => {
-      return entries.slice(start, end).map((entry) => ({ entry, hash: hashOf(entry.key) }));
+      return entries.slice(start, end).map((entry) => this.#withHash(entry));
     });
-    const sorted = yield* sortInSteps(hashed, (a, b) => {
-      return a.hash - b.hash || a.entry.key.compare(b.entry.key);
-    });
+    const sorted = yield* sortInSteps(hashed, compareHashed);
     this.tree.clear();
     yield* forEachRange(sorted.length, (start, end) => {
-      const batch = sorted.slice(start, end);
-      this.tree.append(batch.map(({ entry }) => ({ key: keyOf(entry.key), value: entry.value })));
+      this.tree.append(sorted.slice(start, end).map(treeEntryOf));
     });
   }
 
@@ -72,25 +83,40 @@ export class HashedTree {
 
   /** Starts to load the pages of a name, and returns whether they can be read already. */
   prefetch(name: Buffer): boolean {
-    return this.tree.prefetchKey(keyOf(name));
+    return this.tree.prefetchKey(this.#keyOf(name));
   }
+
+  #keyOf(name: Buffer): Buffer {
+    return joinKey(this.#hashOf(name), name);
+  }
+
+  #withHash({ key, value }: Entry): Hashed {
+    return { hash: this.#hashOf(key), name: key, value };
+  }
+}
+
+interface Hashed {
+  readonly hash: number;
+  readonly name: Buffer;
+  readonly value: Buffer;
+}
+
+function compareHashed(a: Hashed, b: Hashed): number {
+  return a.hash - b.hash || a.name.compare(b.name);
+}
+
+function treeEntryOf({ hash, name, value }: Hashed): Entry {
+  return { key: joinKey(hash, name), value };
+}
+
+function joinKey(hash: number, name: Buffer): Buffer {
+  const key = Buffer.allocUnsafe(HASH_BYTES + name.length);
+  key.writeUInt32BE(hash);
+  storeBytes(key, HASH_BYTES, name);
+  return key;
 }
 
 /** Converts an entry of the tree to a name and its value. */
 export function withoutHash({ key, value }: Entry): Entry {
   return { key: key.subarray(HASH_BYTES), value };
-}
-
-/** Returns FNV-1a, followed by a shift and a multiplication that spread it to the high bits. */
-export function hashOf(name: Buffer): number {
-  let hash = 0x811c9dc5;
-  for (let at = 0; at < name.length; at++) hash = Math.imul(hash ^ name[at]!, 0x01000193);
-  return Math.imul(hash ^ (hash >>> 15), 0x9e3779b1) >>> 0;
-}
-
-function keyOf(name: Buffer): Buffer {
-  const key = Buffer.allocUnsafe(HASH_BYTES + name.length);
-  key.writeUInt32BE(hashOf(name));
-  storeBytes(key, HASH_BYTES, name);
-  return key;
 }

@@ -3,14 +3,15 @@
 //   head   u8 format │ u8 type │ u8 encoding │ varint next page number │ bytes metadata │ tree …
 //   tree   varint number of elements │ varint size of the elements │ bytes root node
 //
-// The type defines the meaning of the metadata and of each tree.
+// The type defines the meaning of the metadata and of each tree. Formats 1 and 2 differ only in
+// the hash of names (name-hash.ts). A collection keeps the format with which it was created.
 
 import { ByteReader, badBytes, storeVarint } from '../base/bytes.ts';
 import { isLeaf, pagesOfPage, storeBytes, varintBytes } from './node.ts';
 import type { PageNumber } from './pages.ts';
 import type { Root } from './tree.ts';
 
-const FORMAT = 1;
+export type HeadFormat = 1 | 2;
 /** The index in each of these lists is stored, so new names go to the end. */
 export const COLLECTION_TYPES = ['hash', 'set', 'zset', 'list', 'stream'] as const;
 const ENCODINGS = ['listpack', 'intset', 'hashtable', 'skiplist', 'quicklist', 'stream'] as const;
@@ -21,6 +22,7 @@ export type CollectionType = (typeof COLLECTION_TYPES)[number];
 export type Encoding = (typeof ENCODINGS)[number];
 
 export interface Head {
+  readonly format: HeadFormat;
   readonly type: CollectionType;
   readonly encoding: Encoding;
   readonly nextPage: PageNumber;
@@ -28,13 +30,13 @@ export interface Head {
   readonly roots: readonly Root[];
 }
 
-export function encodeHead({ type, encoding, nextPage, metadata, roots }: Head): Buffer {
+export function encodeHead({ format, type, encoding, nextPage, metadata, roots }: Head): Buffer {
   let length = 3 + varintBytes(nextPage) + varintBytes(metadata.length) + metadata.length;
   for (const { node, count, bytes } of roots) {
     length += varintBytes(count) + varintBytes(bytes) + varintBytes(node.length) + node.length;
   }
   const head = Buffer.allocUnsafe(length);
-  head[0] = FORMAT;
+  head[0] = format;
   head[1] = COLLECTION_TYPES.indexOf(type);
   head[2] = ENCODINGS.indexOf(encoding);
   let at = storeVarint(head, 3, nextPage);
@@ -60,11 +62,13 @@ export function decodeHead(head: Buffer): Head {
     const bytes = reader.varint();
     roots.push({ node: reader.bytes(), count, bytes });
   }
-  return { type, encoding, nextPage, metadata, roots };
+  return { format: head[0] as HeadFormat, type, encoding, nextPage, metadata, roots };
 }
 
 export function typeOfHead(head: Buffer): CollectionType {
-  if (head[0] !== FORMAT) throw badBytes(`a collection has the unknown format ${head[0]}`);
+  if (head[0] !== 1 && head[0] !== 2) {
+    throw badBytes(`a collection has the unknown format ${head[0]}`);
+  }
   const type = COLLECTION_TYPES[head[1] ?? -1];
   if (type === undefined) throw badBytes(`a collection has the unknown type ${head[1]}`);
   return type;

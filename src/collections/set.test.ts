@@ -54,6 +54,29 @@ test('members with the same hash are distinct, and are scanned in one step', () 
   assert.deepEqual(set.hasEach(colliding.map((member) => Buffer.from(member))), [true, false]);
 });
 
+test('consecutive names share their pages, and a scan still takes small steps', () => {
+  const pages = new MemoryPages();
+  const collection = Collection.create('set', pages);
+  const set = new MemberSet(collection);
+  for (let first = 0; first < 20_000; first += 500) {
+    const names = Array.from({ length: 500 }, (_, at) => Buffer.from(`job:${first + at}:lock`));
+    pages.writes = 0;
+    assert.equal(set.addAll([...names, ...names]), 500);
+    collection.save();
+    assert.ok(pages.writes < 25, `${pages.writes} pages`);
+  }
+  assert.ok(scanAll(set, 10).every((step) => step.length <= 11));
+});
+
+test('a collection of format 1 keeps its hash', () => {
+  const head = '0101020101010318190106004d4fa28e61310600b0ab164461330600f9a82a836132';
+  const pages = new MemoryPages();
+  const old = Collection.open(Buffer.from(head, 'hex'), pages);
+  const members = named('a', 500).map((member) => Buffer.from(member));
+  assert.equal(new MemberSet(old).addAll(members), 497);
+  assert.ok(new MemberSet(Collection.open(old.save(), pages)).hasEach(members).every(Boolean));
+});
+
 test('all members are equally likely, also with consecutive seeds', () => {
   const draws = {
     distinct: (random: RandomIndexes) => random.distinct(20, 5),

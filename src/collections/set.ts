@@ -36,18 +36,17 @@ export class MemberSet {
 
   /** Returns the number of new members. */
   addAll(members: readonly Buffer[]): number {
-    this.#members.prefetch(members);
     const before = this.size;
-    for (const member of members) {
-      if (this.#members.set(member, NO_BYTES)) this.#adaptEncoding(member, this.size);
-    }
+    this.#members.setAll(members.map(entryOf), ({ key }) => {
+      if (this.#members.set(key, NO_BYTES)) this.#adaptEncoding(key, this.size);
+    });
     return this.size - before;
   }
 
   /** Fills an empty set with distinct members. It is faster than addAll(), and fills its pages. */
   *fill(members: readonly Buffer[]): Steps<void> {
     for (const [index, member] of members.entries()) this.#adaptEncoding(member, index + 1);
-    yield* this.#members.fill(members.map((key) => ({ key, value: NO_BYTES })));
+    yield* this.#members.fill(members.map(entryOf));
   }
 
   /** Returns the number of members that existed. */
@@ -161,6 +160,10 @@ function filter(members: Buffer[], sets: Sets, isMember: boolean): Buffer[] {
     const found = set?.hasEach(kept);
     return kept.filter((_, index) => (found?.[index] ?? false) === isMember);
   }, members);
+}
+
+function entryOf(member: Buffer): Entry {
+  return { key: member, value: NO_BYTES };
 }
 
 function keyOf({ key }: Entry): Buffer {

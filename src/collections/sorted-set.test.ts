@@ -54,7 +54,9 @@ test('a sorted set agrees with a map', () => {
     for (const [kind, first, count, score] of steps) {
       const members = Array.from({ length: count }, (_, index) => memberOf(first + index));
       if (kind === 'add') {
-        use((set) => set.addAll(members.map((member) => ({ member, score }))));
+        // In every other batch, a member occurs twice.
+        const replaced = members.slice(0, first % 2).map((member) => ({ member, score: 7 }));
+        use((set) => set.addAll([...replaced, ...members.map((member) => ({ member, score }))]));
         for (const member of members) model.set(`${member}`, { member, score });
       } else if (kind === 'delete') {
         const existing = members.filter((member) => model.delete(`${member}`));

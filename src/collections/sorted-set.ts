@@ -65,7 +65,7 @@ export class SortedSet {
     this.#collection = collection;
     this.#limits = limits;
     this.#order = collection.tree(0);
-    this.#index = new HashedTree(collection.tree(1));
+    this.#index = new HashedTree(collection, 1);
   }
 
   get size(): number {
@@ -92,12 +92,12 @@ export class SortedSet {
   }
 
   addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
-    if (elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex) {
-      this.#prefetch(elements.map(memberOf), true);
-      for (const { member, score } of elements) this.#order.prefetchKey(orderKey(score, member));
-    }
-    const outcomes = elements.map((element) => this.#add(element, options));
-    if (outcomes.some(({ kind }) => kind === 'added' || kind === 'updated')) this.#cleanIndex();
+    const isBatch =
+      elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex && areDistinct(elements);
+    const outcomes = isBatch
+      ? this.#addDistinct(elements, options)
+      : elements.map((element) => this.#add(element, options));
+    if (outcomes.some(isWritten)) this.#cleanIndex();
     return outcomes;
   }
 
@@ -108,10 +108,7 @@ export class SortedSet {
       const keys = batch.map(({ member, score }) => orderKey(score, member));
       this.#order.append(keys.map((key) => ({ key, value: NO_BYTES })));
       for (const { member } of batch) this.#adaptEncoding(member);
-      return keys.map((key, at) => ({
-        key: batch[at]!.member,
-        value: key.subarray(0, SCORE_BYTES),
-      }));
+      return keys.map(indexEntryOf);
     });
     if (!this.#order.isInline) yield* this.#index.fill(indexEntries);
   }
@@ -191,27 +188,46 @@ export class SortedSet {
     return this.#hasStaleEntries && this.#order.get(key) === undefined ? undefined : key;
   }
 
-  #add({ member, score: given }: Scored, options: AddOptions): AddOutcome {
-    const { only, direction, isIncrement } = options;
+  #add(element: Scored, options: AddOptions): AddOutcome {
+    const { member } = element;
     const oldKey = this.#keyOf(member);
-    if (only === (oldKey === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
-    let score = given;
-    if (oldKey !== undefined) {
-      const old = readScore(oldKey);
-      if (isIncrement) score += old;
-      if (Number.isNaN(score)) return { kind: 'not-a-number' };
-      if (direction === 'greater' ? score <= old : direction === 'less' && score >= old) {
-        return { kind: 'skipped' };
-      }
-      if (score === old) return { kind: 'unchanged', score };
-      this.#order.delete(oldKey);
-    }
-    const key = orderKey(score, member);
+    const outcome = decideAddition(oldKey, element.score, options);
+    if (!isWritten(outcome)) return outcome;
+    if (oldKey !== undefined) this.#order.delete(oldKey);
+    const key = orderKey(outcome.score, member);
     this.#order.set(key, NO_BYTES);
     if (this.#hasIndex) this.#index.set(member, key.subarray(0, SCORE_BYTES));
     else if (!this.#order.isInline) this.#rebuildIndex();
     if (oldKey === undefined) this.#adaptEncoding(member);
-    return { kind: oldKey === undefined ? 'added' : 'updated', score };
+    return outcome;
+  }
+
+  /** Like #add() for each of the distinct members, but inserts into each tree in one pass. */
+  #addDistinct(elements: readonly Scored[], options: AddOptions): AddOutcome[] {
+    const written: Scored[] = [];
+    const added: Buffer[] = [];
+    try {
+      const oldKeys = elements.map(({ member }) => this.#keyOf(member));
+      const outcomes = elements.map(({ member, score }, at) => {
+        const oldKey = oldKeys[at];
+        const outcome = decideAddition(oldKey, score, options);
+        if (!isWritten(outcome)) return outcome;
+        if (oldKey === undefined) added.push(member);
+        else this.#order.delete(oldKey);
+        written.push({ member, score: outcome.score });
+        return outcome;
+      });
+      const keys = written.sort(compareScored).map(({ member, score }) => orderKey(score, member));
+      this.#order.setAll(keys.map((key) => ({ key, value: NO_BYTES })));
+      this.#index.setAll(keys.map(indexEntryOf));
+      for (const member of added) this.#adaptEncoding(member);
+      return outcomes;
+    } catch (error) {
+      // A page is not in memory, so the pages of all other members are loaded along with it.
+      this.#prefetch(elements.map(memberOf), true);
+      for (const { member, score } of elements) this.#order.prefetchKey(orderKey(score, member));
+      throw error;
+    }
   }
 
   #adaptEncoding(newMember: Buffer): void {
@@ -257,10 +273,8 @@ export class SortedSet {
 
   /** Makes the index from the order, or removes it if it is not needed. */
   #rebuildIndex(): void {
-    const entries = (this.#order.isInline ? [] : this.#order.slice()).map(({ key }) => {
-      return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
-    });
-    finish(this.#index.fill(entries));
+    const entries = this.#order.isInline ? [] : this.#order.slice();
+    finish(this.#index.fill(entries.map(({ key }) => indexEntryOf(key))));
     this.#collection.metadata = NO_BYTES;
   }
 
@@ -283,6 +297,36 @@ export class SortedSet {
     for (const key of keys) this.#order.prefetchKey(key);
     return indexEntries.filter((_, at) => this.#order.get(keys[at]!) === undefined);
   }
+}
+
+/** Returns what ZADD does with a member whose key in the order is `oldKey`. */
+function decideAddition(
+  oldKey: Buffer | undefined,
+  given: number,
+  options: AddOptions,
+): AddOutcome {
+  const { only, direction, isIncrement } = options;
+  if (only === (oldKey === undefined ? 'existing' : 'new')) return { kind: 'skipped' };
+  if (oldKey === undefined) return { kind: 'added', score: given };
+  const old = readScore(oldKey);
+  const score = isIncrement ? given + old : given;
+  if (Number.isNaN(score)) return { kind: 'not-a-number' };
+  if (direction === 'greater' ? score <= old : direction === 'less' && score >= old) {
+    return { kind: 'skipped' };
+  }
+  return { kind: score === old ? 'unchanged' : 'updated', score };
+}
+
+function isWritten(outcome: AddOutcome): outcome is AddOutcome & { kind: 'added' | 'updated' } {
+  return outcome.kind === 'added' || outcome.kind === 'updated';
+}
+
+function areDistinct(elements: readonly Scored[]): boolean {
+  return new Set(elements.map(({ member }) => member.toString('latin1'))).size === elements.length;
+}
+
+function indexEntryOf(key: Buffer): Entry {
+  return { key: key.subarray(SCORE_BYTES), value: key.subarray(0, SCORE_BYTES) };
 }
 
 /** The order of a sorted set: by score, and then by member. */

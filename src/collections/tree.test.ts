@@ -46,7 +46,7 @@ const scattered = (number: number) => keyOf((number * 7919) % 100_003);
 const valueLength = fc.oneof({ arbitrary: fc.nat(12), weight: 12 }, fc.nat(200));
 
 test('a sorted tree agrees with a sorted array', () => {
-  const kind = fc.constantFrom('set', 'set', 'set', 'delete', 'delete', 'range');
+  const kind = fc.constantFrom('set', 'set', 'batch', 'batch', 'delete', 'delete', 'range');
   const step = fc.tuple(kind, fc.nat(400), fc.integer({ min: 1, max: 60 }), valueLength);
   const prefix = fc.constantFrom('', 'p'.repeat(40));
   const property = fc.property(fc.array(step, { size: 'medium' }), prefix, (steps, shared) => {
@@ -61,9 +61,14 @@ test('a sorted tree agrees with a sorted array', () => {
           tree.removeRange(start, start + removed.length);
           for (const key of removed) model.delete(key);
         }
-        for (let i = 0; i < count && kind !== 'range'; i++) {
-          const key = shared + String((first + i * length) % 600);
-          const value = 'v'.repeat(length);
+        const value = 'v'.repeat(length);
+        const keys = Array.from({ length: count }, (_, i) => shared + ((first + i * length) % 600));
+        if (kind === 'batch') {
+          const sorted = [...new Set(keys)].sort();
+          tree.setAll(sorted.map((key) => ({ key: Buffer.from(key), value: Buffer.from(value) })));
+          for (const key of keys) model.set(key, value);
+        }
+        for (const key of kind === 'set' || kind === 'delete' ? keys : []) {
           const bytes = Buffer.from(key);
           const old = kind === 'set' ? tree.set(bytes, Buffer.from(value)) : tree.delete(bytes);
           assert.equal(old?.toString(), model.get(key));
@@ -171,7 +176,7 @@ test('a large element is not written again when its neighbours change', () => {
   assert.ok(stored.pages.writtenBytes + stored.head.length < 1000);
 });
 
-test('a scan of pages on disk is repeated only a few times', () => {
+test('a scan or a batch on pages on disk is repeated only a few times', () => {
   class DiskPages extends MemoryPages {
     readonly loaded = new Set<PageNumber>();
     readonly wanted = new Set<PageNumber>();
@@ -184,15 +189,20 @@ test('a scan of pages on disk is repeated only a few times', () => {
       return super.read(page);
     }
   }
+  const entries = numbered(3000).map(({ value }, i) => ({ key: keyOf(i), value }));
   const scans = [
     (tree: Tree) => tree.slice(),
     (tree: Tree) => [...tree.entries()],
     (tree: Tree) => [...tree.entriesReversed()],
+    (tree: Tree) => {
+      tree.setAll(entries.map(({ key }) => ({ key, value: key })));
+      return entries;
+    },
   ];
   for (const scan of scans) {
     const pages = new DiskPages();
     const stored = new StoredTree(TINY_PAGES, pages);
-    stored.use((tree) => tree.append(numbered(3000)));
+    stored.use((tree) => tree.append(entries));
     let runs = 0;
     for (let count = 0; count < 3000; runs++) {
       try {

@@ -2,9 +2,9 @@
 // found by its key or by its index in O(log n). The root is stored in the collection's head, so a
 // small tree has no pages.
 //
-// A tree is used in one of two ways. A sorted tree is edited with set(), delete(), append() and the
+// A tree is used in one of two ways. A sorted tree is edited by key, with append(), and with the
 // methods that remove by index. A sequence is edited by index alone; its keys are empty or in no
-// order, so get(), set(), delete() and rank() must not be used on it.
+// order, so no method that searches for a key in O(log n) may be used on it.
 //
 // A page stays at its distance from the leaves for life. So every descent ends, even on a stale
 // replica that has a mix of old and new pages.
@@ -90,6 +90,26 @@ export class Tree {
     const previous = cell.value();
     if (!previous.equals(value)) this.#replace(path, cell, { key, value });
     return previous;
+  }
+
+  /** Like set() for entries with ascending keys, but reads and writes each page only once. */
+  setAll(entries: readonly Entry[]): void {
+    if (entries.length === 0) return;
+    const { node } = this.#root;
+    try {
+      const last = this.at(this.count - 1);
+      if (last === undefined || last.key.compare(entries[0]!.key) < 0) {
+        this.append(entries);
+        return;
+      }
+      const total = { count: 0, bytes: 0, isChanged: false };
+      const merged = this.#merge(node, entries, total);
+      if (total.isChanged) this.#rewrite([], merged, { ...total, growth: 'middle' });
+    } catch (error) {
+      // A page is not in memory, so the pages of all other keys are loaded along with it.
+      this.#prefetchKeys(node, entries);
+      throw error;
+    }
   }
 
   /** Removes an element, and returns its value. */
@@ -247,6 +267,16 @@ export class Tree {
     this.#prefetchRange(this.#root.node, start, end);
   }
 
+  #prefetchKeys(node: Buffer, entries: readonly Entry[]): void {
+    for (let start = 0, from = FIRST_CELL; start < entries.length && !isLeaf(node); ) {
+      const cell = childForKey(node, entries[start]!.key, from);
+      const own = entriesOfChild(cell, entries, start);
+      if (this.#pages.prefetch(cell.page)) this.#prefetchKeys(this.#pages.read(cell.page), own);
+      start += own.length;
+      from = cell.from;
+    }
+  }
+
   #prefetchRange(node: Buffer, start: number, end: number): void {
     if (isLeaf(node) || start >= end) return;
     const cell = new Cell(node);
@@ -307,6 +337,25 @@ export class Tree {
     else if (from === FIRST_CELL && path.every(isFirst)) growth = 'start';
     const leaf = withEntries(node, from, from, entries);
     this.#rewrite(path, leaf, { count: entries.length, bytes: leaf.length - node.length, growth });
+  }
+
+  /** Returns the node with the entries, and stores the changed pages below it. */
+  #merge(node: Buffer, entries: readonly Entry[], total: Merged): Buffer {
+    if (isLeaf(node)) return mergeIntoLeaf(node, entries, total);
+    let parent = node;
+    for (let start = 0, from = FIRST_CELL; start < entries.length; ) {
+      const cell = childForKey(parent, entries[start]!.key, from);
+      const own = entriesOfChild(cell, entries, start);
+      const { count } = total;
+      const child = this.#pages.read(cell.page);
+      const merged = this.#merge(child, own, total);
+      // Without a loss of bytes, the child is not joined with the cell before `from`.
+      const change = { count: total.count - count, bytes: 0, growth: 'middle' } as const;
+      if (merged !== child) parent = this.#storeChild([], cell, merged, change) ?? parent;
+      start += own.length;
+      from = cell.from;
+    }
+    return parent;
   }
 
   #replace(path: Path, { node, from, to }: Cell, entry: Entry): void {
@@ -441,9 +490,53 @@ export function valueEntry(value: Buffer): Entry {
   return { key: NO_BYTES, value };
 }
 
-/** Returns the last child whose separator is not higher than the key. */
-function childForKey(node: Buffer, key: Buffer): Cell {
-  const cell = new Cell(node);
+/** What setAll() has changed so far. */
+interface Merged {
+  count: number;
+  bytes: number;
+  isChanged: boolean;
+}
+
+/** Returns the leaf with entries whose keys ascend, or the same buffer if it has all of them. */
+function mergeIntoLeaf(node: Buffer, entries: readonly Entry[], total: Merged): Buffer {
+  let leaf = node;
+  for (let start = 0, from = FIRST_CELL; start < entries.length; ) {
+    const entry = entries[start]!;
+    const cell = new Cell(leaf, from);
+    while (cell.next() && cell.compareKey(entry.key) < 0);
+    from = cell.from;
+    if (isAtKey(cell, entry.key)) {
+      if (!cell.value().equals(entry.value)) leaf = withEntries(leaf, from, cell.to, [entry]);
+      start += 1;
+    } else {
+      const added = entriesBefore(cell, entries, start);
+      leaf = withEntries(leaf, from, from, added);
+      total.count += added.length;
+      start += added.length;
+    }
+  }
+  total.bytes += leaf.length - node.length;
+  total.isChanged ||= leaf !== node;
+  return leaf;
+}
+
+/** Returns the entry at `start`, and those after it that belong to the same child. */
+function entriesOfChild(child: Cell, entries: readonly Entry[], start: number): Entry[] {
+  const next = new Cell(child.node, child.to);
+  next.next();
+  return entriesBefore(next, entries, start);
+}
+
+/** Returns the entry at `start`, and those after it with a lower key than the cell, if any. */
+function entriesBefore(cell: Cell, entries: readonly Entry[], start: number): Entry[] {
+  let end = cell.from === cell.to ? entries.length : start + 1;
+  while (end < entries.length && cell.compareKey(entries[end]!.key) > 0) end += 1;
+  return entries.slice(start, end);
+}
+
+/** Returns the last child, from the offset `first` on, whose separator is at most the key. */
+function childForKey(node: Buffer, key: Buffer, first = FIRST_CELL): Cell {
+  const cell = new Cell(node, first);
   cell.next();
   let { from } = cell;
   while (cell.next() && cell.compareKey(key) <= 0) from = cell.from;

@@ -5,7 +5,6 @@ import { equal, ok } from 'node:assert/strict';
 import { readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { hashOf } from '../../src/collections/hashed-tree.ts';
 import { type RunningNode, startCluster } from '../support/cluster-fixture.ts';
 import { checkPeaks, MIB, runLoad } from '../support/memory-load.ts';
 import { metricsOf } from '../support/node-metrics.ts';
@@ -14,6 +13,8 @@ import { until } from '../support/until.ts';
 
 const ELEMENTS = 10_000_000;
 const SCATTERED = 20_000;
+/** Names whose numbers differ by this much do not share pages (collections/name-hash.ts). */
+const NEIGHBOURS = 1_000;
 const BATCH = 1_000;
 const MEMORY_MIB = 32;
 const LOAD = { connections: 1, depth: 4 };
@@ -25,21 +26,6 @@ const nameOf = (number: number) => `job:${100_000_000 + number}`;
 
 function batchAt<Item>(index: number, itemAt: (at: number) => Item): Item[] {
   return Array.from({ length: BATCH }, (_, at) => itemAt(index * BATCH + at));
-}
-
-/**
- * Returns the members by rank. They are added in the order of their hashes, because in any other
- * order each of them would rewrite a page of its own, which takes an hour.
- */
-function sortMembers(): (rank: number) => string {
-  const sorted = new BigUint64Array(ELEMENTS);
-  const name = Buffer.from(nameOf(0));
-  for (let number = 0; number < ELEMENTS; number++) {
-    name.write(nameOf(number), 'latin1');
-    sorted[number] = (BigInt(hashOf(name)) << 32n) | BigInt(number);
-  }
-  sorted.sort();
-  return (rank) => nameOf(Number(BigInt.asUintN(32, sorted[rank] as bigint)));
 }
 
 async function dataBytesOf({ directory }: RunningNode): Promise<number> {
@@ -70,13 +56,12 @@ async function start(t: TestContext) {
 }
 
 test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
-  const memberAt = sortMembers();
   const { cluster, first, redis, step, waitForSpace } = await start(t);
-  const add = (index: number) => ['SADD', 'large', ...batchAt(index, memberAt)];
+  const add = (index: number) => ['SADD', 'large', ...batchAt(index, nameOf)];
   await step(`${ELEMENTS} members`, () => {
     return runLoad(first, { ...LOAD, count: ELEMENTS / BATCH, commandAt: add });
   });
-  const update = (index: number) => ['SADD', 'large', nameOf(ELEMENTS + index)];
+  const update = (index: number) => ['SADD', 'large', nameOf(ELEMENTS + index * NEIGHBOURS)];
   await step(`${SCATTERED} scattered members`, () => {
     return runLoad(first, { count: SCATTERED, connections: 4, depth: 25, commandAt: update });
   });
