@@ -36,6 +36,7 @@ import type {
   Reply,
 } from '../../protocol/messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { isLargeSlot } from '../replica/local-pages.ts';
 import { DigestSnapshots } from './digest-snapshots.ts';
 import { Handover } from './handover.ts';
 import { bucketDigests, respondToKeys } from './key-fingerprints.ts';
@@ -251,10 +252,12 @@ export class Comparison {
     const context = this.#context;
     const agreed = new Set<Slot>();
     if (context.peers.supports(member, 'group-purge') !== true) return agreed;
-    const slots = differing.flatMap(([slot, digests]) => {
-      const isLarge = context.engine.countOf(keyspace.number, slot) > LARGE_SLOT_KEYS;
-      return isLarge || first.get(slot) !== digests ? [slot] : [];
-    });
+    const slots: Slot[] = [];
+    for (const [slot, digests] of differing) {
+      const at = { keyspace: keyspace.number, slot };
+      const isWritten = first.get(slot) !== digests;
+      if (isWritten || (await isLargeSlot(context.engine, at, LARGE_SLOT_KEYS))) slots.push(slot);
+    }
     const dependencies = { context, snapshots: this.snapshots, repair: this.#repair };
     for (const batch of groupsOf(slots, SLOTS_PER_REQUEST_MAX)) {
       if (this.#isClosed) break;

@@ -7,16 +7,20 @@ import { ALL_SLOTS, type Slot } from '../../base/ids.ts';
 import { actorOf } from '../../causality/dot.ts';
 import { encodeObject } from '../../causality/object-format.ts';
 import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
+import { pageKey } from '../../protocol/page-keys.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { openEngine } from '../../storage/open-engine.ts';
 import { OWNER } from '../../storage/test-engine.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
+import { isLargeSlot } from '../replica/local-pages.ts';
 import { SlotCopier } from './slot-copier.ts';
 import { Side, Traffic } from './test-sides.ts';
 
 const KEYSPACE = DEFAULT_KEYSPACE;
 
 interface Written {
+  /** Writes this page in the slot of the key, instead of the key. */
+  readonly page?: number;
   readonly counter?: number;
   readonly bytes?: number;
   readonly expiresAt?: number;
@@ -52,8 +56,9 @@ class DiskLossScenario {
 
   async put(side: Side, name: string, written: Written = {}): Promise<void> {
     const { counter = 1, bytes = 100, expiresAt = 0, isTombstone = false } = written;
-    const key = Buffer.from(name);
-    const at = { keyspace: KEYSPACE.number, slot: slotOf(key), key };
+    const [slot, { page }] = [slotOf(Buffer.from(name)), written];
+    const key = page === undefined ? Buffer.from(name) : pageKey({ slot, id: 1, page });
+    const at = { keyspace: KEYSPACE.number, slot, key };
     const dot = { actor: actorOf(9, 1), counter };
     const value = Buffer.alloc(isTombstone ? 0 : bytes, name);
     const sibling = { dot, time: counter, expiresAt, isTombstone, value };
@@ -104,6 +109,20 @@ test('local keys are merged, and slots that are half full are left to anti-entro
     versions.filter((each) => each.includes(`"counter":${counter}`)).length;
   deepEqual([ofCounter(1), ofCounter(2), ofCounter(3)], [0, 80, 20]);
   equal(await loss.copy(), 2);
+});
+
+test('a slot with a large collection is large, and is copied although it has its key', async () => {
+  const loss = await DiskLossScenario.open();
+  const { one, two } = loss;
+  for (const side of [one, two]) await loss.put(side, 'jobs');
+  for (let page = 1; page <= 200; page++) await loss.put(two, 'jobs', { page });
+  await loss.put(one, 'jobs', { page: 200 });
+  const at = { keyspace: KEYSPACE.number, slot: slotOf(Buffer.from('jobs')) };
+  const isLarge = () => loss.world.settle(isLargeSlot(one.engine, at, 1_000));
+  equal(await isLarge(), false);
+  await loss.copy();
+  equal(await isLarge(), true);
+  deepEqual(one.engine.digests(at.keyspace)?.words, two.engine.digests(at.keyspace)?.words);
 });
 
 test('copying pauses for client load, but less if the slots are under-replicated', async () => {

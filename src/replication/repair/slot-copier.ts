@@ -18,6 +18,7 @@ import type { CopiesReply, CopyRequest } from '../../protocol/messages.ts';
 import { KeySpan, type ScanRange } from '../../storage/engine.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import { FastPathCopies } from '../replica/fast-path-copies.ts';
+import { mayHavePages } from '../replica/local-pages.ts';
 import { PacedWindow } from './paced-window.ts';
 
 /** Maximum size of a response, excluding its last object. */
@@ -134,27 +135,42 @@ export class SlotCopier {
     return sources;
   }
 
-  /**
-   * Returns the ranges to copy from the member, skipping ranges in which this node has at least
-   * half as many keys.
-   */
+  /** Returns the ranges to copy from the member. */
   async #planTasks(
     keyspace: KeyspaceNumber,
     member: MemberIndex,
     slots: SlotSet,
   ): Promise<CopyTask[]> {
-    const { engine, peers, requestMs } = this.#context;
+    const { peers, requestMs } = this.#context;
     const request = { kind: 'count-keys', keyspace, slots: slots.toBits() } as const;
     const response = await callPeer(peers, member, request, requestMs);
     if (response.kind !== 'count' || response.count === 0) return [];
     const keysEach = response.count / slots.size;
     const slotsEach = Math.max(1, Math.floor(KEYS_PER_REQUEST / keysEach));
-    return splitIntoSpans(slots, slotsEach).flatMap(({ fromSlot, toSlot }) => {
-      let own = 0;
-      for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
-      const isFilled = own >= (keysEach * (toSlot - fromSlot + 1)) / 2;
-      return isFilled ? [] : [{ keyspace, member, fromSlot, toSlot }];
-    });
+    const tasks: CopyTask[] = [];
+    for (const span of splitIntoSpans(slots, slotsEach)) {
+      if (!(await this.#isFilled(keyspace, span, keysEach)))
+        tasks.push({ keyspace, member, ...span });
+    }
+    return tasks;
+  }
+
+  /**
+   * Whether this node has half of the expected keys. Their number says nothing about collections:
+   * the log brings the head of a busy collection at once, but only the pages that change.
+   */
+  async #isFilled(keyspace: KeyspaceNumber, span: SlotSpan, keysEach: number): Promise<boolean> {
+    const { clock, engine } = this.#context;
+    const { fromSlot, toSlot } = span;
+    let own = 0;
+    for (let slot = fromSlot; slot <= toSlot; slot++) own += engine.countOf(keyspace, slot);
+    if (own < (keysEach * (toSlot - fromSlot + 1)) / 2) return false;
+    for (let slot = fromSlot; slot <= toSlot && !this.#isClosed; slot++) {
+      if (engine.countOf(keyspace, slot) === 0) continue;
+      if (await mayHavePages(engine, { keyspace, slot }).catch(() => true)) return false;
+      await new Promise<void>((resolve) => clock.atTickEnd(resolve));
+    }
+    return true;
   }
 
   /**

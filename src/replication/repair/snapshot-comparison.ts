@@ -23,6 +23,7 @@ import { DIGEST_BYTES } from '../../protocol/hash-tree.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { SlotKey, SnapshotRequest } from '../../protocol/purge-messages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
+import { isLargeSlot } from '../replica/local-pages.ts';
 import type { DigestSnapshots } from './digest-snapshots.ts';
 import type { SlotRepair, SlotRepairOutcome } from './slot-repair.ts';
 
@@ -65,7 +66,7 @@ export class SnapshotComparison {
   /** Returns the slots on which the replicas agree. Never rejects. */
   async run(slots: readonly Slot[]): Promise<Set<Slot>> {
     if (slots.length === 0 || this.#others.length === 0) return new Set(slots);
-    const { clock, engine } = this.#dependencies.context;
+    const { clock } = this.#dependencies.context;
     const equal = new Set<Slot>();
     const at = { keyspace: this.#keyspace.number, token: this.#token };
     const lists = await this.#digests({ ...at, kind: 'snapshot-digests', slots }, slots.length);
@@ -77,10 +78,9 @@ export class SnapshotComparison {
     }
     const differingKeys: SlotKey[] = [];
     const excluded = new Set<string>();
-    const isLarge = (slot: Slot) => engine.countOf(at.keyspace, slot) > LARGE_SLOT_KEYS;
     for (const pauseMs of [...PAUSES_MS, LARGE_SLOT_PAUSE_MS]) {
       if (differing.size === 0) break;
-      if (pauseMs === LARGE_SLOT_PAUSE_MS && ![...differing.keys()].some(isLarge)) break;
+      if (pauseMs === LARGE_SLOT_PAUSE_MS && !(await this.#hasLargeSlot(differing.keys()))) break;
       await sleep(clock, pauseMs);
       const keys = await this.#excludeChanges(differing, excluded);
       if (keys === undefined) break;
@@ -95,6 +95,15 @@ export class SnapshotComparison {
     const keys = differingKeys.filter(({ slot }) => equal.has(slot));
     for (const slot of await this.#exchange(keys)) equal.delete(slot);
     return equal;
+  }
+
+  async #hasLargeSlot(slots: Iterable<Slot>): Promise<boolean> {
+    const { engine } = this.#dependencies.context;
+    const keyspace = this.#keyspace.number;
+    for (const slot of slots) {
+      if (await isLargeSlot(engine, { keyspace, slot }, LARGE_SLOT_KEYS)) return true;
+    }
+    return false;
   }
 
   /**

@@ -1,6 +1,7 @@
 // Lists the pages that this node stores in a slot, in the order of their hashes, for repair.
 
 import { ByteReader } from '../../base/bytes.ts';
+import { KvorumError } from '../../base/errors.ts';
 import { readVersion } from '../../causality/object-format.ts';
 import type { SlotAt } from '../../protocol/addressing.ts';
 import type { HashRange, ListedKey } from '../../protocol/messages.ts';
@@ -11,6 +12,8 @@ import type { Engine, ScanPage, ScanRange } from '../../storage/engine.ts';
 const PAGES_MAX = 2_048;
 const BYTES_MAX = 8 * 1024 * 1024;
 const SCAN_PAGE_OPTIONS = { entriesMax: 512, bytesMax: 1024 * 1024 };
+/** Reading a page takes about as long as reading this many small keys. */
+const KEYS_PER_PAGE = 10;
 
 export interface PageListing {
   readonly entries: readonly ListedKey[];
@@ -54,6 +57,27 @@ export async function mayHavePages(engine: Engine, at: SlotAt): Promise<boolean>
   } = await engine.scan(pagesFrom(at, 0), limits);
   const key = first?.key ?? next?.after;
   return key !== undefined && isPage({ slot: at.slot, key });
+}
+
+/**
+ * Whether a scan of the slot costs more than that of `keysMax` keys. Engine.countOf() alone would
+ * take a collection of any size for one key. Never rejects: an unreadable slot counts as small.
+ */
+export async function isLargeSlot(engine: Engine, at: SlotAt, keysMax: number): Promise<boolean> {
+  const keys = engine.countOf(at.keyspace, at.slot);
+  if (keys > keysMax) return true;
+  const limits = {
+    entriesMax: Math.ceil((keysMax + 1 - keys) / KEYS_PER_PAGE),
+    bytesMax: BYTES_MAX,
+  };
+  try {
+    if (!(await mayHavePages(engine, at))) return false;
+    const after = (await engine.scan(pagesFrom(at, 0), limits)).next?.after;
+    return after !== undefined && isPage({ slot: at.slot, key: after });
+  } catch (error) {
+    if (!(error instanceof KvorumError)) throw error;
+    return false;
+  }
 }
 
 function pagesFrom({ keyspace, slot }: SlotAt, hash: number): ScanRange {

@@ -49,6 +49,7 @@ import {
   type SnapshotDependencies,
   syncAll,
 } from '../repair/snapshot-comparison.ts';
+import { isLargeSlot } from '../replica/local-pages.ts';
 import { raisedWatermark } from '../replica/purge-watermarks.ts';
 import type { LocalRaiseRequest, RoundMember } from './round-member.ts';
 
@@ -192,13 +193,16 @@ export class PurgeRound {
     const agreed = await new SnapshotComparison(this.#dependencies, keyspace, others).run(slots);
     // A first mismatch is not repaired, because hints may still be in flight and deliver the
     // difference more cheaply.
-    const differing = slots.filter((slot) => {
+    const differing: Slot[] = [];
+    for (const slot of slots) {
       const state = dead.at({ keyspace: keyspace.number, slot });
-      if (state === undefined) return false;
+      if (state === undefined) continue;
       state.mismatches = agreed.has(slot) ? 0 : state.mismatches + 1;
-      const isSmall = engine.countOf(keyspace.number, slot) <= SMALL_SLOT_KEYS_MAX;
-      return state.mismatches > (isSmall ? 1 : LARGE_SLOT_MISMATCHES);
-    });
+      if (state.mismatches <= 1) continue;
+      const isOverdue = state.mismatches > LARGE_SLOT_MISMATCHES;
+      if (isOverdue || !(await isLargeSlot(engine, state, SMALL_SLOT_KEYS_MAX)))
+        differing.push(slot);
+    }
     const untilMs = clock.monotonicMs() + REPAIR_MS_MAX;
     while (differing.length > 0 && clock.monotonicMs() < untilMs) {
       const synced = await syncAll(
