@@ -16,7 +16,11 @@ import { error, errorWithBytes, map, OK, type Reply } from '../protocol/reply.ts
 import type { Call, Row } from '../session/command.ts';
 import { freshCounters } from '../session/counters.ts';
 import { NOTIFY } from '../session/shared-settings.ts';
-import { SCRIPT_LIMIT, TUNING_PARAMETERS } from '../session/tuning-parameters.ts';
+import {
+  LATENCY_THRESHOLD,
+  SCRIPT_LIMIT,
+  TUNING_PARAMETERS,
+} from '../session/tuning-parameters.ts';
 import { INT64_MAX, integer64, SYNTAX_ERROR } from './key-access.ts';
 
 const admin = (row: Omit<Row, 'flags' | 'categories'>): Row => ({
@@ -99,7 +103,6 @@ function configParameters({
     ['cluster-require-full-coverage', 'no'],
     ['databases', String((store.keyspaces.at(-1)?.number ?? 0) + 1)],
     ['io-threads', '1'],
-    ['latency-monitor-threshold', '0'],
     ['maxclients', String(limits.connectionsMax)],
     ['maxmemory', String(sizeLimit.bytes)],
     ['maxmemory-policy', sizeLimit.policy],
@@ -120,6 +123,7 @@ function configParameters({
 
 const DESCRIPTIONS: Readonly<Record<string, string>> = {
   [SCRIPT_LIMIT]: 'milliseconds after which a script is stopped, from 5000 to 60000',
+  [LATENCY_THRESHOLD]: 'milliseconds after which LATENCY records a command; 0: never',
   maxmemory: 'size limit of the databases in bytes, in the whole cluster; 0: none',
   'maxmemory-policy': 'which keys are evicted at that limit',
   'maxmemory-samples': 'keys examined for each evicted key',

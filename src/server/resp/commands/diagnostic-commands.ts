@@ -3,9 +3,10 @@
 
 import { sizeOfValue } from '../../../collections/envelope.ts';
 import { readFailedReply } from '../protocol/error-replies.ts';
-import { error, errorWithBytes, map, OK, type Reply, simple } from '../protocol/reply.ts';
+import { error, map, OK, type Reply, simple } from '../protocol/reply.ts';
 import { type Call, commandGroup, oneKey, type Row } from '../session/command.ts';
 import { integer64, KeyAccess, SYNTAX_ERROR } from './key-access.ts';
+import { LATENCY_SUBCOMMANDS } from './latency-commands.ts';
 
 const ALL_NODES = 'request_policy:all_nodes';
 const ALL_SHARDS = 'request_policy:all_shards';
@@ -14,10 +15,6 @@ const ADMIN = { categories: '@admin @slow @dangerous' };
 
 const slowLog = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => {
   return { ...row, ...ADMIN, flags: 'admin loading stale', since: '2.2.12' };
-};
-const latency = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => {
-  const tips = `nondeterministic_output ${ALL_NODES} ${SPECIAL_RESPONSE}`;
-  return { tips, ...row, ...ADMIN, flags: 'admin noscript loading stale', since: '2.8.13' };
 };
 const memory = (row: Omit<Row, 'flags' | 'categories' | 'since'> & Partial<Row>): Row => {
   const tips = `nondeterministic_output ${ALL_SHARDS} ${SPECIAL_RESPONSE}`;
@@ -67,79 +64,6 @@ const SLOWLOG: readonly Row[] = [
     },
   }),
 ];
-
-const NO_LATENCY_EVENTS =
-  'Kvorum records no latency events. LATENCY HISTOGRAM shows how long commands take, SLOWLOG ' +
-  'GET lists the slow ones, and /metrics has more detail.';
-
-/** LATENCY subcommands. Redis' latency events (fork, eviction) do not exist in Kvorum. */
-const LATENCY: readonly Row[] = [
-  latency({
-    name: 'latest',
-    arity: 2,
-    summary: 'Always returns an empty list of events.',
-    run: () => [],
-  }),
-  latency({
-    name: 'history',
-    arity: 3,
-    syntax: 'event',
-    summary: 'Always returns an empty history.',
-    run: () => [],
-  }),
-  latency({
-    name: 'reset',
-    arity: -2,
-    tips: `${ALL_NODES} response_policy:all_succeeded`,
-    syntax: '[event [event ...]]',
-    summary: 'Always returns 0, the number of events that were reset.',
-    run: () => 0,
-  }),
-  latency({
-    name: 'graph',
-    arity: 3,
-    syntax: 'event',
-    summary: 'Always fails, because there are no samples to draw.',
-    run: ({ args }) =>
-      errorWithBytes(`ERR No samples available for event '${args[2]?.toString('latin1')}'`),
-  }),
-  latency({
-    name: 'doctor',
-    arity: 2,
-    summary: 'Points to better sources of latency data.',
-    run: () => ({ kind: 'verbatim', text: NO_LATENCY_EVENTS }),
-  }),
-  latency({
-    name: 'histogram',
-    arity: -2,
-    syntax: '[command [command ...]]',
-    summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
-    complexity: 'O(N) for N commands',
-    run: histograms,
-  }),
-];
-
-function histograms({ args, server }: Call): Reply {
-  const { byCommand } = server.counters;
-  const requested = args.slice(2).map((word) => word.toString('latin1').toLowerCase());
-  const names = requested.length === 0 ? [...byCommand.keys()] : requested;
-  return map(
-    names.flatMap((name) => {
-      const counts = byCommand.get(name);
-      if (counts === undefined || counts.timed === 0) return [];
-      let sum = 0;
-      const steps = counts.histogram.flatMap((count, power): [Reply, Reply][] => {
-        sum += count;
-        return [[2 ** power, sum]];
-      });
-      const figures: [Reply, Reply][] = [
-        ['calls', counts.timed],
-        ['histogram_usec', map(steps)],
-      ];
-      return [[name, map(figures)] as const];
-    }),
-  );
-}
 
 /** Overhead of an object besides its key and value: its context, memtable entry and header. */
 const OBJECT_OVERHEAD_BYTES = 56;
@@ -251,7 +175,7 @@ export const DIAGNOSTIC_COMMANDS = commandGroup('server', [
     summary: 'Reports command latencies.',
     since: '2.8.13',
     complexity: 'See each subcommand',
-    subcommands: LATENCY,
+    subcommands: LATENCY_SUBCOMMANDS,
   },
   {
     name: 'memory',

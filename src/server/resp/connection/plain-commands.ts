@@ -448,6 +448,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     this.#timed.delete(reply);
     const tookMs = this.#dependencies.clock.monotonicMs() - call.fromMs;
     countTime(call.counts, tookMs);
+    this.#dependencies.server.diagnostics.latency.offer(['fast'], tookMs);
     this.#logIfSlow(call, tookMs);
   }
 

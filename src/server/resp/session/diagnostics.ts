@@ -4,6 +4,7 @@
 import type { Clock } from '../../../host/host.ts';
 import type { CommandSpec } from './command-spec.ts';
 import { HotKeys } from './hot-keys.ts';
+import { LatencyMonitor } from './latency-monitor.ts';
 import { RateMeter } from './rate-meter.ts';
 import type { Session } from './session.ts';
 
@@ -96,6 +97,7 @@ interface Pause {
 
 export class Diagnostics {
   readonly slowLog: SlowLog;
+  readonly latency: LatencyMonitor;
   readonly hotKeys = new HotKeys();
   readonly rates = new RateMeter();
   /** Maps each connection that runs MONITOR to the function that sends it a line. */
@@ -104,6 +106,7 @@ export class Diagnostics {
 
   constructor(clock: Pick<Clock, 'wallMs'>) {
     this.slowLog = new SlowLog(clock);
+    this.latency = new LatencyMonitor(clock);
   }
 
   /** Whether the fast path must be bypassed, so that diagnostics see every command. */

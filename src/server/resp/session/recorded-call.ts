@@ -59,6 +59,8 @@ export function runRecorded(command: Command, call: Call, caller: Caller): Reply
       countError(counters, reply.text, 1);
     }
     diagnostics.slowLog.offer(args, tookMs, session);
+    // WAIT is slow by request.
+    if (command.name !== 'wait') diagnostics.latency.offer(command.flags, tookMs);
     if (!isShownFirst) showToMonitors(command, call);
   };
   let reply: Reply | Promise<Reply> | undefined;

@@ -22,7 +22,12 @@ import { encodeServerRequest } from '../notify/server-requests.ts';
 import type { Tracking } from '../notify/tracking.ts';
 import type { Scripts } from '../scripts/scripts.ts';
 import type { Diagnostics } from './diagnostics.ts';
-import { SCRIPT_LIMIT, TUNING_PARAMETERS, type TuningParameter } from './tuning-parameters.ts';
+import {
+  LATENCY_THRESHOLD,
+  SCRIPT_LIMIT,
+  TUNING_PARAMETERS,
+  type TuningParameter,
+} from './tuning-parameters.ts';
 
 interface Server {
   readonly events: KeyspaceEvents;
@@ -37,6 +42,9 @@ export const NOTIFY = 'notify-keyspace-events';
 const SETTERS: Readonly<Record<string, (server: Server, value: string) => void>> = {
   [NOTIFY]: ({ events }, value) => {
     events.classes = parseEventClasses(value) ?? events.classes;
+  },
+  [LATENCY_THRESHOLD]: ({ diagnostics }, value) => {
+    diagnostics.latency.thresholdMs = Number(value);
   },
   [SCRIPT_LIMIT]: ({ scripts }, value) => {
     scripts.slow.limitMs = Number(value);

@@ -50,9 +50,11 @@ function switches(initial: 'yes' | 'no', names: readonly string[]): TuningParame
   return names.map((name) => ({ name, initial, parse }));
 }
 
+export const LATENCY_THRESHOLD = 'latency-monitor-threshold';
 export const SCRIPT_LIMIT = 'busy-reply-threshold';
 
 const PARAMETERS: readonly TuningParameter[] = [
+  { name: LATENCY_THRESHOLD, initial: '0', parse: integer(0n) },
   { name: SCRIPT_LIMIT, initial: String(TIME_LIMIT_MS.min), parse: integer(0n) },
   limit('hash-max-listpack-entries', 'hashEntries', integer(0n)),
   limit('hash-max-listpack-value', 'hashValueBytes', size),

@@ -1,0 +1,130 @@
+// The subcommands of LATENCY. The replies have the same shape as in Redis, because exporters parse
+// them.
+
+import { errorWithBytes, map, type Reply } from '../protocol/reply.ts';
+import type { Call, Row } from '../session/command.ts';
+import type { LatencySample } from '../session/latency-monitor.ts';
+
+const ALL_NODES = 'request_policy:all_nodes';
+const BAR_WIDTH = 60;
+const MORE_DETAIL =
+  'LATENCY HISTOGRAM shows how long commands take, SLOWLOG GET lists the slow commands, and ' +
+  '/metrics has more detail.';
+
+const latency = (row: Omit<Row, 'flags' | 'categories' | 'since'>): Row => ({
+  tips: `nondeterministic_output ${ALL_NODES} response_policy:special`,
+  ...row,
+  categories: '@admin @slow @dangerous',
+  flags: 'admin noscript loading stale',
+  since: '2.8.13',
+});
+
+export const LATENCY_SUBCOMMANDS: readonly Row[] = [
+  latency({
+    name: 'latest',
+    arity: 2,
+    summary: 'Returns the latest and the highest latency of each event.',
+    run: (call) =>
+      Array.from(eventsOf(call), ([name, { samples, maximumMs }]) => {
+        const { atSeconds, tookMs } = samples.at(-1) as LatencySample;
+        return [name, atSeconds, tookMs, maximumMs];
+      }),
+  }),
+  latency({
+    name: 'history',
+    arity: 3,
+    syntax: 'event',
+    summary: 'Returns the recent samples of an event.',
+    run(call) {
+      const samples = eventsOf(call).get(String(call.args[2]))?.samples ?? [];
+      return samples.map(({ atSeconds, tookMs }) => [atSeconds, tookMs]);
+    },
+  }),
+  latency({
+    name: 'reset',
+    arity: -2,
+    tips: `${ALL_NODES} response_policy:all_succeeded`,
+    syntax: '[event [event ...]]',
+    summary: 'Deletes the samples of some or all events, and returns the number of these events.',
+    run(call) {
+      const events = eventsOf(call);
+      const names = call.args.length === 2 ? [...events.keys()] : call.args.slice(2).map(String);
+      return names.filter((name) => events.delete(name)).length;
+    },
+  }),
+  latency({
+    name: 'graph',
+    arity: 3,
+    syntax: 'event',
+    summary: 'Draws the recent samples of an event as text.',
+    run: graph,
+  }),
+  latency({
+    name: 'doctor',
+    arity: 2,
+    summary: 'Summarizes the events, and points to further sources of latency data.',
+    run: report,
+  }),
+  latency({
+    name: 'histogram',
+    arity: -2,
+    syntax: '[command [command ...]]',
+    summary: 'Returns command latency histograms; plain GET and SET are sampled one in sixteen.',
+    complexity: 'O(N) for N commands',
+    run: histograms,
+  }),
+];
+
+function eventsOf({ server }: Call) {
+  return server.diagnostics.latency.events;
+}
+
+function graph(call: Call): Reply {
+  const name = (call.args[2] as Buffer).toString('latin1');
+  const event = eventsOf(call).get(name);
+  if (event === undefined) return errorWithBytes(`ERR No samples available for event '${name}'`);
+  const latencies = event.samples.map(({ tookMs }) => tookMs);
+  const [highMs, lowMs] = [Math.max(...latencies), Math.min(...latencies)];
+  const range = `high ${highMs} ms, low ${lowMs} ms`;
+  const title = `${name} - ${range} (all time high ${event.maximumMs} ms)`;
+  const bars = event.samples.map(({ atSeconds, tookMs }) => {
+    const time = new Date(atSeconds * 1_000).toISOString().replace('.000', '');
+    return `${time} ${'#'.repeat(Math.ceil((BAR_WIDTH * tookMs) / highMs))} ${tookMs} ms`;
+  });
+  return { kind: 'verbatim', text: `${[title, ...bars].join('\n')}\n` };
+}
+
+function report(call: Call): Reply {
+  const { thresholdMs } = call.server.diagnostics.latency;
+  const state =
+    thresholdMs === 0
+      ? 'The latency monitor is off. CONFIG SET latency-monitor-threshold enables it.'
+      : `The latency monitor records commands that take at least ${thresholdMs} ms.`;
+  const events = Array.from(eventsOf(call), ([name, { samples, maximumMs }]) => {
+    return `${name}: ${samples.length} samples, all time high ${maximumMs} ms.`;
+  });
+  return { kind: 'verbatim', text: `${[state, ...events, MORE_DETAIL].join('\n')}\n` };
+}
+
+/** The name of a command such as CLIENT stands for all its subcommands. */
+function histograms({ args, server }: Call): Reply {
+  const requested = new Set(args.slice(2).map((word) => word.toString('latin1').toLowerCase()));
+  const isRequested = (name: string) => {
+    return requested.size === 0 || requested.has(name) || requested.has(name.split('|')[0] ?? '');
+  };
+  return map(
+    [...server.counters.byCommand].flatMap(([name, counts]) => {
+      if (!isRequested(name) || counts.timed === 0) return [];
+      let sum = 0;
+      const steps = counts.histogram.flatMap((count, power): [Reply, Reply][] => {
+        sum += count;
+        return [[2 ** power, sum]];
+      });
+      const figures: [Reply, Reply][] = [
+        ['calls', counts.timed],
+        ['histogram_usec', map(steps)],
+      ];
+      return [[name, map(figures)] as const];
+    }),
+  );
+}
