@@ -21,10 +21,10 @@ function rowsBelow(heading: string): string[][] {
 test('docs/reference/configuration.md lists every setting, with its default', () => {
   const { options } = addSettingFlags(new Command());
   deepEqual(
-    rowsBelow('Settings of a node').map(([, ...cells]) => cells.slice(0, 4)),
+    rowsBelow('Settings of a node').map(([, ...cells]) => cells.slice(0, 3)),
     options.map(({ long, description }) => {
       const name = long?.slice(2) as Parameters<typeof variableOf>[0];
-      return [name, long, variableOf(name), /\((.*)\)$/.exec(description)?.[1] ?? '–'];
+      return [long, variableOf(name), /\((.*)\)$/.exec(description)?.[1] ?? '–'];
     }),
   );
   for (const list of ['members', 'keyspaces'] as const) {

@@ -24,7 +24,7 @@ const PROGRAM_MS_MAX = 2 * 60_000;
 const HEADER = /^\/\/ (\S+): ((?:.*\n\/\/ )*.*)\n\n/;
 const LAST = 2;
 
-/** The name of a library, what its program does, and whether it works. */
+/** The name of a library, and whether it works. */
 type Row = readonly string[];
 
 interface Program {
@@ -40,8 +40,8 @@ test('popular libraries work for their main use cases', async (t) => {
   const names = readdirSync(PROGRAMS).filter((name) => name.endsWith('.js'));
   for (const { file, library, purpose } of names.flatMap(parseProgram)) {
     const options = library === EXPORTER ? requires(EXPORTER) : {};
-    await t.test(library, options, async () => {
-      rows.push([library, purpose, await runProgram(cluster, join(folder, file))]);
+    await t.test(`${library}: ${purpose}`, options, async () => {
+      rows.push([library, await runProgram(cluster, join(folder, file))]);
     });
   }
   const page = readFileSync(PAGE, 'utf8');
@@ -92,8 +92,8 @@ async function runProgram(cluster: RunningCluster, file: string): Promise<string
 }
 
 function formatTable(rows: readonly Row[]): string {
-  const all: Row[] = [['library', 'what it did on three nodes', 'works'], ...rows];
-  const widths = [0, 1, 2].map((column) => Math.max(...all.map((row) => row[column]!.length)));
+  const all: Row[] = [['library', 'works'], ...rows];
+  const widths = [0, 1].map((column) => Math.max(...all.map((row) => row[column]!.length)));
   const lines = all.map((row) => row.map((cell, column) => cell.padEnd(widths[column]!)));
   lines.splice(
     1,
@@ -109,7 +109,7 @@ function parseRows(page: string): Row[] {
   return lines.slice(2).map((line) =>
     line
       .split('|')
-      .slice(1, 4)
+      .slice(1, 3)
       .map((cell) => cell.trim()),
   );
 }

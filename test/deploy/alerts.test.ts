@@ -36,11 +36,9 @@ const queries = [...(await read('deploy/grafana-dashboard.json')).matchAll(/"exp
  * the code.
  */
 const labels = new Map(
-  [
-    ...(await read('docs/reference/metrics.md')).matchAll(
-      /^\| `(kvorum_\w+)` +\| \w+ +\| (.*?) +\|/gm,
-    ),
-  ].map(([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)]),
+  [...(await read('docs/reference/metrics.md')).matchAll(/^\| `(kvorum_\w+)(.*?)`/gm)].map(
+    ([, name, label = '']) => [name, [...label.matchAll(/\w+/g)].map(String)],
+  ),
 );
 
 test('alerts and dashboard query only existing metrics and labels', () => {
