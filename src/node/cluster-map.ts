@@ -55,6 +55,8 @@ export class ClusterMap implements ClusterView {
    * since.
    */
   members: readonly ClusterMember[];
+  /** The active members: all except those that have left permanently. */
+  present: readonly MemberIndex[] = [];
   isSettled = false;
   /** The highest epoch that another node has reported. */
   highestSeenEpoch = 0;
@@ -143,6 +145,7 @@ export class ClusterMap implements ClusterView {
     this.members = members;
     this.#numbers = members.map(numberOf);
     this.#absent = new Set(members.flatMap((member, index) => (isPresent(member) ? [] : [index])));
+    this.present = [...members.keys()].filter((member) => !this.#absent.has(member));
     this.#byNumber.clear();
     this.#byAddress.clear();
     for (const [index, { peerAddress }] of members.entries()) {
@@ -150,11 +153,6 @@ export class ClusterMap implements ClusterView {
       if (!this.#absent.has(index)) this.#byAddress.set(peerAddress, index);
     }
     this.time.setMemberCount(members.length - this.#absent.size);
-  }
-
-  /** The active members: all except those that have left permanently. */
-  get present(): MemberIndex[] {
-    return [...this.members.keys()].filter((member) => !this.#absent.has(member));
   }
 
   /** An incarnation number that no member has reached yet. */

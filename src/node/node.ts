@@ -452,11 +452,8 @@ export class Node implements Store {
 
   /** Counts a program as one write. */
   async #submit(request: ProgramRequest): Promise<ProgramOutcome> {
-    const { outcome } = await this.#writes.measure(request.program.length, async () => {
-      const outcome = await this.#coordinator.log.submit(request);
-      return { kind: outcome.kind === 'executed' ? 'ok' : outcome.kind, outcome } as const;
-    });
-    return outcome;
+    const submit = () => this.#coordinator.log.submit(request);
+    return await this.#writes.measure(request.program.length, submit);
   }
 
   /** Rejects a write before it is applied anywhere if its copies would not fit in a message. */

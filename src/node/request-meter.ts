@@ -6,6 +6,15 @@ import type { Admission, RequestClass } from '../replication/load/admission.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
 import { Histogram, type OutcomeCounts } from './metrics.ts';
 
+/** A program that was executed counts like a write that is `ok`. */
+interface Measured<Kind> {
+  readonly kind: Kind | ('ok' extends Kind ? 'executed' : never);
+}
+
+function kindOf<Kind>({ kind }: Measured<Kind>): Kind {
+  return (kind === 'executed' ? 'ok' : kind) as Kind;
+}
+
 /**
  * Counts the requests of one class by outcome and measures their latency. Each request passes
  * admission control first; rejected requests are not measured.
@@ -33,7 +42,7 @@ export class RequestMeter<Kind extends string> {
    * Runs `request` and returns, throws or rejects as it does. `bytes` is the size of the value that
    * the request carries. Throws OVERLOADED.
    */
-  measure<Outcome extends { readonly kind: Kind }>(
+  measure<Outcome extends Measured<Kind>>(
     bytes: number,
     request: () => MaybePromise<Outcome>,
   ): MaybePromise<Outcome> {
@@ -43,7 +52,7 @@ export class RequestMeter<Kind extends string> {
       const outcome = request();
       if (outcome instanceof Promise) return this.#measureAsync(outcome, bytes, startMs);
       this.#admission.leave(bytes);
-      this.#add(outcome.kind, this.#clock.monotonicMs() - startMs);
+      this.#add(kindOf(outcome), this.#clock.monotonicMs() - startMs);
       return outcome;
     } catch (error) {
       this.#admission.leave(bytes);
@@ -68,14 +77,14 @@ export class RequestMeter<Kind extends string> {
     this.latency.add(tookMs, count);
   }
 
-  #measureAsync<Outcome extends { readonly kind: Kind }>(
+  #measureAsync<Outcome extends Measured<Kind>>(
     outcome: Promise<Outcome>,
     bytes: number,
     startMs: number,
   ): Promise<Outcome> {
     return outcome.then(
       (each) => {
-        this.#recordCompletion(each.kind, bytes, startMs);
+        this.#recordCompletion(kindOf(each), bytes, startMs);
         return each;
       },
       (error) => {

@@ -19,6 +19,7 @@ import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, mergeVectors } from '../../causality/version-vector.ts';
 import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
+import type { KeyAt } from '../../protocol/addressing.ts';
 import { PROGRAM_BYTES_MAX } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import { ANCHOR, type PageAt, pageKey } from '../../protocol/page-keys.ts';
@@ -44,11 +45,10 @@ import {
   nextObject,
   replacement,
 } from '../replica/next-object.ts';
-import { ITEM_HEAD_BYTES, writeItem } from './items.ts';
+import { ITEM_HEAD_BYTES, writeItem, writeObjectItem } from './items.ts';
 import {
   type KeyRead,
   nameOfKey,
-  nameOfPage,
   type TurnReads,
   type Writes,
   type Written,
@@ -104,8 +104,8 @@ export class Draft implements Author {
   readonly #writes = new Map<string, Written>();
   /** The writes of the current command, each with what it has replaced. */
   #undo: { readonly name: string; readonly before: Written | undefined }[] = [];
-  /** The keys that have an undo record since the last checkpoint. One record is enough. */
-  readonly #undoable = new Set<string>();
+  /** Counts the checkpoints. A key needs only one undo record between two of them. */
+  #checkpoint = 0;
   #bytesBefore = 0;
   /** The part of `bytes` that belongs to the pages of collections that this draft creates. */
   #newPageBytes = 0;
@@ -158,20 +158,20 @@ export class Draft implements Author {
 
   beginCommand(): void {
     this.#undo = [];
-    this.#undoable.clear();
+    this.#checkpoint += 1;
     this.#bytesBefore = this.bytes - this.#newPageBytes;
     this.failure = undefined;
   }
 
   /** Undoes the writes of the current command after the first `count`. */
   undoTo(count: number): void {
-    this.#undoable.clear();
+    this.#checkpoint += 1;
     for (const { name, before } of this.#undo.splice(count).reverse()) this.#put(name, before);
   }
 
   checkpoint(): () => void {
     const { length } = this.#undo;
-    this.#undoable.clear();
+    this.#checkpoint += 1;
     return () => this.undoTo(length);
   }
 
@@ -211,9 +211,10 @@ export class Draft implements Author {
     const { context } = object;
     const token = keyspace.isLinearizable ? latestOf(object)?.time : undefined;
     const receipt = token === undefined ? readReceipt : { ...readReceipt, token };
-    const shown = this.#shown(read, object);
-    if (shown.values.length === 0) return { kind: 'missing', context, receipt };
-    return { kind: 'found', context, receipt, ...shown };
+    const { merge, values } = this.#shown(read, object);
+    if (values.length === 0) return { kind: 'missing', context, receipt };
+    if (merge === undefined) return { kind: 'found', context, receipt, values };
+    return { kind: 'found', context, receipt, values, merge };
   }
 
   /**
@@ -286,12 +287,12 @@ export class Draft implements Author {
 
   /** Returns undefined if the page does not exist. Throws if it must be loaded first. */
   readPage(at: PageAt): Buffer | undefined {
-    const name = nameOfPage(at);
+    const name = this.#nameOfPage(at);
     return bytesOfPage(this.#writes.get(name)?.object ?? this.pageBefore(at, name));
   }
 
   /** Returns the object of a page before this draft. Throws if it must be loaded first. */
-  pageBefore(at: PageAt, name = nameOfPage(at)): StoredObject {
+  pageBefore(at: PageAt, name = this.#nameOfPage(at)): StoredObject {
     const { position, reads } = this.#options;
     const { object } = this.#readPage(name, at);
     if (object !== undefined && reads.highestPosition <= position) return object;
@@ -301,7 +302,7 @@ export class Draft implements Author {
 
   /** Starts to read a page, and returns whether it is known already. */
   prefetchPage(at: PageAt): boolean {
-    const name = nameOfPage(at);
+    const name = this.#nameOfPage(at);
     return this.#writes.has(name) || this.#readPage(name, at).object !== undefined;
   }
 
@@ -311,19 +312,20 @@ export class Draft implements Author {
    */
   writePage(page: PageAt, bytes: Buffer | undefined): void {
     const { context, keyspace, reads } = this.#options;
-    const name = nameOfPage(page);
+    const name = reads.nameOfPage(page);
     for (const freeze of this.freezes.of(page.slot, page.id)) this.#keepFrozen(page, freeze);
     const { dot, time } = (this.#pageVersion ??= { dot: this.nextDot(), time: this.nextTime() });
-    const known = this.#writes.get(name) ?? reads.find(name);
+    const written = this.#writes.get(name);
+    const known = written ?? reads.find(name);
     const at = known?.at ?? { keyspace: keyspace.number, slot: page.slot, key: pageKey(page) };
     const seen = (known?.object ?? context.replica.objectOf(at, undefined)).context;
-    const [isTombstone, value] = [bytes === undefined, bytes ?? NO_BYTES];
-    const siblings = [{ dot, time, expiresAt: 0, isTombstone, value }];
-    const object = { context: mergeVectors(seen, [dot]), siblings };
+    const value = bytes ?? NO_BYTES;
+    const siblings = [{ dot, time, expiresAt: 0, isTombstone: bytes === undefined, value }];
+    const object = { context: written === undefined ? mergeVectors(seen, [dot]) : seen, siblings };
     const size = value.length + PAGE_METADATA_BYTES + CONTEXT_ENTRY_BYTES_MAX * seen.length;
     if (size > PROGRAM_BYTES_MAX) throw this.#fail(`writes an element of ${size} bytes`);
     const isNew = page.id > this.start && page.id <= this.position;
-    this.#record(name, { at, object, encoded: undefined, bytes: size, isNew });
+    this.#record(name, { at, object, encoded: undefined, bytes: size, isNew, checkpoint: 0 });
   }
 
   #keepFrozen(at: PageAt, { position, token }: Freeze): void {
@@ -338,8 +340,11 @@ export class Draft implements Author {
     if (!hasCollection(object)) return false;
     const { context, keyspace } = this.#options;
     const position = positionIn(context.watermarks.keyspaceWatermarkOf(keyspace.number));
-    const [newest] = position === 0 ? [] : liveSiblings(object, this.nowMs);
-    const pageOf = (at: PageAt) => this.#writes.get(nameOfPage(at))?.object ?? this.pageBefore(at);
+    if (position === 0) return false;
+    const [newest] = liveSiblings(object, this.nowMs);
+    const pageOf = (at: PageAt) => {
+      return this.#writes.get(this.#nameOfPage(at))?.object ?? this.pageBefore(at);
+    };
     return newest !== undefined && isFlushedHead(newest, slot, { position, pageOf });
   }
 
@@ -377,6 +382,10 @@ export class Draft implements Author {
     this.#hasReserved = true;
   }
 
+  #nameOfPage(at: PageAt): string {
+    return this.#options.reads.nameOfPage(at);
+  }
+
   #readPage(name: string, at: PageAt): KeyRead {
     const { reads } = this.#options;
     const known = reads.find(name);
@@ -391,14 +400,15 @@ export class Draft implements Author {
     const object = this.#current(read);
     if (object.siblings.length === 0) return;
     const encoded = encodeObject(object);
-    this.#record(read.name, { at: read.at, object, encoded, bytes: encoded.length });
+    this.#record(read.name, writtenKey(read.at, object, encoded));
   }
 
   /** Returns the items of the entry. */
   encode(): Buffer {
     const w = new ByteWriter(this.bytes);
     for (const { at, encoded, object } of this.#writes.values()) {
-      writeItem(w, at.slot, at.key, encoded ?? encodeObject(object));
+      if (encoded === undefined) writeObjectItem(w, at, object);
+      else writeItem(w, at.slot, at.key, encoded);
     }
     return w.view();
   }
@@ -515,33 +525,33 @@ export class Draft implements Author {
     if (last !== undefined && known.siblings.length === 1 && object.siblings.length === 1) {
       const growth = object.siblings[0]!.value.length - known.siblings[0]!.value.length;
       const bytes = last.bytes + growth + (last.encoded === undefined ? 0 : METADATA_GROWTH_MAX);
-      if (bytes <= keyspace.limits.objectBytesMax) return { at, object, encoded: undefined, bytes };
+      if (bytes <= keyspace.limits.objectBytesMax) return writtenKey(at, object, undefined, bytes);
     }
     const bytesBefore = last?.encoded?.length ?? (last ? encodeObject(known).length : read.bytes);
     const sizeBefore = { siblings: known.siblings.length, bytes: bytesBefore };
     const encoded = encodeChecked(keyspace, object, sizeBefore);
-    return { at, object, encoded, bytes: encoded.length };
+    return writtenKey(at, object, encoded);
   }
 
   #record(name: string, written: Written): void {
     const before = this.#writes.get(name);
-    const [used, max] = written.isNew
-      ? [this.#newPageBytes, NEW_PAGE_BYTES_MAX]
-      : [this.bytes - this.#newPageBytes - this.#bytesBefore, PROGRAM_BYTES_MAX];
+    const otherBytes = this.bytes - this.#newPageBytes;
+    const used = written.isNew ? this.#newPageBytes : otherBytes - this.#bytesBefore;
+    const max = written.isNew ? NEW_PAGE_BYTES_MAX : PROGRAM_BYTES_MAX;
     if (used + sizeOf(written) - sizeOf(before) > max)
       throw this.#fail(`writes more than ${max} bytes`);
-    if (!this.#undoable.has(name)) this.#undo.push({ name, before });
-    this.#undoable.add(name);
-    this.#put(name, written);
+    written.checkpoint = this.#checkpoint;
+    if (before?.checkpoint !== this.#checkpoint) this.#undo.push({ name, before });
+    this.#put(name, written, before);
     if (!this.isOversized || this.#hasReserved) return;
     this.#options.reads.isOversized = true;
     this.isIncomplete = true;
   }
 
-  #put(name: string, written: Written | undefined): void {
-    const before = this.#writes.get(name);
-    this.bytes += sizeOf(written) - sizeOf(before);
-    if ((written ?? before)?.isNew) this.#newPageBytes += sizeOf(written) - sizeOf(before);
+  #put(name: string, written: Written | undefined, before = this.#writes.get(name)): void {
+    const growth = sizeOf(written) - sizeOf(before);
+    this.bytes += growth;
+    if ((written ?? before)?.isNew) this.#newPageBytes += growth;
     if (written === undefined) this.#writes.delete(name);
     else this.#writes.set(name, written);
   }
@@ -562,6 +572,15 @@ function needsSpace(write: DecidedWrite): boolean {
   const { isCollection, isTombstone, previous } = write;
   if (!isCollection || previous === undefined) return !isTombstone;
   return sizeOfValue(write) > sizeOfValue(previous);
+}
+
+function writtenKey(
+  at: KeyAt,
+  object: StoredObject,
+  encoded: Buffer | undefined,
+  bytes = encoded?.length ?? 0,
+): Written {
+  return { at, object, encoded, bytes, isNew: false, checkpoint: 0 };
 }
 
 function sizeOf(written: Written | undefined): number {

@@ -235,15 +235,18 @@ export class Executor implements Leadership {
     }
     const diskFull = this.#diskFullError();
     if (diskFull === 'only-here') return void this.retire('its disk is full');
-    const overlay = this.#overlay.map(({ writes }) => writes);
-    const shared = { group, term: this.term, checker: this.#checker, cleanSlots: this.#cleanSlots };
-    const pages = { freezes: this.#freezes, logAhead: this.#logAhead };
-    const jobs = this.#queue.splice(0, this.#turnJobs);
-    const turn = new Turn(
-      this.#dependencies,
-      { ...shared, ...pages, overlay, diskFull, waiters: this.#waiters },
-      jobs,
-    );
+    const setting = {
+      group,
+      term: this.term,
+      checker: this.#checker,
+      cleanSlots: this.#cleanSlots,
+      freezes: this.#freezes,
+      logAhead: this.#logAhead,
+      overlay: this.#overlay.map(({ writes }) => writes),
+      diskFull,
+      waiters: this.#waiters,
+    };
+    const turn = new Turn(this.#dependencies, setting, this.#queue.splice(0, this.#turnJobs));
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;

@@ -3,6 +3,7 @@
 // not executed, so no command is executed twice.
 
 import { KvorumError } from '../../base/errors.ts';
+import { LinkedList } from '../../base/linked-list.ts';
 import { lastPositionOf } from '../../causality/position.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { callPeer, type PeerResponse } from '../../protocol/cluster-view.ts';
@@ -52,7 +53,7 @@ interface InFlight {
 
 export class Forwarding {
   readonly #dependencies: ForwardingDependencies;
-  readonly #inFlight = new Set<InFlight>();
+  readonly #inFlight = new LinkedList<InFlight>();
   /** The parts of long results that their nodes have not fetched yet, by token. */
   readonly #unfetched = new Map<number, Buffer>();
 
@@ -63,7 +64,7 @@ export class Forwarding {
   /** Stops waiting for members that are down, although their connections have not broken. */
   sweep(nowMs: number): void {
     const { view } = this.#dependencies.context;
-    for (const { giveUp, member, sentMs } of this.#inFlight) {
+    for (const { giveUp, member, sentMs } of this.#inFlight.toArray()) {
       if (!view.isAlive(member) && nowMs - sentMs >= FAREWELL_MS) giveUp();
     }
   }
@@ -85,7 +86,8 @@ export class Forwarding {
     const results = response.kind === 'log-executed' && (await this.#resultsOf(member, response));
     if (response.kind === 'log-executed' && results && results.length === jobs.length) {
       this.#learn(group, member, response);
-      for (const [index, result] of results.entries()) {
+      for (let index = 0; index < results.length; index++) {
+        const result = results[index] as Result;
         if (result.kind === 'refused') jobs[index]?.refuse();
         else if (result.kind !== 'unknown') jobs[index]?.finish(result);
       }
@@ -112,10 +114,12 @@ export class Forwarding {
     let [stream, longestMs, hops] = [0, 0, 0];
     let lane: Lane | undefined;
     const commands = encodeCommands(
-      sent.map(({ job: { command, lane: own, options }, attempt: { sender, number, ...left } }) => {
-        const attempt = { sender, number, ageMs: Math.ceil((sentMs - left.sentMs) * DRIFT_FACTOR) };
+      sent.map(({ job: { command, lane: own, options }, attempt: first }) => {
+        const ageMs = Math.ceil((sentMs - first.sentMs) * DRIFT_FACTOR);
+        const attempt = { sender: first.sender, number: first.number, ageMs };
         const leftMs = Math.max(0, Math.floor(options.deadlineMs - sentMs));
-        if (own !== lane) [stream, lane] = [stream + 1, own];
+        if (own !== lane) stream += 1;
+        lane = own;
         longestMs = Math.max(longestMs, leftMs);
         hops = Math.max(hops, options.hops ?? 0);
         const ownMax =
@@ -130,7 +134,7 @@ export class Forwarding {
     };
     const { promise, resolve } = Promise.withResolvers<PeerResponse>();
     const inFlight = { member, sentMs, giveUp: () => resolve({ kind: 'lost', wasSent: true }) };
-    this.#inFlight.add(inFlight);
+    const link = this.#inFlight.add(inFlight);
     // These writes must wait for a later term anyway, and a live leader replies before that.
     const { isLinearizable } = context.view.keyspace(keyspace);
     const jobs = sent.map(({ job }) => job);
@@ -138,7 +142,7 @@ export class Forwarding {
     const onBroken = () => void this.#outlast(group, termMax, jobs).then(inFlight.giveUp);
     const budgetMs = longestMs + GRACE_MS;
     void clocks.forward(member, build, budgetMs, mayWait ? onBroken : undefined).then(resolve);
-    return promise.finally(() => this.#inFlight.delete(inFlight));
+    return promise.finally(() => this.#inFlight.remove(link));
   }
 
   /** Returns undefined if a part is lost. */

@@ -6,6 +6,7 @@
 // - Once a job is refused, so are the jobs behind it. They all leave again, in their order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
+import type { Link } from '../../base/linked-list.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type { Command, Result, Wait } from '../../protocol/log-commands.ts';
 import type { Group } from './group.ts';
@@ -55,6 +56,8 @@ export class Job {
   /** Whether the logged job has written anything. */
   hasWritten = false;
   onDone: ((job: Job) => void) | undefined;
+  /** The job's link in the router's list of unfinished jobs. */
+  link: Link<Job> | undefined;
 
   constructor(options: JobOptions, lane: Lane) {
     this.options = options;

@@ -191,7 +191,8 @@ export class ReplicatedLog implements Programs {
     this.#runner = runner;
   }
 
-  async submit({ keyspace, slot, program, ...request }: ProgramRequest): Promise<ProgramOutcome> {
+  async submit(request: ProgramRequest): Promise<ProgramOutcome> {
+    const { keyspace, slot, program } = request;
     refuseDropped(this.#context.view.keyspace(keyspace));
     this.#context.view.refuseOverruled(keyspace);
     if (program.length > PROGRAM_BYTES_MAX) {

@@ -1,6 +1,7 @@
 // Takes jobs from their lanes to the leaders of their groups, at the end of each event-loop tick,
 // and ends the jobs whose time is up.
 
+import { type Link, LinkedList } from '../../base/linked-list.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import { type Command, decodeCommands, type Result } from '../../protocol/log-commands.ts';
@@ -44,7 +45,7 @@ interface Batch {
 export class Router {
   readonly #dependencies: RouterDependencies;
   readonly #lanes = new WeakMap<CommandStream, Lane>();
-  readonly #unfinished = new Set<Job>();
+  readonly #unfinished = new LinkedList<Job>();
   #ready = new Set<Lane>();
   /** The lanes that pause after a refusal. */
   readonly #pausing = new Set<Lane>();
@@ -56,7 +57,7 @@ export class Router {
 
   /** Whether any command of this node or of another node waits for its result here. */
   get isBusy(): boolean {
-    return this.#unfinished.size > 0;
+    return !this.#unfinished.isEmpty;
   }
 
   submit(options: JobOptions, stream: CommandStream | undefined): Job {
@@ -86,17 +87,25 @@ export class Router {
     let [lane, lastStream, open] = [new Lane(), commands[0]?.stream, commands.length];
     const jobs = commands.map(
       ({ attempt: sent, command, home, leftMs, stream, termMax }, index) => {
-        if (stream !== lastStream) [lane, lastStream] = [new Lane(), stream];
+        if (stream !== lastStream) lane = new Lane();
+        lastStream = stream;
         const onResult = (result: Result) => {
           results[index] = result;
           open -= 1;
           if (open === 0) resolve(forwarding.reply(group, results));
         };
-        const deadlineMs = sentMs + leftMs;
-        const { keyspace } = request;
-        const options = { command, keyspace, home, deadlineMs, hops: request.hops + 1, termMax };
-        const attempt = { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs };
-        const job = new Job({ ...options, attempt, from: sender, onResult } as JobOptions, lane);
+        const options = {
+          command,
+          keyspace: request.keyspace,
+          home,
+          deadlineMs: sentMs + leftMs,
+          hops: request.hops + 1,
+          termMax,
+          attempt: { sender: sent.sender, number: sent.number, sentMs: sentMs - sent.ageMs },
+          from: sender,
+          onResult,
+        };
+        const job = new Job(options as JobOptions, lane);
         lane.open(job);
         this.#track(job);
         return job;
@@ -131,8 +140,10 @@ export class Router {
     this.#ready = new Set();
     const batches = new Map<Group, Batch>();
     const { isEnabled } = this.#dependencies.recovery;
+    let takenBytes = 0;
     for (const lane of lanes) {
-      if (!this.#pausing.has(lane)) this.#takeFrom(lane, batches, isEnabled);
+      if (!this.#pausing.has(lane)) takenBytes += this.#takeFrom(lane, batches, isEnabled);
+      if (takenBytes < BATCH_BYTES) continue;
       for (const [group, { bytes, jobs }] of batches) {
         if (bytes < BATCH_BYTES) continue;
         batches.delete(group);
@@ -142,12 +153,13 @@ export class Router {
     for (const [group, { jobs }] of batches) this.#send(group, jobs);
   };
 
-  /** Adds the jobs that may leave the lane now to the batches of their groups. */
-  #takeFrom(lane: Lane, batches: Map<Group, Batch>, isEnabled: boolean): void {
+  /** Adds the jobs that may leave the lane to the batches of their groups. Returns their size. */
+  #takeFrom(lane: Lane, batches: Map<Group, Batch>, isEnabled: boolean): number {
     const { isAvailable, leaders } = this.#dependencies;
     const { waiting } = lane;
     const isFollowing = !lane.isIdle;
-    let [count, bytes] = [0, 0];
+    let count = 0;
+    let bytes = 0;
     for (const job of waiting) {
       if (lane.isBehindDecline(job)) job.finish({ kind: 'skipped' });
       if (job.isDone) {
@@ -179,6 +191,7 @@ export class Router {
       bytes += sizeOf(job.command);
     }
     lane.waiting = waiting.slice(count);
+    return bytes;
   }
 
   #groupOf({ command, options }: Job): Group {
@@ -217,22 +230,22 @@ export class Router {
   }
 
   #track(job: Job): void {
-    this.#unfinished.add(job);
+    job.link = this.#unfinished.add(job);
     job.onDone = this.#forget;
     this.#sweeper ??= this.#dependencies.context.clock.after(SWEEP_MS, () => this.#sweep());
   }
 
-  readonly #forget = (job: Job): void => void this.#unfinished.delete(job);
+  readonly #forget = (job: Job): void => this.#unfinished.remove(job.link as Link<Job>);
 
   #sweep(): void {
     const { context, forwarding } = this.#dependencies;
     const nowMs = context.clock.monotonicMs();
     forwarding.sweep(nowMs);
-    for (const job of this.#unfinished) {
+    for (const job of this.#unfinished.toArray()) {
       if (job.options.deadlineMs > nowMs || job.state === 'sent') continue;
       job.finish({ kind: job.state === 'logged' && job.hasWritten ? 'unknown' : 'late' });
     }
-    const isIdle = this.#unfinished.size === 0;
+    const isIdle = this.#unfinished.isEmpty;
     this.#sweeper = isIdle ? undefined : context.clock.after(SWEEP_MS, () => this.#sweep());
   }
 }

@@ -13,6 +13,8 @@ import { LOG, positionIn, termOf } from '../../causality/position.ts';
 import { EMPTY_OBJECT, latestOf, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import { writeVector } from '../../causality/version-vector.ts';
+import type { CollectionId } from '../../collections/envelope.ts';
+import type { PageNumber } from '../../collections/pages.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
 import { ItemReader } from '../../protocol/batch-items.ts';
 import { applyConflictRule, type Keyspace } from '../../protocol/keyspace.ts';
@@ -37,7 +39,9 @@ export interface Written {
   /** At least the size of the encoded object. */
   readonly bytes: number;
   /** Whether this is a page of a collection that the same turn has created. */
-  readonly isNew?: boolean;
+  readonly isNew: boolean;
+  /** The draft's number of checkpoints at the time of the write. */
+  checkpoint: number;
 }
 
 /** The writes of one turn, by nameOfKey(). */
@@ -58,9 +62,9 @@ export function nameOfKey(key: Buffer): string {
   return key.toString('latin1');
 }
 
-/** No key has such a name, because its first character is not a byte. */
-export function nameOfPage({ slot, id, page }: PageAt): string {
-  return `\u0100${slot}:${id}:${page}`;
+interface PageNames {
+  readonly slot: Slot;
+  readonly byPage: Map<PageNumber, string>;
 }
 
 export class TurnReads {
@@ -82,6 +86,8 @@ export class TurnReads {
   readonly #term: number;
   readonly #overlay: readonly Writes[];
   readonly #keys = new Map<string, KeyRead>();
+  /** Making and hashing a name costs more than the rest of an access to a page. */
+  readonly #pageNames = new Map<CollectionId, PageNames>();
   #unchecked: KeyRead[] = [];
   /** Work that must finish before the turn runs again. */
   #fetches: (() => Promise<unknown>)[] = [];
@@ -105,6 +111,15 @@ export class TurnReads {
 
   get isFetching(): boolean {
     return this.#inProgress.length > 0;
+  }
+
+  /** No key has the name of a page, because its first character is not a byte. */
+  nameOfPage({ slot, id, page }: PageAt): string {
+    let names = this.#pageNames.get(id);
+    if (names?.slot !== slot) this.#pageNames.set(id, (names = { slot, byPage: new Map() }));
+    let name = names.byPage.get(page);
+    if (name === undefined) names.byPage.set(page, (name = `\u0100${slot}:${id}:${page}`));
+    return name;
   }
 
   /** Returns the key. If it has no object yet, load() completes it. */
@@ -165,7 +180,8 @@ export class TurnReads {
     const isPlain = object.siblings.some(({ dot }) => dot.actor !== LOG);
     if (isPlain) this.sequence = Math.max(this.sequence, stored?.sequence ?? 0);
     read.bytes = stored?.value.length ?? 0;
-    const logged = this.#overlay.find((writes) => writes.has(name))?.get(name);
+    let logged: Written | undefined;
+    for (const writes of this.#overlay) logged ??= writes.get(name);
     if (logged !== undefined) {
       object = applyConflictRule(this.#keyspace, mergeObjects(logged.object, object));
       read.bytes = Math.max(read.bytes, logged.bytes);
@@ -185,7 +201,8 @@ export class TurnReads {
   }
 
   /** Whether this leader wrote the object, and is the only one who can have replaced it. */
-  #isOwnWrite(at: KeyAt, { siblings: [sibling] }: StoredObject): boolean {
+  #isOwnWrite(at: KeyAt, { siblings }: StoredObject): boolean {
+    const sibling = siblings[0];
     if (sibling?.dot.actor !== LOG || !(this.#keyspace.isLinearizable || isPage(at))) return false;
     return termOf(sibling.dot.counter) === this.#term;
   }
@@ -215,7 +232,7 @@ export class TurnReads {
       for (const reader = new ItemReader(this.#keyspace.number, items); reader.next(); ) {
         const key = reader.key.view();
         const page = pageAt({ slot: reader.key.slot, key });
-        const read = this.#keys.get(page === undefined ? nameOfKey(key) : nameOfPage(page));
+        const read = this.#keys.get(page === undefined ? nameOfKey(key) : this.nameOfPage(page));
         if (read?.object === undefined) continue;
         const encoded = reader.value.view();
         const theirs = decodeObject(encoded);

@@ -9,9 +9,9 @@
 
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
-import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
 import type { Merger } from '../../merge/merger.ts';
-import type { Execution, ProgramRunner } from '../../protocol/execution.ts';
+import type { ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
 import type { Barrier, Command, Result } from '../../protocol/log-commands.ts';
 import {
@@ -20,8 +20,6 @@ import {
   intersects,
   type QuorumRequirement,
 } from '../../protocol/quorum-requirement.ts';
-import { slotOf } from '../../ring/slot.ts';
-import { DraftPages } from '../pages/draft-pages.ts';
 import type { Freezes } from '../pages/freezes.ts';
 import { runPageTask } from '../pages/page-tasks.ts';
 import { countAlive } from '../quorum/located-key.ts';
@@ -36,7 +34,8 @@ import type { HandOver } from './hand-over.ts';
 import { type Job, type Lane, waitOf } from './job.ts';
 import type { LogCounters } from './log-counters.ts';
 import { epochOf, lastOf } from './log-state.ts';
-import { findIntent, finishIntent, intentKeyOf } from './old-intents.ts';
+import { findIntent, finishIntent } from './old-intents.ts';
+import { ProgramExecution, type ProgramSetting } from './program-execution.ts';
 import type { Recaller } from './recall.ts';
 import type { RememberedReplies } from './remembered-replies.ts';
 import { nameOfKey, TurnReads, type Writes } from './turn-reads.ts';
@@ -118,6 +117,7 @@ export class Turn {
   readonly #reads: TurnReads;
   readonly #checkedBy: NodeId[];
   readonly #need: QuorumRequirement;
+  readonly #programSetting: ProgramSetting;
   /** The slots that the current draft has used, and the slots that have an intent. */
   #slots = new Set<Slot>();
   readonly #intents = new Set<Slot>();
@@ -138,6 +138,13 @@ export class Turn {
     this.#reads = new TurnReads(context, { keyspace: this.#keyspace, term }, overlay);
     this.#checkedBy = [view.nodeId(view.self)];
     this.#need = this.#readNeed();
+    this.#programSetting = {
+      partitioning: context.partitioning,
+      reads: this.#reads,
+      cleanSlots: setting.cleanSlots,
+      mayUse: (slot) => this.#slots.has(slot) || this.#mayExecuteIn(slot),
+      enter: (draft, slot) => this.#enter(draft, slot),
+    };
   }
 
   /** Runs the jobs, and calls `log` in the same tick in which it has last validated them. */
@@ -237,13 +244,21 @@ export class Turn {
   #newDraft(): Draft {
     const { context, merger } = this.#dependencies;
     const { diskFull, freezes, group } = this.#setting;
-    const [keyspace, reads] = [this.#keyspace, this.#reads];
-    const receipt = { fallbacks: [], durability: keyspace.durability, epoch: context.view.epoch };
+    const keyspace = this.#keyspace;
+    const { durability } = keyspace;
+    const { epoch } = context.view;
+    const settled = this.settled.promise;
     const draft = new Draft({
-      ...{ context, merger, keyspace, reads, diskFull, freezes, position: lastOf(group.log) },
+      context,
+      merger,
+      keyspace,
+      reads: this.#reads,
+      diskFull,
+      freezes,
+      position: lastOf(group.log),
       coverage: this.#coverage(),
-      readReceipt: { ...receipt, nodes: this.#checkedBy },
-      writeReceipt: { ...receipt, nodes: this.appliedBy, settled: this.settled.promise },
+      readReceipt: { fallbacks: [], durability, epoch, nodes: this.#checkedBy },
+      writeReceipt: { fallbacks: [], durability, epoch, nodes: this.appliedBy, settled },
     });
     this.#slots = new Set();
     for (const slot of this.#intents) {
@@ -384,65 +399,11 @@ export class Turn {
     draft.isIncomplete = true;
   }
 
-  #runProgram(draft: Draft, { slot: home, program }: Extract<Command, { kind: 'program' }>) {
-    const { context, runner } = this.#dependencies;
-    const [keyspace, reads, { cleanSlots }] = [this.#keyspace, this.#reads, this.#setting];
-    let isDeclined = false;
-    let admission: ReturnType<typeof context.partitioning.admit> | 'unasked' = 'unasked';
-    const refusalOf = (slot: Slot) => {
-      if (slot === home) return undefined;
-      if (admission === 'unasked') admission = context.partitioning.admit(keyspace.number);
-      if (admission instanceof KvorumError) return admission;
-      return this.#slots.has(slot) || this.#mayExecuteIn(slot) ? undefined : slotsMoving(keyspace);
-    };
-    const enter = (key: Buffer) => {
-      const slot = slotOf(key);
-      const refusal = refusalOf(slot);
-      if (refusal !== undefined) throw refusal;
-      this.#enter(draft, slot);
-      return slot;
-    };
-    const execution: Execution = {
-      keyspace,
-      nowMs: draft.nowMs,
-      get isIncomplete() {
-        return draft.isIncomplete;
-      },
-      get: (key) => draft.get(enter(key), key),
-      write: (request) => draft.write(enter(request.key), request, true),
-      pagesOf: (key, id) => new DraftPages(draft, { slot: enter(key), key }, id),
-      refusalOf,
-      load: (keys) =>
-        loadKeys(
-          draft,
-          reads,
-          [...keys].flatMap((key) => {
-            const slot = slotOf(key);
-            if (refusalOf(slot) !== undefined) return [];
-            return cleanSlots.has(slot)
-              ? [{ slot, key }]
-              : [
-                  { slot, key },
-                  { slot, key: intentKeyOf(slot) },
-                ];
-          }),
-        ),
-      checkpoint: () => draft.checkpoint(),
-      decline: () => {
-        isDeclined = true;
-      },
-    };
-    return thenOrNow(
-      (runner() as ProgramRunner)(program, execution),
-      (result): MaybePromise<Result> => {
-        if (draft.failure !== undefined) throw draft.failure;
-        if (isDeclined) draft.undoTo(0);
-        const receipt = draft.hasWritten ? draft.writeReceipt : undefined;
-        const executed = { kind: 'executed', result, receipt, isDeclined } as const;
-        // The first request across slots waits until the cluster has recorded its consequence.
-        return admission instanceof Promise ? admission.then(() => executed) : executed;
-      },
-    );
+  #runProgram(draft: Draft, { slot, program }: Extract<Command, { kind: 'program' }>) {
+    const execution = new ProgramExecution(this.#programSetting, draft, slot);
+    const result = (this.#dependencies.runner() as ProgramRunner)(program, execution);
+    if (result instanceof Promise) return result.then((each) => execution.finish(each));
+    return execution.finish(result);
   }
 
   /**
@@ -453,15 +414,20 @@ export class Turn {
     const { view } = this.#dependencies.context;
     const keyspace = this.#keyspace;
     const { members } = this.#setting.group.id;
-    const homes = new Set(this.jobs.map(({ options }) => options.home));
-    const shares = [...homes].flatMap((home) => {
+    const homes: string[] = [];
+    const shares: QuorumRequirement[number][] = [];
+    for (const { options } of this.jobs) {
+      const { home } = options;
+      if (homes.includes(home)) continue;
+      homes.push(home);
       const r = defaultRequirement(keyspace, 'R', home) ?? [];
       const w = defaultRequirement(keyspace, 'W', home) ?? [];
-      return intersects(r, w, keyspace) ? r : w;
-    });
-    return shares.map((share) => {
-      return { ...share, needed: Math.min(share.needed, countAlive(view, members, share)) };
-    });
+      for (const share of intersects(r, w, keyspace) ? r : w) {
+        const alive = countAlive(view, members, share);
+        shares.push(alive < share.needed ? { ...share, needed: alive } : share);
+      }
+    }
+    return shares;
   }
 
   #coverage(): ReadCoverage {
@@ -478,21 +444,3 @@ export class Turn {
 }
 
 const SKIPPED: Result = { kind: 'skipped' };
-
-/** Loads keys, and then what the keyspace's merge function makes of them. */
-function loadKeys(
-  draft: Draft,
-  reads: TurnReads,
-  keys: readonly { readonly slot: Slot; readonly key: Buffer }[],
-): Promise<void> | undefined {
-  const missing = keys.filter(
-    ({ slot, key }) => reads.bytes <= READ_BYTES_MAX && !draft.prefetch(slot, key),
-  );
-  if (missing.length === 0) return undefined;
-  return reads.load(READ_BYTES_MAX).then(() => loadKeys(draft, reads, missing));
-}
-
-function slotsMoving({ name }: Keyspace): KvorumError {
-  const why = `the slots of keyspace "${name}" are moving to other nodes`;
-  return new KvorumError('KEYSPACE_GATHERING', why, 'Nothing was done. Retry the request.');
-}

@@ -55,6 +55,7 @@ export function headOf({ siblings }: StoredObject, id: CollectionId, erasableMs:
 }
 
 /** Returns the bytes of a page, or undefined if it does not exist or has been freed. */
-export function bytesOfPage({ siblings: [only] }: StoredObject): Buffer | undefined {
+export function bytesOfPage({ siblings }: StoredObject): Buffer | undefined {
+  const only = siblings[0];
   return only === undefined || only.isTombstone ? undefined : only.value;
 }

@@ -41,9 +41,12 @@ export class CommandList {
 /** Yields the words of each command as views of `bytes`. Throws BAD_BYTES. */
 export function* readCommands(bytes: Buffer): Generator<readonly Buffer[], void> {
   const r = new ByteReader(bytes);
-  while (r.left > 0) {
-    const args: Buffer[] = [];
-    for (let left = r.varint(); left > 0; left--) args.push(r.bytes());
-    yield args;
-  }
+  while (r.left > 0) yield readCommand(r);
+}
+
+/** Returns the words of the next command. Throws BAD_BYTES. */
+export function readCommand(r: ByteReader): readonly Buffer[] {
+  const args: Buffer[] = [];
+  for (let left = r.varint(); left > 0; left--) args.push(r.bytes());
+  return args;
 }

@@ -116,7 +116,11 @@ export function newSession(
   from: Pick<Session, 'id' | 'remoteAddress' | 'localAddress' | 'connectedAtMs' | 'account'>,
 ): Session {
   return {
-    ...from,
+    id: from.id,
+    remoteAddress: from.remoteAddress,
+    localAddress: from.localAddress,
+    connectedAtMs: from.connectedAtMs,
+    account: from.account,
     isLoggingIn: false,
     protocol: 2,
     name: '',
@@ -130,7 +134,7 @@ export function newSession(
     isNoEvict: false,
     isNoTouch: false,
     tracking: undefined,
-    afterReplies: (run) => run(),
+    afterReplies: runAtOnce,
     isClusterAware: false,
     clientDetector: new ClusterClientDetector(),
     isAlone: false,
@@ -149,8 +153,16 @@ export function newSession(
     unblocksAtOnce: undefined,
     blockedMs: 0,
     listening: undefined,
-    push: () => undefined,
+    push: dropMessage,
   };
+}
+
+function runAtOnce(run: () => void): void {
+  run();
+}
+
+function dropMessage(): undefined {
+  return undefined;
 }
 
 /** Maximum length of a client name, because CLIENT LIST puts all names into one string. */

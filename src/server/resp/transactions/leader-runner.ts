@@ -106,7 +106,8 @@ class LeaderRun implements ProgramKeys {
   }
 
   #runIfUnchanged(): MaybePromise<ProgramResult> {
-    const [program, execution] = [this.#program, this.#execution];
+    const program = this.#program;
+    const execution = this.#execution;
     const isCurrent = program.kind === 'commit' ? hasSameValues : isUntouched;
     let hasChanged = false;
     const checking =
@@ -144,16 +145,16 @@ class LeaderRun implements ProgramKeys {
     const libraries = server.scripts.libraries.checksumOf(store.libraries);
     // One of the two nodes has not yet learned of a FUNCTION LOAD.
     if (program.libraries !== libraries && callsFunction(find, program.commands)) throw DECLINED;
-    const session = newSession({
-      ...{ id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0 },
-      account: server.access.importRights(program.rights),
-    });
+    const account = server.access.importRights(program.rights);
+    const from = { id: 0, remoteAddress: '', localAddress: '', connectedAtMs: 0, account };
+    const session = newSession(from);
     session.keyspace = this.#execution.keyspace.number;
     session.isHttp = isHttp;
     session.protocol = program.flags.isResp3 ? 3 : 2;
     session.isNoTouch = isNoTouch;
     const { seed, subscriptions } = program;
-    const journal = new Journal({ ...program.journal, isNoLoop });
+    const { eventClasses, monitoredAddress, slowerThanUs } = program.journal;
+    const journal = new Journal({ eventClasses, monitoredAddress, slowerThanUs, isNoLoop });
     const call = {
       args: [],
       session,

@@ -202,7 +202,8 @@ export function decodeResult(bytes: Buffer): ProgramResult {
   const kind = RESULT_KINDS[r.u8()];
   if (kind === undefined) throw badBytes('the result of a program has an unknown kind');
   if (kind !== 'done') return { kind };
-  const [keyspaceHits, keyspaceMisses] = [r.varint(), r.varint()];
+  const keyspaceHits = r.varint();
+  const keyspaceMisses = r.varint();
   const reply = readReply(r);
   const entries = readReply(r) as readonly JournalEntry[];
   r.end();

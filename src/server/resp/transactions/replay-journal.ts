@@ -25,6 +25,7 @@ export function replayJournal(
   const { clock, counters } = call.server;
   counters.keyspaceHits += keyspaceHits;
   counters.keyspaceMisses += keyspaceMisses;
+  if (entries.length === 0) return undefined;
   return new TimeSlices(clock).forEach(entries, (entry) => {
     return entry[0] === 'local' ? options.runLocal(entry[1]) : perform(call, entry, options);
   });

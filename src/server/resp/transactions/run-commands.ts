@@ -1,13 +1,14 @@
 // Runs the commands of a program with their usual handlers, on the leader or on the client's node.
 // A short program finishes synchronously, and a long transaction continues in time slices.
 
+import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOfThrown } from '../protocol/error-replies.ts';
 import { bytesOf, collectReply, type Reply } from '../protocol/reply.ts';
 import type { Call, Command, FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
-import { readCommands } from '../session/command-list.ts';
+import { readCommand, readCommands } from '../session/command-list.ts';
 import { checkPermission } from '../session/denials.ts';
 import type { ProgramContext } from '../session/program-context.ts';
 import { runRecorded } from '../session/recorded-call.ts';
@@ -46,7 +47,7 @@ export function runCommands(
 ): MaybePromise<Reply> {
   if (!isTransaction) {
     // The client's node has already checked and recorded this call.
-    const [args = []] = readCommands(commands);
+    const args = readCommand(new ByteReader(commands));
     return commandOf(find, args).run?.({ ...call, args }) ?? null;
   }
   const replies: Reply[] = [];

@@ -1,0 +1,133 @@
+// A draft as one run of a program sees it (protocol/execution.ts). It admits each slot that the
+// program uses beyond its first.
+
+import { KvorumError } from '../../base/errors.ts';
+import type { Slot } from '../../base/ids.ts';
+import type { MaybePromise } from '../../base/maybe-promise.ts';
+import type { CollectionId } from '../../collections/envelope.ts';
+import type { Execution, StoredPages } from '../../protocol/execution.ts';
+import type { Keyspace } from '../../protocol/keyspace.ts';
+import type { Result } from '../../protocol/log-commands.ts';
+import type { WriteRequest } from '../../protocol/request.ts';
+import { slotOf } from '../../ring/slot.ts';
+import { DraftPages } from '../pages/draft-pages.ts';
+import type { ReplicationContext } from '../replica/context.ts';
+import { type Draft, READ_BYTES_MAX } from './draft.ts';
+import { intentKeyOf } from './old-intents.ts';
+import type { TurnReads } from './turn-reads.ts';
+
+type Partitioning = ReplicationContext['partitioning'];
+
+/** What the programs of one turn share. */
+export interface ProgramSetting {
+  readonly partitioning: Partitioning;
+  readonly reads: TurnReads;
+  /** See TurnSetting. */
+  readonly cleanSlots: ReadonlySet<Slot>;
+  /** Whether the group executes the commands of the slot. */
+  mayUse(slot: Slot): boolean;
+  /** Records that the draft uses a slot. */
+  enter(draft: Draft, slot: Slot): void;
+}
+
+interface SlotKey {
+  readonly slot: Slot;
+  readonly key: Buffer;
+}
+
+export class ProgramExecution implements Execution {
+  readonly keyspace: Keyspace;
+  readonly nowMs: number;
+  readonly #setting: ProgramSetting;
+  readonly #draft: Draft;
+  readonly #home: Slot;
+  #isDeclined = false;
+  #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
+
+  constructor(setting: ProgramSetting, draft: Draft, home: Slot) {
+    this.keyspace = draft.keyspace;
+    this.nowMs = draft.nowMs;
+    this.#setting = setting;
+    this.#draft = draft;
+    this.#home = home;
+  }
+
+  get isIncomplete(): boolean {
+    return this.#draft.isIncomplete;
+  }
+
+  get(key: Buffer) {
+    return this.#draft.get(this.#enter(key), key);
+  }
+
+  write(request: WriteRequest) {
+    return this.#draft.write(this.#enter(request.key), request, true);
+  }
+
+  pagesOf(key: Buffer, id: CollectionId): StoredPages {
+    return new DraftPages(this.#draft, { slot: this.#enter(key), key }, id);
+  }
+
+  refusalOf(slot: Slot): KvorumError | undefined {
+    if (slot === this.#home) return undefined;
+    if (this.#admission === 'unasked') {
+      this.#admission = this.#setting.partitioning.admit(this.keyspace.number);
+    }
+    if (this.#admission instanceof KvorumError) return this.#admission;
+    return this.#setting.mayUse(slot) ? undefined : slotsMoving(this.keyspace);
+  }
+
+  load(keys: Iterable<Buffer>): Promise<void> | undefined {
+    const wanted: SlotKey[] = [];
+    for (const key of keys) {
+      const slot = slotOf(key);
+      if (this.refusalOf(slot) !== undefined) continue;
+      wanted.push({ slot, key });
+      if (!this.#setting.cleanSlots.has(slot)) wanted.push({ slot, key: intentKeyOf(slot) });
+    }
+    return this.#load(wanted);
+  }
+
+  checkpoint(): () => void {
+    return this.#draft.checkpoint();
+  }
+
+  decline(): void {
+    this.#isDeclined = true;
+  }
+
+  /** Ends the run with the bytes that the runner has returned. Throws the draft's failure. */
+  finish(result: Buffer): MaybePromise<Result> {
+    const draft = this.#draft;
+    const isDeclined = this.#isDeclined;
+    if (draft.failure !== undefined) throw draft.failure;
+    if (isDeclined) draft.undoTo(0);
+    const receipt = draft.hasWritten ? draft.writeReceipt : undefined;
+    const executed = { kind: 'executed', result, receipt, isDeclined } as const;
+    // The first request across slots waits until the cluster has recorded its consequence.
+    return this.#admission instanceof Promise ? this.#admission.then(() => executed) : executed;
+  }
+
+  #enter(key: Buffer): Slot {
+    const slot = slotOf(key);
+    const refusal = this.refusalOf(slot);
+    if (refusal !== undefined) throw refusal;
+    this.#setting.enter(this.#draft, slot);
+    return slot;
+  }
+
+  /** Loads keys, and then what the keyspace's merge function makes of them. */
+  #load(keys: readonly SlotKey[]): Promise<void> | undefined {
+    const { reads } = this.#setting;
+    const missing = keys.filter(({ slot, key }) => {
+      return reads.bytes <= READ_BYTES_MAX && !this.#draft.prefetch(slot, key);
+    });
+    if (missing.length === 0) return undefined;
+    return reads.load(READ_BYTES_MAX).then(() => this.#load(missing));
+  }
+}
+
+function slotsMoving({ name }: Keyspace): KvorumError {
+  const why = `the slots of keyspace "${name}" are moving to other nodes`;
+  return new KvorumError('KEYSPACE_GATHERING', why, 'Nothing was done. Retry the request.');
+}
