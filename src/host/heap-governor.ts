@@ -43,6 +43,12 @@ const MARKING_INTERVAL_MS = 150;
  * the main thread stops to finish it.
  */
 const OVERDUE_FACTOR = 2;
+/**
+ * How long a node that was busy stays quiet before V8 shrinks its heap; the default is 8 seconds.
+ * That collection discards the optimized code of all short-lived classes, so the next ten thousand
+ * requests take about twice the CPU time.
+ */
+const SHRINK_DELAY_MS = 120_000;
 
 type Collect = (options?: { readonly type: 'minor' }) => void;
 
@@ -151,6 +157,10 @@ class HeapGovernor {
   #startMarking(): void {
     const nowMs = performance.now();
     if (nowMs < this.#nextMarkingMs) return;
+    if (this.#nextMarkingMs === 0) {
+      setFlagsFromString(`--memory-reducer-delay-ms=${SHRINK_DELAY_MS}`);
+      setFlagsFromString(`--gc-memory-reducer-start-delay-ms=${SHRINK_DELAY_MS}`);
+    }
     this.#nextMarkingMs = nowMs + MARKING_INTERVAL_MS;
     Buffer.allocUnsafeSlow(MARKING_TRIGGER_BYTES);
   }

@@ -111,6 +111,7 @@ export class Draft implements Author {
   #newPageBytes = 0;
   #hasReserved = false;
   #allowsCollections = false;
+  #lastRead: KeyRead | undefined;
   #pageVersion: Pick<Sibling, 'dot' | 'time'> | undefined;
 
   constructor(options: DraftOptions) {
@@ -418,12 +419,15 @@ export class Draft implements Author {
     if (key.length > KEY_BYTES_MAX) {
       throw new KvorumError('KEY_TOO_LONG', `a key has ${key.length} bytes`, 'Use a shorter key.');
     }
-    const name = nameOfKey(key);
+    // A command usually reads and then writes one key, and making its name takes long.
+    const last = this.#lastRead;
+    const name = last !== undefined && isSameKey(last.at.key, key) ? last.name : nameOfKey(key);
     // The turn may have loaded those bytes for later commands, so a known key is never refused.
     if (reads.bytes > READ_BYTES_MAX && reads.find(name) === undefined) {
       throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
     }
     const read = reads.read(name, slot, key);
+    this.#lastRead = read;
     if (read.object === undefined || reads.highestPosition > position) this.isIncomplete = true;
     return read;
   }
@@ -572,6 +576,13 @@ function needsSpace(write: DecidedWrite): boolean {
   const { isCollection, isTombstone, previous } = write;
   if (!isCollection || previous === undefined) return !isTombstone;
   return sizeOfValue(write) > sizeOfValue(previous);
+}
+
+/** Compares from the end, where the keys of one application differ. */
+function isSameKey(a: Buffer, b: Buffer): boolean {
+  if (a.length !== b.length) return false;
+  for (let at = a.length - 1; at >= 0; at--) if (a[at] !== b[at]) return false;
+  return true;
 }
 
 function writtenKey(

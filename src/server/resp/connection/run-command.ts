@@ -10,7 +10,7 @@ import { isListening } from '../notify/channels.ts';
 import { isNextTracked } from '../notify/tracking.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, isError, type Reply } from '../protocol/reply.ts';
-import type { Call, Command } from '../session/command.ts';
+import { type Call, type Command, withArgs } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
 import { checkPermission } from '../session/denials.ts';
@@ -51,10 +51,13 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   }
   const isTracked = session.tracking && isNextTracked(session.tracking, command.name);
   const { limits } = call.store;
+  const admitted = withArgs(call, call.args);
+  admitted.command = command;
   if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
-    return runWithRoom(command, { ...call, command });
+    return runWithRoom(command, admitted);
   }
-  return runRecorded(command, { ...call, command, isTracked }, 'client');
+  admitted.isTracked = isTracked;
+  return runRecorded(command, admitted, 'client');
 }
 
 /** Runs a write once eviction has made room for it, or rejects it. */

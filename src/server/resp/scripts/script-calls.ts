@@ -11,7 +11,7 @@ import { checkChannelName, reachIn } from '../notify/channels.ts';
 import { errorText, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
 import { missingHint } from '../protocol/missing-commands.ts';
 import { collectReply, error, isError, type Reply } from '../protocol/reply.ts';
-import type { Call, Command, FindCommand } from '../session/command.ts';
+import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { checkCommandSize } from '../session/command-size.ts';
 import { findAndLogDenial, findDenial } from '../session/denials.ts';
@@ -76,7 +76,7 @@ export class ScriptCalls {
     const found = this.#find(words);
     if (found.kind !== 'command') return undefined;
     const { rights } = this.#call.session.account;
-    return findDenial(rights, found.command, { ...this.#call, args: words }) === undefined;
+    return findDenial(rights, found.command, withArgs(this.#call, words)) === undefined;
   }
 
   /** Runs a command for the script. Throws ScriptAborted or DECLINED. */
@@ -86,12 +86,14 @@ export class ScriptCalls {
       return this.#reject(unknownCommand(String(words[0])));
     }
     const { command } = found;
-    const refused = this.#findRejection(command, words);
+    const call = withArgs(this.#call, words);
+    call.protocol = protocol;
+    call.changedKeys = this.#changedKeys;
+    const refused = this.#findRejection(command, call);
     if (refused !== undefined) return this.#reject(refused, command);
     if (command.keys.first === 0 && !SAME_ON_ALL_NODES.has(command.name)) {
       declineUnlessMayWait(this.#program);
     }
-    const call = { ...this.#call, args: words, protocol, changedKeys: this.#changedKeys };
     const toRefusal = (thrown: unknown) => this.#reject(toErrorReply(thrown));
     try {
       const run = isMessage(command) ? () => this.#publish(command, call) : command.run;
@@ -115,7 +117,8 @@ export class ScriptCalls {
     return reply;
   }
 
-  #findRejection(command: Command, words: readonly Buffer[]): Reply | undefined {
+  #findRejection(command: Command, call: Call): Reply | undefined {
+    const { args: words } = call;
     const { arity, flags, run } = command;
     const isWrongCount = arity < 0 ? words.length < -arity : words.length !== arity;
     if (isWrongCount || run === undefined) return WRONG_COUNT;
@@ -128,7 +131,6 @@ export class ScriptCalls {
       const name = command.name.replace('|', ' ').toUpperCase();
       return error(`ERR ${name} is not supported in a script: send it as a separate command`);
     }
-    const call = { ...this.#call, args: words };
     const denial = call.session.account.mayAll ? undefined : findAndLogDenial(command, call, 'lua');
     if (denial !== undefined) {
       return error(`ERR The user executing the script ${DENIALS[denial.kind]}`);

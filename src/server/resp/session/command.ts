@@ -35,19 +35,44 @@ export interface Call {
   readonly store: Store;
   readonly server: RespServerInfo;
   /** The command that a client has sent. Outside of programs, runCommand() sets it. */
-  readonly command?: Command;
+  readonly command?: Command | undefined;
   /** Set if the command runs as a part of a transaction or script. */
   readonly program?: ProgramContext | undefined;
   /** The protocol that a script has chosen for the reply; by default that of the session. */
   readonly protocol?: 2 | 3 | undefined;
   /** For a command that lists keys in a script: the keys that the script may have changed. */
-  readonly changedKeys?: readonly Buffer[];
+  readonly changedKeys?: readonly Buffer[] | undefined;
   /** Set if earlier commands of the connection may still be on their way to the leader. */
   readonly turn?: Turn | undefined;
   /** Whether the client caches what it reads and must be notified of changes (CLIENT TRACKING). */
-  readonly isTracked?: boolean;
+  readonly isTracked?: boolean | undefined;
   /** Records the largest value that was read, so that the pipeline can limit its concurrency. */
-  readonly usage?: { valueBytes: number };
+  readonly usage?: { valueBytes: number } | undefined;
+}
+
+/**
+ * Returns a copy of a call with other arguments, which the caller may adapt further. All copies
+ * have the same fields in the same order, so that V8 compiles each handler for a single shape.
+ */
+export function withArgs(
+  call: Call,
+  args: readonly Buffer[],
+): { -readonly [Field in keyof Call]: Call[Field] } {
+  const { session, store, server, command, program } = call;
+  const { protocol, changedKeys, turn, isTracked, usage } = call;
+  return {
+    args,
+    session,
+    store,
+    server,
+    command,
+    program,
+    protocol,
+    changedKeys,
+    turn,
+    isTracked,
+    usage,
+  };
 }
 
 /** The result of a command lookup; command-table.ts has the implementation. */

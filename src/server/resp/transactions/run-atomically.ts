@@ -16,6 +16,7 @@ import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { sleep } from '../../../host/host.ts';
 import {
+  type CommandStream,
   findKeyspaceByNumber,
   type Keyspace,
   PROGRAM_BYTES_MAX,
@@ -276,18 +277,15 @@ class AtomicRun {
       Math.floor(program.wordCount * MS_PER_WORD) +
       (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
       (this.#work.extraMs ?? 0);
-    const request = {
-      keyspace: this.#keyspace.number,
-      slot: program.slot,
-      program: bytes,
-      extraMs,
+    const keyspace = this.#keyspace.number;
+    const { slot } = program;
+    const submit = (stream?: CommandStream) => {
+      return store.programs.submit({ keyspace, slot, program: bytes, extraMs, stream });
     };
     const { blocking, isReadOnly } = this.#work;
     const outcome = await (typeof blocking === 'function'
-      ? blocking({ ...request, isReadOnly })
-      : turn === undefined
-        ? store.programs.submit(request)
-        : turn.send((stream) => store.programs.submit({ ...request, stream })));
+      ? blocking({ keyspace, slot, program: bytes, isReadOnly })
+      : (turn?.send(submit) ?? submit()));
     if (outcome.kind === 'waited') return { kind: 'failed', reply: WAITED };
     if (outcome.kind !== 'executed') return { kind: 'failed', reply: this.#failureReply(outcome) };
     this.#receipt = outcome.receipt;

@@ -6,7 +6,7 @@ import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { replyOfThrown } from '../protocol/error-replies.ts';
 import { bytesOf, collectReply, type Reply } from '../protocol/reply.ts';
-import type { Call, Command, FindCommand } from '../session/command.ts';
+import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { readCommand, readCommands } from '../session/command-list.ts';
 import { checkPermission } from '../session/denials.ts';
@@ -48,7 +48,7 @@ export function runCommands(
   if (!isTransaction) {
     // The client's node has already checked and recorded this call.
     const args = readCommand(new ByteReader(commands));
-    return commandOf(find, args).run?.({ ...call, args }) ?? null;
+    return commandOf(find, args).run?.(withArgs(call, args)) ?? null;
   }
   const replies: Reply[] = [];
   const sizes = new ReplySizes();
@@ -58,7 +58,7 @@ export function runCommands(
   };
   const ran = new TimeSlices(call.server.clock).forEach(readCommands(commands), (args) => {
     if (args.length > 0)
-      return thenOrNow(runQueued(commandOf(find, args), { ...call, args }), collect);
+      return thenOrNow(runQueued(commandOf(find, args), withArgs(call, args)), collect);
     call.program.journal.add(['local', replies.length]);
     return collect(null);
   });
