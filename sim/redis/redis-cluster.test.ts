@@ -46,3 +46,15 @@ test('a client waits for a paused node, detects a crash and reconnects', async (
   await world.runFor(2_000);
   equal(await world.settle(cluster.connect('n1').send('GET', 'k')), 'v');
 });
+
+test('a single node, which reads without waiting, sends a reply of several parts', async () => {
+  const world = new SimWorld(4);
+  const client = (await RedisCluster.started(world, 1)).connect('n1');
+  await world.settle(client.send('SET', 'g', 'v'));
+  const replies: unknown[] = [];
+  for (const words of [['MGET', ...'abcdefg'], ['PING']]) {
+    void client.send(...words).then((reply) => replies.push(reply));
+  }
+  await world.runFor(100);
+  deepEqual(replies, [[...Array(6).fill(null), 'v'], 'PONG']);
+});

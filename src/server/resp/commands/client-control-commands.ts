@@ -39,7 +39,7 @@ export const CLIENT_CONTROL: readonly Row[] = [
     syntax: 'timeout [WRITE | ALL]',
     summary: 'Pauses all commands, or only writes, from the clients of this node.',
     since: '3.0.0',
-    run({ args, server }) {
+    run({ args, server, store }) {
       const ms = integer64(args[2]);
       if (ms === undefined) return error('ERR timeout is not an integer or out of range');
       if (ms < 0n) return error('ERR timeout is negative');
@@ -47,6 +47,8 @@ export const CLIENT_CONTROL: readonly Row[] = [
       if (mode !== 'write' && mode !== 'all') {
         return error('ERR CLIENT PAUSE mode must be WRITE or ALL');
       }
+      // The flags of a function decide whether it is paused. Until they are read, it is paused.
+      server.scripts.libraries.list(store.libraries).catch(() => undefined);
       server.diagnostics.pause(server.clock, Math.min(Number(ms), 2 ** 31 - 1), mode === 'write');
       return OK;
     },

@@ -56,12 +56,15 @@ export interface StreamedArray {
   next(): Promise<readonly Reply[] | undefined>;
 }
 
-/** Returns a streamed array, or an ordinary array if the first part contains all items. */
+/**
+ * Returns an ordinary array if the first part contains all items. Otherwise it returns a promise of
+ * a streamed array, because a connection takes a command with a synchronous reply to be finished.
+ */
 export function streamedArray(
   count: number,
   next: () => MaybePromise<readonly Reply[] | undefined>,
 ): MaybePromise<Reply> {
-  return thenOrNow(next(), (first): Reply => {
+  return thenOrNow(next(), (first): MaybePromise<Reply> => {
     // Nothing is sent yet, so a failed item still fails the whole command.
     const failed = first?.find(isError);
     if (failed !== undefined) return failed;
@@ -72,7 +75,7 @@ export function streamedArray(
       isFirst = false;
       return first;
     };
-    return { kind: 'streamed-array', count, next: all };
+    return Promise.resolve({ kind: 'streamed-array', count, next: all });
   });
 }
 

@@ -19,7 +19,6 @@ test('CLIENT PAUSE WRITE delays the same commands as in Redis, also in a transac
   const client = new TestConnection(new NodeStore());
   const { diagnostics } = client.server;
   await client.run(`FUNCTION LOAD "${LIBRARY}"`);
-  await client.run('FUNCTION LIST');
   for (const line of [...READS, ...WRITES]) {
     for (const lines of [[line], ['MULTI', 'GET b', line, 'EXEC']]) {
       await client.run('CLIENT PAUSE 60000 WRITE');
