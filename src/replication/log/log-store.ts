@@ -23,6 +23,7 @@ import {
 import type { Engine, Entry } from '../../storage/engine.ts';
 import type { Change, Put, SpaceUse } from '../../storage/engine-key.ts';
 import { EMPTY_LOG, type LogState } from './log-state.ts';
+import { Retention } from './retention.ts';
 
 /** The term that release 967a4e78 promised for a slot of a linearizable keyspace. */
 const SLOT_TERM = 6;
@@ -49,6 +50,7 @@ export class LogStore {
   isEnabled = false;
   /** Whether this node may have lost promises or entries (recovery.ts). */
   isRecovering: boolean;
+  readonly retention: Retention;
   readonly #engine: Engine;
   readonly #logs = new Map<string, StoredLog>();
   /** Maps a keyspace to the term up to which this node elects no leader in it. */
@@ -57,6 +59,7 @@ export class LogStore {
 
   constructor(engine: Engine) {
     this.#engine = engine;
+    this.retention = new Retention(engine.memory);
     // The first run of a new directory may have crashed before it stored this flag, or anything
     // else.
     this.isRecovering = engine.identity.incarnationBefore === 0 || engine.newestTime() === 0;

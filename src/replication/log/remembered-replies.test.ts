@@ -46,3 +46,18 @@ test('an attempt from before skipped entries is fenced, because they may have re
     [true, false],
   );
 });
+
+test('small replies do not keep the buffers in memory that were allocated between them', () => {
+  const replies = new RememberedReplies({ monotonicMs: () => 0 }, 1);
+  const numbers = Array.from({ length: 100 }, (_, number) => number);
+  for (const number of numbers) {
+    replies.add(repliesOf(number, Buffer.from(`reply ${number}`)));
+    Buffer.allocUnsafe(Buffer.poolSize / 4);
+  }
+  const found = replies.find({ sender: SENDER, numbers });
+  deepEqual(
+    found.map(String),
+    numbers.map((number) => `reply ${number}`),
+  );
+  equal(new Set(found.map(({ buffer }) => buffer)).size, 1);
+});

@@ -9,6 +9,7 @@
 // stored apart from the log: a node that restarts or skips entries knows since when it is complete.
 
 import { ByteReader } from '../../base/bytes.ts';
+import { Slabs } from '../../base/slabs.ts';
 import type { Clock } from '../../host/host.ts';
 import type { Recall } from '../../protocol/log-commands.ts';
 
@@ -41,6 +42,7 @@ export class RememberedReplies {
   readonly #startedMs: number;
   /** Identifies this run of this node in its attempts. */
   readonly sender: number;
+  readonly #slabs = new Slabs();
   #attempts = 0;
   #oldest: Remembered | undefined;
   #newest: Remembered | undefined;
@@ -75,7 +77,7 @@ export class RememberedReplies {
     for (let left = r.varint(); left > 0; left--) this.fence(r.varint(), r.varint());
     const appliedMs = this.#clock.monotonicMs();
     // The copy does not keep the entry's message in memory.
-    const added = { replies: Buffer.from(r.rest()), appliedMs, next: undefined };
+    const added = { replies: this.#slabs.copy(r.rest()), appliedMs, next: undefined };
     if (this.#newest !== undefined) this.#newest.next = added;
     this.#newest = added;
     this.#bytes += added.replies.length + OVERHEAD_BYTES;

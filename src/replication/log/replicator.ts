@@ -11,6 +11,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { KvorumError, messageOf } from '../../base/errors.ts';
+import { Slabs } from '../../base/slabs.ts';
 import { termOf } from '../../causality/position.ts';
 import type { Timer } from '../../host/host.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -19,7 +20,7 @@ import { type AppendRequest, bytesOfEntry, type LogEntry } from '../../protocol/
 import type { SpaceUse } from '../../storage/engine-key.ts';
 import { transferMs } from '../load/admission.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type Group, LOG_BYTES_MAX } from './group.ts';
+import type { Group } from './group.ts';
 import type { HandOver } from './hand-over.ts';
 import { epochOf, lastOf, withEntry } from './log-state.ts';
 
@@ -29,6 +30,8 @@ const REQUESTS_MAX = 4;
 const REQUEST_BYTES = 1024 * 1024;
 /** Maximum number of settled entries that are kept in memory for a follower that is behind. */
 const RETAINED_MAX = 16_384;
+/** Beyond this many entries they are copied, since each may keep blocks of the buffer pool alive. */
+const UNCOPIED_MAX = 32;
 /**
  * Interval between retries, and delay before the followers learn that the last entry is settled.
  */
@@ -85,6 +88,9 @@ export class Replicator {
   readonly #retained: LogEntry[];
   #retainedFrom: number;
   #retainedBytes: number;
+  /** The retained entries up to this position have been copied into slabs. */
+  #compacted = 0;
+  readonly #slabs = new Slabs();
   /** For each committed and unsettled entry, whether the other side of a migration has it. */
   readonly #copies = new Map<LogEntry, 'sent' | 'stored' | 'failed'>();
   /** When `visible` last advanced or had nothing to wait for. */
@@ -121,6 +127,7 @@ export class Replicator {
 
   close(): void {
     this.#isClosed = true;
+    this.#context.logs.retention.setUsage(this, 0);
     this.#timer?.cancel();
   }
 
@@ -246,7 +253,7 @@ export class Replicator {
 
   /** Forgets the settled entries that all followers have, or that exceed the limits. */
   #release(): void {
-    const { view } = this.#context;
+    const { logs, view } = this.#context;
     const retained = this.#retained;
     const until = Math.min(this.#group.settled, this.#listener.awaitedPosition() - 1);
     for (let entry = retained[0]; entry && entry.position <= until; entry = retained[0]) {
@@ -254,11 +261,26 @@ export class Replicator {
       const isNeeded = this.#followers.some(({ matched, member }) => {
         return matched < position && view.isPresent(member);
       });
-      if (isNeeded && this.#retainedBytes <= LOG_BYTES_MAX && retained.length <= RETAINED_MAX)
-        return;
+      const isFew = retained.length <= RETAINED_MAX;
+      if (isNeeded && isFew && logs.retention.allows(this, this.#retainedBytes)) break;
       retained.shift();
       this.#retainedFrom = position;
       this.#retainedBytes -= bytesOfEntry(entry);
+    }
+    if (!this.#isClosed) logs.retention.setUsage(this, this.#retainedBytes);
+    if (retained.length > UNCOPIED_MAX) this.#compact();
+  }
+
+  /** Copies the settled entries, which the log itself does not need. */
+  #compact(): void {
+    const retained = this.#retained;
+    const from = retained.findLastIndex(({ position }) => position <= this.#compacted) + 1;
+    for (let at = from; at < retained.length; at++) {
+      const entry = retained[at] as LogEntry;
+      if (entry.position > this.#group.settled) return;
+      const items = this.#slabs.keep(entry.items);
+      retained[at] = { ...entry, items, replies: entry.replies && this.#slabs.keep(entry.replies) };
+      this.#compacted = entry.position;
     }
   }
 

@@ -1,6 +1,7 @@
 // Tools with which operators inspect a running server, shared by all its connections: the slow log
 // (SLOWLOG), hot keys, command monitors (MONITOR), and client pauses (CLIENT PAUSE).
 
+import { Slabs } from '../../../base/slabs.ts';
 import type { Clock } from '../../../host/host.ts';
 import type { CommandSpec } from './command-spec.ts';
 import { HotKeys } from './hot-keys.ts';
@@ -40,6 +41,7 @@ export class SlowLog {
   #commands: SlowCommand[] = [];
   #nextId = 0;
   readonly #clock: Pick<Clock, 'wallMs'>;
+  readonly #slabs = new Slabs();
 
   constructor(clock: Pick<Clock, 'wallMs'>) {
     this.#clock = clock;
@@ -78,7 +80,7 @@ export class SlowLog {
       id: this.#nextId++,
       atSeconds: Math.floor(this.#clock.wallMs() / 1_000),
       tookUs: Math.round(tookMs * 1_000),
-      words: shortened(redacted(args)),
+      words: shortened(redacted(args), this.#slabs),
       client: session.remoteAddress,
       clientName: session.name,
     });
@@ -250,13 +252,14 @@ function quoted(word: Buffer): string {
 }
 
 /** Returns copies of the arguments, truncated to the number and length that Redis stores. */
-function shortened(args: readonly Buffer[]): Buffer[] {
+function shortened(args: readonly Buffer[], slabs: Slabs): Buffer[] {
   const isLong = args.length > WORDS_MAX;
   const kept = isLong ? args.slice(0, WORDS_MAX - 1) : args;
   const words = kept.map((word) => {
-    return word.length > WORD_BYTES_MAX ? truncate(word, WORD_BYTES_MAX) : Buffer.from(word);
+    return word.length > WORD_BYTES_MAX ? truncate(word, WORD_BYTES_MAX) : word;
   });
-  return isLong ? [...words, moreArguments(args.length - kept.length)] : words;
+  if (isLong) words.push(moreArguments(args.length - kept.length));
+  return words.map((word) => slabs.copy(word));
 }
 
 function truncate(word: Buffer, bytes: number): Buffer {
