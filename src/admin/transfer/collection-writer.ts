@@ -7,9 +7,11 @@ import { hasCode, KvorumError } from '../../base/errors.ts';
 import {
   batchesOf,
   type CollectionPart,
+  type PartOf,
   partBytes,
   stringsOf,
 } from '../../collections/collection-part.ts';
+import { NAME_HASHES } from '../../collections/name-hash.ts';
 import { finish } from '../../collections/steps.ts';
 import { formatId } from '../../collections/stream-id.ts';
 import { dumpOfCollection } from '../../rdb/dump.ts';
@@ -43,6 +45,8 @@ type Words = Parameters<Send>;
 const RESTORED_MAX = { count: 5_000, bytes: 1024 * 1024 } as const;
 /** A large collection counts as this size, which limits how many are built at once. */
 const LARGE_BYTES = 4 * 1024 * 1024;
+const SORTED_WINDOW = { count: 50_000, bytes: 4 * 1024 * 1024 } as const;
+const SORTED_BATCH = { ...BATCH_LIMITS, count: 4_000 } as const;
 const TEMPORARY_TTL_MS = 3_600_000;
 const INCOMPLETE = -1;
 const ADDING = { list: 'RPUSH', set: 'SADD', hash: 'HSET', zset: 'ZADD' } as const;
@@ -130,7 +134,7 @@ async function buildAndRename(
   let isRenamed = false;
   let count = 0;
   try {
-    for (const batch of batchesOf(collection.parts(), BATCH_LIMITS)) {
+    for (const batch of batchesToWrite(collection)) {
       if (type === 'stream') await writeStreamParts(write, temporary, batch);
       else await write(ADDING[type], temporary, ...batch.flatMap(elementWords));
       await write('PEXPIRE', temporary, TEMPORARY_TTL_MS);
@@ -148,6 +152,20 @@ async function buildAndRename(
   } finally {
     // If this fails too, the key expires, and the first error is the one to report.
     if (!isRenamed) await Promise.allSettled([write('UNLINK', temporary)]);
+  }
+}
+
+/**
+ * Parts come in the order of their tree, so a batch changes few pages. But a sorted set has a second
+ * tree, by hash. Sorting a range of scores by hash keeps a batch within a part of each tree, which
+ * writes about a third of the pages.
+ */
+function* batchesToWrite({ type, parts }: ReadyCollection): Generator<CollectionPart[], void> {
+  if (type !== 'zset') return yield* batchesOf(parts(), BATCH_LIMITS);
+  for (const members of batchesOf(parts(), SORTED_WINDOW) as Iterable<PartOf<'member'>[]>) {
+    const hashed = members.map((part) => ({ part, hash: NAME_HASHES[2](part.member) }));
+    const sorted = hashed.sort((a, b) => a.hash - b.hash).map(({ part }) => part);
+    yield* batchesOf(sorted, SORTED_BATCH);
   }
 }
 
