@@ -14,6 +14,7 @@ import { connectToAny, type Outcome, outcomeOf, type Workload, withinTimeout } f
 const PRODUCERS = 2;
 const CONSUMERS = 4;
 const SLEEPERS = 3;
+const PAUSE_MS = 60;
 const FINAL_ATTEMPTS = 20;
 const WAKE_MS_MAX = 5_000;
 /** Some values are long, so that the queues have pages. */
@@ -31,6 +32,8 @@ export class QueueWorkload implements Workload {
   readonly #database: number;
   readonly #keys: Readonly<Record<'first' | 'second' | 'stream' | 'idle', string>>;
   readonly #sleepers = new Set<RedisClient>();
+  /** The number of sleepers that have got a value, or whose outcome is unknown. */
+  #woken = 0;
   #connections = 0;
 
   constructor(cluster: RedisCluster, database: number) {
@@ -48,6 +51,7 @@ export class QueueWorkload implements Workload {
   async run(isFinished: () => boolean): Promise<void> {
     const { world } = this.#cluster;
     const runClient = async (
+      pauseMs: number,
       operate: (client: RedisClient, state: ClientState) => Promise<void>,
     ) => {
       while (!isFinished()) {
@@ -56,14 +60,18 @@ export class QueueWorkload implements Workload {
         const state = { name: ++this.#connections, count: 0, latest: new Map() };
         while (!isFinished() && !client.isClosed) {
           await withinTimeout(world, client, operate(client, state));
-          await world.sleep(this.#random.exponential(60));
+          await world.sleep(this.#random.exponential(pauseMs));
         }
         client.close();
       }
     };
+    // With slow producers the queues are mostly empty, so that most values go to blocked clients.
+    const producerPauseMs = this.#random.pick([PAUSE_MS, 4 * PAUSE_MS]);
+    const runProducer = () => runClient(producerPauseMs, (...each) => this.#produce(...each));
+    const runConsumer = () => runClient(PAUSE_MS, (...each) => this.#consume(...each));
     await Promise.all([
-      ...Array.from({ length: PRODUCERS }, () => runClient((...each) => this.#produce(...each))),
-      ...Array.from({ length: CONSUMERS }, () => runClient((...each) => this.#consume(...each))),
+      ...Array.from({ length: PRODUCERS }, runProducer),
+      ...Array.from({ length: CONSUMERS }, runConsumer),
       this.#keepSleepers(isFinished),
     ]);
   }
@@ -157,7 +165,8 @@ export class QueueWorkload implements Workload {
       if (this.#sleepers.size === SLEEPERS) continue;
       const client = await this.#connect();
       this.#sleepers.add(client);
-      void client.send('BLPOP', this.#keys.idle, 0).then(() => {
+      void client.send('BLPOP', this.#keys.idle, 0).then((reply) => {
+        if (reply !== null && outcomeOf(reply) !== 'refused') this.#woken += 1;
         this.#sleepers.delete(client);
         client.close();
       });
@@ -165,9 +174,12 @@ export class QueueWorkload implements Workload {
   }
 
   async #wakeSleepers(): Promise<void> {
+    this.#woken = 0;
     await this.#insist('RPUSH', this.#keys.idle, ...Array.from({ length: SLEEPERS }, () => 'x'));
     await this.#cluster.world.sleep(WAKE_MS_MAX);
     for (const { node } of this.#sleepers) this.findings.push(`asleep: a waiter on ${node}`);
+    const left = Number(await this.#insist('LLEN', this.#keys.idle));
+    if (this.#woken + left < SLEEPERS) this.#report('the value for a waiter has vanished');
   }
 
   /** Sends a command until it succeeds. */
