@@ -213,3 +213,24 @@ test('without a majority, programs are refused and say that nothing was written'
   equal(keyless, 1);
   match((field as ReplyError).text, /^CLUSTERDOWN .*\(the command needs 2 replicas, 1 reachable;/);
 });
+
+test('a listing in a transaction sees the writes before it, and none after it', async () => {
+  const client = cluster.connect('n2');
+  const exec = async (...commands: string[]) => {
+    const words = ['MULTI', ...commands, 'EXEC'].map((command) => command.split(' '));
+    return await pipeline(client, words);
+  };
+  await send(client, 'RPUSH', 'listed:old', 'job');
+  const emptying = ['LLEN listed:old', 'KEYS listed:*', 'DEL listed:old', 'SET listed:new 1'];
+  const replies = await exec(...emptying, 'KEYS listed:*', 'GET listed:new');
+  deepEqual(replies.at(-1), [1, ['listed:old'], 1, 'OK', ['listed:new'], '1']);
+  for (const commands of [
+    ['DEL listed:new', 'KEYS listed:*', 'SET listed:new 2'],
+    ['FLUSHDB', 'GET listed:new'],
+  ]) {
+    const [refusal, aborted] = (await exec(...commands)).slice(-2) as [ReplyError, ReplyError];
+    match(refusal.text, /cannot follow .*before MULTI/);
+    match(aborted.text, /^EXECABORT/);
+  }
+  equal(await send(client, 'GET', 'listed:new'), '1');
+});

@@ -14,7 +14,12 @@ import { type Call, type Command, withArgs } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
 import { checkPermission } from '../session/denials.ts';
-import { keyspaceOf, type OpenTransaction, recordRejection } from '../session/open-transaction.ts';
+import {
+  isOnAllKeys,
+  keyspaceOf,
+  type OpenTransaction,
+  recordRejection,
+} from '../session/open-transaction.ts';
 import { countsAsWrite } from '../session/paused-writes.ts';
 import { runRecorded, sampleKeys } from '../session/recorded-call.ts';
 import { findSelected } from '../session/selected-keyspace.ts';
@@ -24,8 +29,6 @@ import type { Session } from '../session/session.ts';
 const RUNS_IN_TRANSACTION = new Set(['exec', 'discard', 'multi', 'watch', 'reset', 'quit']);
 /** Barrier commands that are nevertheless allowed inside a transaction. */
 const NEEDS_NO_STORE = ['hello', 'select', 'unwatch'];
-/** A transaction may end with these commands, which its node runs after the commit. */
-const ON_ALL_KEYS = new Set(['keys', 'scan', 'dbsize', 'randomkey', 'flushdb', 'flushall']);
 /** Maximum number of characters of a keyspace name that an error echoes. */
 const SHOWN_CHARACTERS_MAX = 64;
 const SECOND_KEYSPACE = error(
@@ -99,7 +102,7 @@ function queue(command: Command, call: Call, transaction: OpenTransaction): Repl
   const keys = keysOf(command, call.args);
   const refused =
     checkFailedSelect(command, call.session) ??
-    checkAllowedInTransaction(command, transaction) ??
+    checkAllowedInTransaction(command) ??
     chooseKeyspace(command, call, transaction) ??
     checkKeyAndValueSizes(command, call, keys) ??
     maybeMoved(call, keys) ??
@@ -139,19 +142,8 @@ function checkMemoryLimit(command: Command, { session, store }: Call): Reply | u
   return isRefused ? replyOfRefusal(OUT_OF_MEMORY) : undefined;
 }
 
-function checkAllowedInTransaction(
-  command: Command,
-  transaction: OpenTransaction,
-): Reply | undefined {
-  if (ON_ALL_KEYS.has(command.name)) {
-    transaction.usesAllKeys = true;
-    return undefined;
-  }
-  if (transaction.usesAllKeys && usesKeys(command)) {
-    const why = 'cannot follow a command on all keys, such as KEYS or FLUSHDB, in a transaction';
-    return error(`ERR ${displayNameOf(command)} ${why}: send that command before MULTI`);
-  }
-  if (!needsRealStore(command)) return undefined;
+function checkAllowedInTransaction(command: Command): Reply | undefined {
+  if (isOnAllKeys(command) || !needsRealStore(command)) return undefined;
   return error(
     `ERR ${displayNameOf(command)} is not allowed between MULTI and EXEC: send it before MULTI`,
   );

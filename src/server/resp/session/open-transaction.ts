@@ -5,13 +5,15 @@ import type { VersionVector } from '../../../node/store.ts';
 import type { SharedBudget } from '../protocol/limits.ts';
 import { UNSUPPORTED_PREFIX } from '../protocol/missing-commands.ts';
 import { error, isError, type Reply, simple } from '../protocol/reply.ts';
-import { keysOf, usesKeys } from './command-keys.ts';
+import { keysOf, mayWrite, usesKeys } from './command-keys.ts';
 import { CommandList } from './command-list.ts';
 import type { CommandSpec } from './command-spec.ts';
 
 export interface QueuedCommand {
   readonly command: CommandSpec;
   readonly args: readonly Buffer[];
+  /** Whether the command lists keys, and must run before the commit because a write may follow. */
+  readonly isEarlyListing: boolean;
 }
 
 /** A key as it was when WATCH read it. */
@@ -35,6 +37,10 @@ export interface TransactionState {
   /** Maps keyspace and key to the state in which WATCH found the key. */
   readonly watched: Map<string, WatchedKey>;
 }
+
+/** The commands on all keys. The client's node runs them, before or after the commit. */
+const LISTINGS = new Set(['keys', 'scan', 'dbsize', 'randomkey']);
+const FLUSHES = new Set(['flushdb', 'flushall']);
 
 const QUEUED = simple('QUEUED');
 const FULL = error(
@@ -66,8 +72,6 @@ export class OpenTransaction {
   keyspace: KeyspaceNumber | undefined;
   /** Whether a command was rejected, in which case EXEC executes nothing. */
   isBroken = false;
-  /** Whether a command on all keys is queued, after which no command may name a key. */
-  usesAllKeys = false;
   /**
    * The error of the first unsupported command, kept because some clients show only the error of
    * EXEC.
@@ -76,6 +80,9 @@ export class OpenTransaction {
   readonly #memory: SharedBudget;
   #bytes = 0;
   #words = 0;
+  #hasWrite = false;
+  #hasLateListing = false;
+  #hasFlush = false;
 
   /** `memory` is the budget for the queued commands of all connections. */
   constructor(memory: SharedBudget) {
@@ -90,6 +97,11 @@ export class OpenTransaction {
       return TOO_MANY_WORDS;
     }
     const isLocal = !usesKeys(command);
+    const misplaced = isLocal ? undefined : this.#checkOrder(command);
+    if (misplaced !== undefined) {
+      this.isBroken = true;
+      return misplaced;
+    }
     const overhead = isLocal ? ARGUMENT_BYTES : LENGTH_BYTES;
     const bytes = args.reduce((sum, { length }) => sum + length + overhead, 0);
     if (!this.#memory.take(bytes)) {
@@ -99,10 +111,30 @@ export class OpenTransaction {
     this.#bytes += bytes;
     this.usedCommands.add(command);
     if (isLocal) {
-      this.localCommands.push({ command, args: args.map((word) => Buffer.from(word)) });
-      this.commands.add([], []);
-    } else this.commands.add(args, keysOf(command, args));
+      this.#queueLocally(command, args);
+    } else {
+      this.#hasWrite ||= mayWrite(command);
+      this.commands.add(args, keysOf(command, args));
+    }
     return QUEUED;
+  }
+
+  #queueLocally(command: CommandSpec, words: readonly Buffer[]): void {
+    const isListing = LISTINGS.has(command.name);
+    const isLate = this.#hasWrite || this.#hasFlush || this.selectedKeyspace !== undefined;
+    this.#hasLateListing ||= isListing && isLate;
+    this.#hasFlush ||= FLUSHES.has(command.name);
+    const args = words.map((word) => Buffer.from(word));
+    this.localCommands.push({ command, args, isEarlyListing: isListing && !isLate });
+    this.commands.add([], []);
+  }
+
+  /** Rejects a command with keys that must not overtake a command which runs after the commit. */
+  #checkOrder(command: CommandSpec): Reply | undefined {
+    if (!this.#hasFlush && !(this.#hasLateListing && mayWrite(command))) return undefined;
+    const earlier = this.#hasFlush ? 'a flush' : 'a listing of keys that follows a write or SELECT';
+    const why = `in a transaction, '${command.name}' cannot follow ${earlier}`;
+    return error(`ERR ${why}: send that command before MULTI`);
   }
 
   /** Releases the memory. Call it when the transaction has finished or its connection is closed. */
@@ -110,6 +142,10 @@ export class OpenTransaction {
     this.#memory.take(-this.#bytes);
     this.#bytes = 0;
   }
+}
+
+export function isOnAllKeys({ name }: CommandSpec): boolean {
+  return LISTINGS.has(name) || FLUSHES.has(name);
 }
 
 /** Returns the keyspace of the connection's next command, which a queued SELECT changes too. */

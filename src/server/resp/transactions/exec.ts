@@ -48,7 +48,7 @@ export async function exec(
   if (refusal === OUT_OF_MEMORY && !isOutOfMemory) return ABORTED_FOR_MEMORY;
   if (refusal !== undefined && !isOutOfMemory) return replyOfRefusal(refusal);
   const local = new LocalCommands(call, localCommands);
-  if (used.some(isScript)) await local.loadScripts();
+  if (localCommands.length > 0) await local.runEarly({ loadsScripts: used.some(isScript) });
   const run = (runLocal: () => MaybePromise<Reply>) =>
     runAtomically(call, find, {
       commands,
@@ -85,19 +85,25 @@ class LocalCommands {
     this.#commands = commands;
   }
 
-  /** Runs each SCRIPT LOAD before the commit, because an EVALSHA may follow it. */
-  async loadScripts(): Promise<void> {
+  /** Runs the commands that precede the commit: listings, and a SCRIPT LOAD for a later EVALSHA. */
+  async runEarly({ loadsScripts }: { readonly loadsScripts: boolean }): Promise<void> {
     for (const queued of this.#commands) {
-      if (queued.command.name !== 'script|load') continue;
-      this.#earlyReplies.set(queued, await this.#run(queued));
+      const isLoad = loadsScripts && queued.command.name === 'script|load';
+      if (!isLoad && !queued.isEarlyListing) continue;
+      const reply = await this.#run(queued);
+      // Counting at once bounds the memory of many listings.
+      this.#earlyReplies.set(queued, this.#limit(reply));
     }
   }
 
   runNext(): MaybePromise<Reply> {
     const queued = this.#commands[this.#next++] as QueuedCommand;
-    return thenOrNow(this.#earlyReplies.get(queued) ?? this.#run(queued), (reply) => {
-      return this.#sizes.add(reply) ? reply : REPLY_DROPPED;
-    });
+    const early = this.#earlyReplies.get(queued);
+    return early !== undefined ? early : thenOrNow(this.#run(queued), (each) => this.#limit(each));
+  }
+
+  #limit(reply: Reply): Reply {
+    return this.#sizes.add(reply) ? reply : REPLY_DROPPED;
   }
 
   #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
