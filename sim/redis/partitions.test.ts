@@ -32,6 +32,9 @@ test('an application that spans slots keeps working while the cluster grows', as
   }
   deepEqual(await scenario.transfer('n4'), [-transfers - 1, transfers + 1]);
   deepEqual(scenario.reports('n4'), [{ ...chosen, nodes: ['n1', 'n2', 'n3'] }]);
+  await scenario.send('n4', 'RPUSH', 'jobs', 'a', 'b');
+  const explained = String(await scenario.send('n4', 'KV.EXPLAIN', 'jobs'));
+  match(explained, /type list, length 2.*\nn\d: has #log:\d+;/, 'although n4 has no copy');
   const refusal = textOf(await scenario.transfer('n4', SIBLINGS_KEYSPACE.number));
   match(refusal, /^CROSSSLOT .*kvorum keyspace gather siblings/);
 });

@@ -21,6 +21,7 @@ Examples:
   the replicas differ: they are being repaired
 
 A write is named by its node, that node's incarnation, and a counter.
+#log names a write of the replicated log, with its position.
 KVORUM_URL is the default for --url.`;
 
 interface ExplainFlags extends HttpFlags {

@@ -1,9 +1,10 @@
 // Shows for one key what each replica stores and what a read returns, with node names instead of
-// numbers. A dot is written as node/incarnation:counter.
+// numbers. A dot is written as node/incarnation:counter, or as #log:position.
 
 import type { Slot } from '../base/ids.ts';
 import { type Dot, incarnationOf, nodeNumberOf } from '../causality/dot.ts';
 import { millisOf } from '../causality/hybrid-clock.ts';
+import { LOG } from '../causality/position.ts';
 import type { SiblingFacts } from '../causality/stored-object.ts';
 import { CUT_ACTOR, type VectorEntry } from '../causality/version-vector.ts';
 import { decodeEnvelope, sizeOfValue } from '../collections/envelope.ts';
@@ -27,7 +28,7 @@ export interface Explanation {
   readonly writes: readonly ExplainedWrite[];
   /** Whether all replicas responded with the same version. */
   readonly isAgreed: boolean;
-  /** Set if the queried node has a copy of the key, and that is a collection. */
+  /** Set if reads return a collection. */
   readonly collection?: ExplainedCollection;
 }
 
@@ -78,7 +79,7 @@ export function explanationOf(
   });
   const { name, conflictRule } = keyspace;
   const hintsFor = explanation.hinted.map((member) => map.nameOf(member));
-  const envelope = explanation.reports.find((report) => report.envelope?.length)?.envelope;
+  const { envelope } = explanation;
   const about = { keyspace: name, conflictRule, slot };
   return {
     ...about,
@@ -133,6 +134,7 @@ function nameOfEntry(map: ClusterMap, entry: VectorEntry): string {
 }
 
 function nameOfDot(map: ClusterMap, { actor, counter }: Dot): string {
+  if (actor === LOG) return `#log:${counter}`;
   const number = nodeNumberOf(actor);
   const member = map.memberNumbered(number);
   const node = member === undefined ? `#${number}` : map.nameOf(member);

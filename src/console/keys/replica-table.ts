@@ -55,7 +55,7 @@ function renderWrites({ replicas, standIns, writes }: Explanation): Child {
     return { title: replica.node, cell: (write) => renderMark(replica, write) };
   });
   const describe = ({ dot, writtenMs }: Write) => {
-    // A write of the replicated log has a number instead of the name of a node.
+    // A write of the replicated log has `#log` instead of the name of a node.
     const [node = ''] = dot.split('/');
     const time = new Date(writtenMs).toLocaleTimeString('en-GB', TIME_FORMAT);
     const source = node.startsWith('#') ? '' : ` via ${node}`;

@@ -4,6 +4,7 @@
 
 import { KvorumError, messageOf } from '../../base/errors.ts';
 import { compareDots, type Dot } from '../../causality/dot.ts';
+import { LOG } from '../../causality/position.ts';
 import {
   isLive,
   keepLatest,
@@ -27,8 +28,6 @@ export interface ReplicaReport {
   readonly state: 'has' | 'has-nothing' | 'silent' | 'refuses';
   readonly version: ObjectVersion | undefined;
   readonly why: string | undefined;
-  /** The newest value of this node's own copy, if that is a collection. */
-  readonly envelope?: Buffer | undefined;
 }
 
 export interface KeyExplanation {
@@ -42,11 +41,13 @@ export interface KeyExplanation {
    */
   readonly hinted: readonly MemberIndex[];
   readonly verdicts: readonly Verdict[];
+  /** The value that reads return, if that is a collection. */
+  readonly envelope: Buffer | undefined;
 }
 
 /**
- * Collects the state of a key from all its replicas. Never rejects, and takes at most the request
- * timeout.
+ * Collects the state of a key from all its replicas. Never rejects, and takes at most two request
+ * timeouts.
  */
 export async function explainKey(
   context: ReplicationContext,
@@ -72,7 +73,34 @@ export async function explainKey(
   const fallbacks = others.filter(({ state }) => state === 'has');
   const versions = [...reports, ...fallbacks].flatMap(({ version }) => version ?? []);
   const fates = verdicts(versions, keyspace.conflictRule, view.wallMs());
-  return { reports, fallbacks, hinted, verdicts: fates };
+  // Only the log writes collections.
+  const logged = fates.find(
+    ({ fate, sibling }) => fate === 'answered' && sibling.dot.actor === LOG,
+  );
+  const holder =
+    logged && reports.find(({ version }) => version && has(version, logged.sibling.dot));
+  const envelope = holder && (await fetchEnvelope(context, { keyspace, at }, holder.member));
+  return { reports, fallbacks, hinted, verdicts: fates, envelope };
+}
+
+/** Returns the newest value of a replica, if that is a collection and can be read. */
+async function fetchEnvelope(
+  { peers, replica, requestMs, view }: ReplicationContext,
+  { keyspace, at }: { readonly keyspace: Keyspace; readonly at: KeyAt },
+  member: MemberIndex,
+): Promise<Buffer | undefined> {
+  try {
+    const response =
+      member === view.self
+        ? ({ kind: 'object', object: await replica.read(keyspace, at) } as const)
+        : await callPeer(peers, member, { ...at, kind: 'read-object' }, requestMs);
+    if (response.kind !== 'object') return undefined;
+    const [newest] = liveSiblings(replica.objectOf(at, response.object), view.wallMs());
+    return newest?.isCollection ? newest.value : undefined;
+  } catch (error) {
+    if (!(error instanceof KvorumError)) throw error;
+    return undefined;
+  }
 }
 
 async function findHintedPrimaries(
@@ -99,10 +127,7 @@ async function readLocalReport(
 ): Promise<ReplicaReport> {
   const member = view.self;
   try {
-    const bytes = await replica.read(keyspace, at);
-    const object = replica.objectOf(at, bytes);
-    const [newest] = liveSiblings(object, view.wallMs());
-    return { ...report(member, object), ...(newest?.isCollection && { envelope: newest.value }) };
+    return report(member, replica.objectOf(at, await replica.read(keyspace, at)));
   } catch (error) {
     return { member, state: 'refuses', version: undefined, why: messageOf(error) };
   }

@@ -232,7 +232,7 @@ export const ExplanationResponse = Type.Object({
   collection: Type.Optional(
     Type.Object(
       { type: Type.String(), elements: Type.Integer(), bytes: Type.Integer() },
-      { description: 'Set if the queried node has a copy of the key, and that is a collection.' },
+      { description: 'Set if reads return a collection.' },
     ),
   ),
 } satisfies Described<Explanation>);
