@@ -9,7 +9,6 @@ import {
   type Operation,
   type Word,
 } from './executor.ts';
-import { failureOf } from './failure.ts';
 import type { Lease } from './node-pool.ts';
 import { ReplyError, type RespValue } from './reply-parser.ts';
 import type { RespConnection } from './resp-connection.ts';
@@ -35,11 +34,7 @@ export class ClusterExecutor implements Executor {
 
   async run<T>(build: () => Operation<T>): Promise<T> {
     const operation = build();
-    const { key, words, followedBy, isRepeatable: isRead, signal = this.#signal } = operation;
-    if (followedBy !== undefined) {
-      const [reply = null] = await this.runAtomically(key, [words, followedBy], signal);
-      return operation.parse(throwIfError(reply));
-    }
+    const { key, words, isRepeatable: isRead, signal = this.#signal } = operation;
     if (operation.mayBlock) {
       const reply = await this.#block({ key, words, isRead, signal, waitMs: undefined });
       if (reply === null) signal?.throwIfAborted();
@@ -153,9 +148,4 @@ export async function sendTransaction(
     return new ReplyError(`ERR ${why} [INDETERMINATE]`);
   }
   return replies.find((reply) => reply instanceof ReplyError) ?? (replies.at(-1) as RespValue);
-}
-
-function throwIfError(reply: RespValue): RespValue {
-  if (reply instanceof ReplyError) throw failureOf(reply).error;
-  return reply;
 }

@@ -9,8 +9,6 @@ export interface Operation<T> {
   /** The key by which the operation is routed. */
   readonly key: Buffer | undefined;
   readonly words: readonly Word[];
-  /** A second command that runs atomically with the first. Its reply is ignored. */
-  readonly followedBy?: readonly Word[] | undefined;
   /** Whether the operation may be sent again when its outcome is unknown. */
   readonly isRepeatable: boolean;
   /** Whether the command may block for any time, so that it needs a connection to itself. */
@@ -19,7 +17,7 @@ export interface Operation<T> {
   parse(reply: RespValue): T;
 }
 
-export interface BlockingOperation<T> extends Omit<Operation<T>, 'words' | 'followedBy'> {
+export interface BlockingOperation<T> extends Omit<Operation<T>, 'words'> {
   /** Returns the command that replies with null after at most this time. */
   wordsFor(waitMs: number): readonly Word[];
   readonly waitMs: number;

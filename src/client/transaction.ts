@@ -98,7 +98,6 @@ class QueueExecutor implements Executor {
     }
     this.key ??= operation.key;
     this.commands.push(operation.words);
-    if (operation.followedBy !== undefined) this.commands.push(operation.followedBy);
     return operation.parse((await this.#result.promise)[index] ?? null);
   }
 }

@@ -10,6 +10,11 @@ import { parseRead, parseWritten } from './kv-reply.ts';
 import type { RespValue } from './reply-parser.ts';
 import type { Key } from './request-options.ts';
 
+/** A transaction would set the expiry even if the key holds no integer. */
+const ADD_AND_EXPIRE = `local count = redis.pcall(ARGV[1], KEYS[1], ARGV[2])
+if type(count) == 'number' then redis.call('PEXPIRE', KEYS[1], ARGV[3], 'NX') end
+return count`;
+
 export interface ExpiryOptions {
   /** Milliseconds until the key expires. */
   readonly ttlMs?: number;
@@ -112,8 +117,7 @@ export class CounterHandle extends KeyHandle {
 
   /**
    * Adds to the counter and resolves with the result (INCRBY). `ttlMs` applies only if the key has
-   * no expiry yet, as a rate limit needs it, and is set in the same transaction. It is set even if
-   * the increment fails because the key holds no integer.
+   * no expiry yet, as a rate limit needs it, and is set atomically by a script.
    */
   increment(amount = 1, options: ExpiryOptions = {}): Promise<number> {
     return this.#add('INCRBY', amount, options);
@@ -127,11 +131,14 @@ export class CounterHandle extends KeyHandle {
   #add(command: string, amount: number, options: ExpiryOptions): Promise<number> {
     const key = this.keyBytes;
     return this.executor.run(() => {
-      const words = [command, key, checkInteger('the amount', amount)];
+      checkInteger('the amount', amount);
       rejectUnknownOptions(options, ['ttlMs']);
       const [, ttlMs] = expiryWords('PX', options);
-      const followedBy = ttlMs === undefined ? undefined : ['PEXPIRE', key, ttlMs, 'NX'];
-      return { key, words, followedBy, isRepeatable: false, parse: parseCount };
+      const words =
+        ttlMs === undefined
+          ? [command, key, amount]
+          : ['EVAL', ADD_AND_EXPIRE, 1, key, command, amount, ttlMs];
+      return { key, words, isRepeatable: false, parse: parseCount };
     });
   }
 }

@@ -67,6 +67,9 @@ async function testValues(kv: KvorumClient): Promise<void> {
   ok(((await counter.ttlMs()) ?? Infinity) <= 600_000, 'only the first expiry applies');
   deepEqual([await counter.expire(new Date(1)), await counter.get()], [true, 0]);
   await rejects(counter.increment(0.5), /must be an integer/);
+  await kv.value('no counter').put('text');
+  await rejects(kv.counter('no counter').increment(1, { ttlMs: 600_000 }), /not an integer/);
+  equal(await kv.value('no counter').ttlMs(), Infinity, 'a failed increment sets no expiry');
   await rejects(kv.value('text').put({} as never), /must be a string/);
   await rejects(value.put({ n: 1 }, { ttl: 5 } as never), /unknown option "ttl"/);
   throws(() => kv.set('key', 'value' as never), /not a codec/);
