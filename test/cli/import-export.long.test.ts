@@ -252,6 +252,9 @@ describe('an import with unsupported or incomplete data', requires('redis7'), ()
   it('loads an export back into Redis', async () => {
     await source.run('FLUSHALL');
     const { stdout: stdin } = await kvorum('export', '--keyspace', '0');
+    const unnamed = await runKvorum(['import', '--url', source.url], { stdin });
+    equal(unnamed.code, 2);
+    match(unnamed.stderr, /Redis server, which has no database "default".*HOST:PORT\/0/s);
     equal((await runKvorum(['import', '--url', `${source.url}/0`], { stdin })).code, 0);
     deepEqual(await source.list(), await listServer(connection, ['0']));
   });

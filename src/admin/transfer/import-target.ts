@@ -4,6 +4,7 @@
 import { hasCode } from '../../base/errors.ts';
 import { Cluster, type ClusterOptions, type ClusterRequest } from '../../client/cluster.ts';
 import type { RespValue } from '../../client/reply-parser.ts';
+import { badOption } from '../../config/bad-option.ts';
 import { type ListedKeyspace, listKeyspaces } from './cluster-reader.ts';
 
 export type TargetOptions = Omit<ClusterOptions, 'keyspace'>;
@@ -11,6 +12,8 @@ export type TargetRequest = Omit<ClusterRequest, 'signal'>;
 
 /** Number of clients per keyspace. Each client has a connection to every node. */
 const CLIENTS_PER_KEYSPACE = 3;
+/** The replies of Redis to the SELECT of a name, or of a database that it does not have. */
+const REDIS_SELECT_ERROR = /^value is not an integer|DB index|^SELECT is not allowed/;
 
 export class ImportTarget {
   readonly #options: TargetOptions;
@@ -21,7 +24,10 @@ export class ImportTarget {
     this.#options = options;
   }
 
-  /** Opens the clients of a keyspace. Rejects with NO_SUCH_KEYSPACE, UNREACHABLE or NO_ANSWER. */
+  /**
+   * Opens the clients of a keyspace. Rejects with NO_SUCH_KEYSPACE, UNREACHABLE or NO_ANSWER, or
+   * with BAD_OPTION if a Redis server has no such database.
+   */
   async open(keyspace: string): Promise<void> {
     if (this.#clients.has(keyspace)) return;
     const clients = Array.from(
@@ -32,7 +38,11 @@ export class ImportTarget {
       for (const client of clients) await client.open();
     } catch (error) {
       await Promise.all(clients.map((client) => client.close()));
-      throw error;
+      if (!hasCode(error, 'BAD_OPTION') || !REDIS_SELECT_ERROR.test(error.message)) throw error;
+      const fix =
+        'Nothing was written. Import one keyspace at a time, and end --url with the number of ' +
+        'its database: redis://HOST:PORT/0';
+      throw badOption(`the target is a Redis server, which has no database "${keyspace}"`, fix);
     }
     this.#clients.set(keyspace, clients);
   }
