@@ -30,6 +30,8 @@ const CONVERSATIONS: readonly (readonly string[])[] = [
   ],
   ['CLIENT TRACKING ON', 'GET a', 'CLIENT TRACKING OFF', '2> SET a 1', 'CLIENT TRACKING ON'],
   ['CLIENT TRACKING ON', 'MULTI', 'GET a', 'EXEC', '2> SET a 1', '2> FLUSHDB', 'GET a'],
+  ['CLIENT TRACKING ON', 'HSET h f 1', 'HGET h f', 'HDEL h f', 'RPUSH l a', 'LMOVE l m LEFT LEFT'],
+  ['CLIENT TRACKING ON', 'MULTI', 'SADD s a', 'SUNIONSTORE u s', 'GET a', 'EXEC', '2> DEL s a'],
 ];
 
 const SETUP = ['2> FLUSHDB', '2> SET z x'];

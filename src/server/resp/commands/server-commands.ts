@@ -233,11 +233,12 @@ function persistenceFields({ server }: Call): Fields {
 }
 
 function statsFields(
-  { server: { channels, counters, diagnostics, scripts } }: Call,
+  { server: { channels, counters, diagnostics, scripts, tracking } }: Call,
   _: ClusterStatus,
   { expired }: KeyStatistics,
 ): Fields {
   const { calls, bytesIn, bytesOut } = diagnostics.rates.perSecond;
+  const tracked = tracking.sizes();
   return [
     ['total_connections_received', counters.connectionsAccepted],
     ['total_commands_processed', totalCalls(counters)],
@@ -256,6 +257,9 @@ function statsFields(
     ['pubsub_channels', channels.size('channels')],
     ['pubsub_patterns', channels.size('patterns')],
     ['pubsubshard_channels', channels.size('shardChannels')],
+    ['tracking_total_keys', tracked.keys],
+    ['tracking_total_items', tracked.items],
+    ['tracking_total_prefixes', tracked.prefixes],
     ['unexpected_error_replies', 0],
     ['total_error_replies', counters.errorReplies],
   ];

@@ -7,7 +7,7 @@ import { type Slot, splitAddress } from '../../../base/ids.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { slotOf } from '../../../ring/slot.ts';
 import { isListening } from '../notify/channels.ts';
-import { isNextTracked } from '../notify/tracking.ts';
+import { isNextTracked, tracksReads } from '../notify/tracking.ts';
 import { replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, isError, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, withArgs } from '../session/command.ts';
@@ -59,7 +59,7 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
   if (limits.isOn && addsData(command) && !limits.hasRoom(session.keyspace)) {
     return runWithRoom(command, admitted);
   }
-  admitted.isTracked = isTracked;
+  admitted.isTracked = isTracked && tracksReads(command);
   return runRecorded(command, admitted, 'client');
 }
 

@@ -7,6 +7,7 @@ import { ServerLink } from '../../../node/server-link.ts';
 import type { CopyChange } from '../../../node/store.ts';
 import { testAccess } from '../../access/test-access.ts';
 import { newSession } from '../session/session.ts';
+import { WAITING_CHANGES_MAX } from './broadcast-batches.ts';
 import { Tracking } from './tracking.ts';
 
 const keyspace = 0 as KeyspaceNumber;
@@ -99,4 +100,88 @@ test('long keys fill the table by their bytes, and the oldest are invalidated', 
   for (const key of keys.slice(0, 9)) tracking.beforeRead(session, keyspace, key);
   tracking.news.stop();
   deepEqual(invalidated, keys);
+});
+
+/** Returns a BCAST client whose commands do not finish until the test calls `finish`. */
+async function startBusyClient() {
+  const link = new TestLink();
+  const [tickEnds, waiting] = [[] as (() => void)[], [] as (() => void)[]];
+  const clock = { ...nodeClock(), atTickEnd: (run: () => void) => void tickEnds.push(run) };
+  const tracking = new Tracking({ servers: link, keyspaces: [] }, { clock, random: nodeRandom() });
+  const session = newSession({ ...sessionOptions, id: 1 });
+  const received: string[] = [];
+  session.protocol = 3;
+  session.afterReplies = (run) => waiting.push(run);
+  session.push = ([, names]) => received.push(String(names));
+  await tracking.start(session, { ...TRACKER, prefixes: [''], known: new Map() });
+  const { changed } = link;
+  const change = (key: string) => {
+    changed?.({ keyspace, key: Buffer.from(key), actor: 1, counter: 1 });
+    for (const run of tickEnds.splice(0)) run();
+  };
+  const finish = () => {
+    for (const run of waiting.splice(0)) run();
+    return received.splice(0);
+  };
+  return { change, finish, session, stop: () => tracking.news.stop() };
+}
+
+test('BCAST changes join a waiting message until the next command of the client', async (t) => {
+  const { change, finish, session, stop } = await startBusyClient();
+  t.after(stop);
+  for (const key of 'ab') change(key);
+  session.commandCount += 1;
+  change('c');
+  deepEqual(finish(), ['a,b', 'c']);
+});
+
+test('a BCAST client for which too many changes wait is told to drop its cache', async (t) => {
+  const { change, finish, stop } = await startBusyClient();
+  t.after(stop);
+  for (let count = 0; count <= WAITING_CHANGES_MAX; count++) change('a');
+  deepEqual(finish(), ['null']);
+  change('b');
+  deepEqual(finish(), ['b']);
+});
+
+test('a client learns that its redirection is broken as soon as the target has quit', async () => {
+  const link = new TestLink();
+  const target = { ...newSession({ ...sessionOptions, id: 2 }), isQuitting: true };
+  const host = { clock: nodeClock(), random: nodeRandom() };
+  const tracking = new Tracking({ servers: link, keyspaces: [] }, host, () => target);
+  const session = newSession({ ...sessionOptions, id: 1 });
+  const received: string[] = [];
+  session.protocol = 3;
+  session.push = (message) => received.push(message.join(' '));
+  await tracking.start(session, { ...TRACKER, redirect: 2, prefixes: undefined, known: new Map() });
+  const key = Buffer.from('a');
+  tracking.beforeRead(session, keyspace, key);
+  link.changed?.({ keyspace, key, actor: 1, counter: 1 });
+  tracking.news.stop();
+  deepEqual(received, ['tracking-redir-broken 2']);
+});
+
+test('a lower key limit takes effect at once, and the sizes follow the table', async () => {
+  const link = new TestLink();
+  const host = { clock: nodeClock(), random: nodeRandom() };
+  const tracking = new Tracking({ servers: link, keyspaces: [] }, host);
+  const received: string[] = [];
+  for (const id of [1, 2]) {
+    const session = newSession({ ...sessionOptions, id });
+    session.protocol = 3;
+    session.push = ([, names]) => received.push(`${id} ${names}`);
+    await tracking.start(session, { ...TRACKER, prefixes: undefined, known: new Map() });
+    for (const key of 'abbc') tracking.beforeRead(session, keyspace, Buffer.from(key));
+    if (id === 1) continue;
+    // This client switches to BCAST, for other keys.
+    tracking.stop(session);
+    await tracking.start(session, { ...TRACKER, prefixes: ['x'], known: new Map() });
+  }
+  deepEqual(tracking.sizes(), { keys: 3, items: 6, prefixes: 1 });
+  link.changed?.({ keyspace, key: Buffer.from('b'), actor: 1, counter: 1 });
+  deepEqual(received.splice(0), ['1 b']);
+  tracking.keysMax = 1;
+  tracking.news.stop();
+  ok(received.includes('1 a') && !received.includes('1 c'));
+  deepEqual(tracking.sizes(), { keys: 1, items: 2, prefixes: 1 });
 });

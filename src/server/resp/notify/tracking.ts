@@ -14,12 +14,13 @@
 // invalidation.
 
 import type { KeyspaceNumber } from '../../../base/ids.ts';
-import { TickEndQueue } from '../../../base/tick-end-queue.ts';
 import type { Clock, Host, Timer } from '../../../host/host.ts';
 import type { CopyChange, Store } from '../../../node/store.ts';
 import { fitToHeap } from '../protocol/limits.ts';
 import type { Reply } from '../protocol/reply.ts';
+import type { CommandSpec } from '../session/command-spec.ts';
 import type { Session, Tracker } from '../session/session.ts';
+import { BroadcastBatches } from './broadcast-batches.ts';
 import { ChangeMerger, type KeyChange } from './change-merger.ts';
 import { isExpiry, WriteNotifier } from './write-notifier.ts';
 
@@ -50,8 +51,6 @@ const CHANNEL = '__redis__:invalidate';
 type Readers = number | Set<number>;
 
 export class Tracking {
-  /** Maximum number of tracked keys; beyond it the oldest are invalidated. 0 means no limit. */
-  keysMax = KEYS_MAX;
   /** Maximum memory of the tracked keys; beyond it the oldest are invalidated. Always limited. */
   bytesMax = fitToHeap(TABLE_BYTES_MAX);
   readonly news: WriteNotifier;
@@ -63,12 +62,13 @@ export class Tracking {
   readonly #readers = new Map<string, Readers>();
   /** Memory of the table of readers. Invariant: the sum of entryBytes() over `#readers`. */
   #bytes = 0;
+  /** The number of readers of all keys together. */
+  #itemCount = 0;
+  #keysMax = KEYS_MAX;
   /** The expiry times of tracked keys. Invariant: contains only keys that are in `#readers`. */
   readonly #expiries: KeyExpiries;
   readonly #merger: ChangeMerger;
-  /** The changes of this tick for each BCAST client, by prefix. */
-  readonly #unsent = new Map<Session, Map<string, KeyChange[]>>();
-  readonly #tickEnd: TickEndQueue<Session>;
+  readonly #batches: BroadcastBatches;
 
   /** `sessionOf` looks up any connection of this node by its id. */
   constructor(
@@ -80,7 +80,9 @@ export class Tracking {
     this.#expiries = new KeyExpiries(host.clock, (name) =>
       this.#invalidateReaders(name, UNKNOWN_WRITE_ID),
     );
-    this.#tickEnd = new TickEndQueue(host.clock, (session) => this.#sendBroadcasts(session));
+    this.#batches = new BroadcastBatches(host.clock, (session, changes) => {
+      this.#sendBroadcast(session, changes);
+    });
     this.#merger = new ChangeMerger(host.clock, (change) => this.#broadcastChange(change));
     this.news = new WriteNotifier(store.servers, host, {
       changed: (change) => {
@@ -97,6 +99,22 @@ export class Tracking {
 
   get clients(): number {
     return this.#clients.size;
+  }
+
+  /** Maximum number of tracked keys; beyond it the oldest are invalidated. 0 means no limit. */
+  get keysMax(): number {
+    return this.#keysMax;
+  }
+
+  set keysMax(keysMax: number) {
+    this.#keysMax = keysMax;
+    if (this.#exceeds(1)) this.#evictOldest();
+  }
+
+  /** Returns the sizes that INFO reports. An item is one reader of one key. */
+  sizes(): Record<'keys' | 'items' | 'prefixes', number> {
+    const prefixes = this.#broadcast.values().flatMap(({ tracking }) => tracking?.prefixes ?? []);
+    return { keys: this.#readers.size, items: this.#itemCount, prefixes: new Set(prefixes).size };
   }
 
   /** Returns the number of recorded readers of a key. */
@@ -133,18 +151,26 @@ export class Tracking {
     tracking.known.delete(name);
     tracking.hasNothing = false;
     const readers = this.#readers.get(name);
-    this.#bytes -= entryBytes(name, readers);
+    this.#count(name, -1);
     if (readers === undefined) this.#readers.set(name, id);
     else if (typeof readers !== 'number') this.#join(readers, id);
     else if (readers !== id) this.#readers.set(name, new Set([readers, id]));
-    this.#bytes += entryBytes(name, this.#readers.get(name));
+    this.#count(name, 1);
     if (this.#exceeds(1)) this.#evictOldest();
+  }
+
+  /** Adds the entry of a key to the totals, or subtracts it before it changes. */
+  #count(name: string, sign: 1 | -1): void {
+    const readers = this.#readers.get(name);
+    if (readers === undefined) return;
+    this.#bytes += sign * entryBytes(name, readers);
+    this.#itemCount += sign * (typeof readers === 'number' ? 1 : readers.size);
   }
 
   /** Whether the table of readers is larger than this share of one of its limits. */
   #exceeds(share: number): boolean {
     if (this.#bytes > share * this.bytesMax) return true;
-    return this.keysMax > 0 && this.#readers.size > share * this.keysMax;
+    return this.#keysMax > 0 && this.#readers.size > Math.ceil(share * this.#keysMax);
   }
 
   #join(readers: Set<number>, id: number): void {
@@ -179,55 +205,49 @@ export class Tracking {
     const left = readers.filter((id) => {
       const session = this.#clients.get(id);
       const { known, isNoLoop } = session?.tracking ?? {};
-      if (session === undefined || known === undefined) return false;
+      // A client may have switched to BCAST since it read the key.
+      if (session === undefined || known === undefined || this.#broadcast.has(session))
+        return false;
       if (write !== UNKNOWN_WRITE_ID && known.get(name) === write) return true;
       // The change may be the client's own in-flight write, so a NOLOOP client remains a reader.
       this.#invalidate(session, name, isNoLoop ? write : UNKNOWN_WRITE_ID);
       return isNoLoop;
     });
     if (left.length > 0) {
-      const kept = new Set(left);
-      this.#bytes += entryBytes(name, kept) - entryBytes(name, this.#readers.get(name));
-      this.#readers.set(name, kept);
+      this.#count(name, -1);
+      this.#readers.set(name, new Set(left));
+      this.#count(name, 1);
     } else if (readers.length > 0) this.#forget(name);
   }
 
   #broadcastChange(change: KeyChange): void {
     for (const session of this.#broadcast) {
       const prefix = prefixOf(session, change.name);
-      if (prefix === undefined) continue;
-      const byPrefix = this.#unsent.get(session) ?? new Map<string, KeyChange[]>();
-      if (byPrefix.size === 0) this.#tickEnd.add(session);
-      this.#unsent.set(session, byPrefix);
-      const changes = byPrefix.get(prefix);
-      if (changes === undefined) byPrefix.set(prefix, [change]);
-      else changes.push(change);
+      if (prefix !== undefined) this.#batches.add(session, prefix, change);
     }
   }
 
-  /** As in Redis, the changes of one tick are sent in one message for each prefix. */
-  #sendBroadcasts(session: Session): void {
-    const byPrefix = this.#unsent.get(session) as Map<string, KeyChange[]>;
-    this.#unsent.delete(session);
-    session.afterReplies(() => {
-      const { tracking } = session;
-      if (tracking === undefined) return;
-      for (const changes of byPrefix.values()) {
-        const unknown = changes.filter((change) => !isKnown(tracking, change));
-        const names = new Set(unknown.map(({ name }) => name));
-        if (names.size > 0) this.#send(session, tracking, Array.from(names, keyOf));
-      }
-    });
+  #sendBroadcast(session: Session, changes: readonly KeyChange[] | undefined): void {
+    const { tracking } = session;
+    if (tracking === undefined) return;
+    if (changes === undefined) {
+      this.#send(session, tracking, null);
+      return;
+    }
+    const unknown = changes.filter((change) => !isKnown(tracking, change));
+    const names = new Set(unknown.map(({ name }) => name));
+    if (names.size > 0) this.#send(session, tracking, Array.from(names, keyOf));
   }
 
   #forget(name: string): void {
-    this.#bytes -= entryBytes(name, this.#readers.get(name));
+    this.#count(name, -1);
     this.#readers.delete(name);
     this.#expiries.delete(name);
   }
 
   #forgetAll(): void {
     this.#bytes = 0;
+    this.#itemCount = 0;
     this.#readers.clear();
     this.#expiries.clear();
   }
@@ -273,7 +293,8 @@ export class Tracking {
   #send(session: Session, tracking: Tracker, keys: Reply): void {
     const { redirect } = tracking;
     const target = redirect === 0 ? session : this.#sessionOf(redirect);
-    if (target === undefined) {
+    // A connection is still known for a moment after QUIT, but gets no more messages.
+    if (target === undefined || (redirect !== 0 && (target.isQuitting || target.isClosed))) {
       tracking.isBroken = true;
       if (session.protocol === 3) session.push(['tracking-redir-broken', redirect]);
     } else if (target.protocol === 3) target.push(['invalidate', keys]);
@@ -370,8 +391,7 @@ function isKnown({ known }: Tracker, { name, write }: KeyChange): boolean {
 }
 
 /** Returns the approximate memory of an entry in the table of readers. */
-function entryBytes(name: string, readers: Readers | undefined): number {
-  if (readers === undefined) return 0;
+function entryBytes(name: string, readers: Readers): number {
   return name.length + 64 + (typeof readers === 'number' ? 0 : 128 + 24 * readers.size);
 }
 
@@ -390,6 +410,11 @@ function nameOf(keyspace: KeyspaceNumber, key: Buffer): string {
 
 function keyOf(name: string): Buffer {
   return Buffer.from(name.slice(1), 'latin1');
+}
+
+/** As in Redis, a client does not track the keys that a write command reads. */
+export function tracksReads({ flags }: CommandSpec): boolean {
+  return !flags.includes('write');
 }
 
 /**

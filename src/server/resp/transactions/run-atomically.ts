@@ -24,6 +24,7 @@ import {
   type WaitRequest,
   type WriteReceipt,
 } from '../../../node/store.ts';
+import { tracksReads } from '../notify/tracking.ts';
 import {
   type FailedWriteOutcome,
   leaderReadFailedReply,
@@ -263,7 +264,7 @@ class AtomicRun {
   #trackDeclaredKeys(): void {
     const { server, session } = this.#call;
     this.#trackedKeys = new Set();
-    for (const key of declaredKeys(this.#find, this.#work.commands.bytes)) {
+    for (const key of declaredKeys(this.#find, this.#work.commands.bytes, tracksReads)) {
       server.tracking.beforeRead(session, session.keyspace, key);
       this.#trackedKeys.add(key.toString('latin1'));
     }

@@ -4,6 +4,7 @@
 import { ByteReader } from '../../../base/bytes.ts';
 import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { tracksReads } from '../notify/tracking.ts';
 import { replyOfThrown } from '../protocol/error-replies.ts';
 import { bytesOf, collectReply, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
@@ -57,10 +58,13 @@ export function runCommands(
     if (!sizes.add(reply)) throw repliesTooLarge('No key was changed. Read less at a time.');
   };
   const ran = new TimeSlices(call.server.clock).forEach(readCommands(commands), (args) => {
-    if (args.length > 0)
-      return thenOrNow(runQueued(commandOf(find, args), withArgs(call, args)), collect);
-    call.program.journal.add(['local', replies.length]);
-    return collect(null);
+    if (args.length === 0) {
+      call.program.journal.add(['local', replies.length]);
+      return collect(null);
+    }
+    const [command, queued] = [commandOf(find, args), withArgs(call, args)];
+    queued.isTracked &&= tracksReads(command);
+    return thenOrNow(runQueued(command, queued), collect);
   });
   return thenOrNow(ran, () => replies);
 }
@@ -87,9 +91,15 @@ function errorReplyOf(thrown: unknown): Reply {
 }
 
 /** Yields the keys that the commands name, with duplicates. */
-export function* declaredKeys(find: FindCommand, commands: Buffer): Generator<Buffer, void> {
+export function* declaredKeys(
+  find: FindCommand,
+  commands: Buffer,
+  isWanted?: (command: Command) => boolean,
+): Generator<Buffer, void> {
   for (const args of readCommands(commands)) {
-    if (args.length > 0) yield* keysOf(commandOf(find, args), args);
+    if (args.length === 0) continue;
+    const command = commandOf(find, args);
+    if (isWanted?.(command) !== false) yield* keysOf(command, args);
   }
 }
 
