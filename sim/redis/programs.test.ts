@@ -196,24 +196,6 @@ test('a leader with outdated libraries runs no function, and the caller gives up
   deepEqual(replies.sort(), ['TRYAGAIN', 'TRYAGAIN', 'new']);
 });
 
-test('without a majority, programs are refused and say that nothing was written', async () => {
-  for (const name of ['n2', 'n3']) cluster.crash(name);
-  await world.runFor(5_000);
-  const commands = [
-    ['MULTI'],
-    ['INCR', 'x'],
-    ['EXEC'],
-    ['EVAL_RO', 'return 1', 1, 'x'],
-    ['EVAL', 'return 1', 0],
-    ['HGET', 'versions', 'version'],
-  ];
-  const [, , exec, read, keyless, field] = await pipeline(first, commands);
-  match((exec as ReplyError).text, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
-  match((read as ReplyError).text, /^CLUSTERDOWN /);
-  equal(keyless, 1);
-  match((field as ReplyError).text, /^CLUSTERDOWN .*\(the command needs 2 replicas, 1 reachable;/);
-});
-
 test('a listing in a transaction sees the writes before it, and none after it', async () => {
   const client = cluster.connect('n2');
   const exec = async (...commands: string[]) => {
@@ -233,4 +215,22 @@ test('a listing in a transaction sees the writes before it, and none after it', 
     match(aborted.text, /^EXECABORT/);
   }
   equal(await send(client, 'GET', 'listed:new'), '1');
+});
+
+test('without a majority, programs are refused and say that nothing was written', async () => {
+  for (const name of ['n2', 'n3']) cluster.crash(name);
+  await world.runFor(5_000);
+  const commands = [
+    ['MULTI'],
+    ['INCR', 'x'],
+    ['EXEC'],
+    ['EVAL_RO', 'return 1', 1, 'x'],
+    ['EVAL', 'return 1', 0],
+    ['HGET', 'versions', 'version'],
+  ];
+  const [, , exec, read, keyless, field] = await pipeline(first, commands);
+  match((exec as ReplyError).text, /^NOREPLICAS .*\[NOT_ENOUGH_REPLICAS\]$/);
+  match((read as ReplyError).text, /^CLUSTERDOWN /);
+  equal(keyless, 1);
+  match((field as ReplyError).text, /^CLUSTERDOWN .*\(the command needs 2 replicas, 1 reachable;/);
 });

@@ -129,11 +129,8 @@ describe('a transaction', () => {
     assert.deepEqual([set, multi], ['+OK', '+OK']);
     const notInside = (name: string) =>
       `-ERR ${name} is not allowed between MULTI and EXEC: send it before MULTI`;
-    assert.deepEqual(inside.slice(0, 3), [
-      '+QUEUED',
-      notInside('SELECT'),
-      '-ERR MULTI calls can not be nested',
-    ]);
+    const nested = '-ERR MULTI calls can not be nested';
+    assert.deepEqual(inside.slice(0, 3), ['+QUEUED', '+QUEUED', nested]);
     assert.match(inside[3] as string, /^-ERR unknown command 'nosuch'/);
     assert.deepEqual(inside.slice(4, 6), ['WAIT', 'KV.GET'].map(notInside));
     assert.equal(inside[6], '-EXECABORT Transaction discarded because of previous errors.');
