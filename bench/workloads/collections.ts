@@ -7,6 +7,7 @@ import { type Random, uniform } from './distributions.ts';
 import { makeValue, parseVersion } from './values.ts';
 
 const ELEMENTS_PER_REQUEST = 200;
+const MEMBERS_PER_BLOCK = 1_000;
 const SCORES = 1_000_000_000;
 
 export class Collections {
@@ -26,7 +27,7 @@ export class Collections {
     const [name, wordsOf] = {
       list: ['LPUSH', () => [this.#value(0)]] as const,
       hash: ['HSET', (id: number) => [`field:${id}`, this.#value(id)]] as const,
-      zset: ['ZADD', (id: number) => [this.#score(), `member:${id}`]] as const,
+      zset: ['ZADD', (id: number) => [this.#firstScore(id), `member:${id}`]] as const,
     }[type];
     let next = 0;
     return () => {
@@ -76,6 +77,13 @@ export class Collections {
 
   #member(): string {
     return `member:${uniform(this.#size, this.#random)}`;
+  }
+
+  /** The scores are uniform overall, but ascend from block to block, which makes filling fast. */
+  #firstScore(id: number): string {
+    const blocks = Math.ceil(this.#size / MEMBERS_PER_BLOCK);
+    const width = Math.floor(SCORES / blocks);
+    return String(Math.floor(id / MEMBERS_PER_BLOCK) * width + uniform(width, this.#random));
   }
 
   #score(): string {
