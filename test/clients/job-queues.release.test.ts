@@ -8,6 +8,8 @@
 //
 // The clients use a node that stays up. Sidekiq and RQ remove a job from its queue as they fetch
 // it, so with any server they lose that job if their own connection breaks at that moment.
+//
+// A second test runs the libraries on six nodes, through a node that has none of their keys.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -15,7 +17,13 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { type RunningCluster, type RunningNode, startCluster } from '../support/cluster-fixture.ts';
+import type { StatusPage } from '../../src/server/http/readiness.ts';
+import {
+  type RunningCluster,
+  type RunningNode,
+  runKvorum,
+  startCluster,
+} from '../support/cluster-fixture.ts';
 import { installLibraries } from '../support/install-libraries.ts';
 import { metricsOf } from '../support/node-metrics.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';
@@ -23,6 +31,8 @@ import { until } from '../support/until.ts';
 
 const JOBS = Number(process.env.KVORUM_JOBS ?? 10_000);
 const KILLS = 2;
+/** On six nodes, each library runs batches of this size for as long as a change takes. */
+const BATCH_JOBS = 50;
 const STALL_MS_MAX = 3 * 60_000;
 const POLL_MS = 250;
 /** An error of ioredis is followed by the whole text of its script. */
@@ -88,6 +98,57 @@ test('job queues lose no job when the leader dies', requires(...TOOLS), async (t
     const done = run.doneJobs();
     deepEqual(new Set(done), new Set(Array.from({ length: JOBS }, (_, number) => number)));
     t.diagnostic(`${run.name}: ${JOBS} jobs are done, and ${done.length - JOBS} ran twice`);
+  }
+});
+
+test('job queues lose no job on six nodes', requires(...TOOLS), async (t) => {
+  const folder = join(installLibraries(t), 'jobs');
+  const cluster = await startCluster({ nodes: 6, owner: t });
+  const kvorum = async (node: RunningNode, ...args: string[]) => {
+    const { code, stdout, stderr } = await runKvorum([...args, '--url', node.url]);
+    equal(code, 0, stderr);
+    return stdout;
+  };
+  await kvorum(cluster.nodes[0] as RunningNode, 'keyspace', 'gather', 'default', '--wait');
+  const replicas = await kvorum(cluster.nodes[0] as RunningNode, 'explain', 'probe');
+  const outsider = cluster.nodes.find(({ name }) => !replicas.includes(`${name}:`)) as RunningNode;
+  const runs = LIBRARIES.map((library) => new LibraryRun(t, library, folder));
+  const stops = runs.map((run) => run.startWorkers(outsider));
+  const runJobsDuring = async (change: () => Promise<void>) => {
+    await Promise.all(runs.map((run) => run.runBatch(outsider, 1)));
+    let isChanged = false;
+    const runBatches = async (run: LibraryRun) => {
+      while (!isChanged) await run.runBatch(outsider, BATCH_JOBS);
+    };
+    await Promise.all([change().finally(() => (isChanged = true)), ...runs.map(runBatches)]);
+  };
+
+  const leader = await findLeader(cluster);
+  // BullMQ runs a job again if the node of its worker dies.
+  const [bullmq] = runs as [LibraryRun];
+  stops.push(bullmq.startWorkers(cluster.nodes[leader] as RunningNode));
+  await runJobsDuring(async () => {
+    await bullmq.untilDone(BATCH_JOBS / 2);
+    await cluster.kill(leader);
+    await cluster.restart(leader);
+  });
+  await stops.pop()?.();
+  await runJobsDuring(async () => {
+    const { name } = cluster.nodes[await findLeader(cluster)] as RunningNode;
+    await kvorum(outsider, 'leave', name);
+    const hasLeft = async () => {
+      const { members, moves } = (await (
+        await fetch(`${outsider.httpUrl}/v1/status`)
+      ).json()) as StatusPage;
+      return moves === undefined && members.every((member) => member.name !== name);
+    };
+    await until(`${name} has left`, hasLeft, { msMax: STALL_MS_MAX, everyMs: POLL_MS });
+  });
+  await Promise.all(stops.map((stop) => stop()));
+  for (const run of runs) {
+    const done = run.doneJobs();
+    const count = new Set(done).size;
+    t.diagnostic(`${run.name}: ${count} jobs are done, and ${done.length - count} ran twice`);
   }
 });
 
@@ -164,6 +225,12 @@ class LibraryRun {
   /** Adds a range of jobs, and waits until the workers have done them. */
   async runJobs(node: RunningNode, first: number, end: number): Promise<void> {
     await Promise.all([this.#runClient(node, ['add', `${first}`, `${end}`]), this.untilDone(end)]);
+  }
+
+  /** Runs `count` further jobs. */
+  async runBatch(node: RunningNode, count: number): Promise<void> {
+    const first = new Set(this.doneJobs()).size;
+    await this.runJobs(node, first, first + count);
   }
 
   /** Waits until `count` different jobs are done. Rejects if a program fails or the jobs stall. */
