@@ -217,6 +217,22 @@ test('a listing in a transaction sees the writes before it, and none after it', 
   equal(await send(client, 'GET', 'listed:new'), '1');
 });
 
+test('a script does not time out while it waits behind others of its pipeline', async () => {
+  await send(cluster.connect('n1'), 'INCRBY', 'long', 0);
+  const leader = cluster.names.find((name) => cluster.node(name)?.metrics().groupsLed) as string;
+  const client = cluster.connect(cluster.names.find((name) => name !== leader) as string);
+  world.network.setQuality({ delayMsMin: 8 });
+  // Virtual time does not pass during a script, but scripts of this size travel two at a time.
+  const script = ['EVAL', "return redis.call('INCR', KEYS[1])", 1, 'long', '.'.repeat(270_000)];
+  const counts = Array.from({ length: 60 }, (_, index) => index + 1);
+  const replies = await pipeline(
+    client,
+    counts.map(() => script),
+  );
+  world.network.setQuality({});
+  deepEqual(replies, counts);
+});
+
 test('without a majority, programs are refused and say that nothing was written', async () => {
   for (const name of ['n2', 'n3']) cluster.crash(name);
   await world.runFor(5_000);

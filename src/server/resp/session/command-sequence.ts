@@ -31,6 +31,8 @@ export interface Turn {
   runAlone(): Promise<void> | undefined;
   /** Waits until all earlier turns have ended. */
   whenFirst(): Promise<void> | undefined;
+  /** Returns the distance to the oldest turn that has not ended. */
+  countEarlier(): number;
   /** Must be called when the command has finished, whether or not it has sent a request. */
   end(): void;
 }
@@ -79,6 +81,7 @@ export class CommandSequence {
         return this.#whenFirst(entry);
       },
       whenFirst: () => this.#whenFirst(entry),
+      countEarlier: () => Math.max(0, entry.number - (this.#first ?? entry).number),
       end: () => {
         entry.isSent = true;
         entry.isEnded = true;

@@ -100,6 +100,11 @@ const UNDECLARED_KEYS_MAX = 256;
 const READ_BATCH_SIZE = 128;
 /** The time that a program gets for each word, about ten times what an idle machine needs. */
 const MS_PER_WORD = 0.2;
+/**
+ * The time that a program gets for each command that its connection has pipelined before it. That
+ * is how long a script may run without a pause.
+ */
+const MS_PER_EARLIER_COMMAND = 30;
 /** The additional time for a command of the category @slow, which may use whole collections. */
 const SLOW_COMMAND_MS = 30_000;
 /** The reply to EXEC if a watched key has changed. */
@@ -273,9 +278,11 @@ class AtomicRun {
   async #submit(program: Program, bytes: Buffer): Promise<Attempt> {
     const { store, turn } = this.#call;
     const mayWait = program.kind === 'commands' && program.flags.mayWait;
+    const earlier = Math.min(turn?.countEarlier() ?? 0, this.#call.server.limits.inFlightMax);
     // A script may wait for a thread as long as it may then run.
     const extraMs =
       Math.floor(program.wordCount * MS_PER_WORD) +
+      earlier * MS_PER_EARLIER_COMMAND +
       (mayWait ? 2 * this.#call.server.scripts.slow.limitMs : 0) +
       (this.#work.extraMs ?? 0);
     const keyspace = this.#keyspace.number;
