@@ -1,6 +1,7 @@
 // The leader of a group. It executes the queued jobs in turns (turn.ts) and logs one entry for each
 // turn. The next turn begins at once, on top of the entries that are not applied yet, so while one
-// turn is being checked, earlier turns are being committed and applied.
+// turn is being checked, earlier turns are being committed and applied. A busy leader waits instead
+// (turn-pacer.ts).
 //
 // Invariants:
 //
@@ -28,6 +29,7 @@ import type { Attempt } from './remembered-replies.ts';
 import { Replicator } from './replicator.ts';
 import { hasCopies, requiredCopiesOf } from './required-copies.ts';
 import { type ExecutedJob, Turn, type TurnDependencies } from './turn.ts';
+import { TurnPacer } from './turn-pacer.ts';
 import type { Writes } from './turn-reads.ts';
 import { Waiters } from './waiters.ts';
 
@@ -69,6 +71,7 @@ export class Executor implements Leadership {
   readonly #group: Group;
   readonly #replicator: Replicator;
   readonly #checker: Checker;
+  readonly #pacer: TurnPacer;
   readonly #waiters: Waiters;
   readonly #end = Promise.withResolvers<void>();
   readonly #cleanSlots = new Set<Slot>();
@@ -94,6 +97,7 @@ export class Executor implements Leadership {
     this.#group = group;
     this.#freezes = new Freezes(context.clock);
     this.#checker = new Checker(context, group, term);
+    this.#pacer = new TurnPacer(context, group);
     const { clock, requestMs } = context;
     this.#waiters = new Waiters({ clock, requestMs, wake: (job) => this.#wake(job) });
     this.#replicator = new Replicator(
@@ -225,6 +229,7 @@ export class Executor implements Leadership {
     if (!this.isLeading || this.#retirement !== undefined) return false;
     if (termOf(applied) !== this.term) return false;
     if (log.entries.length >= UNSETTLED_MAX || logBytes >= LOG_BYTES_MAX) return false;
+    if (!this.#pacer.mayOverlap) return this.#replicator.visible >= lastOf(log);
     return (log.entries.at(-UNCOMMITTED_MAX)?.position ?? 0) <= committed;
   }
 
@@ -250,6 +255,7 @@ export class Executor implements Leadership {
     this.#turn = turn;
     const end = await turn.run((draft, executed) => this.#log(turn, draft, executed));
     this.#turn = undefined;
+    this.#pacer.noteTurn(turn);
     const isWasteful = turn.hasLoaded && turn.left.length > 0;
     this.#turnJobs = Math.min(
       TURN_JOBS_MAX,

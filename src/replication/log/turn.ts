@@ -106,6 +106,8 @@ export class Turn {
   unservedKeys: Iterable<string> = [];
   /** Whether the turn has waited for keys on disk. */
   hasLoaded = false;
+  /** How long the jobs have taken in their last run. */
+  runMs = 0;
   /** The position that the log must have reached before these jobs can be executed. */
   requiredPosition = 0;
   /** The members that have applied the turn's entry. The executor keeps this up to date. */
@@ -293,14 +295,16 @@ export class Turn {
     const wakeups = new Wakeups(waiters);
     const taken: Job[] = [];
     let next = 0;
+    const { clock } = this.#dependencies.context;
+    const startMs = clock.monotonicMs();
     const end = () => {
+      this.runMs = clock.monotonicMs() - startMs;
       this.jobs = taken;
       this.left = [...jobs.slice(next), ...this.left];
       this.unservedKeys = wakeups.keys;
       return executed;
     };
-    const { clock } = this.#dependencies.context;
-    const endMs = clock.monotonicMs() + TURN_MS;
+    const endMs = startMs + TURN_MS;
     const afterPause = () => {
       return draft.isIncomplete || clock.monotonicMs() >= endMs ? end() : advance();
     };
