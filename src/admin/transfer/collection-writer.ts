@@ -156,9 +156,9 @@ async function buildAndRename(
 }
 
 /**
- * Parts come in the order of their tree, so a batch changes few pages. But a sorted set has a second
- * tree, by hash. Sorting a range of scores by hash keeps a batch within a part of each tree, which
- * writes about a third of the pages.
+ * Parts come in the order of their tree, so a batch changes few pages. But a sorted set has a
+ * second tree, by hash. Sorting a range of scores by hash keeps a batch within a part of each tree,
+ * which writes about a third of the pages.
  */
 function* batchesToWrite({ type, parts }: ReadyCollection): Generator<CollectionPart[], void> {
   if (type !== 'zset') return yield* batchesOf(parts(), BATCH_LIMITS);

@@ -30,7 +30,7 @@ const REQUESTS_MAX = 4;
 const REQUEST_BYTES = 1024 * 1024;
 /** Maximum number of settled entries that are kept in memory for a follower that is behind. */
 const RETAINED_MAX = 16_384;
-/** Beyond this many entries they are copied, since each may keep blocks of the buffer pool alive. */
+/** More entries than this are copied, since each may keep blocks of the buffer pool alive. */
 const UNCOPIED_MAX = 32;
 /**
  * Interval between retries, and delay before the followers learn that the last entry is settled.
