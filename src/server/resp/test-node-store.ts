@@ -62,7 +62,7 @@ export class NodeStore extends StartingStore {
     };
     this.programs.submit = async (request) => {
       const injected = this.nextWrites.shift() as ProgramOutcome | undefined;
-      return injected ?? (await this.#run((node) => node.programs.submit(request)));
+      return injected ?? (await this.#runNow((node) => node.programs.submit(request)));
     };
     const { wait } = this.programs;
     // Virtual time runs on, so a wait with a timeout ends at once.
@@ -84,12 +84,12 @@ export class NodeStore extends StartingStore {
     return { ...NO_LIMITS, change: (change) => this.#run((node) => node.limits.change(change)) };
   }
 
-  override async get(request: GetRequest) {
-    return this.nextRead ?? (await this.#run((node) => node.get(request)));
+  override get(request: GetRequest) {
+    return this.nextRead ?? this.#runNow((node) => node.get(request));
   }
 
-  override async write(request: WriteRequest) {
-    return this.nextWrites.shift() ?? (await this.#run((node) => node.write(request)));
+  override write(request: WriteRequest) {
+    return this.nextWrites.shift() ?? this.#runNow((node) => node.write(request));
   }
 
   override changeLibraries(change: ChangeLibraries) {
@@ -116,6 +116,13 @@ export class NodeStore extends StartingStore {
   async open(): Promise<this> {
     await this.#run(() => undefined);
     return this;
+  }
+
+  /** Like #run(), but as in a real process, the request starts and may even end synchronously. */
+  #runNow<T>(request: (node: Node) => MaybePromise<T>): MaybePromise<T> {
+    if (this.node === undefined) return this.#run(request);
+    const outcome = request(this.node);
+    return outcome instanceof Promise ? this.#run(() => outcome) : outcome;
   }
 
   async #run<T>(request: (node: Node) => MaybePromise<T>): Promise<T> {

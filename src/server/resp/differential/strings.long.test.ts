@@ -6,10 +6,14 @@ import { requires } from '../../../../test/support/tools.ts';
 import { generateCommand } from '../commands/test-generated-commands.ts';
 import { Comparison, compareFamilies, type Family } from './test-comparison.ts';
 
+const KEYS = ['a', 'b', 'c', '{x}d', '{x}e', ''];
+
 const STRINGS: Family = {
   name: 'strings',
-  keys: ['a', 'b', 'c', '{x}d', '{x}e', ''],
-  generate: (choices) => generateCommand(choices.below(2 ** 31)),
+  keys: KEYS,
+  // The reply to an MGET of more than four keys has several parts.
+  generate: (choices) =>
+    choices.oneIn(30) ? ['MGET', ...KEYS] : generateCommand(choices.below(2 ** 31)),
 };
 
 compareFamilies([STRINGS], 1_000, 'redis7');
