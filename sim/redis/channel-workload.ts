@@ -96,7 +96,9 @@ export class ChannelWorkload implements Workload {
       }
       client.close();
     }
-    await world.sleep(TTL_MS + DELIVERY_MS);
+    // The writer's clock sets the expiry, and the leader's clock decides when it has passed.
+    const clocks = this.#cluster.running().map((node) => node.wallMs());
+    await world.sleep(TTL_MS + Math.max(...clocks) - Math.min(...clocks) + DELIVERY_MS);
     for (const name of names) {
       const missed = expected.filter((each) => !this.#subscribers.get(name)?.received.has(each));
       if (missed.length > 0)
