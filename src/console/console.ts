@@ -7,7 +7,14 @@
 //   styles/   CSS                                             tools/    the remaining pages
 
 import { h, render } from 'preact';
-import { useEffect, useErrorBoundary, useMemo, useRef, useState } from 'preact/hooks';
+import {
+  useEffect,
+  useErrorBoundary,
+  useLayoutEffect,
+  useMemo,
+  useRef,
+  useState,
+} from 'preact/hooks';
 import { isLoggedIn, isRefused, NodeError, requestJson, setFallbacks } from './api/node-api.ts';
 import { setFirstKeyspace } from './api/redis.ts';
 import type { NodeEntry, Session, Status } from './api/reports.ts';
@@ -59,7 +66,8 @@ function Console(): Child {
 
 function useRoute(): readonly string[] {
   const [route, setRoute] = useState(parseRoute(location.hash));
-  useEffect(() => {
+  // An ordinary effect runs after the first paint, and would miss a click before that.
+  useLayoutEffect(() => {
     const follow = () => {
       closeDialog();
       setRoute(parseRoute(location.hash));
