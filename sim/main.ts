@@ -14,12 +14,13 @@
 //   npm run sim -- --mutants            puts each known bug into the code; a test or one of --seeds
 //                                       seeds (40) must notice it
 //   npm run sim -- --mutants --write    also records in mutants/killers.json what noticed it
+//   npm run sim -- --refresh            the same, only for killers that are missing or may be stale
 //   npm run sim -- --mutant NAME        one known bug; --test FILE proposes a directed test
 
 import { availableParallelism } from 'node:os';
 import { Command } from 'commander';
 import { messageOf } from '../src/base/errors.ts';
-import { describeKiller, readKillers, writeKillers } from './mutants/killers.ts';
+import { describeKiller, mayBeStale, readKillers, writeKillers } from './mutants/killers.ts';
 import type { Mutant } from './mutants/mutant.ts';
 import { MUTANTS, mutantNamed } from './mutants/mutants.ts';
 import { huntMutant, workerRequestFor } from './runs/mutant-hunt.ts';
@@ -42,6 +43,7 @@ interface Options {
   readonly trees?: boolean;
   readonly mutant?: string;
   readonly mutants?: boolean;
+  readonly refresh?: boolean;
   readonly test?: string;
   readonly write?: boolean;
 }
@@ -66,12 +68,13 @@ const program = new Command('sim')
   .option('--trees', 'check that collections keep their members and leave no pages behind')
   .option('--mutant <name>', 'inject this known bug into the code first')
   .option('--mutants', 'try all known bugs, and print what detected each')
+  .option('--refresh', 'find and record the killers that are missing or stale')
   .option('--test <file>', 'with --mutant: look for a failing test in this file first')
   .option('--write', 'with --mutant or --mutants: update sim/mutants/killers.json');
 
 program.parse();
 const options = program.opts<Options>();
-const isHunt = options.mutants || options.mutant !== undefined;
+const isHunt = options.mutants || options.refresh || options.mutant !== undefined;
 const count = Number(options.seeds ?? (isHunt ? 40 : 500));
 const from = Number(options.from ?? Date.now() % 1_000_000_000);
 const huntsFrom = Number(options.from ?? 1);
@@ -91,6 +94,7 @@ const order: WorkerRequest = {
   ...(options.mutant === undefined ? {} : workerRequestFor(mutantNamed(options.mutant))),
 };
 if (options.mutants) await runMutants(MUTANTS);
+else if (options.refresh) await runMutants(MUTANTS.filter(needsRefresh));
 else if (options.seed !== undefined) await runOne(Number(options.seed));
 else if (options.mutant !== undefined) await runMutants([mutantNamed(options.mutant)]);
 else await runMany();
@@ -138,6 +142,11 @@ function print(report: Report): void {
   console.log(`  replay: ${order.join(' ')}`);
 }
 
+function needsRefresh({ name }: Mutant): boolean {
+  const killer = readKillers().get(name);
+  return killer === undefined || mayBeStale(killer);
+}
+
 async function runMutants(mutants: readonly Mutant[]): Promise<void> {
   const left = [...mutants];
   let killed = 0;
@@ -164,7 +173,7 @@ async function tryMutant(mutant: Mutant): Promise<boolean> {
     const killer = await huntMutant(mutant, hunt);
     if (killer === undefined) print('SURVIVED');
     else print(`${describeKiller(killer)}${killer === recorded ? '' : ' (new)'}`);
-    if (killer !== undefined && options.write) {
+    if (killer !== undefined && (options.write || options.refresh)) {
       const known = [...readKillers()].filter(([name]) => MUTANTS.some((m) => m.name === name));
       writeKillers(new Map([...known, [mutant.name, killer]]));
     }

@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
+import '../../test/support/test-process.ts';
 import { loadWithMutant } from './mutant-loader.ts';
 import { mutantNamed } from './mutants.ts';
 

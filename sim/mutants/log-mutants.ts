@@ -87,7 +87,6 @@ const EXECUTION: readonly Mutant[] = [
   {
     name: 'a leader ignores the newer values that its followers report',
     oracle: /^out of real-time order:/,
-    isCostly: true,
     isSerial: true,
     file: TURN,
     text: 'reads.learn(checked.newer);',

@@ -19,11 +19,9 @@ export interface Mutant {
   readonly becomes: string;
   /**
    * Makes the mutant the canary of an oracle: only a seed with a matching finding counts as its
-   * killer, and CI searches for such a seed.
+   * killer.
    */
   readonly oracle?: RegExp;
-  /** Whether this canary is too slow for CI and runs only in the release suite. */
-  readonly isCostly?: boolean;
   /** Whether the mutant is tested with short-run.ts, which ignores `faultProfile` and `load`. */
   readonly isShort?: boolean;
   /**

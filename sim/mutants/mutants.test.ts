@@ -35,5 +35,5 @@ test('killers.json refers only to existing mutants and test files', () => {
       'seed' in killer || existsSync(new URL(`../../${killer.file}`, import.meta.url));
     return !hasFile || !MUTANTS.some((mutant) => mutant.name === name);
   });
-  assert.deepEqual(stale, [], 'update it: npm run sim -- --mutants --write');
+  assert.deepEqual(stale, [], 'update it: npm run sim -- --refresh');
 });

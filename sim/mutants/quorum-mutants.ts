@@ -114,7 +114,6 @@ export const QUORUM_MUTANTS: readonly Mutant[] = [
   {
     name: 'a member that sends but answers nothing is taken for alive',
     oracle: /^not noticed:/,
-    isCostly: true,
     file: 'src/membership/failure-detector.ts',
     text: 'return phi + this.#failuresOf(record, nowMs);',
     becomes: 'return phi;',

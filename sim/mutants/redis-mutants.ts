@@ -45,7 +45,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a transaction undoes its last write',
     oracle: /^torn:/,
-    isCostly: true,
     file: 'src/server/resp/transactions/run-commands.ts',
     text: '  const collect = (reply: Reply) => {\n',
     becomes:
@@ -55,7 +54,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a script publishes its messages before its writes are committed',
     oracle: /^published too early:/,
-    isCostly: true,
     file: 'src/server/resp/scripts/script-calls.ts',
     text: "this.#program.journal.add(['message', call.args]);",
     becomes: 'command.run?.(call);',
@@ -63,7 +61,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a message reaches the subscribers of its own node twice',
     oracle: /^delivered twice:/,
-    isCostly: true,
     file: PUBSUB,
     text: 'const local = server.channels.publish(scope, channel, message);',
     becomes:
@@ -73,7 +70,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'some messages reach the subscribers of their own node late',
     oracle: /^out of order:/,
-    isCostly: true,
     file: PUBSUB,
     text: 'const local = server.channels.publish(scope, channel, message);',
     becomes:
@@ -85,7 +81,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'a refused write has its keyspace event',
     oracle: /^false event:/,
-    isCostly: true,
     file: 'src/server/resp/commands/key-access.ts',
     text: "    if (outcome.kind !== 'ok') return;\n",
     becomes:
@@ -110,7 +105,6 @@ const MUTANTS: readonly Mutant[] = [
   {
     name: 'caches are reset twice a second',
     oracle: /^useless cache:/,
-    isCostly: true,
     file: NEWS,
     text: 'const FULL_INVALIDATION_INTERVAL_MS = 10_000;',
     becomes: 'const FULL_INVALIDATION_INTERVAL_MS = 0;',

@@ -1,6 +1,6 @@
 // Bugs that the product once had, each found by one seed among hundreds. Any change to the wire
 // protocol changes what a seed does, so a directed test replaces the seed. CI uses these mutants to
-// check that each test still detects its bug (scenario.long.test.ts).
+// check that each test still detects its bug (mutants.long.test.ts).
 
 import type { Mutant } from './mutant.ts';
 

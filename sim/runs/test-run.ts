@@ -3,6 +3,7 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { CHILD_ENV } from './worker-pool.ts';
 
 export interface TestRun {
   /** Path of the test file, relative to the project root. */
@@ -15,9 +16,9 @@ export interface TestRun {
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 /**
  * Timeout for a run, because a mutant may make a test loop forever. A timeout does not count as a
- * kill.
+ * kill. It is long because the run may get only the processor time that real nodes leave.
  */
-const RUN_MS_MAX = 300_000;
+const RUN_MS_MAX = 900_000;
 
 /** Resolves with the name of the first top-level test that fails; undefined if none does. */
 export async function firstFailure({ file, test, mutant = '' }: TestRun) {
@@ -26,7 +27,7 @@ export async function firstFailure({ file, test, mutant = '' }: TestRun) {
   const args = ['--test-reporter=tap', ...only, 'sim/mutants/failing-test.ts', mutant, file];
   // The process must not report to the parent test runner. Long tests are enabled from
   // KVORUM_FUZZ=2 on.
-  const env = { ...process.env, NODE_TEST_CONTEXT: undefined, KVORUM_FUZZ: '2' };
+  const env = { ...CHILD_ENV, NODE_TEST_CONTEXT: undefined, KVORUM_FUZZ: '2' };
   const child = spawn(process.execPath, args, {
     ...{ cwd: ROOT, env, timeout: RUN_MS_MAX, killSignal: 'SIGKILL' },
     stdio: ['ignore', 'pipe', 'ignore'],

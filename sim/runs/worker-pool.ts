@@ -8,6 +8,11 @@ import type { Report } from './scenario.ts';
 import type { WorkerRequest } from './worker.ts';
 
 const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url));
+/** The compile cache of the test runner. Without it, a process spends a second on loading. */
+export const CHILD_ENV = {
+  ...process.env,
+  NODE_COMPILE_CACHE: fileURLToPath(new URL('../../node_modules/.cache/kvorum', import.meta.url)),
+};
 
 /**
  * The work for the pool: `take` returns the next seed, or undefined if none is left; `done`
@@ -25,7 +30,7 @@ export async function runWorkers(work: Work, processes = availableParallelism())
 }
 
 function runWorker({ order, take, done }: Work): Promise<void> {
-  const worker = fork(WORKER, [JSON.stringify(order)]);
+  const worker = fork(WORKER, [JSON.stringify(order)], { env: CHILD_ENV, execArgv: [] });
   return new Promise((resolve, reject) => {
     const sendNextSeed = () => {
       const seed = take();

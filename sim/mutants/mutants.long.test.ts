@@ -1,0 +1,58 @@
+// Checks that every mutant has a killer in killers.json, and that the mutants that selection.ts
+// selects are killed. A recorded test must fail. A recorded seed is only the start of a search,
+// because every change of the messages between nodes changes what a seed does.
+
+import { deepEqual, ok } from 'node:assert/strict';
+import { availableParallelism } from 'node:os';
+import { describe, it, test } from 'node:test';
+import { isDeepStrictEqual } from 'node:util';
+import { isThorough } from '../../src/base/test-repeats.ts';
+import { huntMutant, isKilledBy } from '../runs/mutant-hunt.ts';
+import { KILLERS_FILE, type Killer, parseKillers, readKillers } from './killers.ts';
+import type { Mutant } from './mutant.ts';
+import { MUTANTS } from './mutants.ts';
+import { currentSelection, filesWithString, reasonToTry } from './selection.ts';
+
+const KILLERS = readKillers();
+const SEEDS_MAX = 120;
+const REFRESH = 'npm run sim -- --refresh';
+
+const { submission, description } = currentSelection(isThorough);
+const baseKillers = parseKillers(submission?.readBaseFile(KILLERS_FILE) ?? '{}');
+const selected = MUTANTS.flatMap((mutant) => {
+  const { name } = mutant;
+  const killer = KILLERS.get(name);
+  if (killer === undefined) return [];
+  const hasNewKiller = !isDeepStrictEqual(killer, baseKillers.get(name));
+  const reason = reasonToTry({ name, files: filesOf(mutant, killer), hasNewKiller }, submission);
+  return reason === undefined ? [] : [{ mutant, killer, reason }];
+});
+
+test('every mutant has a recorded killer', () => {
+  const missing = MUTANTS.map(({ name }) => name).filter((name) => !KILLERS.has(name));
+  deepEqual(missing, [], `run: ${REFRESH}`);
+});
+
+const title = `${selected.length} of ${MUTANTS.length} mutants are killed (${description})`;
+describe(title, { concurrency: availableParallelism() }, () => {
+  // Seeds take longest, so they start first.
+  const isSeed = ({ killer }: { killer: Killer }) => Number('seed' in killer);
+  for (const { mutant, killer, reason } of selected.toSorted((a, b) => isSeed(b) - isSeed(a))) {
+    it(`${mutant.name} (${reason})`, async (t) => {
+      if ('test' in killer) {
+        const survived = `"${killer.test}" in ${killer.file} does not fail with this mutant`;
+        return ok(await isKilledBy(mutant, killer), survived);
+      }
+      const hunt = { recorded: killer, fromSeed: 1, seedsMax: SEEDS_MAX };
+      const found = await huntMutant(mutant, hunt);
+      ok(found, `none of ${SEEDS_MAX} seeds kills this mutant; write a directed test`);
+      if (found !== killer) t.diagnostic(`the recorded seed is stale; run: ${REFRESH}`);
+    });
+  }
+});
+
+/** Returns the mutated file, the file that defines the mutant, and the files that detect it. */
+function filesOf(mutant: Mutant, killer: Killer): string[] {
+  const detecting = 'test' in killer ? [killer.file] : filesWithString(`${killer.oracle}:`);
+  return [mutant.file, ...filesWithString(mutant.name), ...detecting];
+}

@@ -1,0 +1,71 @@
+// Finds the commits and files that are being submitted. Their base is the first of these that
+// exists:
+//
+//   1. the commit that the variable TEST_BASE names
+//   2. the merge base with the upstream branch, unless that is HEAD
+//   3. the last commit that is four hours older than HEAD, because CI may run in a clone whose
+//      upstream already has the submission
+//
+// The result depends on the repository only, and not on the present time.
+
+import { spawnSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
+
+export interface Submission {
+  /** Names the base and says why it was chosen. */
+  readonly description: string;
+  /** The number of commits in the history of the base. */
+  readonly baseCount: number;
+  /** The number of commits in the history of HEAD. */
+  readonly headCount: number;
+  /** The files that differ between the base and the working tree. */
+  readonly files: ReadonlySet<string>;
+  /** Returns the text that a file has in the base, or undefined if the base lacks the file. */
+  readonly readBaseFile: (file: string) => string | undefined;
+}
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+/** The commits of a submission are made within about three hours. */
+const SUBMISSION_HOURS = 4;
+const UPSTREAMS = ['@{upstream}', 'origin/main'];
+
+/** Returns undefined if the history has no base. Throws if `wanted` is not a commit. */
+export function findSubmission(wanted: string | undefined, root = ROOT): Submission | undefined {
+  const git: Git = (...args) => {
+    const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
+    return (status === 0 && stdout.trim()) || undefined;
+  };
+  const base = findBase(git, wanted);
+  if (base === undefined) return undefined;
+  const { commit, reason } = base;
+  const [baseCount, headCount] = [commit, 'HEAD'].map((each) => {
+    return Number(git('rev-list', '--count', each));
+  }) as [number, number];
+  const files = new Set(git('diff', '--name-only', '--no-renames', commit, '--')?.split('\n'));
+  const size = `${headCount - baseCount} commits and ${files.size} files`;
+  const description = `${size} since ${commit.slice(0, 8)}, ${reason}`;
+  const readBaseFile = (file: string) => git('show', `${commit}:${file}`);
+  return { description, baseCount, headCount, files, readBaseFile };
+}
+
+/** Returns the output of a git command, or undefined if the command fails or prints nothing. */
+type Git = (...args: string[]) => string | undefined;
+
+function findBase(git: Git, wanted: string | undefined) {
+  if (wanted) {
+    const commit = git('rev-parse', '--verify', `${wanted}^{commit}`);
+    if (commit !== undefined) return { commit, reason: 'which TEST_BASE names' };
+    throw new Error(`TEST_BASE must name a commit of this repository, but is '${wanted}'.`);
+  }
+  // The commits of a shallow clone cannot be counted.
+  if (git('rev-parse', '--is-shallow-repository') !== 'false') return undefined;
+  for (const upstream of UPSTREAMS) {
+    const commit = git('merge-base', 'HEAD', upstream);
+    if (commit === undefined || commit === git('rev-parse', 'HEAD')) continue;
+    return { commit, reason: `the merge base with ${upstream}` };
+  }
+  const seconds = Number(git('log', '-1', '--format=%ct')) - SUBMISSION_HOURS * 3_600;
+  const commit = git('rev-list', '-1', '--first-parent', `--min-age=${seconds}`, 'HEAD');
+  if (commit === undefined) return undefined;
+  return { commit, reason: `the last commit that is ${SUBMISSION_HOURS} hours older than HEAD` };
+}
