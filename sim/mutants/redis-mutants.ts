@@ -31,6 +31,12 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'mayWait: false,',
   },
   {
+    name: 'a pipelined command overtakes the commands of another replica group',
+    file: 'src/replication/log/router.ts',
+    text: 'if (lane.isSequential && !isOneGroup && !areReads) {',
+    becomes: 'if (false) {',
+  },
+  {
     name: 'the commands behind a declined script overtake it',
     file: 'src/server/resp/session/command-sequence.ts',
     text: ' && (first as Entry).number > this.#serialUntil;',

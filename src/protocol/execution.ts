@@ -49,6 +49,8 @@ export interface ProgramRequest {
   /** Time that the program may take in addition to the request timeout. */
   readonly extraMs?: number | undefined;
   readonly stream?: CommandStream | undefined;
+  /** Whether the program is one command that cannot write; see CommandStream.isSequential. */
+  readonly isSingleRead?: boolean | undefined;
 }
 
 export interface WaitRequest extends Pick<ProgramRequest, 'keyspace' | 'slot' | 'program'> {

@@ -19,7 +19,13 @@ import type { Progress } from './quorum-requirement.ts';
  * that use the same slot, or the same unpartitioned keyspace, in the order of their submission,
  * even if the caller does not wait for their outcomes.
  */
-export type CommandStream = object;
+export type CommandStream = object & {
+  /**
+   * Whether the order also holds across replica groups, except between single reads. That costs a
+   * commit each time that the group changes.
+   */
+  readonly isSequential?: boolean;
+};
 
 export interface GetRequest {
   readonly keyspace: KeyspaceNumber;

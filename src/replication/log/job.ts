@@ -3,6 +3,8 @@
 //
 // - The jobs that are waiting leave together. Later jobs wait until all of them have finished,
 //   unless they can join them in the queue of the same local executor.
+// - In a sequential lane, a job also waits for the earlier jobs of other replica groups, because no
+//   leader orders two groups. That wait does not count against its deadline.
 // - Once a job is refused, so are the jobs behind it. They all leave again, in their order.
 
 import type { KeyspaceNumber } from '../../base/ids.ts';
@@ -20,8 +22,8 @@ export interface JobOptions {
   readonly keyspace: KeyspaceNumber;
   /** The data center of the node that the client is connected to. */
   readonly home: string;
-  /** The monotonic time after which the command must not be logged. */
-  readonly deadlineMs: number;
+  /** The monotonic time after which the command must not be logged; see Lane.resume(). */
+  deadlineMs: number;
   /** The group of a barrier. Other commands go to the current group of their slot. */
   readonly group?: Group | undefined;
   /** For a job from another node: how many nodes it has passed. */
@@ -35,6 +37,8 @@ export interface JobOptions {
   readonly runDirectly?: (() => Promise<unknown>) | undefined;
   /** Whether the command must run without the log, though in the order of its lane. */
   readonly isDirect?: boolean | undefined;
+  /** Whether the command is one read, which need not wait for the reads of other groups. */
+  readonly isSingleRead?: boolean | undefined;
   readonly onResult: (result: JobResult) => void;
 }
 
@@ -80,6 +84,7 @@ export class Job {
     if (this.isDone) return;
     this.state = 'done';
     if (result.kind === 'executed' && result.isDeclined) this.lane.decline(this);
+    if (result.kind === 'late' || result.kind === 'unknown') this.lane.heldSinceMs = undefined;
     this.onDone?.(this);
     this.options.onResult(result);
     this.lane.close(this);
@@ -109,6 +114,13 @@ export class Lane {
   waiting: Job[] = [];
   /** The local executor that has all open jobs in its queue or behind it, if there is one. */
   executor: object | undefined;
+  /** See CommandStream.isSequential. */
+  isSequential = false;
+  /**
+   * The monotonic time since which the waiting jobs wait for another group. A timeout clears it, so
+   * that the jobs of a pipeline do not time out one after the other.
+   */
+  heldSinceMs: number | undefined;
   /** Called when the waiting jobs may leave. Undefined for jobs that another node retries. */
   readonly #onReady: ((lane: Lane, isRetry: boolean) => void) | undefined;
   #refused: Job[] = [];
@@ -135,6 +147,13 @@ export class Lane {
     this.waiting.push(job);
     this.#count += 1;
     return this.#count;
+  }
+
+  /** Extends the deadlines of the waiting jobs by the time that another group has taken. */
+  resume(nowMs: number): void {
+    const heldMs = nowMs - (this.heldSinceMs ?? nowMs);
+    this.heldSinceMs = undefined;
+    for (const { options } of this.waiting) options.deadlineMs += heldMs;
   }
 
   open(job: Job): void {
@@ -178,6 +197,7 @@ export class Lane {
     if (this.#open > 0 || this.#onReady === undefined) return;
     const isRetry = this.#refused.length > 0;
     if (isRetry) {
+      this.heldSinceMs = undefined;
       this.waiting = this.#refused.sort((a, b) => a.number - b.number).concat(this.waiting);
       this.#refused = [];
     }

@@ -80,7 +80,7 @@ export interface Routing<Outcome> {
 
 type Submission = Pick<
   JobOptions,
-  'command' | 'keyspace' | 'group' | 'runDirectly' | 'isDirect'
+  'command' | 'keyspace' | 'group' | 'runDirectly' | 'isDirect' | 'isSingleRead'
 > & {
   readonly home?: string | undefined;
   readonly extraMs?: number | undefined;
@@ -192,7 +192,7 @@ export class ReplicatedLog implements Programs {
   }
 
   async submit(request: ProgramRequest): Promise<ProgramOutcome> {
-    const { keyspace, slot, program } = request;
+    const { keyspace, slot, program, stream, isSingleRead } = request;
     refuseDropped(this.#context.view.keyspace(keyspace));
     this.#context.view.refuseOverruled(keyspace);
     if (program.length > PROGRAM_BYTES_MAX) {
@@ -202,7 +202,7 @@ export class ReplicatedLog implements Programs {
     this.#context.traffic.note(slot);
     const command = { kind: 'program', slot, program } as const;
     const moreMs = (request.extraMs ?? 0) + transferMs(program.length);
-    const submission = { command, keyspace, stream: request.stream, extraMs: moreMs };
+    const submission = { command, keyspace, stream, isSingleRead, extraMs: moreMs };
     const result = await this.#run(submission);
     return result.kind === 'executed' ? result : this.#failureOf(submission, result);
   }
@@ -244,7 +244,7 @@ export class ReplicatedLog implements Programs {
   async get(request: GetRequest, routing: Routing<GetOutcome>): Promise<GetOutcome> {
     const { keyspace, key, home, stream } = request;
     const command = { kind: 'get', slot: routing.slot, key } as const;
-    const submission = { command, keyspace, home, stream };
+    const submission = { command, keyspace, home, stream, isSingleRead: true };
     const result = await this.#route(submission, routing);
     if (result.kind === 'found' || result.kind === 'missing' || result.kind === 'no-answer') {
       return result;
@@ -289,11 +289,13 @@ export class ReplicatedLog implements Programs {
 
   #enqueue(submission: Submission, onResult: JobOptions['onResult']): Job {
     const { clock, requestMs, view } = this.#context;
-    const { command, keyspace, group, runDirectly, isDirect, stream } = submission;
+    const { command, keyspace, group, runDirectly, isDirect, isSingleRead, stream } = submission;
     const deadlineMs = clock.monotonicMs() + requestMs + (submission.extraMs ?? 0);
     const home = submission.home ?? view.dataCenterOf(view.self);
-    const options = { command, keyspace, home, deadlineMs, group, runDirectly, isDirect, onResult };
-    return this.#router.submit(options, stream);
+    return this.#router.submit(
+      { command, keyspace, home, deadlineMs, group, runDirectly, isDirect, isSingleRead, onResult },
+      stream,
+    );
   }
 
   async #pass(group: Group, command: Barrier): Promise<number | undefined> {

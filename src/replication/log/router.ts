@@ -64,6 +64,7 @@ export class Router {
     let lane = stream && this.#lanes.get(stream);
     if (lane === undefined) {
       lane = new Lane(this.#onReady);
+      lane.isSequential = stream?.isSequential === true;
       if (stream !== undefined) this.#lanes.set(stream, lane);
     }
     const job = new Job(options, lane);
@@ -155,9 +156,13 @@ export class Router {
 
   /** Adds the jobs that may leave the lane to the batches of their groups. Returns their size. */
   #takeFrom(lane: Lane, batches: Map<Group, Batch>, isEnabled: boolean): number {
-    const { isAvailable, leaders } = this.#dependencies;
+    const { context, isAvailable, leaders } = this.#dependencies;
     const { waiting } = lane;
     const isFollowing = !lane.isIdle;
+    if (!isFollowing && lane.heldSinceMs !== undefined) lane.resume(context.clock.monotonicMs());
+    let firstGroup: Group | undefined;
+    let isOneGroup = true;
+    let areReads = true;
     let count = 0;
     let bytes = 0;
     for (const job of waiting) {
@@ -167,6 +172,13 @@ export class Router {
         continue;
       }
       const group = this.#groupOf(job);
+      firstGroup ??= group;
+      isOneGroup &&= group === firstGroup;
+      areReads &&= job.options.isSingleRead === true;
+      if (lane.isSequential && !isOneGroup && !areReads) {
+        lane.heldSinceMs ??= context.clock.monotonicMs();
+        break;
+      }
       const executor = leaders.executorOf(group);
       const isLogged = isEnabled && !job.options.isDirect && isAvailable(job, group);
       const mayJoin =

@@ -49,7 +49,7 @@ interface Entry {
 }
 
 export class CommandSequence {
-  #stream: CommandStream = {};
+  #stream = newStream();
   /** The oldest turn that has not ended, and the newest turn. */
   #first: Entry | undefined;
   #last: Entry | undefined;
@@ -121,7 +121,7 @@ export class CommandSequence {
     request: (stream: CommandStream) => MaybePromise<Result>,
   ): MaybePromise<Result> {
     // A request that runs alone needs no order, and a new stream cannot be skipped.
-    if (entry.number <= this.#serialUntil) this.#stream = {};
+    if (entry.number <= this.#serialUntil) this.#stream = newStream();
     const outcome = request(this.#stream);
     entry.isSent = true;
     this.#advance();
@@ -142,7 +142,7 @@ export class CommandSequence {
 
   #beginSerial(): void {
     this.#serialUntil = this.#count;
-    this.#stream = {};
+    this.#stream = newStream();
   }
 
   #maySend(entry: Entry): boolean {
@@ -174,6 +174,10 @@ export class CommandSequence {
     }
     this.#isAdvancing = false;
   }
+}
+
+function newStream(): CommandStream {
+  return { isSequential: true };
 }
 
 function resume(entry: Entry): void {

@@ -287,10 +287,12 @@ class AtomicRun {
       (this.#work.extraMs ?? 0);
     const keyspace = this.#keyspace.number;
     const { slot } = program;
+    const { blocking, isReadOnly, script, transaction } = this.#work;
+    const isSingleRead = isReadOnly && script === undefined && transaction === undefined;
     const submit = (stream?: CommandStream) => {
-      return store.programs.submit({ keyspace, slot, program: bytes, extraMs, stream });
+      const request = { keyspace, slot, program: bytes, extraMs, stream, isSingleRead };
+      return store.programs.submit(request);
     };
-    const { blocking, isReadOnly } = this.#work;
     const outcome = await (typeof blocking === 'function'
       ? blocking({ keyspace, slot, program: bytes, isReadOnly })
       : (turn?.send(submit) ?? submit()));

@@ -1,0 +1,73 @@
+// The order of one connection's commands on five nodes, whose keys have different leaders.
+
+import { deepEqual, equal, ok } from 'node:assert/strict';
+import { test } from 'node:test';
+import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
+import { QueueScenario } from './test-queue-scenario.ts';
+
+const s = await QueueScenario.start(5, {
+  keyspaces: [{ ...DEFAULT_KEYSPACE, partition: 'slots' }],
+});
+const { cluster, world } = s;
+
+const tags = Array.from({ length: 30 }, (_, at) => `{${at}}`);
+const holdersOf = (tag: string) => cluster.holders(`0/${tag}`);
+/** n1 has no copy of `far`. It leads the group of `near`, in which the leader of `far` is not. */
+const far = tags.find((tag) => !holdersOf(tag).includes('n1')) as string;
+const farLeader = holdersOf(far)[0] as string;
+const near = tags.find((tag) => {
+  return holdersOf(tag).includes('n1') && !holdersOf(tag).includes(farLeader);
+}) as string;
+const observer = holdersOf(near).find((name) => name !== 'n1') as string;
+await s.run(farLeader, `INCR ${far}first`);
+await s.pipeline('n1', `INCR ${near}first`, `INCR ${far}first`);
+
+const WRITES: Readonly<Record<string, (key: string) => readonly string[]>> = {
+  transactions: (key) => ['MULTI', `INCR ${key}`, 'EXEC'],
+  scripts: (key) => [`EVAL redis.call('INCR',KEYS[1]) 1 ${key}`],
+  counters: (key) => [`INCR ${key}`],
+  collections: (key) => [`RPUSH ${key} x`],
+};
+
+for (const [kind, write] of Object.entries(WRITES)) {
+  test(`pipelined ${kind} take effect in order in different replica groups`, async () => {
+    const [first, second] = [`${far}${kind}`, `${near}${kind}`];
+    world.network.setLink('n1', farLeader, { delayMsMin: 300 });
+    // Both writes arrive while the first command is on its way, so they could leave together.
+    const replies = s.startPipeline('n1', `INCR ${far}first`, ...write(first), ...write(second));
+    while ((await s.run(observer, `EXISTS ${second}`)) === 0) await world.runFor(20);
+    equal(
+      await s.run(observer, `EXISTS ${first}`),
+      1,
+      'the second write has overtaken the first write',
+    );
+    await world.settle(replies);
+    world.network.healAll();
+  });
+}
+
+test('a command does not time out behind the commands of other replica groups', async () => {
+  world.network.setQuality({ delayMsMin: 40 });
+  const commands = Array.from({ length: 24 }, (_, at) => `INCR ${at % 2 ? near : far}long`);
+  const replies = await s.pipeline('n1', ...commands);
+  world.network.setQuality({});
+  deepEqual(
+    replies,
+    commands.map((_, at) => 1 + Math.floor(at / 2)),
+  );
+});
+
+test('reads of several replica groups, and writes of one group, share their batches', async () => {
+  const countBatches = () => {
+    return cluster.running().reduce((sum, node) => sum + node.metrics().log.turns, 0);
+  };
+  for (const commandAt of [
+    (at: number) => `LLEN ${at % 2 ? near : far}list`,
+    (at: number) => `RPUSH ${far}${at} x`,
+  ]) {
+    const before = countBatches();
+    const replies = await s.pipeline('n1', ...Array.from({ length: 60 }, (_, at) => commandAt(at)));
+    equal(replies.filter((reply) => typeof reply === 'number').length, 60);
+    ok(countBatches() - before <= 15, `${countBatches() - before} batches`);
+  }
+});
