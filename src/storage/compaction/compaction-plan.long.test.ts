@@ -2,6 +2,7 @@ import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimRandom } from '../../../sim/world/sim-random.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
+import { seedsFrom } from '../../base/test-repeats.ts';
 import { NO_DROPS } from '../drop-map.ts';
 import type { TableInfo } from '../table-entry.ts';
 import {
@@ -11,7 +12,7 @@ import {
   type TablesToPlan,
 } from './compaction-plan.ts';
 import { planFreeing } from './freeing-plan.ts';
-import { keyAt, slotIndexOf } from './key-region.ts';
+import { keyAt, slotIndexOf, spanOf } from './key-region.ts';
 
 /**
  * Tables of 10 bytes, fan-out 4, last level 5. In the drawings a letter is a table, and a column is
@@ -150,6 +151,16 @@ const CASES: readonly Case[] = [
     inputs: 'ABc',
     outputs: '5:0 5:0.25 5:0.5 5:0.75 5:1 5:1.25 5:1.5 5:1.75',
   },
+  {
+    name: 'a table that covers too much of the last level is split before the bottom step',
+    levels: `3 aaaaaaaa
+             4 bbbbbbbb
+             5 ABCDEFGH`,
+    bytes: { ...bytesOfEach('ABCDEFGH', 18), a: 20, b: 20 },
+    kind: 'split',
+    inputs: 'b',
+    outputs: '4:0 4:4',
+  },
 ];
 
 for (const { name, levels, bytes, kind, inputs = '', outputs = '' } of CASES) {
@@ -278,8 +289,13 @@ class Model {
       kept.sort(([a], [b]) => a - b),
       ([place]) => cutOf(place),
     );
-    ok(parts.size <= plan.numbersCount);
-    for (const [index, part] of parts) this.#add(new Map(part), cuts[index]?.level as number);
+    const firstNumber = this.#number;
+    for (const [index, part] of parts) {
+      while (part.length > 0) {
+        this.#add(new Map(part.splice(0, plan.tableBytesMax)), cuts[index]?.level as number);
+      }
+    }
+    ok(this.#number - firstNumber <= plan.numbersCount);
     this.bytesWritten += kept.length;
     this.#drops = drops.neededBy(this.infos);
     return true;
@@ -336,14 +352,9 @@ class Model {
 
   /** Returns the maximum number of tables that overlap at any key. */
   depth(): number {
-    const starts = this.infos.map(({ firstKey }) => slotIndexOf(firstKey));
-    return Math.max(
-      ...starts.map(
-        (at) =>
-          this.infos.filter((t) => slotIndexOf(t.firstKey) <= at && at <= slotIndexOf(t.lastKey))
-            .length,
-      ),
-    );
+    const spans = this.infos.map(spanOf);
+    const depthAt = (at: number) => spans.filter(({ from, to }) => from <= at && at < to).length;
+    return Math.max(...spans.map(({ from }) => depthAt(from)));
   }
 
   #add(entries: Map<number, number>, level: number): void {
@@ -367,7 +378,6 @@ class Model {
 
 interface Load {
   readonly name: string;
-  readonly seed: string;
   /**
    * Number of keys. Each key has its own slot, so the keys cover one keyspace and part of the next.
    */
@@ -375,8 +385,6 @@ interface Load {
   readonly flushes: number;
   /** Selects the next key to write, 0 <= key < keys. */
   readonly nextKey: (random: SimRandom, written: number) => number;
-  /** Size of the largest step, in tables of full size. */
-  readonly stepMax: number;
 }
 
 /**
@@ -390,43 +398,39 @@ const SPACE_AMPLIFICATION_MAX = 1.3;
  * more during a merge.
  */
 const DEPTH_MAX = 12;
+/** Size of the largest step, in tables of full size. */
+const STEP_MAX = 16;
 
 const FLUSH = 128;
 const LOADS: readonly Load[] = [
   {
     name: 'uniform overwrites of many keys',
-    seed: 'load uniform overwrites of much',
     keys: 20_000,
     flushes: 900,
     nextKey: (random, written) => (written < 20_000 ? written : random.between(0, 19_999)),
-    stepMax: 16,
   },
   {
     name: 'uniform overwrites of few keys',
-    seed: 'load uniform overwrites of little',
     keys: 1_000,
     flushes: 400,
     nextKey: (random) => random.between(0, 999),
-    stepMax: 16,
   },
   {
     name: 'a tenth of the slots gets nearly all writes',
-    seed: 'load a tenth of the slots gets nearly all writes',
     keys: 20_000,
     flushes: 700,
     nextKey: (random) =>
       random.chance(0.9) ? random.between(0, 1_999) : random.between(0, 19_999),
-    // Output splits are planned as if a table's bytes were spread evenly, which is not the case
-    // here.
-    stepMax: 40,
   },
 ];
 
-for (const load of LOADS) {
-  test(`${load.name}: amplification is bounded and compaction terminates`, () => {
+const RUNS = LOADS.flatMap((load) => seedsFrom(1, 2).map((seed) => ({ load, seed })));
+
+for (const { load, seed } of RUNS) {
+  test(`${load.name}, seed ${seed}: amplification and steps are bounded`, () => {
     const options: PlanOptions = { fanOut: 4, tableBytesTarget: FLUSH, lastLevel: 20 };
     const model = new Model(options);
-    const random = new SimRandom(load.seed);
+    const random = new SimRandom(`load ${seed}`);
     const live = new Set<number>();
     let written = 0;
     let depth = 0;
@@ -448,7 +452,7 @@ for (const load of LOADS) {
     ok(writeAmplification <= WRITE_AMPLIFICATION_MAX, report);
     ok(space <= SPACE_AMPLIFICATION_MAX, report);
     ok(depth <= DEPTH_MAX, report);
-    ok(step <= load.stepMax, report);
+    ok(step <= STEP_MAX, report);
   });
 }
 

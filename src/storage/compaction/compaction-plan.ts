@@ -8,7 +8,7 @@
 //   level 19     [  ][  ][ ][  ]                     an older one, merged from fanOut such runs
 //   level 20     [][][][][][][][][][][][][][][][]    the last level: one run with most of the data
 //
-// There are four kinds of steps. Each works within one region, so it needs free space for only a
+// There are five kinds of steps. Each works within one region, so it needs free space for only a
 // few tables:
 //
 //   flushed   level 0 has fanOut tables: all of them are merged into one run
@@ -19,6 +19,8 @@
 //             data, everything is merged at once
 //   dropped   1/fanOut of a table was dropped since it was written: it is rewritten, alone or, at
 //             level 0, with all other tables of that level
+//   split     a tier or bottom step would exceed STEP_TABLES_MAX, because one table covers many
+//             others: that table is divided first, so that smaller regions can be merged
 //
 // Each byte is therefore written once per tier, and finally once more together with about fanOut
 // bytes of the last level. The tables take at most 1 + 1/fanOut times the size of the last level. A
@@ -38,12 +40,14 @@
 // that triggers the bottom step therefore includes the size of large values in value files, and
 // counts each removal as an average last-level entry, because that is what the removal may free.
 
+import { assert } from '../../base/assert.ts';
 import type { DropMap } from '../drop-map.ts';
 import type { TableInfo, TableKey } from '../table-entry.ts';
 import { bytesOfUses } from '../values/value-pointer.ts';
 import {
   bytesWithin,
   contains,
+  halvesOf,
   intersects,
   keyAt,
   type Region,
@@ -82,7 +86,7 @@ export interface CompactionPlan {
    * The kind of step. `relocation` is planned in relocation.ts, `reclaim` in reclaim-plan.ts, and
    * the other kinds in this file.
    */
-  readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'relocation' | 'reclaim';
+  readonly kind: 'flushed' | 'tier' | 'bottom' | 'dropped' | 'split' | 'relocation' | 'reclaim';
   readonly inputs: readonly TableInfo[];
   /** Newer tables that are read but not rewritten. Input entries that they replace are omitted. */
   readonly masks?: readonly TableInfo[];
@@ -113,13 +117,20 @@ export interface Step {
   readonly kind: CompactionPlan['kind'];
   readonly inputs: readonly TableInfo[];
   readonly urgency: number;
+  /** The region from which the inputs were chosen, if any. */
+  readonly region?: Region;
 }
 
 /**
- * Preferred maximum size of a step, in full-size tables. If all data fits within this limit,
- * everything is merged at once.
+ * Preferred size of a step, in full-size tables. A split aims at it. If all data fits within this
+ * size, everything is merged at once.
  */
-const STEP_TABLES_MAX = 8;
+const STEP_TABLES_PREFERRED = 8;
+/**
+ * Maximum size of a step within a region, in full-size tables. Only a region of a single slot can
+ * exceed it. A lower limit costs more splits, each of which writes a table once more.
+ */
+const STEP_TABLES_MAX = 16;
 
 export interface TablesToPlan {
   readonly sound: readonly TableInfo[];
@@ -147,7 +158,7 @@ export function planCompaction(
     if (step !== undefined && step.urgency > (maximum?.urgency ?? 0)) maximum = step;
   }
   if (maximum === undefined) return undefined;
-  const plan = planOutputs(maximum, stacks, options);
+  const plan = planSplit(maximum, stacks, options) ?? planOutputs(maximum, stacks, options);
   if (plan.outputs.every(({ level }) => level > 0)) return plan;
   // No level is free for the output. Merging everything above the last level into one run frees
   // levels.
@@ -171,7 +182,8 @@ function tierStep(stacks: TableStacks, { fanOut }: PlanOptions): Step | undefine
   for (const region of stacks.upperRegions) {
     for (const runs of groupSimilarRuns(stacks.columnOf(region), region, fanOut)) {
       const inputs = runs.flat();
-      const step: Step = { kind: 'tier', inputs, urgency: stacks.heightOf(inputs) / fanOut };
+      const urgency = stacks.heightOf(inputs) / fanOut;
+      const step: Step = { kind: 'tier', inputs, urgency, region };
       if (step.urgency >= 1 && isBetter(step, best)) best = step;
     }
   }
@@ -211,22 +223,20 @@ function bottomStep(stacks: TableStacks, options: PlanOptions): Step | undefined
   if (lastBytes === 0) return firstBottomStep(stacks, options);
   const urgency = (stacks.weightOf(above) / stacks.weightOf(last)) * fanOut;
   if (urgency < 1) return undefined;
-  const small = STEP_TABLES_MAX * tableBytesTarget;
+  const small = STEP_TABLES_PREFERRED * tableBytesTarget;
   if (aboveBytes + lastBytes <= small) return { kind: 'bottom', inputs: stacks.all, urgency };
-  let best: { readonly inputs: readonly TableInfo[]; readonly score: number } | undefined;
+  let best: { readonly step: Step; readonly share: number } | undefined;
   for (const region of stacks.upperRegions) {
     const above = stacks.columnOf(region).flat();
     if (above.length === 0) continue;
     const inputs = [...above, ...stacks.lastIn(region)];
-    // Prefer small steps, and regions with much data above the last level and little data in it.
+    // Prefer regions with much data above the last level and little data in it.
     const share = stacks.weightOf(above) / bytesOf(inputs);
-    const score = share * Math.min(1, small / bytesOf(inputs));
-    if (score > (best?.score ?? 0)) best = { inputs, score };
+    const step: Step = { kind: 'bottom', inputs, urgency, region };
+    if (share > (best?.share ?? 0)) best = { step, share };
   }
   // If all data above the last level is at level 0, merge it into a run first.
-  return best === undefined
-    ? { kind: 'flushed', inputs: flushed, urgency }
-    : { kind: 'bottom', inputs: best.inputs, urgency };
+  return best?.step ?? { kind: 'flushed', inputs: flushed, urgency };
 }
 
 /**
@@ -260,6 +270,26 @@ function droppedStep(
   const inputs = best.table.level === 0 ? flushed : [best.table];
   const urgency = best.share * fanOut;
   return urgency >= 1 ? { kind: 'dropped', inputs, urgency } : undefined;
+}
+
+/**
+ * Returns the split that must precede a step that is too large. It divides the oldest table that
+ * spans both halves of the step's region, because no newer table there can be merged without it.
+ */
+function planSplit(
+  { inputs, region, urgency }: Step,
+  stacks: TableStacks,
+  options: PlanOptions,
+): CompactionPlan | undefined {
+  const { tableBytesTarget } = options;
+  if (region === undefined || region.to - region.from === 1) return undefined;
+  if (bytesOf(inputs) <= STEP_TABLES_MAX * tableBytesTarget) return undefined;
+  const table = stacks.oldestAcross(region);
+  const tables = [...new Set([table, ...inputs])];
+  const regions = halvesOf(region)
+    .flatMap((half) => splitIntoRegions(tables, STEP_TABLES_PREFERRED * tableBytesTarget, half))
+    .filter((each) => intersects(each, spanOf(table)));
+  return planOutputs({ kind: 'split', inputs: [table], urgency }, stacks, options, regions);
 }
 
 /**
@@ -367,6 +397,16 @@ export class TableStacks {
       column.unshift(run);
     }
     return column;
+  }
+
+  /** Returns the deepest table above the last level whose region is this one of `upperRegions`. */
+  oldestAcross(region: Region): TableInfo {
+    const table = this.#levels
+      .filter(({ level }) => level < this.#lastLevel)
+      .flatMap(({ tables }) => this.#within(tables, region))
+      .findLast((each) => contains(region, regionOf(each)) && contains(regionOf(each), region));
+    assert(table !== undefined, 'an upper region is the region of a table');
+    return table;
   }
 
   /**

@@ -89,24 +89,32 @@ export function intersection(one: Span, other: Span): Span {
   return { from: Math.max(one.from, other.from), to: Math.min(one.to, other.to) };
 }
 
+/** Divides a region of more than one slot. */
+export function halvesOf({ from, to }: Region): Region[] {
+  const middle = (from + to) / 2;
+  return [
+    { from, to: middle },
+    { from: middle, to },
+  ];
+}
+
 /**
- * Divides the tables' key range into regions that each hold about `bytesTarget` bytes or consist of
- * a single slot.
+ * Divides the tables' key range within a region into regions that each hold about `bytesTarget`
+ * bytes or consist of a single slot.
  */
-export function splitIntoRegions(tables: readonly TableInfo[], bytesTarget: number): Region[] {
+export function splitIntoRegions(
+  tables: readonly TableInfo[],
+  bytesTarget: number,
+  within = EVERYWHERE,
+): Region[] {
   // A region of up to 1.5 times the target size is not split, because its halves would be further
   // from the target.
   const bytesMax = 1.5 * bytesTarget;
   const splitRegion = (region: Region): Region[] => {
     const bytes = tables.reduce((sum, table) => sum + bytesWithin(table, region), 0);
     if (bytes === 0) return [];
-    const size = region.to - region.from;
-    if (bytes <= bytesMax || size === 1) return [region];
-    const middle = region.from + size / 2;
-    return [
-      ...splitRegion({ from: region.from, to: middle }),
-      ...splitRegion({ from: middle, to: region.to }),
-    ];
+    if (bytes <= bytesMax || region.to - region.from === 1) return [region];
+    return halvesOf(region).flatMap(splitRegion);
   };
-  return splitRegion(EVERYWHERE);
+  return splitRegion(within);
 }
