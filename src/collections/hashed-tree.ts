@@ -48,6 +48,34 @@ export class HashedTree {
     this.tree.setAll(hashed.filter(isLast).map(treeEntryOf));
   }
 
+  /**
+   * Reads and writes many names in one pass each. `update` gets the index of each name and its
+   * value, and returns a new value or undefined. If a name occurs twice, nothing happens and the
+   * result is false.
+   */
+  updateAll(
+    names: readonly Buffer[],
+    update: (index: number, value: Buffer | undefined) => Buffer | undefined,
+  ): boolean {
+    const sorted = names.map((name, index) => {
+      const hash = this.#hashOf(name);
+      return { hash, name, index, key: joinKey(hash, name) };
+    });
+    sorted.sort(compareHashed);
+    if (sorted.some((each, at) => at > 0 && compareHashed(sorted[at - 1]!, each) === 0)) {
+      return false;
+    }
+    const values = this.tree.getAll(sorted);
+    const changed: Entry[] = [];
+    for (let at = 0; at < sorted.length; at++) {
+      const { index, key } = sorted[at]!;
+      const value = update(index, values[at]);
+      if (value !== undefined) changed.push({ key, value });
+    }
+    this.tree.setAll(changed);
+    return true;
+  }
+
   /** Returns the previous value. */
   delete(name: Buffer): Buffer | undefined {
     return this.tree.delete(this.#keyOf(name));
@@ -101,7 +129,7 @@ interface Hashed {
   readonly value: Buffer;
 }
 
-function compareHashed(a: Hashed, b: Hashed): number {
+function compareHashed(a: Omit<Hashed, 'value'>, b: Omit<Hashed, 'value'>): number {
   return a.hash - b.hash || a.name.compare(b.name);
 }
 

@@ -110,6 +110,23 @@ test('a long range is removed in a few writes, and later writes clean the index'
   check();
 });
 
+test('a batch of numbered members reads few pages, and replaces stale index entries', () => {
+  const { pages, use, check } = storedSet(PAGE_SIZES);
+  const elements = ascending(11_000);
+  use((set) => finish(set.fill(elements.slice(0, 10_000))));
+  pages.reads = 0;
+  use((set) => set.addAll(elements.slice(10_000)));
+  assert.ok(pages.reads < 30, `${pages.reads} reads`);
+  use((set) => set.removeRange({ start: 0, end: 5_000 }));
+  const outcomes = use((set) => set.addAll(elements.slice(4_998, 5_002)));
+  assert.deepEqual(
+    outcomes.map(({ kind }) => kind),
+    ['added', 'added', 'unchanged', 'unchanged'],
+  );
+  use((set) => assert.deepEqual(scanAll(set), elements.slice(4_998).map(text).sort()));
+  check();
+});
+
 test('the index shrinks at once if few members remain', () => {
   const { pages, use, check } = storedSet(PAGE_SIZES);
   use((set) => finish(set.fill(ascending(5000))));

@@ -92,11 +92,10 @@ export class SortedSet {
   }
 
   addAll(elements: readonly Scored[], options: AddOptions = {}): AddOutcome[] {
-    const isBatch =
-      elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex && areDistinct(elements);
-    const outcomes = isBatch
-      ? this.#addDistinct(elements, options)
-      : elements.map((element) => this.#add(element, options));
+    const isBatch = elements.length >= PREFETCHED_NAMES_MIN && this.#hasIndex;
+    const outcomes =
+      (isBatch ? this.#addDistinct(elements, options) : undefined) ??
+      elements.map((element) => this.#add(element, options));
     if (outcomes.some(isWritten)) this.#cleanIndex();
     return outcomes;
   }
@@ -182,10 +181,13 @@ export class SortedSet {
   /** Returns the member's key in the order. */
   #keyOf(member: Buffer): Buffer | undefined {
     if (!this.#hasIndex) return this.#order.find(member, SCORE_BYTES)?.entry.key;
-    const score = this.#index.get(member);
+    return this.#keyFromIndex(member, this.#index.get(member), this.#hasStaleEntries);
+  }
+
+  #keyFromIndex(member: Buffer, score: Buffer | undefined, mayBeStale: boolean) {
     if (score === undefined) return undefined;
     const key = joinKey(score, member);
-    return this.#hasStaleEntries && this.#order.get(key) === undefined ? undefined : key;
+    return mayBeStale && this.#order.get(key) === undefined ? undefined : key;
   }
 
   #add(element: Scored, options: AddOptions): AddOutcome {
@@ -202,25 +204,31 @@ export class SortedSet {
     return outcome;
   }
 
-  /** Like #add() for each of the distinct members, but inserts into each tree in one pass. */
-  #addDistinct(elements: readonly Scored[], options: AddOptions): AddOutcome[] {
-    const written: Scored[] = [];
-    const added: Buffer[] = [];
+  /**
+   * Like #add() for each element, but visits each tree in one pass. Returns undefined, and changes
+   * nothing, unless the members are distinct.
+   */
+  #addDistinct(elements: readonly Scored[], options: AddOptions): AddOutcome[] | undefined {
+    const outcomes = new Array<AddOutcome>(elements.length);
+    const written: (Scored & Entry)[] = [];
+    const mayBeStale = this.#hasStaleEntries;
+    const update = (at: number, indexed: Buffer | undefined) => {
+      const { member, score } = elements[at]!;
+      const oldKey = this.#keyFromIndex(member, indexed, mayBeStale);
+      const outcome = decideAddition(oldKey, score, options);
+      outcomes[at] = outcome;
+      if (!isWritten(outcome)) return undefined;
+      if (oldKey !== undefined) this.#order.delete(oldKey);
+      const key = orderKey(outcome.score, member);
+      written.push({ member, score: outcome.score, key, value: NO_BYTES });
+      return key.subarray(0, SCORE_BYTES);
+    };
     try {
-      const oldKeys = elements.map(({ member }) => this.#keyOf(member));
-      const outcomes = elements.map(({ member, score }, at) => {
-        const oldKey = oldKeys[at];
-        const outcome = decideAddition(oldKey, score, options);
-        if (!isWritten(outcome)) return outcome;
-        if (oldKey === undefined) added.push(member);
-        else this.#order.delete(oldKey);
-        written.push({ member, score: outcome.score });
-        return outcome;
-      });
-      const keys = written.sort(compareScored).map(({ member, score }) => orderKey(score, member));
-      this.#order.setAll(keys.map((key) => ({ key, value: NO_BYTES })));
-      this.#index.setAll(keys.map(indexEntryOf));
-      for (const member of added) this.#adaptEncoding(member);
+      if (!this.#index.updateAll(elements.map(memberOf), update)) return undefined;
+      this.#order.setAll(written.sort(compareScored));
+      for (const [at, { kind }] of outcomes.entries()) {
+        if (kind === 'added') this.#adaptEncoding(elements[at]!.member);
+      }
       return outcomes;
     } catch (error) {
       // A page is not in memory, so the pages of all other members are loaded along with it.
@@ -319,10 +327,6 @@ function decideAddition(
 
 function isWritten(outcome: AddOutcome): outcome is AddOutcome & { kind: 'added' | 'updated' } {
   return outcome.kind === 'added' || outcome.kind === 'updated';
-}
-
-function areDistinct(elements: readonly Scored[]): boolean {
-  return new Set(elements.map(({ member }) => member.toString('latin1'))).size === elements.length;
 }
 
 function indexEntryOf(key: Buffer): Entry {

@@ -50,6 +50,7 @@ const EMPTY_INNER = Buffer.from([INNER]);
 
 /** The cells that lead from the root to a node. */
 type Path = Cell[];
+type Keyed = Pick<Entry, 'key'>;
 
 export class Tree {
   readonly #pages: PageChanges;
@@ -77,6 +78,13 @@ export class Tree {
   get(key: Buffer): Buffer | undefined {
     const cell = this.#seekKey(key, []);
     return isAtKey(cell, key) ? cell.value() : undefined;
+  }
+
+  /** Like get() for entries with ascending keys, but reads each page only once. */
+  getAll(entries: readonly Keyed[]): (Buffer | undefined)[] {
+    const values: (Buffer | undefined)[] = [];
+    if (entries.length > 0) this.#collect(this.#root.node, entries, values);
+    return values;
   }
 
   /** Inserts or replaces an element, and returns the previous value. */
@@ -265,6 +273,25 @@ export class Tree {
   /** Starts to load the elements from `start` to before `end`. */
   prefetchRange(start: number, end: number): void {
     this.#prefetchRange(this.#root.node, start, end);
+  }
+
+  #collect(node: Buffer, entries: readonly Keyed[], values: (Buffer | undefined)[]): void {
+    if (isLeaf(node)) {
+      const cell = new Cell(node);
+      cell.next();
+      for (const { key } of entries) {
+        while (cell.from < cell.to && cell.compareKey(key) < 0) cell.next();
+        values.push(isAtKey(cell, key) ? cell.value() : undefined);
+      }
+      return;
+    }
+    for (let start = 0, from = FIRST_CELL; start < entries.length; ) {
+      const cell = childForKey(node, entries[start]!.key, from);
+      const own = entriesOfChild(cell, entries, start);
+      this.#collect(this.#pages.read(cell.page), own, values);
+      start += own.length;
+      from = cell.from;
+    }
   }
 
   #prefetchKeys(node: Buffer, entries: readonly Entry[]): void {
@@ -521,14 +548,14 @@ function mergeIntoLeaf(node: Buffer, entries: readonly Entry[], total: Merged): 
 }
 
 /** Returns the entry at `start`, and those after it that belong to the same child. */
-function entriesOfChild(child: Cell, entries: readonly Entry[], start: number): Entry[] {
+function entriesOfChild<Item extends Keyed>(child: Cell, entries: readonly Item[], start: number) {
   const next = new Cell(child.node, child.to);
   next.next();
   return entriesBefore(next, entries, start);
 }
 
 /** Returns the entry at `start`, and those after it with a lower key than the cell, if any. */
-function entriesBefore(cell: Cell, entries: readonly Entry[], start: number): Entry[] {
+function entriesBefore<Item extends Keyed>(cell: Cell, entries: readonly Item[], start: number) {
   let end = cell.from === cell.to ? entries.length : start + 1;
   while (end < entries.length && cell.compareKey(entries[end]!.key) > 0) end += 1;
   return entries.slice(start, end);
