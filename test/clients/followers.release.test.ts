@@ -52,7 +52,9 @@ test('clients keep working while nodes join and leave', async (t) => {
       return written?.isApplied ? written.epoch : undefined;
     });
   };
-  equal(await epochOfReceipt(), 1);
+  await until('the cluster has made its first decision', async () => (await topology()).epoch > 1);
+  const { epoch: firstEpoch } = await topology();
+  equal(await epochOfReceipt(), firstEpoch);
 
   const crowd = await ClientCrowd.start(cluster);
   try {
@@ -79,7 +81,7 @@ test('clients keep working while nodes join and leave', async (t) => {
     await crowd.stop();
   }
   const { epoch } = await topology();
-  ok(epoch > 1);
+  ok(epoch > firstEpoch);
   equal(await epochOfReceipt(), epoch);
   crowd.check(t, 'one joined and one left');
 });

@@ -14,6 +14,8 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { until } from '../support/until.ts';
 
 const MISSED_WRITES = 500;
+/** A new cluster decides one topology by itself (node/control/first-decision.ts). */
+const FIRST_DECIDED_EPOCH = 2;
 /** Slot migration takes seconds, or up to a minute on a busy machine. */
 const LONG_WAIT = { everyMs: 250, msMax: 240_000 };
 
@@ -85,7 +87,7 @@ test('a node is added, and another one removed', async (t) => {
     deepEqual([same.code, same.stdout], [0, 'done: no copies have to move\n']);
     const { epoch, moves } = (await request('GET', 'topology'))
       .response as unknown as TopologyReport;
-    deepEqual([epoch, moves], [1, undefined]);
+    deepEqual([epoch, moves], [FIRST_DECIDED_EPOCH, undefined]);
     equal(typeof answer.slots, 'number');
     equal((await request('PATCH', 'members/n1', '{"capacity":0}')).status, 400);
     equal((await request('DELETE', 'members/n1?lost=true')).status, 400);
