@@ -13,8 +13,8 @@ import { until } from '../support/until.ts';
 
 const ELEMENTS = 10_000_000;
 const SCATTERED = 20_000;
-/** Names whose numbers differ by this much do not share pages (collections/name-hash.ts). */
-const NEIGHBOURS = 1_000;
+/** It has no factor in common with ELEMENTS, so its multiples are distinct and far apart. */
+const STRIDE = 7_654_321;
 const BATCH = 1_000;
 const MEMORY_MIB = 32;
 const LOAD = { connections: 1, depth: 4 };
@@ -57,12 +57,17 @@ async function start(t: TestContext) {
 
 test('a collection may be larger than memory, and leaves nothing', requires('linux'), async (t) => {
   const { cluster, first, redis, step, waitForSpace } = await start(t);
-  const add = (index: number) => ['SADD', 'large', ...batchAt(index, nameOf)];
+  const add = (index: number) => {
+    return ['ZADD', 'large', ...batchAt(index, (rank) => [String(rank), nameOf(rank)]).flat()];
+  };
   await step(`${ELEMENTS} members`, () => {
     return runLoad(first, { ...LOAD, count: ELEMENTS / BATCH, commandAt: add });
   });
-  const update = (index: number) => ['SADD', 'large', nameOf(ELEMENTS + index * NEIGHBOURS)];
-  await step(`${SCATTERED} scattered members`, () => {
+  const update = (index: number) => {
+    const rank = (index * STRIDE) % ELEMENTS;
+    return ['ZADD', 'large', String(rank + 0.5), nameOf(rank)];
+  };
+  await step(`${SCATTERED} scattered updates`, () => {
     return runLoad(first, { count: SCATTERED, connections: 4, depth: 25, commandAt: update });
   });
 
@@ -73,8 +78,8 @@ test('a collection may be larger than memory, and leaves nothing', requires('lin
   const isRebuilt = async () => (await metricsOf(third))('kvorum_refilling_slots') === 0;
   await step('rebuild', () => until('the node is rebuilt', isRebuilt, SLOW));
   ok((await dataBytesOf(third)) > (await dataBytesOf(first)) / 2, 'the node has the pages');
-  equal(await redis.send('SCARD', 'large'), ELEMENTS + SCATTERED);
-  equal(await redis.send('SISMEMBER', 'large', nameOf(7_654_321)), 1);
+  equal(await redis.send('ZCARD', 'large'), ELEMENTS);
+  equal(await redis.send('ZRANK', 'large', nameOf(STRIDE)), STRIDE);
 
   await step('DEL', async () => equal(await redis.send('DEL', 'large'), 1));
   await waitForSpace();
