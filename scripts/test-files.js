@@ -12,55 +12,64 @@ const ISOLATED = /^(test|bench|src\/(host|cli|client|merge))\//;
 /** Top-level hooks and await, mocks and the allocation guard affect all files of a process. */
 const PROCESS_WIDE =
   /^(before|after)(Each)?\(|^(const .* = )?await |\bmock\.|refuseLargeAllocations/m;
-/** Large enough to amortize process startup, and small enough to keep all processors busy. */
-const FILES_PER_PROCESS = 12;
+/**
+ * The number of files in a process, by suite: large enough to amortize loading and compiling the
+ * product, and small enough to keep all processors busy.
+ */
+const FILES_PER_PROCESS = { long: 5, quick: 20 };
+/** Tests that use only simulated time or no time at all. */
+const SIMULATED = new RegExp(
+  '^(sim|test/tidy|src/(base|causality|collections|consensus|datatypes|membership|node|protocol|' +
+    'replication|ring|storage|topology))/',
+);
+/** Marks the exceptions among them: tests with an outside program or with the real clock. */
+const REAL_TIME = /^import .*\/(tools|node-clock|test-context)\.ts';$/m;
+/** These files take longest, so they have their own processes and start first. */
+const LONGEST = /^sim\/.*\/(mutants|canaries)\.long\./;
 
 /**
  * Returns the sorted paths of the test files that contain one of `words`, or of all files of
- * `suite` if `words` is empty.
+ * `suites` if `words` is empty.
  */
-export function testFiles({ words, suite }) {
+export function testFiles({ words, suites }) {
   const tests = FOLDERS.flatMap(filesUnder)
     .filter((file) => file.endsWith('.test.ts'))
     .sort();
   if (words.length > 0) return tests.filter((file) => words.some((word) => file.includes(word)));
-  return tests.filter((file) => {
-    return suiteOf(file) === suite || (suite === 'release' && read(file).includes(REPEATS));
-  });
-}
-
-/** Whether the file starts real nodes. */
-export function usesRealProcesses(file) {
-  return file.startsWith('test/') && !file.startsWith('test/tidy');
+  const isRepeated = (file) => suites.includes('release') && read(file).includes(REPEATS);
+  return tests.filter((file) => suites.includes(suiteOf(file)) || isRepeated(file));
 }
 
 /**
- * Whether the file uses only simulated time or no time at all, so that a slow processor cannot make
- * it fail.
+ * Returns 'simulated' if a slow processor cannot make the file fail, 'real nodes' if the file
+ * starts nodes, and 'real time' otherwise.
  */
-export function isSimulated(file) {
-  return /^(sim|src\/(causality|consensus|membership|ring|storage|topology))\//.test(file);
+export function kindOf(file) {
+  if (SIMULATED.test(file)) return REAL_TIME.test(read(file)) ? 'real time' : 'simulated';
+  return file.startsWith('test/') ? 'real nodes' : 'real time';
 }
 
 /**
- * Groups files into jobs, each of which is one process. Most quick files spend more time on loading
- * and compiling the product than on their tests, so neighbours share a process.
+ * Groups files into jobs, each of which is one process. Most files spend much of their time on
+ * loading and compiling the product, so neighbours share a process. The long jobs come first, so
+ * that the processors finish at about the same time.
  */
 export function groupIntoJobs(files) {
-  const shared = files.filter(mayShareProcess);
-  const jobs = [];
-  for (let at = 0; at < shared.length; at += FILES_PER_PROCESS) {
-    jobs.push(shared.slice(at, at + FILES_PER_PROCESS));
-  }
-  const single = files.filter((file) => !shared.includes(file));
-  // The long jobs start first, so that the processors finish at about the same time.
-  const isQuick = (file) => suiteOf(file) === 'quick';
-  const [quick, long] = [single.filter(isQuick), single.filter((file) => !isQuick(file))];
-  return [...long.map((file) => [file]), ...jobs, ...quick.map((file) => [file])];
+  const longest = files.filter((file) => LONGEST.test(file));
+  const jobs = ['release', 'long', 'quick'].flatMap((suite) => {
+    const ofSuite = files.filter((file) => suiteOf(file) === suite && !longest.includes(file));
+    const shared = ofSuite.filter(mayShareProcess);
+    const single = ofSuite.filter((file) => !shared.includes(file));
+    const groups = [];
+    while (shared.length > 0) groups.push(shared.splice(0, FILES_PER_PROCESS[suite]));
+    return [...groups, ...single.map((file) => [file])];
+  });
+  return [...longest.map((file) => [file]), ...jobs];
 }
 
 function mayShareProcess(file) {
-  return suiteOf(file) === 'quick' && !ISOLATED.test(file) && !PROCESS_WIDE.test(read(file));
+  if (ISOLATED.test(file) || PROCESS_WIDE.test(read(file))) return false;
+  return suiteOf(file) === 'quick' || (suiteOf(file) === 'long' && kindOf(file) === 'simulated');
 }
 
 function suiteOf(file) {

@@ -1,4 +1,5 @@
-// Runs one job of the test runner: a process with one test file, or with several that share it.
+// Runs one job of the test runner: a check, or a process with one test file or with several that
+// share it.
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,10 +9,12 @@ import { join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { ROOT, runtime } from './checkout.js';
 import { CACHE } from './program.js';
+import { kindOf } from './test-files.js';
 
 /** Job timeout: longer than any healthy job takes, even on a busy machine. */
 const JOB_MS_MAX = 15 * 60 * 1000;
-const RELEASE_JOB_MS_MAX = 60 * 60 * 1000;
+/** The timeout in the release suite, and of a job that may have to wait for the processor. */
+const LONG_JOB_MS_MAX = 60 * 60 * 1000;
 /** The totals that the spec reporter prints for each process. */
 const TOTALS = /^ℹ (tests|suites|pass|fail|cancelled|skipped|todo|duration_ms) [\d.]+\n/gm;
 
@@ -24,21 +27,63 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) {
 }
 
 /**
- * Returns the counts of passed, failed and skipped tests, the output, and the duration of each file
- * in milliseconds. With `inBackground`, the job runs at a lower priority.
+ * Returns the counts of passed, failed and skipped tests, the output, and the result and times of
+ * each file. With `inBackground`, the job runs at a lower priority.
  */
-export async function runJob(files, { inBackground = false } = {}) {
-  const directory = mkdtempSync(join(tmpdir(), 'kvorum-test-'));
-  const [outputFile, reportFile] = ['output', 'report'].map((name) => join(directory, name));
-  writeFileSync(reportFile, '');
-  const args = [
-    `--import=${urlOf('test/support/test-process.ts')}`,
-    ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
-    `--test-reporter=${urlOf('scripts/test-reporter.js')}`,
-    `--test-reporter-destination=${reportFile}`,
-    files.length === 1 ? files[0] : writeEntry(directory, files),
-  ];
+export function runJob(files, { inBackground = false } = {}) {
+  return inTemporaryDirectory(async (directory) => {
+    const reportFile = join(directory, 'report');
+    writeFileSync(reportFile, '');
+    const args = [
+      `--import=${urlOf('test/support/test-process.ts')}`,
+      ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
+      `--test-reporter=${urlOf('scripts/test-reporter.js')}`,
+      `--test-reporter-destination=${reportFile}`,
+      files.length === 1 ? files[0] : writeEntry(directory, files),
+    ];
+    const isLong = kindOf(files[0]) === 'simulated' || process.env.KVORUM_FUZZ !== undefined;
+    const timeout = isLong || files[0].endsWith('.release.test.ts') ? LONG_JOB_MS_MAX : JOB_MS_MAX;
+    const run = await runProcess(args, { directory, inBackground, timeout });
+    const { counts, cpuMs, byFile } = JSON.parse(readFileSync(reportFile, 'utf8') || '{}');
+    const { passed = 0, failed = 0, cancelled = 0, skipped = 0, todo = 0 } = counts ?? {};
+    // A process that exits before writing its report has not run all of its tests, regardless of
+    // its exit code.
+    const isOk = run.code === 0 && counts !== undefined;
+    const whole = { name: files.join(' '), isOk, ms: run.ms, cpuMs };
+    const isSplit = files.length > 1 && (isOk || failed > 0);
+    const ending = isOk ? '' : `✖ ${whole.name}: ended with ${run.ending} after ${run.ms} ms\n`;
+    return {
+      passed,
+      failed: Math.max(failed + cancelled, isOk ? 0 : 1),
+      skipped: skipped + todo,
+      output: run.output.replace(TOTALS, '') + ending,
+      times: isSplit ? splitTimes(byFile, cpuMs) : [whole],
+    };
+  });
+}
+
+/** Runs a script, and returns a result like that of a job with one test. */
+export function runCheck(name, args, { inBackground = false } = {}) {
+  return inTemporaryDirectory(async (directory) => {
+    const options = { directory, inBackground, timeout: JOB_MS_MAX };
+    const { code, ms, output } = await runProcess(args, options);
+    const [passed, failed, ending] = code === 0 ? [1, 0, ''] : [0, 1, `✖ ${name}\n`];
+    const times = [{ name, isOk: code === 0, ms }];
+    return { passed, failed, skipped: 0, output: output + ending, times };
+  });
+}
+
+/** Splits the processor time of a shared process among its files, in proportion to wall time. */
+function splitTimes(byFile, cpuMs) {
+  const totalMs = Object.values(byFile).reduce((sum, { ms }) => sum + ms, 0);
+  return Object.entries(byFile).map(([file, { isOk, ms }]) => {
+    return { name: relative(ROOT, file), isOk, ms, cpuMs: (cpuMs * ms) / totalMs };
+  });
+}
+
+async function runProcess(args, { directory, inBackground, timeout }) {
   // Output goes to a file, because a process leaked by a test would keep a pipe open.
+  const outputFile = join(directory, 'output');
   const descriptor = openSync(outputFile, 'a');
   const startedAt = Date.now();
   const child = spawn(runtime(), args, {
@@ -47,7 +92,7 @@ export async function runJob(files, { inBackground = false } = {}) {
     // files.
     env: { ...process.env, NODE_COMPILE_CACHE: CACHE },
     stdio: ['ignore', descriptor, descriptor],
-    timeout: files[0].endsWith('.release.test.ts') ? RELEASE_JOB_MS_MAX : JOB_MS_MAX,
+    timeout,
     killSignal: 'SIGKILL',
   });
   closeSync(descriptor);
@@ -55,24 +100,17 @@ export async function runJob(files, { inBackground = false } = {}) {
   running.add(child);
   const [code, signal] = await once(child, 'exit');
   running.delete(child);
-  const ms = Date.now() - startedAt;
-  const output = readFileSync(outputFile, 'utf8').replace(TOTALS, '');
-  const { counts, msByFile = {} } = JSON.parse(readFileSync(reportFile, 'utf8') || '{}');
-  rmSync(directory, { recursive: true, force: true });
+  const [ms, output] = [Date.now() - startedAt, readFileSync(outputFile, 'utf8')];
+  return { code, ending: signal ?? `code ${code}`, ms, output };
+}
 
-  const { passed = 0, failed = 0, cancelled = 0, skipped = 0, todo = 0 } = counts ?? {};
-  // A process that exits before writing its report has not run all of its tests, regardless of its
-  // exit code.
-  const isClean = code === 0 && counts !== undefined;
-  const ending = `✖ ${files.join(' ')}: ended with ${signal ?? `code ${code}`} after ${ms} ms\n`;
-  const shares = Object.entries(msByFile).map(([file, each]) => [relative(ROOT, file), each]);
-  return {
-    passed,
-    failed: Math.max(failed + cancelled, isClean ? 0 : 1),
-    skipped: skipped + todo,
-    output: isClean ? output : output + ending,
-    durations: files.length === 1 ? [[files[0], ms]] : shares,
-  };
+async function inTemporaryDirectory(act) {
+  const directory = mkdtempSync(join(tmpdir(), 'kvorum-test-'));
+  try {
+    return await act(directory);
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
 }
 
 /**

@@ -1,51 +1,78 @@
 // The test runner. It runs on the pinned Node.js, and every file belongs to one suite:
 //
-//   npm test                   types, lint and format, and *.test.ts
-//   npm run test:long          *.long.test.ts
-//   npm run test:release       *.release.test.ts, and the randomized tests with more seeds
-//   npm test -- src/ring tidy  the files of any suite with one of these words in their path
+//   npm test                     types, lint and format, and *.test.ts
+//   npm run test:long            *.long.test.ts
+//   npm test -- --quick --long   both in one schedule, as in CI
+//   npm run test:release         *.release.test.ts, and the randomized tests with more seeds
+//   npm test -- src/ring tidy    the files of any suite with one of these words in their path
 //
-// Files with real nodes run one at a time, because the nodes have real deadlines. Simulations use
-// the processor time that those files leave, at a lower priority.
+// Tests that use real time have real deadlines, so they run in the foreground, and those that start
+// nodes run one at a time. Everything else uses the processor time that they leave, at a lower
+// priority:
 //
-// Every stage runs, even if an earlier stage failed. The last line is `N passed, N failed, N
-// skipped`, counted by node:test; types and lint count as one test each.
+//   foreground   tests with real time, on all cores → build → tests with real nodes, one by one
+//   background   types and lint → mutants, simulations and pure functions, on all cores
+//
+// Everything runs, even after a failure. The last line is `N passed, N failed, N skipped`, counted
+// by node:test; types and lint count as one test each. The times of all files are written to
+// .kvorum/test-times.tsv.
 
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
-import { ROOT, runtime } from './checkout.js';
-import { runChild } from './child.js';
+import { ROOT } from './checkout.js';
 import { ensureSetUp } from './setup.js';
-import { groupIntoJobs, isSimulated, testFiles, usesRealProcesses } from './test-files.js';
-import { runJob } from './test-job.js';
+import { groupIntoJobs, kindOf, testFiles } from './test-files.js';
+import { runCheck, runJob } from './test-job.js';
 
 const TSC = 'node_modules/typescript/bin/tsc';
+const CHECKS = [
+  ['types', [TSC, '--noEmit']],
+  ['types of the console', [TSC, '--noEmit', '-p', 'tsconfig.console.json']],
+  ['lint and format', ['node_modules/@biomejs/biome/bin/biome', 'check', '.']],
+];
+const SUITE_FLAG = /^--(quick|long|release)$/;
+const TIMES_FILE = '.kvorum/test-times.tsv';
 const SLOWEST_SHOWN = 10;
 const FAILURE_LINES_SHOWN = 40;
 
 const startedAt = Date.now();
-const suite = /^--(long|release)$/.exec(process.argv[2] ?? '')?.[1] ?? 'quick';
-const words = process.argv.slice(suite === 'quick' ? 2 : 3);
-if (suite === 'release') process.env.KVORUM_FUZZ ??= '3'; // see src/base/test-repeats.ts
+const args = process.argv.slice(2);
+const named = args.filter((arg) => SUITE_FLAG.test(arg)).map((flag) => flag.slice(2));
+const suites = named.length > 0 ? named : ['quick'];
+const words = args.filter((arg) => !SUITE_FLAG.test(arg));
+if (suites.includes('release')) process.env.KVORUM_FUZZ ??= '3'; // see src/base/test-repeats.ts
 await ensureSetUp({ withTools: true });
-const files = testFiles({ words, suite });
-const real = files.filter(usesRealProcesses);
-const simulated = files.filter(isSimulated);
-const others = files.filter((file) => !real.includes(file) && !simulated.includes(file));
+const files = testFiles({ words, suites });
+const [simulated, realTime, realNodes] = ['simulated', 'real time', 'real nodes'].map((kind) => {
+  return files.filter((file) => kindOf(file) === kind);
+});
 const results = [];
+let isForegroundBusy = realTime.length + realNodes.length > 0;
 
-if (words.length === 0 && suite === 'quick') {
-  await check('types', TSC, ['--noEmit']);
-  await check('types of the console', TSC, ['--noEmit', '-p', 'tsconfig.console.json']);
-  await check('lint and format', 'node_modules/@biomejs/biome/bin/biome', ['check', '.']);
-}
-if (others.length > 0) await stage(`tests (${others.length} files)`, () => runInParallel(others));
-if (real.length > 0) await buildProgram();
-if (real.length + simulated.length > 0) {
-  const name = `real processes (${real.length} files), simulations (${simulated.length} files)`;
-  await stage(name, runRealAndSimulated);
-}
+await Promise.all([runForeground(), runBackground()]);
 finish();
+
+async function runForeground() {
+  await runInParallel(groupIntoJobs(realTime).map((job) => () => runJob(job)));
+  if (realNodes.length > 0) await buildProgram();
+  for (const file of realNodes) record(await runJob([file]));
+  isForegroundBusy = false;
+  if (files.length > 1) console.log(`── the foreground is done after ${elapsed()} s`);
+}
+
+async function runBackground() {
+  const checks = words.length === 0 && suites.includes('quick') ? CHECKS : [];
+  const options = () => ({ inBackground: isForegroundBusy });
+  const checkTasks = checks.map(
+    ([name, command]) =>
+      () =>
+        runCheck(name, command, options()),
+  );
+  const testTasks = groupIntoJobs(simulated).map((job) => () => runJob(job, options()));
+  await runInParallel([...checkTasks, ...testTasks]);
+  if (files.length > 1) console.log(`── the background is done after ${elapsed()} s`);
+}
 
 /**
  * Builds the program so that tests start nodes from the bundle, as users do. This halves the
@@ -55,67 +82,47 @@ async function buildProgram() {
   // The folder must be two levels below the root, because the program finds its compile cache by a
   // relative path.
   const folder = join(ROOT, '.kvorum/program');
-  if (await check('build', 'scripts/build.js', [folder])) {
-    process.env.TESTED_PROGRAM = join(folder, 'kvorum.js');
-  }
+  const result = await runCheck('build', ['scripts/build.js', folder]);
+  record(result);
+  if (result.failed === 0) process.env.TESTED_PROGRAM = join(folder, 'kvorum.js');
 }
 
-async function runRealAndSimulated() {
-  let hasRealNodes = real.length > 0;
-  const simulations = runInParallel(simulated, () => ({ inBackground: hasRealNodes }));
-  for (const file of real) record(await runJob([file]));
-  hasRealNodes = false;
-  await simulations;
-}
-
-async function runInParallel(chosen, getOptions = () => ({})) {
-  const jobs = groupIntoJobs(chosen);
+async function runInParallel(tasks) {
   const work = async () => {
-    while (jobs.length > 0) record(await runJob(jobs.shift(), getOptions()));
+    while (tasks.length > 0) record(await tasks.shift()());
   };
   await Promise.all(Array.from({ length: availableParallelism() }, work));
 }
 
 function record(result) {
   process.stdout.write(result.output);
+  for (const { name, isOk, ms, cpuMs } of result.times) {
+    const cpu = cpuMs === undefined ? '' : `, ${seconds(cpuMs)} s of CPU`;
+    console.log(`── ${name}: ${isOk ? 'ok' : 'FAILED'} (${seconds(ms)} s${cpu})`);
+  }
   results.push(result);
-}
-
-function check(name, script, args) {
-  return stage(name, async () => {
-    const options = { cwd: ROOT, stdio: ['ignore', 'inherit', 'inherit'] };
-    const { code } = await runChild(runtime(), [join(ROOT, script), ...args], options);
-    const [passed, failed, output] = code === 0 ? [1, 0, ''] : [0, 1, `✖ ${name}\n`];
-    record({ passed, failed, skipped: 0, output, durations: [] });
-  });
-}
-
-/** Runs a stage and returns whether it had no failures. */
-async function stage(name, run) {
-  console.log(`\n── ${name}`);
-  const [stageStartedAt, failedBefore] = [Date.now(), total('failed')];
-  await run();
-  const isOk = total('failed') === failedBefore;
-  console.log(`── ${name}: ${isOk ? 'ok' : 'FAILED'} (${seconds(Date.now() - stageStartedAt)} s)`);
-  return isOk;
 }
 
 function finish() {
   if (files.length === 0) console.log(`There is no test file ${words.join(' ')}`.trim());
-  if (files.length > 1) printSlowest();
+  if (files.length > 1) reportTimes();
   // Repeat the failures at the end, because logs often keep only the last lines.
   if (files.length > 1 && total('failed') > 0) printFailures();
-  console.log(`\n${seconds(Date.now() - startedAt)} s in all`);
+  console.log(`\n${elapsed()} s in all`);
   console.log(`${total('passed')} passed, ${total('failed')} failed, ${total('skipped')} skipped`);
   process.exitCode = total('failed') === 0 && files.length > 0 ? 0 : 1;
 }
 
-function printSlowest() {
-  console.log('\n── the slowest files');
-  const durations = results.flatMap((result) => result.durations).sort((a, b) => b[1] - a[1]);
-  for (const [file, ms] of durations.slice(0, SLOWEST_SHOWN)) {
-    console.log(`${seconds(ms).padStart(6)} s  ${file}`);
-  }
+function reportTimes() {
+  const times = results.flatMap((result) => result.times);
+  const rows = times
+    .sort((one, other) => (other.cpuMs ?? 0) - (one.cpuMs ?? 0))
+    .map(({ name, ms, cpuMs = 0 }) => `${seconds(cpuMs)}\t${seconds(ms)}\t${name}`);
+  const lines = ['CPU s\twall s\tfile', ...rows];
+  mkdirSync(join(ROOT, '.kvorum'), { recursive: true });
+  writeFileSync(join(ROOT, TIMES_FILE), `${lines.join('\n')}\n`);
+  console.log(`\n── the slowest files (all are in ${TIMES_FILE})`);
+  console.log(lines.slice(0, SLOWEST_SHOWN + 1).join('\n'));
 }
 
 function printFailures() {
@@ -130,6 +137,10 @@ function printFailures() {
 
 function total(count) {
   return results.reduce((sum, result) => sum + result[count], 0);
+}
+
+function elapsed() {
+  return seconds(Date.now() - startedAt);
 }
 
 function seconds(ms) {
