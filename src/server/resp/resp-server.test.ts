@@ -5,6 +5,7 @@ import { afterEach, describe, test } from 'node:test';
 import fc from 'fast-check';
 import { KvorumError } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
+import { nodeClock } from '../../host/node-clock.ts';
 import { ServerLink } from '../../node/server-link.ts';
 import type { Store } from '../../node/store.ts';
 import { OK, type Reply, simple } from './protocol/reply.ts';
@@ -294,7 +295,10 @@ describe('RespServer replies', () => {
   });
 
   test('stops reading at inFlightMax', async () => {
-    const server = await start({ limits: { inFlightMax: 4 } });
+    // The clock stands still, because a connection that has used up its time slice also pauses, and
+    // resumes only below half of the limit.
+    const clock = { ...nodeClock(), monotonicMs: () => 0 };
+    const server = await start({ clock, limits: { inFlightMax: 4 } });
     const raw = new RawClient(server).send('HOLD a\r\nHOLD b\r\nHOLD c\r\nHOLD d\r\nPING\r\n');
     await until(() => held.size === 4);
     assert.equal(server.info.counters.commands, 4);
