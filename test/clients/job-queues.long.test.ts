@@ -10,6 +10,9 @@
 // it, so with any server they lose that job if their own connection breaks at that moment.
 //
 // A second test runs the libraries on six nodes, through a node that has none of their keys.
+//
+// That is the size of the release suite. The long suite runs the first test only, with BullMQ,
+// 1,000 jobs and one kill.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -17,6 +20,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { isThorough } from '../../src/base/test-repeats.ts';
 import type { StatusPage } from '../../src/server/http/readiness.ts';
 import {
   type RunningCluster,
@@ -29,8 +33,8 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const JOBS = Number(process.env.KVORUM_JOBS ?? 10_000);
-const KILLS = 2;
+const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 1_000));
+const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;
 const STALL_MS_MAX = 3 * 60_000;
@@ -47,7 +51,7 @@ interface Library {
   worker(url: string): readonly string[];
 }
 
-const LIBRARIES: readonly Library[] = [
+const ALL_LIBRARIES: readonly Library[] = [
   {
     name: 'BullMQ',
     tools: [],
@@ -82,6 +86,7 @@ const LIBRARIES: readonly Library[] = [
   },
 ];
 
+const LIBRARIES = ALL_LIBRARIES.filter(({ name }) => isThorough || name === 'BullMQ');
 const TOOLS = LIBRARIES.flatMap(({ tools }) => tools);
 
 test('job queues lose no job when the leader dies', requires(...TOOLS), async (t) => {
@@ -101,7 +106,9 @@ test('job queues lose no job when the leader dies', requires(...TOOLS), async (t
   }
 });
 
-test('job queues lose no job on six nodes', requires(...TOOLS), async (t) => {
+if (isThorough) test('job queues lose no job on six nodes', requires(...TOOLS), runOnSixNodes);
+
+async function runOnSixNodes(t: TestContext): Promise<void> {
   const folder = join(installLibraries(t), 'jobs');
   const cluster = await startCluster({ nodes: 6, owner: t });
   const kvorum = async (node: RunningNode, ...args: string[]) => {
@@ -150,7 +157,7 @@ test('job queues lose no job on six nodes', requires(...TOOLS), async (t) => {
     const count = new Set(done).size;
     t.diagnostic(`${run.name}: ${count} jobs are done, and ${done.length - count} ran twice`);
   }
-});
+}
 
 /**
  * Runs a range of jobs with each library, and kills the leader when the fastest library has done a
