@@ -7,7 +7,7 @@
 //           If the sibling has an origin, either may be later than the sibling. Each is then a
 //           number: time of the sibling − that time.
 //   only if the sibling has an origin (object-format.ts):
-//     varint  node number of the writer of the base
+//     varint  node number of the writer of the base, + 2^21 if the base is an overwrite
 //     origin  of the expiry
 //     varint  node number of the writer of the expiry
 //   for each share, ascending by actor:
@@ -31,6 +31,7 @@ import { readOrigin, writeOrigin } from './origin-format.ts';
 import type { Counter, CounterOrder, Share, Sibling } from './stored-object.ts';
 
 const SHARE_BYTES_MIN = 6;
+const OVERWRITE_OFFSET = NODE_NUMBER_MAX + 1;
 /** Maximum size of a `number`. A sum of 64-bit integers never needs this many bits. */
 const NUMBER_BITS_MAX = 126n;
 
@@ -47,7 +48,7 @@ export function writeCounter(w: ByteWriter, { time, origin, counter }: Sibling):
     else writeNumber(w, BigInt(time - each));
   }
   if (order !== undefined) {
-    w.varint(order.baseNode);
+    w.varint(order.baseNode + (order.isOverwrite ? OVERWRITE_OFFSET : 0));
     writeOrigin(w, order.expiryOrigin, time);
     w.varint(order.expiryNode);
   }
@@ -93,10 +94,12 @@ export function readCounter(r: ByteReader, sibling: Sibling): Sibling {
 }
 
 function readOrder(r: ByteReader, siblingTime: number): CounterOrder {
-  const [baseNode, expiryOrigin, expiryNode] = [r.varint(), readOrigin(r, siblingTime), r.varint()];
+  const [marked, expiryOrigin, expiryNode] = [r.varint(), readOrigin(r, siblingTime), r.varint()];
+  const isOverwrite = marked >= OVERWRITE_OFFSET;
+  const baseNode = isOverwrite ? marked - OVERWRITE_OFFSET : marked;
   if (Math.max(baseNode, expiryNode) > NODE_NUMBER_MAX)
     throw badBytes('a counter has an invalid node number');
-  return { baseNode, expiryOrigin, expiryNode };
+  return { baseNode, isOverwrite, expiryOrigin, expiryNode };
 }
 
 function readTime(r: ByteReader, { time: siblingTime, origin }: Sibling): number {

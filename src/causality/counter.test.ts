@@ -8,11 +8,10 @@ import { ByteReader } from '../base/bytes.ts';
 import { hasCode } from '../base/errors.ts';
 import { mutants } from '../base/test-fuzz.ts';
 import { casesOf } from '../base/test-repeats.ts';
-import { counterAfter, type Effect, withoutOldActors } from './counter.ts';
+import { counterAfter, type Effect, withClosedContext } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { decodeObject, encodeObject, readVersion } from './object-format.ts';
 import { isReplacedBy, PlainObject } from './plain-object.ts';
-import { closed } from './pruning.ts';
 import { EMPTY_OBJECT, keepLatest, liveSiblings, mergeObjects, writeSibling } from './siblings.ts';
 import type { Sibling, StoredObject } from './stored-object.ts';
 
@@ -170,9 +169,7 @@ test('once replicas are in sync, shares of earlier incarnations are folded into 
     fc.property(counting, counting, (before, after) => {
       const nodes = runSteps(before, () => undefined);
       const [object] = nodes.copies as [StoredObject];
-      const context = closed(object.context, object.siblings, [1, 2, 3]);
-      const siblings = object.siblings.map((each) => withoutOldActors(each, context));
-      const short = { context, siblings };
+      const short = withClosedContext(object, [1, 2, 3]);
       assert.deepEqual(mergeObjects(object, short), short);
       for (const node of nodes.copies.keys()) nodes.copies[node] = short;
       for (const step of after) nodes.run(step);
@@ -190,9 +187,7 @@ test('increments count once even if only one node has closed its context', () =>
     fc.property(everything, at, everything, (before, closer, after) => {
       const nodes = runSteps([{ kind: 'set', at: 0, text: '50' }, ...before], () => undefined);
       const [object] = nodes.copies as [StoredObject];
-      const context = closed(object.context, object.siblings, [1, 2, 3]);
-      const siblings = object.siblings.map((each) => withoutOldActors(each, context));
-      nodes.copies[closer] = { context, siblings };
+      nodes.copies[closer] = withClosedContext(object, [1, 2, 3]);
       for (const step of after) nodes.run(step);
       nodes.syncAll();
       assert.equal(nodes.visibleValue(0), nodes.expected(0));

@@ -21,6 +21,9 @@
 //   expiry of a concurrent counter. If that expiry is the later one, the text counts as deleted and
 //   the increments remain. A merge therefore never needs the bytes of an expired text, which a
 //   replica may have removed (expired-values.ts).
+// - Some increment must then remain, or the merge would lose every write. So a value that replaces
+//   the increments wins over that text: a blind write by its origin, and a derived write, which may
+//   have the origin of the text, as an overwrite. Closing a context keeps the last increment.
 // - If an entry is missing from a copy whose context covers it, that copy has dropped the entry
 //   (see withoutOldActors()), so a merge does not bring it back.
 //
@@ -43,7 +46,7 @@ import {
   type Origin,
   originOf,
 } from './origin.ts';
-import { trimmed } from './pruning.ts';
+import { closed, trimmed } from './pruning.ts';
 import type { Counter, CounterOrder, Share, Sibling, StoredObject } from './stored-object.ts';
 import { isStub } from './stub.ts';
 import { covers, descends, mergeVectors, type VersionVector } from './version-vector.ts';
@@ -52,7 +55,12 @@ import { covers, descends, mergeVectors, type VersionVector } from './version-ve
 export const INTEGER_BYTES_MAX = 40;
 const INTEGER = /^(0|-?[1-9]\d*)$/;
 const NO_VALUE = Buffer.alloc(0);
-const NO_ORDER: CounterOrder = { baseNode: NO_NODE, expiryOrigin: NO_ORIGIN, expiryNode: NO_NODE };
+const NO_ORDER: CounterOrder = {
+  baseNode: NO_NODE,
+  isOverwrite: false,
+  expiryOrigin: NO_ORIGIN,
+  expiryNode: NO_NODE,
+};
 
 /**
  * The effect of a write on the previous value: replace it, change only its expiry, or add to it.
@@ -67,6 +75,8 @@ export interface CountedWrite {
   readonly expiresAt: number;
   /** Whether the written value is not an integer. False for a tombstone. */
   readonly isText?: boolean;
+  /** Whether the write marks its value as an overwrite (see CounterOrder). */
+  readonly isOverwrite?: boolean;
   readonly effect: Effect;
   /** The hybrid time at which the previous value expired; undefined if it has not expired. */
   readonly expired: HybridTime | undefined;
@@ -92,7 +102,8 @@ export function counterAfter(
   const [baseTime, baseNode] = isNewBase ? [write.time, node] : [table.baseTime, old.baseNode];
   const own = { expiryOrigin: write.origin, expiryNode: isText ? NO_NODE : node };
   const { expiryOrigin, expiryNode } = table.expiryTime === write.time ? own : old;
-  return { ...table, baseTime, order: { baseNode, expiryOrigin, expiryNode } };
+  const isOverwrite = old.isOverwrite || write.isOverwrite === true;
+  return { ...table, baseTime, order: { baseNode, isOverwrite, expiryOrigin, expiryNode } };
 }
 
 function tableAfter(before: Sibling | undefined, write: CountedWrite): Counter | undefined {
@@ -159,10 +170,16 @@ function counterOrderOf(sibling: Sibling): CounterOrder {
   if (counter?.order !== undefined) return counter.order;
   const node = nodeNumberOf(dot.actor);
   if (counter === undefined) {
-    return { baseNode: node, expiryOrigin: originOf(sibling), expiryNode: node };
+    return {
+      baseNode: node,
+      isOverwrite: false,
+      expiryOrigin: originOf(sibling),
+      expiryNode: node,
+    };
   }
   const expiryOrigin = impliedOrigin(sibling, counter.expiryTime);
-  return { baseNode: baseOriginOf(sibling).node, expiryOrigin, expiryNode: expiryOrigin.node };
+  const baseNode = baseOriginOf(sibling).node;
+  return { baseNode, isOverwrite: false, expiryOrigin, expiryNode: expiryOrigin.node };
 }
 
 /**
@@ -192,10 +209,42 @@ function byActor(a: Share, b: Share): number {
 }
 
 /**
+ * Closes the context of an object that all `primaries` have confirmed (pruning.ts). Returns the
+ * object itself if there is nothing to close.
+ */
+export function withClosedContext(
+  object: StoredObject,
+  primaries: readonly number[],
+): StoredObject {
+  const { siblings } = object;
+  const context = closed(
+    object.context,
+    [...siblings, ...siblings.flatMap(lastIncrementIn)],
+    primaries,
+  );
+  if (context === object.context) return object;
+  return { context, siblings: siblings.map((sibling) => withoutOldActors(sibling, context)) };
+}
+
+/**
+ * Returns the increment that must not be folded into the base, because a concurrent text could
+ * replace that base and then be deleted by the counter's later expiry (withoutOutdatedText()).
+ */
+function lastIncrementIn(sibling: Sibling): { readonly dot: Dot }[] {
+  const { counter } = sibling;
+  if (counter?.order === undefined || isOneWrite({ ...counter, ...counter.order })) return [];
+  const counting = counter.shares.filter((share) => shareCounts(share, baseOriginOf(sibling)));
+  const share = counting
+    .sort((a, b) => compareOrigins(a.origin ?? NO_ORIGIN, b.origin ?? NO_ORIGIN))
+    .at(-1);
+  return share === undefined ? [] : [{ dot: { actor: share.actor, counter: share.last } }];
+}
+
+/**
  * Drops the shares of actors whose entries were removed when the context was closed (see
  * pruning.ts). Their sums become part of the base.
  */
-export function withoutOldActors(sibling: Sibling, context: VersionVector): Sibling {
+function withoutOldActors(sibling: Sibling, context: VersionVector): Sibling {
   const { counter } = sibling;
   if (counter === undefined) return sibling;
   const isOld = ({ actor }: Share) => !context.some((each) => each.actor === actor);
@@ -284,7 +333,7 @@ function componentsOf(own: StoredObject, other: StoredObject): Components[] {
       deleted: isErased ? undefined : sibling.deleted,
       ...order,
       ...(isText && order.expiryNode === NO_NODE && { expiryNode: order.baseNode }),
-      ...(isErased && { baseNode: NO_NODE }),
+      ...(isErased && { baseNode: NO_NODE, isOverwrite: false }),
       expiryTime,
       expiresAt,
       shares,
@@ -351,11 +400,13 @@ function mergeComponents(a: Components, b: Components): Components {
     compareOrigins(a.newestOrigin, b.newestOrigin) || a.time - b.time || compareDots(a.dot, b.dot);
   const isBase =
     compareOrigins(a.baseOrigin, b.baseOrigin) ||
+    Number(a.isOverwrite) - Number(b.isOverwrite) ||
     a.baseTime - b.baseTime ||
     a.baseNode - b.baseNode ||
     compareBases(a.base, b.base);
   const isExpiry =
     compareOrigins(a.expiryOrigin, b.expiryOrigin) ||
+    Number(hasExpiryOfOverwrite(a)) - Number(hasExpiryOfOverwrite(b)) ||
     a.expiryTime - b.expiryTime ||
     a.expiryNode - b.expiryNode ||
     a.expiresAt - b.expiresAt;
@@ -368,8 +419,14 @@ function mergeComponents(a: Components, b: Components): Components {
     ...{ base, baseOrigin, baseTime, baseNode, ownsExpiry, isStripped, deleted },
     ...{ expiryOrigin, expiryTime, expiryNode, expiresAt },
     isCollection: (isBase >= 0 ? a : b).isCollection,
+    isOverwrite: (isBase >= 0 ? a : b).isOverwrite,
     shares: mergeShareLists(a.shares, b.shares),
   };
+}
+
+/** An overwrite wins together with its expiry, so that it never gets the expiry of a stub. */
+function hasExpiryOfOverwrite({ isOverwrite, baseOrigin, expiryOrigin }: Components): boolean {
+  return isOverwrite && compareOrigins(baseOrigin, expiryOrigin) === 0;
 }
 
 /** Breaks the tie between two bases with equal timestamps. Any deterministic order works. */
@@ -404,9 +461,14 @@ function mergeShares(a: Share, b: Share): Share {
 
 function buildSibling(parts: Components): Sibling {
   const { dot, time, base, baseOrigin, baseTime, deleted, expiryTime, shares } = parts;
-  const { baseNode, expiryOrigin, expiryNode, ownsExpiry } = parts;
+  const { baseNode, isOverwrite, expiryOrigin, expiryNode, ownsExpiry } = parts;
   const hadTable = Buffer.isBuffer(base) && !ownsExpiry && isOneWrite(parts);
-  const order = { baseNode, expiryOrigin, expiryNode: hadTable ? NO_NODE : expiryNode };
+  const order = {
+    baseNode,
+    isOverwrite,
+    expiryOrigin,
+    expiryNode: hadTable ? NO_NODE : expiryNode,
+  };
   const table = { baseTime, hasBase: base !== undefined, expiryTime, shares };
   const facts = {
     ...{ dot, time, counter: table, ...(deleted && { deleted }) },
@@ -430,5 +492,7 @@ function needsOrigins(parts: Components): boolean {
   const { dot, time, hasOrigins, baseOrigin, expiryOrigin, shares } = parts;
   const own = originOf({ dot, time });
   const isOwn = compareOrigins(baseOrigin, own) === 0 && compareOrigins(expiryOrigin, own) === 0;
-  return hasOrigins && (!isOwn || shares.some(({ origin }) => origin !== undefined));
+  return (
+    hasOrigins && (!isOwn || parts.isOverwrite || shares.some(({ origin }) => origin !== undefined))
+  );
 }

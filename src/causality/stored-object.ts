@@ -52,6 +52,11 @@ export interface Counter {
 export interface CounterOrder {
   /** The number of the node that wrote the base, which breaks ties as its dot would. */
   readonly baseNode: number;
+  /**
+   * Whether the base is, or descends from, a value that a derived write put in place of a counter.
+   * Such a base wins over the other writes with the same origin, whatever their times.
+   */
+  readonly isOverwrite: boolean;
   readonly expiryOrigin: Origin;
   /**
    * The number of the node that set the expiry. NO_NODE if a derived write set it together with a

@@ -5,7 +5,7 @@ import { deepEqual, equal, notEqual } from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { casesOf } from '../base/test-repeats.ts';
-import { type Effect, parseIntegerValue } from './counter.ts';
+import { type Effect, parseIntegerValue, withClosedContext } from './counter.ts';
 import { actorOf } from './dot.ts';
 import { stripExpired } from './expired-values.ts';
 import { fromMillis } from './hybrid-clock.ts';
@@ -25,19 +25,22 @@ const LONG_MS = 100 * RACE_WINDOW_MS;
 const WRITES = ['set text', 'set number', 'getset number', 'append', 'incr', 'expire'] as const;
 
 interface Write {
-  readonly command: (typeof WRITES)[number] | 'del' | 'getdel';
+  readonly command: (typeof WRITES)[number] | 'del' | 'getdel' | 'push';
   /** The node number: 1, 2 or 3. */
   readonly node: number;
   /** The clock of the node, in milliseconds since START_MS, as is `untilMs`. */
   readonly atMs: number;
   /** The expiry that SET and EXPIRE write. An EXPIRE without an expiry is a PERSIST. */
   readonly untilMs?: number | undefined;
+  readonly incarnation?: number;
+  /** False while a member may run a release that cannot read the mark. */
+  readonly mayMarkOverwrite?: boolean;
 }
 
 let counter = 0;
 
 function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): StoredObject {
-  const { command, node, atMs, untilMs } = step;
+  const { command, node, atMs, untilMs, incarnation = 1, mayMarkOverwrite = true } = step;
   const nowMs = START_MS + atMs;
   const [old] = liveSiblings(known, nowMs);
   const number = old === undefined ? 0n : parseIntegerValue(old.value);
@@ -50,6 +53,7 @@ function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): Stored
       'set number': ['blind', 'replace', `${100 * node}`],
       'getset number': ['derived', 'replace', `${100 * node}`],
       append: ['derived', 'replace', `${old?.value ?? ''}x`],
+      push: ['derived', 'replace', `head${node}`],
       incr: ['derived', 1n, `${(number ?? 0n) + 1n}`],
       expire: ['derived', 'expire', `${old?.value}`],
       getdel: ['derived', 'replace', ''],
@@ -57,17 +61,23 @@ function run(known: StoredObject, step: Write, forcedOrder?: WriteOrder): Stored
     } satisfies Record<Write['command'], [WriteOrder, Effect, string]>
   )[command];
   const newExpiry = untilMs === undefined || isTombstone ? 0 : START_MS + untilMs;
+  const isCollection = command === 'push' || (command === 'expire' && old?.isCollection);
   const write = {
-    dot: { actor: actorOf(node, 1), counter: ++counter },
+    dot: { actor: actorOf(node, incarnation), counter: ++counter },
     time: fromMillis(nowMs),
     expiresAt: command === 'incr' || command === 'append' ? (old?.expiresAt ?? 0) : newExpiry,
     isTombstone,
     value: Buffer.from(value),
+    ...(isCollection && { isCollection }),
   };
   // The slot was purged just now, so that writes to the absent key have equal origins.
   const purgedTime = fromMillis(START_MS - 1);
   const options = { effect, keepsLatest: true, mayCount: true, purgedTime, nowMs };
-  const sibling = successorOf(known, write, { ...options, order: forcedOrder ?? order });
+  const sibling = successorOf(known, write, {
+    ...options,
+    mayMarkOverwrite,
+    order: forcedOrder ?? order,
+  });
   return stored(writeSibling(known, known.context, sibling));
 }
 
@@ -142,10 +152,14 @@ test('an increment of a stub outlives a concurrent change of the expired text', 
 test('a value that replaced increments survives a concurrent expiry change', () => {
   const counted = run(run(EMPTY_OBJECT, SET_100), { command: 'incr', node: 1, atMs: 1 });
   const expiring = run(counted, { command: 'expire', node: 2, atMs: 3, untilMs: LONG_MS });
-  const outcomes = (['append', 'getset number'] as const).map((command) => {
-    return visibleValue(merge(run(counted, { command, node: 3, atMs: 2 }), expiring));
-  });
-  deepEqual(outcomes, ['101x expiring', '300 expiring']);
+  const outcomesOf = (mayMarkOverwrite: boolean) => {
+    return (['append', 'getset number'] as const).map((command) => {
+      const replaced = run(counted, { command, node: 3, atMs: 2, mayMarkOverwrite });
+      return visibleValue(merge(replaced, expiring));
+    });
+  };
+  deepEqual(outcomesOf(true), ['101x', '300']);
+  deepEqual(outcomesOf(false), ['101x expiring', '300 expiring']);
 });
 
 test('a counter without origins does not revive a stub as an empty value', () => {
@@ -153,14 +167,15 @@ test('a counter without origins does not revive a stub as an empty value', () =>
   equal(visibleValue(merge(strip(text), incrementedAndPersisted(EMPTY_OBJECT, 1, 'blind'))), '1');
 });
 
-/** Generates the copies of three replicas, of which the first `writers` accept writes. */
-function histories(writers: number, commands: readonly Write['command'][]) {
+/** Generates the copies of three replicas. */
+function histories(commands: readonly Write['command'][], marks = [true]) {
   const node = fc.integer({ min: 1, max: 3 });
   const writes = fc.record({
     command: fc.constantFrom(...commands, 'append', 'incr', 'incr', 'expire', 'expire'),
-    node: fc.integer({ min: 1, max: writers }),
+    node: fc.integer({ min: 1, max: 3 }),
     atMs: fc.constantFrom(0, 0, 1, 2, 2 * SOON_MS, LATE_MS, LATE_MS + 1),
     untilMs: fc.constantFrom(undefined, SOON_MS, SOON_MS, LONG_MS),
+    mayMarkOverwrite: fc.constantFrom(...marks),
   });
   const exchanges = fc.record({ to: node, from: node, strips: fc.boolean() });
   const steps = fc.array(fc.oneof(writes, writes, exchanges), { maxLength: 20, size: 'max' });
@@ -179,7 +194,7 @@ function histories(writers: number, commands: readonly Write['command'][]) {
 
 test('the result of a merge depends neither on its order nor on which copies are stubs', () => {
   const property = fc.property(
-    histories(3, [...WRITES, 'del', 'getdel']),
+    histories([...WRITES, 'del', 'getdel'], [true, true, false]),
     ({ copies: [a, b, c] }) => {
       const expected = withoutExpiredTexts(merge(merge(a, b), c));
       const orders = [
@@ -202,8 +217,70 @@ test('the result of a merge depends neither on its order nor on which copies are
   fc.assert(property, casesOf(500));
 });
 
-test('the writes of two replicas never merge into a tombstone without a delete', () => {
-  const property = fc.property(histories(2, WRITES), ({ copies }) => {
+/** Returns what clients see after the copies are merged, which must not depend on the order. */
+function outcomeOfAll(...[a, b, c]: [StoredObject, StoredObject, StoredObject]) {
+  const merged = merge(merge(a, b), c);
+  deepEqual(merge(merge(b, c), a), merged);
+  deepEqual(merge(merge(c, a), b), merged);
+  return visibleValue(merged);
+}
+
+test('a text, a counter and an overwrite on three sides merge into one of their values', () => {
+  const base = run(EMPTY_OBJECT, SET_100);
+  const counted = run(base, { command: 'incr', node: 2, atMs: 1 });
+  const overwritten = run(counted, { command: 'getset number', node: 3, atMs: 2 });
+  const text = run(base, { command: 'append', node: 1, atMs: 3 });
+  const expiring = run(counted, { command: 'expire', node: 2, atMs: 4, untilMs: LONG_MS });
+  equal(outcomeOfAll(text, expiring, overwritten), '300');
+});
+
+test('closing a context does not remove the last increment that could replace a text', () => {
+  const base = run(EMPTY_OBJECT, SET_100);
+  const text = run(base, { command: 'append', node: 1, atMs: 2 });
+  const counted = run(base, { command: 'incr', node: 2, atMs: 1 });
+  const change = { command: 'expire', node: 2, atMs: 3, untilMs: LONG_MS, incarnation: 2 } as const;
+  const expiring = run(counted, change);
+  equal(visibleValue(merge(text, withClosedContext(expiring, [1, 2, 3]))), '1 expiring');
+
+  const next = run(expiring, { command: 'incr', node: 2, atMs: 4, incarnation: 2 });
+  equal(withClosedContext(next, [1, 2, 3]).context.length, next.context.length - 1);
+});
+
+test('concurrent writes of which none deletes or expires never merge into no value', () => {
+  const atMs = fc.oneof({ arbitrary: fc.nat(9), weight: 9 }, fc.constant(LATE_MS));
+  const untilMs = fc.constantFrom(undefined, LONG_MS);
+  const writesOf = (node: number, ...usual: Write['command'][]) => {
+    const any = fc.constantFrom(...WRITES, 'push');
+    const command = fc.oneof({ arbitrary: fc.constantFrom(...usual), weight: 2 }, any);
+    const write = fc.record({ command, node: fc.constant(node), atMs, untilMs });
+    return fc.array(write, { maxLength: 2 });
+  };
+  const runAll = (known: StoredObject, steps: readonly Write[]) => {
+    return steps.reduce((object, step) => run(object, step), known);
+  };
+  // One side is cut off first. The other two share an increment, and then lose each other too.
+  const sides = fc.tuple(
+    writesOf(1, 'set number'),
+    writesOf(1, 'append', 'push'),
+    writesOf(2, 'incr'),
+    writesOf(2, 'expire'),
+    writesOf(3, 'getset number', 'append'),
+  );
+  const property = fc.property(sides, ([before, first, shared, second, third]) => {
+    const base = runAll(EMPTY_OBJECT, before);
+    const counted = runAll(run(base, { command: 'incr', node: 2, atMs: 0 }), shared);
+    const outcome = outcomeOfAll(
+      runAll(base, first),
+      runAll(counted, second),
+      runAll(counted, third),
+    );
+    notEqual(outcome, undefined);
+  });
+  fc.assert(property, casesOf(1_000));
+});
+
+test('the writes of three replicas never merge into a tombstone without a delete', () => {
+  const property = fc.property(histories(WRITES), ({ copies }) => {
     equal(copies.reduce(merge).siblings[0]?.isTombstone ?? false, false);
   });
   fc.assert(property, casesOf(500));

@@ -42,6 +42,8 @@ export interface SuccessorOptions {
   readonly keepsLatest: boolean;
   /** Whether an increment may turn an ordinary value into a counter. */
   readonly mayCount: boolean;
+  /** Whether all members can read a counter whose base is marked as an overwrite. */
+  readonly mayMarkOverwrite?: boolean | undefined;
   /** Upper bound on the time of every write that the context of an absent key covers. */
   readonly purgedTime: HybridTime;
   /** The cluster time in milliseconds. */
@@ -55,8 +57,9 @@ export interface SuccessorOptions {
 export function successorOf(
   known: StoredObject,
   write: Sibling,
-  { order, effect = 'replace', keepsLatest, mayCount, purgedTime, nowMs }: SuccessorOptions,
+  options: SuccessorOptions,
 ): Sibling {
+  const { order, effect = 'replace', keepsLatest, mayCount, purgedTime, nowMs } = options;
   const isCounted = keepsLatest && (hasCounter(known) || (mayCount && typeof effect === 'bigint'));
   if (order === 'blind' && !isCounted) return write;
   const before = latestOf(known);
@@ -75,7 +78,10 @@ export function successorOf(
   const expired = hasExpired(previousExpiryMs, nowMs) ? fromMillis(previousExpiryMs) : undefined;
   const { dot, expiresAt } = write;
   const isText = !write.isTombstone && parseIntegerValue(write.value) === undefined;
-  const counter = counterAfter(before, { dot, time, origin, expiresAt, isText, effect, expired });
+  const isOverwrite =
+    options.mayMarkOverwrite === true && effect === 'replace' && !write.isTombstone;
+  const counted = { dot, time, origin, expiresAt, isText, isOverwrite, effect, expired };
+  const counter = counterAfter(before, counted);
   if (origin === undefined) return { ...sibling, counter };
   if (effect === 'replace') return { ...sibling, counter, origin };
   // The counter's base is unchanged, so keep the sibling's metadata about the base too.

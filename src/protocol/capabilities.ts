@@ -63,6 +63,8 @@ export const CAPABILITIES = {
   'node-reports': 30,
   /** Topologies with keyspace records and pinned quorums (topology/keyspace-records.ts). */
   'keyspace-records': 28,
+  /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
+  'counter-overwrites': 31,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -4,6 +4,7 @@
 import { ByteWriter } from '../../base/bytes.ts';
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
+import { hasCounter } from '../../causality/counter.ts';
 import type { Dot } from '../../causality/dot.ts';
 import { encodeObject, hasCollection } from '../../causality/object-format.ts';
 import {
@@ -505,6 +506,10 @@ export class Draft implements Author {
       author: this,
       order: hasOrder ? order : undefined,
       mayCount: !keyspace.isLinearizable,
+      mayMarkOverwrite:
+        typeof decision.effect !== 'bigint' &&
+        hasCounter(known) &&
+        context.peers.allSupport('counter-overwrites'),
       purgedTime: context.watermarks.coveredTime(at),
       nowMs: this.nowMs,
     });

@@ -30,6 +30,7 @@ export interface NextObjectOptions {
   readonly order: WriteOrder | undefined;
   /** See SuccessorOptions. */
   readonly mayCount: boolean;
+  readonly mayMarkOverwrite?: boolean | undefined;
   readonly purgedTime: HybridTime;
   readonly nowMs: number;
 }
@@ -60,7 +61,7 @@ export function nextObject(
   decision: DecidedWrite,
   options: NextObjectOptions,
 ): NextObject {
-  const { author, mayCount, nowMs, order = 'blind', purgedTime } = options;
+  const { author, mayCount, mayMarkOverwrite, nowMs, order = 'blind', purgedTime } = options;
   const { effect, expiresAt, isTombstone, value } = decision;
   const kept = effect === 'expire' ? rewriteOlderSiblings(known, decision, options) : known;
   const dot = author.nextDot();
@@ -69,7 +70,7 @@ export function nextObject(
     effect === 'expire' ? decision.previous?.isCollection : decision.isCollection;
   const plain = isCollection ? { ...string, isCollection } : string;
   const keepsLatest = keyspace.conflictRule === 'latest';
-  const successor = { order, effect, mayCount, keepsLatest, purgedTime, nowMs };
+  const successor = { order, effect, mayCount, mayMarkOverwrite, keepsLatest, purgedTime, nowMs };
   const sibling = successorOf(known, plain, successor);
   // With `latest`, the writer counts as having seen only this copy: keepLatest explains why. A
   // client's context must never cover logged writes that are still to come.

@@ -14,12 +14,12 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { KeyspaceNumber, Slot } from '../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../base/maybe-promise.ts';
-import { withoutOldActors } from '../../causality/counter.ts';
+import { withClosedContext } from '../../causality/counter.ts';
 import { type Dot, isSameDot } from '../../causality/dot.ts';
 import { type HybridTime, observe, tick } from '../../causality/hybrid-clock.ts';
 import { decodeObject, encodeObject, hasOrigins } from '../../causality/object-format.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
-import { closed, trimmed } from '../../causality/pruning.ts';
+import { trimmed } from '../../causality/pruning.ts';
 import { EMPTY_OBJECT, liveSiblings, mergeObjects } from '../../causality/siblings.ts';
 import type { StoredObject } from '../../causality/stored-object.ts';
 import {
@@ -93,6 +93,8 @@ export interface Confirmation {
 export interface VersionOptions {
   /** Whether all nodes support counter values. */
   readonly mayCount?: boolean;
+  /** See SuccessorOptions. */
+  readonly mayMarkOverwrite?: boolean | undefined;
   /** Whether the write may get an origin (causality/origin.ts). Otherwise it is ordered by time. */
   readonly mayDerive?: boolean;
   /** The coverage of the read that preceded the write. Defaults to `all`. */
@@ -508,12 +510,10 @@ export class Replica {
     return this.#withKeyLock(at, (stored) => {
       if (stored === undefined) return undefined;
       const before = decodeObject(stored.value);
-      const { context, siblings } = before;
+      const { context } = before;
       if (!descends(confirmed, context) || !descends(context, confirmed)) return undefined;
-      const shorter = closed(context, siblings, primaries);
-      if (shorter === context) return undefined;
-      const left = siblings.map((sibling) => withoutOldActors(sibling, shorter));
-      const after = { context: shorter, siblings: left };
+      const after = withClosedContext(before, primaries);
+      if (after === before) return undefined;
       const encoded = encodeObject(after);
       this.#put(keyspace, at, { before, after, encoded });
       this.counters.contextsClosed += 1;
@@ -582,7 +582,7 @@ export class Replica {
     at: KeyAt,
     request: WriteRequest,
     stored: Stored | undefined,
-    { mayCount = false, mayDerive = false, coverage = 'all' }: VersionOptions,
+    { mayCount = false, mayDerive = false, mayMarkOverwrite, coverage = 'all' }: VersionOptions,
   ): PreparedWrite | Refusal | undefined {
     const known = this.objectOf(at, stored?.value);
     if (this.learnContext(known.context)) return undefined;
@@ -605,6 +605,7 @@ export class Replica {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,
       mayCount,
+      mayMarkOverwrite,
       purgedTime: this.#watermarks.coveredTime(at),
       nowMs: this.#view.wallMs(),
     });
