@@ -4,6 +4,7 @@
 import type { Mutant } from './mutant.ts';
 
 const SUCCESSOR = 'src/causality/successor.ts';
+const FLUSH = 'src/replication/tombstone-gc/flush-round.ts';
 const CHANGE = 'src/replication/replica/change.ts';
 
 export const RACE_MUTANTS: readonly Mutant[] = [
@@ -30,5 +31,49 @@ export const RACE_MUTANTS: readonly Mutant[] = [
     file: 'src/replication/replica/replica.ts',
     text: "const decideOn = coverage === 'all' ? decide : decideOnStaleCopy;",
     becomes: 'const decideOn = decide;',
+  },
+  {
+    name: 'an overwrite of a counter loses to a later text with the same origin',
+    file: 'src/causality/counter.ts',
+    text: 'Number(a.isOverwrite) - Number(b.isOverwrite) ||',
+    becomes: '',
+  },
+  {
+    name: 'closing a context folds the last increment into the base',
+    file: 'src/causality/counter.ts',
+    text: 'return share === undefined ? [] :',
+    becomes: 'return share !== null ? [] :',
+  },
+  {
+    name: 'an overwrite is marked although a member cannot read the mark',
+    file: SUCCESSOR,
+    text: 'options.mayMarkOverwrite === true &&',
+    becomes: '',
+  },
+  {
+    name: 'a member that has led during a flush confirms it',
+    file: FLUSH,
+    text: 'if (hasLed || begun',
+    becomes: 'if (begun',
+  },
+  {
+    name: 'a member that has made a direct write during a flush confirms it',
+    file: FLUSH,
+    text: ' || begun.record.hasDerivedWrite',
+    becomes: '',
+  },
+  {
+    name: 'FLUSHDB skips the keys that a read does not find',
+    file: 'src/server/resp/commands/scan-commands.ts',
+    text: 'includesStale: true',
+    becomes: 'includesStale: false',
+  },
+  {
+    name: 'a purge watermark covers an entry that only some members have applied',
+    file: 'src/replication/tombstone-gc/purge-round.ts',
+    text: 'const outsiders = await this.#confirmOutsiders(',
+    becomes:
+      'if (opened.some(({ position }) => position > 0)) for (const at of open) agreed.add(at);\n' +
+      'const outsiders = await this.#confirmOutsiders(',
   },
 ];

@@ -7,7 +7,7 @@ import type { Node } from '../../src/node/node.ts';
 import { type CopyPosition, type RestoreExtent, withCollections } from '../../src/node/store.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST } from '../cluster/cluster.ts';
-import { requestsIn } from '../cluster/led-group.ts';
+import { loseRequests, requestsIn } from '../cluster/led-group.ts';
 import { membersFrom, PageScenario } from './test-page-scenario.ts';
 import { runTrees } from './tree-run.ts';
 
@@ -101,7 +101,10 @@ test('a collection that changes during a slow flush does not outlive its pages',
     equal(await scenario.send('n1', 'ZCARD', key), MEMBERS.length + 1);
   }
   world.network.healAll();
-  equal(await world.settle(flushing), true);
+  // The repetition of the flush, which would erase the heads, fails.
+  const heal = loseRequests(world, ({ kind }) => kind === 'begin-flush');
+  equal(await world.settle(flushing), false);
+  heal();
   await world.runFor(2_000);
   for (const key of ['z', 'medium']) await scenario.expect('n2', key, []);
   equal(await scenario.send('n2', 'DBSIZE'), 0);

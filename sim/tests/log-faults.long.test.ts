@@ -180,7 +180,7 @@ test('a leader that is elected during a flush carries no old value over', async 
   };
   equal(await world.settle(node('n1').flush(keyspace)), true);
   await world.settle(appending);
-  ok(['missing', 'new'].includes(await read('n3')));
+  equal(await read('n3'), 'new');
 });
 
 test('commands fail at once while one member is down and another is rebuilding', async () => {

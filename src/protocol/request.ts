@@ -317,6 +317,8 @@ export interface ListRequest {
   readonly from: KeyPosition;
   /** Approximate number of keys to return. Even an empty page need not be the last page. */
   readonly count: number;
+  /** Whether to list a key that any queried replica holds, even if a read would not find it. */
+  readonly includesStale?: boolean;
 }
 
 /**

@@ -152,7 +152,7 @@ export class Responder {
       case 'begin-flush':
         return flushes.begin(request);
       case 'flush':
-        return flushes.flush(request).finally(() => log.endFlush(request.keyspace));
+        return flushes.flush(request, log).finally(() => log.endFlush(request.keyspace));
       case 'log-vote':
       case 'log-append':
       case 'log-check':

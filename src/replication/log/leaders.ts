@@ -31,6 +31,8 @@ export class Leaders {
   readonly #watched = new Map<Group, Timer>();
   /** Maps a keyspace to the monotonic time until which it has no election, during a flush. */
   readonly #heldMs = new Map<number, number>();
+  /** Maps a keyspace to the highest term in which this process has led any of its groups. */
+  readonly #ledTerms = new Map<number, number>();
   #rotation = 0;
 
   constructor(dependencies: TurnDependencies, recovery: Recovery) {
@@ -64,6 +66,10 @@ export class Leaders {
   /** Keeps this node from leading the keyspace for `ms`; 0 ends that. */
   hold(keyspace: number, ms: number): void {
     this.#heldMs.set(keyspace, this.#dependencies.context.clock.monotonicMs() + ms);
+  }
+
+  lastTermLed(keyspace: number): number {
+    return this.#ledTerms.get(keyspace) ?? 0;
   }
 
   #mayLead({ id, isMember }: Group): boolean {
@@ -125,6 +131,7 @@ export class Leaders {
 
   #lead(group: Group, term: number): Destination {
     const { clock } = this.#dependencies.context;
+    this.#ledTerms.set(group.id.keyspace, Math.max(term, this.lastTermLed(group.id.keyspace)));
     try {
       const executor = new Executor(this.#dependencies, group, term);
       void executor.ended.then(() => {

@@ -58,7 +58,7 @@ import { Recovery } from './recovery.ts';
 import { RememberedReplies } from './remembered-replies.ts';
 import { Router } from './router.ts';
 
-/** Maximum time for which a flush keeps a keyspace without leaders. */
+/** Maximum time for which a flush suspends elections. A flush that takes longer is repeated. */
 const FLUSH_HOLD_MS = 1_000;
 
 export interface LogDependencies {
@@ -419,6 +419,11 @@ export class ReplicatedLog implements Programs {
       id.keyspace === keyspace ? state.term : 0,
     );
     return { kind: 'log-fenced', term: terms.reduce((a, b) => Math.max(a, b), 0) };
+  }
+
+  /** Returns the highest term in which this process has led a group of the keyspace, or 0. */
+  lastTermLed(keyspace: KeyspaceNumber): number {
+    return this.#leaders.lastTermLed(keyspace);
   }
 
   endFlush(keyspace: KeyspaceNumber): void {

@@ -268,6 +268,8 @@ export class DeadSlots {
 export interface SlotRecord {
   readonly keyspace: KeyspaceNumber;
   readonly slots: Set<Slot>;
+  /** Whether this node has derived a value from an existing value, without the log. */
+  hasDerivedWrite: boolean;
 }
 
 /**
@@ -279,7 +281,7 @@ export class WrittenSlots {
   readonly #records = new Set<SlotRecord>();
 
   begin(keyspace: KeyspaceNumber): SlotRecord {
-    const record = { keyspace, slots: new Set<Slot>() };
+    const record = { keyspace, slots: new Set<Slot>(), hasDerivedWrite: false };
     this.#records.add(record);
     return record;
   }
@@ -287,6 +289,10 @@ export class WrittenSlots {
   note({ keyspace, slot }: SlotAt): void {
     if (this.#records.size === 0) return;
     for (const record of this.#records) if (record.keyspace === keyspace) record.slots.add(slot);
+  }
+
+  noteDerivedWrite(keyspace: KeyspaceNumber): void {
+    for (const record of this.#records) record.hasDerivedWrite ||= record.keyspace === keyspace;
   }
 
   end(record: SlotRecord): void {

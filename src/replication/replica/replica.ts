@@ -600,7 +600,11 @@ export class Replica {
     // The client has read a version that this copy is missing, and a derived write would lose to
     // that version.
     const isInputMissing = effect === undefined && isVersionMissing(known, request.context);
-    const order = isInputMissing ? 'blind' : orderOf(request, previous, coverage);
+    const wanted = orderOf(request, previous, coverage);
+    const order = isInputMissing ? 'blind' : wanted;
+    if (wanted === 'derived' && previous !== undefined && !decision.isTombstone) {
+      this.#writtenSlots.noteDerivedWrite(at.keyspace);
+    }
     const { dot, object } = nextObject(keyspace, known, decision, {
       author: this.#author,
       order: mayOrder(keyspace, known, mayDerive) ? order : undefined,

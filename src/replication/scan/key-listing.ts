@@ -60,7 +60,8 @@ export async function listKeys(
     const count = request.count - keys.length;
     // While the number of nodes changes, R may differ between slots.
     const keyspace = view.keyspace(request.keyspace, from.slot);
-    const range = await listRange(context, keyspace, { from, count, deadlineMs, keyExists });
+    const page = { ...request, from, count, deadlineMs, keyExists };
+    const range = await listRange(context, keyspace, page);
     if (range.kind === 'no-answer') {
       if (tries === 0) return range;
       break;
@@ -148,9 +149,7 @@ function slotsByLeader(
   return led;
 }
 
-interface PageRange {
-  readonly from: KeyPosition;
-  readonly count: number;
+interface PageRange extends ListRequest {
   readonly deadlineMs: number;
   readonly keyExists: KeyExistsCheck;
 }
@@ -158,7 +157,7 @@ interface PageRange {
 async function listRange(
   context: ReplicationContext,
   keyspace: Keyspace,
-  { from, count, deadlineMs, keyExists }: PageRange,
+  { from, count, deadlineMs, includesStale, keyExists }: PageRange,
 ): Promise<KeyPage> {
   const { view } = context;
   const { number, r: level } = keyspace;
@@ -170,9 +169,10 @@ async function listRange(
   if ('kind' in listings) return listings;
   const end = commonEnd(listings);
   const nowMs = view.wallMs();
-  const keys = await liveKeys(versionsByKey(listings, end), nowMs, (key) => {
-    return keyExists({ keyspace: number, key });
-  });
+  const found = versionsByKey(listings, end);
+  const keys = includesStale
+    ? keysLiveOnAnyReplica(found, nowMs)
+    : await liveKeys(found, nowMs, (key) => keyExists({ keyspace: number, key }));
   const after = toSlot + 1 < SLOT_COUNT ? { slot: (toSlot + 1) as Slot, hash: 0 } : undefined;
   return { kind: 'page', keys, next: end ?? after };
 }
@@ -300,6 +300,13 @@ async function liveKeys(
     }),
   );
   return found.filter((_, index) => liveFlags[index]).map(({ key }) => key);
+}
+
+function keysLiveOnAnyReplica(found: readonly KeyVersions[], nowMs: number): Buffer[] {
+  const live = found.filter(({ versions }) => {
+    return versions.some((version) => version?.siblings.some((each) => isLive(each, nowMs)));
+  });
+  return live.map(({ key }) => key);
 }
 
 function countError(why: string): KvorumError {

@@ -10,15 +10,19 @@
 //   3. flush   every member raises the watermarks of all slots and drops the slots, except the
 //              recorded slots, in which it keeps the later writes
 //
-// A write that is concurrent with the flush takes effect entirely before or entirely after it.
+// A write that is concurrent with the flush takes effect entirely before or entirely after it. But
+// a member that has not finished step 3 can still derive a write from a value that the flush
+// removes, and the watermark would not cover that write. Such a member flushes too, but does not
+// confirm, and the flush is repeated. Suspending elections after the fence only makes this rare.
 //
 // Invariants: nothing is dropped under watermarks that are not durable. A slot is dropped only if
 // nothing was written to it since the flush began and no write is in progress: a writer that has
-// seen the old value (replica.ts) would put it back into the counts.
+// seen the old value (replica.ts) would put it back into the counts. A member confirms only if it
+// has neither led a term above the fence nor made a derived write of its own.
 
 import { type KeyspaceNumber, SLOT_COUNT, type Slot } from '../../base/ids.ts';
 import { encodeObject } from '../../causality/object-format.ts';
-import { contextUpTo, lastPositionOf } from '../../causality/position.ts';
+import { contextUpTo, lastPositionOf, positionIn, termOf } from '../../causality/position.ts';
 import { EMPTY_VECTOR, mergeVectors, type VersionVector } from '../../causality/version-vector.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
 import type {
@@ -39,6 +43,19 @@ const SCAN_PAGE_OPTIONS = { entriesMax: 500, bytesMax: 1024 * 1024 };
 const TOKEN_COUNT = 2 ** 32 - 1;
 /** Two rounds are enough unless an election was in progress. */
 const FENCE_ROUNDS_MAX = 4;
+/** A repeated flush has little left to remove, so it is rarely late again. */
+const ATTEMPTS_MAX = 3;
+
+interface LedTerms {
+  /** See ReplicatedLog.lastTermLed(). */
+  lastTermLed(keyspace: KeyspaceNumber): number;
+}
+
+interface Writers {
+  /** Covers all writes of members that have left permanently. */
+  readonly former: VersionVector;
+  readonly hasLog: boolean;
+}
 
 interface StartedFlush {
   readonly token: number;
@@ -67,7 +84,7 @@ export class FlushMember {
       begun = { token: 1 + (random.u32() % TOKEN_COUNT), record: replica.beginRecord(keyspace) };
       this.#startedFlushes.set(keyspace, begun);
     }
-    if (begun === undefined || (token !== 0 && token !== begun.token)) return refused();
+    if (begun === undefined || (token !== 0 && token !== begun.token)) return refused(NOT_BEGUN);
     return { kind: 'position', token: begun.token, last: actor.skipAhead() };
   }
 
@@ -75,10 +92,10 @@ export class FlushMember {
    * Runs the third step of a flush. Resolves when all changes are durable. Rejects with the errors
    * of Engine.write.
    */
-  async flush({ keyspace, token, watermark }: FlushRequest): Promise<Reply> {
+  async flush({ keyspace, token, watermark }: FlushRequest, log: LedTerms): Promise<Reply> {
     const { engine, watermarks, replica } = this.#context;
     const begun = this.#startedFlushes.get(keyspace);
-    if (begun?.token !== token) return refused();
+    if (begun?.token !== token) return refused(NOT_BEGUN);
     this.#startedFlushes.delete(keyspace);
     try {
       await watermarks.raiseKeyspace(keyspace, watermark, replica.time);
@@ -86,6 +103,8 @@ export class FlushMember {
       const sequence = this.#dropAllBut(touched, keyspace);
       for (const slot of touched) await this.#flushKeys(keyspace, slot);
       await engine.whenDurable(sequence);
+      const hasLed = log.lastTermLed(keyspace) > termOf(positionIn(watermark));
+      if (hasLed || begun.record.hasDerivedWrite) return refused(OVERTAKEN);
       return { kind: 'flushed' };
     } finally {
       replica.endRecord(begun.record);
@@ -130,34 +149,50 @@ export class FlushMember {
   }
 }
 
-function refused(): Reply {
-  const why = 'another flush has started, or this node has restarted';
+const NOT_BEGUN = 'another flush has started, or this node has restarted';
+const OVERTAKEN = 'a write during the flush may have carried an old value over';
+
+function refused(why: string): Reply {
   return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the flush.' };
 }
 
 /**
- * Runs a flush. `former` covers all writes of members that have left permanently. Returns whether
- * all earlier writes have been durably removed on all members. Never rejects.
+ * Runs a flush. Returns whether all earlier writes, and all values derived from them, have been
+ * durably removed on all members. Never rejects.
  */
 export async function flushKeyspace(
   sendRequest: SendRequest,
   members: readonly MemberIndex[],
   keyspace: KeyspaceNumber,
-  { former, hasLog }: { readonly former: VersionVector; readonly hasLog: boolean },
+  writers: Writers,
 ): Promise<boolean> {
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
+    const outcome = await attemptFlush(sendRequest, members, keyspace, writers);
+    if (outcome !== 'refused') return outcome === 'flushed';
+  }
+  return false;
+}
+
+/** `refused` means that all members have responded to the last step, but not all have confirmed. */
+async function attemptFlush(
+  sendRequest: SendRequest,
+  members: readonly MemberIndex[],
+  keyspace: KeyspaceNumber,
+  { former, hasLog }: Writers,
+): Promise<'flushed' | 'refused' | 'failed'> {
   const begun = await collectPositions(sendRequest, members, () => ({
     kind: 'begin-flush',
     keyspace,
     token: 0,
   }));
-  if (begun === undefined) return false;
+  if (begun === undefined) return 'failed';
   const token = (index: number) => (begun[index] as FlushPosition).token;
   const reached = await collectPositions(sendRequest, members, (index) => {
     return { kind: 'begin-flush', keyspace, token: token(index) };
   });
-  if (reached === undefined) return false;
+  if (reached === undefined) return 'failed';
   const logged = hasLog ? await fenceLog(sendRequest, members, keyspace) : EMPTY_VECTOR;
-  if (logged === undefined) return false;
+  if (logged === undefined) return 'failed';
   const positioned = reached.map(({ last }) => ({ last, watermark: logged }));
   const watermark = mergeVectors(raisedWatermark(positioned), former);
   const responses = await Promise.all(
@@ -165,7 +200,9 @@ export async function flushKeyspace(
       return sendRequest(member, { kind: 'flush', keyspace, token: token(index), watermark });
     }),
   );
-  return responses.every((response) => response.kind === 'flushed');
+  const unconfirmed = responses.filter(({ kind }) => kind !== 'flushed');
+  if (unconfirmed.length === 0) return 'flushed';
+  return unconfirmed.every(({ kind }) => kind === 'refused') ? 'refused' : 'failed';
 }
 
 /**

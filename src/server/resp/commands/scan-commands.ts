@@ -372,14 +372,14 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
   for (const keyspace of all.filter((_, index) => !areFlushed[index])) {
     let from: KeyPosition | undefined = { slot: 0 as Slot, hash: 0 };
     while (from !== undefined) {
-      const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS });
+      const page = await store.listKeys({ keyspace, from, count: PAGE_KEYS, includesStale: true });
       if (page.kind === 'no-answer') {
         const message = `R=${page.needed}, ${page.got} answered`;
         return flushStopped(counts, { code: 'NOT_ENOUGH_REPLICAS', message });
       }
-      const outcomes = await fanOut(page.keys, server.limits.inFlightMax, async (key) =>
-        store.write({ keyspace, key, change: { kind: 'delete' } }),
-      );
+      const outcomes = await fanOut(page.keys, server.limits.inFlightMax, (key) => {
+        return deleteOnMajority(store, keyspace, key);
+      });
       counts.deleted += outcomes.filter(({ kind }) => kind === 'ok').length;
       counts.unknown += outcomes.filter(({ kind }) => kind === 'indeterminate').length;
       const failed = outcomes.find(isFailedWrite);
@@ -388,6 +388,19 @@ async function flush(call: Call, all: readonly KeyspaceNumber[]): Promise<Reply>
     }
   }
   return OK;
+}
+
+/**
+ * Deletes a key that some replica holds. If a failed flush has removed the key from another
+ * replica, the delete may find nothing and write nothing. An expired value then replaces the stale
+ * copies.
+ */
+async function deleteOnMajority(store: Call['store'], keyspace: KeyspaceNumber, key: Buffer) {
+  const deleted = await store.write({ keyspace, key, change: { kind: 'delete' } });
+  if (deleted.kind !== 'condition-failed') return deleted;
+  const change = { kind: 'put', value: Buffer.alloc(0), expiresAt: 1 } as const;
+  const replaced = await store.write({ keyspace, key, change, condition: 'absent' });
+  return isFailedWrite(replaced) ? replaced : deleted;
 }
 
 function checkFlushSyntax({ args }: Call): Reply | undefined {
