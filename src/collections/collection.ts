@@ -59,6 +59,10 @@ export class Collection {
     return this.#trees[0]?.count ?? 0;
   }
 
+  get averageElementBytes(): number {
+    return (this.#trees[0]?.root.bytes ?? 0) / Math.max(1, this.count);
+  }
+
   /** Whether the key must be deleted. As in Redis, only a stream exists without elements. */
   get isEmpty(): boolean {
     return this.count === 0 && this.type !== 'stream';

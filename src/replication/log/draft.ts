@@ -18,6 +18,7 @@ import { EMPTY_OBJECT, isLive, latestOf, liveSiblings } from '../../causality/si
 import type { Sibling, StoredObject } from '../../causality/stored-object.ts';
 import type { WriteOrder } from '../../causality/successor.ts';
 import { descends, mergeVectors } from '../../causality/version-vector.ts';
+import { commandLimits } from '../../collections/command-memory.ts';
 import { type CollectionId, sizeOfValue } from '../../collections/envelope.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { KeyAt } from '../../protocol/addressing.ts';
@@ -55,8 +56,6 @@ import {
   type Written,
 } from './turn-reads.ts';
 
-/** Maximum size of the objects that one turn has read. */
-export const READ_BYTES_MAX = 256 * 1024 * 1024;
 /** The servers accept shorter keys. This is the limit of the format. */
 const KEY_BYTES_MAX = 2 ** 16 - 1;
 /**
@@ -392,7 +391,7 @@ export class Draft implements Author {
     const { reads } = this.#options;
     const known = reads.find(name);
     if (known !== undefined) return known;
-    if (reads.bytes > READ_BYTES_MAX) throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
+    if (reads.bytes > commandLimits().heldBytesMax) throw this.#failRead();
     return reads.read(name, at.slot, pageKey(at));
   }
 
@@ -424,8 +423,8 @@ export class Draft implements Author {
     const last = this.#lastRead;
     const name = last !== undefined && isSameKey(last.at.key, key) ? last.name : nameOfKey(key);
     // The turn may have loaded those bytes for later commands, so a known key is never refused.
-    if (reads.bytes > READ_BYTES_MAX && reads.find(name) === undefined) {
-      throw this.#fail(`reads more than ${READ_BYTES_MAX} bytes`);
+    if (reads.bytes > commandLimits().heldBytesMax && reads.find(name) === undefined) {
+      throw this.#failRead();
     }
     const read = reads.read(name, slot, key);
     this.#lastRead = read;
@@ -563,6 +562,10 @@ export class Draft implements Author {
     if ((written ?? before)?.isNew) this.#newPageBytes += growth;
     if (written === undefined) this.#writes.delete(name);
     else this.#writes.set(name, written);
+  }
+
+  #failRead(): KvorumError {
+    return this.#fail(`reads more than ${commandLimits().heldBytesMax} bytes`);
   }
 
   #fail(what: string): KvorumError {

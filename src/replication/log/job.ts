@@ -166,6 +166,10 @@ export class Lane {
     return number === this.#lastOpened;
   }
 
+  countOpenAfter({ number }: Job): number {
+    return Math.max(0, this.#lastOpened - number);
+  }
+
   isBehindRefusal({ number }: Job): boolean {
     return number > this.#refusedFrom;
   }

@@ -4,6 +4,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { commandLimits } from '../../collections/command-memory.ts';
 import type { CollectionId } from '../../collections/envelope.ts';
 import type { Execution, StoredPages } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -12,7 +13,7 @@ import type { WriteRequest } from '../../protocol/request.ts';
 import { slotOf } from '../../ring/slot.ts';
 import { DraftPages } from '../pages/draft-pages.ts';
 import type { ReplicationContext } from '../replica/context.ts';
-import { type Draft, READ_BYTES_MAX } from './draft.ts';
+import type { Draft } from './draft.ts';
 import { intentKeyOf } from './old-intents.ts';
 import type { TurnReads } from './turn-reads.ts';
 
@@ -38,13 +39,19 @@ interface SlotKey {
 export class ProgramExecution implements Execution {
   readonly keyspace: Keyspace;
   readonly nowMs: number;
+  readonly laterCommandCount: number;
   readonly #setting: ProgramSetting;
   readonly #draft: Draft;
   readonly #home: Slot;
   #isDeclined = false;
   #admission: ReturnType<Partitioning['admit']> | 'unasked' = 'unasked';
 
-  constructor(setting: ProgramSetting, draft: Draft, home: Slot) {
+  constructor(
+    setting: ProgramSetting,
+    draft: Draft,
+    { home, laterCommandCount }: { home: Slot; laterCommandCount: number },
+  ) {
+    this.laterCommandCount = laterCommandCount;
     this.keyspace = draft.keyspace;
     this.nowMs = draft.nowMs;
     this.#setting = setting;
@@ -119,11 +126,12 @@ export class ProgramExecution implements Execution {
   /** Loads keys, and then what the keyspace's merge function makes of them. */
   #load(keys: readonly SlotKey[]): Promise<void> | undefined {
     const { reads } = this.#setting;
+    const { heldBytesMax } = commandLimits();
     const missing = keys.filter(({ slot, key }) => {
-      return reads.bytes <= READ_BYTES_MAX && !this.#draft.prefetch(slot, key);
+      return reads.bytes <= heldBytesMax && !this.#draft.prefetch(slot, key);
     });
     if (missing.length === 0) return undefined;
-    return reads.load(READ_BYTES_MAX).then(() => this.#load(missing));
+    return reads.load(heldBytesMax).then(() => this.#load(missing));
   }
 }
 

@@ -10,6 +10,7 @@
 import { KvorumError } from '../../base/errors.ts';
 import type { NodeId, Slot } from '../../base/ids.ts';
 import type { MaybePromise } from '../../base/maybe-promise.ts';
+import { commandLimits } from '../../collections/command-memory.ts';
 import type { Merger } from '../../merge/merger.ts';
 import type { ProgramRunner } from '../../protocol/execution.ts';
 import type { Keyspace } from '../../protocol/keyspace.ts';
@@ -27,7 +28,7 @@ import { coverageOf } from '../quorum/read-coverage.ts';
 import type { ReadCoverage } from '../replica/change.ts';
 import type { ReplicationContext } from '../replica/context.ts';
 import type { Checker, CheckFailure } from './check.ts';
-import { Draft, READ_BYTES_MAX } from './draft.ts';
+import { Draft } from './draft.ts';
 import type { Group } from './group.ts';
 import type { Groups } from './groups.ts';
 import type { HandOver } from './hand-over.ts';
@@ -163,7 +164,7 @@ export class Turn {
       if (this.#isOutranked()) return 'outranked';
       this.hasLoaded ||= reads.isFetching;
       if (reads.isFetching)
-        await reads.load(this.jobs.length > 1 ? TURN_READ_BYTES : READ_BYTES_MAX);
+        await reads.load(this.jobs.length > 1 ? TURN_READ_BYTES : commandLimits().heldBytesMax);
       reruns.disk += Number(draft.isIncomplete);
       if (draft.isIncomplete) continue;
       // The commit of an entry confirms the term, too.
@@ -323,7 +324,7 @@ export class Turn {
         if (waiter === undefined) taken.push(job);
         if (wait !== undefined) continue;
         draft.beginCommand();
-        const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job.command);
+        const running = declined.has(job.lane) ? SKIPPED : this.#runJob(draft, job);
         const note = (result: Result) => {
           const isDeclined = result.kind === 'executed' && result.isDeclined;
           if (waiter !== undefined && (isDeclined || draft.isIncomplete)) return;
@@ -371,7 +372,8 @@ export class Turn {
     return this.#dependencies.context.view.epoch >= epoch;
   }
 
-  #runJob(draft: Draft, command: Command): MaybePromise<Result> {
+  #runJob(draft: Draft, job: Job): MaybePromise<Result> {
+    const { command } = job;
     const fail = (error: unknown): Result => {
       if (!(error instanceof KvorumError)) throw error;
       draft.undoTo(0);
@@ -387,7 +389,7 @@ export class Turn {
         const result = runPageTask(this.#dependencies.context, draft, command);
         return { kind: 'executed', result, receipt: undefined, isDeclined: false };
       }
-      const running = this.#runProgram(draft, command);
+      const running = this.#runProgram(draft, job, command);
       return running instanceof Promise ? running.catch(fail) : running;
     } catch (error) {
       return fail(error);
@@ -403,8 +405,11 @@ export class Turn {
     draft.isIncomplete = true;
   }
 
-  #runProgram(draft: Draft, { slot, program }: Extract<Command, { kind: 'program' }>) {
-    const execution = new ProgramExecution(this.#programSetting, draft, slot);
+  #runProgram(draft: Draft, job: Job, { slot, program }: Extract<Command, { kind: 'program' }>) {
+    const execution = new ProgramExecution(this.#programSetting, draft, {
+      home: slot,
+      laterCommandCount: job.lane.countOpenAfter(job),
+    });
     const result = (this.#dependencies.runner() as ProgramRunner)(program, execution);
     if (result instanceof Promise) return result.then((each) => execution.finish(each));
     return execution.finish(result);

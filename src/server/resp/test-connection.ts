@@ -15,7 +15,8 @@ import { KeyspaceEvents } from './notify/keyspace-events.ts';
 import { Tracking } from './notify/tracking.ts';
 import { replyOfThrown } from './protocol/error-replies.ts';
 import { DEFAULT_RESP_LIMITS } from './protocol/limits.ts';
-import { collectReply, type Reply } from './protocol/reply.ts';
+import type { Reply } from './protocol/reply.ts';
+import { ReplySize } from './protocol/reply-size.ts';
 import { splitInlineWords } from './protocol/resp-parser.ts';
 import { Scripts } from './scripts/scripts.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
@@ -102,7 +103,9 @@ export class TestConnection {
       return refused ?? null;
     }
     try {
-      return await collectReply(await runCommand(found.command, { args, session, store, server }));
+      return await new ReplySize().collect(
+        runCommand(found.command, { args, session, store, server }),
+      );
     } catch (thrown) {
       const reply = replyOfThrown(thrown);
       if (reply === undefined) throw thrown;

@@ -198,6 +198,7 @@ export class TestStore implements Store, ClusterInfo {
     };
     const execution: Execution = {
       ...{ keyspace: this.keyspaces[keyspace]!, nowMs: this.nowMs, isIncomplete: false },
+      laterCommandCount: 0,
       get: (key) => this.#get({ keyspace, key }),
       write: (request) => {
         const name = request.key.toString('latin1');

@@ -18,6 +18,7 @@ import type { Change, Execution, LiveValue, PutExpiry, StoredPages } from '../..
 import type { EventName } from '../notify/event-classes.ts';
 import { WRONG_TYPE } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
+import { ReplyTooLarge } from '../protocol/reply-size.ts';
 import type { Call, Handler } from '../session/command.ts';
 import type { ProgramContext } from '../session/program-context.ts';
 import { TimeSlices } from '../session/time-slices.ts';
@@ -39,7 +40,7 @@ class Refusal {
 
 /**
  * Returns the handler that runs `handler` on the leader. When `handler` returns, also with an error
- * reply, the collections that it has changed are saved.
+ * reply, the collections that it has changed are saved, unless the reply is too large.
  */
 export function onLeader(
   handler: (call: Call, keys: CollectionKeys) => Reply | Steps<Reply>,
@@ -47,15 +48,24 @@ export function onLeader(
   const runInProgram = (call: Call, program: ProgramContext): MaybePromise<Reply> => {
     const keys = new CollectionKeys(call, () => program.keys.onLeader());
     const save = (reply: Reply) => {
+      program.replySize.check(reply);
       keys.saveAll();
       return reply;
     };
+    const undoEvents = program.journal.checkpoint();
+    const refuse = (thrown: unknown): Reply => {
+      if (thrown instanceof Refusal) return thrown.reply;
+      // A script may catch this error and go on.
+      if (thrown instanceof ReplyTooLarge) undoEvents();
+      throw thrown;
+    };
+    program.replySize.beginCommand();
     try {
       const result = handler(call, keys);
       const saved = thenOrNow(isSteps(result) ? runSteps(call, result) : result, save);
-      return saved instanceof Promise ? saved.catch(replyOfRefusal) : saved;
+      return saved instanceof Promise ? saved.catch(refuse) : saved;
     } catch (thrown) {
-      return replyOfRefusal(thrown);
+      return refuse(thrown);
     }
   };
   const run = (call: Call): MaybePromise<Reply> => {
@@ -64,11 +74,6 @@ export function onLeader(
     return thenOrNow(program.keys.prepare(call.args), () => runInProgram(call, program));
   };
   return Object.assign(run, { isOnLeader: true });
-}
-
-function replyOfRefusal(thrown: unknown): Reply {
-  if (thrown instanceof Refusal) return thrown.reply;
-  throw thrown;
 }
 
 function isSteps(result: Reply | Steps<Reply>): result is Steps<Reply> {
@@ -274,6 +279,8 @@ export class CollectionKeys {
     const { id, head } = decodeEnvelope(live.value);
     const pages = this.#execution.pagesOf(key, id);
     const collection = Collection.open(head, pages);
+    const { replySize } = this.#call.program as ProgramContext;
+    replySize.elementBytes = Math.max(replySize.elementBytes, collection.averageElementBytes);
     this.#remember({ key, collection, pages, expiresAt: 'keep' });
     return collection;
   }

@@ -23,6 +23,7 @@ import {
   replyOf,
 } from '../protocol/error-replies.ts';
 import { error, isError, OK, type Reply, streamedArray } from '../protocol/reply.ts';
+import { checkReplySize } from '../protocol/reply-size.ts';
 import { type Call, commandGroup } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
@@ -41,15 +42,6 @@ const COUNT_DEFAULT = 10;
 export const COUNT_MAX = 10_000;
 /** Page size for commands that page internally. */
 const PAGE_KEYS = 1000;
-/**
- * Maximum total size of the keys for KEYS, which buffers them all because its reply starts with
- * their count.
- */
-const KEYS_BYTES_MAX = 64 * 1024 * 1024;
-const TOO_MANY_KEYS = error(
-  `ERR the matching keys exceed ${KEYS_BYTES_MAX} bytes; list them with SCAN [VALUE_TOO_LARGE]`,
-);
-
 /** Number of keys per part of the reply to KEYS. */
 const PIECE_KEYS = 10_000;
 
@@ -97,7 +89,8 @@ export const SCAN_COMMANDS = [
         const pattern = call.args[1] as Buffer;
         const select = keySelector(call, pattern);
         const only = onlySlotOf(pattern);
-        // One buffer for all keys: a million separate objects would take ten times the memory.
+        // The reply starts with the number of keys, so all of them are buffered. As separate
+        // objects they would take ten times the memory.
         const found = new ByteWriter(1024);
         let count = 0;
         const start = { slot: only ?? (0 as Slot), hash: 0 };
@@ -112,7 +105,7 @@ export const SCAN_COMMANDS = [
             found.bytes(key);
             count += 1;
           }
-          if (found.length > KEYS_BYTES_MAX) return TOO_MANY_KEYS;
+          checkReplySize(found.length);
           from = page.next;
         }
         const reader = new ByteReader(found.view());

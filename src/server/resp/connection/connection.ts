@@ -530,6 +530,7 @@ export class Connection implements Waiter {
     const { inFlight, unfinished, window } = this.#pipeline;
     const plain = this.#fastPath;
     if (plain.count >= inFlightMax || plain.bytes >= this.#backlogBytesMax) return true;
+    if (plain.awaitedBytes >= this.#dependencies.server.limits.outputBytesMax) return true;
     if (unfinished + plain.count > 0 && this.#isShortOfMemory()) return true;
     const isWriting = plain.hasOpenWrite || (this.#isWriteThrottled && unfinished > 0);
     if (isWriting && this.#dependencies.store.gate.isBacklogged) return true;

@@ -562,12 +562,24 @@ export class Pipeline {
     }
     const { inFlightMax, outputBytesMax } = this.#dependencies.server.limits;
     // STRLEN has a short reply, but it needs the whole value in memory.
-    const bytes = Math.max(bytesOf(reply), this.#usage.valueBytes);
+    const replyBytes = bytesOf(reply);
+    const bytes = Math.max(replyBytes, this.#usage.valueBytes);
     this.#usage.valueBytes = 0;
     this.#replyBytes = bytes;
     const fitting = Math.ceil(outputBytesMax / (bytes + 1));
     this.#window = Math.min(fitting, 2 * this.#window, inFlightMax);
-    this.#finish(scheduled, reply);
+    if (this.#unfinished > 1 && replyBytes * inFlightMax > outputBytesMax) {
+      scheduled.item.streamReply = () => this.#writeLargeReply(scheduled, reply);
+      this.#writeDone();
+    } else this.#finish(scheduled, reply);
+  }
+
+  /** Finishes the command when the client has read its reply, since others may wait for its end. */
+  async #writeLargeReply(scheduled: ScheduledCommand<Pending>, reply: Reply): Promise<void> {
+    const { roomToWrite } = this.#dependencies;
+    this.#write({ ...scheduled.item, reply });
+    for (let wait = roomToWrite(); wait !== undefined; wait = roomToWrite()) await wait;
+    if (!this.#isClosed) this.#finish(scheduled, SILENCE);
   }
 
   #finish(scheduled: ScheduledCommand<Pending>, reply: Reply): void {

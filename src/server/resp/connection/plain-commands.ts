@@ -69,6 +69,12 @@ export interface PlainCommandsDependencies {
  */
 const FAST_PATH_BYTES_MAX = 16 * 1024;
 
+/**
+ * The assumed size of a value that another node returns, until replies show the size. It halves
+ * with each smaller reply.
+ */
+const FIRST_UNKNOWN_READ_BYTES = 8 * 1024 * 1024;
+
 /** The state of an expected reply is a sum of the following flags. */
 const OPEN = 1;
 const WRITE = 2;
@@ -139,6 +145,9 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   #pendingCount = 0;
   #pendingReads = 0;
   #pendingDeletes = 0;
+  /** The open reads without a local value, and the size that their replies are assumed to have. */
+  #unknownReads = 0;
+  #unknownReadBytes = FIRST_UNKNOWN_READ_BYTES;
   /** Maps reply numbers to large and corrected replies. */
   readonly #others = new Map<number, Reply>();
   /** The receipts of the unreleased KV.GET and KV.PUT replies, in order. */
@@ -190,6 +199,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
   /** Total size of the replies that have not been released. */
   get bytes(): number {
     return this.#replies.length + this.#otherBytes;
+  }
+
+  /** Estimated size of the values that are still to come from other nodes. */
+  get awaitedBytes(): number {
+    return this.#unknownReads * this.#unknownReadBytes;
   }
 
   /**
@@ -405,6 +419,7 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     }
     this.#pendingCount += 1;
     if ((state & WRITE) === 0) this.#pendingReads += 1;
+    if ((state & (WRITE + FOUND)) === 0) this.#unknownReads += 1;
     return this.#first + at;
   }
 
@@ -433,6 +448,11 @@ export class PlainCommands implements PreparedReplies, FastPathReplies {
     this.#pendingCount -= 1;
     if ((state & WRITE) === 0) this.#pendingReads -= 1;
     else if ((state & DELETE) !== 0) this.#pendingDeletes -= 1;
+    if ((state & (WRITE + FOUND)) === 0) {
+      const bytes = (state & OTHER) === 0 ? 0 : bytesOf(this.#others.get(reply) as Reply);
+      this.#unknownReads -= 1;
+      this.#unknownReadBytes = Math.max(bytes, this.#unknownReadBytes >>> 1);
+    }
     if ((state & TIMED) !== 0) this.#countTime(reply);
     const leading = this.#leading;
     if (reply === leading.reply) {

@@ -11,7 +11,7 @@
 //   map                                            varint count │ (reply reply)*
 //   simple string, error, counted error            text │ bytes encoded line, or empty
 //   verbatim string                                text │ text format, or empty
-//   reply that a worker thread has encoded         bytes RESP2 │ bytes RESP3
+//   reply that is encoded already                  bytes RESP2 │ bytes RESP3
 
 import { assert } from '../../../base/assert.ts';
 import { type ByteReader, type ByteWriter, badBytes } from '../../../base/bytes.ts';
@@ -89,8 +89,10 @@ function writeNode(w: ByteWriter, reply: ReplyNode): void {
       break;
     case 'encoded':
       w.u8(TYPE.encoded);
-      w.bytes(reply.resp2);
-      w.bytes(reply.resp3);
+      for (const parts of [reply.resp2, reply.resp3]) {
+        w.varint(parts.reduce((sum, { length }) => sum + length, 0));
+        for (const part of parts) w.raw(part);
+      }
       break;
     default:
       w.u8(TYPE[reply.kind]);
@@ -155,12 +157,10 @@ function readNode(r: ByteReader, type: number, depth: number): ReplyNode {
       const [text, format] = [r.text(), r.text()];
       return format === '' ? { kind: 'verbatim', text } : { kind: 'verbatim', text, format };
     }
-    case TYPE.encoded:
-      return {
-        kind: 'encoded',
-        resp2: new Uint8Array(r.bytes()),
-        resp3: new Uint8Array(r.bytes()),
-      };
+    case TYPE.encoded: {
+      const [resp2, resp3] = [r.bytes(), r.bytes()];
+      return { kind: 'encoded', resp2: [resp2], resp3: resp3.length > 0 ? [resp3] : [] };
+    }
     default:
       throw badBytes(`${type} is not the type of a reply`);
   }

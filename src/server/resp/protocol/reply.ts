@@ -39,12 +39,12 @@ export type ReplyNode =
   /** No reply is sent (CLIENT REPLY OFF). */
   | { readonly kind: 'silence' };
 
-/** A large reply that is encoded already. It is never an error. */
+/** A large reply that is encoded already, in parts that need no copy. It is never an error. */
 export interface EncodedReply {
   readonly kind: 'encoded';
-  readonly resp2: Uint8Array<ArrayBuffer>;
-  /** Empty if the client's protocol was known. `resp2` then has the reply in that protocol. */
-  readonly resp3: Uint8Array<ArrayBuffer>;
+  readonly resp2: readonly Uint8Array[];
+  /** Empty if `resp2` is right for the client, whichever protocol that uses. */
+  readonly resp3: readonly Uint8Array[];
 }
 
 /** An array of any size, whose items are produced as fast as the client reads them. */
@@ -81,15 +81,16 @@ export function streamedArray(
 
 /** Returns the approximate memory of a reply: the bytes of its values. */
 export function bytesOf(reply: Reply): number {
+  if (typeof reply === 'string') return reply.length;
   if (reply === null || typeof reply !== 'object') return 0;
   if (reply instanceof Uint8Array) return reply.length;
   let bytes = 0;
   if (!('kind' in reply)) for (const item of reply) bytes += bytesOf(item);
-  else if (reply.kind === 'map') for (const [, item] of reply.entries) bytes += bytesOf(item);
-  else if (reply.kind === 'set') for (const item of reply.items) bytes += bytesOf(item);
-  else if (reply.kind === 'encoded') bytes = reply.resp2.length;
-  else if (reply.kind === 'simple') bytes = reply.text.length;
-  else if (reply.kind === 'pushes') for (const item of reply.messages) bytes += bytesOf(item);
+  else if (reply.kind === 'map') bytes = bytesOf(reply.entries);
+  else if (reply.kind === 'set') bytes = bytesOf(reply.items);
+  else if (reply.kind === 'encoded') for (const { length } of reply.resp2) bytes += length;
+  else if (reply.kind === 'pushes') bytes = bytesOf(reply.messages);
+  else if ('text' in reply) bytes = reply.text.length;
   return bytes;
 }
 
@@ -135,17 +136,6 @@ export function isError(reply: Reply): reply is Extract<Reply, { readonly kind: 
 
 export function isPushes(reply: Reply): reply is Extract<ReplyNode, { kind: 'pushes' }> {
   return typeof reply === 'object' && reply !== null && 'kind' in reply && reply.kind === 'pushes';
-}
-
-/** Collects all items of a streamed array and returns the reply as a client would receive it. */
-export function collectReply(reply: Reply): MaybePromise<Reply> {
-  return isStreamed(reply) ? collectItems(reply) : reply;
-}
-
-async function collectItems({ next }: StreamedArray): Promise<Reply> {
-  const items: Reply[] = [];
-  for (let piece = await next(); piece !== undefined; piece = await next()) items.push(...piece);
-  return items;
 }
 
 export function isStreamed(reply: Reply): reply is StreamedArray {

@@ -54,6 +54,9 @@ const FIRST_CAPACITY_MAX = 16 * 1024;
 /** Larger values are not copied: another buffer in the write costs less than the copy. */
 export const COPIED_BYTES_MAX = 32 * 1024;
 
+/** A long array continues in a new buffer at this size, because a growing buffer is copied. */
+const PART_BYTES = 256 * 1024;
+
 /** Maximum number of spare buffers. Each may keep a 64 KiB pool block of Node.js alive. */
 const SPARES_MAX = 64;
 const spares: Buffer[] = [];
@@ -223,7 +226,9 @@ export class RespWriter {
         this.append(isResp3 ? NULL : NULL_ARRAY);
         break;
       case 'encoded':
-        this.#appendWithoutCopy(isResp3 && reply.resp3.length > 0 ? reply.resp3 : reply.resp2);
+        for (const part of isResp3 && reply.resp3.length > 0 ? reply.resp3 : reply.resp2) {
+          this.#appendWithoutCopy(part);
+        }
         break;
       case 'streamed-array':
       case 'silence':
@@ -233,7 +238,11 @@ export class RespWriter {
 
   #items(type: number, items: readonly Reply[]): void {
     this.#head(type, items.length);
-    for (const item of items) this.write(item);
+    const start = this.length;
+    for (const item of items) {
+      this.write(item);
+      if (this.#length >= PART_BYTES && this.length - start >= PART_BYTES) this.#endPart();
+    }
   }
 
   #map(entries: readonly (readonly [Reply, Reply])[]): void {
@@ -245,9 +254,14 @@ export class RespWriter {
   }
 
   #appendWithoutCopy(bytes: Uint8Array): void {
-    this.#fullPartsBytes += this.#length + bytes.length;
-    if (this.#length > 0) this.#fullParts.push(this.take());
+    this.#endPart();
+    this.#fullPartsBytes += bytes.length;
     this.#fullParts.push(bytes as Buffer);
+  }
+
+  #endPart(): void {
+    this.#fullPartsBytes += this.#length;
+    if (this.#length > 0) this.#fullParts.push(this.take());
   }
 
   #bulk(bytes: Uint8Array): void {

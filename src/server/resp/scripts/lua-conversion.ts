@@ -14,12 +14,11 @@ import {
   truncateAtNul,
 } from '../../../lua/lua.ts';
 import {
+  checkResultSize,
   type Protocol,
   type ScriptText,
   type ScriptValue,
-  VALUE_BYTES_MAX,
   VALUE_DEPTH_MAX,
-  VALUE_ITEMS_MAX,
   ValueLimitError,
 } from './script-values.ts';
 
@@ -87,7 +86,7 @@ function trimLineEnds(text: string): string {
 }
 
 function toOneLine(text: string): string {
-  if (text.length > VALUE_BYTES_MAX) throw new ValueLimitError('bytes');
+  checkResultSize(text.length);
   spend(text.length);
   if (!/[\r\n]/.test(text)) return text;
   return mapBytes(text, (code) => (code === 0x0a || code === 0x0d ? 0x20 : code));
@@ -155,14 +154,14 @@ class ResultConverter {
   }
 
   #convertItem(item: LuaValue, depth: number): ScriptValue {
-    if (++this.#items > VALUE_ITEMS_MAX) throw new ValueLimitError('items');
+    checkResultSize(this.#bytes, ++this.#items);
     spend(WORK_PER_RESULT_ITEM);
     return this.convert(item, depth + 1);
   }
 
   #count(text: string): string {
     this.#bytes += text.length;
-    if (this.#bytes > VALUE_BYTES_MAX) throw new ValueLimitError('bytes');
+    checkResultSize(this.#bytes);
     return text;
   }
 }

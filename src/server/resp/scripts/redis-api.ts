@@ -30,7 +30,7 @@ import {
 import { REDIS_VERSION } from '../protocol/versions.ts';
 import { tagged, toLua, withErrorCode } from './lua-conversion.ts';
 import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
-import { type Protocol, toBuffer, VALUE_BYTES_MAX, ValueLimitError } from './script-values.ts';
+import { COMMAND_BYTES_MAX, type Protocol, toBuffer, ValueLimitError } from './script-values.ts';
 
 const WORK_PER_COMMAND = 1_000;
 /**
@@ -160,7 +160,7 @@ function toWords(args: Values): string[] | LuaError {
     words.push(word);
     bytes += word.length;
   }
-  if (bytes > VALUE_BYTES_MAX) throw new ValueLimitError('bytes');
+  if (bytes > COMMAND_BYTES_MAX) throw new ValueLimitError('bytes');
   spend(WORK_PER_COMMAND + 100 * words.length + bytes);
   return words;
 }

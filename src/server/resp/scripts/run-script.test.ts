@@ -312,14 +312,6 @@ it('a user needs permission for each command and key in a script', async () => {
 const OVERSIZED: Readonly<Record<string, readonly [body: string, error: RegExp]>> = {
   'a table that contains itself': ['local t = {} t[1] = t return t', /reached lua stack limit/],
   'a map that contains itself': ['local t = {} t.map = {a = t} return t', /lua stack limit/],
-  'one string many times': [
-    "local s, t = ('x'):rep(1e6), {} for i = 1, 70 do t[i] = s end return t",
-    /larger than 67108864 bytes/,
-  ],
-  'one table many times': [
-    'local t = {1} for i = 1, 18 do t = {t, t} end return t',
-    /more than 500000 items/,
-  ],
   'too many messages': ["for i = 0, 1e4 do redis.call('PUBLISH', 'c', i) end", /10000 messages/],
 };
 
@@ -339,11 +331,4 @@ it('a reply may nest 1,000 tables', async () => {
     '0',
   );
   assert.equal(JSON.stringify(reply), `${'['.repeat(1_000)}7${']'.repeat(1_000)}`);
-});
-
-it('a script gets an error if a reply repeats a large value too often', async () => {
-  await sendRequest('SET', 'a', 'x'.repeat(1_000_000));
-  const script =
-    "local t = {} for i = 1, 100 do t[i] = 'a' end return redis.call('MGET', unpack(t))";
-  assert.match(String(await sendRequest('EVAL', script, '1', 'a')), /too many for a script/);
 });

@@ -10,7 +10,7 @@ import { checkKeyAndValueSizes, needsRealStore } from '../connection/run-command
 import { checkChannelName, reachIn } from '../notify/channels.ts';
 import { errorText, replyOfRefusal, replyOfThrown } from '../protocol/error-replies.ts';
 import { missingHint } from '../protocol/missing-commands.ts';
-import { collectReply, error, isError, type Reply } from '../protocol/reply.ts';
+import { error, isError, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { checkCommandSize } from '../session/command-size.ts';
@@ -102,7 +102,11 @@ export class ScriptCalls {
         call,
         'script',
       );
-      const complete = thenOrNow(reply, collectReply);
+      const { replySize } = this.#program;
+      // A write has been applied by now. Its reply is one value, or was checked before the write.
+      const check = (each: Reply) =>
+        command.flags.includes('write') ? each : replySize.check(each);
+      const complete = thenOrNow(replySize.collect(reply), check);
       return complete instanceof Promise ? complete.catch(toRefusal) : complete;
     } catch (thrown) {
       return toRefusal(thrown);

@@ -2,6 +2,7 @@
 // to the server's thread, and blocks until the reply arrives.
 
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
+import { adoptCommandLimits } from '../../../collections/command-memory.ts';
 import { isError } from '../protocol/reply.ts';
 import { RespWriter } from '../protocol/resp-writer.ts';
 import { syntaxErrorReply } from './script-cache.ts';
@@ -23,10 +24,11 @@ import type { ThreadData, ThreadJob, ThreadRequest, ThreadResponse } from './slo
 const UNENCODED_BYTES_MAX = 128 * 1024;
 
 const port = parentPort as NonNullable<typeof parentPort>;
-const { signal, memoryBytesMax } = workerData as ThreadData;
+const { signal } = workerData as ThreadData;
 const compiled = new CompiledScripts();
 
-port.on('message', ({ job, sinceMs }: ThreadJob) => {
+port.on('message', ({ job, limits, sinceMs }: ThreadJob) => {
+  adoptCommandLimits(limits);
   const { replies = [], clockReadings = [] } = 'replies' in job ? job : {};
   const originMs = performance.now() - sinceMs;
   let commandCount = 0;
@@ -34,7 +36,7 @@ port.on('message', ({ job, sinceMs }: ThreadJob) => {
   let logLineCount = 0;
   let work = 0;
   const host: ScriptHost = {
-    memoryBytesMax,
+    memoryBytesMax: limits.scriptBytesMax,
     call(words, protocol) {
       if (commandCount < replies.length) return replies[commandCount++] as ScriptValue;
       return request({ kind: 'call', words, protocol }) as ScriptValue;
@@ -71,16 +73,23 @@ port.on('message', ({ job, sinceMs }: ThreadJob) => {
 function sendEncoded(value: ScriptValue, work: number): boolean {
   const reply = toReply(value);
   if (isError(reply)) return false;
-  const resp2 = RespWriter.encode(reply, 2);
-  const other = RespWriter.encode(reply, 3);
-  const resp3 = Buffer.compare(resp2, other) === 0 ? resp2 : other;
+  const resp2 = [RespWriter.encode(reply, 2)];
+  const resp3 = isSameInBothProtocols(value) ? [] : [RespWriter.encode(reply, 3)];
   const message: ThreadRequest = {
     kind: 'encoded',
     reply: { kind: 'encoded', resp2, resp3 },
     work,
   };
-  port.postMessage(message, [...new Set([resp2.buffer, resp3.buffer])]);
+  port.postMessage(
+    message,
+    [...resp2, ...resp3].map(({ buffer }) => buffer),
+  );
   return true;
+}
+
+function isSameInBothProtocols(value: ScriptValue): boolean {
+  if (Array.isArray(value)) return value.every(isSameInBothProtocols);
+  return typeof value === 'string' || typeof value === 'number';
 }
 
 function send(message: ThreadRequest): void {

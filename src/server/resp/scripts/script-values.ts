@@ -3,7 +3,9 @@
 // byte, as in Lua.
 
 import { isUtf8 } from 'node:buffer';
-import { bytesOf, isError, lineWithBytes, type Reply, type ReplyNode } from '../protocol/reply.ts';
+import { formatErrorWithFix } from '../../../base/errors.ts';
+import { isError, lineWithBytes, type Reply, type ReplyNode } from '../protocol/reply.ts';
+import { checkReplySize, ReplyTooLarge } from '../protocol/reply-size.ts';
 
 export type Protocol = 2 | 3;
 
@@ -25,57 +27,55 @@ export interface ScriptText {
   readonly isCounted?: true;
 }
 
-/**
- * Limits of a value that enters or leaves a script. A table can hold the same string or table many
- * times, so the memory of the script does not bound the size of its reply.
- */
-export const VALUE_BYTES_MAX = 64 * 1024 * 1024;
-export const VALUE_ITEMS_MAX = 500_000;
+/** Maximum size of a command that a script calls, as for the commands of a client. */
+export const COMMAND_BYTES_MAX = 64 * 1024 * 1024;
 /** Maximum nesting depth, needed because replies are converted and written recursively. */
 export const VALUE_DEPTH_MAX = 1_000;
 
-/** A value exceeds one of the limits above. The message is the text of the error reply. */
+/** A value exceeds a limit. The message is the text of the error reply. */
 export class ValueLimitError extends Error {
-  constructor(limit: keyof typeof LIMIT_TEXTS) {
-    super(`ERR ${LIMIT_TEXTS[limit]}; nothing was done [VALUE_TOO_LARGE]`);
+  constructor(limit: keyof typeof LIMIT_TEXTS | ReplyTooLarge) {
+    const why =
+      typeof limit === 'string'
+        ? `${LIMIT_TEXTS[limit]}; nothing was done`
+        : formatErrorWithFix(limit);
+    super(`ERR ${why} [VALUE_TOO_LARGE]`);
+  }
+}
+
+/**
+ * Throws ValueLimitError if the result of a script is too large. A table can hold the same string
+ * or table many times, so the memory of the script does not bound the size of its reply.
+ */
+export function checkResultSize(bytes: number, items = 0): void {
+  try {
+    checkReplySize(bytes, items);
+  } catch (thrown) {
+    throw thrown instanceof ReplyTooLarge ? new ValueLimitError(thrown) : thrown;
   }
 }
 
 const LIMIT_TEXTS = {
-  bytes:
-    `a script's reply or command is larger than ${VALUE_BYTES_MAX} bytes: split it into ` +
-    'smaller parts',
-  items: `the reply of the script has more than ${VALUE_ITEMS_MAX} items: return smaller parts`,
+  bytes: `a script's command is larger than ${COMMAND_BYTES_MAX} bytes: split it into smaller parts`,
   depth:
     `reached lua stack limit: the reply nests more than ${VALUE_DEPTH_MAX} tables or ` +
     'is cyclic',
 };
 
-const COMMAND_REPLY_TOO_LARGE: ScriptValue = {
-  kind: 'error',
-  text:
-    `ERR the reply has more than ${VALUE_BYTES_MAX} bytes, too many for a script ` +
-    '[VALUE_TOO_LARGE]',
-};
 const ITEM_BYTES = 16;
 const NOT_ASCII = /[^\0-\x7f]/;
 
 /**
  * Converts a command's reply for a script, using the script's protocol version: in RESP2, null
- * becomes false, and maps and sets become arrays. A streamed reply must be complete. An oversized
- * reply becomes an error.
+ * becomes false, and maps and sets become arrays. A streamed reply must be complete.
  */
 export function toScriptValue(reply: Reply, protocol: Protocol): ScriptValue {
-  return bytesOf(reply) > VALUE_BYTES_MAX ? COMMAND_REPLY_TOO_LARGE : convert(reply, protocol);
-}
-
-function convert(reply: Reply, protocol: Protocol): ScriptValue {
   if (reply === null) return protocol === 3 ? null : false;
   if (typeof reply === 'number' || typeof reply === 'bigint') return Number(reply);
   if (typeof reply === 'string') return toByteString(reply);
   if (reply instanceof Uint8Array) return reply.toString('latin1');
   if ('kind' in reply) return convertNode(reply, protocol);
-  return reply.map((item) => convert(item, protocol));
+  return reply.map((item) => toScriptValue(item, protocol));
 }
 
 function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
@@ -101,11 +101,11 @@ function convertNode(reply: ReplyNode, protocol: Protocol): ScriptValue {
     case 'map':
     case 'set': {
       const flat = reply.kind === 'map' ? reply.entries.flat() : reply.items;
-      const items = flat.map((item) => convert(item, protocol));
+      const items = flat.map((item) => toScriptValue(item, protocol));
       return isResp3 ? { kind: reply.kind, items } : items;
     }
     default:
-      return convert(null, protocol);
+      return toScriptValue(null, protocol);
   }
 }
 

@@ -4,6 +4,7 @@
 
 import { Worker } from 'node:worker_threads';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
+import { type CommandLimits, commandLimits } from '../../../collections/command-memory.ts';
 import type { Clock, Timer } from '../../../host/host.ts';
 import { type EncodedReply, error, type Reply } from '../protocol/reply.ts';
 import { ScriptAborted } from './script-aborted.ts';
@@ -27,6 +28,7 @@ export interface RunJob extends CheckJob, ScriptInput {
 
 export interface ThreadJob {
   readonly job: CheckJob | RunJob;
+  readonly limits: CommandLimits;
   /** The server's clock, which `os.clock` continues. */
   readonly sinceMs: number;
 }
@@ -62,7 +64,6 @@ export interface ThreadResult {
 export interface ThreadData {
   /** Holds 1 while a response is waiting in the message port. */
   readonly signal: Int32Array;
-  readonly memoryBytesMax: number;
 }
 
 /** The part of ScriptHost that runs in the server's thread, where a command may wait. */
@@ -75,8 +76,6 @@ export interface ThreadHost extends Pick<ScriptHost, 'isAllowed' | 'log'> {
  * value below its default must not end one here either. A script may hold up a leader that long.
  */
 export const TIME_LIMIT_MS = { min: 5_000, max: 60_000 };
-/** Maximum memory of a script. Beyond it, the script gets the error "not enough memory". */
-export const SCRIPT_BYTES_MAX = 256 * 1024 * 1024;
 /** Maximum number of script threads. More would take CPU time from other requests. */
 const THREADS_MAX = 4;
 const IDLE_MS = 10_000;
@@ -264,7 +263,7 @@ class ScriptThread {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    const workerData: ThreadData = { signal: this.#signal, memoryBytesMax: SCRIPT_BYTES_MAX };
+    const workerData: ThreadData = { signal: this.#signal };
     this.#worker = new Worker(new URL('./script-thread.ts', import.meta.url), {
       workerData,
       name: 'kvorum script',
@@ -281,7 +280,11 @@ class ScriptThread {
     this.#timer = this.#clock.after(limitMs, () => this.terminate(tooLong(limitMs)));
     this.#worker.ref();
     const outcome = await new Promise<Outcome | Error>((settle) => {
-      const message: ThreadJob = { job, sinceMs: this.#clock.monotonicMs() };
+      const message: ThreadJob = {
+        job,
+        limits: commandLimits(),
+        sinceMs: this.#clock.monotonicMs(),
+      };
       this.#run = { ...message, host, settle };
       this.#worker.postMessage(message);
     });

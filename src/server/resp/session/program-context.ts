@@ -5,11 +5,13 @@ import type { KvorumError } from '../../../base/errors.ts';
 import type { Slot } from '../../../base/ids.ts';
 import type { MaybePromise } from '../../../base/maybe-promise.ts';
 import type { Execution, GetOutcome, WriteOutcome, WriteRequest } from '../../../node/store.ts';
+import type { ReplySize } from '../protocol/reply-size.ts';
 import type { Journal } from './journal.ts';
 
 export interface ProgramContext {
   readonly keys: ProgramKeys;
   readonly journal: Journal;
+  readonly replySize: ReplySize;
   /**
    * Whether a command may use a worker thread or other nodes. If not, it throws DECLINED instead,
    * because the leader executes nothing else meanwhile.

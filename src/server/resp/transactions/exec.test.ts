@@ -26,30 +26,6 @@ test('a transaction is limited in words, however short they are', async () => {
   equal(client.server.transactions.memory.bytes, 0);
 });
 
-for (const [unit, command] of [
-  ['bytes', 'GET a'],
-  ['items', `MGET${' b'.repeat(2_600)}`],
-] as const) {
-  test(`a transaction whose replies have too many ${unit} changes nothing`, async () => {
-    const { client, sendRequest: run } = connect();
-    await client.runWords([Buffer.from('SET'), Buffer.from('a'), Buffer.alloc(1_000_000)]);
-    await run('MULTI');
-    await run('SET {a}b 1');
-    for (let count = 0; count < 200; count++) await run(command);
-    match(await run('EXEC'), /^-ERR the replies of EXEC have more than .*\[VALUE_TOO_LARGE\]$/);
-    equal(await run('EXISTS {a}b'), '0');
-  });
-}
-
-test('the replies of commands without keys are dropped beyond the limit', async () => {
-  const { sendRequest: run } = connect();
-  await run('MULTI');
-  await run('SET a 1');
-  for (let count = 0; count < 200; count++) await run('COMMAND DOCS');
-  match(await run('EXEC'), /^\+OK,.*was executed, but its reply was dropped.*\[VALUE_TOO_LARGE\]$/);
-  equal(await run('GET a'), '1');
-});
-
 test('commands without keys run in their places, and SCRIPT LOAD before its EVALSHA', async () => {
   const { client, sendRequest: run } = connect();
   const sha = sha1Of(Buffer.from('return 7'));

@@ -1,25 +1,23 @@
 // EXEC: runs the queued commands atomically. Commands without keys, such as PUBLISH or CLIENT
 // SETNAME, concern the client's own node, so that node runs them in order after the commit.
 
-import { formatErrorWithFix } from '../../../base/errors.ts';
+import { formatErrorWithFix, KvorumError } from '../../../base/errors.ts';
 import type { KeyspaceNumber } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { OUT_OF_MEMORY } from '../../../node/store.ts';
 import { errorText, replyOfRefusal } from '../protocol/error-replies.ts';
 import { error, type Reply } from '../protocol/reply.ts';
+import { ReplySize, ReplyTooLarge } from '../protocol/reply-size.ts';
 import type { Call, Command, FindCommand } from '../session/command.ts';
 import { addsData, isScript, mayWrite } from '../session/command-keys.ts';
 import type { OpenTransaction, QueuedCommand, WatchedKey } from '../session/open-transaction.ts';
 import { runAtomically } from './run-atomically.ts';
-import { ReplySizes, repliesTooLarge, runQueued } from './run-commands.ts';
+import { runQueued } from './run-commands.ts';
 
 const ABORTED = 'EXECABORT Transaction discarded because of previous errors.';
 const NO_MEMORY = errorText(OUT_OF_MEMORY.code, formatErrorWithFix(OUT_OF_MEMORY));
 const ABORTED_FOR_MEMORY = error(`EXECABORT Transaction discarded because of: ${NO_MEMORY}`);
 const OTHER_KEYSPACE = error('ERR a watched key is in another database; nothing was done');
-const REPLY_DROPPED = replyOfRefusal(
-  repliesTooLarge('This command was executed, but its reply was dropped.'),
-);
 
 export interface ClosedTransaction {
   readonly transaction: OpenTransaction;
@@ -76,7 +74,7 @@ export async function exec(
 class LocalCommands {
   readonly #call: Call;
   readonly #commands: readonly QueuedCommand[];
-  readonly #sizes = new ReplySizes();
+  readonly #replySize = new ReplySize();
   readonly #earlyReplies = new Map<QueuedCommand, Reply>();
   #next = 0;
 
@@ -90,23 +88,31 @@ class LocalCommands {
     for (const queued of this.#commands) {
       const isLoad = loadsScripts && queued.command.name === 'script|load';
       if (!isLoad && !queued.isEarlyListing) continue;
-      const reply = await this.#run(queued);
-      // Counting at once bounds the memory of many listings.
-      this.#earlyReplies.set(queued, this.#limit(reply));
+      this.#earlyReplies.set(queued, await this.#run(queued));
     }
   }
 
   runNext(): MaybePromise<Reply> {
     const queued = this.#commands[this.#next++] as QueuedCommand;
     const early = this.#earlyReplies.get(queued);
-    return early !== undefined ? early : thenOrNow(this.#run(queued), (each) => this.#limit(each));
-  }
-
-  #limit(reply: Reply): Reply {
-    return this.#sizes.add(reply) ? reply : REPLY_DROPPED;
+    return early !== undefined ? early : this.#run(queued);
   }
 
   #run({ command, args }: QueuedCommand): MaybePromise<Reply> {
-    return runQueued(command as Command, { ...this.#call, args, turn: undefined });
+    const call = { ...this.#call, args, turn: undefined };
+    const size = this.#replySize;
+    try {
+      const reply = thenOrNow(runQueued(command as Command, call, size), (each) => size.keep(each));
+      return reply instanceof Promise ? reply.catch(droppedReplyOf) : reply;
+    } catch (thrown) {
+      return droppedReplyOf(thrown);
+    }
   }
+}
+
+/** The keys may be committed already, so a reply that is too large fails only its own command. */
+function droppedReplyOf(thrown: unknown): Reply {
+  if (!(thrown instanceof ReplyTooLarge)) throw thrown;
+  const fix = 'This command was executed, but its reply was dropped.';
+  return replyOfRefusal(new KvorumError(thrown.code, thrown.message, fix));
 }

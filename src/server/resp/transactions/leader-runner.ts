@@ -8,6 +8,7 @@ import type { Log } from '../../../host/host.ts';
 import type { Execution, ProgramRunner, Store, WriteRequest } from '../../../node/store.ts';
 import { replyOfFailure } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
+import { ReplySize } from '../protocol/reply-size.ts';
 import type { FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { Journal, type JournalContent } from '../session/journal.ts';
@@ -164,6 +165,7 @@ class LeaderRun implements ProgramKeys {
       program: {
         keys: this,
         journal,
+        replySize: new ReplySize(),
         mayWait,
         isOutOfMemory,
         seed,
@@ -172,7 +174,13 @@ class LeaderRun implements ProgramKeys {
       } as const,
     };
     const running = runCommands(call, find, { commands: program.commands, isTransaction });
-    return thenOrNow(running, (reply: Reply) => ({ kind: 'done', reply, journal }));
+    return thenOrNow(running, (reply: Reply) => {
+      // The replies to a pipeline are in memory together. A declined program is sent again alone,
+      // and so is each command that follows it.
+      const { laterCommandCount } = this.#execution;
+      if (!isWaiting && !call.program.replySize.fitsTimes(1 + laterCommandCount)) throw DECLINED;
+      return { kind: 'done', reply, journal };
+    });
   }
 
   wallMs(): number {

@@ -56,7 +56,7 @@ const EVERY_REPLY: Reply = [
   { kind: 'double', text: '1.5' },
   { kind: 'big-number', text: '1' },
   { kind: 'null-array' },
-  { kind: 'encoded', resp2: Uint8Array.of(1), resp3: Uint8Array.of(2) },
+  { kind: 'encoded', resp2: [Buffer.of(1)], resp3: [Buffer.of(2)] },
 ];
 const RESULTS: readonly ProgramResult[] = [
   { kind: 'changed' },

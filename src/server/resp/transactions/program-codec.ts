@@ -17,7 +17,7 @@
 import { ByteReader, ByteWriter, badBytes } from '../../../base/bytes.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { readVector, writeVector } from '../../../node/store.ts';
-import type { Reply } from '../protocol/reply.ts';
+import { bytesOf, type Reply } from '../protocol/reply.ts';
 import { readReply, writeReply } from '../protocol/reply-codec.ts';
 import type { JournalContent, JournalEntry, JournalOptions } from '../session/journal.ts';
 import type { KeyVersion } from './key-version.ts';
@@ -93,6 +93,8 @@ export type ProgramResult =
 const RESULT_KINDS = ['done', 'changed', 'declined'] as const;
 /** Room for the fields before the commands of a typical program. */
 const HEAD_BYTES = 64;
+/** Room for the journal of a typical result. */
+const RESULT_HEAD_BYTES = 256;
 
 export function encodeProgram(program: Program): Buffer {
   const isCommit = program.kind === 'commit';
@@ -186,7 +188,9 @@ function flagsOf(bits: number): ProgramFlags {
 }
 
 export function encodeResult(result: ProgramResult): Buffer {
-  const w = new ByteWriter();
+  // A buffer that grows step by step would take twice the memory of a large reply.
+  const bytes = result.kind === 'done' ? bytesOf(result.reply) : 0;
+  const w = new ByteWriter(RESULT_HEAD_BYTES + bytes + (bytes >>> 4));
   w.u8(RESULT_KINDS.indexOf(result.kind));
   if (result.kind !== 'done') return w.view();
   w.varint(result.journal.keyspaceHits);

@@ -33,6 +33,7 @@ import {
   writeFailedReply,
 } from '../protocol/error-replies.ts';
 import type { Reply } from '../protocol/reply.ts';
+import { ReplySize } from '../protocol/reply-size.ts';
 import type { Script } from '../scripts/script-cache.ts';
 import type { Call, FindCommand } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
@@ -349,7 +350,14 @@ class AtomicRun {
       ...this.#call,
       turn: undefined,
       store: new ProgramStore(store, session.keyspace, keys),
-      program: { keys, journal, mayWait: true, isOutOfMemory, seed: this.#seed },
+      program: {
+        keys,
+        journal,
+        replySize: new ReplySize(),
+        mayWait: true,
+        isOutOfMemory,
+        seed: this.#seed,
+      },
     };
     const list = { commands: commands.bytes, isTransaction: transaction !== undefined };
     let reply: Reply;

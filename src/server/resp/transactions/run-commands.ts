@@ -6,7 +6,8 @@ import { KvorumError } from '../../../base/errors.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
 import { tracksReads } from '../notify/tracking.ts';
 import { replyOfThrown } from '../protocol/error-replies.ts';
-import { bytesOf, collectReply, type Reply } from '../protocol/reply.ts';
+import type { Reply } from '../protocol/reply.ts';
+import { type ReplySize, ReplyTooLarge } from '../protocol/reply-size.ts';
 import { type Call, type Command, type FindCommand, withArgs } from '../session/command.ts';
 import { keysOf } from '../session/command-keys.ts';
 import { readCommand, readCommands } from '../session/command-list.ts';
@@ -18,45 +19,21 @@ import { TimeSlices } from '../session/time-slices.ts';
 /** The call in which the commands of a program run. Each command replaces its `args`. */
 export type ProgramCall = Call & { readonly program: ProgramContext };
 
-/** Limits for the replies of a transaction, which are buffered until the commit. */
-const REPLY_BYTES_MAX = 128 * 1024 * 1024;
-const REPLY_ITEMS_MAX = 500_000;
-
-/** Adds up the size of the replies of one transaction. */
-export class ReplySizes {
-  #bytes = 0;
-  #items = 0;
-
-  /** Counts a reply, and returns whether the replies so far are within the limits. */
-  add(reply: Reply): boolean {
-    this.#bytes += bytesOf(reply);
-    this.#items += countItems(reply);
-    return this.#bytes <= REPLY_BYTES_MAX && this.#items <= REPLY_ITEMS_MAX;
-  }
-}
-
-export function repliesTooLarge(fix: string): KvorumError {
-  const size = `${REPLY_BYTES_MAX} bytes or ${REPLY_ITEMS_MAX} items`;
-  return new KvorumError('VALUE_TOO_LARGE', `the replies of EXEC have more than ${size}`, fix);
-}
-
 /** Runs a list of commands (session/command-list.ts). Throws DECLINED or a KvorumError. */
 export function runCommands(
   call: ProgramCall,
   find: FindCommand,
   { commands, isTransaction }: { readonly commands: Buffer; readonly isTransaction: boolean },
 ): MaybePromise<Reply> {
+  const { replySize } = call.program;
   if (!isTransaction) {
     // The client's node has already checked and recorded this call.
     const args = readCommand(new ByteReader(commands));
-    return commandOf(find, args).run?.(withArgs(call, args)) ?? null;
+    const reply = commandOf(find, args).run?.(withArgs(call, args)) ?? null;
+    return thenOrNow(reply, (each) => replySize.check(each));
   }
   const replies: Reply[] = [];
-  const sizes = new ReplySizes();
-  const collect = (reply: Reply) => {
-    replies.push(reply);
-    if (!sizes.add(reply)) throw repliesTooLarge('No key was changed. Read less at a time.');
-  };
+  const collect = (reply: Reply) => void replies.push(replySize.keep(reply));
   const ran = new TimeSlices(call.server.clock).forEach(readCommands(commands), (args) => {
     if (args.length === 0) {
       call.program.journal.add(['local', replies.length]);
@@ -64,20 +41,23 @@ export function runCommands(
     }
     const [command, queued] = [commandOf(find, args), withArgs(call, args)];
     queued.isTracked &&= tracksReads(command);
-    return thenOrNow(runQueued(command, queued), collect);
+    return thenOrNow(runQueued(command, queued, replySize), collect);
   });
   return thenOrNow(ran, () => replies);
 }
 
-/** Runs a command of a transaction. As in Redis, its error does not stop the other commands. */
-export function runQueued(command: Command, call: Call): MaybePromise<Reply> {
+/**
+ * Runs a command of a transaction. As in Redis, its error does not stop the other commands. Throws
+ * ReplyTooLarge, which concerns the reply of the whole transaction.
+ */
+export function runQueued(command: Command, call: Call, replySize: ReplySize): MaybePromise<Reply> {
   try {
     // The user may have lost a permission since the command was queued.
     const denied = call.session.account.mayAll
       ? undefined
       : checkPermission(command, call, 'multi');
     // A streamed reply reads its keys lazily, so it must be complete before the next command.
-    const reply = denied ?? thenOrNow(runRecorded(command, call, 'transaction'), collectReply);
+    const reply = denied ?? replySize.collect(runRecorded(command, call, 'transaction'));
     return reply instanceof Promise ? reply.catch(errorReplyOf) : reply;
   } catch (thrown) {
     return errorReplyOf(thrown);
@@ -86,7 +66,7 @@ export function runQueued(command: Command, call: Call): MaybePromise<Reply> {
 
 function errorReplyOf(thrown: unknown): Reply {
   const reply = replyOfThrown(thrown);
-  if (reply === undefined) throw thrown;
+  if (reply === undefined || thrown instanceof ReplyTooLarge) throw thrown;
   return reply;
 }
 
@@ -115,15 +95,4 @@ export function commandOf(find: FindCommand, args: readonly Buffer[]): Command {
   if (found.kind === 'command') return found.command;
   const why = 'the leader runs an earlier release, which does not have one of the commands';
   throw new KvorumError('BAD_OPTION', why, 'Nothing was done. Upgrade all nodes.');
-}
-
-/** Counts the values in a reply, at all depths. */
-function countItems(reply: Reply): number {
-  return childrenOf(reply).reduce((sum: number, child) => sum + countItems(child), 1);
-}
-
-function childrenOf(reply: Reply): readonly Reply[] {
-  if (reply === null || typeof reply !== 'object' || reply instanceof Uint8Array) return [];
-  if (!('kind' in reply)) return reply;
-  return reply.kind === 'map' ? reply.entries : reply.kind === 'set' ? reply.items : [];
 }

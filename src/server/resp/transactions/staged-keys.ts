@@ -2,10 +2,11 @@
 // once from a quorum, and writes stay private. Afterwards the leader commits all writes together,
 // unless another client has changed one of the keys (optimistic concurrency control).
 
-import { KvorumError } from '../../../base/errors.ts';
+import type { KvorumError } from '../../../base/errors.ts';
 import { hasExpired } from '../../../base/expiry.ts';
 import type { Slot } from '../../../base/ids.ts';
 import { type MaybePromise, thenOrNow } from '../../../base/maybe-promise.ts';
+import { checkHeldBytes, commandLimits } from '../../../collections/command-memory.ts';
 import {
   consistentReadLevel,
   decide,
@@ -60,9 +61,6 @@ const NO_RECEIPT: WriteReceipt = {
   epoch: 0,
   settled: Promise.resolve(),
 };
-
-/** Maximum size of the values that one program has read and written. */
-const HELD_BYTES_MAX = 256 * 1024 * 1024;
 
 export class StagedKeys implements ProgramKeys {
   /** Whether the run was abandoned because it has used a collection. */
@@ -254,10 +252,8 @@ export class StagedKeys implements ProgramKeys {
 
   /** Counts additional value bytes. Throws VALUE_TOO_LARGE if the limit is or ever was exceeded. */
   #hold(bytes: number): void {
-    if (this.#heldBytes <= HELD_BYTES_MAX) this.#heldBytes += bytes;
-    if (this.#heldBytes <= HELD_BYTES_MAX) return;
-    const why = `a transaction or script holds values of more than ${HELD_BYTES_MAX} bytes`;
-    throw new KvorumError('VALUE_TOO_LARGE', why, 'Nothing was written. Use fewer keys at a time.');
+    if (this.#heldBytes <= commandLimits().heldBytesMax) this.#heldBytes += bytes;
+    checkHeldBytes(this.#heldBytes);
   }
 }
 

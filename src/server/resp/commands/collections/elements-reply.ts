@@ -2,16 +2,11 @@
 // gigabytes on the leader, and again on the client's node. So a long reply is encoded step by step,
 // and travels as bytes. Only scripts and HTTP need its elements as values.
 
-import { checkReplyBytes } from '../../../../collections/command-memory.ts';
-import {
-  collectRanges,
-  forEachRange,
-  STEP_ELEMENTS,
-  type Steps,
-} from '../../../../collections/steps.ts';
-import { bytesOf, map, type Reply } from '../../protocol/reply.ts';
+import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
+import { map, type Reply } from '../../protocol/reply.ts';
 import { RespWriter } from '../../protocol/resp-writer.ts';
 import type { Call } from '../../session/command.ts';
+import type { ProgramContext } from '../../session/program-context.ts';
 
 /** In `map` and `pairs` each element is an array of two items. RESP2 flattens both shapes. */
 type Shape = 'array' | 'set' | 'map' | 'pairs';
@@ -25,30 +20,64 @@ export interface Elements {
 
 const RESP3_TYPES = { array: '*', set: '~', map: '%', pairs: '*' };
 const LINE_FEED = 0x0a;
+/** Large elements are read in shorter steps, so that a refused reply has loaded few more pages. */
+const STEP_BYTES = 4 * 1024 * 1024;
 
-export function* elementsReply(call: Call, { shape, count, slice }: Elements): Steps<Reply> {
+/** Throws ReplyTooLarge. */
+export function* elementsReply(call: Call, elements: Elements): Steps<Reply> {
+  const { shape, count, slice } = elements;
+  const { replySize } = call.program as ProgramContext;
   const protocol = call.protocol ?? call.session.protocol;
-  let bytes = 0;
-  const checkedSlice = (start: number, end: number) => {
-    const elements = slice(start, end);
-    bytes += bytesOf(elements);
-    checkReplyBytes(bytes);
-    return elements;
-  };
-  if (count <= STEP_ELEMENTS)
-    return shaped(shape, count > 0 ? checkedSlice(0, count) : [], protocol);
+  const step = Math.min(STEP_ELEMENTS, Math.ceil(STEP_BYTES / (replySize.elementBytes + 1)));
   const isInScript = call.protocol !== undefined;
-  if (isInScript || call.session.isHttp) {
-    return shaped(shape, yield* collectRanges(count, checkedSlice), protocol);
+  if (count > STEP_ELEMENTS && !isInScript && !call.session.isHttp) {
+    return yield* encodeElements(call, elements, step);
   }
+  const all: Reply[] = [];
+  for (let start = 0; start < count; start += step) {
+    if (start > 0) yield;
+    const part = slice(start, Math.min(count, start + step));
+    replySize.add(shaped(shape, part, protocol));
+    if (count <= step) return shaped(shape, part, protocol);
+    all.push(...part);
+  }
+  return shaped(shape, all, protocol);
+}
+
+function* encodeElements(
+  call: Call,
+  { shape, count, slice }: Elements,
+  step: number,
+): Steps<Reply> {
+  const { replySize } = call.program as ProgramContext;
+  const { protocol } = call.session;
   const itemCount = shape === 'map' || shape === 'pairs' ? 2 * count : count;
   const header = protocol === 3 ? `${RESP3_TYPES[shape]}${count}` : `*${itemCount}`;
   const parts: Uint8Array[] = [Buffer.from(`${header}\r\n`)];
-  yield* forEachRange(count, (start, end) => {
-    const part = RespWriter.encode(shaped(shape, checkedSlice(start, end), protocol), protocol);
-    parts.push(part.subarray(part.indexOf(LINE_FEED) + 1));
-  });
-  return { kind: 'encoded', resp2: Buffer.concat(parts), resp3: new Uint8Array() };
+  const partAt = (start: number) => {
+    return shaped(shape, slice(start, Math.min(count, start + step)), protocol);
+  };
+  const encode = (part: Reply) => {
+    const bytes = RespWriter.encode(part, protocol);
+    parts.push(bytes.subarray(bytes.indexOf(LINE_FEED) + 1));
+  };
+  const { bytesLeft } = replySize;
+  let encodedEnd = 0;
+  for (let start = 0; start < count; start += step) {
+    if (start > 0) yield;
+    const part = partAt(start);
+    replySize.addEncoded(part);
+    // A reply that is growing too fast for the limit is measured to its end before it is encoded.
+    const expectedBytes = ((bytesLeft - replySize.bytesLeft) * count) / (start + step);
+    if (encodedEnd < start || expectedBytes > bytesLeft) continue;
+    encode(part);
+    encodedEnd += step;
+  }
+  for (let start = encodedEnd; start < count; start += step) {
+    yield;
+    encode(partAt(start));
+  }
+  return { kind: 'encoded', resp2: parts, resp3: [] };
 }
 
 /** Describes elements that are in memory already. */

@@ -197,8 +197,13 @@ export const HASH_COMMANDS = commandGroup('hash', [
     complexity: PER_FIELD,
     run: onLeader((call, keys) => {
       const fields = call.args.slice(2);
-      const values = readHash(call, keys)?.getAll(fields);
-      return fields.map((_, index) => values?.[index] ?? null);
+      const hash = readHash(call, keys);
+      const slice = (start: number, end: number) => {
+        const wanted = fields.slice(start, end);
+        const values = hash?.getAll(wanted);
+        return wanted.map((_, index) => values?.[index] ?? null);
+      };
+      return elementsReply(call, { shape: 'array', count: fields.length, slice });
     }),
   },
   {

@@ -7,6 +7,7 @@ import type { CollectionId } from '../../../../collections/envelope.ts';
 import type { Change, LiveValue, StoredPages, WriteRequest } from '../../../../node/store.ts';
 import { DEFAULT_RESP_LIMITS } from '../../protocol/limits.ts';
 import type { Reply } from '../../protocol/reply.ts';
+import { ReplySize } from '../../protocol/reply-size.ts';
 import type { Call, Command } from '../../session/command.ts';
 import { Journal } from '../../session/journal.ts';
 
@@ -44,7 +45,12 @@ export function runDetached(command: Command, args: readonly Buffer[], keys: Det
     },
   };
   const programKeys = { onLeader: () => execution, prepare: () => undefined };
-  const program = { keys: programKeys, journal: new Journal(NO_EFFECTS), seed: 0 };
+  const program = {
+    keys: programKeys,
+    journal: new Journal(NO_EFFECTS),
+    replySize: new ReplySize(),
+    seed: 0,
+  };
   const reply = command.run({ args, server: SERVER, session: SESSION, program } as unknown as Call);
   assert(!(reply instanceof Promise), 'a command on collections is synchronous');
   return reply;

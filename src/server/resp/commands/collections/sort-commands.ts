@@ -1,6 +1,7 @@
 // SORT and SORT_RO. Text is compared byte by byte, as Redis does in the C locale.
 
 import { Collection } from '../../../../collections/collection.ts';
+import { checkHeldBytes } from '../../../../collections/command-memory.ts';
 import { DEFAULT_ENCODING_LIMITS } from '../../../../collections/encoding-limits.ts';
 import { Hash } from '../../../../collections/hash.ts';
 import { List } from '../../../../collections/list.ts';
@@ -154,6 +155,7 @@ function* sort(call: Call, keys: CollectionKeys, options: SortOptions): Steps<Re
     return yield* elementsReply(call, { shape: 'array', count, slice });
   }
   if (count > 0) {
+    checkHeldBytes(results.reduce((sum, each) => sum + (each?.length ?? 0), 0));
     const list = new List(keys.replace(target, 'list'), call.server.settings.encodingLimits);
     yield* forEachRange(count, (start, end) => {
       list.push(

@@ -18,7 +18,9 @@ import {
   type StreamId,
 } from '../../../../collections/stream-id.ts';
 import { errorWithBytes, type Reply } from '../../protocol/reply.ts';
+import type { ReplySize } from '../../protocol/reply-size.ts';
 import { type Call, commandGroup, oneKey } from '../../session/command.ts';
+import type { ProgramContext } from '../../session/program-context.ts';
 import { type CollectionKeys, onLeader, throwReply } from '../collection-keys.ts';
 import {
   fail,
@@ -126,14 +128,16 @@ class Claim {
   readonly deleted: string[] = [];
   readonly #args: readonly Buffer[];
   readonly #keys: CollectionKeys;
+  readonly #replySize: ReplySize;
   #owner: Consumer | undefined;
 
-  constructor({ args }: Call, keys: CollectionKeys, command: string) {
+  constructor({ args, program }: Call, keys: CollectionKeys, command: string) {
     const idleMsMin = parseInteger(args[4], `Invalid min-idle-time argument for ${command}`);
     const flags = { isForced: false, isIdOnly: false };
     this.options = { idleMsMin, deliveredMs: keys.nowMs, deliveries: -1n, ...flags };
     this.#args = args;
     this.#keys = keys;
+    this.#replySize = (program as ProgramContext).replySize;
   }
 
   /** Finds or creates the consumer, once the arguments are known to be valid. */
@@ -158,7 +162,9 @@ class Claim {
     const counted = (pending?.deliveries ?? 1n) + (isIdOnly ? 0n : 1n);
     const deliveries = this.options.deliveries < 0n ? counted : this.options.deliveries;
     group.setPending({ id, owner: this.#owner as Consumer, deliveredMs, deliveries });
-    this.claimed.push(isIdOnly ? formatId(id) : entryReply(entry));
+    const reply = isIdOnly ? formatId(id) : entryReply(entry);
+    this.#replySize.add(reply);
+    this.claimed.push(reply);
   }
 }
 

@@ -1,6 +1,6 @@
 // XREAD and XREADGROUP, which read from several streams and may wait for new entries.
 
-import { partialReplyBytesMax } from '../../../../collections/command-memory.ts';
+import { commandLimits } from '../../../../collections/command-memory.ts';
 import { type ConsumerGroup, findGroup } from '../../../../collections/consumer-groups.ts';
 import { STEP_ELEMENTS, type Steps } from '../../../../collections/steps.ts';
 import type { Stream, StreamEntry } from '../../../../collections/stream.ts';
@@ -33,6 +33,8 @@ const STREAMS_SYNTAX = 'STREAMS key [key ...] id [id ...]';
  * into one log entry. Without a limit, a consumer that omits COUNT could never read a long backlog.
  */
 const DELIVERED_MAX = 50_000;
+/** Without COUNT, XREADGROUP stops at an eighth of the largest reply. */
+const PARTS_PER_REPLY_LIMIT = 8;
 
 interface ReadOptions {
   /** The index of the first key, and the number of keys. The ids follow the keys. */
@@ -182,7 +184,9 @@ function* deliver(
   const delivered: Reply[] = [];
   let first = (after ?? MIN_ID) + 1n;
   // Without COUNT, the entries of all streams must fit into one reply. At least one is delivered.
-  const bytesMax = Number.isFinite(count) ? Infinity : partialReplyBytesMax() / keyCount;
+  const bytesMax = Number.isFinite(count)
+    ? Infinity
+    : commandLimits().replyBytesMax / PARTS_PER_REPLY_LIMIT / keyCount;
   let bytes = 0;
   const fits = ({ words }: StreamEntry) => {
     const isFirst = bytes === 0;
