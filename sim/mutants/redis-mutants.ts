@@ -124,6 +124,18 @@ const MUTANTS: readonly Mutant[] = [
       'const names = new Set(unknown.map(({ name }) => name));',
   },
   {
+    name: 'a transaction commits although its reply is too large',
+    file: 'src/server/resp/transactions/run-commands.ts',
+    text: ' || thrown instanceof ReplyTooLarge',
+    becomes: '',
+  },
+  {
+    name: 'the large replies of a pipeline are produced together',
+    file: 'src/server/resp/transactions/leader-runner.ts',
+    text: 'fitsTimes(1 + laterCommandCount)',
+    becomes: 'fitsTimes(1)',
+  },
+  {
     name: 'caches are not reset when changes may have been missed',
     file: NEWS,
     text: '  #miss(): void {\n    if (this.#isReading)',

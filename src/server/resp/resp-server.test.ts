@@ -39,6 +39,7 @@ const ROWS: readonly (readonly [string, number, string, Handler])[] = [
   ['hold', 2, 'write', (call) => new Promise((resolve) => held.set(word(call, 1), resolve))],
   ['dbsize', 1, '', async () => data.size],
   ['big', 2, 'readonly', () => Buffer.alloc(1024 * 1024, 'b')],
+  ['popbig', 2, 'write', async () => PIECE],
   ['pieces', 2, 'readonly', pieces],
   ['quit', -1, '', quit],
   ['hello', 2, '', hello],
@@ -446,6 +447,18 @@ describe('RespServer protects itself', () => {
     // The server produced at most an eighth of the requested gigabyte.
     assert.ok(server.info.counters.bytesOut < 128 * 1024 * 1024);
     await until(() => server.info.connectionCount() === 0);
+  });
+
+  test('from a client that stops reading while many commands are in flight', async () => {
+    const server = await start({ limits: { halfCommandMs: 200 } });
+    // Small replies widen the connection's window.
+    const raw = new RawClient(server).send(array('SET', 'a', '1').repeat(20));
+    await raw.expect('+OK\r\n'.repeat(20));
+    raw.socket.pause();
+    raw.send(array('POPBIG', 'x').repeat(100));
+    await until(() => server.drops.slowReaders === 1);
+    const { bytesOut } = server.info.counters;
+    assert.ok(bytesOut < 50 * PIECE.length, `${bytesOut} bytes were produced`);
   });
 
   test('from a client that never reads but keeps sending', async () => {
