@@ -4,7 +4,12 @@
 //   listpack  u32 bytes │ u16 count │ { encoding │ data │ length of both, 1 to 5 bytes }* │ 255
 //   ziplist   u32 bytes │ u32 last entry │ u16 count │ { previous length │ encoding │ data }* │ 255
 //   zipmap    u8 count │ { length │ field │ length │ u8 unused bytes │ value │ unused }* │ 255
-//   intset    u32 width │ u32 count │ integers
+//   intset    u32 width │ u32 count │ integers in ascending order
+//
+// The length that follows an item of a listpack is its back-length. For the lengths 2^14 - 1,
+// 2^21 - 1 and 2^28 - 1, servers before Redis 8.8 and Valkey 9.1 put a zero byte before it. The RDB
+// version does not tell the two forms apart, and each server accepts only its own form. The decoder
+// accepts both. The encoder writes the padded form, like the servers of the RDB version it declares.
 
 import { badBytes } from '../base/bytes.ts';
 
@@ -17,6 +22,7 @@ const UNKNOWN_COUNT = 0xffff;
 /** In ziplists and zipmaps, this first byte of a length is followed by the length in four bytes. */
 const LONG_LENGTH = 254;
 const LISTPACK_HEADER_BYTES = 6;
+const BOUNDARY_LENGTHS = [2 ** 14 - 1, 2 ** 21 - 1, 2 ** 28 - 1];
 const LISTPACK_INTEGER_BYTES = new Map([
   [0xf1, 2],
   [0xf2, 3],
@@ -47,7 +53,7 @@ class Cursor {
 
   /** Consumes the end marker if it is next, and checks that nothing follows it. */
   isAtEnd(): boolean {
-    if (this.#bytes[this.at] !== END) return false;
+    if (this.peek() !== END) return false;
     this.check(this.at + 1 === this.#bytes.length);
     return true;
   }
@@ -56,6 +62,10 @@ class Cursor {
     this.check(this.at + length <= this.#bytes.length);
     this.at += length;
     return this.#bytes.subarray(this.at - length, this.at);
+  }
+
+  peek(): number | undefined {
+    return this.#bytes[this.at];
   }
 
   u8(): number {
@@ -92,7 +102,7 @@ export function* decodeListpack(bytes: Buffer): Generator<PackedItem, void> {
   for (; !cursor.isAtEnd(); count++) {
     const start = cursor.at;
     const item = readListpackItem(cursor);
-    cursor.take(backLengthBytes(cursor.at - start));
+    readBackLength(cursor, cursor.at - start);
     yield item;
   }
   cursor.check(declared === count || declared === UNKNOWN_COUNT);
@@ -108,12 +118,21 @@ function readListpackItem(cursor: Cursor): PackedItem {
   return cursor.integer(LISTPACK_INTEGER_BYTES.get(first));
 }
 
-/** Returns the size of the length that follows an item. It has seven bits in each byte. */
-function backLengthBytes(length: number): number {
-  if (length < 128) return 1;
-  if (length < 2 ** 14 - 1) return 2;
-  if (length < 2 ** 21 - 1) return 3;
-  return length < 2 ** 28 - 1 ? 4 : 5;
+/** Checks that the back-length of an item matches the length of its encoding and data. */
+function readBackLength(cursor: Cursor, length: number): void {
+  for (const byte of backLengthOf(length, cursor.peek() === 0)) cursor.check(cursor.u8() === byte);
+}
+
+/**
+ * Returns a back-length, which has seven bits in each byte. Redis reads it from right to left, so
+ * the high bit of a byte says that another byte precedes it.
+ */
+function backLengthOf(length: number, padsBoundaries: boolean): number[] {
+  if (length < 128) return [length];
+  const groups = padsBoundaries && BOUNDARY_LENGTHS.includes(length) ? [0] : [];
+  const padding = groups.length;
+  for (let rest = length; rest > 0; rest >>>= 7) groups.splice(padding, 0, rest & 0x7f);
+  return groups.map((bits, at) => (at === 0 ? bits : 0x80 | bits));
 }
 
 /** Encodes a listpack. Integers must fit into 64 signed bits. */
@@ -122,12 +141,7 @@ export function encodeListpack(items: readonly PackedItem[]): Buffer {
   const pieces: Buffer[] = [header];
   for (const item of items) {
     const encoded = typeof item === 'bigint' ? encodeInteger(item) : encodeString(item);
-    const backLength = Buffer.alloc(backLengthBytes(encoded.length));
-    // It is read from right to left, and the high bit of a byte says that another byte precedes it.
-    for (let at = backLength.length - 1, rest = encoded.length; at >= 0; at--, rest >>>= 7) {
-      backLength[at] = (rest & 0x7f) | (at > 0 ? 0x80 : 0);
-    }
-    pieces.push(encoded, backLength);
+    pieces.push(encoded, Buffer.from(backLengthOf(encoded.length, true)));
   }
   const listpack = Buffer.concat([...pieces, Buffer.of(END)]);
   listpack.writeUInt32LE(listpack.length);
@@ -160,12 +174,17 @@ function encodeString(text: Buffer): Buffer {
 export function* decodeZiplist(bytes: Buffer): Generator<PackedItem, void> {
   const cursor = new Cursor(bytes, 'ziplist');
   cursor.check(cursor.u32() === bytes.length);
-  const declared = cursor.take(6).readUInt16LE(4);
+  const declaredLast = cursor.u32();
+  const declared = cursor.take(2).readUInt16LE();
   let count = 0;
+  let last = cursor.at;
   for (; !cursor.isAtEnd(); count++) {
-    cursor.shortOrLongLength();
+    const previousLength = cursor.at - last;
+    last = cursor.at;
+    cursor.check(cursor.shortOrLongLength() === previousLength);
     yield readZiplistItem(cursor);
   }
+  cursor.check(count === 0 || declaredLast === last);
   cursor.check(declared === count || declared === UNKNOWN_COUNT);
 }
 
@@ -194,5 +213,11 @@ export function* decodeIntset(bytes: Buffer): Generator<PackedItem, void> {
   const cursor = new Cursor(bytes, 'intset');
   const [width, count] = [cursor.u32(), cursor.u32()];
   cursor.check([2, 4, 8].includes(width) && cursor.at + width * count === bytes.length);
-  for (let left = count; left > 0; left--) yield cursor.integer(width);
+  let previous: bigint | undefined;
+  for (let left = count; left > 0; left--) {
+    const value = cursor.integer(width);
+    cursor.check(previous === undefined || previous < value);
+    yield value;
+    previous = value;
+  }
 }

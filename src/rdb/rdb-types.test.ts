@@ -131,6 +131,15 @@ test(
   },
 );
 
+test('a back-length of 16,383 is read with and without its padding', () => {
+  const items = [Buffer.alloc(16_378, 'v'), Buffer.from('y')];
+  const padded = encodeListpack(items);
+  const at = padded.indexOf(hex('00 ff ff'));
+  const short = Buffer.concat([padded.subarray(0, at), hex('7f ff'), padded.subarray(at + 3)]);
+  short.writeUInt32LE(short.length);
+  for (const listpack of [padded, short]) assert.deepEqual([...decodeListpack(listpack)], items);
+});
+
 test('a listpack reads back what was written', () => {
   const length = fc.constantFrom(0, 63, 64, 125, 126, 4_095, 4_096, 16_377, 16_378, 16_379);
   const integer = fc
