@@ -148,6 +148,12 @@ const MUTANTS: readonly Mutant[] = [
     becomes: '',
   },
   {
+    name: 'two scripts of a batch see the same microsecond',
+    file: 'src/host/distinct-times.ts',
+    text: 'Math.max(nowUs, returnedUs + 1)',
+    becomes: 'nowUs',
+  },
+  {
     name: 'all nodes count client ids from 1',
     file: 'src/server/resp/resp-server.ts',
     text: 'firstClientId(options.random);',

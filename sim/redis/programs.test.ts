@@ -1,7 +1,7 @@
 // Transactions, scripts and pipelines on three nodes, through a node that is not the leader as well
 // as through the leader.
 
-import { deepEqual, equal, match, ok } from 'node:assert/strict';
+import { deepEqual, equal, match, notDeepEqual, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimWorld } from '../world/sim-host.ts';
 import type { RedisClient, ReplyError, Value, Word } from './redis-client.ts';
@@ -49,6 +49,18 @@ test('a pipeline keeps its order through scripts, transactions and declined scri
       '>1daum2daum',
     ]);
   }
+});
+
+test('scripts that arrive together through all nodes see distinct microseconds', async () => {
+  const script = `local time = redis.call('TIME')
+    return redis.call('SADD', KEYS[1], time[1] .. '.' .. time[2])`;
+  const burst = clients.flatMap((client) => {
+    return Array.from({ length: 20 }, () => client.send('EVAL', script, 1, 'times'));
+  });
+  deepEqual(await world.settle(Promise.all(burst)), Array(60).fill(1));
+  const replies = await pipeline(second, [['MULTI'], ['TIME'], ['INCR', 't'], ['TIME'], ['EXEC']]);
+  const [before, , after] = replies.at(-1) as Value[];
+  notDeepEqual(before, after);
 });
 
 test('pipelined commands on one key share their round trips', async () => {

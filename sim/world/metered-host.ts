@@ -41,6 +41,7 @@ export class Meter {
     const metered: Clock = {
       monotonicMs: () => clock.monotonicMs(),
       wallMs: () => clock.wallMs(),
+      wallUs: () => clock.wallUs(),
       busyMs: () => this.busyMs,
       after: (ms, run) => clock.after(ms, late(run)),
       about: (ms, run) => clock.about(ms, late(run)),

@@ -2,6 +2,7 @@
 // time may be off (skew) or jump; tests can change these at run time. Monotonic time has the same
 // drift, never jumps, and continues across crashes.
 
+import { withDistinctTimes } from '../../src/host/distinct-times.ts';
 import type { Clock, Timer } from '../../src/host/host.ts';
 import type { SimEvents } from './sim-events.ts';
 import type { SimProcess } from './sim-process.ts';
@@ -39,6 +40,10 @@ export class SimQuartz {
 
   wallMs(): number {
     return Math.floor(WALL_MS_AT_START + this.localMs() + this.#skewMs);
+  }
+
+  wallUs(): number {
+    return Math.floor((WALL_MS_AT_START + this.localMs() + this.#skewMs) * 1_000);
   }
 
   /** Converts a duration on this clock to a duration in world time. */
@@ -82,6 +87,7 @@ export class SimQuartz {
 }
 
 export class SimClock implements Clock {
+  readonly wallUs = withDistinctTimes(() => this.#quartz.wallUs());
   readonly #quartz: SimQuartz;
   readonly #process: SimProcess;
 

@@ -99,6 +99,13 @@ const guarantees: Record<string, (clock: Clock) => Promise<void>> = {
     ok(busyMs >= 0 && busyMs <= passedMs + 1, `${busyMs} of ${passedMs} ms`);
   },
 
+  'times in microseconds are distinct, and agree with the milliseconds': async (clock) => {
+    const fromMs = clock.wallMs();
+    const times = Array.from({ length: 500 }, () => clock.wallUs());
+    ok(times.every((us, at) => Number.isInteger(us) && us > (times[at - 1] ?? fromMs * 1_000 - 1)));
+    ok((times.at(-1) as number) < (clock.wallMs() + 1) * 1_000 + times.length);
+  },
+
   'wall time is in whole Unix milliseconds and advances': async (clock) => {
     const from = clock.wallMs();
     ok(Number.isInteger(from) && from > Date.UTC(2020, 0, 1), String(from));

@@ -32,6 +32,11 @@ export interface Clock {
    */
   wallMs(): number;
   /**
+   * Returns the machine's Unix time in whole microseconds, for showing to clients. Every call
+   * returns a greater time than the last call, unless the machine's clock was set back.
+   */
+  wallUs(): number;
+  /**
    * Returns the milliseconds that this thread's event loop has been busy, since an arbitrary start.
    * The difference over a period gives the node's utilization.
    */

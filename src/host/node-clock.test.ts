@@ -1,4 +1,4 @@
-import { deepEqual, ok } from 'node:assert/strict';
+import { deepEqual, equal, ok } from 'node:assert/strict';
 import { test } from 'node:test';
 import { clockContract } from './clock.contract.ts';
 import { nodeClock } from './node-clock.ts';
@@ -19,6 +19,16 @@ test('computing counts as busy time, and waiting does not', async () => {
   await keepProcessAlive(new Promise((resolve) => clock.after(50, resolve)));
   const [passedMs, busyMs] = [clock.monotonicMs() - fromMs, clock.busyMs() - busyFromMs];
   ok(busyMs < passedMs - 10, `${busyMs} ms of ${passedMs}`);
+});
+
+test('the time in microseconds follows a step of the wall clock in both directions', (t) => {
+  const clock = nodeClock();
+  let nowMs = Date.now();
+  t.mock.method(Date, 'now', () => nowMs);
+  for (const stepMs of [3_600_000, -7_200_000, -5, 5]) {
+    nowMs += stepMs;
+    equal(Math.floor(clock.wallUs() / 1_000), nowMs);
+  }
 });
 
 test('a timer is never early, wherever within a millisecond it was set', () => {

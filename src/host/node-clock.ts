@@ -8,6 +8,7 @@
 // `about` rounds to a time at which other such work is due too, and all of it shares one timer.
 // These are round times of the wall clock, at which idle nodes also gossip.
 
+import { withDistinctTimes } from './distinct-times.ts';
 import type { Clock, Timer } from './host.ts';
 
 const SLEEP_MS_MAX = 2 ** 31 - 1;
@@ -23,12 +24,30 @@ export function nodeClock(): Clock {
   return {
     monotonicMs: () => performance.now(),
     wallMs: () => Date.now(),
+    wallUs: withDistinctTimes(microsecondWallClock()),
     busyMs: () => performance.eventLoopUtilization().active,
     after: (ms, run) => new NodeTimer(ms, run),
     about: (ms, run) =>
       ms < ROUNDING_STEP_MS ? new NodeTimer(ms, run) : joinRound(rounds, ms, run),
     // setImmediate runs right after the sockets have been read, so it adds no delay.
     atTickEnd: (run) => void (nestedCallbacks?.push(run) ?? setImmediate(runAtTickEnd, run)),
+  };
+}
+
+/**
+ * Node.js has microseconds only in its monotonic clock. The offset from that clock to the wall clock
+ * is corrected whenever the sum lies outside the millisecond of Date.now(), as after a clock step.
+ * The monotonic clock is read before and after, so that a pause of the thread is not taken for a step.
+ */
+function microsecondWallClock(): () => number {
+  const monotonicUs = () => Math.floor(performance.now() * 1_000);
+  let offsetUs = Math.round(performance.timeOrigin * 1_000);
+  return () => {
+    const beforeUs = monotonicUs();
+    const wallUs = Date.now() * 1_000;
+    const afterUs = monotonicUs();
+    offsetUs = Math.min(Math.max(offsetUs, wallUs - afterUs), wallUs + 999 - beforeUs);
+    return Math.min(offsetUs + afterUs, wallUs + 999);
   };
 }
 

@@ -166,6 +166,7 @@ export class NodeStore extends StartingStore {
 function withWallTime(clock: Clock, wallMs: () => number): Clock {
   return {
     wallMs,
+    wallUs: () => clock.wallUs(),
     monotonicMs: () => clock.monotonicMs(),
     busyMs: () => clock.busyMs(),
     after: (ms, run) => clock.after(ms, run),

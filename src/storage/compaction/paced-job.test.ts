@@ -16,6 +16,10 @@ class LateClock implements Clock {
     return 0;
   }
 
+  wallUs(): number {
+    return 0;
+  }
+
   wallMs(): number {
     return this.#nowMs;
   }

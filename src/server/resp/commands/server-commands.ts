@@ -46,10 +46,9 @@ export const SERVER_COMMANDS = [
       tips: 'nondeterministic_output',
       summary: 'Returns the time of this node: Unix seconds and microseconds.',
       since: '2.6.0',
-      /** The node's clock has only millisecond resolution. */
       run({ server }) {
-        const nowMs = server.clock.wallMs();
-        return [String(Math.floor(nowMs / 1000)), String((nowMs % 1000) * 1000)];
+        const nowUs = server.clock.wallUs();
+        return [String(Math.floor(nowUs / 1e6)), String(nowUs % 1e6)];
       },
     },
   ]),
@@ -155,7 +154,6 @@ const SECTIONS: readonly Section[] = [
 const EVERYTHING = ['all', 'everything'];
 
 function serverFields({ server }: Call, { self }: ClusterStatus): Fields {
-  const nowMs = server.clock.wallMs();
   const uptime = Math.floor((server.clock.monotonicMs() - server.startedAtMs) / 1000);
   return [
     ['redis_version', REDIS_VERSION],
@@ -165,7 +163,7 @@ function serverFields({ server }: Call, { self }: ClusterStatus): Fields {
     ['process_id', process.pid],
     ['run_id', self],
     ['tcp_port', server.port],
-    ['server_time_usec', nowMs * 1000],
+    ['server_time_usec', server.clock.wallUs()],
     ['uptime_in_seconds', uptime],
     ['uptime_in_days', Math.floor(uptime / 86_400)],
   ];

@@ -193,9 +193,9 @@ function mayBePaused(command: CommandSpec, { transaction }: Session): boolean {
 }
 
 /**
- * Formats `1700000000.123000 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets.
+ * Formats `1700000000.123456 [0 127.0.0.1:50001] "set" "a" "1"`; `from` is the text in brackets.
  */
-export function monitorLine(args: readonly Buffer[], from: string, nowMs: number): string {
+export function monitorLine(args: readonly Buffer[], from: string, nowUs: number): string {
   const words: string[] = [];
   let leftBytes = MONITORED_BYTES_MAX;
   for (const word of redacted(args)) {
@@ -204,7 +204,7 @@ export function monitorLine(args: readonly Buffer[], from: string, nowMs: number
     leftBytes -= word.length + '"" '.length;
   }
   if (words.length < args.length) words.push(quoted(moreArguments(args.length - words.length)));
-  return `${(nowMs / 1_000).toFixed(6)} [${from}] ${words.join(' ')}`;
+  return `${(nowUs / 1e6).toFixed(6)} [${from}] ${words.join(' ')}`;
 }
 
 /**

@@ -87,7 +87,7 @@ function runJournaled(
   const { monitoredAddress, slowerThanUs } = journal.options;
   if (journal.wantsMonitorLines && !command.flags.includes('admin')) {
     const from = `${session.keyspace} ${caller === 'script' ? 'lua' : monitoredAddress}`;
-    journal.addMonitorLine(monitorLine(args, from, clock.wallMs()));
+    journal.addMonitorLine(monitorLine(args, from, clock.wallUs()));
   }
   if (command.keys.first !== 0 && random.u32() % CALLS_PER_TIMED === 0) {
     for (const key of sampleKeys(command, call)) journal.add(['hot', key]);
@@ -116,7 +116,7 @@ function showToMonitors(command: Command, { args, server, session }: Call): void
   const { diagnostics, clock } = server;
   if (!diagnostics.hasMonitors || command.flags.includes('admin')) return;
   diagnostics.show(
-    monitorLine(args, `${session.keyspace} ${session.remoteAddress}`, clock.wallMs()),
+    monitorLine(args, `${session.keyspace} ${session.remoteAddress}`, clock.wallUs()),
   );
 }
 
