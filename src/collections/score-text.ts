@@ -1,7 +1,8 @@
-// Converts scores from and to text, as Redis does from 7.2 on. A score is printed with the fewest
-// digits that identify it.
+// Converts scores from and to text, as Redis does from 7.2 on. Redis prints the other doubles of
+// its replies, and the numbers that a script passes to a command, in the same way.
 
 import { parseShortInteger } from '../base/integer64.ts';
+import { decimalDigitsOf } from './decimal-digits.ts';
 
 /** Integers up to this size are printed with all their digits. */
 const EXACT_INTEGER_MAX = 2 ** 62;
@@ -30,15 +31,15 @@ export function parseScoreLimit(word: Buffer): number | undefined {
 export function formatScore(score: number): string {
   if (Number.isSafeInteger(score)) return Object.is(score, -0) ? '-0' : String(score);
   if (score < 0) return `-${formatScore(-score)}`;
-  if (score === Infinity) return 'inf';
+  if (!Number.isFinite(score)) return score > 0 ? 'inf' : 'nan';
   if (Number.isInteger(score) && score <= EXACT_INTEGER_MAX) return String(BigInt(score));
-  const scientific = score.toExponential();
-  const [mantissa = '', power] = scientific.split('e');
-  const digits = mantissa.replace('.', '');
-  const exponent = Number(power);
+  const { digits, exponent } = decimalDigitsOf(score);
   const decimals = digits.length - 1 - exponent;
-  if (decimals <= 0) return decimals > -8 ? digits + '0'.repeat(-decimals) : scientific;
-  if (decimals >= 7 && Math.abs(exponent) >= 4) return scientific;
+  if (decimals <= -8 || (decimals >= 7 && Math.abs(exponent) >= 4)) {
+    const fraction = digits.length > 1 ? `.${digits.slice(1)}` : '';
+    return `${digits[0]}${fraction}e${exponent < 0 ? '' : '+'}${exponent}`;
+  }
+  if (decimals <= 0) return digits + '0'.repeat(-decimals);
   if (exponent < 0) return `0.${'0'.repeat(-exponent - 1)}${digits}`;
   return `${digits.slice(0, exponent + 1)}.${digits.slice(exponent + 1)}`;
 }

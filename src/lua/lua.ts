@@ -16,7 +16,6 @@ export { maySuspend, protectedCall, suspend } from './runtime/calls.ts';
 export { Closure, isFunction, type Prototype } from './runtime/functions.ts';
 export { LuaError } from './runtime/lua-error.ts';
 export { allocateString, type Limits, spend } from './runtime/meter.ts';
-export { formatGeneral } from './runtime/number-format.ts';
 export { parseNumber, toInt64 } from './runtime/number-parse.ts';
 export { index, toNumber, toText } from './runtime/operations.ts';
 export { RunLocal, retain } from './runtime/run-state.ts';

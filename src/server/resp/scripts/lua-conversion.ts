@@ -2,9 +2,9 @@
 // does not have are represented as tables with one field, such as `{ok = 'OK'}`, `{err = 'ERR …'}`
 // or `{map = {…}}`.
 
+import { formatScore } from '../../../collections/score-text.ts';
 import {
   allocateString,
-  formatGeneral,
   LuaTable,
   type LuaValue,
   mapBytes,
@@ -23,6 +23,7 @@ import {
 } from './script-values.ts';
 
 const WORK_PER_RESULT_ITEM = 50;
+const WORK_PER_DOUBLE = 1_000;
 /** The work of turning an item into a reply and writing it, which follows the run. */
 const WORK_PER_REPLY_ITEM = 600;
 /** The field with which Redis marks the error of a command, which INFO has already counted. */
@@ -61,6 +62,17 @@ function textToLua({ kind, text }: ScriptText): LuaTable {
       return tagged('verbatim_string', LuaTable.fromFields(fields));
     }
   }
+}
+
+/** Converts a number that a script passes to a command. Unlike in a reply, zero has no sign. */
+export function numberToArgument(value: number): string {
+  if (Number.isSafeInteger(value)) return String(value);
+  return Number.isNaN(value) ? '-nan' : formatDouble(value);
+}
+
+function formatDouble(value: number): string {
+  spend(WORK_PER_DOUBLE);
+  return formatScore(value);
 }
 
 export function tagged(name: string, value: LuaValue): LuaTable {
@@ -176,7 +188,7 @@ function textOfTable(table: LuaTable): ScriptText | undefined {
   const status = table.get('ok');
   if (typeof status === 'string') return { kind: 'simple', text: toOneLine(truncateAtNul(status)) };
   const double = table.get('double');
-  if (typeof double === 'number') return { kind: 'double', text: formatGeneral(double, 17) };
+  if (typeof double === 'number') return { kind: 'double', text: formatDouble(double) };
   const bigNumber = table.get('big_number');
   if (typeof bigNumber === 'string') return { kind: 'big-number', text: toOneLine(bigNumber) };
   const verbatim = table.get('verbatim_string');

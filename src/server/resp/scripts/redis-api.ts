@@ -6,7 +6,6 @@ import { createHash } from 'node:crypto';
 import {
   allocateString,
   checkPresent,
-  formatGeneral,
   index,
   LuaError,
   LuaTable,
@@ -28,7 +27,7 @@ import {
   withStatus,
 } from '../../../lua/lua.ts';
 import { REDIS_VERSION } from '../protocol/versions.ts';
-import { tagged, toLua, withErrorCode } from './lua-conversion.ts';
+import { numberToArgument, tagged, toLua, withErrorCode } from './lua-conversion.ts';
 import { LOG_LEVELS, type ScriptHost } from './script-host.ts';
 import { COMMAND_BYTES_MAX, type Protocol, toBuffer, ValueLimitError } from './script-values.ts';
 
@@ -153,7 +152,7 @@ function toWords(args: Values): string[] | LuaError {
   const words: string[] = [];
   let bytes = 0;
   for (const arg of args) {
-    const word = typeof arg === 'number' ? formatGeneral(arg, 17) : arg;
+    const word = typeof arg === 'number' ? numberToArgument(arg) : arg;
     if (typeof word !== 'string') {
       return apiError('Lua redis lib command arguments must be strings or integers');
     }
