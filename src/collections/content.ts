@@ -160,7 +160,7 @@ export class CollectionBuilder {
     [this.#batch, this.#batchBytes] = [[], 0];
     const values = () => (parts as PartOf<'element'>[]).map(({ value }) => value);
     if (collection.type === 'list') new List(collection, limits).push('right', values());
-    else if (collection.type === 'set') new MemberSet(collection, limits).addAll(values());
+    else if (collection.type === 'set') new MemberSet(collection, limits).restoreAll(values());
     else if (collection.type === 'zset')
       new SortedSet(collection, limits).addAll(parts as PartOf<'member'>[]);
     else if (collection.type === 'hash') {

@@ -1,12 +1,12 @@
 // The storage of a hash or a set: a map from names to values in the collection's first tree.
 //
 // A small dictionary is a sequence in the order of insertion, as in Redis. It becomes a hashed tree
-// when it outgrows that form, and stays one. The metadata is empty for a sequence, and the byte 1
-// for a hashed tree.
+// when it outgrows that form, and stays one unless it is reordered. The metadata is empty for a
+// sequence, and the byte 1 for a hashed tree.
 
 import type { Collection } from './collection.ts';
 import { HashedTree, PREFETCHED_NAMES_MIN, type ScanStep, withoutHash } from './hashed-tree.ts';
-import type { Entry } from './node.ts';
+import { type Entry, NO_BYTES } from './node.ts';
 import { finish, type Steps } from './steps.ts';
 import type { Tree } from './tree.ts';
 
@@ -76,6 +76,15 @@ export class Dictionary {
   *fill(entries: readonly Entry[]): Steps<void> {
     if (this.#asHashed() || !this.#mayBePagedSequence(entries.length)) yield* this.#hash(entries);
     else this.#tree.append(entries);
+  }
+
+  /** Replaces the entries by the same entries in another order, which a small dictionary keeps. */
+  reorder(entries: readonly Entry[]): void {
+    if (!this.#mayBePagedSequence(entries.length)) return;
+    if (this.#asHashed()) this.#collection.metadata = NO_BYTES;
+    this.#hashed = undefined;
+    this.#tree.clear();
+    this.#tree.append(entries);
   }
 
   /** Returns entries by their index, in an order that only insertions and deletions change. */

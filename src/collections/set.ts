@@ -1,4 +1,8 @@
 // The semantics of a Redis set, and the operations on several sets.
+//
+// A small set has the order of its encoding in Redis: an intset is ascending, and a listpack has the
+// order of insertion. An intset is stored in any order and sorted when it is read. It is stored in
+// ascending order when it becomes a listpack.
 
 import { integer64 } from '../base/integer64.ts';
 import type { Collection } from './collection.ts';
@@ -34,13 +38,28 @@ export class MemberSet {
     return members.map((member) => this.has(member));
   }
 
+  get #isIntset(): boolean {
+    return this.#collection.encoding === 'intset';
+  }
+
   /** Returns the number of new members. */
   addAll(members: readonly Buffer[]): number {
     const before = this.size;
     this.#members.setAll(members.map(entryOf), ({ key }) => {
-      if (this.#members.set(key, NO_BYTES)) this.#adaptEncoding(key, this.size);
+      if (!this.#members.set(key, NO_BYTES)) return;
+      const wasIntset = this.#isIntset;
+      this.#adaptEncoding(key, this.size);
+      if (!wasIntset || this.#collection.encoding !== 'listpack' || this.size === 1) return;
+      const integers = this.slice().filter((member) => !member.equals(key));
+      this.#members.reorder([...integers.sort(compareIntegers), key].map(entryOf));
     });
     return this.size - before;
+  }
+
+  /** Like addAll(), but the members keep their order, unless the set has only integers. */
+  restoreAll(members: readonly Buffer[]): void {
+    if (this.size === 0 && !members.every(isInteger)) this.#collection.encoding = 'listpack';
+    this.addAll(members);
   }
 
   /** Fills an empty set with distinct members. It is faster than addAll(), and fills its pages. */
@@ -79,7 +98,9 @@ export class MemberSet {
   }
 
   pick(indexes: readonly number[]): Buffer[] {
-    return this.#members.pick(indexes).map(keyOf);
+    if (indexes.length < this.size) return this.#members.pick(indexes).map(keyOf);
+    const members = this.slice();
+    return indexes.map((index) => members[index] as Buffer);
   }
 
   scan(cursor: number, count: number): ScanStep<Buffer> {
@@ -88,7 +109,7 @@ export class MemberSet {
   }
 
   #inOrder(members: Buffer[]): Buffer[] {
-    return this.#collection.encoding === 'intset' ? members.sort(compareIntegers) : members;
+    return this.#isIntset ? members.sort(compareIntegers) : members;
   }
 
   /** Chooses the encoding of Redis 7.2 for a set that has reached `size` with a new member. */
@@ -133,15 +154,34 @@ export function* uniteSets(sets: Sets): Steps<Buffer[]> {
       checkHeld(united.size);
     });
   }
-  const members = [...united.values()];
-  const isIntset =
-    members.length <= DEFAULT_ENCODING_LIMITS.intsetEntries && members.every(isInteger);
-  return isIntset ? members.sort(compareIntegers) : members;
+  return sortLeadingIntegers([...united.values()]);
+}
+
+/** Returns the order that distinct members have after they were added to an empty set. */
+function sortLeadingIntegers(members: Buffer[]): Buffer[] {
+  if (members.length > DEFAULT_ENCODING_LIMITS.intsetEntries) return members;
+  const end = members.findIndex((member) => !isInteger(member));
+  const integers = members.splice(0, end < 0 ? members.length : end);
+  return [...integers.sort(compareIntegers), ...members];
 }
 
 /** Returns the members of the first set that are in no other set. */
 export function subtractSets([first, ...others]: Sets): Steps<Buffer[]> {
   return filterMembers(first, others, false);
+}
+
+/**
+ * Like subtractSets(), in the order in which Redis stores the result. Redis adds the remaining
+ * members to an empty set, unless it estimates that it is faster to add all and then remove some.
+ */
+export function* subtractSetsForStoring(sets: Sets): Steps<Buffer[]> {
+  const [first, ...others] = sets;
+  const sizes = sets.flatMap((set) => set?.size ?? []);
+  const total = sizes.reduce((sum, size) => sum + size, 0);
+  const isSmall = first !== undefined && first.size <= DEFAULT_ENCODING_LIMITS.setEntries;
+  return isSmall && Math.floor((first.size * sizes.length) / 2) > total
+    ? filter(sortLeadingIntegers(first.slice()), others, false)
+    : sortLeadingIntegers(yield* subtractSets(sets));
 }
 
 function smallestFirst(sets: Sets): Sets {

@@ -139,10 +139,10 @@ describe('the cursor', () => {
   });
 
   it('is rejected unless it is a 64-bit integer', () => {
-    for (const text of ['a', '-', ' 1', '1.5', '0x10', '9'.repeat(21), '0'.repeat(1000)]) {
+    for (const text of ['a', '', '-', '-1', '1.5', '0x10', '9'.repeat(21), '0'.repeat(1000)]) {
       assert.equal(positionOf(Buffer.from(text)), undefined, text);
     }
-    for (const text of ['-1', '70368744177665']) {
+    for (const text of ['18446744073709551615', '70368744177665']) {
       assert.equal(positionOf(Buffer.from(text)), 'end', text);
     }
     assert.deepEqual(positionOf(Buffer.from('70368744177664')), {

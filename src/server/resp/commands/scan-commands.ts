@@ -28,9 +28,11 @@ import { type Call, commandGroup } from '../session/command.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { integer64, NOT_AN_INTEGER, SYNTAX_ERROR } from './key-access.ts';
 import { ManyKeys } from './many-keys.ts';
+import { parseCursor } from './scan-cursor.ts';
 
 const PER_KEY = 'O(N) for N keys in the keyspace';
 const SWAPDB_REFUSED = error('ERR SWAPDB is not allowed in cluster mode (nothing was swapped)');
+const NO_VALUES_REFUSED = error('ERR NOVALUES option can only be used in HSCAN');
 const FLUSH_TIPS = 'request_policy:all_shards response_policy:all_succeeded';
 const FLUSH_CATEGORIES = '@keyspace @write @slow @dangerous';
 
@@ -201,6 +203,7 @@ function parseScanOptions(words: readonly Buffer[]): ScanOptions | { refused: Re
   for (let at = 0; at < words.length; at += 2) {
     const option = (words[at] as Buffer).toString('latin1').toLowerCase();
     const value = words[at + 1];
+    if (option === 'novalues') return { refused: NO_VALUES_REFUSED };
     if (value === undefined) return { refused: SYNTAX_ERROR };
     if (option === 'match') pattern = value;
     else if (option === 'type') type = value.toString('latin1').toLowerCase();
@@ -318,9 +321,6 @@ export function onlySlotOf(pattern: Buffer): Slot | undefined {
 
 const HASHES = 2 ** 32;
 const START: KeyPosition = { slot: 0 as Slot, hash: 0 };
-const UINT64_MAX = 2n ** 64n - 1n;
-/** Maximum length of a cursor. A longer text is rejected, even if it is mostly leading zeros. */
-const CURSOR_BYTES_MAX = 64;
 
 /**
  * The cursor of SCAN is a position in the order of all keys, encoded as a decimal number. The
@@ -334,15 +334,11 @@ export function cursorOf(position: KeyPosition | undefined): string {
 
 /**
  * Decodes a cursor into a position. Returns `end` if it lies after the last key, and undefined if
- * it is not a cursor. Like Redis we accept every 64-bit integer, including signed ones (-1 is the
- * largest); a cursor that we never issued lies after the last key.
+ * it is not a cursor. A cursor that is too large to have been issued lies after the last key.
  */
 export function positionOf(cursor: Buffer): KeyPosition | 'end' | undefined {
-  if (cursor.length === 0) return START;
-  if (cursor.length > CURSOR_BYTES_MAX) return undefined;
-  const [, sign, digits] = /^([-+]?)(\d+)$/.exec(cursor.toString('latin1')) ?? [];
-  if (digits === undefined || BigInt(digits) > UINT64_MAX) return undefined;
-  const number = Number(BigInt.asUintN(64, sign === '-' ? -BigInt(digits) : BigInt(digits)));
+  const number = parseCursor(cursor);
+  if (number === undefined) return undefined;
   if (number === 0) return START;
   if (number > SLOT_COUNT * HASHES) return 'end';
   const slot = Math.floor((number - 1) / HASHES) as Slot;

@@ -40,6 +40,13 @@ test('DUMP and RESTORE keep the content, the encoding and the groups', async () 
   notEqual(await run('DEBUG DIGEST'), before);
 });
 
+test('a small set keeps its order through DUMP and RESTORE', async () => {
+  for (const line of ['DEL s', 'SADD s z 9 1 y', 'SREM s z']) await run(line);
+  await runWords('RESTORE', 'copy', '0', (await client.run('DUMP s')) as Buffer, 'REPLACE');
+  deepEqual(await run('SMEMBERS copy'), await run('SMEMBERS s'));
+  deepEqual(await run('SSCAN copy 0'), ['0', ['9', '1', 'y']]);
+});
+
 test('RESTORE rejects what no server can have dumped, and leaves the key alone', async () => {
   await fill();
   const element = { kind: 'element', value: Buffer.from('a') } as const;

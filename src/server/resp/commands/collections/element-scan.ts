@@ -4,6 +4,7 @@
 import { type Glob, parseClientGlob } from '../../../../base/glob.ts';
 import type { ScanStep } from '../../../../collections/hashed-tree.ts';
 import type { Reply } from '../../protocol/reply.ts';
+import { parseCursor } from '../scan-cursor.ts';
 import { fail, failSyntax, optionOf, parseInteger } from './arguments.ts';
 
 const DEFAULT_COUNT = 10;
@@ -53,14 +54,4 @@ export function scanElements<Element>(args: readonly Buffer[], scanned: Scanned<
     return values === undefined ? [scanned.nameOf(each)] : [scanned.nameOf(each), values.of(each)];
   });
   return [String(step.cursor), items];
-}
-
-/** Parses an unsigned 64-bit number as `strtoul` of C does, so a negative number wraps around. */
-function parseCursor(word: Buffer): number | undefined {
-  const text = word.toString('latin1');
-  if (!/^([+-]?\d{1,40})?$/.test(text)) return undefined;
-  const value = BigInt(text);
-  return value >= 2n ** 64n || value <= -(2n ** 64n)
-    ? undefined
-    : Number(BigInt.asUintN(64, value));
 }

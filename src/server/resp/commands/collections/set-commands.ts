@@ -5,6 +5,7 @@ import {
   intersectSets,
   MemberSet,
   subtractSets,
+  subtractSetsForStoring,
   uniteSets,
 } from '../../../../collections/set.ts';
 import { type Steps, sumOverBatches } from '../../../../collections/steps.ts';
@@ -108,16 +109,14 @@ function operationRows(
   result: string,
   operate: (sets: readonly (MemberSet | undefined)[]) => Steps<Buffer[]>,
 ): Row[] {
-  const resultOf = (keys: CollectionKeys, sources: readonly Buffer[]) => {
-    return operate(sources.map((key) => readSet(keys, key)));
-  };
+  const operateForStoring = name === 'sdiff' ? subtractSetsForStoring : operate;
   function* list(call: Call, keys: CollectionKeys): Steps<Reply> {
-    const members = yield* resultOf(keys, call.args.slice(1));
+    const members = yield* operate(call.args.slice(1).map((each) => readSet(keys, each)));
     return yield* elementsReply(call, elementsOf('set', members));
   }
   function* store({ args, server }: Call, keys: CollectionKeys): Steps<Reply> {
     const key = args[1] as Buffer;
-    const members = yield* resultOf(keys, args.slice(2));
+    const members = yield* operateForStoring(args.slice(2).map((each) => readSet(keys, each)));
     if (members.length > 0) {
       yield* new MemberSet(keys.replace(key, 'set'), server.settings.encodingLimits).fill(members);
       keys.publish(`${name}store`, key);
