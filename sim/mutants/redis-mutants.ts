@@ -37,6 +37,18 @@ const MUTANTS: readonly Mutant[] = [
     becomes: 'if (false) {',
   },
   {
+    name: 'a blocked client keeps waiting after its user has lost the key',
+    file: 'src/server/resp/resp-server.ts',
+    text: 'this.blockedClients.cancelDenied();',
+    becomes: '',
+  },
+  {
+    name: 'a change of the users is acknowledged before the denied waiters are cancelled',
+    file: 'src/server/access/access-control.ts',
+    text: 'await this.awaitEnforcement();',
+    becomes: '',
+  },
+  {
     name: 'the commands behind a declined script overtake it',
     file: 'src/server/resp/session/command-sequence.ts',
     text: ' && (first as Entry).number > this.#serialUntil;',

@@ -95,6 +95,8 @@ export class AccessControl {
   readonly passwords: Passwords;
   /** Called when users may have changed. */
   onChange: () => void = () => undefined;
+  /** Resolves when no node runs a command that the users forbid. A change waits for that. */
+  awaitEnforcement: () => Promise<void> = async () => undefined;
   readonly #dependencies: AccessDependencies;
   readonly #accounts = new Map<string, Writable<Account>>();
   readonly #exported = new WeakMap<Rights, string>();
@@ -221,9 +223,9 @@ export class AccessControl {
     const outcome = await this.#dependencies.changeUsers((records) => {
       return checkSizeLimit(change(overwriteRecords(records, this.#settings.changes)));
     });
-    if (outcome.kind === 'decided' && settings === this.#settings) {
-      await this.#saveSettings(settings);
-    }
+    if (outcome.kind !== 'decided') return outcome;
+    if (settings === this.#settings) await this.#saveSettings(settings);
+    await this.awaitEnforcement();
     return outcome;
   }
 

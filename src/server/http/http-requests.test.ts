@@ -249,3 +249,34 @@ test('the log line of a failed request contains neither its token nor its argume
   match(await fetchText('/auth/secret?_token=secret', ''), /^500 /);
   deepEqual(loggedErrors, [['request failed', { path: '/redis/*', why: 'a bug' }]]);
 });
+
+const ANN = { authorization: `Bearer ${Buffer.from('ann:any').toString('base64')}` };
+const ALL_RIGHTS = ['reset', 'on', 'nopass', '~*', '&*', '+@all'];
+
+test('an event stream ends when its user loses the channel', async () => {
+  await access.setUser('ann', ALL_RIGHTS);
+  const response = await request('/subscribe/news', '', { headers: ANN });
+  await access.setUser('ann', ['resetchannels']);
+  equal(await response.text(), 'data: subscribe,news,1\n\n');
+});
+
+test('a long reply has no values that are read after its user has lost the keys', async () => {
+  await access.setUser('ann', ALL_RIGHTS);
+  await fetchText('/set/large', Buffer.alloc(MIB, 'x'));
+  const response = await request('', ['MGET', ...Array(60).fill('large')], { headers: ANN });
+  await access.setUser('ann', ['resetkeys']);
+  match((await response.text()).slice(-200), /NOPERM/);
+});
+
+test('a request is refused if its user loses the right while the body arrives', async (t) => {
+  await access.setUser('ann', ALL_RIGHTS);
+  const admitted = new Promise((resolve) => t.mock.method(access, 'logAdminAction', resolve));
+  const socket = await sendRaw(
+    'POST /v1/keyspaces/default/copies?extent=all&time=1 HTTP/1.1\r\nHost: n1\r\n' +
+      `Authorization: ${ANN.authorization}\r\nConnection: close\r\nContent-Length: 1\r\n\r\n`,
+  );
+  await admitted;
+  await access.setUser('ann', ['-@admin']);
+  socket.write('x');
+  match(await text(socket), /^HTTP\/1.1 403 /);
+});

@@ -9,7 +9,7 @@
 // is confined to some keyspaces never has.
 
 import { isUtf8 } from 'node:buffer';
-import type { FastifyInstance, FastifyRequest } from 'fastify';
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { DEFAULT_USER } from '../../access/user.ts';
 import { assert } from '../../base/assert.ts';
 import { printable, toByteString } from '../../base/byte-text.ts';
@@ -55,18 +55,7 @@ export function guardRoutes(
       request.routeOptions.config;
     if (request.is404 || right === 'open') return;
     const account = await authenticate(request, access);
-    if (account.user === undefined) {
-      reply.header('www-authenticate', 'Basic realm="kvorum", charset="UTF-8"');
-      throw loginRefused(request.headers.authorization !== undefined);
-    }
-    const { rights } = account;
-    if (!(right === undefined ? rights.isAdmin : right === 'login' || rights.allows(right))) {
-      throw recordDenial(request, access, {
-        account,
-        reason: 'command',
-        object: right ?? '@admin',
-      });
-    }
+    checkRouteRight(reply, access, account);
     accounts.set(request, account);
     if (right !== undefined || !isLogged) return;
     const path = request.url.split('?', 1)[0];
@@ -76,10 +65,13 @@ export function guardRoutes(
     );
   });
   // Key permissions are checked here, because the key is certain only after parameter validation.
-  app.addHook('preHandler', async (request) => {
+  app.addHook('preHandler', async (request, reply) => {
     const { right } = request.routeOptions.config;
     const account = accounts.get(request);
-    if (account === undefined || account.mayAll || right === undefined || right === 'info') return;
+    if (account === undefined || account.mayAll) return;
+    // The user may have changed while the body was arriving.
+    checkRouteRight(reply, access, account);
+    if (right === undefined || right === 'info') return;
     const params = request.params as { readonly keyspace?: string; readonly key?: string };
     if (params.keyspace === undefined) return;
     const { number } = findKeyspace(store.keyspaces, params.keyspace);
@@ -97,6 +89,19 @@ export function guardRoutes(
     const object = denial.kind === 'command' ? right : denial.name.toString('latin1');
     throw recordDenial(request, access, { account, reason: denial.kind, object });
   });
+}
+
+/** Throws LOGIN_REFUSED or NOT_PERMITTED unless the account may use the route. */
+function checkRouteRight(reply: FastifyReply, access: AccessControl, account: Account): void {
+  const { request } = reply;
+  const { right } = request.routeOptions.config;
+  const { rights, user } = account;
+  if (user === undefined) {
+    reply.header('www-authenticate', 'Basic realm="kvorum", charset="UTF-8"');
+    throw loginRefused(request.headers.authorization !== undefined);
+  }
+  if (right === undefined ? rights.isAdmin : right === 'login' || rights.allows(right)) return;
+  throw recordDenial(request, access, { account, reason: 'command', object: right ?? '@admin' });
 }
 
 /** A route that does not declare the parameter would ignore it, and act. */

@@ -35,6 +35,7 @@ import type { Reply } from './protocol/reply.ts';
 import { CommandNameCache } from './protocol/resp-parser.ts';
 import { handleScriptRequest } from './scripts/script-requests.ts';
 import { Scripts } from './scripts/scripts.ts';
+import { BlockedClients } from './session/blocked-clients.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters, type RespCounters } from './session/counters.ts';
 import { hasForbiddenSubscription } from './session/denials.ts';
@@ -129,11 +130,13 @@ class ListeningServer implements RespServer, RespServerInfo {
   readonly events: KeyspaceEvents;
   readonly tracking: Tracking;
   readonly settings: SharedSettings;
+  readonly blockedClients: BlockedClients;
   readonly transactions = new TransactionQueues();
   readonly scripts: Scripts;
   readonly drops: Drops = { protocolErrors: 0, halfCommands: 0, slowReaders: 0, withoutLogin: 0 };
   readonly #dependencies: ConnectionDependencies;
   readonly #connections = new Map<number, Connection>();
+  readonly #httpDisconnects = new WeakMap<Session, () => void>();
   /** Maps connections that may not have sent a command yet to their accept time, oldest first. */
   readonly #unused = new Map<Connection, number>();
   /** For each socket from another port, a promise that resolves when it has closed. */
@@ -181,7 +184,12 @@ class ListeningServer implements RespServer, RespServerInfo {
     store.programs.setRunner(leaderRunner({ server: this, store, find: findCommand, log }));
     this.#notices = new SlotNotices(options.store);
     this.ownSlots = new OwnSlots(options.store);
-    this.access.onChange = () => this.#disconnectForbiddenSubscribers();
+    this.blockedClients = new BlockedClients(servers, options.clock);
+    this.access.onChange = () => {
+      this.blockedClients.cancelDenied();
+      this.#disconnectForbiddenSubscribers();
+    };
+    this.access.awaitEnforcement = () => this.blockedClients.awaitCancellations();
     const tickEnd = new TickEndQueue<Connection>(options.clock, (connection) => connection.flush());
     this.#dependencies = {
       store: options.store,
@@ -232,7 +240,10 @@ class ListeningServer implements RespServer, RespServerInfo {
   }
 
   openHttpSession(from: HttpSessionOptions): HttpSession {
-    return new HttpSession(this.#nextId++, from, this.#dependencies);
+    const opened = new HttpSession(this.#nextId++, from, this.#dependencies);
+    if (from.onDisconnect !== undefined)
+      this.#httpDisconnects.set(opened.session, from.onDisconnect);
+    return opened;
   }
 
   reserveMemory(bytes: number): boolean {
@@ -249,6 +260,7 @@ class ListeningServer implements RespServer, RespServerInfo {
 
   disconnect(session: Session): void {
     this.#connectionOf(session)?.destroy();
+    this.#httpDisconnects.get(session)?.();
   }
 
   sendPush(session: Session, reply: Reply): void {
@@ -263,9 +275,10 @@ class ListeningServer implements RespServer, RespServerInfo {
     const listeners = this.channels.listeners() as ReadonlySet<Session>;
     for (const session of new Set([...listeners, ...this.sessions()])) {
       if (!hasForbiddenSubscription(session, this.diagnostics.isWatching(session))) continue;
-      // Unsubscribe explicitly, because an HTTP session has no connection here that could be
-      // closed.
+      // A connection closes only in a later tick, and must get no message until then.
       this.channels.leaveAll(session);
+      this.tracking.stop(session);
+      this.diagnostics.stopWatching(session);
       this.disconnect(session);
     }
   }

@@ -19,6 +19,7 @@ import type { Reply } from './protocol/reply.ts';
 import { ReplySize } from './protocol/reply-size.ts';
 import { splitInlineWords } from './protocol/resp-parser.ts';
 import { Scripts } from './scripts/scripts.ts';
+import { BlockedClients } from './session/blocked-clients.ts';
 import { OwnSlots } from './session/cluster-client-detection.ts';
 import { freshCounters } from './session/counters.ts';
 import { Diagnostics } from './session/diagnostics.ts';
@@ -58,6 +59,7 @@ export function testServer(
     limits: DEFAULT_RESP_LIMITS,
     channels,
     counters: { ...freshCounters(), connectionsAccepted: 1 },
+    blockedClients: new BlockedClients(store.servers, host.clock),
     transactions: new TransactionQueues(),
     ownSlots: new OwnSlots(store),
     isReady: () => true,

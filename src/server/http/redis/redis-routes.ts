@@ -246,7 +246,7 @@ class RedisRoutes {
       this.#streams.delete(stream);
       stream.close();
     });
-    const httpSession = this.#openSession(reply, (message) => stream.add(message));
+    const httpSession = this.#openSession(reply, stream);
     const [first = null] = await httpSession.run([command]);
     if (!isPushes(first)) return this.#sendError(reply, first, 'utf8');
     reply.header('content-type', 'text/event-stream').hijack();
@@ -333,14 +333,14 @@ class RedisRoutes {
     return sendPieces(reply, body, this.#shared);
   }
 
-  #openSession(reply: FastifyReply, onMessage?: (message: readonly Reply[]) => void): HttpSession {
+  #openSession(reply: FastifyReply, stream?: EventStream): HttpSession {
     const { request } = reply;
     const { localAddress, localPort } = request.socket;
     const httpSession = this.#view.resp.openHttpSession({
       account: this.#accounts.get(request) ?? this.#access.anonymous,
       remoteAddress: clientOf(request),
       localAddress: `${localAddress}:${localPort}`,
-      ...(onMessage && { onMessage }),
+      ...(stream && { onMessage: (each) => stream.add(each), onDisconnect: () => stream.close() }),
     });
     onResponseFinished(reply, () => httpSession.end());
     return httpSession;

@@ -18,6 +18,7 @@ import {
 import { bytesOf, error, type Reply, streamedArray } from '../protocol/reply.ts';
 import type { Call } from '../session/command.ts';
 import { keyHash } from '../session/command-keys.ts';
+import { recheckPermission } from '../session/denials.ts';
 import { TimeSlices } from '../session/time-slices.ts';
 import { KeyAccess } from './key-access.ts';
 
@@ -96,7 +97,7 @@ export class ManyKeys {
 
   /**
    * Returns a streamed array with one reply per key, in order. Keys are read only as fast as the
-   * client consumes the replies.
+   * client consumes the replies, so the user may lose the permission meanwhile.
    */
   streamInOrder(
     keys: readonly Buffer[],
@@ -105,13 +106,18 @@ export class ManyKeys {
     let from = 0;
     // A program needs the whole reply at once, so it starts with a full-sized part.
     let pieceKeys = this.#call.program === undefined ? FIRST_PIECE_KEYS : PIECE_KEYS;
+    const { account } = this.#call.session;
+    let { rights } = account;
+    let denial: Reply | undefined;
     return streamedArray(keys.length, () => {
       if (from === keys.length) return undefined;
+      if (rights !== account.rights) denial ??= recheckPermission(this.#call);
+      rights = account.rights;
       const wanted = keys.slice(from, from + pieceKeys);
       const piece = new ReplyPiece(wanted.length);
       const filled = this.#forEach(wanted.keys(), (index) => {
         if (!piece.hasRoomFor(index)) return undefined;
-        const reply = this.#replyOf(wanted[index] as Buffer, toReply);
+        const reply = denial ?? this.#replyOf(wanted[index] as Buffer, toReply);
         return thenOrNow(reply, (each) => piece.put(index, each));
       });
       return thenOrNow(filled, () => {

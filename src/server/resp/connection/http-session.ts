@@ -19,6 +19,8 @@ export interface HttpSessionOptions {
   readonly localAddress: string;
   /** Receives pub/sub messages. Without this callback the session cannot subscribe. */
   readonly onMessage?: (message: readonly Reply[]) => void;
+  /** Ends the response of a subscriber whose user has lost the permission to subscribe. */
+  readonly onDisconnect?: () => void;
 }
 
 type HttpSessionDependencies = Omit<

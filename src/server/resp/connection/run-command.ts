@@ -13,7 +13,7 @@ import { error, isError, type Reply } from '../protocol/reply.ts';
 import { type Call, type Command, withArgs } from '../session/command.ts';
 import { addsData, isBarrier, keysOf, usesKeys } from '../session/command-keys.ts';
 import { callsOf } from '../session/counters.ts';
-import { checkPermission } from '../session/denials.ts';
+import { checkPermission, recheckPermission } from '../session/denials.ts';
 import {
   isOnAllKeys,
   keyspaceOf,
@@ -66,9 +66,10 @@ export function runCommand(command: Command, call: Call): Reply | Promise<Reply>
 /** Runs a write once eviction has made room for it, or rejects it. */
 async function runWithRoom(command: Command, call: Call): Promise<Reply> {
   const refusal = await call.store.limits.awaitRoom(call.session.keyspace);
-  if (refusal === undefined) return await runRecorded(command, call, 'client');
+  const rejection = refusal === undefined ? recheckPermission(call) : replyOfRefusal(refusal);
+  if (rejection === undefined) return await runRecorded(command, call, 'client');
   callsOf(call.server.counters, command).rejected += 1;
-  return replyOfRefusal(refusal);
+  return rejection;
 }
 
 /** Returns an error or QUEUED, or undefined if the command should run. */

@@ -294,7 +294,9 @@ export class Tracking {
     const { redirect } = tracking;
     const target = redirect === 0 ? session : this.#sessionOf(redirect);
     // A connection is still known for a moment after QUIT, but gets no more messages.
-    if (target === undefined || (redirect !== 0 && (target.isQuitting || target.isClosed))) {
+    const isLeaving = target?.isQuitting || target?.isClosed;
+    // Redis would have closed the connection of a deleted user.
+    if (target?.account.user === undefined || (redirect !== 0 && isLeaving)) {
       tracking.isBroken = true;
       if (session.protocol === 3) session.push(['tracking-redir-broken', redirect]);
     } else if (target.protocol === 3) target.push(['invalidate', keys]);

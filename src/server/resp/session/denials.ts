@@ -49,6 +49,13 @@ export function checkPermission(
   return error(`NOPERM this user has no permissions to run the '${command.name}' command`);
 }
 
+/** Returns the error for a running command whose user has lost a permission since its start. */
+export function recheckPermission(call: Call): Reply | undefined {
+  const { command, program, session } = call;
+  if (session.account.mayAll || command === undefined || program !== undefined) return undefined;
+  return checkPermission(command, call);
+}
+
 /** Returns the permission that the connection's user is missing, and records it for ACL LOG. */
 export function findAndLogDenial(
   command: Command,

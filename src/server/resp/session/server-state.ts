@@ -9,6 +9,7 @@ import type { Tracking } from '../notify/tracking.ts';
 import type { RespLimits } from '../protocol/limits.ts';
 import type { Reply } from '../protocol/reply.ts';
 import type { Scripts } from '../scripts/scripts.ts';
+import type { BlockedClients } from './blocked-clients.ts';
 import type { OwnSlots } from './cluster-client-detection.ts';
 import type { RespCounters } from './counters.ts';
 import type { Diagnostics } from './diagnostics.ts';
@@ -38,6 +39,7 @@ export interface RespServerInfo {
   /** The settings that CONFIG SET has changed on any node. */
   readonly settings: SharedSettings;
   readonly access: AccessControl;
+  readonly blockedClients: BlockedClients;
   readonly transactions: TransactionQueues;
   readonly scripts: Scripts;
   readonly ownSlots: OwnSlots;

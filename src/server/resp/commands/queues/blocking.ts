@@ -12,6 +12,7 @@ import type { CollectionType } from '../../../../collections/head.ts';
 import type { RunningWait, WaitedKey } from '../../../../node/store.ts';
 import { error, type Reply, simple } from '../../protocol/reply.ts';
 import type { Call, Handler } from '../../session/command.ts';
+import { recheckPermission } from '../../session/denials.ts';
 import { DECLINED } from '../../session/program-context.ts';
 import type { Unblocking } from '../../session/session.ts';
 import { runOnLeader, WAITED } from '../../transactions/run-atomically.ts';
@@ -73,10 +74,30 @@ export function updateOrWait(
   return found instanceof Collection && found.type === type ? found : undefined;
 }
 
+/** An element that the leader has served before the cancellation arrived is still delivered. */
 async function runBlocking(call: Call): Promise<Reply> {
+  const { server, session } = call;
+  let denial: Reply | undefined;
+  const blocked = {
+    cancelIfDenied() {
+      denial = recheckPermission(call);
+      if (denial !== undefined) session.unblock?.('error');
+      return denial !== undefined;
+    },
+  };
+  server.blockedClients.add(blocked);
+  try {
+    const first = await runOnLeader(call, 'first');
+    if (!isBlocked(first)) return first;
+    const reply = denial ?? (await awaitKeys(call, first));
+    return reply === UNBLOCKED ? (denial ?? reply) : reply;
+  } finally {
+    server.blockedClients.remove(blocked);
+  }
+}
+
+async function awaitKeys(call: Call, first: BlockedReply): Promise<Reply> {
   const { server, session, store } = call;
-  const first = await runOnLeader(call, 'first');
-  if (!isBlocked(first)) return first;
   const [, blockedAtMs, timeoutMs, needs, args] = first;
   const keys = needs.map(([key, need]) => ({ key, need: need.toString() }));
   const sinceMs = server.clock.monotonicMs();
