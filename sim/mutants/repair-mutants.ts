@@ -34,7 +34,7 @@ export const REPAIR_MUTANTS: readonly Mutant[] = [
     name: 'a hint is removed although its target did not answer',
     file: 'src/replication/repair/hint-delivery.ts',
     text: 'if (!isStored) {',
-    becomes: 'if (!isStored && response.kind === undefined) {',
+    becomes: 'if (!isStored) { contexts.push(sent); continue; } else if (false) {',
     faultProfile: ['hasFullDisks'],
     nodes: 5,
   },

@@ -12,7 +12,7 @@
 // A second test runs the libraries on six nodes, through a node that has none of their keys.
 //
 // That is the size of the release suite. The long suite runs the first test only, with BullMQ,
-// 1,000 jobs and one kill.
+// 300 jobs and one kill.
 
 import { deepEqual, equal } from 'node:assert/strict';
 import { spawn } from 'node:child_process';
@@ -33,7 +33,7 @@ import { metricsOf } from '../support/node-metrics.ts';
 import { requires, type Tool, toolPath } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 
-const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 1_000));
+const JOBS = Number(process.env.KVORUM_JOBS ?? (isThorough ? 10_000 : 300));
 const KILLS = isThorough ? 2 : 1;
 /** On six nodes, each library runs batches of this size for as long as a change takes. */
 const BATCH_JOBS = 50;

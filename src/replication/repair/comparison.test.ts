@@ -9,7 +9,7 @@ import { DEFAULT_KEYSPACE } from '../../protocol/keyspace.ts';
 import { slotOf } from '../../ring/slot.ts';
 import type { Engine } from '../../storage/engine.ts';
 import { openEngine } from '../../storage/open-engine.ts';
-import { corruption } from '../../storage/storage-errors.ts';
+import { corruption, diskFull } from '../../storage/storage-errors.ts';
 import { OWNER } from '../../storage/test-engine.ts';
 import { listLocalKeys } from '../replica/local-keys.ts';
 import type { ComparisonResult } from './comparison.ts';
@@ -215,4 +215,19 @@ test("a stale copy is dropped if the peer has purged the key's tombstone", async
   const { result } = await pair.compare();
   equal(result.slotsMissingData.size, 0);
   equal(one.engine.countOf(KEYSPACE.number, at.slot), 0);
+});
+
+test('a slot whose keys the peer has rejected is repaired by the next comparison', async () => {
+  const pair = await Pair.open();
+  await pair.put(pair.one, 'key');
+  const { engine } = pair.two;
+  const { write } = engine;
+  engine.write = () => {
+    throw diskFull();
+  };
+  await pair.compare();
+  deepEqual(await pair.contents(pair.two), []);
+  engine.write = write;
+  await pair.compare();
+  deepEqual(await pair.contents(pair.two), await pair.contents(pair.one));
 });
