@@ -1,8 +1,8 @@
 // The semantics of a Redis set, and the operations on several sets.
 //
-// A small set has the order of its encoding in Redis: an intset is ascending, and a listpack has the
-// order of insertion. An intset is stored in any order and sorted when it is read. It is stored in
-// ascending order when it becomes a listpack.
+// A small set has the order of its encoding in Redis: an intset is ascending, and a listpack has
+// the order of insertion. An intset is stored in any order and sorted when it is read. It is stored
+// in ascending order when it becomes a listpack.
 
 import { integer64 } from '../base/integer64.ts';
 import type { Collection } from './collection.ts';

@@ -35,9 +35,10 @@ export function nodeClock(): Clock {
 }
 
 /**
- * Node.js has microseconds only in its monotonic clock. The offset from that clock to the wall clock
- * is corrected whenever the sum lies outside the millisecond of Date.now(), as after a clock step.
- * The monotonic clock is read before and after, so that a pause of the thread is not taken for a step.
+ * Node.js has microseconds only in its monotonic clock. The offset from that clock to the wall
+ * clock is corrected whenever the sum lies outside the millisecond of Date.now(), as after a clock
+ * step. The monotonic clock is read before and after, so that a pause of the thread is not taken
+ * for a step.
  */
 function microsecondWallClock(): () => number {
   const monotonicUs = () => Math.floor(performance.now() * 1_000);

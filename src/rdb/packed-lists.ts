@@ -9,7 +9,8 @@
 // The length that follows an item of a listpack is its back-length. For the lengths 2^14 - 1,
 // 2^21 - 1 and 2^28 - 1, servers before Redis 8.8 and Valkey 9.1 put a zero byte before it. The RDB
 // version does not tell the two forms apart, and each server accepts only its own form. The decoder
-// accepts both. The encoder writes the padded form, like the servers of the RDB version it declares.
+// accepts both. The encoder writes the padded form, like the servers of the RDB version it
+// declares.
 
 import { badBytes } from '../base/bytes.ts';
 

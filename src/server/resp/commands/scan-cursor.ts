@@ -8,9 +8,9 @@ const CURSOR_BYTES_MAX = 64;
 const C_INTEGER = /^[\t-\r ]*([+-]?)(\d+)(?:\0|$)/;
 
 /**
- * Returns undefined if the word is not a cursor. Redis rejects a negative 64-bit integer, and passes
- * every other spelling to `strtoull`, in which a negative number wraps around. A cursor beyond 2^53
- * is rounded; it lies after the last element anyway.
+ * Returns undefined if the word is not a cursor. Redis rejects a negative 64-bit integer, and
+ * passes every other spelling to `strtoull`, in which a negative number wraps around. A cursor
+ * beyond 2^53 is rounded; it lies after the last element anyway.
  */
 export function parseCursor(word: Buffer): number | undefined {
   const plain = integer64(word);
