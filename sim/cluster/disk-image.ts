@@ -12,6 +12,7 @@ import type { Host } from '../../src/host/host.ts';
 import { GOSSIP_PRESETS } from '../../src/membership/gossip-preset.ts';
 import { ClusterMap } from '../../src/node/cluster-map.ts';
 import { baseContext } from '../../src/node/stored-state.ts';
+import type { DiskState } from '../../src/protocol/disk-state.ts';
 import { type PageAt, pageAt } from '../../src/protocol/page-keys.ts';
 import { HintStore } from '../../src/replication/replica/hint-store.ts';
 import { loadPurgeState } from '../../src/replication/tombstone-gc/tombstone-collector.ts';
@@ -42,6 +43,9 @@ export interface DiskImage extends DiskContents {
    * voter state or lost it.
    */
   readonly birth: number | undefined;
+  readonly state: DiskState;
+  /** Maps the name of each member to the latest state of its disk that this disk has recorded. */
+  readonly peerStates: ReadonlyMap<string, DiskState>;
   /** The latest topology that the node has accepted as a voter, whether or not it was decided. */
   readonly accepted: AgreedTopology | undefined;
   /**
@@ -66,7 +70,7 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
   const topology = owner.topologyOf(engine.identity.topology);
   const { clock, random } = host;
   const view = new ClusterMap({ topology, self, preset: GOSSIP_PRESETS.lan, clock, random });
-  const { watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
+  const { rollback, watermarks } = await loadPurgeState(baseContext(host, view, engine, 0));
   const objects = new Map<string, StoredObject>();
   const pages = new Map<string, StoredObject>();
   const counts = new Map<string, number>();
@@ -95,6 +99,8 @@ export async function readImage(host: Host, owner: DiskOwner): Promise<DiskImage
     hinted,
     topology,
     birth: vote?.birth,
+    state: rollback.state,
+    peerStates: new Map(view.members.map(({ name }, member) => [name, rollback.stateOf(member)])),
     accepted,
     hasFlushed,
   };

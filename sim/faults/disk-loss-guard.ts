@@ -7,9 +7,10 @@
 //
 // - lost: 1 copy. The node knows that its disk is empty, and does not count toward read quorums
 //   until it has been rebuilt.
-// - old: N − R + 1 copies. At first the node does not know that its disk was rolled back. Until
-//   another node reveals the rollback, this node and a node that the write has not reached could
-//   form a read quorum.
+// - old: 1 copy, if every other node has recorded a later state of the disk. Whichever node is
+//   reached first reveals the rollback, and the node is then rebuilt as if its disk was lost.
+// - hidden: N − R + 1 copies. Until another node reveals the rollback, this node and a node that
+//   the write has not reached could form a read quorum.
 //
 // Bit rot may be injected into a file when all of the node's data, acknowledged or not, is also on
 // other disks. The node drops corrupt slots under the same condition
@@ -34,6 +35,7 @@
 import { isBehind } from '../../src/causality/siblings.ts';
 import { UNKNOWN_DISK_ID } from '../../src/consensus/acceptor.ts';
 import { quorumOf } from '../../src/consensus/proposer.ts';
+import { type DiskState, NO_DISK_STATE } from '../../src/protocol/disk-state.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import { type DiskImage, knows, objectOn } from '../cluster/disk-image.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';
@@ -41,11 +43,11 @@ import type { History } from '../oracles/history.ts';
 import type { SimWorld } from '../world/sim-host.ts';
 
 /** Copies that must remain on other primaries, for N = 3 and R = 2. */
-const COPIES_LEFT_MIN = { lost: 1, old: 2, rotten: 1, 'rotten-log': 2 };
+const COPIES_LEFT_MIN = { lost: 1, old: 1, hidden: 2, rotten: 1, 'rotten-log': 2 };
 
 /**
- * How a disk is destroyed: replaced by an empty disk (`lost`) or an old copy (`old`), or a bit
- * flips.
+ * How a disk is destroyed: replaced by an empty disk (`lost`) or an old copy (`old`, `hidden`),
+ * or a bit flips.
  */
 export type DiskLossKind = keyof typeof COPIES_LEFT_MIN;
 /** Maps node names to disk images. */
@@ -58,6 +60,8 @@ const CHECKS_MAX = 4;
 export interface DiskLoss {
   readonly name: string;
   readonly fate: DiskLossKind;
+  /** The state of the copy, for the fate `old`. */
+  readonly returnsTo?: DiskState;
   /** Returns whether the fault injection phase has ended. */
   readonly isFinished: () => boolean;
   readonly destroy: () => void;
@@ -131,10 +135,11 @@ export class DiskLossGuard {
     return turn;
   }
 
-  async #check({ name, fate, isFinished, destroy, isCalm }: DiskLoss): Promise<boolean> {
+  async #check(loss: DiskLoss): Promise<boolean> {
+    const { name, fate, isFinished, destroy, isCalm, returnsTo } = loss;
     const isRebuilt = this.#isAnotherIncomplete(name) || this.#isAnyRebuilding();
     if (isFinished() || (isRebuilt && isCalm !== true)) return false;
-    const isReplaced = fate === 'lost' || fate === 'old';
+    const isReplaced = fate === 'lost' || fate === 'old' || fate === 'hidden';
     const { configured, layouts } = this.#cluster.topology;
     const keyspaces = [configured, ...layouts.map((layout) => layout.keyspaces)].flat();
     // With five copies, it takes three to meet every read quorum.
@@ -145,10 +150,11 @@ export class DiskLossGuard {
       ? this.#hasCopiesOfAcknowledged(images, name, copiesMin, isCalm)
       : this.#hasCopiesOfAll(images, name, copiesMin);
     if (!isRedundant || !this.#canDecideWithout(images, name) || isFinished()) return false;
+    if (returnsTo !== undefined && !this.#haveAllSeenLater(images, name, returnsTo)) return false;
     this.#incomplete.add(name);
-    // Only a lost disk is recorded: the other kinds of disk loss leave enough copies for every
-    // write quorum to include a copy. A corrupt node loses its data at an unknown later time.
-    if (fate === 'lost') this.#dataLossTimes.set(name, this.#world.nowMs);
+    // The kinds of disk loss that are not recorded leave enough copies for every write quorum to
+    // include a copy. A corrupt node loses its data at an unknown later time.
+    if (fate === 'lost' || fate === 'old') this.#dataLossTimes.set(name, this.#world.nowMs);
     else if (fate === 'rotten') this.#dataLossTimes.set(name, Number.POSITIVE_INFINITY);
     if (fate === 'lost') this.#inspector.forget(name);
     // The node may drop the slots of corrupt files, and a restored backup may contain such files.
@@ -188,6 +194,14 @@ export class DiskLossGuard {
       this.#inspector.markRepaired(name);
     }
     return [...this.#incomplete].some((name) => name !== lost);
+  }
+
+  /** Returns whether the disks of all other nodes record a later state of the node's disk. */
+  #haveAllSeenLater(images: Images, restored: string, { run, sequence }: DiskState): boolean {
+    return this.#cluster.names.every((name) => {
+      const seen = images.get(name)?.peerStates.get(restored) ?? NO_DISK_STATE;
+      return name === restored || (seen.run - run || seen.sequence - sequence) > 0;
+    });
   }
 
   #canDecideWithout(images: Images, lost: string): boolean {
@@ -245,10 +259,14 @@ export class DiskLossGuard {
   }
 }
 
-/** Returns whether the node is up, fully rebuilt and free of disk corruption. */
+/**
+ * Returns whether the node is up, fully rebuilt and free of disk corruption. A node that reaches no
+ * other node may still have to learn that its disk was rolled back.
+ */
 export function isHealthy(cluster: SimCluster, world: SimWorld, name: string): boolean {
   const metrics = cluster.node(name)?.metrics();
   if (metrics === undefined || world.node(name).directory.corruptFileNames().length > 0)
     return false;
+  if (metrics.membersAlive === 1 && metrics.members > 1) return false;
   return metrics.slotsRebuilding === 0 && metrics.engine.damaged.length === 0;
 }

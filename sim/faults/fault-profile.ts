@@ -28,6 +28,8 @@ export interface FaultProfile {
   readonly hasLostDisks: boolean;
   /** Whether the run replaces disks with earlier copies of themselves. */
   readonly hasOldDisks: boolean;
+  /** Whether an earlier copy may also return when the other nodes cannot detect that. */
+  readonly hasHiddenRollbacks: boolean;
   /** Whether the run silently flips single bits in files. */
   readonly hasRot: boolean;
   /** Whether the run makes individual file reads fail. */
@@ -74,6 +76,7 @@ const FAULT_KINDS = [
   'hasIslands',
   'hasMoves',
   'hasAlteredKeyspaces',
+  'hasHiddenRollbacks',
 ] as const;
 
 /**
@@ -82,6 +85,7 @@ const FAULT_KINDS = [
  */
 const KINDS_WITH_OWN_RNG: readonly string[] = [
   ...['hasRot', 'hasReadErrors', 'hasIslands', 'hasMoves', 'hasAlteredKeyspaces'],
+  'hasHiddenRollbacks',
 ];
 
 /** Returns a random profile that enables each kind of fault with probability 0.4. */

@@ -5,6 +5,7 @@
 // disks and files that the disk-loss guard releases (disk-loss-guard.ts). So every lost write is a
 // bug.
 
+import type { DiskState } from '../../src/protocol/disk-state.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
 import type { DiskInspector } from '../oracles/disk-inspector.ts';
 import type { History } from '../oracles/history.ts';
@@ -13,7 +14,7 @@ import type { SimWorld } from '../world/sim-host.ts';
 import type { LinkQuality } from '../world/sim-link.ts';
 import type { SimRandom } from '../world/sim-random.ts';
 import { isLogSegment, isStillThere, mayPreventStartup, pickBitToFlip } from './bit-rot.ts';
-import type { DiskLossGuard } from './disk-loss-guard.ts';
+import type { DiskLoss, DiskLossGuard } from './disk-loss-guard.ts';
 import type { FaultProfile } from './fault-profile.ts';
 import { Moves } from './moves.ts';
 
@@ -315,20 +316,25 @@ export class Faults {
     this.#later(this.#random.exponential(1_500), 'pace', () => directory.setPace(SSD));
   }
 
-  /** Copies the disk of a stopped node, or replaces the disk by such a copy. */
+  /** Copies the disk of a running or stopped node, or replaces a disk by such a copy. */
   async #copyOrRestore(): Promise<void> {
     const { world, cluster } = this.#dependencies;
-    const name = this.#pickNode();
-    const copy = this.#copies.get(name);
-    if (copy !== undefined && this.#random.chance(0.5)) {
-      await this.#replaceDisk(name, copy);
+    const copies = [...this.#copies];
+    if (copies.length > 0 && this.#random.chance(0.6)) {
+      await this.#replaceDisk(...this.#random.pick(copies));
       return;
     }
+    const name = this.#pickNode();
     if (cluster.node(name) === undefined) return;
-    if (this.#random.chance(0.3)) cluster.crash(name);
-    else await cluster.stop(name);
-    this.#copies.set(name, world.node(name).directory.backup());
-    this.#restartLater(name);
+    if (this.#random.chance(0.5)) {
+      await cluster.stop(name);
+      this.#restartLater(name);
+    }
+    // A flipped bit may make the image unreadable.
+    if (this.mayFailToStart(name)) return;
+    const files = world.node(name).directory.backup();
+    const { state } = await cluster.durableContents(name);
+    this.#copies.set(name, { files, state });
   }
 
   /**
@@ -348,7 +354,7 @@ export class Faults {
     this.#inRepair.add(name);
     const isDone = await this.#dependencies.lossGuard.destroyWhenRedundant({
       name,
-      fate: copy === undefined ? 'lost' : 'old',
+      ...this.#fateWith(copy),
       isFinished: () => this.#isFinished,
       destroy: () => (copy === undefined ? this.#wipeDisk(name) : this.#restoreDisk(name, copy)),
     });
@@ -356,6 +362,12 @@ export class Faults {
     if (!isDone) this.counts.disksSpared += 1;
     this.#inRepair.delete(name);
     this.#restartLater(name);
+  }
+
+  #fateWith(copy: DiskCopy | undefined): Pick<DiskLoss, 'fate' | 'returnsTo'> {
+    if (copy === undefined) return { fate: 'lost' };
+    if (this.#faultProfile.hasHiddenRollbacks) return { fate: 'hidden' };
+    return { fate: 'old', returnsTo: copy.state };
   }
 
   /** Returns whether a flipped bit on the node's disk may prevent the node from starting. */
@@ -407,7 +419,7 @@ export class Faults {
 
   #restoreDisk(name: string, copy: DiskCopy): void {
     this.counts.disksRestored += 1;
-    this.#dependencies.world.node(name).directory.restore(copy);
+    this.#dependencies.world.node(name).directory.restore(copy.files);
   }
 
   #later(ms: number, label: string, run: () => void): void {
@@ -417,4 +429,7 @@ export class Faults {
   }
 }
 
-type DiskCopy = ReturnType<SimDirectory['backup']>;
+interface DiskCopy {
+  readonly files: ReturnType<SimDirectory['backup']>;
+  readonly state: DiskState;
+}

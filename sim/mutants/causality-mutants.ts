@@ -83,15 +83,6 @@ export const CAUSALITY_MUTANTS: readonly Mutant[] = [
     becomes: 'if (isAheadOf(context, this.last) || true) return false;',
   },
   {
-    name: 'a node in a new incarnation distrusts its healthy disk',
-    oracle: /^distrustful:/,
-    file: 'src/replication/replica/own-actor.ts',
-    text: '      this.#previousActor = actorOf(this.#nodeNumber, incarnationBefore);\n',
-    becomes: '',
-    faultProfile: ['hasIslands', 'hasCrashes'],
-    nodes: 5,
-  },
-  {
     name: 'a start keeps the incarnation of the last one',
     file: 'src/storage/open-engine.ts',
     text: 'return maybeRenewIdentity(host, before, before.incarnation);',

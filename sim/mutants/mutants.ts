@@ -17,6 +17,7 @@ import { RECLAIM_MUTANTS } from './reclaim-mutants.ts';
 import { REDIS_MUTANTS } from './redis-mutants.ts';
 import { REGRESSION_MUTANTS } from './regression-mutants.ts';
 import { REPAIR_MUTANTS } from './repair-mutants.ts';
+import { ROLLBACK_MUTANTS } from './rollback-mutants.ts';
 import { STORAGE_MUTANTS } from './storage-mutants.ts';
 
 export const MUTANTS: readonly Mutant[] = [
@@ -36,6 +37,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...REDIS_MUTANTS,
   ...REGRESSION_MUTANTS,
   ...REPAIR_MUTANTS,
+  ...ROLLBACK_MUTANTS,
   ...STORAGE_MUTANTS,
 ];
 

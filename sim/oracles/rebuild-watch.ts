@@ -1,7 +1,7 @@
 // O12, distrustful: a node with a healthy disk does not rebuild its slots. As long as no disk has
 // been corrupted or replaced, a node that was complete must not start rebuilding in the same
-// incarnation. Its responses would still be correct, but it would not count toward read quorums
-// until it had compared its slots with all other primaries.
+// incarnation, and no node may report a rollback. Its responses would still be correct, but it would
+// not count toward read quorums until it had compared its slots with all other primaries.
 
 import type { Node } from '../../src/node/node.ts';
 import type { SimCluster } from '../cluster/cluster.ts';
@@ -48,23 +48,27 @@ export class RebuildWatch {
   }
 
   #check(): void {
-    const { cluster, history, areDisksIntact } = this.#dependencies;
+    const { cluster, areDisksIntact } = this.#dependencies;
     if (!areDisksIntact()) return;
     for (const name of cluster.names) {
       const node = cluster.node(name);
       const slots = cluster.slotsRebuilding(name);
       if (node === undefined) continue;
+      if (node.metrics().rollbacks > 0) this.#report(name, 'takes its disk for an earlier copy');
       const { epoch } = node.topology;
       if (slots === 0) this.#complete.set(name, { node, epoch });
       const complete = this.#complete.get(name);
       // A new topology may have assigned more slots to the node, which is a valid reason to
       // rebuild.
       if (!slots || complete?.node !== node || complete.epoch !== epoch) continue;
-      if (this.#reported.has(name)) continue;
-      this.#reported.add(name);
-      history.violations.push(
-        `distrustful: ${name} is rebuilding ${slots} slots although its disk is healthy`,
-      );
+      this.#report(name, `is rebuilding ${slots} slots`);
     }
+  }
+
+  #report(name: string, what: string): void {
+    if (this.#reported.has(name)) return;
+    this.#reported.add(name);
+    const { violations } = this.#dependencies.history;
+    violations.push(`distrustful: ${name} ${what} although its disk is healthy`);
   }
 }

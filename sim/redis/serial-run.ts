@@ -29,10 +29,10 @@ const REBUILD_MS_MAX = 60_000;
 /** Tiny memtables and tables double the run time, but make the executor read from the disk. */
 const TINY_CHANCE = 0.3;
 /**
- * A node cannot know that it has lost acknowledged entries through a restored disk or a damaged end
- * of its commit log. Like Raft, the log does not tolerate that.
+ * The log tolerates the loss of acknowledged entries only if another member can tell the node of it.
+ * These faults do not wait for such a member.
  */
-export const EXCLUDED: Partial<FaultProfile> = { hasOldDisks: false, hasRot: false };
+export const EXCLUDED: Partial<FaultProfile> = { hasHiddenRollbacks: false, hasRot: false };
 
 export type SerialRunOptions = Pick<ScenarioOptions, 'faultProfile' | 'nodes'>;
 

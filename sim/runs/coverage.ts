@@ -78,6 +78,7 @@ const COUNTERS: Readonly<Record<string, (metrics: NodeMetrics) => number>> = {
   'everything is scrubbed once': ({ engine }) => engine.scrub.passes,
   'the check of the disk finds damage': ({ engine }) => engine.scrub.damageFound,
   'a read meets damage': ({ engine }) => engine.corruptReads,
+  'a rolled-back disk is detected': ({ rollbacks }) => rollbacks,
   'a damaged slot is dropped': ({ damagedSlotsDropped }) => damagedSlotsDropped,
 };
 

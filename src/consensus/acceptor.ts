@@ -11,8 +11,8 @@
 // must not vote in its former role. The vote record therefore has a random disk id (the field
 // `birth`), and a decision names its voters together with their disk ids. Losing the record,
 // through a new disk or corruption, also loses the disk id, and with it the right to vote until a
-// later decision names the node again. A restored older copy of a data directory is not detected,
-// and votes with its stale state.
+// later decision names the node again. A node whose data directory turns out to be an older copy
+// gives up its disk id in the same way.
 //
 // Sources: Lamport: "Paxos Made Simple" (2001); Lamport, Malkhi, Zhou: "Reconfiguring a State
 // Machine" (2008), whose α is 1 here.
@@ -78,6 +78,8 @@ export class Acceptor {
   #vote: Vote = NO_VOTE;
   /** Whether the engine has a vote record, durable or not. */
   #isStored = false;
+  /** The disk id that replaces the id in the stored record. */
+  #newDiskId: number | undefined;
 
   constructor(engine: VoteStore, random: Random, known: KnownDecisions) {
     this.#engine = engine;
@@ -121,6 +123,17 @@ export class Acceptor {
     return { kind: 'accepted' };
   }
 
+  /**
+   * Takes a new disk id, because votes may have been lost. The acceptor stops voting in its former
+   * role at once. Resolves when that is durable, and rejects like Engine.get and Engine.write.
+   */
+  async replaceDiskId(): Promise<void> {
+    this.#newDiskId = this.#generateDiskId();
+    this.#vote = { ...this.#vote, birth: this.#newDiskId };
+    await this.#load();
+    await this.#save(this.#vote);
+  }
+
   /** Returns what this acceptor has promised and accepted. Rejects like loadVote(). */
   async vote(): Promise<Vote | undefined> {
     return this.#isStored ? this.#vote : await loadVote(this.#engine);
@@ -144,8 +157,13 @@ export class Acceptor {
 
   async #read(): Promise<void> {
     const stored = await loadVote(this.#engine);
-    this.#vote = stored ?? { ...NO_VOTE, birth: this.#random.u32() + 1 };
+    const birth = this.#newDiskId ?? stored?.birth ?? this.#generateDiskId();
+    this.#vote = { ...(stored ?? NO_VOTE), birth };
     this.#isStored = stored !== undefined;
+  }
+
+  #generateDiskId(): number {
+    return this.#random.u32() + 1;
   }
 }
 

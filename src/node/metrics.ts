@@ -42,6 +42,8 @@ export interface NodeMetrics {
    * Number of slots, over all keyspaces, that were dropped because of corruption, to be rebuilt.
    */
   readonly damagedSlotsDropped: number;
+  /** Number of times that a peer has shown the data directory to be an earlier copy. */
+  readonly rollbacks: number;
   readonly hints: HintCounters;
   /** Maps the name of each target node to the hints that are pending for it. */
   readonly hintsPending: ReadonlyMap<string, PendingHints>;

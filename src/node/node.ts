@@ -12,7 +12,6 @@ import type { MaybePromise } from '../base/maybe-promise.ts';
 import { Acceptor } from '../consensus/acceptor.ts';
 import type { Proposer } from '../consensus/proposer.ts';
 import { type DiskSpace, type Host, sleep } from '../host/host.ts';
-import type { Outgoing } from '../membership/gossip.ts';
 import { GOSSIP_PRESETS, type GossipPresetName } from '../membership/gossip-preset.ts';
 import { Merger } from '../merge/merger.ts';
 import type { MemberIndex } from '../protocol/addressing.ts';
@@ -31,6 +30,7 @@ import { GrowingEdits } from '../replication/quorum/growing-edits.ts';
 import { CorruptionRepairer } from '../replication/repair/corruption-repair.ts';
 import { HintDelivery } from '../replication/repair/hint-delivery.ts';
 import type { ReplicationContext } from '../replication/replica/context.ts';
+import { FirstContacts } from '../replication/replica/first-contacts.ts';
 import type { PendingHints } from '../replication/replica/hint-store.ts';
 import { Replica } from '../replication/replica/replica.ts';
 import type { ReplicaContext } from '../replication/replica/replica-context.ts';
@@ -84,7 +84,8 @@ import type {
   WriteRequest,
 } from './store.ts';
 import { baseContext, loadContext, loadLimitSettings, loadTopology } from './stored-state.ts';
-import { MESSAGE_BYTES_MAX, RemotePeers } from './transport/remote-peers.ts';
+import { MESSAGE_BYTES_MAX } from './transport/outbox.ts';
+import { RemotePeers } from './transport/remote-peers.ts';
 
 const REQUEST_TIMEOUT_MS = 3_000;
 /** Maximum size of a message apart from its value: the key and the causal context. */
@@ -176,7 +177,7 @@ export class Node implements Store {
 
   /** Each component receives only fully constructed components. Nothing runs before open(). */
   constructor(host: Host, options: NodeOptions, { map, identity, loaded, settings }: LoadedState) {
-    const { clock, engine, log, random, requestMs } = loaded;
+    const { clock, engine, log, random, rollback } = loaded;
     this.#host = host;
     this.#map = map;
     this.#identity = identity;
@@ -184,7 +185,7 @@ export class Node implements Store {
     const admission = new Admission(clock, engine);
     const stalls = new WriteStalls(loaded);
     const replica = new Replica(loaded);
-    const peers = new RemotePeers({ map, identity, clock, requestMs, random, log, replica });
+    const peers = new RemotePeers({ ...loaded, map, identity, replica });
     this.foreignClusters = new ForeignClusters({
       ...{ map, identity, clock, log, engine, onRejoin: options.onRejoin },
       requestTopology: (address) => peers.requestForeignTopology(address),
@@ -197,7 +198,8 @@ export class Node implements Store {
     });
     const traffic = new SlotTraffic();
     const { partitioning } = this;
-    const services = { replica, peers, admission, partitioning, stalls, traffic };
+    const contacts = new FirstContacts(loaded, peers);
+    const services = { replica, peers, contacts, admission, partitioning, stalls, traffic };
     const context: ReplicationContext = { ...loaded, ...services };
     this.#context = context;
     this.#peers = peers;
@@ -261,7 +263,7 @@ export class Node implements Store {
     this.#keyspaceEraser = this.#createKeyspaceEraser();
     const servesReads = () => this.served().reads !== 'none';
     this.cluster = new LiveClusterInfo({ map, identity, servesReads });
-    this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * requestMs);
+    this.#sendRequest = requestWithin(PURGE_TIMEOUT_FACTOR * loaded.requestMs);
     const runOnPages = replicatedLog.runOnPages.bind(replicatedLog);
     this.backup = new Backup(context, this.#sendRequest, {
       write: (request) => this.write(request),
@@ -275,20 +277,32 @@ export class Node implements Store {
     });
     this.#sweeper = new Sweeper(context, runOnPages);
     startExpiryHorizon(context, { time: map.time, identity }, options.expiryGraceMs);
-    const send = (outgoing: Outgoing) => peers.gossip(outgoing);
-    const onTick = (nowMs: number) => {
-      context.admission.recordTick(nowMs);
-      this.#control.controller.tick(nowMs);
-      identity.tick(nowMs);
-    };
+    rollback.onRollback = () => this.#distrustDirectory(voter);
     this.#gossip = new GossipAgent({
-      map,
-      clock,
-      log,
-      send,
+      ...{ map, clock, log },
+      send: (outgoing) => peers.gossip(outgoing),
       loadSnapshot: () => this.#loadSnapshot(),
-      onTick,
+      onTick: (nowMs) => this.#tick(nowMs),
     });
+  }
+
+  #tick(nowMs: number): void {
+    this.#context.admission.recordTick(nowMs);
+    this.#control.controller.tick(nowMs);
+    this.#identity.tick(nowMs);
+    this.#context.rollback.save();
+  }
+
+  /**
+   * Treats the data directory like a new one, because it was rolled back: the node gives up its vote
+   * on topologies, and counts in no read quorum and no replica group until it has caught up.
+   */
+  async #distrustDirectory(voter: Acceptor): Promise<void> {
+    const { actor, rebuild } = this.#context;
+    actor.retire();
+    const distrustCopies = async () => rebuild.distrust();
+    await Promise.all([voter.replaceDiskId(), distrustCopies()]);
+    this.#control.controller.reclaimVote();
   }
 
   #createKeyspaceChanges(): KeyspaceChanges {
@@ -357,6 +371,7 @@ export class Node implements Store {
     this.#context.expiring.close();
     if (this.#map.members.length > 1) await this.#drainForwarded();
     await this.#peers.close();
+    this.#context.rollback.savePeers(this.#map.present);
     await Promise.all([this.#identity.close(), limitsClosed]);
     await this.#context.engine.close();
   }
@@ -550,6 +565,7 @@ export class Node implements Store {
       sync: this.repairScheduler.states,
       slotsRebuilding: rebuild.slotsWaiting,
       damagedSlotsDropped: this.#corruptionRepairer.counters.slotsDropped,
+      rollbacks: this.#context.rollback.detected,
       hints: hints.counters,
       hintsPending: this.#hintsPending(),
       purging: { ...this.#rounds.counters, slots: dead.size },

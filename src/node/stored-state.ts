@@ -63,6 +63,7 @@ export async function loadContext(
   const hints = new HintStore(context, hintLimits);
   await hints.load();
   const { unreadable, ...purging } = await loadPurgeState(context);
+  purging.rollback.start();
   const rebuild = new RebuildState(context);
   await rebuild.load();
   discardUnreadableLogs(engine, purging.logs, unreadable);

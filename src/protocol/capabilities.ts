@@ -65,6 +65,8 @@ export const CAPABILITIES = {
   'keyspace-records': 28,
   /** Counters whose base is marked as an overwrite (causality/counter-format.ts). */
   'counter-overwrites': 31,
+  /** Frame headers with disk states (disk-state.ts). */
+  'disk-states': 16,
 } as const;
 
 export type Capability = keyof typeof CAPABILITIES;

@@ -9,7 +9,7 @@ import { mutants, readOrExpectedError, refuseLargeAllocations } from '../base/te
 import { casesOf } from '../base/test-repeats.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { FRAME_BYTES_MAX } from '../host/host.ts';
-import { MESSAGE_BYTES_MAX, Outbox } from '../node/transport/remote-peers.ts';
+import { MESSAGE_BYTES_MAX, Outbox } from '../node/transport/outbox.ts';
 import {
   CAPABILITIES,
   type Capability,
@@ -17,6 +17,7 @@ import {
   combineSupport,
   OWN_CAPABILITIES,
 } from './capabilities.ts';
+import { type DiskStates, setDiskStates } from './disk-state.ts';
 import {
   FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
@@ -60,11 +61,19 @@ const MESSAGES: readonly Message[] = [
 const PREVIOUS: Capability[] = ['long-frames', 'batches', 'decrees', 'edits', 'transactions'];
 const NAMES = Object.keys(CAPABILITIES) as Capability[];
 
+/** The capabilities of a node of release 13e39e46. */
+const WITHOUT_DISK_STATES = CapabilitySet.of(NAMES.filter((name) => name !== 'disk-states'));
+const DISK_STATES: DiskStates = {
+  sender: { run: 2 ** 48 - 1, sequence: 2 ** 40 + 3 },
+  receiver: { run: 32_774_400_123, sequence: 258 },
+};
+
 function written(messages: readonly Message[], receiver = OWN_CAPABILITIES): Buffer {
   const w = new ByteWriter();
-  writeHeader(w, HEADER, receiver);
+  const at = writeHeader(w, HEADER, receiver);
   for (const message of messages) writeMessage(w, message);
   setTime(w, HEADER.time);
+  if (at !== undefined) setDiskStates(w.view(), at, DISK_STATES);
   return w.copy();
 }
 
@@ -158,14 +167,19 @@ test('only a fully padded epoch stands for the capabilities of release 967a4e78'
 });
 
 test('a frame contains its header and its messages in order', () => {
-  deepEqual(read(written(MESSAGES)), { header: HEADER, messages: MESSAGES });
+  const header = { ...HEADER, diskStates: DISK_STATES };
+  deepEqual(read(written(MESSAGES)), { header, messages: MESSAGES });
+});
+
+test('a frame has no disk states if its receiver does not support them', () => {
+  deepEqual(read(written(MESSAGES, WITHOUT_DISK_STATES)), { header: HEADER, messages: MESSAGES });
 });
 
 test('the example frame matches docs/internals/wire-protocol.md', () => {
   const counted: Message = { kind: 'reply', requestId: 258, reply: { kind: 'count', count: 5 } };
   const w = new ByteWriter();
   const capabilities = CapabilitySet.decode(Buffer.of(0x3f));
-  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined }, OWN_CAPABILITIES);
+  writeHeader(w, { ...HEADER, capabilities, clusterUuid: undefined }, WITHOUT_DISK_STATES);
   setTime(w, HEADER.time);
   writeMessage(w, counted);
   const documented = '0e 000d18c2e2800005 fedcba98 00000007 03 01 3f 02 00000102 06 05';
@@ -253,20 +267,23 @@ test('an outbox puts all messages into one frame, then starts another', () => {
     for (const message of MESSAGES.slice(0, count + 1)) {
       const w = new ByteWriter();
       writeMessage(w, message);
-      outbox.add(w);
+      outbox.add(w, OWN_CAPABILITIES);
     }
-    return Buffer.from(outbox.take(HEADER.time));
+    return Buffer.from(outbox.take(HEADER.time, DISK_STATES));
   });
   deepEqual(
     frames.map((frame) => read(frame).messages.length),
     MESSAGES.map((_, before) => before + 1),
   );
-  deepEqual(read(frames.at(-1) as Buffer), { header: HEADER, messages: MESSAGES });
+  deepEqual(frames.at(-1), written(MESSAGES));
 });
 
 test('no header and no frame exceeds its maximum size', () => {
-  const w = new ByteWriter();
-  writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER });
-  equal(w.length, FRAME_HEADER_BYTES_MAX);
+  const lengths = [undefined, OWN_CAPABILITIES].map((receiver) => {
+    const w = new ByteWriter();
+    writeHeader(w, { ...HEADER, epoch: Number.MAX_SAFE_INTEGER }, receiver);
+    return w.length;
+  });
+  equal(Math.max(...lengths), FRAME_HEADER_BYTES_MAX);
   equal(MESSAGE_BYTES_MAX + 64 * 1024 + FRAME_HEADER_BYTES_MAX, FRAME_BYTES_MAX);
 });

@@ -5,7 +5,8 @@
 //
 //   frame    u8 format = 14 │ u64 hybrid time │ u32 cluster tag │ u32 sender's node number
 //            varint epoch │ bytes capabilities (protocol/capabilities.ts)
-//            u8 6 │ 16 bytes cluster UUID, both only if the sender has one │ message*
+//            u8 6 │ 16 bytes cluster UUID, both only if the sender has one
+//            disk states (disk-state.ts), only if the receiver supports them │ message*
 //   message  u8 direction: 1 request, 2 reply │ u32 request id │ message-codec.ts
 //            u8 direction: 3 gossip │ u32 exchange │ membership/gossip-message.ts
 //            u8 direction: 4 relay │ u32 request id │ varint count │ u32 node number* │ request
@@ -23,6 +24,12 @@ import { type ClusterId, UUID_BYTES } from '../base/ids.ts';
 import type { HybridTime } from '../causality/hybrid-clock.ts';
 import { type GossipMessage, readGossip, writeGossip } from '../membership/gossip-message.ts';
 import { CAPABILITY_BYTES, CapabilitySet, OWN_CAPABILITIES } from './capabilities.ts';
+import {
+  DISK_STATES_BYTES,
+  type DiskStates,
+  readDiskStates,
+  reserveDiskStates,
+} from './disk-state.ts';
 import { readMany } from './field-codec.ts';
 import {
   FORMAT_13,
@@ -57,7 +64,8 @@ const DIRECTIONS = {
   relayed: RELAYED,
 } as const;
 
-export const FRAME_HEADER_BYTES_MAX = 27 + CAPABILITY_BYTES + UUID_BYTES + FORMAT_13_EXTRA_BYTES;
+export const FRAME_HEADER_BYTES_MAX =
+  27 + CAPABILITY_BYTES + UUID_BYTES + Math.max(FORMAT_13_EXTRA_BYTES, DISK_STATES_BYTES);
 
 /** The part of a header that stays the same for all frames of a sender within an epoch. */
 export interface SenderIdentity {
@@ -76,6 +84,7 @@ export interface SenderIdentity {
 export interface FrameHeader extends SenderIdentity {
   readonly time: HybridTime;
   readonly capabilities: CapabilitySet;
+  readonly diskStates?: DiskStates;
 }
 
 export type Message =
@@ -107,13 +116,14 @@ export function clusterTagOf(id: ClusterId): number {
 
 /**
  * Starts a frame. Its time is set when it is sent. Without the capabilities of the `receiver`, the
- * frame has format 13, which release 967a4e78 also reads.
+ * frame has format 13, which release 967a4e78 also reads. Returns the offset of the disk states,
+ * which are also set when the frame is sent, or undefined if the frame has none.
  */
 export function writeHeader(
   w: ByteWriter,
   senderIdentity: SenderIdentity,
   receiver?: CapabilitySet,
-): void {
+): number | undefined {
   const isCurrent = receiver?.has('frame-format-14') === true;
   w.u8(isCurrent ? WIRE_FORMAT : FORMAT_13);
   w.u32(0);
@@ -121,13 +131,14 @@ export function writeHeader(
   w.u32(senderIdentity.clusterTag);
   w.u32(senderIdentity.sender);
   const { clusterUuid, epoch, capabilities = OWN_CAPABILITIES } = senderIdentity;
-  if (isCurrent) {
-    w.varint(epoch);
-    w.bytes(capabilities.bits);
-    if (clusterUuid === undefined) return;
+  if (!isCurrent) return void writeFormat13(w, { epoch, capabilities, clusterUuid });
+  w.varint(epoch);
+  w.bytes(capabilities.bits);
+  if (clusterUuid !== undefined) {
     w.raw(UUID_MARK);
     w.raw(clusterUuid);
-  } else writeFormat13(w, { epoch, capabilities, clusterUuid });
+  }
+  return receiver.has('disk-states') ? reserveDiskStates(w) : undefined;
 }
 
 /** Sets the time of the frame that begins at the start of `w`. */
@@ -173,7 +184,9 @@ export function readHeader(r: ByteReader): FrameHeader {
   const epoch = r.varint();
   const capabilities = CapabilitySet.decode(r.bytes());
   const clusterUuid = r.skipIfNext(UUID_MARK) ? r.raw(UUID_BYTES) : undefined;
-  return { time, clusterTag, sender, epoch, capabilities, clusterUuid };
+  const diskStates = readDiskStates(r);
+  const header = { time, clusterTag, sender, epoch, capabilities, clusterUuid };
+  return diskStates === undefined ? header : Object.assign(header, { diskStates });
 }
 
 /**

@@ -163,6 +163,7 @@ export class Responder {
         return log.respond(request, view.memberNumbered(senderNode) ?? view.self, lateMs);
       case 'prepare':
       case 'accept':
+        return this.#vote(request);
       case 'read-birth':
         return voter.handleRequest(request);
       case 'read-watermarks':
@@ -189,6 +190,12 @@ export class Responder {
           };
         });
     }
+  }
+
+  async #vote(request: ConsensusRequest): Promise<Reply> {
+    const { contacts, view } = this.#context;
+    await contacts.whenHeard(Array.from({ length: view.memberCount }, (_, member) => member));
+    return await this.#services.voter.handleRequest(request);
   }
 
   #versionReply(at: KeyAt, found: Buffer | undefined): Reply {

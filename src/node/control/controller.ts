@@ -133,6 +133,12 @@ export class Controller {
     if (hasWork(topology) || hasChoices || this.#isVoteMissing()) this.#scheduleRound();
   }
 
+  /** Has this node appointed as a voter again, after its acceptor has replaced its disk id. */
+  reclaimVote(): void {
+    this.#diskId = undefined;
+    this.follow();
+  }
+
   #scheduleRound(): void {
     if (!this.#isClosed)
       this.#timer = this.#dependencies.clock.about(ROUND_INTERVAL_MS, () => this.#run());

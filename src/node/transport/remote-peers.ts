@@ -12,17 +12,7 @@ import { ByteReader, ByteWriter } from '../../base/bytes.ts';
 import { messageOf } from '../../base/errors.ts';
 import type { Address } from '../../base/ids.ts';
 import { TickEndQueue } from '../../base/tick-end-queue.ts';
-import type { HybridTime } from '../../causality/hybrid-clock.ts';
-import {
-  type Clock,
-  type Endpoint,
-  FRAME_BYTES_MAX,
-  type Log,
-  type Network,
-  type Random,
-  type Receiver,
-  type Sender,
-} from '../../host/host.ts';
+import type { Clock, Endpoint, Log, Network, Random, Receiver, Sender } from '../../host/host.ts';
 import type { Outgoing } from '../../membership/gossip.ts';
 import type { GossipMessage } from '../../membership/gossip-message.ts';
 import type { MemberIndex } from '../../protocol/addressing.ts';
@@ -30,11 +20,12 @@ import {
   type Capability,
   type CapabilitySet,
   combineSupport,
+  OWN_CAPABILITIES,
 } from '../../protocol/capabilities.ts';
 import type { PeerCall, PeerResponse, Peers, RelayableCall } from '../../protocol/cluster-view.ts';
+import { setDiskStates } from '../../protocol/disk-state.ts';
 import type { Reply, Request } from '../../protocol/messages.ts';
 import {
-  FRAME_HEADER_BYTES_MAX,
   type FrameHeader,
   isBatchAt,
   type Message,
@@ -48,6 +39,7 @@ import {
 } from '../../protocol/wire.ts';
 import { isStray, slotNotHeldError } from '../../replication/batch/batch-responder.ts';
 import type { Replica } from '../../replication/replica/replica.ts';
+import type { RollbackDetector } from '../../replication/replica/rollback-detector.ts';
 import { type Responder, refusal } from '../../replication/responder.ts';
 import type { ClusterMember } from '../../topology/topology.ts';
 import type { ClusterMap } from '../cluster-map.ts';
@@ -56,6 +48,7 @@ import type { GossipAgent } from '../gossip-agent.ts';
 import type { ClusterIdentity } from '../identity/cluster-identity.ts';
 import type { ForeignClusters } from '../identity/foreign-clusters.ts';
 import { LateWrites } from './late-writes.ts';
+import { MESSAGE_BYTES_MAX, Outbox } from './outbox.ts';
 import { isWaitingFor, type PendingRequest, PendingRequests } from './pending-requests.ts';
 import { SilentPeers } from './silent-peers.ts';
 import { UnknownMembers } from './unknown-members.ts';
@@ -93,6 +86,7 @@ export interface RemotePeersDependencies {
   readonly log: Log;
   /** The replica's hybrid time is sent with every frame, and advanced by the frames that arrive. */
   readonly replica: Pick<Replica, 'time' | 'observeTime'>;
+  readonly rollback: Pick<RollbackDetector, 'observe' | 'stateOf' | 'statesFor'>;
 }
 
 /** The handlers for messages from other nodes. */
@@ -275,7 +269,7 @@ export class RemotePeers implements Peers, Receiver {
       this.#silentPeers.beforeGossip(this.#endpoint, to, address, nowMs);
     // Every release must be able to read a digest, because the member may have restarted with
     // another.
-    const receiver = message.kind === 'digest' ? undefined : this.#capabilities[to];
+    const receiver = message.kind === 'digest' ? undefined : to;
     const frame = this.#frameOf({ kind: 'gossip', requestId: exchange, gossip: message }, receiver);
     this.counters.gossipBytesSent += frame.length;
     this.#endpoint.send(address, frame, 'gossip');
@@ -293,14 +287,32 @@ export class RemotePeers implements Peers, Receiver {
     this.#endpoint?.send(address, w.view());
   }
 
-  /** Returns a frame with only this message, valid until the next message is written. */
-  #frameOf(message: Message, receiver?: CapabilitySet): Buffer {
+  /**
+   * Returns a frame with only this message, valid until the next message is written. Without a
+   * `receiver`, every release can read the frame.
+   */
+  #frameOf(message: Message, receiver?: MemberIndex): Buffer {
+    const { replica, rollback } = this.#dependencies;
     const w = this.#message;
     w.clear();
-    writeHeader(w, this.#sender, receiver);
-    setTime(w, this.#dependencies.replica.time);
+    const capabilities = receiver === undefined ? undefined : this.#headerCapabilitiesOf(receiver);
+    const at = writeHeader(w, this.#sender, capabilities);
+    setTime(w, replica.time);
     writeMessage(w, message);
-    return w.view();
+    const frame = w.view();
+    if (receiver !== undefined && at !== undefined)
+      setDiskStates(frame, at, rollback.statesFor(receiver));
+    return frame;
+  }
+
+  /**
+   * Returns the capabilities that determine the header of a frame for the member. If this node
+   * remembers a disk state of the member, even the first frame has it, because it may ask for a vote.
+   */
+  #headerCapabilitiesOf(member: MemberIndex): CapabilitySet | undefined {
+    const known = this.#capabilities[member];
+    if (known !== undefined) return known;
+    return this.#dependencies.rollback.stateOf(member).run > 0 ? OWN_CAPABILITIES : undefined;
   }
 
   /**
@@ -320,6 +332,7 @@ export class RemotePeers implements Peers, Receiver {
       if (typeof member !== 'number') return;
       this.#dependencies.identity.observeHeader(member, header);
       this.#capabilities[member] = header.capabilities;
+      if (header.diskStates) this.#dependencies.rollback.observe(member, header.diskStates);
       if (this.#dependencies.map.members[member]?.peerAddress !== from.address) {
         this.#dependencies.map.recordAddresses(member, { peerAddress: from.address });
       }
@@ -576,7 +589,7 @@ export class RemotePeers implements Peers, Receiver {
   #enqueue(member: MemberIndex): void {
     const outbox = this.#outboxes[member] ?? this.#outboxTo(member);
     if (outbox.isEmpty) this.#tickEnd.add(member);
-    outbox.add(this.#message, this.#capabilities[member]);
+    outbox.add(this.#message, this.#headerCapabilitiesOf(member));
     if (outbox.isFull) this.#flush(member);
   }
 
@@ -590,7 +603,8 @@ export class RemotePeers implements Peers, Receiver {
     const outbox = this.#outboxes[member];
     const address = this.#dependencies.map.members[member]?.peerAddress;
     if (outbox === undefined || outbox.isEmpty || address === undefined) return;
-    const frame = outbox.take(this.#dependencies.replica.time);
+    const { replica, rollback } = this.#dependencies;
+    const frame = outbox.take(replica.time, rollback.statesFor(member));
     this.counters.framesSent += 1;
     this.#endpoint?.send(address, frame);
   }
@@ -718,49 +732,5 @@ export class RequestDeduplicator {
     }
     this.#later.add(name);
     return true;
-  }
-}
-
-/** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
-const FULL_BYTES = 64 * 1024;
-/** The buffer of a frame larger than this is not reused for the next frame. */
-const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
-
-/** The longest message that add() accepts: a frame that is not full has room for one more. */
-export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
-
-/**
- * Collects the messages for one node during an event-loop tick into one frame. A large frame is
- * sent before the tick ends, so that it does not delay other messages.
- */
-export class Outbox {
-  readonly #sender: SenderIdentity;
-  #frame = new ByteWriter(1024);
-
-  constructor(sender: SenderIdentity) {
-    this.#sender = sender;
-  }
-
-  get isEmpty(): boolean {
-    return this.#frame.length === 0;
-  }
-
-  get isFull(): boolean {
-    return this.#frame.length >= FULL_BYTES;
-  }
-
-  /** Copies the content of `message` into the frame. `receiver` is as for writeHeader(). */
-  add(message: ByteWriter, receiver?: CapabilitySet): void {
-    if (this.#frame.length === 0) writeHeader(this.#frame, this.#sender, receiver);
-    this.#frame.append(message);
-  }
-
-  /** Returns the finished frame, valid until the next add(). The outbox must not be empty. */
-  take(time: HybridTime): Buffer {
-    setTime(this.#frame, time);
-    const frame = this.#frame.view();
-    if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
-    else this.#frame.clear();
-    return frame;
   }
 }

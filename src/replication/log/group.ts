@@ -263,6 +263,9 @@ export class Group {
   #noteApplied({ position, replies }: LogEntry): void {
     if (replies !== undefined) this.#dependencies.replies.add(replies);
     this.applied = Math.max(this.applied, position);
+    // The entry was committed on the disks of other members. The evidence of that becomes durable
+    // together with the entry's objects, and thus before any client gets a reply.
+    this.#dependencies.context.rollback.savePeers(this.id.members);
     this.leadership?.onApplied();
   }
 

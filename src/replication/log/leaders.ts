@@ -113,7 +113,9 @@ export class Leaders {
   }
 
   async #campaign(group: Group): Promise<Destination> {
-    const { clock, random, requestMs } = this.#dependencies.context;
+    const { clock, contacts, random, requestMs } = this.#dependencies.context;
+    const hearing = contacts.whenHeard(group.id.members);
+    if (hearing !== undefined) await hearing;
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group.id.members);
     const result = await campaign(this.#dependencies.context, group);

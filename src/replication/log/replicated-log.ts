@@ -387,9 +387,10 @@ export class ReplicatedLog implements Programs {
       const why = 'this node does not take part in the replica group yet';
       return { kind: 'refused', code: 'NOT_ENOUGH_REPLICAS', why, fix: 'Retry the request.' };
     }
+    if (request.kind === 'log-execute') return this.#router.receive(group, request, lateMs, sender);
+    const hearing = this.#context.contacts.whenHeard(group.id.members);
+    if (hearing !== undefined) return hearing.then(() => this.respond(request, sender, lateMs));
     switch (request.kind) {
-      case 'log-execute':
-        return this.#router.receive(group, request, lateMs, sender);
       case 'log-check':
         return respondToCheck(this.#context, group, request, sender);
       case 'log-vote':

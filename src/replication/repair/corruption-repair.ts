@@ -219,9 +219,9 @@ export class CorruptionRepairer {
 
   /** Rewrites the node's metadata records (watermarks, dead slots, rebuild state) from memory. */
   #rewriteMetadata(): void {
-    const { dead, engine, watermarks, log, logs, rebuild } = this.#context;
+    const { dead, engine, watermarks, log, logs, rebuild, rollback } = this.#context;
     if (engine.damagedSlots(PURGE_KEYSPACE).size === 0) return;
-    const records = [watermarks, dead, rebuild, logs].flatMap((each) => each.records());
+    const records = [watermarks, dead, rebuild, logs, rollback].flatMap((each) => each.records());
     engine.replace({ keyspace: PURGE_KEYSPACE, ...ALL_SLOTS }, records);
     log.info('watermarks written anew');
   }

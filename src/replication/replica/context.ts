@@ -6,6 +6,7 @@ import type { Partitioning } from '../../protocol/partitioning.ts';
 import type { Admission } from '../load/admission.ts';
 import type { SlotTraffic } from '../load/slot-traffic.ts';
 import type { WriteStalls } from '../load/write-stalls.ts';
+import type { FirstContacts } from './first-contacts.ts';
 import type { Replica } from './replica.ts';
 import type { ReplicaContext } from './replica-context.ts';
 
@@ -13,6 +14,7 @@ import type { ReplicaContext } from './replica-context.ts';
 export interface ReplicationContext extends ReplicaContext {
   readonly replica: Replica;
   readonly peers: Peers;
+  readonly contacts: FirstContacts;
   readonly admission: Admission;
   readonly partitioning: Partitioning;
   readonly stalls: WriteStalls;

@@ -12,9 +12,9 @@ import type { RebuildState } from './rebuild-state.ts';
 const NODE = 2;
 
 /** Creates an actor, and counts how often it marks the data directory as untrusted. */
-function ownActor(incarnationBefore: number, writes: number) {
+function ownActor(writes: number) {
   const rebuild = { distrusted: 0, distrust: () => (rebuild.distrusted += 1) };
-  const engine = { identity: { incarnation: 5, incarnationBefore } };
+  const engine = { identity: { incarnation: 5 } };
   const actor = new OwnActor(engine as Engine, NODE, rebuild as unknown as RebuildState);
   for (let i = 0; i < writes; i++) actor.nextDot();
   return { actor, rebuild };
@@ -44,8 +44,8 @@ const anyContext: fc.Arbitrary<VersionVector> = fc
 
 test('knowsAllOf() on an encoded object agrees with learn() on its context', () => {
   let known = 0;
-  const property = fc.property(anyContext, fc.nat(4), fc.nat(4), (context, before, writes) => {
-    const { actor, rebuild } = ownActor(before, writes);
+  const property = fc.property(anyContext, fc.nat(4), (context, writes) => {
+    const { actor, rebuild } = ownActor(writes);
     const knowsAll = actor.knowsAllOf(plainWith(context));
     const isAhead = actor.learn(context);
     equal(knowsAll, !isAhead && rebuild.distrusted === 0);

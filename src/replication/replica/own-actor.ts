@@ -1,13 +1,9 @@
-// The actor under which this node writes, and its counter. If the data directory is rolled back,
-// for example to an old snapshot, the node can detect that in two ways:
+// The actor under which this node writes, and its counter.
 //
-// - A context contains later dots of this node than the node remembers. This happens if the clock
-//   was also set back, and dots would be reused. The node then creates no dots until it has become
-//   a new actor that is later than every actor seen so far.
-// - A context contains an incarnation between the previous and the current incarnation, which the
-//   data directory has no record of.
-//
-// In both cases the directory may have lost other writes too, so all slots are rebuilt.
+// If both the data directory and the clock are set back, the node may begin an incarnation again,
+// and would reuse its dots. A context with later dots of this node than the node remembers shows
+// that. The node then creates no dots until it has become a new actor that is later than every actor
+// seen so far. The directory may have lost other writes too, so all slots are rebuilt.
 
 import { type Actor, actorOf, type Dot, nodeNumberOf } from '../../causality/dot.ts';
 import type { PlainObject } from '../../causality/plain-object.ts';
@@ -27,11 +23,6 @@ export class OwnActor {
   #counter = 0;
   #isStale = false;
   #isRetired = false;
-  /**
-   * The actor of the previous incarnation according to the data directory. Undefined if the
-   * directory was new, or if a rebuild has already been started.
-   */
-  #previousActor: Actor | undefined;
   /** The highest incarnation of this node that it has seen in any context. */
   #incarnationSeen = 0;
   #renewal: Promise<void> | undefined;
@@ -40,9 +31,7 @@ export class OwnActor {
     this.#engine = engine;
     this.#rebuild = rebuild;
     this.#nodeNumber = nodeNumber;
-    const { incarnation, incarnationBefore } = engine.identity;
-    this.#actor = actorOf(nodeNumber, incarnation);
-    if (incarnationBefore > 0) this.#previousActor = actorOf(nodeNumber, incarnationBefore);
+    this.#actor = actorOf(nodeNumber, engine.identity.incarnation);
   }
 
   /** The last dot that was created; counter 0 if there is none. */
@@ -88,9 +77,7 @@ export class OwnActor {
       const actor = actors[i] as Actor;
       if (nodeNumberOf(actor) !== this.#nodeNumber) continue;
       if (actor > this.#actor) return false;
-      if (actor === this.#actor) {
-        if ((counters[i] as number) > this.#counter) return false;
-      } else if (this.#previousActor !== undefined && actor > this.#previousActor) return false;
+      if (actor === this.#actor && (counters[i] as number) > this.#counter) return false;
     }
     return true;
   }
@@ -111,26 +98,12 @@ export class OwnActor {
    * than the node has created.
    */
   learn(context: VersionVector): boolean {
-    if (this.#isIncarnationMissing(context)) {
-      this.#previousActor = undefined;
-      this.#rebuild.distrust();
-    }
     if (!isAheadOf(context, this.last)) return false;
     if (!this.#isStale) this.#rebuild.distrust();
     this.#isStale = true;
     const seen = lastIncarnationOf(context, this.#nodeNumber);
     this.#incarnationSeen = Math.max(this.#incarnationSeen, seen);
     return true;
-  }
-
-  /**
-   * Whether `context` contains an incarnation of this node between its previous and its current
-   * incarnation.
-   */
-  #isIncarnationMissing(context: VersionVector): boolean {
-    const before = this.#previousActor;
-    if (before === undefined) return false;
-    return context.some(({ actor }) => actor > before && actor < this.#actor);
   }
 
   /**
@@ -154,9 +127,7 @@ export class OwnActor {
   }
 
   async #renew(): Promise<void> {
-    const { incarnation, incarnationBefore } = await this.#engine.renewIncarnation(
-      this.#incarnationSeen,
-    );
+    const { incarnation } = await this.#engine.renewIncarnation(this.#incarnationSeen);
     this.#isStale = false;
     this.#isRetired = false;
     const actor = actorOf(this.#nodeNumber, incarnation);
@@ -164,9 +135,6 @@ export class OwnActor {
     // since.
     if (actor === this.#actor) return;
     this.#actor = actor;
-    if (this.#previousActor !== undefined) {
-      this.#previousActor = actorOf(this.#nodeNumber, incarnationBefore);
-    }
     this.#counter = 0;
   }
 }

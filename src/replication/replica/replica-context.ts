@@ -8,6 +8,7 @@ import type { HintStore } from './hint-store.ts';
 import type { OwnActor } from './own-actor.ts';
 import type { PurgeWatermarks } from './purge-watermarks.ts';
 import type { RebuildState } from './rebuild-state.ts';
+import type { RollbackDetector } from './rollback-detector.ts';
 
 /** Startup step 2: adds the replication metadata that the node loads from its disk. */
 export interface ReplicaContext extends BaseContext {
@@ -18,4 +19,5 @@ export interface ReplicaContext extends BaseContext {
   readonly rebuild: RebuildState;
   readonly logs: LogStore;
   readonly actor: OwnActor;
+  readonly rollback: RollbackDetector;
 }

@@ -24,6 +24,7 @@ import {
   readPurgeRecord,
 } from '../replica/purge-watermarks.ts';
 import { readableEntries } from '../replica/readable-entries.ts';
+import { RollbackDetector } from '../replica/rollback-detector.ts';
 import {
   PurgeRound,
   type RoundDependencies,
@@ -350,8 +351,9 @@ export interface PurgeState {
   readonly watermarks: PurgeWatermarks;
   readonly dead: DeadSlots;
   readonly expiring: ExpiringKeys;
-  /** The replicated logs, which are stored in the same keyspace as the purge records. */
+  /** The replicated logs and the disk states are stored in the keyspace of the purge records. */
   readonly logs: LogStore;
+  readonly rollback: RollbackDetector;
   /** The slots for which some of this state is unreadable. */
   readonly unreadable: ReadonlySet<Slot>;
 }
@@ -368,14 +370,16 @@ export async function loadPurgeState(context: BaseContext): Promise<PurgeState> 
   const watermarks = new PurgeWatermarks(engine, bystandersOf(context), unreadable);
   const dead = new DeadSlots(context);
   const logs = new LogStore(engine);
+  const rollback = new RollbackDetector(context);
   for await (const entry of readableEntries(engine, PURGE_KEYSPACE, unreadable)) {
     const record = readPurgeRecord(entry);
-    if (record === undefined) logs.load(entry);
+    if (record === undefined) for (const owner of [logs, rollback]) owner.load(entry);
     else if (record.kind === 'watermark') watermarks.load(record, record.watermark);
     else if (record.kind === 'mark') dead.load(record, record.sinceMs);
     else watermarks.loadKeyspace(record.keyspace, record.watermark);
   }
-  return { watermarks, dead, expiring: new ExpiringKeys(context, dead), logs, unreadable };
+  const expiring = new ExpiringKeys(context, dead);
+  return { watermarks, dead, expiring, logs, rollback, unreadable };
 }
 
 /**

@@ -260,6 +260,11 @@ const NODE_ROWS: readonly MetricRow[] = [
     ofNode((node) => node.damagedSlotsDropped),
   ),
   counter(
+    'kvorum_rollbacks_detected_total',
+    'Times that another node has shown the data directory to be an earlier copy.',
+    ofNode((node) => node.rollbacks),
+  ),
+  counter(
     'kvorum_hints_total',
     'Hints for unreachable nodes: stored, delivered, or rejected for lack of space.',
     (_, node) => (node === undefined ? [] : labelled('result', { ...node.hints })),

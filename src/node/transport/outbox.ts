@@ -1,0 +1,58 @@
+// Collects the messages for one node during an event-loop tick into one frame. A large frame is
+// sent before the tick ends, so that it does not delay other messages.
+
+import { ByteWriter } from '../../base/bytes.ts';
+import type { HybridTime } from '../../causality/hybrid-clock.ts';
+import { FRAME_BYTES_MAX } from '../../host/host.ts';
+import type { CapabilitySet } from '../../protocol/capabilities.ts';
+import { type DiskStates, setDiskStates } from '../../protocol/disk-state.ts';
+import {
+  FRAME_HEADER_BYTES_MAX,
+  type SenderIdentity,
+  setTime,
+  writeHeader,
+} from '../../protocol/wire.ts';
+
+/** Size at which a frame is sent early. Beyond it, sharing a frame saves nothing. */
+const FULL_BYTES = 64 * 1024;
+/** The buffer of a frame larger than this is not reused for the next frame. */
+const REUSED_BUFFER_BYTES_MAX = 1024 * 1024;
+
+/** The longest message that add() accepts: a frame that is not full has room for one more. */
+export const MESSAGE_BYTES_MAX = FRAME_BYTES_MAX - FULL_BYTES - FRAME_HEADER_BYTES_MAX;
+
+export class Outbox {
+  readonly #sender: SenderIdentity;
+  #frame = new ByteWriter(1024);
+  /** The offset of the disk states in the frame, if it has them. */
+  #diskStatesAt: number | undefined;
+
+  constructor(sender: SenderIdentity) {
+    this.#sender = sender;
+  }
+
+  get isEmpty(): boolean {
+    return this.#frame.length === 0;
+  }
+
+  get isFull(): boolean {
+    return this.#frame.length >= FULL_BYTES;
+  }
+
+  /** Copies the content of `message` into the frame. `receiver` is as for writeHeader(). */
+  add(message: ByteWriter, receiver?: CapabilitySet): void {
+    if (this.#frame.length === 0)
+      this.#diskStatesAt = writeHeader(this.#frame, this.#sender, receiver);
+    this.#frame.append(message);
+  }
+
+  /** Returns the finished frame, valid until the next add(). The outbox must not be empty. */
+  take(time: HybridTime, diskStates: DiskStates): Buffer {
+    setTime(this.#frame, time);
+    const frame = this.#frame.view();
+    if (this.#diskStatesAt !== undefined) setDiskStates(frame, this.#diskStatesAt, diskStates);
+    if (frame.length > REUSED_BUFFER_BYTES_MAX) this.#frame = new ByteWriter(1024);
+    else this.#frame.clear();
+    return frame;
+  }
+}
