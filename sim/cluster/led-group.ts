@@ -5,6 +5,7 @@ import { equal } from 'node:assert/strict';
 import { ByteReader } from '../../src/base/bytes.ts';
 import type { Edit } from '../../src/datatypes/edit.ts';
 import type { Node } from '../../src/node/node.ts';
+import { DISK_STATES_BYTES } from '../../src/protocol/disk-state.ts';
 import { DEFAULT_KEYSPACE } from '../../src/protocol/keyspace.ts';
 import type { Request } from '../../src/protocol/messages.ts';
 import type { CommandStream } from '../../src/protocol/request.ts';
@@ -61,6 +62,17 @@ export function requestsIn(frame: Buffer): Request[] {
     if (message.kind === 'request') requests.push(message.request);
   }
   return requests;
+}
+
+/**
+ * Erases the disk states from all frames, so that no node learns of a rollback from its peers, as
+ * in a cluster that still has nodes of release 13e39e46.
+ */
+export function hideRollbacks({ network }: SimWorld): void {
+  network.onFrame = (_from, _to, frame) => {
+    const r = new ByteReader(frame);
+    if (readHeader(r).diskStates !== undefined) frame.fill(0, r.at - DISK_STATES_BYTES + 1, r.at);
+  };
 }
 
 /** Makes the network lose the frames with certain requests. Returns a function to end that. */

@@ -1,11 +1,12 @@
-// Tests a disk that is replaced by an older backup, taken after a clean stop. The node does not
-// know what it wrote after the backup. None of its new writes may claim to have seen those lost
+// Tests a disk that is replaced by an older backup, taken after a clean stop. No peer tells the
+// node that it wrote more after the backup. None of its new writes may claim to have seen those lost
 // writes, or be mistaken for one of them.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Node } from '../../src/node/node.ts';
 import { LATEST, SIBLINGS, SimCluster } from '../cluster/cluster.ts';
+import { hideRollbacks } from '../cluster/led-group.ts';
 import { PlainPipeline } from '../workloads/plain-pipeline.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
@@ -46,6 +47,7 @@ class Scenario {
 test('a node on an old disk does not supersede the writes that it has lost', async () => {
   const scenario = new Scenario();
   const { world, cluster } = scenario;
+  hideRollbacks(world);
   await scenario.start(...cluster.names);
   await world.runUntil(() => cluster.isRebuilt(), 60_000);
   const [first, ...others] = cluster.holders(`${SIBLINGS}/${KEY}`) as [string, ...string[]];
@@ -72,6 +74,7 @@ test('a node on an old disk does not supersede the writes that it has lost', asy
 
 test('a write that repeats an old dot after a clock rollback is not acknowledged', async () => {
   const world = new SimWorld(3);
+  hideRollbacks(world);
   const cluster = new SimCluster(world, 3, { storage: {}, antiEntropyMs: 3_600_000 });
   const start = async (...names: readonly string[]) => {
     await world.settle(Promise.all(names.map((name) => cluster.start(name))));

@@ -210,9 +210,9 @@ test('a node counts for no read quorum once its disk rollback is detected', asyn
   }
   await scenario.world.settle(scenario.cluster.stop('n3'));
   scenario.world.node('n3').directory.restore(backup);
-  await scenario.start('n3');
-  // n1 knows a later incarnation of n3 than n3 itself does.
-  assert.equal(await scenario.put('n3', 'w', { key: Buffer.from('b') }), 'ok');
+  await scenario.world.settle(scenario.cluster.start('n3'));
+  // n1 has seen a later state of the disk than n3 has.
+  await scenario.world.runUntil(() => scenario.node('n3').metrics().rollbacks > 0);
   await scenario.connectOnly('n2', 'n3');
   assert.equal(await scenario.read('n2', 2, 'a'), 'no-answer');
   scenario.world.network.healAll();

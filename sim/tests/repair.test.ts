@@ -8,6 +8,7 @@ import type { Node } from '../../src/node/node.ts';
 import type { NamedRepair, RepairRequest } from '../../src/node/repair-scheduler.ts';
 import { slotOf } from '../../src/ring/slot.ts';
 import { LATEST, SimCluster } from '../cluster/cluster.ts';
+import { hideRollbacks } from '../cluster/led-group.ts';
 import { SimWorld } from '../world/sim-host.ts';
 
 const KEYS = Array.from({ length: 20 }, (_, i) => Buffer.from(`key-${i}`));
@@ -26,8 +27,9 @@ class Scenario {
     await this.world.runFor(2_000);
   }
 
-  /** Writes the keys, and then restores the disk of n3 to its state before the writes. */
+  /** Writes the keys, and then silently restores the disk of n3 to its state before the writes. */
   async startWithStaleReplica(): Promise<this> {
+    hideRollbacks(this.world);
     for (const name of this.cluster.names) await this.start(name);
     await this.world.settle(this.cluster.stop('n3'));
     const backup = this.world.node('n3').directory.backup();

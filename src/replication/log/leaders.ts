@@ -72,10 +72,17 @@ export class Leaders {
     return this.#ledTerms.get(keyspace) ?? 0;
   }
 
-  #mayLead({ id, isMember }: Group): boolean {
+  #mayLead(group: Group): boolean {
     const { clock, view } = this.#dependencies.context;
+    const { id, isMember } = group;
     if (!isMember || this.isStopping || !view.isPresent(view.self)) return false;
+    if (!this.#hasHeardMembers(group)) return false;
     return clock.monotonicMs() >= (this.#heldMs.get(id.keyspace) ?? 0);
+  }
+
+  /** Whether this node may use its own vote (first-contacts.ts). */
+  #hasHeardMembers({ id }: Group): boolean {
+    return this.#dependencies.context.contacts.whenHeard(id.members) === undefined;
   }
 
   /** Returns the live members that should lead rather than this node. */
@@ -96,6 +103,7 @@ export class Leaders {
       group.isMember &&
       !this.isStopping &&
       !hasFailed &&
+      this.#hasHeardMembers(group) &&
       group.isElectable(lastOf(group.log)) &&
       (engine.condition().state === 'open' || roomy.length < group.majority);
     if (isFit) return isCentral(view.self) ? [] : central;
@@ -113,9 +121,7 @@ export class Leaders {
   }
 
   async #campaign(group: Group): Promise<Destination> {
-    const { clock, contacts, random, requestMs } = this.#dependencies.context;
-    const hearing = contacts.whenHeard(group.id.members);
-    if (hearing !== undefined) await hearing;
+    const { clock, random, requestMs } = this.#dependencies.context;
     const fromMs = clock.monotonicMs();
     this.#recovery.hurry(group.id.members);
     const result = await campaign(this.#dependencies.context, group);

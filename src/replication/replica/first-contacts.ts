@@ -12,6 +12,8 @@ import type { ReplicaContext } from './replica-context.ts';
 
 /** Interval between checks while gossip does not know yet whether a member is alive. */
 const CHECK_MS = 10;
+/** Fraction of the request timeout after which a live member counts as unreachable. */
+const CONTACT_SHARE = 1 / 3;
 
 export class FirstContacts {
   readonly #context: ReplicaContext;
@@ -54,6 +56,6 @@ export class FirstContacts {
     while (this.#isAwaited(member) && view.isUnknown(member)) await sleep(clock, CHECK_MS);
     if (!this.#isAwaited(member) || !view.isAlive(member)) return;
     // Any request would do: the frame with its reply has the disk states.
-    await callPeer(this.#peers, member, { kind: 'read-clock' }, requestMs);
+    await callPeer(this.#peers, member, { kind: 'read-clock' }, requestMs * CONTACT_SHARE);
   }
 }
